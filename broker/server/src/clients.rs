@@ -1,4 +1,4 @@
-//! Serving clients: their connections, and a task for each stream on which they publish or subscribe.
+//! Serves clients: their connections, and one task for each QUIC stream on which they publish or subscribe.
 
 mod commit;
 pub(crate) mod connection;

@@ -14,8 +14,8 @@ use crate::{
     subscriptions::commit::{check_holder, commit_offset},
 };
 
-/// Moves the positions of a name, and passes on those of other brokers. This never waits for a disk, since other requests of the
-/// connection stand behind it.
+/// Moves the committed offsets in this broker's shards, and forwards those of other brokers. This never waits for a disk, because
+/// other requests on the control stream wait behind it.
 pub(crate) async fn commit(
     broker: &ClientContext,
     who: &Session,

@@ -1,4 +1,4 @@
-//! One client connection: hello first, then each stream to the task that serves it.
+//! Serves one client connection: reads the hello, then starts a task for each further QUIC stream, which serves or forwards it.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -32,19 +32,19 @@ use crate::{
     subscriptions::named::Named,
 };
 
-/// Longest wait for the hello, and for the first frame of each further stream.
+/// Timeout for the hello, and for the first frame of each further QUIC stream.
 const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How soon it is tried again to let a connection open more streams.
+/// Delay before the next attempt to raise a connection's limit of QUIC streams.
 const GROW_AGAIN: Duration = Duration::from_secs(1);
-/// Bytes that QUIC keeps for a stream that may be opened.
+/// Bytes that QUIC reserves for each stream that the client may open.
 const CLOSED_STREAM_BYTES: u64 = 100;
-/// Streams that may be opened for the price of one that is open.
+/// How many unopened QUIC streams take as much memory as one open stream, and so cost one permit.
 const STREAMS_A_PLACE: u32 = (STREAM_BYTES / CLOSED_STREAM_BYTES) as u32;
-/// Publishers and subscriptions of one connection at most.
+/// Maximum number of publishers and subscriptions of one connection.
 const MAX_STREAMS: u32 = 4096;
 
-/// Serves a connection until it ends. It is that of a peer if it is `forwarded_for` a client.
+/// Serves a connection until it ends. If `forwarded_for` is set, another broker has opened it for the client at that address.
 pub(crate) async fn serve(
     broker: Arc<ClientContext>,
     connection: Connection,
@@ -65,7 +65,7 @@ pub(crate) async fn serve(
         }
     };
     let (session, relays) = (Arc::clone(&control.session), control.relays.clone());
-    // Whatever they wait for, the tasks end with this function, which ends with the connection.
+    // Dropping the set aborts the tasks, so they end with the connection whatever they wait for.
     let mut tasks = JoinSet::new();
     tasks.spawn({
         let (broker, connection) = (Arc::clone(&broker), connection.clone());
@@ -84,13 +84,13 @@ pub(crate) async fn serve(
                 Ok(streams) => streams,
                 Err(_) => return,
             },
-            // What a task has held is given back only here.
+            // A finished task's memory is freed only when it is joined.
             Some(_) = tasks.join_next() => continue,
-            // Places come free that nobody tells of.
+            // The limiter does not signal free permits, so this polls.
             () = time::sleep(GROW_AGAIN), if is_short => continue,
         };
         let Some(place) = entered.stream_place(&broker.open_streams) else {
-            // Answered without a task: there are as many as the memory for them holds.
+            // Refused without a task, because the memory for tasks is used up.
             broker.limits.note_refusal(Limit::Streams);
             let code = close_code(ErrorCode::Overloaded);
             send.reset(code);
@@ -111,10 +111,10 @@ pub(crate) async fn serve(
     }
 }
 
-/// How many streams a connection may have open at once.
+/// The limit of QUIC streams that a connection may have open at once. It grows as the client uses them.
 struct Allowance {
     streams: u32,
-    /// Places that pay for what QUIC keeps for streams that are not open. It keeps that until the connection ends.
+    /// Permits for the memory that QUIC reserves for unopened streams. QUIC keeps that memory until the connection ends.
     paid: Vec<Permit>,
 }
 
@@ -126,12 +126,12 @@ impl Allowance {
         }
     }
 
-    /// Whether half of it is used and there may be more.
+    /// Whether half of the limit is used, and it can still grow.
     const fn is_short(&self, open: usize) -> bool {
         self.streams < MAX_STREAMS && open >= self.streams as usize / 2
     }
 
-    /// Doubles it if that can be paid.
+    /// Doubles the limit, if there are enough permits.
     fn grow(&mut self, connection: &Connection, places: &Limiter) -> bool {
         let Some(paid) = places.enter_many(self.streams.div_ceil(STREAMS_A_PLACE) as usize) else {
             return false;
@@ -143,12 +143,12 @@ impl Allowance {
     }
 }
 
-/// Serves one further stream of a connection.
+/// Serves one QUIC stream of a connection, other than the control stream.
 struct StreamTask {
     broker: Arc<ClientContext>,
     connection: Connection,
     caller: Caller,
-    /// `None` unless the stream may be passed on.
+    /// `None` unless the QUIC stream may be forwarded.
     relays: Option<Arc<Relays>>,
     _place: Permit,
 }
@@ -162,7 +162,7 @@ impl StreamTask {
             .await;
     }
 
-    /// Passes the stream on until it ends if another broker owns its shard, and says whether the stream is done with.
+    /// If another broker leads the shard, forwards the QUIC stream until it ends. Returns whether nothing is left to do.
     async fn forward(
         &self,
         first: &Frame,
@@ -172,11 +172,11 @@ impl StreamTask {
         let Some(request) = OpenRequest::of(first).filter(|_| self.broker.cluster.is_some()) else {
             return Ok(false);
         };
-        // Each further round needs another change of the leader.
+        // The loop repeats only after a change of the leader.
         loop {
             let owner = tokio::select! {
                 biased;
-                // A request that the client has given up must not take a name from the one that it has made since.
+                // An abandoned request must not take a subscription's name away from the client's newer request.
                 () = send.stopped() => return Ok(true),
                 owner = find_remote_leader(&self.broker, &self.caller.session, &request, self.relays.is_some()) => owner?,
             };
@@ -199,14 +199,14 @@ impl StreamTask {
         }
     }
 
-    /// Reads the first frame of a stream. `None` if nothing is left to do, because the client is gone or was passed on.
+    /// Reads the first frame of a QUIC stream. `None` if nothing is left to do, because the client is gone or was forwarded.
     async fn first_frame(
         &self,
         send: &mut SendStream,
         reader: &mut FrameReader,
     ) -> Result<Option<Frame>, RequestError> {
         let read = time::timeout(FIRST_FRAME_TIMEOUT, reader.control_with_bytes(MAX_REQUEST_BYTES)).await;
-        // It may be the connection that has no room for it.
+        // The error is retryable, because the frame may be held up by the connection's flow control.
         let (first, bytes) =
             match read.map_err(|_| RequestError::new(ErrorCode::Overloaded, "no first frame in time"))? {
                 Ok(first) => first,
@@ -217,7 +217,7 @@ impl StreamTask {
         Ok((!was_passed_on).then_some(first))
     }
 
-    /// Serves what the first frame of a stream asks for.
+    /// Serves the publisher or subscription that the first frame asks for.
     async fn serve(self, mut send: SendStream, recv: RecvStream) {
         let mut reader = FrameReader::new(Arc::clone(&self.caller.connection), recv);
         let refused = match self.first_frame(&mut send, &mut reader).await {
@@ -245,7 +245,7 @@ impl StreamTask {
             Ok(Some(other)) => out_of_place(other.kind()),
             Err(refused) => refused,
         };
-        // Whoever breaks the protocol is not listened to any longer.
+        // A protocol violation closes the whole connection.
         let violation = refused.refusal.code == ErrorCode::ProtocolViolation;
         refuse(&self.broker, &mut send, reader.stream(), refused).await;
         if violation {

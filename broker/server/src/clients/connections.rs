@@ -1,4 +1,5 @@
-//! The client connections: how many there are, what each may have under way, and what QUIC has counted on them.
+//! The registry of client connections: limits their number, divides the memory for flow control windows among them, and adds up
+//! their QUIC statistics.
 
 mod signs;
 mod windows;
@@ -28,10 +29,11 @@ pub(crate) use signs::ROUND as LOOKS_A_ROUND;
 use signs::{Next, Signs};
 use windows::{PARKED_WINDOW, Parking, ReceiveWindow, Windows};
 
-/// How many bytes are read at most until a receive window is looked at again that has to wait for reads.
+/// While a receive window has a debt (see [`ReceiveWindow`]), it is adjusted at the latest after this many bytes were read.
 const LOOK_AFTER: u64 = 64 << 10;
 
-/// The part of the memory for what was received that is kept for parked publishers.
+/// The part of the receive memory that is reserved for parked publishers. A publisher is parked while the broker does not read its
+/// QUIC stream; its connection then gets a larger window, so that the other QUIC streams can continue.
 const fn parking_share(receive: u64) -> u64 {
     receive / 10 * 3
 }
@@ -39,7 +41,7 @@ const fn parking_share(receive: u64) -> u64 {
 // With the smallest budget, one publisher can be parked.
 const _: () = assert!(parking_share(Budget::new(MIN_MEMORY_BUDGET).receive) >= PARKED_WINDOW);
 
-/// All present connections. Clones share them.
+/// All open client connections. Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct Connections {
     places: Limiter,
@@ -54,11 +56,11 @@ struct Present {
     send: Windows,
     receive: Windows,
     parking: Parking,
-    /// What connections had counted that have ended.
+    /// The statistics of connections that have ended.
     former: Totals,
 }
 
-/// What QUIC has counted: on all connections, and on those of each lane.
+/// QUIC statistics: of all connections, and of those of each lane.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Totals {
     pub(crate) quic: QuicTotals,
@@ -77,23 +79,23 @@ struct Member {
     signs: Signs,
 }
 
-/// What is read from a connection while its receive window has a debt.
+/// Counts the bytes that are read from a connection while its receive window has a debt.
 #[derive(Debug, Default)]
 struct Reads {
-    /// Bytes since the window was looked at.
+    /// Bytes since the window was last adjusted.
     bytes: AtomicU64,
-    /// At how many of them it is looked at again; 0 without a debt.
+    /// The number of bytes at which it is adjusted again; 0 without a debt.
     due: AtomicU64,
 }
 
-/// What a stream of a connection is for.
+/// What a client uses a QUIC stream for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Use {
     Publish,
     Subscribe,
 }
 
-/// A connection that is among the present ones until this is dropped.
+/// The state that the tasks of one connection share. The connection stays registered until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Entered {
     connections: Connections,
@@ -125,12 +127,12 @@ impl Connections {
         }
     }
 
-    /// Connections, and handshakes that may become one.
+    /// The number of connections, including handshakes that may become one.
     pub(crate) fn count(&self) -> usize {
         self.places.count()
     }
 
-    /// Whether a quarter of all places is left, or less: first packets with a false sender must not take these.
+    /// Whether at most a quarter of the permits is left. First packets with a forged sender must not take these.
     pub(crate) fn places_are_few(&self) -> bool {
         let few = (self.places.limit() / 4).max(1);
         self.places.count() + few >= self.places.limit()
@@ -140,12 +142,12 @@ impl Connections {
         self.places.count() >= self.places.limit() / 2
     }
 
-    /// Takes a place before the handshake, if there is one left.
+    /// Takes a permit for a connection before its handshake, if one is left.
     pub(crate) fn take_place(&self) -> Option<Permit> {
         self.places.enter()
     }
 
-    /// Adds a connection of a lane after the handshake.
+    /// Registers a connection of a lane after the handshake.
     pub(crate) fn enter(&self, connection: &Connection, lane: Lane, place: Arc<Permit>) -> Arc<Entered> {
         let id = connection.stable_id();
         let reads = Arc::new(Reads::default());
@@ -179,8 +181,8 @@ impl Connections {
         }
     }
 
-    /// Looks once for clients that are gone: asks those that are silent for a sign of life, and closes the connections of those
-    /// that have given none. Gives how many were closed.
+    /// Polls once for dead clients: probes the silent ones, and closes the connections of those that have not responded to a probe.
+    /// Returns how many were closed.
     pub(crate) fn close_lost(&self, code: VarInt, reason: &str) -> u64 {
         let mut closed = 0;
         for member in self.lock().by_id.values_mut() {
@@ -197,12 +199,12 @@ impl Connections {
         closed
     }
 
-    /// How many there may be.
+    /// The maximum number of connections.
     pub(crate) const fn limit(&self) -> usize {
         self.places.limit()
     }
 
-    /// What QUIC has counted on all connections, present and former.
+    /// The QUIC statistics of all connections, open and ended.
     pub(crate) fn totals(&self) -> Totals {
         let present = self.lock();
         let mut totals = present.former.clone();
@@ -235,7 +237,7 @@ impl Connections {
     }
 }
 
-/// Adds what a connection has counted, and gives its largest datagram in bytes.
+/// Adds a connection's statistics to the totals, and returns its current MTU in bytes.
 fn add(totals: &mut Totals, lane: Lane, connection: &Connection) -> u16 {
     let stats = connection.stats();
     let quic = &mut totals.quic;
@@ -251,7 +253,7 @@ fn add(totals: &mut Totals, lane: Lane, connection: &Connection) -> u16 {
 }
 
 impl Present {
-    /// A stream of a connection comes or goes.
+    /// Counts a publisher or subscription of a connection that begins (`more`) or ends, and adjusts the windows.
     fn change(&mut self, id: usize, what: Use, more: bool) {
         let Some(member) = self.by_id.get_mut(&id) else {
             return;
@@ -280,7 +282,7 @@ impl Present {
         }
     }
 
-    /// A publisher of a connection stops reading, or reads again.
+    /// Counts a publisher of a connection that is parked (`more`) or is read again.
     fn park(&mut self, id: usize, more: bool) {
         let Some(member) = self.by_id.get_mut(&id) else {
             return;
@@ -293,7 +295,7 @@ impl Present {
         member.set(Use::Publish, &self.receive);
     }
 
-    /// Much was read from a connection whose receive window has a debt.
+    /// Adjusts a receive window with a debt after enough bytes were read.
     fn settle(&mut self, id: usize) {
         if let Some(member) = self.by_id.get_mut(&id) {
             member.set(Use::Publish, &self.receive);
@@ -302,8 +304,8 @@ impl Present {
 }
 
 impl Member {
-    /// Sends something that the client has to acknowledge. QUIC's own pings cannot be asked for, but when a window grows, be it by
-    /// a byte for a moment, it tells the client.
+    /// Probes the client by sending something that it has to acknowledge. quinn-proto has no call that sends a ping. But it
+    /// announces every growth of the receive window, so this enlarges the window by one byte for a moment.
     fn ask(&mut self) {
         let window = self.receive.lend_a_byte();
         for window in [window + 1, window] {
@@ -312,7 +314,7 @@ impl Member {
         }
     }
 
-    /// Gives the connection its part of the windows for a use.
+    /// Sets the connection's receive window (for publishers) or send window (for subscriptions) to its share.
     fn set(&mut self, what: Use, windows: &Windows) {
         match what {
             Use::Publish => {
@@ -335,22 +337,22 @@ impl Member {
 }
 
 impl Entered {
-    /// The part of the memory for batches being read that this connection may take.
+    /// This connection's share of the memory for batches that are being read.
     pub(crate) fn in_flight(&self) -> &InFlight {
         &self.in_flight
     }
 
-    /// The connection's publishers whose acks come from other threads.
+    /// The connection's publishers whose acks are released by other threads.
     pub(crate) fn wake_group(&self) -> &WakeGroup {
         &self.wake_group
     }
 
-    /// Who of the connection's streams may write.
+    /// The write slots that the connection's QUIC streams share.
     pub(crate) fn turns(&self) -> &Turns {
         &self.turns
     }
 
-    /// Bytes were read from one of the connection's streams: they pay what its receive window owes.
+    /// Counts bytes that were read from one of the connection's QUIC streams. They reduce the debt of its receive window.
     pub(crate) fn read(&self, bytes: u64) {
         let due = self.reads.due.load(Relaxed);
         if due > 0 && self.reads.bytes.fetch_add(bytes, Relaxed) + bytes >= due {
@@ -358,12 +360,12 @@ impl Entered {
         }
     }
 
-    /// A place for a further stream: one of the connection's own, else one of those that all connections share.
+    /// A permit for another QUIC stream: one of the connection's own, or else one of those that all connections share.
     pub(crate) fn stream_place(&self, shared: &Limiter) -> Option<Permit> {
         self.own_streams.enter().or_else(|| shared.enter())
     }
 
-    /// Counts a stream that publishes or subscribes; windows follow.
+    /// Counts a publisher or subscription until the guard is dropped, and adjusts the connection's windows.
     pub(crate) fn begin(self: &Arc<Self>, what: Use) -> InUse {
         self.connections.lock().change(self.id, what, true);
         InUse {
@@ -372,8 +374,8 @@ impl Entered {
         }
     }
 
-    /// Widens the connection's receive window by what a publisher that is not read may take of it, so that others on the
-    /// connection have as much as before. `None` when there is no memory for that.
+    /// Parks a publisher that is not being read: enlarges the connection's receive window by what that publisher can fill, so that
+    /// the other QUIC streams have as much as before. `None` if there is no memory for that.
     pub(crate) fn park(self: &Arc<Self>) -> Option<Parked> {
         let mut present = self.connections.lock();
         if !present.parking.enter() {
@@ -383,8 +385,9 @@ impl Entered {
         Some(Parked(Arc::clone(self)))
     }
 
-    /// Whether publishers that are not read and not parked can take all of the connection's receive window while it has
-    /// subscriptions. Those could then ask for nothing more, and their own publishers might wait for just that.
+    /// Whether the connection has subscriptions, and publishers that are not parked could fill its whole receive window. The
+    /// subscriptions could then send no more credit. That can deadlock, because the publishers may be waiting for these
+    /// subscriptions.
     pub(crate) fn is_cut_off(&self) -> bool {
         let present = self.connections.lock();
         let window = present.receive.of(true);
@@ -404,7 +407,7 @@ impl Drop for Entered {
     }
 }
 
-/// A stream that is counted for its connection until this is dropped.
+/// Counts a publisher or subscription for its connection until this is dropped.
 #[derive(Debug)]
 pub(crate) struct InUse {
     entered: Arc<Entered>,
@@ -420,7 +423,7 @@ impl Drop for InUse {
     }
 }
 
-/// A publisher that is not read until this is dropped.
+/// Keeps a publisher parked until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Parked(Arc<Entered>);
 

@@ -13,9 +13,10 @@ use crate::{
     subscriptions::context::SubscriptionContext,
 };
 
-/// Subscriptions of one broker, one for each subscriber and shard. A task and a QUIC stream take a few kilobytes.
+/// Maximum number of subscriptions of one broker, counted for each subscriber and shard. A task and a QUIC stream take a few
+/// kilobytes.
 pub(crate) const MAX_SUBSCRIPTIONS: usize = 100_000;
-/// Publishers of one broker, one for each publisher and shard.
+/// Maximum number of publishers of one broker, counted for each shard.
 pub(crate) const MAX_PUBLISHERS: usize = 100_000;
 
 pub(crate) struct ClientContext {
@@ -50,7 +51,7 @@ pub(crate) struct ForwardLimits {
 }
 
 impl ClientContext {
-    /// How the broker names itself to the clients of its shards.
+    /// This broker's id and address, for the clients of the shards that it leads.
     pub(crate) fn as_owner(&self) -> Option<felix_wire::Owner> {
         self.cluster.as_ref().map(|cluster| as_owner(&cluster.contact))
     }

@@ -1,4 +1,5 @@
-//! The control stream of a client's connection: the hello, then requests and their answers, and what the broker tells unasked.
+//! The control stream, a connection's first QUIC stream: the hello, then requests and responses, and the broker's unsolicited
+//! updates.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -26,10 +27,10 @@ use crate::{
     shards::streams::Stream,
 };
 
-/// Least time between two renewals on a connection, since each costs the check of a signature.
+/// Minimum time between two token renewals on a connection, because each costs the check of a signature.
 const RENEWAL_PAUSE: Duration = Duration::from_millis(100);
 
-/// Reads the hello and answers it.
+/// Reads the hello, authenticates the client, and sends the welcome.
 pub(super) async fn greet(
     broker: &ClientContext,
     connection: &Connection,
@@ -52,7 +53,7 @@ pub(super) async fn greet(
     if !seat.keep() {
         return Err(displaced(broker));
     }
-    // A stream is passed on once at most.
+    // A connection that was forwarded here is not forwarded again.
     let cluster = broker.cluster.as_ref().filter(|_| forwarded_for.is_none());
     let features = hello.features
         & (FEATURE_NAMES | FEATURE_RENEWAL | cluster.map_or(0, |_| FEATURE_ROUTES | FEATURE_LEADERS));
@@ -84,7 +85,7 @@ pub(super) async fn greet(
     })
 }
 
-/// Counts a connection that has lost its place in the lobby, and gives what it is told.
+/// Counts a connection that was evicted from the unauthenticated ones, and returns the error for it.
 pub(super) fn displaced(broker: &ClientContext) -> RequestError {
     broker.limits.note_refusal(Limit::Unauthenticated);
     RequestError::new(
@@ -116,7 +117,7 @@ pub(super) struct Control {
     pub(super) relays: Option<Arc<Relays>>,
 }
 
-/// The broker's half of the control stream.
+/// The broker's sending half of the control stream.
 struct Writer {
     send: SendStream,
     routes: RouteNews,
@@ -124,7 +125,8 @@ struct Writer {
 }
 
 impl Writer {
-    /// Tells the client what it has to know until `work` is done. A request that waits for a dead broker must not hold up that news.
+    /// Sends route updates and `GoAway` to the client until `work` is done. A request that waits for a dead broker must not delay
+    /// them.
     async fn tell_during<T>(&mut self, broker: &ClientContext, work: impl Future<Output = T>) -> T {
         tokio::pin!(work);
         loop {
@@ -138,7 +140,7 @@ impl Writer {
                 }
             };
             let mut chunks: Vec<_> = news.into_iter().map(|frame| encode(&frame)).collect();
-            // A client that is gone needs no news.
+            // An error means that the client is gone and needs no updates.
             self.send.write_all_chunks(&mut chunks).await.ok();
         }
     }
@@ -155,7 +157,7 @@ impl Writer {
 }
 
 impl Control {
-    /// Answers requests until the client ends the stream.
+    /// Responds to requests until the client ends the control stream.
     pub(super) async fn serve(mut self, broker: &ClientContext) -> Result<(), RequestError> {
         let mut next_renewal = time::Instant::now();
         let (who, relays, writer) = (&*self.session, self.relays.as_deref(), &mut self.writer);
@@ -187,7 +189,7 @@ impl Control {
     }
 }
 
-/// Reads the next request of the control stream. A renewal may be long, and is refused unread if there is no memory for it.
+/// Reads the next request of the control stream. A token renewal may be long, and is refused unread if there is no memory for it.
 async fn read_request(
     reader: &mut FrameReader,
     session: &Session,

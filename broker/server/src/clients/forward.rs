@@ -1,4 +1,4 @@
-//! Passes a client's stream on to the broker that owns its shard, as bytes.
+//! Forwards a client's QUIC stream, as bytes, to the broker that leads its shard.
 
 mod relay;
 
@@ -27,26 +27,26 @@ use crate::{
     peers::protocol::read_exactly,
 };
 
-/// So many bytes are moved at once while the peers' share of the memory has room.
+/// Maximum bytes that are copied at once while the memory for forwarding has free capacity.
 const PIECE_BYTES: usize = 64 << 10;
-/// So many are moved otherwise. The stream's own place pays for them.
+/// Maximum bytes that are copied at once otherwise. The QUIC stream's own permit covers them.
 const SMALL_PIECE_BYTES: usize = 2 << 10;
-/// A publisher that its owner does not read for so long is parked, as it would be there.
+/// A publisher whose leader does not read it for this long is parked, as it would be at the leader.
 const PARKED_AFTER: Duration = Duration::from_millis(250);
-/// How long the last answers may take to arrive before the client is told to stop.
+/// Timeout for the last responses to reach the client before its QUIC stream is stopped.
 const LAST_ANSWERS: Duration = Duration::from_secs(1);
-/// For so long a refusal is held back, because the news that its sender has stepped down comes over another connection.
+/// How long a `NotLeader` error is held back. The update that its sender has stepped down comes over another connection.
 const NEWS_TIME: Duration = Duration::from_millis(250);
 
-/// How far a stream was passed on.
+/// The outcome of forwarding a QUIC stream.
 pub(crate) enum Passed {
     ToItsEnd,
-    /// The leader was gone before it had opened the stream. The client has noticed nothing, so the next one can be asked.
+    /// The leader was gone before it had opened the QUIC stream. The client has noticed nothing, so the next leader can be tried.
     ToFormerLeader,
 }
 
-/// Copies both directions until they have ended. `first` is the frame that was read already. After an error nothing has been written
-/// to the client.
+/// Copies both directions until they have ended. `first` is the frame that was read already. If this fails, nothing has been
+/// written to the client.
 pub(crate) async fn pass_on(
     broker: &ClientContext,
     (client, relays): (&Arc<Entered>, &Relays),
@@ -77,14 +77,14 @@ pub(crate) async fn pass_on(
             let code = pump.run(&mut from_owner, to_client, Towards::Client).await;
             from_owner.stop(code);
         });
-        // A client that is told to stop looks for no further answers.
+        // A client whose QUIC stream is stopped reads no further responses, so they have to arrive first.
         time::timeout(LAST_ANSWERS, to_client.stopped()).await.ok();
         code
     };
     let code = tokio::select! {
         biased;
         code = copying => code,
-        // The former leader may never say another word.
+        // The former leader may never send anything again.
         () = owner.deposed() => {
             let code = close_code(ErrorCode::NotLeader);
             to_owner.reset(code);
@@ -98,7 +98,8 @@ pub(crate) async fn pass_on(
 
 type Upstream = (Arc<Relay>, SendStream, RecvStream);
 
-/// Opens the stream at the owner. From an elected one it also reads the answer, and gives `None` if that one is gone first.
+/// Opens the QUIC stream at the leader. For an elected leader it also reads the response, and returns `None` if that leader is gone
+/// first.
 async fn open(
     relays: &Relays,
     owner: &mut ShardLeader,
@@ -136,7 +137,7 @@ async fn open(
     }
 }
 
-/// The bytes of a leader's first frame, unless it says that it leads no more.
+/// Reads the bytes of a leader's first frame. If that frame is a `NotLeader` error, it returns the error instead.
 async fn read_answer(recv: &mut RecvStream) -> anyhow::Result<Result<Bytes, RequestError>> {
     let mut bytes = read_exactly(recv, FRAME_HEAD_LEN).await?;
     let head = FrameHead::decode(bytes[..].try_into()?, MAX_REQUEST_BYTES)?;
@@ -171,7 +172,7 @@ impl Pump<'_> {
             let read = tokio::select! {
                 biased;
                 read = self.read(from) => read,
-                // Only a write gives the code.
+                // Only a write returns the code with which the stream was stopped.
                 () = to.stopped() => break if let Err(WriteError::Stopped(code)) = to.write_chunks(&mut []).await { code } else { lost },
             };
             let (piece, _memory) = match read {
@@ -203,12 +204,13 @@ impl Pump<'_> {
                 Err(WriteError::ConnectionLost(_) | WriteError::ClosedStream) => break lost,
             }
         };
-        // The stream may stand within a frame, so it must not seem to end in good order.
+        // The stream may be in the middle of a frame, so it is reset and not finished.
         to.reset(code);
         code
     }
 
-    /// Copies what has arrived, since QUIC's chunks share their memory with much else. A stream that waits holds nothing.
+    /// Reads what has arrived into a new buffer, because a chunk of QUIC keeps a whole receive buffer in memory. While it waits, it
+    /// holds no memory.
     async fn read(&self, from: &mut RecvStream) -> Result<Option<(Bytes, Option<Permit>)>, ReadError> {
         poll_fn(|cx| {
             let is_roomy = self.memory.count() < self.memory.limit() / 4 * 3;
@@ -236,7 +238,7 @@ impl Pump<'_> {
         .await
     }
 
-    /// Gives up if the wait would cut off the subscriptions of the client's connection.
+    /// Writes to the leader. Fails if waiting for it would block the subscriptions of the client's connection.
     async fn write_to_owner(&self, to: &mut SendStream, piece: Bytes) -> Result<(), WriteError> {
         self.client.read(piece.len() as u64);
         let in_the_way = async {

@@ -1,4 +1,4 @@
-//! Reading frames from a QUIC stream: control frames whole, batches with one copy out of QUIC's buffers.
+//! Reads frames from a QUIC stream: control frames whole, and batches with one copy out of QUIC's buffers.
 
 use std::sync::Arc;
 
@@ -8,8 +8,8 @@ use felix_wire::{DecodeError, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, MAX_F
 
 use crate::clients::connections::Entered;
 
-/// Frames of one stream, one after the other. Takes no more from QUIC than it is asked for: what is not read yet is counted there, by
-/// the connection's receive window, and a chunk of QUIC's may share its memory with much else.
+/// Reads the frames of one QUIC stream in order. It has no buffer and takes no more from QUIC than it is asked for: unread bytes
+/// stay counted by the connection's receive window, and a chunk of QUIC would keep a whole receive buffer in memory.
 pub(crate) struct FrameReader {
     connection: Arc<Entered>,
     stream: RecvStream,
@@ -37,7 +37,7 @@ impl FrameReader {
         Self { connection, stream }
     }
 
-    /// Reads the head of the next frame that is not to be skipped. Not to be dropped before it is done.
+    /// Reads the head of the next frame, and skips optional frames of unknown kinds. It is not cancel safe.
     pub(crate) async fn head(&mut self) -> Result<FrameHead, FrameError> {
         loop {
             let head = FrameHead::decode(self.head_bytes().await?, MAX_FRAME_BYTES)?;
@@ -55,7 +55,7 @@ impl FrameReader {
         Ok(body)
     }
 
-    /// Reads the body of a frame, `length` bytes in all, to the end of what is there of it. May be dropped and begun again.
+    /// Reads the rest of a frame's body, until `body` has `length` bytes. It is cancel safe.
     pub(crate) async fn fill(&mut self, body: &mut BytesMut, length: usize) -> Result<(), FrameError> {
         while body.len() < length {
             let missing = length - body.len();
@@ -69,7 +69,7 @@ impl FrameReader {
         Ok(())
     }
 
-    /// Reads over bytes without keeping them.
+    /// Skips bytes without keeping them.
     pub(crate) async fn skip(&mut self, mut length: usize) -> Result<(), FrameError> {
         while length > 0 {
             let chunk = self.stream.read_chunk(length).await?;
@@ -86,7 +86,7 @@ impl FrameReader {
         self.rest_of(head, limit).await
     }
 
-    /// Does the same for a frame whose head was read.
+    /// Reads the rest of a control frame whose head was read.
     pub(crate) async fn rest_of(&mut self, head: FrameHead, limit: usize) -> Result<Frame, FrameError> {
         Ok(Frame::decode(head.kind, self.short_body(head, limit).await?)?)
     }
@@ -107,7 +107,7 @@ impl FrameReader {
         Ok(self.body(bytes).await?.freeze())
     }
 
-    /// The stream, to refuse what else comes on it.
+    /// The underlying QUIC stream, to stop or forward it.
     pub(crate) fn stream(&mut self) -> &mut RecvStream {
         &mut self.stream
     }

@@ -28,7 +28,7 @@ pub(crate) struct Caller {
 pub(crate) struct Opened {
     pub(crate) stream: Arc<Stream>,
     pub(crate) shard: Arc<ShardHandle>,
-    /// Counts the use for the client's connection until this is dropped.
+    /// Counts the publisher or subscription for the client's connection until this is dropped.
     pub(crate) in_use: InUse,
     /// Whoever serves the client has to stop when this is revoked.
     pub(crate) grant: Grant,
@@ -43,14 +43,14 @@ impl From<Use> for Action {
     }
 }
 
-/// Finds the shard that a connection wants to use, and waits until its log is recovered.
+/// Authorizes a publisher or subscription, finds its shard, and waits until the shard's log is recovered.
 pub(crate) async fn open_shard(
     broker: &ClientContext,
     who: &Caller,
     (name, shard): (&StreamName, ShardId),
     what: Use,
 ) -> Result<Opened, RequestError> {
-    // What is stored is delivered for some time after the last batch was taken.
+    // A stopping broker refuses publishers first, and delivers the stored records for some more time.
     let last_phase = match what {
         Use::Publish => Phase::Leaving,
         Use::Subscribe => Phase::Draining,
@@ -76,7 +76,7 @@ pub(crate) async fn open_shard(
     })
 }
 
-/// Finds the stream that a connection asks about.
+/// Authorizes a request on the control stream, and finds its stream.
 pub(crate) fn find_stream(
     broker: &ClientContext,
     who: &Session,
@@ -86,8 +86,8 @@ pub(crate) fn find_stream(
     find_allowed(broker, name, || who.check(name, action)).map(|(stream, ())| stream)
 }
 
-/// Only a client with a right learns whether the stream exists. It is looked up first, so that the rules of a deleted stream never
-/// open a new one of the same name.
+/// Looks up a stream and authorizes the request with `decide`. Only a client with a right learns whether the stream exists. The
+/// lookup comes first, so that the rules of a deleted stream never open a new one of the same name.
 fn find_allowed<T>(
     broker: &ClientContext,
     name: &StreamName,
@@ -95,7 +95,8 @@ fn find_allowed<T>(
 ) -> Result<(Arc<Stream>, T), RequestError> {
     let stream = broker.catalogue.streams().get(name.as_str());
     let allowed = decide()?;
-    // In a cluster the rules may be several changes ahead, and those of a new stream must not open the deleted one either.
+    // In a cluster the rules may be several catalogue versions ahead of the live streams. The rules of a new stream must not open
+    // the deleted one either.
     if let (Some(cluster), Some(stream)) = (&broker.cluster, &stream)
         && cluster
             .catalogue()

@@ -1,28 +1,28 @@
-//! How long somebody may be in the way of others before being ended: a subscription that publishers wait for, a batch that does not
-//! come, answers that are not read.
+//! A minimum-throughput timeout. It ends a client that blocks others while it transfers too little: a subscription that publishers
+//! wait for, a batch that does not arrive, or acks that are not read.
 
 use std::time::Duration;
 
 use tokio::time::{self, Instant};
 
-/// How often it is looked at whether somebody is in the way, as a part of the time that is given.
+/// Number of polls within one timeout.
 const CHECKS: u32 = 4;
 
-/// The patience with one who may be in the way. It is not enough to move a byte now and then.
+/// The timeout for one client. It runs only while the client blocks others, and a byte now and then does not reset it.
 #[derive(Debug)]
 pub(crate) struct Patience {
-    /// How long one may be in the way without moving enough.
+    /// How long the client may block others without transferring enough.
     limit: Duration,
-    /// Bytes a second that are enough.
+    /// The minimum throughput, in bytes a second.
     floor: u64,
-    /// Since when this one has been seen in the way, and how many bytes had moved by then.
+    /// When the current period of blocking began, and how many bytes had been transferred by then.
     since: Option<(Instant, u64)>,
 }
 
-/// What has become of one who was watched.
+/// The outcome of [`StallTimeout::watch`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Watched {
-    /// Nobody waits for this one now.
+    /// Nobody waits for the client now.
     StandsAside,
     /// Others have waited for too long.
     IsTooSlow,
@@ -37,7 +37,8 @@ impl Patience {
         }
     }
 
-    /// Notes what is seen now: whether this one is in the way, and how many bytes have moved in all. Says whether patience is over.
+    /// Records whether the client blocks others now, and how many bytes it has transferred in all. Returns whether the timeout has
+    /// expired.
     pub(crate) fn note(&mut self, now: Instant, (in_the_way, moved): (bool, u64)) -> bool {
         let Some((since, before)) = self.since.filter(|_| in_the_way) else {
             self.since = in_the_way.then_some((now, moved));
@@ -52,7 +53,7 @@ impl Patience {
         moved - before < owed
     }
 
-    /// Looks now and then, until this one is in nobody's way or patience is over.
+    /// Polls periodically until the client blocks nobody or the timeout expires. `poll` returns the arguments for [`Self::record`].
     pub(crate) async fn watch(&mut self, mut look: impl FnMut() -> (bool, u64)) -> Watched {
         loop {
             time::sleep(self.limit / CHECKS).await;

@@ -1,5 +1,5 @@
-//! Serves one publisher: reads a batch when there is memory for it, copies it once, gives it to the shard, and sends the answers in the
-//! order of the batches. There is no queue between reading a batch and the ring.
+//! Serves one publisher: reads a batch when there is memory for it, copies it once, gives it to the shard, and sends the acks in
+//! the order of the batches. There is no queue between reading a batch and the ring.
 
 mod answers;
 mod reading;
@@ -44,17 +44,17 @@ use crate::{
     },
 };
 
-/// Largest batch that a publisher is told of, where records may not be larger: bulk gains nothing beyond.
+/// The maximum batch size that is announced to publishers, unless records may be larger. Throughput gains nothing from more.
 const USUAL_BATCH_BYTES: usize = 4 << 20;
-/// When the broker stops, batches that are under way are still taken for so long.
+/// When the broker stops, it still accepts batches for this long, because some are under way.
 const LEAVE_TIME: Duration = Duration::from_millis(100);
-/// How long the last answers may take to arrive when the broker stops: some repetitions on a path that loses much.
+/// Timeout for the last acks to arrive when the broker stops. It allows some retransmissions on a lossy path.
 const LAST_ACKS: Duration = Duration::from_secs(1);
 
-/// How a publisher's stream ends: as its client wanted, or with an error.
+/// How a publisher's QUIC stream ends: as its client wanted, or with an error.
 type Ending = Result<(), RequestError>;
 
-/// Serves a publisher until its stream ends.
+/// Serves a publisher until its QUIC stream ends.
 pub(crate) async fn serve(
     broker: Arc<ClientContext>,
     caller: Caller,
@@ -86,8 +86,8 @@ pub(crate) async fn serve(
         );
         return refuse(&broker, &mut send, reader.stream(), refused).await;
     };
-    // The target of a move knows only the producers that entered before the seal. Any other must not send yet, or the outcome of its
-    // batches would be unknown there.
+    // While a shard moves, its log is sealed, and the target knows only the producers that were registered before that. Any other
+    // producer must not send yet, or the target could not deduplicate its batches.
     let unsealed = tokio::select! {
         biased;
         unsealed = publisher.shard.unsealed() => unsealed.map_err(RequestError::from),
@@ -110,13 +110,13 @@ pub(crate) async fn serve(
     let is_revoked = served
         .as_ref()
         .is_err_and(|refused| refused.refusal.code == ErrorCode::Forbidden);
-    // The publisher leaves the shard before its client sees the end of the stream.
+    // The publisher leaves the shard before its client sees the end of the QUIC stream.
     drop(publisher);
     match served {
         Ok(()) => {
             send.finish();
         }
-        // The client may go on sending. If it were told to stop, it would not look for further answers.
+        // The client's half is not stopped, because a client that is stopped reads no further acks.
         Err(refused) if is_revoked || refused.refusal.code == ErrorCode::ShuttingDown => {
             if write_frame(&broker, &mut send, &refused.frame()).await {
                 send.finish();
@@ -125,12 +125,12 @@ pub(crate) async fn serve(
         Err(refused) => refuse(&broker, &mut send, reader.stream(), refused).await,
     }
     if is_revoked || broker.stopping.has_reached(Phase::Leaving) {
-        // The last answers have to arrive before the stream is dropped, which tells the client to stop, and before the connection
-        // is closed, because QUIC repeats nothing after that.
+        // The last acks have to arrive before the QUIC stream is dropped, which stops the client, and before the connection is
+        // closed, because QUIC retransmits nothing after that.
         time::timeout(LAST_ACKS, send.stopped()).await.ok();
     }
     if is_revoked {
-        // With this code a client still reads its last answers, however late they come.
+        // With this code a client still reads its last acks, however late they come.
         reader.stream().stop(close_code(ErrorCode::Forbidden));
     }
 }
@@ -160,7 +160,7 @@ impl Publisher {
     ) -> Self {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         let id = PublisherId(NEXT_ID.fetch_add(1, Relaxed));
-        // The stream's spec is read after this, so that the publisher is told of every change that it has not seen.
+        // The stream's spec is read after this, so that the publisher is woken for every change that it has not seen.
         let mailbox = shard.enter_publisher(id, open);
         if shard.disk_log().is_some() {
             connection.wake_group().add(&mailbox);
@@ -181,7 +181,7 @@ impl Publisher {
         }
     }
 
-    /// Serves the stream until it ends, which it does when all is answered that came on it.
+    /// Serves the QUIC stream until it ends and all its batches are acknowledged or refused.
     async fn serve(&self, send: &mut SendStream, reader: &mut FrameReader, grant: Grant) -> Ending {
         let mut answers = Answers::new();
         let ending = self.take_batches(send, reader, &mut answers, grant).await?;
@@ -189,8 +189,8 @@ impl Publisher {
         ending
     }
 
-    /// Reads batches and answers them. What is read next and what is answered do not wait for each other. Says how the stream is to
-    /// end, or fails where no answer can be written any more.
+    /// Reads batches and sends their acks; neither waits for the other. Returns how the QUIC stream is to end, or fails if no ack
+    /// can be written any more.
     async fn take_batches(
         &self,
         send: &mut SendStream,
@@ -203,7 +203,7 @@ impl Publisher {
             time::sleep(LEAVE_TIME).await;
         };
         let woken = self.mailbox.woken.notified();
-        // These are made once for the stream, not for each batch.
+        // These futures are made once for the QUIC stream, not for each batch.
         tokio::pin!(leaving, woken);
         loop {
             let incoming = {
@@ -222,7 +222,7 @@ impl Publisher {
                                 break Err(refused);
                             }
                         }
-                        // Nothing more to read at once: what was gathered goes out in one frame.
+                        // Nothing more can be read at once, so the gathered acks are sent in one frame.
                         () = answers.let_deliver(), if answers.are_gathered() => self.write(send, answers).await?,
                     }
                 }
@@ -232,7 +232,7 @@ impl Publisher {
                 Ok(Some(incoming)) => tokio::select! {
                     biased;
                     () = self.take(incoming, answers) => {}
-                    // This is polled only while the batch waits for room, so the shard has not taken it.
+                    // This is polled only while the batch waits for capacity, so the shard has not accepted it.
                     refused = grant.revoked() => return Ok(Err(refused)),
                 },
                 Ok(None) => return Ok(Ok(())),
@@ -245,10 +245,10 @@ impl Publisher {
         }
     }
 
-    /// Why the client has to open the stream again, if it has to. There it learns what has changed, and sends again what was not
-    /// answered.
+    /// Why the client has to open the publisher again, if it has to. It then learns what has changed, and sends its unacknowledged
+    /// batches again.
     fn what_has_changed(&self) -> Option<RequestError> {
-        // A batch that has begun to come is told itself that the life is over.
+        // If the incarnation has ended while a batch is arriving, that batch gets the refusal itself.
         if let Err(ended) = self.shard.check_served()
             && (ended == Ended::Lead || !self.begun.load(Relaxed))
         {
@@ -258,7 +258,7 @@ impl Publisher {
         is_other.then(|| RequestError::new(ErrorCode::StreamEnded, "the largest batch has changed"))
     }
 
-    /// Has the shard answer a batch, now or later.
+    /// Gives a batch to the shard, which acknowledges or refuses it, now or later.
     async fn take(&self, incoming: Incoming, answers: &mut Answers) {
         let sent = match incoming {
             Incoming::Batch {
@@ -286,8 +286,8 @@ impl Publisher {
         answers.expect(sent, &self.broker.metrics);
     }
 
-    /// Checks a batch and offers it to the shard until it is taken. Gives the records and bytes that are stored if its answer says
-    /// so.
+    /// Validates a batch and offers it to the shard until that has decided. Returns the records and bytes to count as stored if it
+    /// is acknowledged.
     async fn store(&self, bytes: BytesMut, out: &mut Vec<AckEntry>) -> (u32, usize) {
         let length = bytes.len();
         let mut batch = match self.check(bytes) {
@@ -333,7 +333,8 @@ impl Drop for Publisher {
     }
 }
 
-/// The largest batch for publishers of a stream: a record of the largest size fits, and so does its ring.
+/// The maximum batch size for publishers of a stream. It holds a record of the maximum size, unless the ring or the memory budget
+/// is smaller.
 fn max_batch_bytes(broker: &ClientContext, stream: &Stream) -> usize {
     let usual = USUAL_BATCH_BYTES.max(broker.max_record_bytes + HEADER_LEN + (64 << 10));
     let ring = stream.spec().ring_bytes.saturating_sub(BATCH_OVERHEAD);
@@ -343,7 +344,7 @@ fn max_batch_bytes(broker: &ClientContext, stream: &Stream) -> usize {
         .min(usize::try_from(ring.min(permit)).unwrap_or(usize::MAX))
 }
 
-/// What a publisher is told about a batch that cannot be taken.
+/// The refusal for an invalid batch.
 fn refusal(error: BatchError) -> Refusal {
     let detail = match error {
         BatchError::Record {

@@ -1,4 +1,4 @@
-//! Telling a client why a connection or a stream is not served, and other frames that the broker writes by themselves.
+//! Writes single control frames to a client, above all the error with which a QUIC stream is refused.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::{
     clients::{context::ClientContext, frames::FrameError},
 };
 
-/// How long a client has for the last words of a broker that stops.
+/// Timeout for a client to accept a frame after the broker has begun to stop.
 const FAREWELL: Duration = Duration::from_secs(1);
 
 impl From<FrameError> for RequestError {
@@ -35,8 +35,8 @@ pub(crate) fn encode(frame: &Frame) -> Bytes {
     bytes.freeze()
 }
 
-/// Writes a frame, and says whether QUIC has taken it. A client that leaves no room for it has until shortly after the broker
-/// has begun to stop; then the stream is reset.
+/// Writes a frame, and returns whether QUIC has accepted it. If the client's flow control still blocks it shortly after the broker
+/// has begun to stop, the QUIC stream is reset.
 pub(crate) async fn write_frame(broker: &ClientContext, send: &mut SendStream, frame: &Frame) -> bool {
     let too_late = async {
         broker.stopping.reached(Phase::Leaving).await;
@@ -52,7 +52,7 @@ pub(crate) async fn write_frame(broker: &ClientContext, send: &mut SendStream, f
     }
 }
 
-/// Ends a stream with an error frame, and lets the client send no more on it.
+/// Ends a QUIC stream with an error frame, and stops the client's half of it.
 pub(crate) async fn refuse(
     broker: &ClientContext,
     send: &mut SendStream,
@@ -61,7 +61,7 @@ pub(crate) async fn refuse(
 ) {
     let code = close_code(refused.refusal.code);
     tracing::debug!(code = %refused.refusal.code, refused.message, "a stream is refused");
-    // Where the client is gone, there is nobody to tell.
+    // If the client is gone, the write fails and there is nothing to finish.
     if write_frame(broker, send, &refused.frame()).await {
         send.finish();
     }

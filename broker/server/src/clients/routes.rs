@@ -1,4 +1,4 @@
-//! What a client is told unasked about where the shards of its streams are.
+//! Route updates: the unsolicited frames that tell a client which brokers lead the shards of its streams.
 
 mod placed;
 mod quorum;
@@ -33,7 +33,7 @@ impl RouteNews {
         }
     }
 
-    /// Waits for news. `None` if there will be none about the streams that were added so far. The future may be dropped.
+    /// Waits for updates. `None` if there will be none about the streams that were added so far. It is cancel safe.
     pub(super) async fn next(&mut self) -> Option<Vec<Frame>> {
         tokio::select! {
             Some(news) = self.places.next() => Some(news),

@@ -1,4 +1,4 @@
-//! Serves one subscription: asks its cursor what comes next, hands the bytes to QUIC as they are stored, and waits for more.
+//! Serves one subscription: polls its cursor, writes the batches to QUIC as they are stored, and waits for more.
 
 mod write;
 
@@ -40,17 +40,18 @@ use crate::{
 };
 use write::{MAX_HEADS_BYTES, Write};
 
-/// Most bytes of batches in one write. While QUIC has no room, the write holds them in addition to the subscription's window.
+/// Maximum bytes of batches in one write. While QUIC blocks the write, it holds them in addition to the subscription's window.
 const MAX_WRITE_BYTES: u64 = 256 << 10;
-/// Most bytes of batches in one write while memory is full.
+/// Maximum bytes of batches in one write while memory is full.
 const MAX_SHORT_WRITE_BYTES: u64 = 16 << 10;
-/// After this time, a write that waits for QUIC counts the batches in it that other writes may hold too. Each of them has to be looked
-/// up, and few writes wait for so long.
+/// After this time, a blocked write also counts the memory of the batches that it shares with other writes. That costs a lookup for
+/// each batch, and few writes wait for so long.
 const COUNTED_AFTER: Duration = Duration::from_millis(50);
-/// A subscription that makes publishers wait, by its policy or by what it holds, has to take so many bytes a second.
+/// Minimum throughput, in bytes a second, of a subscription that makes publishers wait, by its policy or by the memory that it
+/// holds.
 const BLOCK_FLOOR: u64 = 16 << 10;
 
-/// Serves a subscription until its stream ends.
+/// Serves a subscription until its QUIC stream ends.
 pub(crate) async fn serve(
     broker: Arc<ClientContext>,
     caller: Caller,
@@ -58,7 +59,7 @@ pub(crate) async fn serve(
     named: Option<Named>,
     (mut send, mut reader): (SendStream, FrameReader),
 ) {
-    // This comes first, so that a subscription without a place takes no name from another.
+    // This comes first, so that a subscription without a permit does not take a name away from another.
     let Some(_counted) = broker.subscriptions.enter() else {
         broker.limits.note_refusal(Limit::Subscriptions);
         let refused = RequestError::new(
@@ -84,7 +85,7 @@ pub(crate) async fn serve(
         Ok(()) => {
             send.finish();
         }
-        // Inside a frame another one would be read as a part of it. There is no room for one either.
+        // An error frame cannot follow: it would be read as a part of the unfinished frame, and flow control blocks it anyway.
         Err(refused) if is_mid_frame => {
             send.reset(close_code(refused.refusal.code));
         }
@@ -184,21 +185,21 @@ struct Subscription<'a> {
     /// Bytes that the client allows to be sent in all. `None` if only QUIC limits them.
     credit: Option<u64>,
     sent: u64,
-    /// A write is under way: the stream may stand in the middle of a frame.
+    /// A write is under way, so the QUIC stream may be in the middle of a frame.
     writing: bool,
     /// Kept for its allocation.
     deliveries: Vec<Delivery>,
 }
 
 impl Subscription<'_> {
-    /// Says what is in force, then serves.
+    /// Sends the response to the subscribe request, then delivers.
     async fn begin(
         &mut self,
         answer: &Frame,
         send: &mut SendStream,
         reader: &mut FrameReader,
     ) -> Result<(), RequestError> {
-        // Stays set where this is dropped.
+        // This stays set if the future is dropped.
         self.writing = true;
         let written = write_frame(self.broker, send, answer).await;
         self.writing = false;
@@ -219,7 +220,7 @@ impl Subscription<'_> {
             let frame = reader.control(MAX_REQUEST_BYTES);
             tokio::pin!(frame);
             let frame = loop {
-                // Made before looking, so that it also wakes for what comes between looking and waiting.
+                // Made before the poll, so that no wake-up between polling and waiting is missed.
                 let woken = if self.credit_left() == 0 {
                     // Without credit nothing can be sent, so a new batch need not wake this subscription. There may be thousands.
                     self.cursor.ended()
@@ -236,7 +237,7 @@ impl Subscription<'_> {
                 tokio::select! {
                     () = woken => {}
                     frame = &mut frame => break frame,
-                    // The last records and the news that the broker stops may come at the same time. The records go first.
+                    // The last records and the broker's shutdown may come at the same time. The records are sent first.
                     () = &mut draining, if !drains => drains = true,
                 }
             };
@@ -272,7 +273,7 @@ impl Subscription<'_> {
         } else {
             MAX_WRITE_BYTES
         };
-        // What stands before the batches uses up credit too. While there is any credit left, one frame may go beyond it.
+        // The frames' heads use up credit too. While there is any credit left, one frame may exceed it.
         let ring = credit.saturating_sub(MAX_HEADS_BYTES).clamp(1, most);
         let credit = ReadCredit { ring, log: credit };
         let source = self.cursor.poll(credit, &mut self.deliveries).await?;
@@ -305,12 +306,12 @@ impl Subscription<'_> {
             Line::Usual
         };
         let (own, shared) = (write.own_bytes, std::mem::take(&mut write.shared));
-        // Stays set where this is dropped.
+        // This stays set if the future is dropped.
         self.writing = true;
         let written = tokio::select! {
             biased;
             written = turns.write(send, &mut write.chunks, line, taken) => written,
-            // This is polled only if QUIC has no room at once.
+            // This is polled only if QUIC cannot take the write at once.
             () = self.hold(own, shared, source) => return Err(self.in_the_way()),
         };
         self.writing = false;
@@ -327,7 +328,7 @@ impl Subscription<'_> {
         Ok(())
     }
 
-    /// Counts what a write holds while QUIC has no room for it. Ends when others have waited for that memory for too long.
+    /// Counts the memory that a write holds while QUIC blocks it. Completes when others have waited for that memory for too long.
     async fn hold(&self, own_bytes: u64, shared: Batches, source: Source) {
         let (memory, reads) = (&self.broker.memory, &self.broker.subscription_context.disk_reads);
         let unsent = (source == Source::Log).then(|| reads.hold(own_bytes));
@@ -340,8 +341,8 @@ impl Subscription<'_> {
         while patience.watch(look).await == Watched::StandsAside {}
     }
 
-    /// Says that the subscription reads too slowly while memory is full. If its policy loses nothing, its user has to know that it was
-    /// too slow. The others go on by themselves and are told what they lost.
+    /// The error for a subscription that reads too slowly while memory is full. With the policy `block`, which loses nothing, its
+    /// user has to learn that it was too slow. Other subscriptions reopen by themselves and get a gap for what they lost.
     fn in_the_way(&self) -> RequestError {
         let code = match self.cursor.blocking() {
             Some(_) => ErrorCode::TooSlow,
@@ -350,7 +351,7 @@ impl Subscription<'_> {
         RequestError::new(code, "the subscription reads too slowly while memory is used up")
     }
 
-    /// Ends when the subscription has made publishers wait for too long, which only one of policy `block` does.
+    /// Completes when the subscription has blocked publishers for too long, which only the policy `block` can do.
     fn patience(&self) -> impl Future<Output = ()> + use<> {
         let (attached, taken) = (self.cursor.blocking().cloned(), Arc::clone(&self.taken));
         let mut patience = Patience::new(self.broker.block_timeout, BLOCK_FLOOR);

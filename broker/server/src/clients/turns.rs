@@ -1,17 +1,17 @@
-//! Whose turn it is to write on a connection.
+//! Write slots: fair scheduling of the writes that the QUIC streams of one connection make.
 //!
-//! A connection has a window: the bytes that it may have on the way to the client. While the window is full, QUIC lets every stream
-//! wait. As soon as a part of the window is free again, QUIC wakes all of these streams, the first ones take the free part, and the
-//! others wait again. With a thousand streams this waking took four times the processor time of everything else. So the streams wait
-//! for each other first, in the order in which they came, and only a few of them wait for QUIC.
+//! While a connection's send window is full, QUIC blocks every stream. As soon as a part of the window is free, QUIC wakes all of
+//! these streams, the first ones take the free part, and the others wait again. With a thousand streams, this thundering herd took
+//! four times the processor time of everything else. So a write first waits for a slot, in FIFO order, and only the few writes with
+//! a slot wait for QUIC.
 //!
-//! A write may also wait because its own stream has no room, which looks the same from here. A write that got no room for a whole
-//! turn therefore gives up its turn and goes on in a line of its own, where it holds up only writes like itself. If the client has
-//! promised room for the write, it can only lack room in the connection's window. Such a turn lasts longer, and there is one at a
-//! time, so that all streams get equal parts.
+//! A write may also be blocked by the flow control of its own stream, which looks the same from here. So a write that stays blocked
+//! for its whole time slice gives up its slot and moves to a separate queue, where it delays only other stalled writes. If the
+//! client has granted credit for the write, only the connection's window can block it. Such a write gets a longer time slice, and
+//! there is only one slot for them, so that all streams get equal shares.
 //!
-//! QUIC wakes the stream that has waited for the shortest time first, and the first one may take all the room. Two streams would take
-//! turns and get everything. So each stream that is woken decides by chance whether it lets the others go first.
+//! QUIC first wakes the stream that has waited for the shortest time, and that one may take the whole free window. Two streams
+//! would alternate and starve the others. So each woken stream decides at random whether it yields first.
 
 use std::{
     future::{Future, poll_fn},
@@ -24,32 +24,32 @@ use bytes::Bytes;
 use felix_quic::{SendStream, WriteError};
 use tokio::{sync::Semaphore, time};
 
-/// How many writes have their turn at once. With several, a stream without room of its own does not hold up all others.
+/// Number of slots for writes without credit. With several, one stream that is blocked by its own window does not delay all others.
 const AT_ONCE: usize = 4;
-/// How long a write keeps its turn while QUIC has no room for it.
+/// How long a write keeps its slot while QUIC blocks it.
 const TURN: Duration = Duration::from_millis(5);
-/// How long it does so if the client has promised room: longer than acknowledgements take on most paths.
+/// The same for a write with credit: longer than acknowledgements take on most paths.
 const SURE_TURN: Duration = Duration::from_millis(250);
 
-/// The turns of one connection.
+/// The write slots of one connection.
 #[derive(Debug)]
 pub(crate) struct Turns {
-    /// The turns of writes in [`Line::Sure`].
+    /// The slot for [`Line::Sure`].
     sure: Semaphore,
-    /// The turns of writes in [`Line::Usual`].
+    /// The slots for [`Line::Usual`].
     usual: Semaphore,
-    /// The turns of writes in [`Line::Late`].
+    /// The slots for [`Line::Late`].
     late: Semaphore,
 }
 
-/// Where a write waits for its turn.
+/// The queue in which a write waits for a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Line {
-    /// The client has promised room on the stream for the whole write.
+    /// The client has granted credit for the whole write.
     Sure,
-    /// The stream may have no room.
+    /// The stream's own flow control may block the write.
     Usual,
-    /// The write got no room during its first turn.
+    /// The write stayed blocked for its first time slice.
     Late,
 }
 
@@ -62,8 +62,8 @@ impl Turns {
         }
     }
 
-    /// Hands chunks to QUIC, and calls `taken` with the number of bytes each time that QUIC has taken some. If the future is
-    /// dropped before it is done, a part of a frame may have been written, so the stream has to be reset.
+    /// Writes chunks to QUIC, and calls `taken` with the number of bytes each time that QUIC has accepted some. If the future is
+    /// dropped before it is done, a part of a frame may have been written, so the QUIC stream has to be reset.
     pub(crate) async fn write(
         &self,
         send: &mut SendStream,
@@ -86,15 +86,15 @@ impl Turns {
     }
 }
 
-/// A write that waits for its turns.
+/// A write that needs a slot for each of its parts.
 struct QueuedWrite<'a> {
     turns: &'a Turns,
     line: Line,
 }
 
 impl QueuedWrite<'_> {
-    /// Waits for a turn, then for QUIC to take a part of the write. If the turn ends first, the write goes on waiting for QUIC without
-    /// one.
+    /// Waits for a slot, then for QUIC to accept a part of the write. If the time slice ends first, the write gives up the slot and
+    /// continues to wait for QUIC.
     async fn take<T>(&mut self, part: impl Future<Output = T>) -> T {
         let (turns, length) = match self.line {
             Line::Sure => (&self.turns.sure, SURE_TURN),
@@ -107,7 +107,7 @@ impl QueuedWrite<'_> {
         tokio::select! {
             biased;
             taken = &mut part => return taken,
-            // This is polled only if QUIC has no room, so other writes need no timer.
+            // This is polled only if QUIC blocks, so other writes need no timer.
             () = async { time::sleep(length).await } => {}
         }
         self.line = Line::Late;
@@ -116,8 +116,7 @@ impl QueuedWrite<'_> {
     }
 }
 
-/// Lets all other tasks that can run go first, half of the times that it is woken. This shuffles the order in which QUIC wakes the
-/// streams.
+/// Yields to all other runnable tasks, at random on half of its wake-ups. This shuffles the order in which QUIC wakes the streams.
 async fn in_any_order<T>(part: impl Future<Output = T>) -> T {
     let mut part = pin!(part);
     let mut may_step_back = false;
@@ -151,7 +150,7 @@ mod tests {
         let turns = Turns::new();
         let mut writes: Vec<_> = (0..AT_ONCE).map(|_| turns.queue(Line::Usual)).collect();
         for write in &mut writes {
-            // There is room only when the turn was given back.
+            // This write completes only after it has given up its slot.
             let all = turns.usual.acquire_many(AT_ONCE as u32);
             write.take(async { drop(all.await) }).await;
         }

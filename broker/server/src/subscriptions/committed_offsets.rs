@@ -1,4 +1,6 @@
-//! The names of whole streams. Shard 0 decides whether a name exists and who holds it; each shard keeps its own position.
+//! Named subscriptions across the shards of a stream: lists them with their committed offsets and lag, deletes them, and writes
+//! committed offsets to the logs. Shard 0 decides whether a name exists and who holds it; each shard keeps its own committed
+//! offset.
 
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
@@ -11,10 +13,10 @@ use crate::shards::{
     streams::{LiveStreams, MAX_SERIES, OTHERS, Stream},
 };
 
-/// For so long [`write_positions`] waits for logs that have no room yet.
+/// Timeout for logs that cannot accept a control batch yet.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The names that this broker's shards of a stream know, in their order.
+/// The named subscriptions that this broker's shards of a stream know, sorted by name.
 pub(crate) fn list(stream: &Stream) -> Vec<Subscription> {
     let mut reports = BTreeMap::new();
     for (shard, handle) in stream.shards() {
@@ -24,7 +26,7 @@ pub(crate) fn list(stream: &Stream) -> Vec<Subscription> {
                     name: name.to_string(),
                     ..Subscription::default()
                 });
-                // The offsets that a new life has skipped are no records.
+                // Offsets that an offset jump has skipped are no records.
                 let lag = lag.saturating_sub(start_of_offset_epoch(tail).0.saturating_sub(position.0));
                 report.lag += lag;
                 report.shards.push(ShardOffset {
@@ -38,7 +40,7 @@ pub(crate) fn list(stream: &Stream) -> Vec<Subscription> {
     reports.into_values().collect()
 }
 
-/// Fails while the list would lack names, because a log is not open.
+/// Like [`list`], but fails while the list would be incomplete because a log is not open.
 pub(crate) fn list_when_open(stream: &Stream) -> Result<Vec<Subscription>, NamesError> {
     for (_, shard) in stream.shards() {
         match shard.status().state {
@@ -50,7 +52,7 @@ pub(crate) fn list_when_open(stream: &Stream) -> Result<Vec<Subscription>, Names
     Ok(list(stream))
 }
 
-/// Makes one list of the lists of several brokers.
+/// Merges the lists of several brokers.
 pub(crate) fn merge(mut reports: Vec<Subscription>) -> Vec<Subscription> {
     reports.sort_by(|one, other| one.name.cmp(&other.name));
     reports.dedup_by(|part, whole| {
@@ -65,7 +67,7 @@ pub(crate) fn merge(mut reports: Vec<Subscription>) -> Vec<Subscription> {
     reports
 }
 
-/// One series of the metric of lags.
+/// One time series of the lag metric.
 #[derive(Debug)]
 pub(crate) struct Lag {
     pub(crate) stream: String,
@@ -73,7 +75,7 @@ pub(crate) struct Lag {
     pub(crate) records: u64,
 }
 
-/// The largest lags of these streams, and all others together.
+/// The lags of the named subscriptions that lag most, and one sum for all others.
 pub(crate) fn lags(streams: &LiveStreams) -> Vec<Lag> {
     let (mut lags, mut others) = (Vec::new(), None);
     for stream in streams.durable() {
@@ -95,9 +97,11 @@ pub(crate) fn lags(streams: &LiveStreams) -> Vec<Lag> {
     lags
 }
 
-/// Deletes a name from this broker's shards, and says whether any had it. Shard 0 comes first: what a crash then leaves in others
-/// counts for no later subscription. A name that is created again meanwhile stays, so only one that a generation `up_to` this one has
-/// created is deleted. The owner of shard 0 returns that bound for the other brokers.
+/// Deletes a named subscription from this broker's shards. Shard 0 comes first, so that what a crash then leaves in other shards is
+/// ignored by later subscribers.
+///
+/// A name that is created again meanwhile has to stay, so it is deleted only if the generation that created it is at most `up_to`.
+/// Returns whether any shard had it, and that bound, which the leader of shard 0 determines for the other brokers.
 pub(crate) async fn delete(
     stream: &Stream,
     name: &SubscriptionName,
@@ -108,7 +112,7 @@ pub(crate) async fn delete(
     for (number, shard) in stream.shards() {
         shard.check_log()?;
         let (claim, tail) = shard.with_names(|names, tail| (names.claim(name), tail));
-        // It may have stepped down meanwhile.
+        // The replica may have stepped down meanwhile.
         shard.check_log()?;
         if number == 0 {
             up_to = claim.map_or(tail.0, |claim| claim.generation.0);
@@ -125,14 +129,15 @@ pub(crate) async fn delete(
     Ok((!known.is_empty(), up_to))
 }
 
-/// Gives every log the positions that it needs, in at most one control batch. What a log does not take stays due for the next call.
+/// Appends to each log the committed offsets that are due, in at most one control batch. What a log does not accept stays due for
+/// the next call.
 pub(crate) async fn write_positions(streams: &LiveStreams, now: Nanos) {
     let streams = streams.durable();
     let shards = streams
         .iter()
         .flat_map(|stream| stream.shards())
         .map(|(_, shard)| shard);
-    // All are asked before any is waited for, so that they make room at the same time.
+    // All logs are tried before any is waited for, so that they make space at the same time.
     let waiting: Vec<_> = shards
         .filter(|shard| matches!(shard.try_write_positions(now), Ok(false)))
         .collect();

@@ -1,4 +1,4 @@
-//! Where a subscription of a durable stream stands. It reads the ring while that has its next batch, and the log otherwise.
+//! The cursor of a durable or quorum stream. It reads the ring while that has its next batch, and the log otherwise.
 
 use std::{io, sync::Arc};
 
@@ -17,7 +17,7 @@ pub(super) struct LogCursor<'a> {
     shard: &'a ShardHandle,
     reader: Reader,
     next: Offset,
-    /// A gap for a former life of the stream that is yet to be told.
+    /// A gap for a former incarnation of the stream that has not been delivered yet.
     opening_gap: Option<Gap>,
 }
 
@@ -39,11 +39,11 @@ impl<'a> LogCursor<'a> {
             LogStart::Time(time) => {
                 let mut reader = reader.clone();
                 let found = context.disk_reads.search(move || reader.find_time(time)).await;
-                // The log of a copy may have more than is committed.
+                // A replica's log may have more than Raft has committed.
                 (found.map_err(unreadable)?.min(shard.tail()), None)
             }
         };
-        // Only a shard that is still served has named the right start.
+        // The start is valid only if this broker still serves the shard.
         shard.check_served()?;
         Ok(Self {
             context,
@@ -54,7 +54,7 @@ impl<'a> LogCursor<'a> {
         })
     }
 
-    /// The first offset that has not been handed out.
+    /// The first offset that has not been returned by a poll.
     pub(super) const fn next(&self) -> Offset {
         self.next
     }
@@ -79,7 +79,7 @@ impl<'a> LogCursor<'a> {
     }
 
     async fn read_log(&mut self, credit: u64, out: &mut Vec<Delivery>) -> Result<(), RequestError> {
-        // Damage in one copy is no gap. Its repair wakes the shard's readers.
+        // Damage in one replica is no gap, because it is repaired from the others. The repair wakes the shard's readers.
         let copy = self.shard.disk_log().filter(|log| log.is_replicated());
         if copy.is_some_and(|log| log.awaits_repair_from(self.next) == Some(self.next)) {
             return Ok(());

@@ -1,5 +1,6 @@
-//! Brings back the names that shard 0 has lost with volumes or by damage. The positions in the other shards count only under
-//! the generation that has created the name, so shard 0 asks them for it. Its own position is 0, where a gap is told.
+//! Recovers the named subscriptions that shard 0 has lost with a volume or by damage. The committed offsets in the other shards are
+//! valid only under the generation that created the name, so shard 0 asks those shards for that generation. Its own committed
+//! offset restarts at 0, where the subscriber gets a gap.
 
 use std::collections::BTreeMap;
 
@@ -19,13 +20,13 @@ use crate::{
     subscriptions::context::SubscriptionContext,
 };
 
-/// The claim of a name of which no trace is left. No generation is lower.
+/// The claim for a name about which no shard knows anything. No generation is lower.
 const UNTRACED: Claim = Claim {
     created: Generation(1),
     generation: Generation(1),
 };
 
-/// What one shard knows of a name.
+/// What one shard knows about a name. This is part of the protocol between brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Trace {
     Held {
@@ -33,7 +34,7 @@ pub(crate) enum Trace {
         generation: u64,
     },
     Absent,
-    /// The shard does not have it, but has lost something too.
+    /// The shard does not have the name, but has lost data too.
     Unknown,
 }
 
@@ -62,7 +63,7 @@ fn lost_below(
     }
 }
 
-/// The same if the shard does not know the sender of a commit, and otherwise 0.
+/// [`lost_below`] if the shard does not know the subscriber that sent this offset commit, and otherwise 0.
 pub(super) fn forgotten_below(
     broker: &SubscriptionContext,
     stream: &Stream,
@@ -79,7 +80,7 @@ pub(super) fn forgotten_below(
     }
 }
 
-/// Gives shard 0 a name back that it may have lost, before a subscription of `generation` uses it.
+/// Restores a name that shard 0 may have lost, before a subscriber of `generation` uses it.
 pub(super) async fn restore(
     broker: &SubscriptionContext,
     stream: &Stream,
@@ -88,7 +89,7 @@ pub(super) async fn restore(
     generation: Generation,
 ) -> Result<(), RequestError> {
     let start = lost_below(broker, stream, (ShardId(0), first));
-    // Generations are offsets of shard 0, so this one was not given by a lost log.
+    // Generations are offsets of shard 0, so this one was not issued by the lost part of its log.
     if generation.0 >= start.0 {
         return Ok(());
     }
@@ -109,7 +110,7 @@ pub(super) async fn restore(
     }
 }
 
-/// The claim that a name had before shard 0 began anew at `start`; `None` if the name is known to be new.
+/// The claim that a name had before shard 0 restarted its log at `start`; `None` if the name is known to be new.
 fn former_claim(traces: &[Trace], start: Offset) -> Option<Claim> {
     let claims = traces.iter().filter_map(|trace| match *trace {
         Trace::Held { created, generation } => Some(Claim {
@@ -121,11 +122,11 @@ fn former_claim(traces: &[Trace], start: Offset) -> Option<Claim> {
     let Some(newest) = claims.max_by_key(|claim| claim.generation) else {
         return (!traces.contains(&Trace::Absent)).then_some(UNTRACED);
     };
-    // What shard 0 has given since, and knows no more, was deleted.
+    // If shard 0 has issued the generation since then and no longer knows the name, the name was deleted.
     (newest.generation.0 < start.0).then_some(newest)
 }
 
-/// Asks every shard, wherever it is.
+/// Collects what each shard of the stream knows about a name, from all brokers.
 async fn gather(
     broker: &SubscriptionContext,
     stream: &Stream,
@@ -155,7 +156,7 @@ async fn gather(
     Ok(all.into_values().collect())
 }
 
-/// What this broker's shards know of a name, by their numbers. It answers [`Request::Traces`].
+/// What this broker's shards know about a name, by shard number. This is the response to [`Request::Traces`].
 pub(crate) fn traces(
     broker: &SubscriptionContext,
     (stream, incarnation): (&str, &str),
@@ -184,7 +185,7 @@ pub(crate) fn traces(
         .shards()
         .into_iter()
         .filter(|(_, shard)| !matches!(shard.status().state, ShardState::Opening | ShardState::Unreadable));
-    // A copy that has stepped down meanwhile has shown no names.
+    // A replica that has stepped down meanwhile has an empty table, so its result is left out.
     recovered
         .filter_map(|(number, shard)| Some((number, trace(number, &shard))).filter(|_| !shard.has_ended()))
         .collect()

@@ -1,4 +1,7 @@
-//! What a named subscription asks of the broker beyond records: to hold its name, and to commit.
+//! Opens a named subscription in one shard: claims its name, and finds its committed offset.
+//!
+//! Only one subscriber holds a name at a time. Shard 0 decides which, by issuing a *generation*, a fencing token. The subscriber
+//! shows that generation to the other shards, which confirm it with shard 0.
 
 use felix_core::{Claim, NameRefusal};
 use felix_wire::{ErrorCode, Generation, Incarnation, Offset, ShardId, Start, Subscribe, SubscriptionName};
@@ -17,7 +20,7 @@ use crate::{
     subscriptions::context::SubscriptionContext,
 };
 
-/// The name of a subscription on one shard; see [`SubscribeNamed`](felix_wire::SubscribeNamed).
+/// The name and generation with which a subscriber opens one shard; see [`SubscribeNamed`](felix_wire::SubscribeNamed).
 pub(crate) struct Named {
     pub(crate) name: SubscriptionName,
     pub(crate) generation: Generation,
@@ -25,7 +28,7 @@ pub(crate) struct Named {
 }
 
 impl Named {
-    /// Takes the name in a shard, and returns the subscription's cursor once no crash can take that back.
+    /// Claims the name in a shard, and returns the subscription's cursor once the claim is synced.
     pub(super) async fn begin<'a>(
         &mut self,
         broker: &'a SubscriptionContext,
@@ -40,9 +43,10 @@ impl Named {
             name_recovery::restore(broker, stream, shard, name, self.generation).await?;
         }
         let held = shard.with_names(|names, _| names.claim(name));
-        // A position may lie behind a control batch that is not safe yet.
+        // A committed offset may lie behind a control batch that is not synced yet.
         let position = |claim| shard.with_names(|names, tail| Some(names.position(name, claim)?.min(tail)));
-        // This shard does not know where an older name began: it was away at that time, or has lost the position. So nothing is skipped.
+        // If the name is older than this subscriber and the shard has no committed offset, the shard was unavailable when the name
+        // was created, or has lost the offset. It then starts at 0, so that nothing is skipped.
         let is_old = granted.is_some_and(|claim| claim.created != claim.generation);
         let oldest = is_old.then_some(Offset::ZERO);
         let mut request = request.clone();
@@ -51,10 +55,10 @@ impl Named {
         {
             request.start = Start::Offset(position);
         }
-        // A request that is refused here has not ended the name's holder.
+        // The start is validated before the claim, so that a refused request does not supersede the name's holder.
         let cursor = LogCursor::begin(broker, shard, log, &request).await?;
         let start = cursor.next().min(self.committed.unwrap_or(Offset(u64::MAX)));
-        // One that comes back writes nothing, so it can go on reading a log that has failed.
+        // A subscriber that reconnects writes nothing, so it can continue to read a log that has failed.
         let claim = match granted {
             Some(claim) if self.committed.is_some() && held == granted => claim,
             Some(_) | None => shard.claim_name(name, granted, start, broker.clock.now()).await?,
@@ -69,7 +73,7 @@ impl Named {
         LogCursor::begin(broker, shard, log, &request).await
     }
 
-    /// The claim that shard 0 has given to this subscription; `None` if it asks for one.
+    /// The claim that shard 0 has issued to this subscriber; `None` if the subscriber asks for a new one.
     async fn granted(
         &self,
         broker: &SubscriptionContext,
@@ -89,7 +93,7 @@ impl Named {
         Ok(None)
     }
 
-    /// Asks shard 0, wherever it is, whether this generation holds the name.
+    /// Asks shard 0, on whichever broker, whether this generation holds the name.
     async fn claim(
         &self,
         broker: &SubscriptionContext,
@@ -101,7 +105,7 @@ impl Named {
         let Some(cluster) = broker.cluster.as_ref().filter(|_| is_elsewhere) else {
             return claim_in_first_shard(broker, stream, &self.name, generation).await;
         };
-        // One that holds the name here can go on while shard 0 is away. A newer one will take this shard too.
+        // A subscriber that holds the name here can continue while shard 0 is unavailable. A newer one will claim this shard too.
         if let Ok(claim) = find_shard(stream, request.shard)?.held_by(&self.name, generation) {
             return Ok(claim);
         }
@@ -149,7 +153,7 @@ async fn claim_in_first_shard(
     confirmed(&first, first.held_by(name, generation)).await
 }
 
-/// Answers [`Request::Claim`].
+/// The response to [`Request::Claim`]: the generation that created the name, if `generation` holds it.
 pub(crate) async fn creator_for_peer(
     broker: &SubscriptionContext,
     (stream, incarnation): (&str, &str),
@@ -172,7 +176,7 @@ pub(crate) async fn creator_for_peer(
     )
 }
 
-/// Ends when a subscription has lost its name, so never if it has none.
+/// Completes when a subscriber has lost its name, so never if it has none.
 pub(crate) async fn lost(named: Option<&Named>, shard: &ShardHandle) -> RequestError {
     let Some(named) = named else {
         return std::future::pending().await;

@@ -1,27 +1,26 @@
-//! Signs of life: which connections to ask for one while others want their places, and which to give up. Pure; time is
-//! counted in looks.
+//! Finds dead clients while connections are scarce: decides when to probe a silent client, and when to close its connection. It has
+//! no IO and no clock; time is counted in calls of [`Liveness::poll`].
 
-/// Looks at which nothing new has come, after which a client is asked.
+/// Number of polls without a new datagram after which a client is probed.
 const SILENT: u32 = 2;
-/// Looks after the question, at none of which anything had come, that make a client lost. It comes back by itself if it was only
-/// held up.
+/// Number of silent polls after a probe at which a client counts as dead. If it was only delayed, it reconnects by itself.
 const UNANSWERED: u32 = 6;
-/// The same for a client that has subscriptions and would miss records: as long as a `block` subscriber may read nothing.
+/// The same for a client with subscriptions, which would miss records. It is as long as a `block` subscriber may stall.
 const UNANSWERED_BY_SUBSCRIBER: u32 = 40;
-/// Looks for which a client that has answered is not asked again: all quiet ones cost as much as they did one question each.
+/// Number of polls during which a client is not probed again after it has responded. This limits the cost of idle clients.
 const SPARED: u32 = 20;
-/// Looks that find out about every client that was there at the first.
+/// Number of polls that is enough to decide about every client that was connected at the first one.
 pub(crate) const ROUND: u32 = 1 + SILENT + UNANSWERED_BY_SUBSCRIBER;
 
-/// What is known of one client.
+/// The liveness of one client.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Signs {
-    /// Datagrams that had come from it at the last look.
+    /// Number of datagrams that had arrived from it at the last poll.
     datagrams: u64,
-    /// Looks in a row at which none had come, since the question if there was one.
+    /// Consecutive polls without a new datagram, counted from the probe if there was one.
     silent: u32,
     asked: bool,
-    /// Looks for which it is not asked.
+    /// Remaining polls during which it is not probed.
     spared: u32,
 }
 
@@ -29,14 +28,14 @@ pub(super) struct Signs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Next {
     Nothing,
-    /// Send something that it has to answer.
+    /// Send something that it has to acknowledge.
     Ask,
-    /// It is gone.
+    /// It is dead: close its connection.
     GiveUp,
 }
 
 impl Signs {
-    /// Takes how many datagrams have come so far, and whether the client has subscriptions.
+    /// Decides from the number of datagrams that have arrived so far, and from whether the client has subscriptions.
     pub(super) const fn look(&mut self, datagrams: u64, subscribes: bool) -> Next {
         self.spared = self.spared.saturating_sub(1);
         if datagrams != self.datagrams {
@@ -68,8 +67,8 @@ impl Signs {
 mod tests {
     use super::*;
 
-    /// How often a client is asked over so many looks, and whether it is given up. What has come at a look follows from how often
-    /// it was asked before.
+    /// Returns how often a client is probed in `polls` polls, and whether it is closed. `received` gives the number of its
+    /// datagrams from the number of the poll and of the probes so far.
     fn over(looks: u32, subscribes: bool, come: impl Fn(u32, u32) -> u64) -> (u32, bool) {
         let (mut signs, mut asked) = (Signs::default(), 0);
         for look in 0..looks {

@@ -1,26 +1,26 @@
-//! How large the windows of connections are: those that use one share it evenly. Pure.
+//! Computes the QUIC flow control windows of connections. The connections that use a window share its memory evenly. It has no IO.
 
 use std::ops::RangeInclusive;
 
 use crate::net::windows::{FIRST_WINDOW, STREAM_WINDOW};
 
-/// What a publisher that is not read adds to its connection's window. QUIC tells the client of room only when an eighth of the
-/// whole window is free: without a part more for that, one could keep all room from the others.
+/// Bytes that a parked publisher adds to its connection's receive window. QUIC grants the client more credit only when an eighth of
+/// the whole window is free. Without an extra part for that, one publisher could block all others.
 pub(super) const PARKED_WINDOW: u64 = (STREAM_WINDOW as u64).div_ceil(7) * 8;
-/// Windows in use, in bytes: a fast path gains nothing beyond.
+/// The range of an active connection's window, in bytes. Even a fast path gains nothing from more.
 const RANGE: RangeInclusive<u64> = FIRST_WINDOW as u64..=8 << 20;
 
-/// A share of memory for windows, and how many connections use one.
+/// A share of memory for windows, and how many connections are active, that is, use their window.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Windows {
     share: u64,
     active: usize,
-    /// Into how many parts the share is divided: a power of two, as many as use one at least.
+    /// Into how many parts the share is divided: a power of two, at least the number of active connections.
     parts: usize,
 }
 
 impl Windows {
-    /// What is left of a share when each of `connections` at most has its first window.
+    /// Subtracts the initial windows of the maximum number of `connections` from the share.
     pub(super) const fn new(share: u64, connections: usize) -> Self {
         let first = connections as u64 * FIRST_WINDOW as u64;
         Self {
@@ -30,8 +30,8 @@ impl Windows {
         }
     }
 
-    /// A connection begins or ceases to use its window. Whether the windows of all change: seldom, because parts become larger
-    /// only when a quarter of them is in use.
+    /// A connection becomes active (`more`) or idle. Returns whether the windows of all change. That is rare, because the parts
+    /// grow only when at most a quarter of them is in use.
     pub(super) fn change(&mut self, more: bool) -> bool {
         let before = self.of(true);
         self.active = if more {
@@ -47,7 +47,7 @@ impl Windows {
         self.of(true) != before
     }
 
-    /// The window of a connection that uses it, or does not.
+    /// The window of an active or an idle connection.
     pub(super) fn of(&self, active: bool) -> u64 {
         let part = self.share / self.parts as u64;
         if active {
@@ -57,23 +57,23 @@ impl Windows {
         }
     }
 
-    /// What all windows add up to, with `connections` in all.
+    /// The sum of all windows, if there are `connections` in all.
     pub(super) fn promised(&self, connections: usize) -> u64 {
         let idle = connections.saturating_sub(self.active) as u64;
         self.active as u64 * self.of(true) + idle * self.of(false)
     }
 }
 
-/// The receive window of one connection as QUIC knows it.
+/// The receive window of one connection, as it is set in QUIC.
 ///
-/// What QUIC has allowed a client to send it does not take back: a window that shrinks leaves a debt, which is paid by what
-/// is read. But when the window grows, QUIC allows the whole difference, debt or not, and a client whose window shrinks and
-/// grows in turn might have ever more unread. So QUIC is told a larger window only as far as the debt leaves room in it.
+/// QUIC never takes back credit that it has granted. So a window that shrinks leaves a *debt*, which later reads pay off. But when
+/// the window grows, QUIC grants the whole difference, whatever the debt. A client whose window shrinks and grows repeatedly could
+/// so get ever more unread bytes. Therefore the window in QUIC grows only as far as the debt allows.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReceiveWindow {
     told: u64,
-    /// As QUIC has it, or more, because what QUIC throws away unread pays only there; less at most by what was being read
-    /// when the window shrank.
+    /// At least QUIC's own debt, because data that QUIC discards unread reduces only that one. It can be lower only by the bytes
+    /// that were being read when the window shrank.
     debt: u64,
 }
 
@@ -85,8 +85,8 @@ impl ReceiveWindow {
         }
     }
 
-    /// Brings the window as near to the wanted one as it may be, now that so many bytes more were read. Gives what QUIC is to
-    /// be told, if that changes.
+    /// Moves the window as close to `wanted` as the debt allows, after `read` more bytes were read. Returns the window to set in
+    /// QUIC, if it changes.
     pub(super) fn change(&mut self, wanted: u64, read: u64) -> Option<u64> {
         let before = self.told;
         self.debt = self.debt.saturating_sub(read);
@@ -99,7 +99,7 @@ impl ReceiveWindow {
         (self.told != before).then_some(self.told)
     }
 
-    /// The window, which is about to be a byte larger for a moment. The client keeps the right to that byte.
+    /// Returns the window before a probe enlarges it by one byte for a moment. The client keeps the credit for that byte.
     pub(super) const fn lend_a_byte(&mut self) -> u64 {
         self.debt += 1;
         self.told
@@ -111,7 +111,7 @@ impl ReceiveWindow {
     }
 }
 
-/// Memory for what publishers that are not read may have sent.
+/// Permits for parked publishers, each worth [`PARKED_WINDOW`] bytes of receive memory.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Parking {
     places: u64,
@@ -126,7 +126,7 @@ impl Parking {
         }
     }
 
-    /// Takes a place, if there is one.
+    /// Takes a permit, if one is left.
     pub(super) const fn enter(&mut self) -> bool {
         let free = self.taken < self.places;
         self.taken += free as u64;
@@ -162,7 +162,7 @@ mod tests {
         assert_eq!(windows.of(true), 8 << 20);
     }
 
-    /// QUIC's side of a receive window: what a client may have unread.
+    /// A model of a receive window in QUIC. `allowed` is what the client may have unread.
     struct Quic {
         window: u64,
         debt: u64,
@@ -186,7 +186,7 @@ mod tests {
             self.window = window;
         }
 
-        /// The client sends so many bytes, and they are read.
+        /// The client sends this many bytes, and they are read.
         fn read(&mut self, bytes: u64) {
             let paid = bytes.min(self.debt);
             self.debt -= paid;
@@ -216,14 +216,14 @@ mod tests {
             }
         }
         quic.tell(window.change(LARGE, 0));
-        // While it is read, the client may send as much as before, and in the end by the window alone.
+        // While the debt is paid off, the client may send as much as before. In the end only the window counts.
         while window.debt() > 0 {
             quic.read(64 << 10);
             quic.tell(window.change(LARGE, 64 << 10));
             assert_eq!(quic.allowed, LARGE);
         }
         assert_eq!((quic.window, quic.debt), (LARGE, 0));
-        // A smaller one holds once the difference was read.
+        // A smaller window takes effect once the difference was read.
         quic.tell(window.change(SMALL, 0));
         quic.read(LARGE);
         quic.tell(window.change(SMALL, LARGE));

@@ -1,5 +1,5 @@
-//! The connections over which one client is passed on, one for each owner. To the owner such a connection is the client itself, with
-//! its address, features and token. So the owner checks the rights, and a slow client holds up no other.
+//! Relays: the connections over which one client is forwarded, one for each leader. To the leader, a relay is the client itself,
+//! with its address, features and token. So the leader checks the rights, and a slow client delays no other.
 
 use std::{
     collections::HashMap,
@@ -27,17 +27,17 @@ use crate::{
     peers::protocol::{self, Opening, REQUEST_TIMEOUT, read_exactly},
 };
 
-/// What a connection takes beside its windows.
+/// Bytes that a relay's connection takes in addition to its windows.
 const CONNECTION_BYTES: usize = 48 << 10;
 const MIN_WINDOW: usize = 32 << 10;
 const MAX_WINDOW: usize = 4 << 20;
-/// A relay is closed when it was not used for so long.
+/// Idle timeout of a relay.
 const LINGER: Duration = Duration::from_secs(2);
-/// It is closed so soon while memory is short.
+/// Idle timeout of a relay while memory is short.
 const SHORT_LINGER: Duration = Duration::from_millis(200);
 const MEMORY_TRIES: usize = 10;
 
-/// It is locked while its relay is made.
+/// The relay to one leader. It is locked while the relay connects.
 type Slot = Arc<Mutex<Weak<Relay>>>;
 
 /// The relays of one client.
@@ -52,7 +52,7 @@ pub(crate) struct Relays {
 
 pub(super) struct Relay {
     connection: Connection,
-    /// The process of the owner that it leads to.
+    /// The boot id of the leader's process that it is connected to.
     run: u64,
     control: Mutex<(SendStream, RecvStream)>,
     was_used: AtomicBool,
@@ -77,7 +77,7 @@ impl Relays {
         }
     }
 
-    /// Opens a stream to the owner of `what`, and sends its first frame.
+    /// Opens a QUIC stream to the leader, and sends its first frame. `what` names the shard in errors.
     pub(super) async fn open(
         &self,
         owner: u64,
@@ -88,7 +88,8 @@ impl Relays {
         let opened = time::timeout(REQUEST_TIMEOUT, relay.connection.open_bi()).await;
         let opened = opened.map_err(|_| takes_no_stream(what))?;
         let (mut send, recv) = opened.map_err(|_| self.cluster.unreachable_error(owner, what))?;
-        // The frame is written to its end even if the caller gives up, since half of one would make the owner close the relay.
+        // The frame is written to its end even if the caller is cancelled, because half a frame would make the leader close the
+        // relay.
         let writing = tokio::spawn(async move { send.write_chunk(first).await.ok().map(|()| send) });
         let send = writing
             .await
@@ -98,8 +99,8 @@ impl Relays {
         Ok((relay, send, recv))
     }
 
-    /// Passes on a request of the control stream whose answer is only yes or an error. An owner that `is_elected` is not waited for
-    /// once it is silent.
+    /// Forwards a request of the control stream whose response is only success or an error. If the leader `is_elected`, the request
+    /// fails as soon as that broker misses its heartbeats.
     pub(crate) async fn ask(
         &self,
         (owner, is_elected): (u64, bool),
@@ -123,7 +124,8 @@ impl Relays {
         }
     }
 
-    /// Gives all owners the client's new token. One that does not take it must not go on with the old one.
+    /// Sends the client's new token to all leaders. A relay whose leader does not accept it is closed, so that it does not continue
+    /// with the old one.
     pub(crate) async fn renew(&self, renewal: RenewToken) {
         let slots: Vec<Slot> = self
             .slots
@@ -184,7 +186,7 @@ impl Relays {
             .ok_or_else(|| self.cluster.unreachable_error(owner, what))?
     }
 
-    /// `None` if the owner does not answer.
+    /// Connects a new relay. `None` if the leader does not respond.
     async fn connect(&self, owner: u64, run: u64, link: &Connection) -> Option<Result<Relay, RequestError>> {
         let Some((memory, window)) = reserve(&self.memory).await else {
             let message = "the broker has no memory to pass on another client; let clients reach all brokers, or raise memory_budget";
@@ -228,7 +230,8 @@ pub(super) fn takes_no_stream(what: &str) -> RequestError {
     )
 }
 
-/// Takes the memory for a relay, and returns its window too. Clients that go to their owners soon give theirs back.
+/// Reserves the memory for a relay, and also returns the size of its window. It retries, because clients that connect to their
+/// leaders directly soon free their relays.
 async fn reserve(share: &Limiter) -> Option<(Permit, usize)> {
     for _ in 0..MEMORY_TRIES {
         // The first clients get large windows, and half of the memory is left for many with small ones.
@@ -242,7 +245,8 @@ async fn reserve(share: &Limiter) -> Option<(Permit, usize)> {
 }
 
 impl Relay {
-    /// `None` if no answer comes. The relay is closed then, since a late answer would be taken for the next.
+    /// Sends a request. `None` if no response comes. The relay is then closed, because a late response would be mistaken for the
+    /// next one.
     async fn ask(&self, request: &Frame) -> Option<Result<(), RequestError>> {
         match time::timeout(REQUEST_TIMEOUT, self.exchange(request)).await {
             Ok(Ok(Frame::Error(error))) => Some(Err(RequestError::new(error.code, error.message))),
@@ -273,13 +277,13 @@ impl Relay {
         }
     }
 
-    /// Why the owner has closed the connection, if that concerns the client.
+    /// Why the leader has closed the connection, if that concerns the client.
     fn refusal(&self) -> Option<RequestError> {
         let ConnectionError::ApplicationClosed(close) = self.connection.close_reason()? else {
             return None;
         };
         let code = ErrorCode::from_wire(u16::try_from(close.error_code.into_inner()).ok()?);
-        // On a stream that code would be final, while the client only needs its next token.
+        // On a QUIC stream the client would take that code as final, although it only needs its next token.
         let code = if code == ErrorCode::Unauthenticated {
             ErrorCode::TokenNotYetValid
         } else {
@@ -289,7 +293,7 @@ impl Relay {
             .then(|| RequestError::new(code, String::from_utf8_lossy(&close.reason)))
     }
 
-    /// Keeps the relay between two uses, and ends it with the client's connection.
+    /// Keeps the relay open between two uses until its idle timeout, and closes it with the client's connection.
     async fn linger(self: Arc<Self>, client: Connection, share: Limiter) {
         let pause = || {
             if share.count() < share.limit() / 2 {

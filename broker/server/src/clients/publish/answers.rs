@@ -1,4 +1,5 @@
-//! The answers to one publisher: which batch each is for, what the metrics say of it, and how they go out.
+//! The acks of one publisher: matches them with their batches, counts them in the metrics, and writes them to the client. Here
+//! "acks" includes refusals.
 
 use std::{
     collections::VecDeque,
@@ -30,33 +31,33 @@ use crate::{
     shards::shard::Ended,
 };
 
-/// Bytes below which a delivery leaves before its acks, about a packet.
+/// If the batches have fewer bytes than this, about a packet, their deliveries are sent before their acks.
 const DELIVERED_FIRST: usize = 2 << 10;
-/// Answers that are gathered while batches keep coming, half of what a publisher may have open.
+/// Maximum number of acks that are gathered while batches keep coming: half of what a publisher may have unacknowledged.
 const ACKS_GATHERED: usize = MAX_ACKS_PER_FRAME / 2;
-/// How long a stream that is to end waits for the log.
+/// Timeout for the log's last syncs when a publisher ends.
 const LOG_TIMEOUT: Duration = BATCH_TIMEOUT;
 
-/// A batch that the shard was given to answer.
+/// A batch that was given to the shard and waits for its ack.
 #[derive(Debug, Default)]
 pub(super) struct Sent {
-    /// When its last byte was read. `None` for one that was read over.
+    /// When its last byte was read. `None` for a batch that was skipped.
     pub(super) read_at: Option<u64>,
     /// What it adds to the shard if it is stored.
     pub(super) records: u32,
     pub(super) bytes: usize,
 }
 
-/// The answers to a publisher, from the shard to the client.
+/// A publisher's acks on their way from the shard to the client.
 #[derive(Debug)]
 pub(super) struct Answers {
-    /// Batches that the shard has not answered yet, oldest first. The shard answers in this order.
+    /// Batches that the shard has not acknowledged yet, oldest first. The acks come in this order.
     expected: VecDeque<Sent>,
-    /// Answers that go out together as soon as nothing more can be read at once.
+    /// Acks that are sent together as soon as nothing more can be read at once.
     pub(super) gathered: Vec<AckEntry>,
     /// How many of these have been matched with their batches.
     matched: usize,
-    /// When the oldest of the batches was read whose answers are gathered.
+    /// When the oldest batch with a gathered ack was read.
     oldest_read_at: Option<u64>,
     /// Bytes that these batches have added to the shard.
     stored: usize,
@@ -73,7 +74,7 @@ impl Answers {
         }
     }
 
-    /// Whether a further batch may be read. A client that keeps to the protocol never has more than these open.
+    /// Whether another batch may be read. A client that follows the protocol never has more batches unacknowledged.
     pub(super) fn may_be_more(&self) -> bool {
         self.gathered.len() < ACKS_GATHERED && self.expected.len() < MAX_UNACKED_BATCHES
     }
@@ -82,13 +83,13 @@ impl Answers {
         !self.gathered.is_empty()
     }
 
-    /// The shard answers a further batch, or has done so already.
+    /// Registers a batch whose ack will come, or has come already.
     pub(super) fn expect(&mut self, sent: Sent, metrics: &Metrics) {
         self.expected.push_back(sent);
         self.count(metrics);
     }
 
-    /// Counts the batches whose answers have come.
+    /// Matches new acks with their batches, and counts them in the metrics.
     fn count(&mut self, metrics: &Metrics) {
         let new = self.gathered.iter().skip(self.matched);
         for (answer, sent) in new.zip(std::iter::from_fn(|| self.expected.pop_front())) {
@@ -104,11 +105,11 @@ impl Answers {
         self.matched = self.gathered.len();
     }
 
-    /// Lets the subscriptions that were woken for these batches have their turn before the acks: more people wait for a delivery. Not
-    /// where there is much to deliver: meanwhile publishers that wait for their answers would send nothing.
+    /// Yields once, so that the subscriptions that these batches have woken run before the acks are sent: more clients wait for a
+    /// delivery. It does not yield if there is much to deliver, because publishers that wait for acks would send nothing meanwhile.
     pub(super) fn let_deliver(&self) -> impl Future<Output = ()> + use<> {
         let mut gives_way = self.stored < DELIVERED_FIRST;
-        // Tokio's `yield_now` would also wait for a look at the sockets, which is a system call.
+        // Tokio's `yield_now` would also poll the sockets, which is a system call.
         poll_fn(move |cx| {
             if std::mem::take(&mut gives_way) {
                 cx.waker().wake_by_ref();
@@ -120,14 +121,14 @@ impl Answers {
 }
 
 impl Publisher {
-    /// Takes the answers that others have released for this publisher.
+    /// Takes the acks that other threads have released for this publisher.
     pub(super) fn empty_mailbox(&self, answers: &mut Answers) {
         self.mailbox.empty_into(&mut answers.gathered);
         answers.count(&self.broker.metrics);
     }
 
-    /// Hands gathered answers to QUIC, in as many frames as they need. The stream is reset if the client leaves no room for
-    /// them for too long: meanwhile nothing more is read, of a batch either that has its memory already.
+    /// Writes the gathered acks, in as many frames as they need. If the client's flow control blocks them for too long, the QUIC
+    /// stream is reset: nothing is read meanwhile, not even a batch that holds memory already.
     pub(super) async fn write(
         &self,
         send: &mut SendStream,
@@ -142,14 +143,14 @@ impl Publisher {
                 written = self.connection.turns().write(send, &mut chunks, Line::Usual, |_| {}) => written,
                 () = self.answers_hold_up_others() => {
                     let refused = unread();
-                    // Inside a frame another one would be read as a part of it. There is no room for one either.
+                    // An error frame cannot follow: the stream may be in the middle of a frame, and flow control blocks it anyway.
                     send.reset(close_code(refused.refusal.code));
                     return Err(refused);
                 }
             };
             written.map_err(|error| RequestError::new(ErrorCode::ProtocolViolation, error.to_string()))?;
             if let (Frame::Acks(written), true) = (frame, acks.is_empty()) {
-                // The room is used again.
+                // Reuses the allocation.
                 *acks = written.into_entries();
                 acks.clear();
             }
@@ -163,7 +164,7 @@ impl Publisher {
         Ok(())
     }
 
-    /// Waits until the shard has answered all that was sent, and hands the answers on as they come.
+    /// Waits until the shard has acknowledged all batches, and writes the acks as they come.
     pub(super) async fn answer_the_rest(
         &self,
         send: &mut SendStream,
@@ -172,7 +173,7 @@ impl Publisher {
         let too_late = time::sleep(LOG_TIMEOUT);
         tokio::pin!(too_late);
         loop {
-            // This is read first, so that the last answers of a former leader are in the mailbox.
+            // This is read first, so that the last acks of a former leader are in the mailbox.
             let has_stepped_down = self.shard.has_stepped_down();
             self.empty_mailbox(answers);
             if answers.are_gathered() {
@@ -193,8 +194,8 @@ impl Publisher {
         }
     }
 
-    /// Ends when answers that are being written have had the time that a batch has, or the grace while others wait for memory
-    /// or for the broker's end.
+    /// Completes when a write of acks has been blocked for [`BATCH_TIMEOUT`], or for [`BATCH_GRACE`] while others wait for memory
+    /// or the broker is stopping.
     async fn answers_hold_up_others(&self) {
         let look = || {
             let holds_memory = self.begun.load(Relaxed) && self.connection.in_flight().is_short();

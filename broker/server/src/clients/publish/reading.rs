@@ -1,4 +1,4 @@
-//! Reading a publisher's next batch, for which there has to be room first.
+//! Reads a publisher's next batch, after waiting for backpressure to end and for a memory permit.
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
@@ -16,20 +16,21 @@ use crate::{
     },
 };
 
-/// Longest time from the head of a batch to its last byte.
+/// Timeout from the head of a batch to its last byte.
 pub(super) const BATCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// While other publishers wait for memory, a batch has to arrive at this rate, in bytes a second. Otherwise a client could begin many
 /// batches, finish none, and hold up all others.
 pub(super) const BATCH_FLOOR: u64 = 128 << 10;
-/// For so long it may arrive more slowly.
+/// How long a batch may arrive more slowly than that.
 pub(super) const BATCH_GRACE: Duration = Duration::from_secs(1);
-/// While other publishers of the same connection wait for memory, a batch is given up if nothing of it arrives for so long. What the
-/// others have sent may fill the connection's window, so that the rest of the batch cannot come. A slow rate is no reason here, because
-/// it may be that of the connection.
+/// While other publishers of the same connection wait for memory, a batch is abandoned if nothing of it arrives for this long. What
+/// the others have sent may fill the connection's window, so that the rest of the batch cannot come. A slow rate is no reason here,
+/// because it may be that of the connection.
 const BATCH_STOPPED: Duration = Duration::from_secs(2);
-/// How often it is looked at how far a batch has come.
+/// How often the progress of a batch is checked.
 const BATCH_CHECK: Duration = Duration::from_millis(BATCH_GRACE.as_millis() as u64 / 4);
-/// After this time without room, a publisher is parked: its connection gets additional room for what the publisher has sent.
+/// A publisher that has waited for this long is parked: its connection gets a larger receive window for what the publisher has
+/// sent.
 const PARKED_AFTER: Duration = Duration::from_millis(50);
 
 /// A batch as it was read.
@@ -39,12 +40,12 @@ pub(super) enum Incoming {
         permit: InFlightPermit,
         read_at: u64,
     },
-    /// The batch was not kept. It is refused for this reason, unless it is stored from an earlier try.
+    /// The batch was skipped. It gets this refusal, unless an earlier attempt has stored it.
     Refused(Option<BatchHeader>, Refusal),
 }
 
 impl Publisher {
-    /// The next batch; `None` when the client has ended the stream.
+    /// The next batch; `None` when the client has ended the QUIC stream.
     pub(super) async fn next(&self, reader: &mut FrameReader) -> Result<Option<Incoming>, RequestError> {
         let head = match reader.head().await {
             Ok(head) if head.kind == FrameKind::Publish => head,
@@ -75,8 +76,9 @@ impl Publisher {
         }))
     }
 
-    /// Waits until subscriptions, the log and the memory budget have room for a batch. Meanwhile the publisher holds no memory. `None` if
-    /// memory is full and the stream refuses batches then. An error if waiting would cut off other streams of the connection.
+    /// Waits until subscriptions, the log and the memory budget admit a batch. Meanwhile the publisher holds no memory. Returns
+    /// `None` if memory is full and the stream then refuses batches. Fails if waiting would block other QUIC streams of the
+    /// connection.
     async fn room_for(&self, length: u32) -> Result<Option<InFlightPermit>, RequestError> {
         if !self.broker.memory.is_full()
             && self.shard.ask_for_room() == Admission::Open
@@ -89,7 +91,7 @@ impl Publisher {
         if let Ok(permit) = time::timeout(PARKED_AFTER, &mut waiting).await {
             return Ok(permit);
         }
-        // Other publishers that wait come and go, so this one tries again, less and less often.
+        // Parking permits come free as other publishers continue, so this one retries with exponential backoff.
         let mut pause = BATCH_CHECK;
         loop {
             let parked = self.connection.park();
@@ -113,7 +115,7 @@ impl Publisher {
         let sheds = self.stream.sheds();
         let request = self.broker.memory.ask_for_room();
         loop {
-            // These are made before looking, so that they also wake for what comes between looking and waiting.
+            // These are made before the checks, so that no wake-up between checking and waiting is missed.
             let woken = self.shard.publishers().notified();
             let freed = self.broker.memory.freed();
             let has_room = request.look();
@@ -137,7 +139,7 @@ impl Publisher {
         in_flight.take(length).await
     }
 
-    /// Reads a batch over that is to be refused.
+    /// Skips a batch that is to be refused, and keeps only its header.
     async fn read_over(
         &self,
         reader: &mut FrameReader,
@@ -181,7 +183,7 @@ impl Publisher {
     }
 }
 
-/// Whether a batch of which so many bytes came in so much time is given up when others wait.
+/// Whether a batch of which `bytes` have arrived within `age` is too slow while others wait.
 fn is_below_the_floor(age: Duration, bytes: usize) -> bool {
     let owed = age.saturating_sub(BATCH_GRACE).as_secs_f64() * BATCH_FLOOR as f64;
     (bytes as f64) < owed

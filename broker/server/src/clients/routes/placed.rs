@@ -1,4 +1,4 @@
-//! Tells a client when the catalogue gives shards of the streams that it has asked about to another broker.
+//! Route updates for memory and durable streams: tells a client when the catalogue moves their shards to another broker.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -8,13 +8,14 @@ use tokio::sync::watch;
 
 use crate::cluster::as_owner;
 
-/// A client hears of so many streams, the latest ones. For others it finds the new owner by opening the shard again.
+/// Maximum number of streams for which a client gets updates: those that it asked about last. For others it finds the new leader by
+/// opening the shard again.
 const MAX_STREAMS: usize = 32;
 
 pub(super) struct PlaceNews {
-    /// `None` for a client that is told nothing.
+    /// `None` for a client that gets no updates.
     catalogue: Option<watch::Receiver<Arc<Catalogue>>>,
-    /// Each stream, with the version of the catalogue up to which the client needs no news of it.
+    /// Each stream, with the version of the catalogue up to which the client is up to date.
     streams: VecDeque<(StreamName, u64)>,
 }
 
@@ -36,7 +37,7 @@ impl PlaceNews {
         }
     }
 
-    /// Waits for the next change of the catalogue, and returns what is to be told of it. `None` if there will be no more.
+    /// Waits for the next change of the catalogue, and returns the frames that announce it. `None` if there will be no more.
     pub(super) async fn next(&mut self) -> Option<Vec<Frame>> {
         let newest = self.catalogue.as_mut().filter(|_| !self.streams.is_empty())?;
         newest.changed().await.ok()?;

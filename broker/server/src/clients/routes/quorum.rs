@@ -1,4 +1,4 @@
-//! Tells a client who leads the shards of the quorum streams that it has asked about, and which brokers are alive.
+//! Route updates for quorum streams: tells a client who leads their shards, and which brokers are alive.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -15,9 +15,9 @@ use crate::{
     shards::streams::Stream,
 };
 
-/// A client hears of so many streams, the latest ones. Each takes 16 bytes.
+/// Maximum number of streams for which a client gets updates: those that it asked about last. Each takes 16 bytes.
 const MAX_STREAMS: usize = 1024;
-/// The least time between two rounds of news, so that the many elections after a broker's death share frames.
+/// Minimum time between two rounds of updates, so that the many elections after a broker's death share frames.
 const PAUSE: Duration = Duration::from_millis(10);
 
 pub(super) struct LeaderNews {
@@ -25,7 +25,7 @@ pub(super) struct LeaderNews {
     changes: watch::Receiver<u64>,
     /// Each stream, with the version of the leaders that the client knows.
     streams: VecDeque<(Weak<Stream>, u64)>,
-    /// The living brokers that the client was told last.
+    /// The living brokers that were last sent to the client.
     living: Option<Vec<u64>>,
     next_round: time::Instant,
 }
@@ -41,7 +41,7 @@ impl LeaderNews {
         }
     }
 
-    /// The client is told all about this stream, even if it has asked before.
+    /// The client gets all leaders of this stream, even if it has asked about it before.
     pub(super) fn add(&mut self, stream: &Arc<Stream>) {
         let stream = Arc::downgrade(stream);
         self.streams.retain(|(known, _)| !known.ptr_eq(&stream));
@@ -51,7 +51,7 @@ impl LeaderNews {
         self.changes.mark_changed();
     }
 
-    /// Waits for news. `None` if the client has asked for none. The future may be dropped.
+    /// Waits for updates. `None` if the client has asked about no stream. It is cancel safe.
     pub(super) async fn next(&mut self) -> Option<Vec<Frame>> {
         self.streams.front()?;
         time::sleep_until(self.next_round).await;
@@ -91,7 +91,8 @@ impl LeaderNews {
         Some(frames)
     }
 
-    /// A broker that hears no majority names nobody, because it may be the one that is cut off.
+    /// The brokers that are alive. A broker that is not in contact with a majority lists none, because it may be the one that is
+    /// cut off.
     fn living_now(&self, catalogue: &Catalogue) -> Vec<u64> {
         let members = catalogue.members();
         let mut living: Vec<_> = members

@@ -6,15 +6,15 @@ use felix_wire::{Deliver, Frame, Nanos, Offset, Selection};
 
 use crate::shards::memory_account::Batches;
 
-/// About how many bytes stand before a batch: frame head, range of offsets, length of the selection.
+/// Approximate bytes before each batch: frame head, range of offsets, length of the selection.
 const HEAD_BYTES: usize = 32;
-/// Most bytes that stand before all batches of one write.
+/// Maximum bytes of the heads of all batches of one write.
 pub(super) const MAX_HEADS_BYTES: u64 = (MAX_BATCHES_PER_POLL * HEAD_BYTES) as u64;
 /// Batches with fewer bytes than this are copied into the write. They fill about a packet, and encrypting it costs ten times as much
 /// as the copy.
 const COPIED_BELOW: usize = 4 << 10;
 
-/// What a write is made of.
+/// One write to a subscription's QUIC stream, with its counts for credit, memory and metrics.
 #[derive(Default)]
 pub(super) struct Write {
     pub(super) chunks: Vec<Bytes>,
@@ -47,7 +47,8 @@ impl Write {
         let mut joined = BytesMut::with_capacity(deliveries.iter().map(joined_bytes).sum());
         for delivery in deliveries.drain(..) {
             match delivery {
-                // Subscribers would skip it, and it may hold the positions of a thousand others.
+                // A control batch is sent as an empty range: subscribers would skip it, and it may hold the committed offsets of a
+                // thousand other subscriptions.
                 Delivery::Batch { from, to, batch } if batch.is_control() => {
                     let before = joined.len();
                     Deliver::encode_head(from, to, &Selection::All, 0, &mut joined);
