@@ -106,7 +106,7 @@ impl NamedSubscriptions {
     }
 
     /// The committed offset for a subscriber with this claim; `None` if the name is new in this shard.
-    pub fn position(&self, name: &SubscriptionName, claim: Claim) -> Option<Offset> {
+    pub fn committed_offset(&self, name: &SubscriptionName, claim: Claim) -> Option<Offset> {
         let state = self.entries.get(name)?.state;
         (state.claim.created == claim.created).then_some(state.committed)
     }
@@ -154,7 +154,7 @@ impl NamedSubscriptions {
         if self.entries.len() >= MAX_NAMED_SUBSCRIPTIONS && !self.entries.contains_key(name) {
             return Err(NameRefusal::TooMany);
         }
-        let committed = self.skip_control_batches(self.position(name, claim).unwrap_or(start));
+        let committed = self.skip_control_batches(self.committed_offset(name, claim).unwrap_or(start));
         Ok(self.prepare(name, Some(SubscriptionState { claim, committed }), now))
     }
 

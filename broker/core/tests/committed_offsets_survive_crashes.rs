@@ -130,7 +130,7 @@ proptest! {
             for (name, (claim, done)) in &reported {
                 let names = world.shard.names();
                 prop_assert!(names.claim(name).unwrap().generation >= claim.generation);
-                let position = names.position(name, *claim).unwrap();
+                let position = names.committed_offset(name, *claim).unwrap();
                 let mut passed = world.log.iter().filter(|batch| (*done..position).contains(&batch.base_offset()));
                 prop_assert!(position <= world.shard.end() && passed.all(Batch::is_control));
             }
@@ -171,7 +171,10 @@ fn retention_waits_until_committed_offsets_are_synced_further_on() {
     assert!(world.shard.prepare_removal_below(Offset(1)));
     world.log.remove(0);
     world.crash(false);
-    assert_eq!(world.shard.names().position(&name(0), claim), Some(Offset(2)));
+    assert_eq!(
+        world.shard.names().committed_offset(&name(0), claim),
+        Some(Offset(2))
+    );
 }
 
 #[test]
@@ -189,7 +192,7 @@ fn another_shard_refuses_lower_generations_and_replaces_what_a_deletion_has_left
         world.append(batch);
         world.publish();
         world.sync();
-        Ok(world.shard.names().position(&name(0), claim).unwrap().0)
+        Ok(world.shard.names().committed_offset(&name(0), claim).unwrap().0)
     };
     assert_eq!((claim(5, 5), claim(5, 7)), (Ok(1), Ok(1)));
     assert_eq!(claim(5, 6), Err(NameRefusal::Superseded));

@@ -60,7 +60,7 @@ impl Listener {
             // Probe for dead clients long before the limit is reached, because a client that has crashed keeps its permit for a while.
             self.broker.limits.want_room();
         }
-        if (are_many || self.broker.lobby.is_half_full() || self.broker.connections.places_are_few())
+        if (are_many || self.broker.lobby.is_half_full() || self.broker.connections.permits_are_few())
             && !incoming.remote_address_validated()
         {
             self.broker.metrics.observe_limit(Limit::Retry);
@@ -73,7 +73,7 @@ impl Listener {
         };
         let (address, permit) = (
             incoming.remote_address().ip(),
-            self.broker.connections.take_place(),
+            self.broker.connections.try_acquire(),
         );
         let seat = match self.broker.catalogue.current().mode() {
             Mode::Token => self.broker.lobby.enter(address, permit),

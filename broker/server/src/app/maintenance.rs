@@ -15,7 +15,7 @@ use crate::{
     base::{
         fatal::essential_blocking, metrics::WatchedFile, request_error::close_code, tls::RELOAD_INTERVAL,
     },
-    clients::connections::LOOKS_A_ROUND,
+    clients::connections::POLLS_PER_ROUND,
     net::udp::BufferHandle,
     subscriptions::committed_offsets,
 };
@@ -69,11 +69,11 @@ pub(super) async fn dead_clients(broker: Arc<Broker>, stop: CancellationToken) {
         let mut polls = time::interval(POLL_INTERVAL);
         // After a pause of the whole process, this lets the lanes read what clients have sent before anybody counts as dead.
         polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        for _ in 0..LOOKS_A_ROUND {
+        for _ in 0..POLLS_PER_ROUND {
             if stop.run_until_cancelled(polls.tick()).await.is_none() {
                 return;
             }
-            let closed = broker.connections.close_lost(code, reason);
+            let closed = broker.connections.close_dead(code, reason);
             if closed > 0 {
                 broker.metrics.observe_lost_clients(closed);
                 tracing::info!(

@@ -157,7 +157,7 @@ impl Router {
         if owner != self.cluster.node_id || !broker.readiness.is_ready() {
             return Err(not_serving());
         }
-        let Some(permit) = broker.connections.take_place() else {
+        let Some(permit) = broker.connections.try_acquire() else {
             broker.limits.note_refusal(Limit::Connections);
             return Err(RequestError::new(
                 ErrorCode::Overloaded,

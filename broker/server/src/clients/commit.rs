@@ -18,25 +18,25 @@ use crate::{
 /// other requests on the control stream wait behind it.
 pub(crate) async fn commit(
     broker: &ClientContext,
-    who: &Session,
+    session: &Session,
     relays: Option<&Relays>,
     commit: &Commit,
 ) -> Result<(), RequestError> {
-    refresh_catalogue(broker, who, (&commit.stream, Action::Subscribe), |stream| {
+    refresh_catalogue(broker, session, (&commit.stream, Action::Subscribe), |stream| {
         stream.incarnation() == commit.incarnation
     })
     .await?;
-    let stream = find_stream(broker, who, &commit.stream, Action::Subscribe)?;
+    let stream = find_stream(broker, session, &commit.stream, Action::Subscribe)?;
     let context = &broker.subscription_context;
     check_holder(context, &stream, commit).await?;
     let mut elsewhere = BTreeMap::<_, Vec<_>>::new();
     let deadline = Instant::now() + ELECTION_TIMEOUT;
     for &(shard, offset) in &commit.positions {
         if let Some(relays) = relays {
-            let owner = ShardLeader::find(broker.cluster.as_deref(), &stream, shard, deadline).await?;
-            if owner.broker != relays.cluster.node_id {
+            let leader = ShardLeader::find(broker.cluster.as_deref(), &stream, shard, deadline).await?;
+            if leader.broker != relays.cluster.node_id {
                 elsewhere
-                    .entry((owner.broker, owner.is_elected()))
+                    .entry((leader.broker, leader.is_elected()))
                     .or_default()
                     .push((shard, offset));
                 continue;
@@ -45,11 +45,11 @@ pub(crate) async fn commit(
         commit_offset(context, &stream, commit, (shard, offset)).await?;
     }
     let Some(relays) = relays else { return Ok(()) };
-    let parts = elsewhere.into_iter().map(|(owner, positions)| async move {
+    let parts = elsewhere.into_iter().map(|(leader, positions)| async move {
         let what = format!("shard {} of stream {}", positions[0].0, commit.stream);
         relays
-            .ask(
-                owner,
+            .request(
+                leader,
                 &what,
                 &Frame::Commit(Commit {
                     positions,

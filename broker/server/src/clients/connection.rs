@@ -17,10 +17,10 @@ use crate::{
         request_error::{RequestError, close_code},
     },
     clients::{
-        connections::Entered,
+        connections::ConnectionState,
         context::ClientContext,
-        control::{displaced, greet, out_of_place},
-        forward::{Passed, Relays, pass_on},
+        control::{displaced, handshake, out_of_place},
+        forward::{Forwarded, Relays, forward_stream},
         frames::{FrameError, FrameReader},
         open::Caller,
         publish,
@@ -36,11 +36,11 @@ use crate::{
 const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Delay before the next attempt to raise a connection's limit of QUIC streams.
-const GROW_AGAIN: Duration = Duration::from_secs(1);
+const GROW_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Bytes that QUIC reserves for each stream that the client may open.
 const CLOSED_STREAM_BYTES: u64 = 100;
 /// How many unopened QUIC streams take as much memory as one open stream, and so cost one permit.
-const STREAMS_A_PLACE: u32 = (STREAM_BYTES / CLOSED_STREAM_BYTES) as u32;
+const STREAMS_PER_PERMIT: u32 = (STREAM_BYTES / CLOSED_STREAM_BYTES) as u32;
 /// Maximum number of publishers and subscriptions of one connection.
 const MAX_STREAMS: u32 = 4096;
 
@@ -48,15 +48,15 @@ const MAX_STREAMS: u32 = 4096;
 pub(crate) async fn serve(
     broker: Arc<ClientContext>,
     connection: Connection,
-    entered: Arc<Entered>,
+    connection_state: Arc<ConnectionState>,
     seat: Seat,
     forwarded_for: Option<SocketAddr>,
 ) {
-    let greeted = tokio::select! {
-        greeted = time::timeout(FIRST_FRAME_TIMEOUT, greet(&broker, &connection, &entered, &seat, forwarded_for)) => greeted,
+    let outcome = tokio::select! {
+        outcome = time::timeout(FIRST_FRAME_TIMEOUT, handshake(&broker, &connection, &connection_state, &seat, forwarded_for)) => outcome,
         () = seat.displaced() => Ok(Err(displaced(&broker))),
     };
-    let control = match greeted {
+    let control = match outcome {
         Ok(Ok(control)) => control,
         Ok(Err(refused)) => return refused.close(&connection),
         Err(_) => {
@@ -76,9 +76,10 @@ pub(crate) async fn serve(
         }
         .in_current_span()
     });
-    let mut allowance = Allowance::new();
+    let mut stream_limit = StreamLimit::new();
     loop {
-        let is_short = allowance.is_short(tasks.len()) && !allowance.grow(&connection, &broker.open_streams);
+        let is_short =
+            stream_limit.is_short(tasks.len()) && !stream_limit.grow(&connection, &broker.open_streams);
         let (mut send, mut recv) = tokio::select! {
             accepted = connection.accept_bi() => match accepted {
                 Ok(streams) => streams,
@@ -87,9 +88,9 @@ pub(crate) async fn serve(
             // A finished task's memory is freed only when it is joined.
             Some(_) = tasks.join_next() => continue,
             // The limiter does not signal free permits, so this polls.
-            () = time::sleep(GROW_AGAIN), if is_short => continue,
+            () = time::sleep(GROW_RETRY_DELAY), if is_short => continue,
         };
-        let Some(place) = entered.stream_place(&broker.open_streams) else {
+        let Some(permit) = connection_state.stream_permit(&broker.open_streams) else {
             // Refused without a task, because the memory for tasks is used up.
             broker.limits.note_refusal(Limit::Streams);
             let code = close_code(ErrorCode::Overloaded);
@@ -101,28 +102,28 @@ pub(crate) async fn serve(
             broker: Arc::clone(&broker),
             connection: connection.clone(),
             caller: Caller {
-                connection: Arc::clone(&entered),
+                connection: Arc::clone(&connection_state),
                 session: Arc::clone(&session),
             },
             relays: relays.clone(),
-            _place: place,
+            _permit: permit,
         };
         tasks.spawn(task.serve(send, recv).in_current_span());
     }
 }
 
 /// The limit of QUIC streams that a connection may have open at once. It grows as the client uses them.
-struct Allowance {
+struct StreamLimit {
     streams: u32,
     /// Permits for the memory that QUIC reserves for unopened streams. QUIC keeps that memory until the connection ends.
-    paid: Vec<Permit>,
+    held: Vec<Permit>,
 }
 
-impl Allowance {
+impl StreamLimit {
     const fn new() -> Self {
         Self {
             streams: FIRST_STREAMS,
-            paid: Vec::new(),
+            held: Vec::new(),
         }
     }
 
@@ -132,11 +133,11 @@ impl Allowance {
     }
 
     /// Doubles the limit, if there are enough permits.
-    fn grow(&mut self, connection: &Connection, places: &Limiter) -> bool {
-        let Some(paid) = places.enter_many(self.streams.div_ceil(STREAMS_A_PLACE) as usize) else {
+    fn grow(&mut self, connection: &Connection, permits: &Limiter) -> bool {
+        let Some(held) = permits.enter_many(self.streams.div_ceil(STREAMS_PER_PERMIT) as usize) else {
             return false;
         };
-        self.paid.push(paid);
+        self.held.push(held);
         self.streams *= 2;
         connection.set_max_concurrent_bi_streams(self.streams.into());
         true
@@ -150,7 +151,7 @@ struct StreamTask {
     caller: Caller,
     /// `None` unless the QUIC stream may be forwarded.
     relays: Option<Arc<Relays>>,
-    _place: Permit,
+    _permit: Permit,
 }
 
 impl StreamTask {
@@ -174,27 +175,27 @@ impl StreamTask {
         };
         // The loop repeats only after a change of the leader.
         loop {
-            let owner = tokio::select! {
+            let leader = tokio::select! {
                 biased;
                 // An abandoned request must not take a subscription's name away from the client's newer request.
                 () = send.stopped() => return Ok(true),
-                owner = find_remote_leader(&self.broker, &self.caller.session, &request, self.relays.is_some()) => owner?,
+                leader = find_remote_leader(&self.broker, &self.caller.session, &request, self.relays.is_some()) => leader?,
             };
-            let Some((owner, relays)) = owner.zip(self.relays.as_deref()) else {
+            let Some((leader, relays)) = leader.zip(self.relays.as_deref()) else {
                 return Ok(false);
             };
             let client = (&self.caller.connection, relays);
-            match pass_on(
+            match forward_stream(
                 &self.broker,
                 client,
-                (owner, &request),
+                (leader, &request),
                 bytes.clone(),
                 (send, recv),
             )
             .await?
             {
-                Passed::ToItsEnd => return Ok(true),
-                Passed::ToFormerLeader => {}
+                Forwarded::Completed => return Ok(true),
+                Forwarded::LeaderLost => {}
             }
         }
     }
@@ -213,8 +214,8 @@ impl StreamTask {
                 Err(FrameError::End | FrameError::Read(_)) => return Ok(None),
                 Err(error @ (FrameError::Cut | FrameError::Decode(_))) => return Err(error.into()),
             };
-        let was_passed_on = self.forward(&first, bytes, (send, reader.stream())).await?;
-        Ok((!was_passed_on).then_some(first))
+        let was_forwarded = self.forward(&first, bytes, (send, reader.stream())).await?;
+        Ok((!was_forwarded).then_some(first))
     }
 
     /// Serves the publisher or subscription that the first frame asks for.

@@ -1,7 +1,7 @@
 //! The registry of client connections: limits their number, divides the memory for flow control windows among them, and adds up
 //! their QUIC statistics.
 
-mod signs;
+mod liveness;
 mod windows;
 
 use std::{
@@ -21,16 +21,16 @@ use crate::{
         metrics::{LaneTotals, QuicTotals},
         settings::MIN_MEMORY_BUDGET,
     },
-    clients::turns::Turns,
+    clients::write_slots::WriteSlots,
     net::lanes::Lane,
     shards::shard::WakeGroup,
 };
-pub(crate) use signs::ROUND as LOOKS_A_ROUND;
-use signs::{Next, Signs};
+pub(crate) use liveness::ROUND as POLLS_PER_ROUND;
+use liveness::{Liveness, ProbeAction};
 use windows::{PARKED_WINDOW, Parking, ReceiveWindow, Windows};
 
 /// While a receive window has a debt (see [`ReceiveWindow`]), it is adjusted at the latest after this many bytes were read.
-const LOOK_AFTER: u64 = 64 << 10;
+const ADJUST_AFTER_BYTES: u64 = 64 << 10;
 
 /// The part of the receive memory that is reserved for parked publishers. A publisher is parked while the broker does not read its
 /// QUIC stream; its connection then gets a larger window, so that the other QUIC streams can continue.
@@ -44,14 +44,14 @@ const _: () = assert!(parking_share(Budget::new(MIN_MEMORY_BUDGET).receive) >= P
 /// All open client connections. Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct Connections {
-    places: Limiter,
+    permits: Limiter,
     in_flight: InFlight,
-    present: Arc<Mutex<Present>>,
+    registry: Arc<Mutex<Registry>>,
 }
 
 #[derive(Debug)]
-struct Present {
-    by_id: HashMap<usize, Member>,
+struct Registry {
+    by_id: HashMap<usize, Entry>,
     /// Connections with subscriptions share the send window, those with publishers the receive window.
     send: Windows,
     receive: Windows,
@@ -68,7 +68,7 @@ pub(crate) struct Totals {
 }
 
 #[derive(Debug)]
-struct Member {
+struct Entry {
     lane: Lane,
     connection: Connection,
     subscriptions: usize,
@@ -76,7 +76,7 @@ struct Member {
     parked: usize,
     receive: ReceiveWindow,
     reads: Arc<Reads>,
-    signs: Signs,
+    liveness: Liveness,
 }
 
 /// Counts the bytes that are read from a connection while its receive window has a debt.
@@ -90,22 +90,22 @@ struct Reads {
 
 /// What a client uses a QUIC stream for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Use {
+pub(crate) enum Role {
     Publish,
     Subscribe,
 }
 
 /// The state that the tasks of one connection share. The connection stays registered until this is dropped.
 #[derive(Debug)]
-pub(crate) struct Entered {
+pub(crate) struct ConnectionState {
     connections: Connections,
     id: usize,
     in_flight: InFlight,
     own_streams: Limiter,
-    turns: Turns,
+    write_slots: WriteSlots,
     wake_group: WakeGroup,
     reads: Arc<Reads>,
-    _place: Arc<Permit>,
+    _permit: Arc<Permit>,
 }
 
 impl Connections {
@@ -113,7 +113,7 @@ impl Connections {
         let parking = parking_share(budget.receive);
         let mut former = Totals::default();
         former.lanes.resize(usize::from(lanes), LaneTotals::default());
-        let present = Present {
+        let registry = Registry {
             by_id: HashMap::new(),
             send: Windows::new(budget.send, limit),
             receive: Windows::new(budget.receive - parking, limit),
@@ -121,37 +121,42 @@ impl Connections {
             former,
         };
         Self {
-            places: Limiter::new(limit),
+            permits: Limiter::new(limit),
             in_flight,
-            present: Arc::new(Mutex::new(present)),
+            registry: Arc::new(Mutex::new(registry)),
         }
     }
 
     /// The number of connections, including handshakes that may become one.
     pub(crate) fn count(&self) -> usize {
-        self.places.count()
+        self.permits.count()
     }
 
     /// Whether at most a quarter of the permits is left. First packets with a forged sender must not take these.
-    pub(crate) fn places_are_few(&self) -> bool {
-        let few = (self.places.limit() / 4).max(1);
-        self.places.count() + few >= self.places.limit()
+    pub(crate) fn permits_are_few(&self) -> bool {
+        let few = (self.permits.limit() / 4).max(1);
+        self.permits.count() + few >= self.permits.limit()
     }
 
     pub(crate) fn is_half_full(&self) -> bool {
-        self.places.count() >= self.places.limit() / 2
+        self.permits.count() >= self.permits.limit() / 2
     }
 
     /// Takes a permit for a connection before its handshake, if one is left.
-    pub(crate) fn take_place(&self) -> Option<Permit> {
-        self.places.enter()
+    pub(crate) fn try_acquire(&self) -> Option<Permit> {
+        self.permits.enter()
     }
 
     /// Registers a connection of a lane after the handshake.
-    pub(crate) fn enter(&self, connection: &Connection, lane: Lane, place: Arc<Permit>) -> Arc<Entered> {
+    pub(crate) fn enter(
+        &self,
+        connection: &Connection,
+        lane: Lane,
+        permit: Arc<Permit>,
+    ) -> Arc<ConnectionState> {
         let id = connection.stable_id();
         let reads = Arc::new(Reads::default());
-        let member = Member {
+        let entry = Entry {
             lane,
             connection: connection.clone(),
             subscriptions: 0,
@@ -159,39 +164,39 @@ impl Connections {
             parked: 0,
             receive: ReceiveWindow::new(),
             reads: Arc::clone(&reads),
-            signs: Signs::default(),
+            liveness: Liveness::default(),
         };
-        self.lock().by_id.insert(id, member);
-        Arc::new(Entered {
+        self.lock().by_id.insert(id, entry);
+        Arc::new(ConnectionState {
             connections: self.clone(),
             id,
             in_flight: self.in_flight.for_connection(),
             own_streams: Limiter::new(OWN_STREAMS),
-            turns: Turns::new(),
+            write_slots: WriteSlots::new(),
             wake_group: WakeGroup::default(),
             reads,
-            _place: place,
+            _permit: permit,
         })
     }
 
     /// Closes all with a code and a reason.
     pub(crate) fn close_all(&self, code: VarInt, reason: &str) {
-        for member in self.lock().by_id.values() {
-            member.connection.close(code, reason.as_bytes());
+        for entry in self.lock().by_id.values() {
+            entry.connection.close(code, reason.as_bytes());
         }
     }
 
     /// Polls once for dead clients: probes the silent ones, and closes the connections of those that have not responded to a probe.
     /// Returns how many were closed.
-    pub(crate) fn close_lost(&self, code: VarInt, reason: &str) -> u64 {
+    pub(crate) fn close_dead(&self, code: VarInt, reason: &str) -> u64 {
         let mut closed = 0;
-        for member in self.lock().by_id.values_mut() {
-            let datagrams = member.connection.stats().udp_rx.datagrams;
-            match member.signs.look(datagrams, member.subscriptions > 0) {
-                Next::Nothing => {}
-                Next::Ask => member.ask(),
-                Next::GiveUp => {
-                    member.connection.close(code, reason.as_bytes());
+        for entry in self.lock().by_id.values_mut() {
+            let datagrams = entry.connection.stats().udp_rx.datagrams;
+            match entry.liveness.poll(datagrams, entry.subscriptions > 0) {
+                ProbeAction::Nothing => {}
+                ProbeAction::Probe => entry.probe(),
+                ProbeAction::Close => {
+                    entry.connection.close(code, reason.as_bytes());
                     closed += 1;
                 }
             }
@@ -201,14 +206,14 @@ impl Connections {
 
     /// The maximum number of connections.
     pub(crate) const fn limit(&self) -> usize {
-        self.places.limit()
+        self.permits.limit()
     }
 
     /// The QUIC statistics of all connections, open and ended.
     pub(crate) fn totals(&self) -> Totals {
-        let present = self.lock();
-        let mut totals = present.former.clone();
-        for Member { lane, connection, .. } in present.by_id.values() {
+        let registry = self.lock();
+        let mut totals = registry.former.clone();
+        for Entry { lane, connection, .. } in registry.by_id.values() {
             let mtu = u64::from(add(&mut totals, *lane, connection));
             if let Some(lane) = totals.lanes.get_mut(usize::from(lane.index)) {
                 lane.connections += 1;
@@ -226,14 +231,14 @@ impl Connections {
 
     /// Bytes that the connections' send and receive windows allow at present.
     pub(crate) fn windows(&self) -> (u64, u64) {
-        let present = self.lock();
-        let all = present.by_id.len();
-        let receive = present.receive.promised(all) + present.parking.promised();
-        (present.send.promised(all), receive)
+        let registry = self.lock();
+        let all = registry.by_id.len();
+        let receive = registry.receive.granted(all) + registry.parking.granted();
+        (registry.send.granted(all), receive)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Present> {
-        self.present.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Registry> {
+        self.registry.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -252,15 +257,15 @@ fn add(totals: &mut Totals, lane: Lane, connection: &Connection) -> u16 {
     stats.path.current_mtu
 }
 
-impl Present {
+impl Registry {
     /// Counts a publisher or subscription of a connection that begins (`more`) or ends, and adjusts the windows.
-    fn change(&mut self, id: usize, what: Use, more: bool) {
-        let Some(member) = self.by_id.get_mut(&id) else {
+    fn change(&mut self, id: usize, role: Role, more: bool) {
+        let Some(entry) = self.by_id.get_mut(&id) else {
             return;
         };
-        let (streams, windows) = match what {
-            Use::Publish => (&mut member.publishers, &mut self.receive),
-            Use::Subscribe => (&mut member.subscriptions, &mut self.send),
+        let (streams, windows) = match role {
+            Role::Publish => (&mut entry.publishers, &mut self.receive),
+            Role::Subscribe => (&mut entry.subscriptions, &mut self.send),
         };
         let was_active = *streams > 0;
         *streams = if more {
@@ -274,39 +279,37 @@ impl Present {
         }
         if windows.change(is_active) {
             // The share is divided into another number of parts.
-            self.by_id
-                .values_mut()
-                .for_each(|member| member.set(what, windows));
+            self.by_id.values_mut().for_each(|entry| entry.set(role, windows));
         } else {
-            member.set(what, windows);
+            entry.set(role, windows);
         }
     }
 
     /// Counts a publisher of a connection that is parked (`more`) or is read again.
     fn park(&mut self, id: usize, more: bool) {
-        let Some(member) = self.by_id.get_mut(&id) else {
+        let Some(entry) = self.by_id.get_mut(&id) else {
             return;
         };
-        member.parked = if more {
-            member.parked + 1
+        entry.parked = if more {
+            entry.parked + 1
         } else {
-            member.parked.saturating_sub(1)
+            entry.parked.saturating_sub(1)
         };
-        member.set(Use::Publish, &self.receive);
+        entry.set(Role::Publish, &self.receive);
     }
 
     /// Adjusts a receive window with a debt after enough bytes were read.
-    fn settle(&mut self, id: usize) {
-        if let Some(member) = self.by_id.get_mut(&id) {
-            member.set(Use::Publish, &self.receive);
+    fn adjust_after_reads(&mut self, id: usize) {
+        if let Some(entry) = self.by_id.get_mut(&id) {
+            entry.set(Role::Publish, &self.receive);
         }
     }
 }
 
-impl Member {
+impl Entry {
     /// Probes the client by sending something that it has to acknowledge. quinn-proto has no call that sends a ping. But it
     /// announces every growth of the receive window, so this enlarges the window by one byte for a moment.
-    fn ask(&mut self) {
+    fn probe(&mut self) {
         let window = self.receive.lend_a_byte();
         for window in [window + 1, window] {
             let window = VarInt::from_u64(window).unwrap_or(VarInt::MAX);
@@ -315,9 +318,9 @@ impl Member {
     }
 
     /// Sets the connection's receive window (for publishers) or send window (for subscriptions) to its share.
-    fn set(&mut self, what: Use, windows: &Windows) {
-        match what {
-            Use::Publish => {
+    fn set(&mut self, role: Role, windows: &Windows) {
+        match role {
+            Role::Publish => {
                 let parked = self.parked as u64 * PARKED_WINDOW;
                 let wanted = windows.of(self.publishers > 0) + parked;
                 let read = self.reads.bytes.swap(0, Relaxed);
@@ -325,10 +328,10 @@ impl Member {
                     let window = VarInt::from_u64(window).unwrap_or(VarInt::MAX);
                     self.connection.set_receive_window(window);
                 }
-                let due = self.receive.debt().min(LOOK_AFTER);
+                let due = self.receive.debt().min(ADJUST_AFTER_BYTES);
                 self.reads.due.store(due, Relaxed);
             }
-            Use::Subscribe => {
+            Role::Subscribe => {
                 let window = windows.of(self.subscriptions > 0);
                 self.connection.set_send_window(window);
             }
@@ -336,7 +339,7 @@ impl Member {
     }
 }
 
-impl Entered {
+impl ConnectionState {
     /// This connection's share of the memory for batches that are being read.
     pub(crate) fn in_flight(&self) -> &InFlight {
         &self.in_flight
@@ -348,89 +351,89 @@ impl Entered {
     }
 
     /// The write slots that the connection's QUIC streams share.
-    pub(crate) fn turns(&self) -> &Turns {
-        &self.turns
+    pub(crate) fn write_slots(&self) -> &WriteSlots {
+        &self.write_slots
     }
 
     /// Counts bytes that were read from one of the connection's QUIC streams. They reduce the debt of its receive window.
     pub(crate) fn read(&self, bytes: u64) {
         let due = self.reads.due.load(Relaxed);
         if due > 0 && self.reads.bytes.fetch_add(bytes, Relaxed) + bytes >= due {
-            self.connections.lock().settle(self.id);
+            self.connections.lock().adjust_after_reads(self.id);
         }
     }
 
     /// A permit for another QUIC stream: one of the connection's own, or else one of those that all connections share.
-    pub(crate) fn stream_place(&self, shared: &Limiter) -> Option<Permit> {
+    pub(crate) fn stream_permit(&self, shared: &Limiter) -> Option<Permit> {
         self.own_streams.enter().or_else(|| shared.enter())
     }
 
     /// Counts a publisher or subscription until the guard is dropped, and adjusts the connection's windows.
-    pub(crate) fn begin(self: &Arc<Self>, what: Use) -> InUse {
-        self.connections.lock().change(self.id, what, true);
-        InUse {
-            entered: Arc::clone(self),
-            what,
+    pub(crate) fn begin(self: &Arc<Self>, role: Role) -> RoleGuard {
+        self.connections.lock().change(self.id, role, true);
+        RoleGuard {
+            connection_state: Arc::clone(self),
+            role,
         }
     }
 
     /// Parks a publisher that is not being read: enlarges the connection's receive window by what that publisher can fill, so that
     /// the other QUIC streams have as much as before. `None` if there is no memory for that.
     pub(crate) fn park(self: &Arc<Self>) -> Option<Parked> {
-        let mut present = self.connections.lock();
-        if !present.parking.enter() {
+        let mut registry = self.connections.lock();
+        if !registry.parking.enter() {
             return None;
         }
-        present.park(self.id, true);
+        registry.park(self.id, true);
         Some(Parked(Arc::clone(self)))
     }
 
     /// Whether the connection has subscriptions, and publishers that are not parked could fill its whole receive window. The
     /// subscriptions could then send no more credit. That can deadlock, because the publishers may be waiting for these
     /// subscriptions.
-    pub(crate) fn is_cut_off(&self) -> bool {
-        let present = self.connections.lock();
-        let window = present.receive.of(true);
-        present.by_id.get(&self.id).is_some_and(|member| {
-            let unparked = member.publishers.saturating_sub(member.parked) as u64;
-            member.subscriptions > 0 && window <= unparked * PARKED_WINDOW
+    pub(crate) fn starves_subscriptions(&self) -> bool {
+        let registry = self.connections.lock();
+        let window = registry.receive.of(true);
+        registry.by_id.get(&self.id).is_some_and(|entry| {
+            let unparked = entry.publishers.saturating_sub(entry.parked) as u64;
+            entry.subscriptions > 0 && window <= unparked * PARKED_WINDOW
         })
     }
 }
 
-impl Drop for Entered {
+impl Drop for ConnectionState {
     fn drop(&mut self) {
-        let mut present = self.connections.lock();
-        if let Some(member) = present.by_id.remove(&self.id) {
-            add(&mut present.former, member.lane, &member.connection);
+        let mut registry = self.connections.lock();
+        if let Some(entry) = registry.by_id.remove(&self.id) {
+            add(&mut registry.former, entry.lane, &entry.connection);
         }
     }
 }
 
 /// Counts a publisher or subscription for its connection until this is dropped.
 #[derive(Debug)]
-pub(crate) struct InUse {
-    entered: Arc<Entered>,
-    what: Use,
+pub(crate) struct RoleGuard {
+    connection_state: Arc<ConnectionState>,
+    role: Role,
 }
 
-impl Drop for InUse {
+impl Drop for RoleGuard {
     fn drop(&mut self) {
-        self.entered
+        self.connection_state
             .connections
             .lock()
-            .change(self.entered.id, self.what, false);
+            .change(self.connection_state.id, self.role, false);
     }
 }
 
 /// Keeps a publisher parked until this is dropped.
 #[derive(Debug)]
-pub(crate) struct Parked(Arc<Entered>);
+pub(crate) struct Parked(Arc<ConnectionState>);
 
 impl Drop for Parked {
     fn drop(&mut self) {
-        let mut present = self.0.connections.lock();
-        present.parking.leave();
-        present.park(self.0.id, false);
+        let mut registry = self.0.connections.lock();
+        registry.parking.leave();
+        registry.park(self.0.id, false);
     }
 }

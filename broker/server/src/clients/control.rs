@@ -15,14 +15,14 @@ use crate::{
     base::{metrics::Limit, request_error::RequestError, shutdown::Phase},
     clients::{
         commit,
-        connections::Entered,
+        connections::ConnectionState,
         context::ClientContext,
         forward::Relays,
         frames::{FrameError, FrameReader},
         open::find_stream,
         refusal::encode,
         route::refresh_catalogue,
-        routes::RouteNews,
+        route_updates::RouteUpdates,
     },
     shards::streams::Stream,
 };
@@ -31,10 +31,10 @@ use crate::{
 const RENEWAL_PAUSE: Duration = Duration::from_millis(100);
 
 /// Reads the hello, authenticates the client, and sends the welcome.
-pub(super) async fn greet(
+pub(super) async fn handshake(
     broker: &ClientContext,
     connection: &Connection,
-    entered: &Arc<Entered>,
+    connection_state: &Arc<ConnectionState>,
     seat: &Seat,
     forwarded_for: Option<SocketAddr>,
 ) -> Result<Control, RequestError> {
@@ -42,7 +42,7 @@ pub(super) async fn greet(
         RequestError::new(ErrorCode::ProtocolViolation, error.to_string())
     };
     let (mut send, recv) = connection.accept_bi().await.map_err(lost)?;
-    let mut reader = FrameReader::new(Arc::clone(entered), recv);
+    let mut reader = FrameReader::new(Arc::clone(connection_state), recv);
     let first = reader.control(MAX_HELLO_BYTES).await?;
     let Frame::Hello(hello) = first else {
         return Err(out_of_place(first.kind()));
@@ -77,8 +77,8 @@ pub(super) async fn greet(
         }),
         writer: Writer {
             send,
-            routes: RouteNews::new(cluster, features),
-            has_said_go_away: false,
+            routes: RouteUpdates::new(cluster, features),
+            has_sent_go_away: false,
         },
         reader,
         session,
@@ -120,26 +120,26 @@ pub(super) struct Control {
 /// The broker's sending half of the control stream.
 struct Writer {
     send: SendStream,
-    routes: RouteNews,
-    has_said_go_away: bool,
+    routes: RouteUpdates,
+    has_sent_go_away: bool,
 }
 
 impl Writer {
     /// Sends route updates and `GoAway` to the client until `work` is done. A request that waits for a dead broker must not delay
     /// them.
-    async fn tell_during<T>(&mut self, broker: &ClientContext, work: impl Future<Output = T>) -> T {
+    async fn send_updates_during<T>(&mut self, broker: &ClientContext, work: impl Future<Output = T>) -> T {
         tokio::pin!(work);
         loop {
-            let news = tokio::select! {
+            let updates = tokio::select! {
                 done = &mut work => return done,
-                Some(news) = self.routes.next() => news,
-                () = broker.stopping.reached(Phase::Leaving), if !self.has_said_go_away => {
-                    self.has_said_go_away = true;
+                Some(updates) = self.routes.next() => updates,
+                () = broker.stopping.reached(Phase::Leaving), if !self.has_sent_go_away => {
+                    self.has_sent_go_away = true;
                     let message = "the broker stops".to_owned();
                     vec![Frame::GoAway(GoAway { code: ErrorCode::ShuttingDown, message })]
                 }
             };
-            let mut chunks: Vec<_> = news.into_iter().map(|frame| encode(&frame)).collect();
+            let mut chunks: Vec<_> = updates.into_iter().map(|frame| encode(&frame)).collect();
             // An error means that the client is gone and needs no updates.
             self.send.write_all_chunks(&mut chunks).await.ok();
         }
@@ -160,21 +160,21 @@ impl Control {
     /// Responds to requests until the client ends the control stream.
     pub(super) async fn serve(mut self, broker: &ClientContext) -> Result<(), RequestError> {
         let mut next_renewal = time::Instant::now();
-        let (who, relays, writer) = (&*self.session, self.relays.as_deref(), &mut self.writer);
+        let (session, relays, writer) = (&*self.session, self.relays.as_deref(), &mut self.writer);
         loop {
-            let request = read_request(&mut self.reader, who, &mut next_renewal);
+            let request = read_request(&mut self.reader, session, &mut next_renewal);
             // The work is boxed, so that the task of an idle connection stays small.
-            let answer = match writer.tell_during(broker, request).await {
+            let response = match writer.send_updates_during(broker, request).await {
                 Ok(Ok(Frame::MetadataRequest(request))) => writer
-                    .tell_during(broker, Box::pin(look_up(broker, who, request)))
+                    .send_updates_during(broker, Box::pin(lookup_stream(broker, session, request)))
                     .await
                     .map_or_else(RequestError::frame, |stream| writer.metadata(&stream)),
                 Ok(Ok(Frame::Commit(commit))) => writer
-                    .tell_during(broker, Box::pin(commit::commit(broker, who, relays, &commit)))
+                    .send_updates_during(broker, Box::pin(commit::commit(broker, session, relays, &commit)))
                     .await
                     .map_or_else(RequestError::frame, |()| Frame::Committed),
                 Ok(Ok(Frame::RenewToken(renewal))) => writer
-                    .tell_during(broker, Box::pin(renew(who, relays, renewal)))
+                    .send_updates_during(broker, Box::pin(renew(session, relays, renewal)))
                     .await
                     .map_or_else(RequestError::frame, |()| Frame::TokenRenewed),
                 Ok(Err(refused)) => refused.frame(),
@@ -182,7 +182,7 @@ impl Control {
                 Err(FrameError::End | FrameError::Read(_)) => return Ok(()),
                 Err(error @ (FrameError::Cut | FrameError::Decode(_))) => return Err(error.into()),
             };
-            if writer.send.write_chunk(encode(&answer)).await.is_err() {
+            if writer.send.write_chunk(encode(&response)).await.is_err() {
                 return Ok(());
             }
         }
@@ -208,19 +208,19 @@ async fn read_request(
     }
 }
 
-async fn renew(who: &Session, relays: Option<&Relays>, renewal: RenewToken) -> Result<(), RequestError> {
-    who.renew(&renewal.token)?;
+async fn renew(session: &Session, relays: Option<&Relays>, renewal: RenewToken) -> Result<(), RequestError> {
+    session.renew(&renewal.token)?;
     if let Some(relays) = relays {
         relays.renew(renewal).await;
     }
     Ok(())
 }
 
-async fn look_up(
+async fn lookup_stream(
     broker: &ClientContext,
-    who: &Session,
+    session: &Session,
     request: MetadataRequest,
 ) -> Result<Arc<Stream>, RequestError> {
-    refresh_catalogue(broker, who, (&request.stream, Action::Metadata), |_| true).await?;
-    find_stream(broker, who, &request.stream, Action::Metadata)
+    refresh_catalogue(broker, session, (&request.stream, Action::Metadata), |_| true).await?;
+    find_stream(broker, session, &request.stream, Action::Metadata)
 }

@@ -18,10 +18,10 @@ use crate::{
         request_error::{RequestError, close_code},
     },
     clients::{
-        connections::{Entered, Use},
+        connections::{ConnectionState, Role},
         context::ClientContext,
         route::OpenRequest,
-        turns::Line,
+        write_slots::WriteQueue,
     },
     cluster::shard_leader::ShardLeader,
     peers::protocol::read_exactly,
@@ -34,66 +34,68 @@ const SMALL_PIECE_BYTES: usize = 2 << 10;
 /// A publisher whose leader does not read it for this long is parked, as it would be at the leader.
 const PARKED_AFTER: Duration = Duration::from_millis(250);
 /// Timeout for the last responses to reach the client before its QUIC stream is stopped.
-const LAST_ANSWERS: Duration = Duration::from_secs(1);
+const LAST_RESPONSES_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a `NotLeader` error is held back. The update that its sender has stepped down comes over another connection.
-const NEWS_TIME: Duration = Duration::from_millis(250);
+const STEP_DOWN_DELAY: Duration = Duration::from_millis(250);
 
 /// The outcome of forwarding a QUIC stream.
-pub(crate) enum Passed {
-    ToItsEnd,
+pub(crate) enum Forwarded {
+    Completed,
     /// The leader was gone before it had opened the QUIC stream. The client has noticed nothing, so the next leader can be tried.
-    ToFormerLeader,
+    LeaderLost,
 }
 
 /// Copies both directions until they have ended. `first` is the frame that was read already. If this fails, nothing has been
 /// written to the client.
-pub(crate) async fn pass_on(
+pub(crate) async fn forward_stream(
     broker: &ClientContext,
-    (client, relays): (&Arc<Entered>, &Relays),
-    (mut owner, request): (ShardLeader, &OpenRequest<'_>),
+    (client, relays): (&Arc<ConnectionState>, &Relays),
+    (mut leader, request): (ShardLeader, &OpenRequest<'_>),
     first: Bytes,
     (to_client, from_client): (&mut SendStream, &mut RecvStream),
-) -> Result<Passed, RequestError> {
+) -> Result<Forwarded, RequestError> {
     let what = format!("shard {} of stream {}", request.shard, request.stream);
-    let Some(((_relay, mut to_owner, mut from_owner), answer)) =
-        Box::pin(open(relays, &mut owner, &what, first)).await?
+    let Some(((_relay, mut to_leader, mut from_leader), response)) =
+        Box::pin(open(relays, &mut leader, &what, first)).await?
     else {
-        return Ok(Passed::ToFormerLeader);
+        return Ok(Forwarded::LeaderLost);
     };
-    let _counted = (client.begin(request.what), broker.forwarding.streams.enter());
+    let _permit = (client.begin(request.role), broker.forwarding.streams.enter());
     broker.metrics.cluster.forwarded_streams.inc();
     let pump = Pump {
         broker,
         client,
         memory: &broker.forwarding.memory,
-        what: request.what,
+        role: request.role,
     };
     let copying = async {
-        let (code, ()) = tokio::join!(pump.run(from_client, &mut to_owner, Towards::Owner), async {
-            if let Some(answer) = answer {
+        let (code, ()) = tokio::join!(pump.run(from_client, &mut to_leader, Towards::Leader), async {
+            if let Some(response) = response {
                 // The pump finds out if the client is gone.
-                to_client.write_chunk(answer).await.ok();
+                to_client.write_chunk(response).await.ok();
             }
-            let code = pump.run(&mut from_owner, to_client, Towards::Client).await;
-            from_owner.stop(code);
+            let code = pump.run(&mut from_leader, to_client, Towards::Client).await;
+            from_leader.stop(code);
         });
         // A client whose QUIC stream is stopped reads no further responses, so they have to arrive first.
-        time::timeout(LAST_ANSWERS, to_client.stopped()).await.ok();
+        time::timeout(LAST_RESPONSES_TIMEOUT, to_client.stopped())
+            .await
+            .ok();
         code
     };
     let code = tokio::select! {
         biased;
         code = copying => code,
         // The former leader may never send anything again.
-        () = owner.deposed() => {
+        () = leader.deposed() => {
             let code = close_code(ErrorCode::NotLeader);
-            to_owner.reset(code);
+            to_leader.reset(code);
             to_client.reset(code);
             code
         }
     };
     from_client.stop(code);
-    Ok(Passed::ToItsEnd)
+    Ok(Forwarded::Completed)
 }
 
 type Upstream = (Arc<Relay>, SendStream, RecvStream);
@@ -102,33 +104,33 @@ type Upstream = (Arc<Relay>, SendStream, RecvStream);
 /// first.
 async fn open(
     relays: &Relays,
-    owner: &mut ShardLeader,
+    leader: &mut ShardLeader,
     what: &str,
     first: Bytes,
 ) -> Result<Option<(Upstream, Option<Bytes>)>, RequestError> {
-    let key = owner.broker;
-    if !owner.is_elected() {
-        return Ok(Some((relays.open(key, what, first).await?, None)));
+    let node_id = leader.broker;
+    if !leader.is_elected() {
+        return Ok(Some((relays.open(node_id, what, first).await?, None)));
     }
     let attempt = async {
-        let (relay, send, mut recv) = relays.open(key, what, first).await?;
-        let answer = read_answer(&mut recv)
+        let (relay, send, mut recv) = relays.open(node_id, what, first).await?;
+        let response = read_response(&mut recv)
             .await
             .map_err(|error| match error.downcast_ref() {
                 Some(ReadError::Reset(code)) if *code == close_code(ErrorCode::Overloaded) => {
                     relay::takes_no_stream(what)
                 }
-                Some(_) | None => relays.cluster.unreachable_error(key, what),
+                Some(_) | None => relays.cluster.unreachable_error(node_id, what),
             })??;
-        Ok(Some(((relay, send, recv), Some(answer))))
+        Ok(Some(((relay, send, recv), Some(response))))
     };
     let outcome: Result<_, RequestError> = tokio::select! {
         outcome = attempt => outcome,
-        () = owner.deposed() => return Ok(None),
+        () = leader.deposed() => return Ok(None),
     };
     match outcome {
         Err(refused) if refused.refusal.code == ErrorCode::NotLeader => {
-            time::timeout(NEWS_TIME, owner.gone())
+            time::timeout(STEP_DOWN_DELAY, leader.gone())
                 .await
                 .map(|()| None)
                 .map_err(|_| refused)
@@ -138,7 +140,7 @@ async fn open(
 }
 
 /// Reads the bytes of a leader's first frame. If that frame is a `NotLeader` error, it returns the error instead.
-async fn read_answer(recv: &mut RecvStream) -> anyhow::Result<Result<Bytes, RequestError>> {
+async fn read_response(recv: &mut RecvStream) -> anyhow::Result<Result<Bytes, RequestError>> {
     let mut bytes = read_exactly(recv, FRAME_HEAD_LEN).await?;
     let head = FrameHead::decode(bytes[..].try_into()?, MAX_REQUEST_BYTES)?;
     bytes.extend(read_exactly(recv, head.length as usize).await?);
@@ -153,15 +155,15 @@ async fn read_answer(recv: &mut RecvStream) -> anyhow::Result<Result<Bytes, Requ
 
 #[derive(Clone, Copy)]
 enum Towards {
-    Owner,
+    Leader,
     Client,
 }
 
 struct Pump<'a> {
     broker: &'a ClientContext,
-    client: &'a Arc<Entered>,
+    client: &'a Arc<ConnectionState>,
     memory: &'a Limiter,
-    what: Use,
+    role: Role,
 }
 
 impl Pump<'_> {
@@ -190,11 +192,11 @@ impl Pump<'_> {
                 .forwarded_bytes
                 .inc_by(piece.len() as u64);
             let written = match towards {
-                Towards::Owner => self.write_to_owner(to, piece).await,
+                Towards::Leader => self.write_to_leader(to, piece).await,
                 Towards::Client => {
                     self.client
-                        .turns()
-                        .write(to, &mut [piece], Line::Usual, drop)
+                        .write_slots()
+                        .write(to, &mut [piece], WriteQueue::Normal, drop)
                         .await
                 }
             };
@@ -213,8 +215,10 @@ impl Pump<'_> {
     /// holds no memory.
     async fn read(&self, from: &mut RecvStream) -> Result<Option<(Bytes, Option<Permit>)>, ReadError> {
         poll_fn(|cx| {
-            let is_roomy = self.memory.count() < self.memory.limit() / 4 * 3;
-            let memory = is_roomy.then(|| self.memory.enter_many(PIECE_BYTES)).flatten();
+            let has_capacity = self.memory.count() < self.memory.limit() / 4 * 3;
+            let memory = has_capacity
+                .then(|| self.memory.enter_many(PIECE_BYTES))
+                .flatten();
             let mut wanted = if memory.is_some() {
                 PIECE_BYTES
             } else {
@@ -239,14 +243,14 @@ impl Pump<'_> {
     }
 
     /// Writes to the leader. Fails if waiting for it would block the subscriptions of the client's connection.
-    async fn write_to_owner(&self, to: &mut SendStream, piece: Bytes) -> Result<(), WriteError> {
+    async fn write_to_leader(&self, to: &mut SendStream, piece: Bytes) -> Result<(), WriteError> {
         self.client.read(piece.len() as u64);
-        let in_the_way = async {
+        let blocks_subscriptions = async {
             loop {
                 time::sleep(PARKED_AFTER).await;
                 match self.client.park() {
                     Some(_parked) => std::future::pending().await,
-                    None if self.client.is_cut_off() => return,
+                    None if self.client.starves_subscriptions() => return,
                     None => {}
                 }
             }
@@ -254,7 +258,7 @@ impl Pump<'_> {
         tokio::select! {
             biased;
             written = to.write_chunk(piece) => written,
-            () = in_the_way, if self.what == Use::Publish => Err(WriteError::Stopped(close_code(ErrorCode::Overloaded))),
+            () = blocks_subscriptions, if self.role == Role::Publish => Err(WriteError::Stopped(close_code(ErrorCode::Overloaded))),
         }
     }
 }

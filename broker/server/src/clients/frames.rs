@@ -6,12 +6,12 @@ use bytes::{BufMut, Bytes, BytesMut};
 use felix_quic::{ReadError, RecvStream};
 use felix_wire::{DecodeError, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, MAX_FRAME_BYTES};
 
-use crate::clients::connections::Entered;
+use crate::clients::connections::ConnectionState;
 
 /// Reads the frames of one QUIC stream in order. It has no buffer and takes no more from QUIC than it is asked for: unread bytes
 /// stay counted by the connection's receive window, and a chunk of QUIC would keep a whole receive buffer in memory.
 pub(crate) struct FrameReader {
-    connection: Arc<Entered>,
+    connection: Arc<ConnectionState>,
     stream: RecvStream,
 }
 
@@ -33,7 +33,7 @@ pub(crate) enum FrameError {
 }
 
 impl FrameReader {
-    pub(crate) fn new(connection: Arc<Entered>, stream: RecvStream) -> Self {
+    pub(crate) fn new(connection: Arc<ConnectionState>, stream: RecvStream) -> Self {
         Self { connection, stream }
     }
 

@@ -11,7 +11,7 @@ use crate::{
     },
     base::{request_error::RequestError, shutdown::Phase},
     clients::{
-        connections::{Entered, InUse, Use},
+        connections::{ConnectionState, Role, RoleGuard},
         context::ClientContext,
     },
     shards::{lookup::find_shard, shard::ShardHandle, streams::Stream},
@@ -20,7 +20,7 @@ use crate::{
 /// The client behind a request.
 #[derive(Clone)]
 pub(crate) struct Caller {
-    pub(crate) connection: Arc<Entered>,
+    pub(crate) connection: Arc<ConnectionState>,
     pub(crate) session: Arc<Session>,
 }
 
@@ -29,16 +29,16 @@ pub(crate) struct Opened {
     pub(crate) stream: Arc<Stream>,
     pub(crate) shard: Arc<ShardHandle>,
     /// Counts the publisher or subscription for the client's connection until this is dropped.
-    pub(crate) in_use: InUse,
+    pub(crate) role_guard: RoleGuard,
     /// Whoever serves the client has to stop when this is revoked.
     pub(crate) grant: Grant,
 }
 
-impl From<Use> for Action {
-    fn from(what: Use) -> Self {
-        match what {
-            Use::Publish => Self::Publish,
-            Use::Subscribe => Self::Subscribe,
+impl From<Role> for Action {
+    fn from(role: Role) -> Self {
+        match role {
+            Role::Publish => Self::Publish,
+            Role::Subscribe => Self::Subscribe,
         }
     }
 }
@@ -46,19 +46,19 @@ impl From<Use> for Action {
 /// Authorizes a publisher or subscription, finds its shard, and waits until the shard's log is recovered.
 pub(crate) async fn open_shard(
     broker: &ClientContext,
-    who: &Caller,
+    caller: &Caller,
     (name, shard): (&StreamName, ShardId),
-    what: Use,
+    role: Role,
 ) -> Result<Opened, RequestError> {
     // A stopping broker refuses publishers first, and delivers the stored records for some more time.
-    let last_phase = match what {
-        Use::Publish => Phase::Leaving,
-        Use::Subscribe => Phase::Draining,
+    let last_phase = match role {
+        Role::Publish => Phase::Leaving,
+        Role::Subscribe => Phase::Draining,
     };
     if broker.stopping.has_reached(last_phase) {
         return Err(RequestError::stopping());
     }
-    let (stream, mut grant) = find_allowed(broker, name, || who.session.open(name, what.into()))?;
+    let (stream, mut grant) = find_allowed(broker, name, || caller.session.open(name, role.into()))?;
     let shard = find_shard(&stream, shard)?;
     tokio::select! {
         biased;
@@ -71,7 +71,7 @@ pub(crate) async fn open_shard(
     Ok(Opened {
         stream,
         shard,
-        in_use: who.connection.begin(what),
+        role_guard: caller.connection.begin(role),
         grant,
     })
 }
@@ -79,11 +79,11 @@ pub(crate) async fn open_shard(
 /// Authorizes a request on the control stream, and finds its stream.
 pub(crate) fn find_stream(
     broker: &ClientContext,
-    who: &Session,
+    session: &Session,
     name: &StreamName,
     action: Action,
 ) -> Result<Arc<Stream>, RequestError> {
-    find_allowed(broker, name, || who.check(name, action)).map(|(stream, ())| stream)
+    find_allowed(broker, name, || session.check(name, action)).map(|(stream, ())| stream)
 }
 
 /// Looks up a stream and authorizes the request with `decide`. Only a client with a right learns whether the stream exists. The

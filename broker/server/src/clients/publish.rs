@@ -1,7 +1,7 @@
 //! Serves one publisher: reads a batch when there is memory for it, copies it once, gives it to the shard, and sends the acks in
 //! the order of the batches. There is no queue between reading a batch and the ring.
 
-mod answers;
+mod acks;
 mod reading;
 
 use std::{
@@ -21,7 +21,7 @@ use felix_wire::{
 };
 use tokio::time;
 
-use answers::{Answers, Sent};
+use acks::{PendingAcks, Sent};
 use reading::Incoming;
 
 use crate::{
@@ -32,7 +32,7 @@ use crate::{
         shutdown::Phase,
     },
     clients::{
-        connections::{Entered, Use},
+        connections::{ConnectionState, Role},
         context::ClientContext,
         frames::FrameReader,
         open::{Caller, Opened, open_shard},
@@ -47,9 +47,9 @@ use crate::{
 /// The maximum batch size that is announced to publishers, unless records may be larger. Throughput gains nothing from more.
 const USUAL_BATCH_BYTES: usize = 4 << 20;
 /// When the broker stops, it still accepts batches for this long, because some are under way.
-const LEAVE_TIME: Duration = Duration::from_millis(100);
+const SHUTDOWN_GRACE: Duration = Duration::from_millis(100);
 /// Timeout for the last acks to arrive when the broker stops. It allows some retransmissions on a lossy path.
-const LAST_ACKS: Duration = Duration::from_secs(1);
+const LAST_ACKS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How a publisher's QUIC stream ends: as its client wanted, or with an error.
 type Ending = Result<(), RequestError>;
@@ -61,16 +61,16 @@ pub(crate) async fn serve(
     open: OpenPublish,
     (mut send, mut reader): (SendStream, FrameReader),
 ) {
-    let opened = open_shard(&broker, &caller, (&open.stream, open.shard), Use::Publish).await;
-    let (publisher, _in_use, grant) = match opened {
+    let opened = open_shard(&broker, &caller, (&open.stream, open.shard), Role::Publish).await;
+    let (publisher, _role_guard, grant) = match opened {
         Ok(Opened {
             stream,
             shard,
-            in_use,
+            role_guard,
             grant,
         }) => (
             Publisher::new(&broker, caller.connection, (stream, shard), &open),
-            in_use,
+            role_guard,
             grant,
         ),
         Err(refused) => {
@@ -78,7 +78,7 @@ pub(crate) async fn serve(
             return refuse(&broker, &mut send, reader.stream(), refused).await;
         }
     };
-    let Some(_counted) = broker.publishers.enter() else {
+    let Some(_permit) = broker.publishers.enter() else {
         broker.limits.note_refusal(Limit::Publishers);
         let refused = RequestError::new(
             ErrorCode::TooManyPublishers,
@@ -127,7 +127,7 @@ pub(crate) async fn serve(
     if is_revoked || broker.stopping.has_reached(Phase::Leaving) {
         // The last acks have to arrive before the QUIC stream is dropped, which stops the client, and before the connection is
         // closed, because QUIC retransmits nothing after that.
-        time::timeout(LAST_ACKS, send.stopped()).await.ok();
+        time::timeout(LAST_ACKS_TIMEOUT, send.stopped()).await.ok();
     }
     if is_revoked {
         // With this code a client still reads its last acks, however late they come.
@@ -138,7 +138,7 @@ pub(crate) async fn serve(
 /// A publisher on one shard.
 struct Publisher {
     broker: Arc<ClientContext>,
-    connection: Arc<Entered>,
+    connection: Arc<ConnectionState>,
     stream: Arc<Stream>,
     shard: Arc<ShardHandle>,
     id: PublisherId,
@@ -154,7 +154,7 @@ struct Publisher {
 impl Publisher {
     fn new(
         broker: &Arc<ClientContext>,
-        connection: Arc<Entered>,
+        connection: Arc<ConnectionState>,
         (stream, shard): (Arc<Stream>, Arc<ShardHandle>),
         open: &OpenPublish,
     ) -> Self {
@@ -183,9 +183,9 @@ impl Publisher {
 
     /// Serves the QUIC stream until it ends and all its batches are acknowledged or refused.
     async fn serve(&self, send: &mut SendStream, reader: &mut FrameReader, grant: Grant) -> Ending {
-        let mut answers = Answers::new();
-        let ending = self.take_batches(send, reader, &mut answers, grant).await?;
-        self.answer_the_rest(send, &mut answers).await?;
+        let mut pending = PendingAcks::new();
+        let ending = self.take_batches(send, reader, &mut pending, grant).await?;
+        self.flush_acks(send, &mut pending).await?;
         ending
     }
 
@@ -195,12 +195,12 @@ impl Publisher {
         &self,
         send: &mut SendStream,
         reader: &mut FrameReader,
-        answers: &mut Answers,
+        pending: &mut PendingAcks,
         mut grant: Grant,
     ) -> Result<Ending, RequestError> {
         let leaving = async {
             self.broker.stopping.reached(Phase::Leaving).await;
-            time::sleep(LEAVE_TIME).await;
+            time::sleep(SHUTDOWN_GRACE).await;
         };
         let woken = self.mailbox.woken.notified();
         // These futures are made once for the QUIC stream, not for each batch.
@@ -214,16 +214,16 @@ impl Publisher {
                         biased;
                         refused = grant.revoked() => break Err(refused),
                         () = &mut leaving => break Err(RequestError::stopping()),
-                        incoming = &mut next, if answers.may_be_more() => break incoming,
+                        incoming = &mut next, if pending.may_read_more() => break incoming,
                         () = &mut woken => {
                             woken.set(self.mailbox.woken.notified());
-                            self.empty_mailbox(answers);
-                            if let Some(refused) = self.what_has_changed() {
+                            self.empty_mailbox(pending);
+                            if let Some(refused) = self.reason_to_reopen() {
                                 break Err(refused);
                             }
                         }
                         // Nothing more can be read at once, so the gathered acks are sent in one frame.
-                        () = answers.let_deliver(), if answers.are_gathered() => self.write(send, answers).await?,
+                        () = pending.yield_to_deliveries(), if pending.are_gathered() => self.write(send, pending).await?,
                     }
                 }
             };
@@ -231,7 +231,7 @@ impl Publisher {
             match incoming {
                 Ok(Some(incoming)) => tokio::select! {
                     biased;
-                    () = self.take(incoming, answers) => {}
+                    () = self.take(incoming, pending) => {}
                     // This is polled only while the batch waits for capacity, so the shard has not accepted it.
                     refused = grant.revoked() => return Ok(Err(refused)),
                 },
@@ -247,7 +247,7 @@ impl Publisher {
 
     /// Why the client has to open the publisher again, if it has to. It then learns what has changed, and sends its unacknowledged
     /// batches again.
-    fn what_has_changed(&self) -> Option<RequestError> {
+    fn reason_to_reopen(&self) -> Option<RequestError> {
         // If the incarnation has ended while a batch is arriving, that batch gets the refusal itself.
         if let Err(ended) = self.shard.check_served()
             && (ended == Ended::Lead || !self.begun.load(Relaxed))
@@ -259,14 +259,14 @@ impl Publisher {
     }
 
     /// Gives a batch to the shard, which acknowledges or refuses it, now or later.
-    async fn take(&self, incoming: Incoming, answers: &mut Answers) {
+    async fn take(&self, incoming: Incoming, pending: &mut PendingAcks) {
         let sent = match incoming {
             Incoming::Batch {
                 bytes,
                 permit,
                 read_at,
             } => {
-                let (records, bytes) = self.store(bytes, &mut answers.gathered).await;
+                let (records, bytes) = self.store(bytes, &mut pending.gathered).await;
                 drop(permit);
                 Sent {
                     read_at: Some(read_at),
@@ -275,7 +275,7 @@ impl Publisher {
                 }
             }
             Incoming::Refused(header, refusal) => {
-                let out = &mut answers.gathered;
+                let out = &mut pending.gathered;
                 match header.filter(|header| self.is_own(&header.origin)) {
                     Some(header) => self.shard.refuse_unread(&self.mailbox, &header, refusal, out),
                     None => self.shard.refuse(&self.mailbox, refusal, out),
@@ -283,7 +283,7 @@ impl Publisher {
                 Sent::default()
             }
         };
-        answers.expect(sent, &self.broker.metrics);
+        pending.expect(sent, &self.broker.metrics);
     }
 
     /// Validates a batch and offers it to the shard until that has decided. Returns the records and bytes to count as stored if it

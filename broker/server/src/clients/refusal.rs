@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Timeout for a client to accept a frame after the broker has begun to stop.
-const FAREWELL: Duration = Duration::from_secs(1);
+const SHUTDOWN_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl From<FrameError> for RequestError {
     fn from(error: FrameError) -> Self {
@@ -40,7 +40,7 @@ pub(crate) fn encode(frame: &Frame) -> Bytes {
 pub(crate) async fn write_frame(broker: &ClientContext, send: &mut SendStream, frame: &Frame) -> bool {
     let too_late = async {
         broker.stopping.reached(Phase::Leaving).await;
-        time::sleep(FAREWELL).await;
+        time::sleep(SHUTDOWN_WRITE_TIMEOUT).await;
     };
     tokio::select! {
         biased;

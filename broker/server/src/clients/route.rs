@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::{
     auth::{policy::Action, session::Session},
     base::request_error::RequestError,
-    clients::{connections::Use, context::ClientContext},
+    clients::{connections::Role, context::ClientContext},
     cluster::shard_leader::{ELECTION_TIMEOUT, ShardLeader},
     shards::streams::Stream,
 };
@@ -18,7 +18,7 @@ use crate::{
 pub(crate) struct OpenRequest<'a> {
     pub(crate) stream: &'a StreamName,
     pub(crate) shard: ShardId,
-    pub(crate) what: Use,
+    pub(crate) role: Role,
     /// The incarnation of the shard that the client has read before, or 0.
     incarnation: Incarnation,
 }
@@ -30,7 +30,7 @@ impl<'a> OpenRequest<'a> {
             return Some(Self {
                 stream: &open.stream,
                 shard: open.shard,
-                what: Use::Publish,
+                role: Role::Publish,
                 incarnation: Incarnation(0),
             });
         }
@@ -41,7 +41,7 @@ impl<'a> OpenRequest<'a> {
         Some(Self {
             stream: &open.stream,
             shard: open.shard,
-            what: Use::Subscribe,
+            role: Role::Subscribe,
             incarnation: open.incarnation,
         })
     }
@@ -76,7 +76,7 @@ pub(crate) async fn find_remote_leader(
     request: &OpenRequest<'_>,
     may_forward: bool,
 ) -> Result<Option<ShardLeader>, RequestError> {
-    let (streams, action) = (broker.catalogue.streams(), request.what.into());
+    let (streams, action) = (broker.catalogue.streams(), request.role.into());
     let is_current = |stream: &Stream| request.is_explained_by(stream, streams.broker(), may_forward);
     let prechecked_at = refresh_catalogue(broker, session, (request.stream, action), is_current).await?;
     let Some(stream) = streams.get(request.stream.as_str()).filter(|_| may_forward) else {

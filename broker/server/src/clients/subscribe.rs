@@ -24,13 +24,13 @@ use crate::{
         shutdown::Phase,
     },
     clients::{
-        connections::{Entered, InUse, Use},
+        connections::{ConnectionState, Role, RoleGuard},
         context::ClientContext,
         frames::{FrameError, FrameReader},
         open::{Caller, Opened, open_shard},
-        patience::{Patience, Watched},
         refusal::{encode, refuse, write_frame},
-        turns::Line,
+        stall_timeout::{StallOutcome, StallTimeout},
+        write_slots::WriteQueue,
     },
     shards::{memory_account::Batches, shard::ShardHandle},
     subscriptions::{
@@ -49,7 +49,7 @@ const MAX_SHORT_WRITE_BYTES: u64 = 16 << 10;
 const COUNTED_AFTER: Duration = Duration::from_millis(50);
 /// Minimum throughput, in bytes a second, of a subscription that makes publishers wait, by its policy or by the memory that it
 /// holds.
-const BLOCK_FLOOR: u64 = 16 << 10;
+const MIN_BLOCKING_THROUGHPUT: u64 = 16 << 10;
 
 /// Serves a subscription until its QUIC stream ends.
 pub(crate) async fn serve(
@@ -60,7 +60,7 @@ pub(crate) async fn serve(
     (mut send, mut reader): (SendStream, FrameReader),
 ) {
     // This comes first, so that a subscription without a permit does not take a name away from another.
-    let Some(_counted) = broker.subscriptions.enter() else {
+    let Some(_permit) = broker.subscriptions.enter() else {
         broker.limits.note_refusal(Limit::Subscriptions);
         let refused = RequestError::new(
             ErrorCode::TooManySubscriptions,
@@ -71,7 +71,7 @@ pub(crate) async fn serve(
     let Ending {
         served,
         is_mid_frame,
-        _in_use,
+        _role_guard,
     } = match open_and_serve(&broker, caller, &request, named, (&mut send, &mut reader)).await {
         Ok(ending) => ending,
         Err(refused) => {
@@ -105,7 +105,7 @@ struct Ending {
     /// A write was interrupted, so the QUIC stream may end in the middle of a frame.
     is_mid_frame: bool,
     /// Keeps the connection's send window for the last frame.
-    _in_use: InUse,
+    _role_guard: RoleGuard,
 }
 
 /// Opens the subscription and delivers until it ends. Fails if it cannot be opened.
@@ -121,9 +121,9 @@ async fn open_and_serve(
     let Opened {
         stream,
         shard,
-        in_use,
+        role_guard,
         mut grant,
-    } = open_shard(broker, &caller, (&request.stream, request.shard), Use::Subscribe).await?;
+    } = open_shard(broker, &caller, (&request.stream, request.shard), Role::Subscribe).await?;
     let context = &broker.subscription_context;
     let (cursor, Terms { from, policy, window }) =
         Cursor::open(context, &stream, &shard, request, named.as_mut()).await?;
@@ -136,7 +136,7 @@ async fn open_and_serve(
         window,
         owner: broker.as_owner(),
     };
-    let answer = match &named {
+    let response = match &named {
         Some(Named { generation, .. }) => Frame::SubscribedNamed(SubscribedNamed {
             generation: *generation,
             subscribed,
@@ -156,12 +156,12 @@ async fn open_and_serve(
         deliveries: Vec::new(),
     };
     grant.show(Arc::clone(&subscription.progress));
-    let patience = subscription.patience();
+    let stall_timeout = subscription.stall_timeout();
     let served = tokio::select! {
         refused = grant.revoked() => Err(refused),
-        served = subscription.begin(&answer, send, reader) => served,
+        served = subscription.begin(&response, send, reader) => served,
         refused = named::lost(named.as_ref(), &shard) => Err(refused),
-        () = patience => Err(RequestError::new(
+        () = stall_timeout => Err(RequestError::new(
             ErrorCode::TooSlow,
             "the subscription reads too slowly for a policy that makes publishers wait",
         )),
@@ -169,14 +169,14 @@ async fn open_and_serve(
     Ok(Ending {
         served,
         is_mid_frame: subscription.writing,
-        _in_use: in_use,
+        _role_guard: role_guard,
     })
 }
 
 /// A subscription on one shard.
 struct Subscription<'a> {
     broker: &'a ClientContext,
-    connection: &'a Entered,
+    connection: &'a ConnectionState,
     shard: &'a ShardHandle,
     cursor: Cursor<'a>,
     progress: Arc<Progress>,
@@ -195,13 +195,13 @@ impl Subscription<'_> {
     /// Sends the response to the subscribe request, then delivers.
     async fn begin(
         &mut self,
-        answer: &Frame,
+        response: &Frame,
         send: &mut SendStream,
         reader: &mut FrameReader,
     ) -> Result<(), RequestError> {
         // This stays set if the future is dropped.
         self.writing = true;
-        let written = write_frame(self.broker, send, answer).await;
+        let written = write_frame(self.broker, send, response).await;
         self.writing = false;
         if written {
             self.serve(send, reader).await
@@ -299,20 +299,20 @@ impl Subscription<'_> {
         let taken = |bytes| {
             self.taken.fetch_add(bytes as u64, Relaxed);
         };
-        let turns = self.connection.turns();
-        let line = if self.credit.is_some_and(|limit| self.sent <= limit) {
-            Line::Sure
+        let write_slots = self.connection.write_slots();
+        let queue = if self.credit.is_some_and(|limit| self.sent <= limit) {
+            WriteQueue::Credited
         } else {
-            Line::Usual
+            WriteQueue::Normal
         };
         let (own, shared) = (write.own_bytes, std::mem::take(&mut write.shared));
         // This stays set if the future is dropped.
         self.writing = true;
         let written = tokio::select! {
             biased;
-            written = turns.write(send, &mut write.chunks, line, taken) => written,
+            written = write_slots.write(send, &mut write.chunks, queue, taken) => written,
             // This is polled only if QUIC cannot take the write at once.
-            () = self.hold(own, shared, source) => return Err(self.in_the_way()),
+            () = self.hold(own, shared, source) => return Err(self.too_slow_error()),
         };
         self.writing = false;
         written.map_err(|error| RequestError::new(ErrorCode::ProtocolViolation, error.to_string()))?;
@@ -335,15 +335,15 @@ impl Subscription<'_> {
         let mut held = memory.hold(own_bytes);
         time::sleep(COUNTED_AFTER).await;
         held.share(self.shard.holder(), shared);
-        let mut patience = Patience::new(self.broker.block_timeout, BLOCK_FLOOR);
+        let mut stall_timeout = StallTimeout::new(self.broker.block_timeout, MIN_BLOCKING_THROUGHPUT);
         let others_wait = || memory.keeps_publishers_out() || (unsent.is_some() && reads.are_held_up());
-        let look = || (others_wait(), self.taken.load(Relaxed));
-        while patience.watch(look).await == Watched::StandsAside {}
+        let poll = || (others_wait(), self.taken.load(Relaxed));
+        while stall_timeout.watch(poll).await == StallOutcome::NotBlocking {}
     }
 
     /// The error for a subscription that reads too slowly while memory is full. With the policy `block`, which loses nothing, its
     /// user has to learn that it was too slow. Other subscriptions reopen by themselves and get a gap for what they lost.
-    fn in_the_way(&self) -> RequestError {
+    fn too_slow_error(&self) -> RequestError {
         let code = match self.cursor.blocking() {
             Some(_) => ErrorCode::TooSlow,
             None => ErrorCode::Overloaded,
@@ -352,9 +352,9 @@ impl Subscription<'_> {
     }
 
     /// Completes when the subscription has blocked publishers for too long, which only the policy `block` can do.
-    fn patience(&self) -> impl Future<Output = ()> + use<> {
+    fn stall_timeout(&self) -> impl Future<Output = ()> + use<> {
         let (attached, taken) = (self.cursor.blocking().cloned(), Arc::clone(&self.taken));
-        let mut patience = Patience::new(self.broker.block_timeout, BLOCK_FLOOR);
+        let mut stall_timeout = StallTimeout::new(self.broker.block_timeout, MIN_BLOCKING_THROUGHPUT);
         async move {
             let Some(attached) = attached else {
                 return std::future::pending().await;
@@ -363,8 +363,8 @@ impl Subscription<'_> {
             loop {
                 // Subscriptions have no timer until publishers wait. With thousands of them, timers would keep the lane busy.
                 attached.publishers_wait().await;
-                let look = || (attached.blocks_publishers(&mut waits), taken.load(Relaxed));
-                if patience.watch(look).await == Watched::IsTooSlow {
+                let poll = || (attached.blocks_publishers(&mut waits), taken.load(Relaxed));
+                if stall_timeout.watch(poll).await == StallOutcome::TooSlow {
                     return;
                 }
             }

@@ -14,7 +14,7 @@ use crate::shards::{
 };
 
 /// Timeout for logs that cannot accept a control batch yet.
-const ROOM_TIMEOUT: Duration = Duration::from_secs(3);
+const SPACE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The named subscriptions that this broker's shards of a stream know, sorted by name.
 pub(crate) fn list(stream: &Stream) -> Vec<Subscription> {
@@ -141,7 +141,7 @@ pub(crate) async fn write_positions(streams: &LiveStreams, now: Nanos) {
     let waiting: Vec<_> = shards
         .filter(|shard| matches!(shard.try_write_positions(now), Ok(false)))
         .collect();
-    let deadline = tokio::time::Instant::now() + ROOM_TIMEOUT;
+    let deadline = tokio::time::Instant::now() + SPACE_TIMEOUT;
     for shard in waiting {
         tokio::time::timeout_at(deadline, shard.write_positions(now))
             .await

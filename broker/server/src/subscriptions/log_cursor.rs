@@ -80,8 +80,8 @@ impl<'a> LogCursor<'a> {
 
     async fn read_log(&mut self, credit: u64, out: &mut Vec<Delivery>) -> Result<(), RequestError> {
         // Damage in one replica is no gap, because it is repaired from the others. The repair wakes the shard's readers.
-        let copy = self.shard.disk_log().filter(|log| log.is_replicated());
-        if copy.is_some_and(|log| log.awaits_repair_from(self.next) == Some(self.next)) {
+        let replica = self.shard.disk_log().filter(|log| log.is_replicated());
+        if replica.is_some_and(|log| log.awaits_repair_from(self.next) == Some(self.next)) {
             return Ok(());
         }
         let read = tokio::select! {
@@ -92,7 +92,7 @@ impl<'a> LogCursor<'a> {
         };
         self.shard.check_served()?;
         let mut read = read.map_err(unreadable)?;
-        if let (Some(log), Read::Gap(gap)) = (copy, &mut read)
+        if let (Some(log), Read::Gap(gap)) = (replica, &mut read)
             && gap.reason == GapReason::Damaged
             && gap.lost != Lost::Unknown
         {

@@ -40,11 +40,11 @@ pub(crate) enum Trace {
 
 /// An offset behind all that a shard has lost with volumes or by damage; 0 if it has lost nothing.
 fn lost_below(
-    broker: &SubscriptionContext,
+    context: &SubscriptionContext,
     stream: &Stream,
     (number, shard): (ShardId, &ShardHandle),
 ) -> Offset {
-    let catalogue = broker.catalogue.current();
+    let catalogue = context.catalogue.current();
     let entry = catalogue
         .streams()
         .get(stream.name().as_str())
@@ -65,7 +65,7 @@ fn lost_below(
 
 /// [`lost_below`] if the shard does not know the subscriber that sent this offset commit, and otherwise 0.
 pub(super) fn forgotten_below(
-    broker: &SubscriptionContext,
+    context: &SubscriptionContext,
     stream: &Stream,
     (number, shard): (ShardId, &ShardHandle),
     commit: &Commit,
@@ -74,7 +74,7 @@ pub(super) fn forgotten_below(
         shard.held_by(&commit.name, commit.generation),
         Err(NamesError::Refused(NameRefusal::Unknown))
     ) {
-        lost_below(broker, stream, (number, shard))
+        lost_below(context, stream, (number, shard))
     } else {
         Offset::ZERO
     }
@@ -82,13 +82,13 @@ pub(super) fn forgotten_below(
 
 /// Restores a name that shard 0 may have lost, before a subscriber of `generation` uses it.
 pub(super) async fn restore(
-    broker: &SubscriptionContext,
+    context: &SubscriptionContext,
     stream: &Stream,
     first: &ShardHandle,
     name: &SubscriptionName,
     generation: Generation,
 ) -> Result<(), RequestError> {
-    let start = lost_below(broker, stream, (ShardId(0), first));
+    let start = lost_below(context, stream, (ShardId(0), first));
     // Generations are offsets of shard 0, so this one was not issued by the lost part of its log.
     if generation.0 >= start.0 {
         return Ok(());
@@ -97,12 +97,12 @@ pub(super) async fn restore(
         Some(held) if held.generation >= generation => None,
         // Only the last takeover was lost, or a superseded subscription has come back first.
         Some(held) => Some(held),
-        None => former_claim(&gather(broker, stream, name).await?, start),
+        None => former_claim(&gather(context, stream, name).await?, start),
     };
     let Some(mut claim) = claim else { return Ok(()) };
     claim.generation = claim.generation.max(generation);
     match first
-        .claim_name(name, Some(claim), Offset::ZERO, broker.clock.now())
+        .claim_name(name, Some(claim), Offset::ZERO, context.clock.now())
         .await
     {
         Ok(_) | Err(NamesError::Refused(NameRefusal::Superseded)) => Ok(()),
@@ -128,23 +128,23 @@ fn former_claim(traces: &[Trace], start: Offset) -> Option<Claim> {
 
 /// Collects what each shard of the stream knows about a name, from all brokers.
 async fn gather(
-    broker: &SubscriptionContext,
+    context: &SubscriptionContext,
     stream: &Stream,
     name: &SubscriptionName,
 ) -> Result<Vec<Trace>, RequestError> {
     let incarnation = stream.incarnation().to_string();
-    let mut all = traces(broker, (stream.name().as_str(), &incarnation), name.as_str());
-    if let Some(cluster) = &broker.cluster {
-        let question = Request::Traces {
+    let mut all = traces(context, (stream.name().as_str(), &incarnation), name.as_str());
+    if let Some(cluster) = &context.cluster {
+        let peer_request = Request::Traces {
             stream: stream.name().to_string(),
             incarnation,
             name: name.to_string(),
         };
-        let answers = cluster
+        let responses = cluster
             .peers
-            .request_all::<BTreeMap<usize, Trace>>(&question, REQUEST_TIMEOUT)
+            .request_all::<BTreeMap<usize, Trace>>(&peer_request, REQUEST_TIMEOUT)
             .await;
-        all.extend(answers.into_iter().flatten().flatten());
+        all.extend(responses.into_iter().flatten().flatten());
     }
     if let Some(missing) = (0..stream.shard_count() as usize).find(|shard| !all.contains_key(shard)) {
         let message = format!(
@@ -158,11 +158,11 @@ async fn gather(
 
 /// What this broker's shards know about a name, by shard number. This is the response to [`Request::Traces`].
 pub(crate) fn traces(
-    broker: &SubscriptionContext,
+    context: &SubscriptionContext,
     (stream, incarnation): (&str, &str),
     name: &str,
 ) -> BTreeMap<usize, Trace> {
-    let stream = broker
+    let stream = context
         .catalogue
         .streams()
         .get(stream)
@@ -171,7 +171,7 @@ pub(crate) fn traces(
         return BTreeMap::new();
     };
     let trace = |number: usize, shard: &ShardHandle| {
-        let is_whole = lost_below(broker, &stream, (ShardId(number as u32), shard)) == Offset::ZERO;
+        let is_whole = lost_below(context, &stream, (ShardId(number as u32), shard)) == Offset::ZERO;
         shard.with_names(|names, _| match names.claim(&name) {
             Some(claim) => Trace::Held {
                 created: claim.created.0,
@@ -196,7 +196,7 @@ mod tests {
     use super::{Trace::*, *};
 
     #[test]
-    fn a_name_is_taken_for_new_only_if_a_shard_can_tell() {
+    fn a_name_counts_as_new_only_if_an_undamaged_shard_lacks_it() {
         let held = |created, generation| Held { created, generation };
         let created = |traces: &[Trace]| former_claim(traces, Offset(100)).map(|claim| claim.created.0);
         assert_eq!(created(&[Unknown, held(2, 3), held(5, 9), Absent]), Some(5));

@@ -31,37 +31,42 @@ impl Named {
     /// Claims the name in a shard, and returns the subscription's cursor once the claim is synced.
     pub(super) async fn begin<'a>(
         &mut self,
-        broker: &'a SubscriptionContext,
+        context: &'a SubscriptionContext,
         stream: &Stream,
         shard: &'a ShardHandle,
         request: &Subscribe,
     ) -> Result<LogCursor<'a>, RequestError> {
-        let granted = self.granted(broker, stream, request).await?;
+        let granted = self.granted(context, stream, request).await?;
         let name = &self.name;
         let log = shard.disk_log().ok_or(NamesError::NotDurable)?;
         if granted.is_none() {
-            name_recovery::restore(broker, stream, shard, name, self.generation).await?;
+            name_recovery::restore(context, stream, shard, name, self.generation).await?;
         }
         let held = shard.with_names(|names, _| names.claim(name));
         // A committed offset may lie behind a control batch that is not synced yet.
-        let position = |claim| shard.with_names(|names, tail| Some(names.position(name, claim)?.min(tail)));
+        let committed_offset =
+            |claim| shard.with_names(|names, tail| Some(names.committed_offset(name, claim)?.min(tail)));
         // If the name is older than this subscriber and the shard has no committed offset, the shard was unavailable when the name
         // was created, or has lost the offset. It then starts at 0, so that nothing is skipped.
         let is_old = granted.is_some_and(|claim| claim.created != claim.generation);
         let oldest = is_old.then_some(Offset::ZERO);
         let mut request = request.clone();
         if self.committed.is_none()
-            && let Some(position) = granted.or(held).and_then(position).or(oldest)
+            && let Some(committed_offset) = granted.or(held).and_then(committed_offset).or(oldest)
         {
-            request.start = Start::Offset(position);
+            request.start = Start::Offset(committed_offset);
         }
         // The start is validated before the claim, so that a refused request does not supersede the name's holder.
-        let cursor = LogCursor::begin(broker, shard, log, &request).await?;
+        let cursor = LogCursor::begin(context, shard, log, &request).await?;
         let start = cursor.next().min(self.committed.unwrap_or(Offset(u64::MAX)));
         // A subscriber that reconnects writes nothing, so it can continue to read a log that has failed.
         let claim = match granted {
             Some(claim) if self.committed.is_some() && held == granted => claim,
-            Some(_) | None => shard.claim_name(name, granted, start, broker.clock.now()).await?,
+            Some(_) | None => {
+                shard
+                    .claim_name(name, granted, start, context.clock.now())
+                    .await?
+            }
         };
         self.generation = claim.generation;
         if self.committed.is_some() {
@@ -69,14 +74,14 @@ impl Named {
             return Ok(cursor);
         }
         // The former holder may have committed meanwhile.
-        request.start = Start::Offset(position(claim).ok_or(NameRefusal::Unknown)?);
-        LogCursor::begin(broker, shard, log, &request).await
+        request.start = Start::Offset(committed_offset(claim).ok_or(NameRefusal::Unknown)?);
+        LogCursor::begin(context, shard, log, &request).await
     }
 
     /// The claim that shard 0 has issued to this subscriber; `None` if the subscriber asks for a new one.
     async fn granted(
         &self,
-        broker: &SubscriptionContext,
+        context: &SubscriptionContext,
         stream: &Stream,
         request: &Subscribe,
     ) -> Result<Option<Claim>, RequestError> {
@@ -84,7 +89,7 @@ impl Named {
             return Err(NameRefusal::Unknown.into());
         }
         if self.generation != Generation::NEW {
-            return self.claim(broker, stream, request).await.map(Some);
+            return self.claim(context, stream, request).await.map(Some);
         }
         if request.shard != ShardId(0) || self.committed.is_some() {
             let message = "generation 0 is only for the first opening of shard 0; send the generation that shard 0 gave";
@@ -96,43 +101,43 @@ impl Named {
     /// Asks shard 0, on whichever broker, whether this generation holds the name.
     async fn claim(
         &self,
-        broker: &SubscriptionContext,
+        context: &SubscriptionContext,
         stream: &Stream,
         request: &Subscribe,
     ) -> Result<Claim, RequestError> {
         let generation = self.generation;
         let is_elsewhere = find_place(stream, ShardId(0))?.shard.is_none();
-        let Some(cluster) = broker.cluster.as_ref().filter(|_| is_elsewhere) else {
-            return claim_in_first_shard(broker, stream, &self.name, generation).await;
+        let Some(cluster) = context.cluster.as_ref().filter(|_| is_elsewhere) else {
+            return claim_in_first_shard(context, stream, &self.name, generation).await;
         };
         // A subscriber that holds the name here can continue while shard 0 is unavailable. A newer one will claim this shard too.
         if let Ok(claim) = find_shard(stream, request.shard)?.held_by(&self.name, generation) {
             return Ok(claim);
         }
-        let question = Request::Claim {
+        let peer_request = Request::Claim {
             stream: stream.name().to_string(),
             incarnation: stream.incarnation().to_string(),
             name: self.name.to_string(),
             generation: generation.0,
         };
-        let (owner, answer) = loop {
-            let mut owner = ShardLeader::find(
-                broker.cluster.as_deref(),
+        let (leader, response) = loop {
+            let mut leader = ShardLeader::find(
+                context.cluster.as_deref(),
                 stream,
                 ShardId(0),
                 Instant::now() + ELECTION_TIMEOUT,
             )
             .await?;
-            if owner.broker == cluster.node_id {
-                return claim_in_first_shard(broker, stream, &self.name, generation).await;
+            if leader.broker == cluster.node_id {
+                return claim_in_first_shard(context, stream, &self.name, generation).await;
             }
             tokio::select! {
-                answer = cluster.peers.request(owner.broker, &question) => break (owner.broker, answer),
-                () = owner.deposed() => {}
+                response = cluster.peers.request(leader.broker, &peer_request) => break (leader.broker, response),
+                () = leader.deposed() => {}
             }
         };
-        let created = answer.ok_or_else(|| {
-            cluster.unreachable_error(owner, &format!("shard 0 of stream {}", stream.name()))
+        let created = response.ok_or_else(|| {
+            cluster.unreachable_error(leader, &format!("shard 0 of stream {}", stream.name()))
         })??;
         Ok(Claim {
             created: Generation(created),
@@ -142,25 +147,25 @@ impl Named {
 }
 
 async fn claim_in_first_shard(
-    broker: &SubscriptionContext,
+    context: &SubscriptionContext,
     stream: &Stream,
     name: &SubscriptionName,
     generation: Generation,
 ) -> Result<Claim, RequestError> {
     let first = find_shard(stream, ShardId(0))?;
     first.recovered().await.map_err(|_| NamesError::Failed)?;
-    name_recovery::restore(broker, stream, &first, name, generation).await?;
+    name_recovery::restore(context, stream, &first, name, generation).await?;
     confirmed(&first, first.held_by(name, generation)).await
 }
 
 /// The response to [`Request::Claim`]: the generation that created the name, if `generation` holds it.
 pub(crate) async fn creator_for_peer(
-    broker: &SubscriptionContext,
+    context: &SubscriptionContext,
     (stream, incarnation): (&str, &str),
     name: &str,
     generation: u64,
 ) -> Result<u64, RequestError> {
-    let stream = broker
+    let stream = context
         .catalogue
         .streams()
         .get(stream)
@@ -169,7 +174,7 @@ pub(crate) async fn creator_for_peer(
         .zip(SubscriptionName::new(name).ok())
         .ok_or(NameRefusal::Unknown)?;
     Ok(
-        claim_in_first_shard(broker, &stream, &name, Generation(generation))
+        claim_in_first_shard(context, &stream, &name, Generation(generation))
             .await?
             .created
             .0,

@@ -58,7 +58,7 @@ impl Windows {
     }
 
     /// The sum of all windows, if there are `connections` in all.
-    pub(super) fn promised(&self, connections: usize) -> u64 {
+    pub(super) fn granted(&self, connections: usize) -> u64 {
         let idle = connections.saturating_sub(self.active) as u64;
         self.active as u64 * self.of(true) + idle * self.of(false)
     }
@@ -71,7 +71,7 @@ impl Windows {
 /// so get ever more unread bytes. Therefore the window in QUIC grows only as far as the debt allows.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReceiveWindow {
-    told: u64,
+    in_quic: u64,
     /// At least QUIC's own debt, because data that QUIC discards unread reduces only that one. It can be lower only by the bytes
     /// that were being read when the window shrank.
     debt: u64,
@@ -80,7 +80,7 @@ pub(super) struct ReceiveWindow {
 impl ReceiveWindow {
     pub(super) const fn new() -> Self {
         Self {
-            told: FIRST_WINDOW as u64,
+            in_quic: FIRST_WINDOW as u64,
             debt: 0,
         }
     }
@@ -88,21 +88,21 @@ impl ReceiveWindow {
     /// Moves the window as close to `wanted` as the debt allows, after `read` more bytes were read. Returns the window to set in
     /// QUIC, if it changes.
     pub(super) fn change(&mut self, wanted: u64, read: u64) -> Option<u64> {
-        let before = self.told;
+        let before = self.in_quic;
         self.debt = self.debt.saturating_sub(read);
         if wanted < before {
             self.debt += before - wanted;
-            self.told = wanted;
+            self.in_quic = wanted;
         } else {
-            self.told = before.max(wanted.saturating_sub(self.debt));
+            self.in_quic = before.max(wanted.saturating_sub(self.debt));
         }
-        (self.told != before).then_some(self.told)
+        (self.in_quic != before).then_some(self.in_quic)
     }
 
     /// Returns the window before a probe enlarges it by one byte for a moment. The client keeps the credit for that byte.
     pub(super) const fn lend_a_byte(&mut self) -> u64 {
         self.debt += 1;
-        self.told
+        self.in_quic
     }
 
     /// Bytes that the client may have unread beyond the window.
@@ -114,21 +114,21 @@ impl ReceiveWindow {
 /// Permits for parked publishers, each worth [`PARKED_WINDOW`] bytes of receive memory.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Parking {
-    places: u64,
+    permits: u64,
     taken: u64,
 }
 
 impl Parking {
     pub(super) const fn new(share: u64) -> Self {
         Self {
-            places: share / PARKED_WINDOW,
+            permits: share / PARKED_WINDOW,
             taken: 0,
         }
     }
 
     /// Takes a permit, if one is left.
     pub(super) const fn enter(&mut self) -> bool {
-        let free = self.taken < self.places;
+        let free = self.taken < self.permits;
         self.taken += free as u64;
         free
     }
@@ -137,7 +137,7 @@ impl Parking {
         self.taken = self.taken.saturating_sub(1);
     }
 
-    pub(super) const fn promised(&self) -> u64 {
+    pub(super) const fn granted(&self) -> u64 {
         self.taken * PARKED_WINDOW
     }
 }
@@ -155,7 +155,7 @@ mod tests {
         let changes = (1..1000).filter(|_| windows.change(true)).count();
         assert_eq!(changes, 7, "from 8 MiB down to 64 KiB by halves");
         assert_eq!(windows.of(true), 64 << 10);
-        assert!(windows.promised(1000) <= 72 << 20);
+        assert!(windows.granted(1000) <= 72 << 20);
         for _ in 0..1000 {
             windows.change(false);
         }
@@ -179,7 +179,7 @@ mod tests {
             }
         }
 
-        fn tell(&mut self, window: Option<u64>) {
+        fn set(&mut self, window: Option<u64>) {
             let window = window.unwrap_or(self.window);
             self.allowed += window.saturating_sub(self.window);
             self.debt += self.window.saturating_sub(window);
@@ -211,30 +211,30 @@ mod tests {
         let (mut window, mut quic) = (ReceiveWindow::new(), Quic::new());
         for _ in 0..100 {
             for wanted in [LARGE, LARGE / 2, LARGE, SMALL] {
-                quic.tell(window.change(wanted, 0));
+                quic.set(window.change(wanted, 0));
                 assert_eq!(quic.allowed, LARGE);
             }
         }
-        quic.tell(window.change(LARGE, 0));
+        quic.set(window.change(LARGE, 0));
         // While the debt is paid off, the client may send as much as before. In the end only the window counts.
         while window.debt() > 0 {
             quic.read(64 << 10);
-            quic.tell(window.change(LARGE, 64 << 10));
+            quic.set(window.change(LARGE, 64 << 10));
             assert_eq!(quic.allowed, LARGE);
         }
         assert_eq!((quic.window, quic.debt), (LARGE, 0));
         // A smaller window takes effect once the difference was read.
-        quic.tell(window.change(SMALL, 0));
+        quic.set(window.change(SMALL, 0));
         quic.read(LARGE);
-        quic.tell(window.change(SMALL, LARGE));
+        quic.set(window.change(SMALL, LARGE));
         assert_eq!((quic.allowed, window.debt()), (SMALL, 0));
     }
 
     #[test]
-    fn parking_is_bounded_and_places_come_back() {
+    fn parking_is_bounded_and_permits_come_back() {
         let mut parking = Parking::new(5 << 19);
         assert!(parking.enter() && parking.enter() && !parking.enter());
-        assert!((2 << 20..=5 << 19).contains(&parking.promised()));
+        assert!((2 << 20..=5 << 19).contains(&parking.granted()));
         parking.leave();
         assert!(parking.enter());
     }

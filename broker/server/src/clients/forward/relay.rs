@@ -53,7 +53,7 @@ pub(crate) struct Relays {
 pub(super) struct Relay {
     connection: Connection,
     /// The boot id of the leader's process that it is connected to.
-    run: u64,
+    boot_id: u64,
     control: Mutex<(SendStream, RecvStream)>,
     was_used: AtomicBool,
     _memory: Permit,
@@ -80,14 +80,14 @@ impl Relays {
     /// Opens a QUIC stream to the leader, and sends its first frame. `what` names the shard in errors.
     pub(super) async fn open(
         &self,
-        owner: u64,
+        leader: u64,
         what: &str,
         first: Bytes,
     ) -> Result<(Arc<Relay>, SendStream, RecvStream), RequestError> {
-        let relay = self.to(owner, what).await?;
+        let relay = self.to(leader, what).await?;
         let opened = time::timeout(REQUEST_TIMEOUT, relay.connection.open_bi()).await;
         let opened = opened.map_err(|_| takes_no_stream(what))?;
-        let (mut send, recv) = opened.map_err(|_| self.cluster.unreachable_error(owner, what))?;
+        let (mut send, recv) = opened.map_err(|_| self.cluster.unreachable_error(leader, what))?;
         // The frame is written to its end even if the caller is cancelled, because half a frame would make the leader close the
         // relay.
         let writing = tokio::spawn(async move { send.write_chunk(first).await.ok().map(|()| send) });
@@ -95,31 +95,31 @@ impl Relays {
             .await
             .ok()
             .flatten()
-            .ok_or_else(|| self.cluster.unreachable_error(owner, what))?;
+            .ok_or_else(|| self.cluster.unreachable_error(leader, what))?;
         Ok((relay, send, recv))
     }
 
     /// Forwards a request of the control stream whose response is only success or an error. If the leader `is_elected`, the request
     /// fails as soon as that broker misses its heartbeats.
-    pub(crate) async fn ask(
+    pub(crate) async fn request(
         &self,
-        (owner, is_elected): (u64, bool),
+        (leader, is_elected): (u64, bool),
         what: &str,
         request: &Frame,
     ) -> Result<(), RequestError> {
-        let (lost, away) = (
-            || self.cluster.replication.until_lost(owner),
-            || self.cluster.unreachable_error(owner, what),
+        let (lost, unreachable) = (
+            || self.cluster.replication.until_lost(leader),
+            || self.cluster.unreachable_error(leader, what),
         );
         let relay = tokio::select! {
-            relay = self.to(owner, what) => relay?,
-            () = lost(), if is_elected => return Err(away()),
+            relay = self.to(leader, what) => relay?,
+            () = lost(), if is_elected => return Err(unreachable()),
         };
         tokio::select! {
-            answer = relay.ask(request) => answer.ok_or_else(away)?,
+            response = relay.request(request) => response.ok_or_else(unreachable)?,
             () = lost(), if is_elected => {
                 relay.close();
-                Err(away())
+                Err(unreachable())
             }
         }
     }
@@ -138,7 +138,7 @@ impl Relays {
         join_all(slots.into_iter().map(|slot| async move {
             let relay = slot.lock().await.upgrade();
             if let Some(relay) = relay
-                && !matches!(relay.ask(request).await, Some(Ok(())))
+                && !matches!(relay.request(request).await, Some(Ok(())))
             {
                 relay.close();
             }
@@ -146,31 +146,31 @@ impl Relays {
         .await;
     }
 
-    async fn to(&self, owner: u64, what: &str) -> Result<Arc<Relay>, RequestError> {
+    async fn to(&self, leader: u64, what: &str) -> Result<Arc<Relay>, RequestError> {
         let link = self
             .cluster
             .peers
-            .wait_for_link(owner)
+            .wait_for_link(leader)
             .await
-            .ok_or_else(|| self.cluster.unreachable_error(owner, what))?;
+            .ok_or_else(|| self.cluster.unreachable_error(leader, what))?;
         let slot = Arc::clone(
             self.slots
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
-                .entry(owner)
+                .entry(leader)
                 .or_default(),
         );
         let found = async {
             let mut slot = slot.lock().await;
             if let Some(relay) = slot
                 .upgrade()
-                .filter(|relay| relay.run == link.boot_id && relay.connection.close_reason().is_none())
+                .filter(|relay| relay.boot_id == link.boot_id && relay.connection.close_reason().is_none())
             {
                 relay.was_used.store(true, Relaxed);
                 return Some(Ok(relay));
             }
             // Boxed, so that the tasks of streams stay small.
-            let made = Box::pin(self.connect(owner, link.boot_id, &link.connection))
+            let made = Box::pin(self.connect(leader, link.boot_id, &link.connection))
                 .await?
                 .map(Arc::new);
             if let Ok(relay) = &made {
@@ -183,13 +183,18 @@ impl Relays {
             .await
             .ok()
             .flatten()
-            .ok_or_else(|| self.cluster.unreachable_error(owner, what))?
+            .ok_or_else(|| self.cluster.unreachable_error(leader, what))?
     }
 
     /// Connects a new relay. `None` if the leader does not respond.
-    async fn connect(&self, owner: u64, run: u64, link: &Connection) -> Option<Result<Relay, RequestError>> {
+    async fn connect(
+        &self,
+        leader: u64,
+        boot_id: u64,
+        link: &Connection,
+    ) -> Option<Result<Relay, RequestError>> {
         let Some((memory, window)) = reserve(&self.memory).await else {
-            let message = "the broker has no memory to pass on another client; let clients reach all brokers, or raise memory_budget";
+            let message = "the broker has no memory to forward another client; let clients reach all brokers, or raise memory_budget";
             return Some(Err(RequestError::new(ErrorCode::Overloaded, message)));
         };
         let connection = self
@@ -203,7 +208,7 @@ impl Relays {
             &mut opening,
             &Opening::Client {
                 address: self.client.remote_address(),
-                owner,
+                owner: leader,
             },
         )
         .await
@@ -211,13 +216,13 @@ impl Relays {
         let control = Mutex::new(connection.open_bi().await.ok()?);
         let relay = Relay {
             connection,
-            run,
+            boot_id,
             control,
             was_used: AtomicBool::new(false),
             _memory: memory,
         };
         let welcome = relay
-            .ask(&Frame::Hello(self.session.hello(self.features)))
+            .request(&Frame::Hello(self.session.hello(self.features)))
             .await?;
         Some(welcome.map(|()| relay))
     }
@@ -247,7 +252,7 @@ async fn reserve(share: &Limiter) -> Option<(Permit, usize)> {
 impl Relay {
     /// Sends a request. `None` if no response comes. The relay is then closed, because a late response would be mistaken for the
     /// next one.
-    async fn ask(&self, request: &Frame) -> Option<Result<(), RequestError>> {
+    async fn request(&self, request: &Frame) -> Option<Result<(), RequestError>> {
         match time::timeout(REQUEST_TIMEOUT, self.exchange(request)).await {
             Ok(Ok(Frame::Error(error))) => Some(Err(RequestError::new(error.code, error.message))),
             Ok(Ok(_)) => Some(Ok(())),

@@ -12,7 +12,7 @@ use crate::{
     base::{memory::InFlightPermit, request_error::RequestError},
     clients::{
         frames::{FrameError, FrameReader},
-        patience::Patience,
+        stall_timeout::StallTimeout,
     },
 };
 
@@ -20,7 +20,7 @@ use crate::{
 pub(super) const BATCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// While other publishers wait for memory, a batch has to arrive at this rate, in bytes a second. Otherwise a client could begin many
 /// batches, finish none, and hold up all others.
-pub(super) const BATCH_FLOOR: u64 = 128 << 10;
+pub(super) const MIN_BATCH_THROUGHPUT: u64 = 128 << 10;
 /// How long a batch may arrive more slowly than that.
 pub(super) const BATCH_GRACE: Duration = Duration::from_secs(1);
 /// While other publishers of the same connection wait for memory, a batch is abandoned if nothing of it arrives for this long. What
@@ -63,10 +63,12 @@ impl Publisher {
         if length > self.max_batch_bytes {
             let detail = self.max_batch_bytes as u64;
             let code = ErrorCode::BatchTooLarge;
-            return self.read_over(reader, length, Refusal { code, detail }).await;
+            return self.skip_batch(reader, length, Refusal { code, detail }).await;
         }
-        let Some(permit) = self.room_for(head.length).await? else {
-            return self.read_over(reader, length, ErrorCode::Overloaded.into()).await;
+        let Some(permit) = self.admit(head.length).await? else {
+            return self
+                .skip_batch(reader, length, ErrorCode::Overloaded.into())
+                .await;
         };
         let bytes = self.read(reader, length).await?;
         Ok(Some(Incoming::Batch {
@@ -79,14 +81,14 @@ impl Publisher {
     /// Waits until subscriptions, the log and the memory budget admit a batch. Meanwhile the publisher holds no memory. Returns
     /// `None` if memory is full and the stream then refuses batches. Fails if waiting would block other QUIC streams of the
     /// connection.
-    async fn room_for(&self, length: u32) -> Result<Option<InFlightPermit>, RequestError> {
+    async fn admit(&self, length: u32) -> Result<Option<InFlightPermit>, RequestError> {
         if !self.broker.memory.is_full()
             && self.shard.ask_for_room() == Admission::Open
             && let Some(permit) = self.connection.in_flight().try_take(length)
         {
             return Ok(Some(permit));
         }
-        let waiting = self.wait_for_room(length);
+        let waiting = self.wait_for_admission(length);
         tokio::pin!(waiting);
         if let Ok(permit) = time::timeout(PARKED_AFTER, &mut waiting).await {
             return Ok(permit);
@@ -98,7 +100,7 @@ impl Publisher {
             if parked.is_some() {
                 return Ok(waiting.await);
             }
-            if self.connection.is_cut_off() {
+            if self.connection.starves_subscriptions() {
                 return Err(RequestError::new(
                     ErrorCode::Overloaded,
                     "there is no memory to let this publisher wait beside subscriptions of its connection",
@@ -111,19 +113,19 @@ impl Publisher {
         }
     }
 
-    async fn wait_for_room(&self, length: u32) -> Option<InFlightPermit> {
+    async fn wait_for_admission(&self, length: u32) -> Option<InFlightPermit> {
         let sheds = self.stream.sheds();
         let request = self.broker.memory.ask_for_room();
         loop {
             // These are made before the checks, so that no wake-up between checking and waiting is missed.
             let woken = self.shard.publishers().notified();
             let freed = self.broker.memory.freed();
-            let has_room = request.look();
-            if !has_room && sheds {
+            let has_memory = request.look();
+            if !has_memory && sheds {
                 request.give_up();
                 return None;
             }
-            if self.shard.has_ended() || (has_room && self.shard.ask_for_room() == Admission::Open) {
+            if self.shard.has_ended() || (has_memory && self.shard.ask_for_room() == Admission::Open) {
                 drop(request);
                 break;
             }
@@ -140,7 +142,7 @@ impl Publisher {
     }
 
     /// Skips a batch that is to be refused, and keeps only its header.
-    async fn read_over(
+    async fn skip_batch(
         &self,
         reader: &mut FrameReader,
         length: usize,
@@ -162,7 +164,7 @@ impl Publisher {
     async fn read(&self, reader: &mut FrameReader, length: usize) -> Result<BytesMut, RequestError> {
         let begun = time::Instant::now();
         let mut body = BytesMut::with_capacity(length);
-        let mut patience_of_its_connection = Patience::new(BATCH_STOPPED, 1);
+        let mut stall_timeout = StallTimeout::new(BATCH_STOPPED, 1);
         loop {
             match time::timeout(BATCH_CHECK, reader.fill(&mut body, length)).await {
                 Ok(filled) => {
@@ -173,8 +175,8 @@ impl Publisher {
                 Err(_) => {
                     let (now, moved) = (time::Instant::now(), body.len() as u64);
                     let in_flight = self.connection.in_flight();
-                    let is_slow = in_flight.is_short() && is_below_the_floor(begun.elapsed(), body.len());
-                    if is_slow || patience_of_its_connection.note(now, (in_flight.own_is_short(), moved)) {
+                    let is_slow = in_flight.is_short() && is_too_slow(begun.elapsed(), body.len());
+                    if is_slow || stall_timeout.record(now, (in_flight.own_is_short(), moved)) {
                         return Err(too_slow());
                     }
                 }
@@ -184,8 +186,8 @@ impl Publisher {
 }
 
 /// Whether a batch of which `bytes` have arrived within `age` is too slow while others wait.
-fn is_below_the_floor(age: Duration, bytes: usize) -> bool {
-    let owed = age.saturating_sub(BATCH_GRACE).as_secs_f64() * BATCH_FLOOR as f64;
+fn is_too_slow(age: Duration, bytes: usize) -> bool {
+    let owed = age.saturating_sub(BATCH_GRACE).as_secs_f64() * MIN_BATCH_THROUGHPUT as f64;
     (bytes as f64) < owed
 }
 
@@ -207,12 +209,9 @@ mod tests {
     #[test]
     fn a_batch_that_does_not_come_is_given_up_when_others_need_its_memory() {
         let seconds = Duration::from_secs;
-        assert!(!is_below_the_floor(seconds(1), 0), "a time of grace");
-        assert!(is_below_the_floor(seconds(2), (128 << 10) - 1));
-        assert!(!is_below_the_floor(seconds(2), 128 << 10));
-        assert!(
-            !is_below_the_floor(seconds(20), 3 << 20),
-            "a pause after much has come"
-        );
+        assert!(!is_too_slow(seconds(1), 0), "a time of grace");
+        assert!(is_too_slow(seconds(2), (128 << 10) - 1));
+        assert!(!is_too_slow(seconds(2), 128 << 10));
+        assert!(!is_too_slow(seconds(20), 3 << 20), "a pause after much has come");
     }
 }

@@ -2,64 +2,64 @@
 //! no IO and no clock; time is counted in calls of [`Liveness::poll`].
 
 /// Number of polls without a new datagram after which a client is probed.
-const SILENT: u32 = 2;
+const PROBE_AFTER: u32 = 2;
 /// Number of silent polls after a probe at which a client counts as dead. If it was only delayed, it reconnects by itself.
-const UNANSWERED: u32 = 6;
+const DEAD_AFTER: u32 = 6;
 /// The same for a client with subscriptions, which would miss records. It is as long as a `block` subscriber may stall.
-const UNANSWERED_BY_SUBSCRIBER: u32 = 40;
+const SUBSCRIBER_DEAD_AFTER: u32 = 40;
 /// Number of polls during which a client is not probed again after it has responded. This limits the cost of idle clients.
-const SPARED: u32 = 20;
+const PROBE_PAUSE: u32 = 20;
 /// Number of polls that is enough to decide about every client that was connected at the first one.
-pub(crate) const ROUND: u32 = 1 + SILENT + UNANSWERED_BY_SUBSCRIBER;
+pub(crate) const ROUND: u32 = 1 + PROBE_AFTER + SUBSCRIBER_DEAD_AFTER;
 
 /// The liveness of one client.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Signs {
+pub(super) struct Liveness {
     /// Number of datagrams that had arrived from it at the last poll.
     datagrams: u64,
     /// Consecutive polls without a new datagram, counted from the probe if there was one.
     silent: u32,
-    asked: bool,
+    probed: bool,
     /// Remaining polls during which it is not probed.
-    spared: u32,
+    pause: u32,
 }
 
 /// What to do about a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Next {
+pub(super) enum ProbeAction {
     Nothing,
     /// Send something that it has to acknowledge.
-    Ask,
+    Probe,
     /// It is dead: close its connection.
-    GiveUp,
+    Close,
 }
 
-impl Signs {
+impl Liveness {
     /// Decides from the number of datagrams that have arrived so far, and from whether the client has subscriptions.
-    pub(super) const fn look(&mut self, datagrams: u64, subscribes: bool) -> Next {
-        self.spared = self.spared.saturating_sub(1);
+    pub(super) const fn poll(&mut self, datagrams: u64, subscribes: bool) -> ProbeAction {
+        self.pause = self.pause.saturating_sub(1);
         if datagrams != self.datagrams {
-            if self.asked {
-                self.spared = SPARED;
+            if self.probed {
+                self.pause = PROBE_PAUSE;
             }
-            (self.datagrams, self.silent, self.asked) = (datagrams, 0, false);
-            return Next::Nothing;
+            (self.datagrams, self.silent, self.probed) = (datagrams, 0, false);
+            return ProbeAction::Nothing;
         }
         self.silent += 1;
-        if self.asked {
-            let most = if subscribes {
-                UNANSWERED_BY_SUBSCRIBER
+        if self.probed {
+            let limit = if subscribes {
+                SUBSCRIBER_DEAD_AFTER
             } else {
-                UNANSWERED
+                DEAD_AFTER
             };
-            if self.silent >= most {
-                return Next::GiveUp;
+            if self.silent >= limit {
+                return ProbeAction::Close;
             }
-        } else if self.silent >= SILENT && self.spared == 0 {
-            (self.silent, self.asked) = (0, true);
-            return Next::Ask;
+        } else if self.silent >= PROBE_AFTER && self.pause == 0 {
+            (self.silent, self.probed) = (0, true);
+            return ProbeAction::Probe;
         }
-        Next::Nothing
+        ProbeAction::Nothing
     }
 }
 
@@ -69,38 +69,38 @@ mod tests {
 
     /// Returns how often a client is probed in `polls` polls, and whether it is closed. `received` gives the number of its
     /// datagrams from the number of the poll and of the probes so far.
-    fn over(looks: u32, subscribes: bool, come: impl Fn(u32, u32) -> u64) -> (u32, bool) {
-        let (mut signs, mut asked) = (Signs::default(), 0);
-        for look in 0..looks {
-            match signs.look(come(look, asked), subscribes) {
-                Next::Nothing => {}
-                Next::Ask => asked += 1,
-                Next::GiveUp => return (asked, true),
+    fn over(polls: u32, subscribes: bool, received: impl Fn(u32, u32) -> u64) -> (u32, bool) {
+        let (mut liveness, mut probed) = (Liveness::default(), 0);
+        for poll in 0..polls {
+            match liveness.poll(received(poll, probed), subscribes) {
+                ProbeAction::Nothing => {}
+                ProbeAction::Probe => probed += 1,
+                ProbeAction::Close => return (probed, true),
             }
         }
-        (asked, false)
+        (probed, false)
     }
 
     #[test]
-    fn a_client_that_is_gone_is_asked_once_and_given_up_within_a_round() {
+    fn a_dead_client_is_probed_once_and_closed_within_a_round() {
         assert_eq!(over(ROUND, true, |_, _| 5), (1, true));
         assert_eq!(over(ROUND - 1, true, |_, _| 5), (1, false));
-        let without_subscriptions = 1 + SILENT + UNANSWERED;
+        let without_subscriptions = 1 + PROBE_AFTER + DEAD_AFTER;
         assert_eq!(over(without_subscriptions, false, |_, _| 5), (1, true));
         assert_eq!(over(without_subscriptions - 1, false, |_, _| 5), (1, false));
     }
 
     #[test]
-    fn a_quiet_client_that_answers_stays_and_is_asked_seldom() {
-        let looks = 10 * SPARED;
-        let (asked, lost) = over(looks, false, |_, asked| 5 + u64::from(asked));
-        assert!(!lost && (2..=11).contains(&asked), "{asked}");
+    fn an_idle_client_that_responds_stays_and_is_probed_seldom() {
+        let polls = 10 * PROBE_PAUSE;
+        let (probed, lost) = over(polls, false, |_, probed| 5 + u64::from(probed));
+        assert!(!lost && (2..=11).contains(&probed), "{probed}");
     }
 
     #[test]
-    fn a_client_that_sends_is_never_asked() {
+    fn a_client_that_sends_is_never_probed() {
         assert_eq!(
-            over(1000, false, |look, _| 1 + u64::from(look / SILENT)),
+            over(1000, false, |poll, _| 1 + u64::from(poll / PROBE_AFTER)),
             (0, false)
         );
     }

@@ -1,6 +1,6 @@
 //! Route updates: the unsolicited frames that tell a client which brokers lead the shards of its streams.
 
-mod placed;
+mod placement;
 mod quorum;
 
 use std::sync::Arc;
@@ -8,26 +8,26 @@ use std::sync::Arc;
 use felix_wire::{FEATURE_LEADERS, FEATURE_ROUTES, Frame, StreamClass};
 
 use crate::{cluster::Cluster, shards::streams::Stream};
-use placed::PlaceNews;
-use quorum::LeaderNews;
+use placement::PlacementUpdates;
+use quorum::LeaderUpdates;
 
-pub(super) struct RouteNews {
-    places: PlaceNews,
-    leaders: Option<LeaderNews>,
+pub(super) struct RouteUpdates {
+    placements: PlacementUpdates,
+    leaders: Option<LeaderUpdates>,
 }
 
-impl RouteNews {
+impl RouteUpdates {
     pub(super) fn new(cluster: Option<&Arc<Cluster>>, features: u64) -> Self {
         let with = |feature: u64| cluster.filter(|_| features & feature != 0);
         Self {
-            places: PlaceNews::new(with(FEATURE_ROUTES).map(|cluster| cluster.watch())),
-            leaders: with(FEATURE_LEADERS).map(LeaderNews::new),
+            placements: PlacementUpdates::new(with(FEATURE_ROUTES).map(|cluster| cluster.watch())),
+            leaders: with(FEATURE_LEADERS).map(LeaderUpdates::new),
         }
     }
 
     pub(super) fn add(&mut self, stream: &Arc<Stream>) {
         if stream.class() != StreamClass::Quorum {
-            self.places.add(stream.name());
+            self.placements.add(stream.name());
         } else if let Some(leaders) = &mut self.leaders {
             leaders.add(stream);
         }
@@ -36,8 +36,8 @@ impl RouteNews {
     /// Waits for updates. `None` if there will be none about the streams that were added so far. It is cancel safe.
     pub(super) async fn next(&mut self) -> Option<Vec<Frame>> {
         tokio::select! {
-            Some(news) = self.places.next() => Some(news),
-            Some(news) = async { self.leaders.as_mut()?.next().await } => Some(news),
+            Some(updates) = self.placements.next() => Some(updates),
+            Some(updates) = async { self.leaders.as_mut()?.next().await } => Some(updates),
             else => None,
         }
     }

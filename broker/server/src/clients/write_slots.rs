@@ -25,40 +25,40 @@ use felix_quic::{SendStream, WriteError};
 use tokio::{sync::Semaphore, time};
 
 /// Number of slots for writes without credit. With several, one stream that is blocked by its own window does not delay all others.
-const AT_ONCE: usize = 4;
+const SLOTS: usize = 4;
 /// How long a write keeps its slot while QUIC blocks it.
-const TURN: Duration = Duration::from_millis(5);
+const TIME_SLICE: Duration = Duration::from_millis(5);
 /// The same for a write with credit: longer than acknowledgements take on most paths.
-const SURE_TURN: Duration = Duration::from_millis(250);
+const CREDITED_TIME_SLICE: Duration = Duration::from_millis(250);
 
 /// The write slots of one connection.
 #[derive(Debug)]
-pub(crate) struct Turns {
-    /// The slot for [`Line::Sure`].
-    sure: Semaphore,
-    /// The slots for [`Line::Usual`].
-    usual: Semaphore,
-    /// The slots for [`Line::Late`].
-    late: Semaphore,
+pub(crate) struct WriteSlots {
+    /// The slot for [`WriteQueue::Credited`].
+    credited: Semaphore,
+    /// The slots for [`WriteQueue::Normal`].
+    normal: Semaphore,
+    /// The slots for [`WriteQueue::Stalled`].
+    stalled: Semaphore,
 }
 
 /// The queue in which a write waits for a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Line {
+pub(crate) enum WriteQueue {
     /// The client has granted credit for the whole write.
-    Sure,
+    Credited,
     /// The stream's own flow control may block the write.
-    Usual,
+    Normal,
     /// The write stayed blocked for its first time slice.
-    Late,
+    Stalled,
 }
 
-impl Turns {
+impl WriteSlots {
     pub(crate) const fn new() -> Self {
         Self {
-            sure: Semaphore::const_new(1),
-            usual: Semaphore::const_new(AT_ONCE),
-            late: Semaphore::const_new(AT_ONCE),
+            credited: Semaphore::const_new(1),
+            normal: Semaphore::const_new(SLOTS),
+            stalled: Semaphore::const_new(SLOTS),
         }
     }
 
@@ -68,10 +68,10 @@ impl Turns {
         &self,
         send: &mut SendStream,
         chunks: &mut [Bytes],
-        line: Line,
+        queue: WriteQueue,
         mut taken: impl FnMut(usize),
     ) -> Result<(), WriteError> {
-        let mut write = self.queue(line);
+        let mut write = self.enqueue(queue);
         let mut rest = chunks;
         while !rest.is_empty() {
             let written = write.take(send.write_chunks(rest)).await?;
@@ -81,28 +81,31 @@ impl Turns {
         Ok(())
     }
 
-    const fn queue(&self, line: Line) -> QueuedWrite<'_> {
-        QueuedWrite { turns: self, line }
+    const fn enqueue(&self, queue: WriteQueue) -> QueuedWrite<'_> {
+        QueuedWrite {
+            write_slots: self,
+            queue,
+        }
     }
 }
 
 /// A write that needs a slot for each of its parts.
 struct QueuedWrite<'a> {
-    turns: &'a Turns,
-    line: Line,
+    write_slots: &'a WriteSlots,
+    queue: WriteQueue,
 }
 
 impl QueuedWrite<'_> {
     /// Waits for a slot, then for QUIC to accept a part of the write. If the time slice ends first, the write gives up the slot and
     /// continues to wait for QUIC.
     async fn take<T>(&mut self, part: impl Future<Output = T>) -> T {
-        let (turns, length) = match self.line {
-            Line::Sure => (&self.turns.sure, SURE_TURN),
-            Line::Usual => (&self.turns.usual, TURN),
-            Line::Late => (&self.turns.late, TURN),
+        let (write_slots, length) = match self.queue {
+            WriteQueue::Credited => (&self.write_slots.credited, CREDITED_TIME_SLICE),
+            WriteQueue::Normal => (&self.write_slots.normal, TIME_SLICE),
+            WriteQueue::Stalled => (&self.write_slots.stalled, TIME_SLICE),
         };
         // Acquiring fails only if the semaphore is closed, which nobody does.
-        let turn = turns.acquire().await.ok();
+        let slot = write_slots.acquire().await.ok();
         let mut part = pin!(in_any_order(part));
         tokio::select! {
             biased;
@@ -110,8 +113,8 @@ impl QueuedWrite<'_> {
             // This is polled only if QUIC blocks, so other writes need no timer.
             () = async { time::sleep(length).await } => {}
         }
-        self.line = Line::Late;
-        drop(turn);
+        self.queue = WriteQueue::Stalled;
+        drop(slot);
         part.await
     }
 }
@@ -119,14 +122,14 @@ impl QueuedWrite<'_> {
 /// Yields to all other runnable tasks, at random on half of its wake-ups. This shuffles the order in which QUIC wakes the streams.
 async fn in_any_order<T>(part: impl Future<Output = T>) -> T {
     let mut part = pin!(part);
-    let mut may_step_back = false;
+    let mut may_yield = false;
     poll_fn(|cx| {
-        if may_step_back && rand::random() {
-            may_step_back = false;
+        if may_yield && rand::random() {
+            may_yield = false;
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
-        may_step_back = true;
+        may_yield = true;
         part.as_mut().poll(cx)
     })
     .await
@@ -146,12 +149,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn writes_that_had_no_room_for_a_turn_hold_up_each_other_and_nobody_else() {
-        let turns = Turns::new();
-        let mut writes: Vec<_> = (0..AT_ONCE).map(|_| turns.queue(Line::Usual)).collect();
+    async fn stalled_writes_delay_each_other_and_nobody_else() {
+        let write_slots = WriteSlots::new();
+        let mut writes: Vec<_> = (0..SLOTS)
+            .map(|_| write_slots.enqueue(WriteQueue::Normal))
+            .collect();
         for write in &mut writes {
             // This write completes only after it has given up its slot.
-            let all = turns.usual.acquire_many(AT_ONCE as u32);
+            let all = write_slots.normal.acquire_many(SLOTS as u32);
             write.take(async { drop(all.await) }).await;
         }
         let mut waiting: Vec<_> = writes
@@ -161,26 +166,29 @@ mod tests {
         for part in &mut waiting {
             assert!(poll(part.as_mut()).is_pending());
         }
-        let mut usual = turns.queue(Line::Usual);
-        assert!(poll(pin!(usual.take(ready(())))).is_ready());
-        let mut late = turns.queue(Line::Late);
+        let mut normal = write_slots.enqueue(WriteQueue::Normal);
+        assert!(poll(pin!(normal.take(ready(())))).is_ready());
+        let mut stalled = write_slots.enqueue(WriteQueue::Stalled);
         assert!(
-            poll(pin!(late.take(ready(())))).is_pending(),
-            "it has no turn yet"
+            poll(pin!(stalled.take(ready(())))).is_pending(),
+            "it has no slot yet"
         );
     }
 
     #[tokio::test]
-    async fn a_write_that_lacks_promised_room_lets_the_next_one_go_on() {
-        let turns = Turns::new();
-        let (mut first, mut next) = (turns.queue(Line::Sure), turns.queue(Line::Sure));
-        let mut lacking = pin!(first.take(pending::<()>()));
-        assert!(poll(lacking.as_mut()).is_pending());
+    async fn a_blocked_write_with_credit_lets_the_next_one_continue() {
+        let write_slots = WriteSlots::new();
+        let (mut first, mut next) = (
+            write_slots.enqueue(WriteQueue::Credited),
+            write_slots.enqueue(WriteQueue::Credited),
+        );
+        let mut blocked = pin!(first.take(pending::<()>()));
+        assert!(poll(blocked.as_mut()).is_pending());
         let mut next = pin!(next.take(ready(())));
         assert!(poll(next.as_mut()).is_pending(), "one at a time");
-        assert!(poll(pin!(turns.queue(Line::Usual).take(ready(())))).is_ready());
+        assert!(poll(pin!(write_slots.enqueue(WriteQueue::Normal).take(ready(())))).is_ready());
         tokio::select! {
-            () = lacking => {}
+            () = blocked => {}
             () = next => {}
         }
     }

@@ -15,7 +15,7 @@ use tokio::time;
 
 use super::{
     Publisher,
-    reading::{BATCH_FLOOR, BATCH_GRACE, BATCH_TIMEOUT},
+    reading::{BATCH_GRACE, BATCH_TIMEOUT, MIN_BATCH_THROUGHPUT},
 };
 use crate::{
     base::{
@@ -24,9 +24,9 @@ use crate::{
         shutdown::Phase,
     },
     clients::{
-        patience::{Patience, Watched},
         refusal::encode,
-        turns::Line,
+        stall_timeout::{StallOutcome, StallTimeout},
+        write_slots::WriteQueue,
     },
     shards::shard::Ended,
 };
@@ -50,7 +50,7 @@ pub(super) struct Sent {
 
 /// A publisher's acks on their way from the shard to the client.
 #[derive(Debug)]
-pub(super) struct Answers {
+pub(super) struct PendingAcks {
     /// Batches that the shard has not acknowledged yet, oldest first. The acks come in this order.
     expected: VecDeque<Sent>,
     /// Acks that are sent together as soon as nothing more can be read at once.
@@ -63,7 +63,7 @@ pub(super) struct Answers {
     stored: usize,
 }
 
-impl Answers {
+impl PendingAcks {
     pub(super) fn new() -> Self {
         Self {
             expected: VecDeque::new(),
@@ -75,7 +75,7 @@ impl Answers {
     }
 
     /// Whether another batch may be read. A client that follows the protocol never has more batches unacknowledged.
-    pub(super) fn may_be_more(&self) -> bool {
+    pub(super) fn may_read_more(&self) -> bool {
         self.gathered.len() < ACKS_GATHERED && self.expected.len() < MAX_UNACKED_BATCHES
     }
 
@@ -92,8 +92,8 @@ impl Answers {
     /// Matches new acks with their batches, and counts them in the metrics.
     fn count(&mut self, metrics: &Metrics) {
         let new = self.gathered.iter().skip(self.matched);
-        for (answer, sent) in new.zip(std::iter::from_fn(|| self.expected.pop_front())) {
-            match answer {
+        for (response, sent) in new.zip(std::iter::from_fn(|| self.expected.pop_front())) {
+            match response {
                 Ok(_) => {
                     metrics.observe_stored(sent.records, sent.bytes);
                     self.stored += sent.bytes;
@@ -107,11 +107,11 @@ impl Answers {
 
     /// Yields once, so that the subscriptions that these batches have woken run before the acks are sent: more clients wait for a
     /// delivery. It does not yield if there is much to deliver, because publishers that wait for acks would send nothing meanwhile.
-    pub(super) fn let_deliver(&self) -> impl Future<Output = ()> + use<> {
-        let mut gives_way = self.stored < DELIVERED_FIRST;
+    pub(super) fn yield_to_deliveries(&self) -> impl Future<Output = ()> + use<> {
+        let mut yields = self.stored < DELIVERED_FIRST;
         // Tokio's `yield_now` would also poll the sockets, which is a system call.
         poll_fn(move |cx| {
-            if std::mem::take(&mut gives_way) {
+            if std::mem::take(&mut yields) {
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
             }
@@ -122,9 +122,9 @@ impl Answers {
 
 impl Publisher {
     /// Takes the acks that other threads have released for this publisher.
-    pub(super) fn empty_mailbox(&self, answers: &mut Answers) {
-        self.mailbox.empty_into(&mut answers.gathered);
-        answers.count(&self.broker.metrics);
+    pub(super) fn empty_mailbox(&self, pending: &mut PendingAcks) {
+        self.mailbox.empty_into(&mut pending.gathered);
+        pending.count(&self.broker.metrics);
     }
 
     /// Writes the gathered acks, in as many frames as they need. If the client's flow control blocks them for too long, the QUIC
@@ -132,16 +132,16 @@ impl Publisher {
     pub(super) async fn write(
         &self,
         send: &mut SendStream,
-        answers: &mut Answers,
+        pending: &mut PendingAcks,
     ) -> Result<(), RequestError> {
-        let acks = &mut answers.gathered;
+        let acks = &mut pending.gathered;
         while !acks.is_empty() {
             let frame = Frame::Acks(Acks::take_from(acks));
             let mut chunks = [encode(&frame)];
             let written = tokio::select! {
                 biased;
-                written = self.connection.turns().write(send, &mut chunks, Line::Usual, |_| {}) => written,
-                () = self.answers_hold_up_others() => {
+                written = self.connection.write_slots().write(send, &mut chunks, WriteQueue::Normal, |_| {}) => written,
+                () = self.acks_block_others() => {
                     let refused = unread();
                     // An error frame cannot follow: the stream may be in the middle of a frame, and flow control blocks it anyway.
                     send.reset(close_code(refused.refusal.code));
@@ -155,8 +155,8 @@ impl Publisher {
                 acks.clear();
             }
         }
-        (answers.matched, answers.stored) = (0, 0);
-        if let Some(read_at) = answers.oldest_read_at.take() {
+        (pending.matched, pending.stored) = (0, 0);
+        if let Some(read_at) = pending.oldest_read_at.take() {
             self.broker
                 .metrics
                 .observe_ack(self.broker.clock.now().0.saturating_sub(read_at));
@@ -165,21 +165,21 @@ impl Publisher {
     }
 
     /// Waits until the shard has acknowledged all batches, and writes the acks as they come.
-    pub(super) async fn answer_the_rest(
+    pub(super) async fn flush_acks(
         &self,
         send: &mut SendStream,
-        answers: &mut Answers,
+        pending: &mut PendingAcks,
     ) -> Result<(), RequestError> {
         let too_late = time::sleep(LOG_TIMEOUT);
         tokio::pin!(too_late);
         loop {
             // This is read first, so that the last acks of a former leader are in the mailbox.
             let has_stepped_down = self.shard.has_stepped_down();
-            self.empty_mailbox(answers);
-            if answers.are_gathered() {
-                self.write(send, answers).await?;
+            self.empty_mailbox(pending);
+            if pending.are_gathered() {
+                self.write(send, pending).await?;
             }
-            if answers.expected.is_empty() {
+            if pending.expected.is_empty() {
                 return Ok(());
             }
             if has_stepped_down {
@@ -196,16 +196,16 @@ impl Publisher {
 
     /// Completes when a write of acks has been blocked for [`BATCH_TIMEOUT`], or for [`BATCH_GRACE`] while others wait for memory
     /// or the broker is stopping.
-    async fn answers_hold_up_others(&self) {
-        let look = || {
+    async fn acks_block_others(&self) {
+        let poll = || {
             let holds_memory = self.begun.load(Relaxed) && self.connection.in_flight().is_short();
             (
                 holds_memory || self.broker.stopping.has_reached(Phase::Leaving),
                 0,
             )
         };
-        let mut patience = Patience::new(BATCH_GRACE, BATCH_FLOOR);
-        let too_slow = async { while patience.watch(look).await == Watched::StandsAside {} };
+        let mut stall_timeout = StallTimeout::new(BATCH_GRACE, MIN_BATCH_THROUGHPUT);
+        let too_slow = async { while stall_timeout.watch(poll).await == StallOutcome::NotBlocking {} };
         time::timeout(BATCH_TIMEOUT, too_slow).await.ok();
     }
 }

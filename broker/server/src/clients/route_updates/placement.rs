@@ -12,14 +12,14 @@ use crate::cluster::as_owner;
 /// opening the shard again.
 const MAX_STREAMS: usize = 32;
 
-pub(super) struct PlaceNews {
+pub(super) struct PlacementUpdates {
     /// `None` for a client that gets no updates.
     catalogue: Option<watch::Receiver<Arc<Catalogue>>>,
     /// Each stream, with the version of the catalogue up to which the client is up to date.
     streams: VecDeque<(StreamName, u64)>,
 }
 
-impl PlaceNews {
+impl PlacementUpdates {
     pub(super) const fn new(catalogue: Option<watch::Receiver<Arc<Catalogue>>>) -> Self {
         Self {
             catalogue,
@@ -43,18 +43,18 @@ impl PlaceNews {
         newest.changed().await.ok()?;
         let catalogue = Arc::clone(&newest.borrow_and_update());
         let mut frames = Vec::new();
-        self.streams.retain_mut(|(stream, told)| {
+        self.streams.retain_mut(|(stream, sent_version)| {
             let Some(entry) = catalogue.streams().get(stream.as_str()) else {
                 return false;
             };
             let moved: Vec<_> = (0..)
                 .zip(&entry.shards)
-                .filter(|(_, shard)| shard.incarnation_version > 0 && shard.placed > *told)
+                .filter(|(_, shard)| shard.incarnation_version > 0 && shard.placed > *sent_version)
                 .collect();
-            for (key, member) in catalogue.members() {
+            for (node_id, member) in catalogue.members() {
                 let shards: Vec<_> = moved
                     .iter()
-                    .filter(|(_, shard)| shard.broker == *key)
+                    .filter(|(_, shard)| shard.broker == *node_id)
                     .map(|(number, _)| ShardId(*number))
                     .collect();
                 if !shards.is_empty() {
@@ -65,7 +65,7 @@ impl PlaceNews {
                     }));
                 }
             }
-            *told = catalogue.version();
+            *sent_version = catalogue.version();
             true
         });
         Some(frames)

@@ -20,7 +20,7 @@ const MAX_STREAMS: usize = 1024;
 /// Minimum time between two rounds of updates, so that the many elections after a broker's death share frames.
 const PAUSE: Duration = Duration::from_millis(10);
 
-pub(super) struct LeaderNews {
+pub(super) struct LeaderUpdates {
     cluster: Arc<Cluster>,
     changes: watch::Receiver<u64>,
     /// Each stream, with the version of the leaders that the client knows.
@@ -30,7 +30,7 @@ pub(super) struct LeaderNews {
     next_round: time::Instant,
 }
 
-impl LeaderNews {
+impl LeaderUpdates {
     pub(super) fn new(cluster: &Arc<Cluster>) -> Self {
         Self {
             cluster: Arc::clone(cluster),
@@ -58,7 +58,7 @@ impl LeaderNews {
         self.changes.changed().await.ok()?;
         self.next_round = time::Instant::now() + PAUSE;
         let (version, catalogue) = (*self.changes.borrow_and_update(), self.cluster.catalogue());
-        let owner = |key: &u64| Some(as_owner(&catalogue.members().get(key)?.contact));
+        let owner = |node_id: &u64| Some(as_owner(&catalogue.members().get(node_id)?.contact));
         let (living, mut frames) = (self.living_now(&catalogue), Vec::new());
         if self.living.as_ref() != Some(&living) {
             frames.push(Frame::Brokers(Brokers {
@@ -66,26 +66,26 @@ impl LeaderNews {
             }));
             self.living = Some(living);
         }
-        self.streams.retain_mut(|(stream, told)| {
+        self.streams.retain_mut(|(stream, sent_version)| {
             let Some(stream) = stream.upgrade() else {
                 return false;
             };
             let (incarnation, mut of_brokers) = (stream.incarnation(), BTreeMap::<u64, Vec<_>>::new());
-            for (shard, leader) in self.cluster.replication.leaders.since(*told, incarnation) {
+            for (shard, leader) in self.cluster.replication.leaders.since(*sent_version, incarnation) {
                 of_brokers
                     .entry(leader.broker)
                     .or_default()
                     .push((shard, leader.term));
             }
-            frames.extend(of_brokers.into_iter().filter_map(|(key, shards)| {
+            frames.extend(of_brokers.into_iter().filter_map(|(node_id, shards)| {
                 Some(Frame::Leaders(Leaders {
                     stream: stream.name().clone(),
                     incarnation,
-                    owner: owner(&key)?,
+                    owner: owner(&node_id)?,
                     shards,
                 }))
             }));
-            *told = version;
+            *sent_version = version;
             true
         });
         Some(frames)
@@ -98,7 +98,7 @@ impl LeaderNews {
         let mut living: Vec<_> = members
             .keys()
             .copied()
-            .filter(|key| self.cluster.replication.is_alive(*key))
+            .filter(|node_id| self.cluster.replication.is_alive(*node_id))
             .collect();
         if 2 * living.len() <= members.values().filter(|member| !member.silent).count() {
             living.clear();
