@@ -103,7 +103,7 @@ fn find<'a>(all: &'a [Value], cluster: &str, stream: &str) -> Option<&'a Value> 
     let names_it = |object: &&Value| {
         let name = object["spec"]
             .get("streamName")
-            .unwrap_or(&object["metadata"]["name"]);
+            .unwrap_or_else(|| &object["metadata"]["name"]);
         object["spec"]["clusterRef"]["name"] == cluster && name == stream
     };
     all.iter()
