@@ -465,8 +465,11 @@ mod tests {
     #[tokio::test]
     async fn what_the_cache_does_not_know_yet_is_not_begun_again() {
         let new = || benchmark("1", &json!({}));
-        let told = writes(new(), Some(new())).await;
-        assert!(!told.is_empty(), "a new one is told that its cluster is missing");
+        let written = writes(new(), Some(new())).await;
+        assert!(
+            !written.is_empty(),
+            "a new one is told that its cluster is missing"
+        );
         for there in [
             Some(benchmark("1", &json!({ "phase": "Running", "jobName": "j" }))),
             Some(benchmark("1", &json!({ "phase": "Failed" }))),

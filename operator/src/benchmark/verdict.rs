@@ -364,9 +364,9 @@ mod tests {
             "schema": 1, "tool": { "version": "1", "commit": "c" }, "environment": {},
             "rows": [row(1, 0), row(64, 7)], "passed": false,
         });
-        let told = checks_failed(&Summary::parse(&text.to_string()).unwrap()).message;
+        let message = checks_failed(&Summary::parse(&text.to_string()).unwrap()).message;
         for part in ["1 of 2 rows", "batch 64: 7 dropped", "allowBlock"] {
-            assert!(told.contains(part), "{told}");
+            assert!(message.contains(part), "{message}");
         }
     }
 

@@ -319,7 +319,7 @@ fn udp_buffers(cluster: &ValidatedCluster, reports: &Reports) -> Finding {
         return Finding::unknown(
             UDP_BUFFERS_GRANTED,
             "NoBroker",
-            "no broker has told its buffers yet",
+            "no broker has reported its buffers yet",
         );
     }
     let Some(broker) = reports.clamped() else {

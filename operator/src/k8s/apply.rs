@@ -65,7 +65,7 @@ pub(crate) enum ApplyError {
         object: String,
     },
     /// The object has changed since the read that its content was derived from.
-    #[error("{object} was made, changed or deleted by somebody else meanwhile; it is looked at again")]
+    #[error("{object} was created, changed or deleted by somebody else meanwhile; it is read again")]
     Conflict {
         /// Kind and name.
         object: String,

@@ -415,8 +415,8 @@ async fn a_broker_that_does_not_answer_holds_up_its_fifty_streams_once_and_not_e
         lab.reconcile_all().await;
         assert_eq!(begun.elapsed().as_secs(), seconds);
         let asked = lab.api.take_requests();
-        let looks = asked.iter().filter(|asked| asked.ends_with(CLUSTER)).count();
-        assert!(looks <= 2, "{looks}");
+        let lookups = asked.iter().filter(|asked| asked.ends_with(CLUSTER)).count();
+        assert!(lookups <= 2, "{lookups}");
         for number in 0..STREAMS {
             let reason = if leaves { "Leaving" } else { "ClusterNotReady" };
             assert_eq!(lab.ready(&name(number)), reason);
@@ -433,11 +433,11 @@ async fn a_lookup_without_a_response_times_out_before_the_streams_that_wait_for_
     tokio::time::pause();
     let begun = Instant::now();
     let stream = lab.stream("stream-0");
-    let look = find(&lab.context, &stream, Freshness::Shared).map(|found| found.map(drop));
-    let final_outcome = timeout(Duration::from_secs(3600), look).await;
+    let lookup = find(&lab.context, &stream, Freshness::Shared).map(|found| found.map(drop));
+    let result = timeout(Duration::from_secs(3600), lookup).await;
     assert!(
-        matches!(final_outcome, Ok(Err(ReconcileError::TimedOut(_)))),
-        "{final_outcome:?}"
+        matches!(result, Ok(Err(ReconcileError::TimedOut(_)))),
+        "{result:?}"
     );
     assert_eq!(begun.elapsed().as_secs(), 20, "a reconcile may take 60");
     tokio::time::resume();
@@ -458,10 +458,10 @@ async fn a_release_without_a_response_times_out() {
     // This request comes after the lookup of the cluster, which has its own timeout.
     lab.api.until_asked(&asked).await;
     tokio::time::pause();
-    let final_outcome = timeout(Duration::from_secs(3600), release).await;
+    let result = timeout(Duration::from_secs(3600), release).await;
     assert!(
-        matches!(final_outcome, Ok(Ok(Err(ReconcileError::TimedOut(_))))),
-        "{final_outcome:?}"
+        matches!(result, Ok(Ok(Err(ReconcileError::TimedOut(_))))),
+        "{result:?}"
     );
 }
 
@@ -478,8 +478,8 @@ async fn a_ca_bundle_that_cannot_be_used_is_reported_and_read_once_for_all() {
     }
     assert!(lab.message("stream-0").contains("CA bundle"));
     let asked = lab.api.take_requests();
-    let looks = asked.iter().filter(|asked| asked.ends_with(CLUSTER)).count();
-    assert_eq!(looks, 1, "{asked:#?}");
+    let lookups = asked.iter().filter(|asked| asked.ends_with(CLUSTER)).count();
+    assert_eq!(lookups, 1, "{asked:#?}");
     lab.edit(CA, "/data/ca.crt", in_secret(&lab.broker.ca));
     pass(Duration::from_secs(5)).await;
     lab.reconcile("stream-0").await;

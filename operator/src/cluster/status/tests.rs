@@ -354,7 +354,7 @@ fn an_obstacle_and_an_invalid_spec_are_ready_false() {
 }
 
 #[test]
-fn paused_is_told() {
+fn paused_is_reported() {
     let status = status_with(&json!({ "paused": true }), &serving());
     assert_eq!(condition(&status, "Progressing").reason, "Paused");
     assert_eq!(condition(&status, "Ready").status, True);

@@ -170,12 +170,12 @@ mod tests {
             ),
         ] {
             let after = conditions(after);
-            let told = events(&conditions(before), &after, planned);
-            let told: Vec<_> = told
+            let published = events(&conditions(before), &after, planned);
+            let published: Vec<_> = published
                 .iter()
                 .map(|(type_, reason, _)| format!("{type_:?} {reason}"))
                 .collect();
-            assert_eq!(told.join(", "), expected, "{after:?}");
+            assert_eq!(published.join(", "), expected, "{after:?}");
         }
     }
 }

@@ -45,8 +45,8 @@ impl Event {
 impl Watchers {
     /// Sends an event to all matching watches.
     pub(super) fn send(&mut self, event: Event) {
-        self.open.retain(|(selection, told)| {
-            !selection.covers(&event.path, &event.object) || told.unbounded_send(event.line()).is_ok()
+        self.open.retain(|(selection, sender)| {
+            !selection.covers(&event.path, &event.object) || sender.unbounded_send(event.line()).is_ok()
         });
         self.past.push(event);
     }
@@ -54,7 +54,7 @@ impl Watchers {
     /// The body of a watch response, which never ends.
     pub(super) fn open(&mut self, selection: Selection, query: &str) -> UnsyncBoxBody<Bytes, Infallible> {
         let since: u64 = parameter(query, "resourceVersion").parse().unwrap_or_default();
-        let (send, told) = mpsc::unbounded();
+        let (send, receiver) = mpsc::unbounded();
         let missed = self
             .past
             .iter()
@@ -63,6 +63,6 @@ impl Watchers {
             send.unbounded_send(event.line()).unwrap();
         }
         self.open.push((selection, send));
-        StreamBody::new(told.map(|line| Ok(Frame::data(line)))).boxed_unsync()
+        StreamBody::new(receiver.map(|line| Ok(Frame::data(line)))).boxed_unsync()
     }
 }
