@@ -107,11 +107,14 @@ impl Case {
 
     /// The restart step as text.
     fn restart(&self) -> Option<String> {
-        self.steps().into_iter().find_map(|step| match step {
-            Step::RestartPod(pod) => Some(pod.name_any()),
-            Step::DeferRestart(why) => Some(why),
-            _ => None,
-        })
+        for step in self.steps() {
+            if let Step::RestartPod(pod) = step {
+                return Some(pod.name_any());
+            } else if let Step::DeferRestart(why) = step {
+                return Some(why);
+            }
+        }
+        None
     }
 
     fn requeue_seconds(&self) -> Option<u64> {
