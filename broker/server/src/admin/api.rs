@@ -25,7 +25,7 @@ use axum::{
 };
 
 use error::ApiError;
-pub(crate) use peers::answer_peer;
+pub(crate) use peers::handle_peer_request;
 pub(crate) use token::AdminToken;
 pub use token::TokenError;
 

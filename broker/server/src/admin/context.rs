@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 
 use crate::{
-    auth::sessions::Gate,
+    auth::sessions::Sessions,
     base::{clock::Clock, data_dir::Identity},
     cluster::Cluster,
     net::udp::Buffers,
@@ -17,7 +17,7 @@ pub(crate) struct AdminContext {
     pub(crate) catalogue: Arc<CatalogueService>,
     /// `None` for a broker without peers.
     pub(crate) cluster: Option<Arc<Cluster>>,
-    pub(crate) gate: Arc<Gate>,
+    pub(crate) sessions: Arc<Sessions>,
     pub(crate) disk_reads: Arc<DiskReads>,
     pub(crate) clock: Clock,
     /// The sizes of the UDP buffers that the kernel has granted.

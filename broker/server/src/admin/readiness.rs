@@ -32,7 +32,7 @@ impl Readiness {
 
     /// Whether clients are served, and the broker does not stop.
     pub(crate) fn is_ready(&self) -> bool {
-        self.is_serving() && !self.stopping.has_reached(Phase::HandingOver)
+        self.is_serving() && !self.stopping.has_reached(Phase::TransferringLeadership)
     }
 
     /// Whether clients are served, which includes the drain at shutdown. A probe that sees a change a moment late does no harm.

@@ -13,7 +13,7 @@ use crate::{
         prepare::{Prepared, StoredCatalogue},
         start_error::StartError,
     },
-    auth::{metrics::AccessMetrics, sessions::Gate, unauthenticated::Lobby},
+    auth::{metrics::AccessMetrics, sessions::Sessions, unauthenticated::UnauthenticatedConnections},
     base::{
         clock::Clock,
         limiter::Limiter,
@@ -53,8 +53,8 @@ pub(super) struct Broker {
     /// `None` for a broker without peers.
     pub(super) cluster: Option<Arc<Cluster>>,
     pub(super) connections: Arc<Connections>,
-    pub(super) gate: Arc<Gate>,
-    pub(super) lobby: Lobby,
+    pub(super) sessions: Arc<Sessions>,
+    pub(super) unauthenticated: UnauthenticatedConnections,
     pub(super) handshakes: Limiter,
     pub(super) limits: Arc<Limits>,
     pub(super) reset_table: Arc<ResetTable>,
@@ -195,7 +195,7 @@ impl Broker {
         let disk_reads = Arc::new(DiskReads::new(background.clone(), memory.clone()));
 
         let (open_streams, access) = (Limiter::new(budget.max_streams()), AccessMetrics::default());
-        let gate = Gate::new(store.watch(), open_streams.clone(), access.clone());
+        let sessions = Sessions::new(store.watch(), open_streams.clone(), access.clone());
         let (catalogue, follower) = CatalogueService::start(store, streams, clock, applied, member).await?;
         let catalogue = Arc::new(catalogue);
 
@@ -212,7 +212,7 @@ impl Broker {
             identity: identity.clone(),
             catalogue: Arc::clone(&catalogue),
             cluster: cluster.clone(),
-            gate: Arc::clone(&gate),
+            sessions: Arc::clone(&sessions),
             subscription_context: SubscriptionContext {
                 catalogue: Arc::clone(&catalogue),
                 cluster: cluster.clone(),
@@ -244,7 +244,7 @@ impl Broker {
                 identity: identity.clone(),
                 catalogue: Arc::clone(&catalogue),
                 cluster: cluster.clone(),
-                gate: Arc::clone(&gate),
+                sessions: Arc::clone(&sessions),
                 disk_reads,
                 clock,
                 buffers: Arc::clone(&buffers),
@@ -266,8 +266,8 @@ impl Broker {
             catalogue,
             cluster,
             connections,
-            gate,
-            lobby: Lobby::new(max_connections),
+            sessions,
+            unauthenticated: UnauthenticatedConnections::new(max_connections),
             handshakes,
             limits,
             reset_table: Arc::default(),

@@ -9,7 +9,7 @@ use tracing::{Instrument as _, debug_span};
 
 use crate::{
     app::broker::Broker,
-    auth::unauthenticated::Seat,
+    auth::unauthenticated::Admission,
     base::{limiter::Permit, metrics::Limit, shutdown::Phase},
     clients::connection,
     net::{
@@ -58,30 +58,34 @@ impl Listener {
         let are_many = handshakes.count() >= handshakes.limit() / RETRY_ABOVE;
         if self.broker.connections.is_half_full() {
             // Probe for dead clients long before the limit is reached, because a client that has crashed keeps its permit for a while.
-            self.broker.limits.want_room();
+            self.broker.limits.request_reclaim();
         }
-        if (are_many || self.broker.lobby.is_half_full() || self.broker.connections.permits_are_few())
+        if (are_many
+            || self.broker.unauthenticated.is_half_full()
+            || self.broker.connections.permits_are_few())
             && !incoming.remote_address_validated()
         {
             self.broker.metrics.observe_limit(Limit::Retry);
             return incoming.retry();
         }
-        let Some(handshake) = handshakes.enter() else {
+        let Some(handshake) = handshakes.try_acquire() else {
             // The client will retransmit its first packet.
-            self.broker.limits.note_refusal(Limit::Handshakes);
+            self.broker.limits.record_refusal(Limit::Handshakes);
             return incoming.ignore();
         };
         let (address, permit) = (
             incoming.remote_address().ip(),
             self.broker.connections.try_acquire(),
         );
-        let seat = match self.broker.catalogue.current().mode() {
-            Mode::Token => self.broker.lobby.enter(address, permit),
-            Mode::None | Mode::Audit => permit.map(|permit| self.broker.lobby.pass(address, permit)),
+        let admission = match self.broker.catalogue.current().mode() {
+            Mode::Token => self.broker.unauthenticated.admit(address, permit),
+            Mode::None | Mode::Audit => {
+                permit.map(|permit| self.broker.unauthenticated.exempt(address, permit))
+            }
         };
-        let Some(seat) = seat else {
+        let Some(admission) = admission else {
             self.broker.metrics.observe_connection_refused();
-            self.broker.limits.note_refusal(Limit::Connections);
+            self.broker.limits.record_refusal(Limit::Connections);
             return incoming.refuse();
         };
         let config = self.configs.for_peer(incoming.remote_address().ip());
@@ -92,7 +96,7 @@ impl Listener {
             Permits {
                 lane: self.lane,
                 handshake,
-                seat,
+                admission,
             },
         ));
     }
@@ -102,7 +106,7 @@ impl Listener {
 struct Permits {
     lane: Lane,
     handshake: Permit,
-    seat: Seat,
+    admission: Admission,
 }
 
 async fn handshake_and_serve(
@@ -117,7 +121,7 @@ async fn handshake_and_serve(
         Ok(connecting) => tokio::select! {
             biased;
             connected = time::timeout(HANDSHAKE_TIMEOUT, connecting.established()) => connected,
-            () = permits.seat.displaced() => return broker.limits.note_refusal(Limit::Unauthenticated),
+            () = permits.admission.displaced() => return broker.limits.record_refusal(Limit::Unauthenticated),
         },
         Err(error) => return tracing::debug!(%peer, %error, "a handshake did not begin"),
     };
@@ -129,7 +133,7 @@ async fn handshake_and_serve(
     drop(permits.handshake);
     let entered = broker
         .connections
-        .enter(&connection, permits.lane, permits.seat.place());
+        .enter(&connection, permits.lane, permits.admission.permit());
     let _remembered = id.map(|id| {
         broker.reset_table.remember(Entry {
             id,
@@ -143,7 +147,7 @@ async fn handshake_and_serve(
         Arc::clone(&broker.clients),
         connection,
         entered,
-        permits.seat,
+        permits.admission,
         None,
     )
     .instrument(span)

@@ -198,7 +198,7 @@ impl EmbeddedBroker {
         };
         self.server
             .broker()
-            .gate
+            .sessions
             .put_authentication(&self.server.broker().catalogue, put)
             .await?;
         Ok(())
@@ -208,7 +208,7 @@ impl EmbeddedBroker {
     #[cfg(feature = "test-clock")]
     #[doc(hidden)]
     pub fn set_time(&self, now: u64) {
-        let time = &self.server.broker().gate.policies.fixed_time;
+        let time = &self.server.broker().sessions.policies.fixed_time;
         time.store(now, std::sync::atomic::Ordering::Relaxed);
     }
 

@@ -62,7 +62,7 @@ pub(super) async fn dead_clients(broker: Arc<Broker>, stop: CancellationToken) {
         "no sign of life while others wait for a place",
     );
     while stop
-        .run_until_cancelled(broker.limits.room_wanted())
+        .run_until_cancelled(broker.limits.reclaim_requested())
         .await
         .is_some()
     {

@@ -51,7 +51,7 @@ pub(super) async fn run(cluster: &Arc<Cluster>, broker: &Arc<Broker>) {
         while tasks.try_join_next().is_some() {}
         if handshakes.count() >= RETRY_ABOVE && !incoming.remote_address_validated() {
             incoming.retry();
-        } else if let Some(handshake) = handshakes.enter() {
+        } else if let Some(handshake) = handshakes.try_acquire() {
             let router = Router {
                 cluster: Arc::clone(cluster),
                 broker: Arc::clone(broker),
@@ -96,7 +96,7 @@ impl Router {
         let other = match opening {
             Opening::Link(other) => other,
             Opening::Bulk(opening) => {
-                let Some(_permit) = self.transfers.enter() else {
+                let Some(_permit) = self.transfers.try_acquire() else {
                     connection.close(
                         VarInt::default(),
                         b"the broker serves as many transfers as it may",
@@ -120,7 +120,7 @@ impl Router {
                 return Ok(());
             }
         };
-        let _permit = self.links.enter().context("there are too many links")?;
+        let _permit = self.links.try_acquire().context("there are too many links")?;
         let own = self.cluster.hello();
         let met = self
             .cluster
@@ -158,24 +158,24 @@ impl Router {
             return Err(not_serving());
         }
         let Some(permit) = broker.connections.try_acquire() else {
-            broker.limits.note_refusal(Limit::Connections);
+            broker.limits.record_refusal(Limit::Connections);
             return Err(RequestError::new(
                 ErrorCode::Overloaded,
                 "the shard's broker has as many connections as it may",
             ));
         };
-        let seat = broker.lobby.pass(address.ip(), permit);
+        let admission = broker.unauthenticated.exempt(address.ip(), permit);
         let of = u8::try_from(broker.lanes.len()).unwrap_or(u8::MAX);
         let lane = Lane {
             index: rand::random_range(0..of),
             of,
         };
-        let entered = broker.connections.enter(connection, lane, seat.place());
+        let entered = broker.connections.enter(connection, lane, admission.permit());
         broker.lanes[usize::from(lane.index)].spawn(connection::serve(
             Arc::clone(&broker.clients),
             connection.clone(),
             entered,
-            seat,
+            admission,
             Some(address),
         ));
         Ok(())
@@ -351,7 +351,7 @@ impl Router {
                     &name
                 )));
             }
-            Request::Admin(question) => return api::answer_peer(&self.broker.admin, &question).await,
+            Request::Admin(question) => return api::handle_peer_request(&self.broker.admin, &question).await,
         }
         Ok(Value::Null)
     }

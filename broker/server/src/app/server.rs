@@ -126,7 +126,7 @@ impl Server {
         let admin = api::router(Arc::clone(&broker.admin), Arc::clone(&prepared.token));
         let plain = probes::router(Arc::clone(&broker.metrics_source));
         let mut tasks = port.listen(&broker);
-        let table_file = ResetTableFile::new(prepared.data_dir.reset_book_file(), &prepared.keys.reset);
+        let table_file = ResetTableFile::new(prepared.data_dir.reset_table_file(), &prepared.keys.reset);
         let table = Arc::clone(&broker.reset_table);
         tasks.extend([
             background.spawn(essential(
@@ -212,7 +212,7 @@ impl Server {
             replica_status::begin_to_stop(cluster).await;
         }
         let deadline = time::Instant::now() + self.drain_timeout;
-        broker.stopping.enter(Phase::HandingOver);
+        broker.stopping.enter(Phase::TransferringLeadership);
         if let Some(replicas) = broker.catalogue.streams().replicas()
             && broker.readiness.may_serve()
         {
@@ -285,12 +285,12 @@ fn spawn_maintenance(
         )),
         background.spawn(essential(
             "access review",
-            Arc::clone(&broker.gate).review(stop.clone()),
+            Arc::clone(&broker.sessions).review(stop.clone()),
         )),
         background.spawn(essential(
             "identity providers",
             providers::follow(
-                Arc::clone(&broker.gate),
+                Arc::clone(&broker.sessions),
                 Arc::clone(&broker.catalogue),
                 stop.clone(),
             ),

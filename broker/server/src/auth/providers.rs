@@ -17,7 +17,7 @@ use felix_catalogue::Catalogue;
 use tokio::{sync::watch, time};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
-use super::sessions::{Gate, TICK};
+use super::sessions::{Sessions, TICK};
 use crate::{base::fatal::essential, shards::catalogue::CatalogueService};
 use https::Https;
 pub(super) use https::roots_in;
@@ -39,10 +39,10 @@ impl UnknownKeys {
 }
 
 /// Runs a task for each provider that the catalogue names.
-pub(crate) async fn follow(gate: Arc<Gate>, service: Arc<CatalogueService>, stop: CancellationToken) {
-    let mut catalogue = gate.policies.watch();
+pub(crate) async fn follow(sessions: Arc<Sessions>, service: Arc<CatalogueService>, stop: CancellationToken) {
+    let mut catalogue = sessions.policies.watch();
     let mut tasks: Vec<(Issuer, AbortOnDropHandle<()>)> = Vec::new();
-    let flags = &gate.unknown_keys;
+    let flags = &sessions.unknown_keys;
     loop {
         let current = Arc::clone(&catalogue.borrow_and_update());
         let named = current.trust().map_or(&[][..], |trust| &trust.spec().issuers);
@@ -55,7 +55,12 @@ pub(crate) async fn follow(gate: Arc<Gate>, service: Arc<CatalogueService>, stop
                 flags.lock().insert(provider.name.clone(), flag.clone());
                 let task = tokio::spawn(essential(
                     "provider keys",
-                    keep_fresh(Arc::clone(&gate), Arc::clone(&service), provider.clone(), flag),
+                    keep_fresh(
+                        Arc::clone(&sessions),
+                        Arc::clone(&service),
+                        provider.clone(),
+                        flag,
+                    ),
                 ));
                 tasks.push((provider.clone(), AbortOnDropHandle::new(task)));
             }
@@ -67,7 +72,7 @@ pub(crate) async fn follow(gate: Arc<Gate>, service: Arc<CatalogueService>, stop
 }
 
 async fn keep_fresh(
-    gate: Arc<Gate>,
+    sessions: Arc<Sessions>,
     service: Arc<CatalogueService>,
     provider: Issuer,
     unknown_key: watch::Sender<bool>,
@@ -77,8 +82,8 @@ async fn keep_fresh(
     loop {
         // A provider that is removed and added again at once keeps this task, but not its keys.
         let is_wanted = *flag.borrow_and_update() || !has_keys(&service.current(), &provider);
-        if let Some(what) = schedule.begin(gate.policies.now(), is_wanted) {
-            let fetched = fetch(&gate, &service, &provider, what).await;
+        if let Some(what) = schedule.begin(sessions.policies.now(), is_wanted) {
+            let fetched = fetch(&sessions, &service, &provider, what).await;
             unknown_key.send_replace(false);
             let failure = fetched
                 .map(|discovery| schedule.succeed(discovery))
@@ -106,7 +111,7 @@ async fn keep_fresh(
 }
 
 async fn fetch(
-    gate: &Gate,
+    sessions: &Sessions,
     service: &CatalogueService,
     provider: &Issuer,
     what: Fetch,
@@ -123,7 +128,7 @@ async fn fetch(
     let keys = ProviderKeys {
         issuer: discovery.issuer.clone(),
         keys: read_keys(&https.get(&url).await.context(url)?)?,
-        since: gate.policies.now(),
+        since: sessions.policies.now(),
     };
     let stored = service.change(|next| {
         next.put_provider_keys(provider, keys.clone());

@@ -13,7 +13,7 @@ use felix_admin::{ClientInfo, ClientList};
 use felix_wire::{Offset, StreamName};
 
 use super::{audit::Subject, policy::Action};
-use crate::{auth::sessions::Gate, cluster::Cluster, shards::shard::ShardHandle};
+use crate::{auth::sessions::Sessions, cluster::Cluster, shards::shard::ShardHandle};
 
 const MAX_CLIENTS: usize = 100;
 /// Maximum number of streams in each of a client's two lists.
@@ -44,9 +44,9 @@ impl Progress {
 }
 
 /// Counts all clients, and lists first those that would be refused and then the slowest.
-pub(crate) async fn list_clients(gate: &Gate, cluster: Option<&Cluster>) -> ClientList {
+pub(crate) async fn list_clients(sessions: &Sessions, cluster: Option<&Cluster>) -> ClientList {
     let mut all = ClientList::default();
-    for session in gate.sessions() {
+    for session in sessions.all() {
         let mut client = session.report();
         client.broker = cluster.map(|cluster| cluster.contact.name.clone());
         all.total += 1;

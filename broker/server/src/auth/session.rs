@@ -20,13 +20,13 @@ use super::{
     audit::Subject,
     policy::{Action, Policy},
     report::{self, Progress},
-    sessions::Gate,
+    sessions::Sessions,
 };
 use crate::base::{limiter::Permit, memory::STREAM_BYTES, request_error::RequestError};
 
 /// A client that has sent `Hello`.
 pub(crate) struct Session {
-    gate: Arc<Gate>,
+    sessions: Arc<Sessions>,
     connection: Connection,
     /// The address of a client that another broker forwards.
     forwarded_for: Option<SocketAddr>,
@@ -70,9 +70,9 @@ pub(crate) struct Grant {
 }
 
 impl Token {
-    fn new(gate: &Gate, bytes: &[u8], policy: &Policy) -> Result<Self, RequestError> {
+    fn new(sessions: &Sessions, bytes: &[u8], policy: &Policy) -> Result<Self, RequestError> {
         Ok(Self {
-            _memory: reserve(gate, bytes.len())?,
+            _memory: reserve(sessions, bytes.len())?,
             bytes: bytes.into(),
             checked: policy.verifier.check(bytes),
             checked_by: Arc::clone(&policy.verifier),
@@ -81,8 +81,10 @@ impl Token {
 }
 
 /// Reserves memory for a token and the groups that it names. A token below 4 KiB is covered by the base allowance of each connection.
-fn reserve(gate: &Gate, bytes: usize) -> Result<Permit, RequestError> {
-    let stream_permits = gate.stream_permits.enter_many(2 * bytes / STREAM_BYTES as usize);
+fn reserve(sessions: &Sessions, bytes: usize) -> Result<Permit, RequestError> {
+    let stream_permits = sessions
+        .stream_permits
+        .try_acquire_many(2 * bytes / STREAM_BYTES as usize);
     stream_permits.ok_or_else(|| {
         RequestError::new(
             ErrorCode::Overloaded,
@@ -94,7 +96,7 @@ fn reserve(gate: &Gate, bytes: usize) -> Result<Permit, RequestError> {
 impl Session {
     /// Authenticates a new client.
     pub(crate) fn begin(
-        gate: &Arc<Gate>,
+        sessions: &Arc<Sessions>,
         connection: &Connection,
         hello: &Hello,
         forwarded_for: Option<SocketAddr>,
@@ -104,13 +106,13 @@ impl Session {
             AuthMethod::None | AuthMethod::Unlisted(_) => &[],
         };
         let session = Arc::new(Self {
-            gate: Arc::clone(gate),
+            sessions: Arc::clone(sessions),
             connection: connection.clone(),
             forwarded_for,
             agent: printable(&hello.agent),
             since: Instant::now(),
             state: Mutex::new(State {
-                token: Token::new(gate, token, &gate.policies.current())?,
+                token: Token::new(sessions, token, &sessions.policies.current())?,
                 last_logged: None,
                 reviewed: None,
                 open: HashMap::new(),
@@ -120,7 +122,7 @@ impl Session {
         let (mut state, policy) = session.lock_with_policy();
         session.authenticate(&mut state, &policy)?;
         drop(state);
-        gate.add(connection.stable_id(), &session);
+        sessions.add(connection.stable_id(), &session);
         Ok(session)
     }
 
@@ -144,13 +146,13 @@ impl Session {
 
     /// Reserves memory for a renewal while it is read.
     pub(crate) fn reserve(&self, bytes: usize) -> Result<Permit, RequestError> {
-        reserve(&self.gate, bytes)
+        reserve(&self.sessions, bytes)
     }
 
     /// Takes a new token. A bad one never replaces a good one.
     pub(crate) fn renew(&self, token: &[u8]) -> Result<(), RequestError> {
         let (mut state, policy) = self.lock_with_policy();
-        let token = Token::new(&self.gate, token, &policy)?;
+        let token = Token::new(&self.sessions, token, &policy)?;
         let was_good = state.token.checked.at(policy.now).is_ok();
         match token.checked.at(policy.now) {
             Err(refusal) if was_good || policy.mode() == Mode::Token => {
@@ -158,7 +160,7 @@ impl Session {
                 return Err(refusal.into());
             }
             Ok(_) if was_good && token.checked.owner() == state.token.checked.owner() => {
-                self.gate.audit.record_renewed()
+                self.sessions.audit.record_renewed()
             }
             Ok(_) | Err(_) => state.last_logged = None,
         }
@@ -174,7 +176,7 @@ impl Session {
 
     /// Refuses early what the final check would refuse. In audit mode only the final check counts a violation, so that it is counted
     /// once.
-    pub(crate) fn screen(&self, stream: &StreamName, action: Action) -> Result<(), RequestError> {
+    pub(crate) fn precheck(&self, stream: &StreamName, action: Action) -> Result<(), RequestError> {
         let (mut state, policy) = self.lock_with_policy();
         match policy.mode() {
             Mode::Token => self.authorize(&mut state, &policy, stream, action).map(drop),
@@ -248,7 +250,7 @@ impl Session {
                 return Err(refusal.into());
             }
             Err(refusal) if is_new => self.record_refused(&state.token, policy, &refusal),
-            Ok(_) if is_new => self.gate.audit.record_accepted(self.subject(&state.token)),
+            Ok(_) if is_new => self.sessions.audit.record_accepted(self.subject(&state.token)),
             Ok(_) | Err(_) => {}
         }
         Ok(())
@@ -268,7 +270,7 @@ impl Session {
         let Some(reason) = who.and_then(|who| policy.denial(who, stream, action)) else {
             return Ok(false);
         };
-        self.gate.audit.record_forbidden(
+        self.sessions.audit.record_forbidden(
             policy.mode(),
             self.subject(&state.token),
             (stream, action),
@@ -297,7 +299,7 @@ impl Session {
             let denial = policy.denial(who, &open.stream, open.action).filter(|_| exists);
             let was_logged = std::mem::replace(&mut open.is_tolerated, denial.is_some());
             if let Some(reason) = denial.filter(|_| is_enforced || !was_logged) {
-                self.gate.audit.record_forbidden(
+                self.sessions.audit.record_forbidden(
                     policy.mode(),
                     self.subject(&state.token),
                     (&open.stream, open.action),
@@ -317,11 +319,11 @@ impl Session {
     }
 
     fn record_refused(&self, token: &Token, policy: &Policy, refusal: &TokenRefusal) {
-        self.gate
+        self.sessions
             .audit
             .record_refused(policy.mode(), self.subject(token), refusal);
         if let TokenRefusal::UnknownKey { provider: Some(name) } = refusal {
-            self.gate.unknown_keys.report(name);
+            self.sessions.unknown_keys.report(name);
         }
     }
 
@@ -340,7 +342,7 @@ impl Session {
     /// The state, with its token checked against the keys of the policy.
     fn lock_with_policy(&self) -> (MutexGuard<'_, State>, Policy) {
         let mut state = self.lock();
-        let policy = self.gate.policies.current();
+        let policy = self.sessions.policies.current();
         if !Arc::ptr_eq(&state.token.checked_by, &policy.verifier) {
             state.token.checked = policy.verifier.check(&state.token.bytes);
             state.token.checked_by = Arc::clone(&policy.verifier);
@@ -356,7 +358,7 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.gate.remove(self.connection.stable_id());
+        self.sessions.remove(self.connection.stable_id());
     }
 }
 

@@ -28,18 +28,18 @@ pub(super) const TICK: Duration = Duration::from_secs(1);
 /// Minimum time between two reviews, so that many changes of the catalogue share one.
 const REVIEW_PAUSE: Duration = Duration::from_millis(100);
 
-/// What all sessions share.
-pub(crate) struct Gate {
+/// The registry of all sessions, and what they share.
+pub(crate) struct Sessions {
     pub(crate) policies: Policies,
     pub(super) audit: Audit,
     pub(super) unknown_keys: UnknownKeys,
     /// The permits for open QUIC streams. Long tokens take some of them to account for their memory.
     pub(super) stream_permits: Limiter,
     /// By the ID of the connection.
-    sessions: Mutex<HashMap<usize, Weak<Session>>>,
+    by_connection: Mutex<HashMap<usize, Weak<Session>>>,
 }
 
-impl Gate {
+impl Sessions {
     pub(crate) fn new(
         catalogue: watch::Receiver<Arc<Catalogue>>,
         stream_permits: Limiter,
@@ -50,7 +50,7 @@ impl Gate {
             audit: Audit::new(metrics),
             unknown_keys: UnknownKeys::default(),
             stream_permits,
-            sessions: Mutex::default(),
+            by_connection: Mutex::default(),
         })
     }
 
@@ -63,7 +63,7 @@ impl Gate {
     }
 
     /// The present sessions. Going through them holds no lock.
-    pub(super) fn sessions(&self) -> impl Iterator<Item = Arc<Session>> + use<> {
+    pub(super) fn all(&self) -> impl Iterator<Item = Arc<Session>> + use<> {
         let all: Vec<_> = self.lock().values().cloned().collect();
         all.into_iter().filter_map(|session| session.upgrade())
     }
@@ -75,7 +75,7 @@ impl Gate {
             loop {
                 time::timeout(TICK, catalogue.changed()).await.ok();
                 if self.policies.current().mode() != Mode::None {
-                    for session in self.sessions() {
+                    for session in self.all() {
                         session.review();
                         task::consume_budget().await;
                     }
@@ -88,11 +88,11 @@ impl Gate {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<usize, Weak<Session>>> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.by_connection.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Gate {
+impl Sessions {
     /// Changes the authentication. The change applies to new requests once the future completes.
     pub(crate) async fn put_authentication(
         &self,

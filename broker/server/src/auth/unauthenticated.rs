@@ -1,8 +1,8 @@
-//! Keeps connections without an accepted token to a quarter of all places, from their first packet to their hello.
+//! Limits unauthenticated connections, from their first packet to their `Hello`, to a quarter of all connection permits.
 //!
-//! A full lobby refuses nobody, since strangers could then keep everybody out by staying silent. A newcomer takes over the place of
-//! another, from the address that has most. Among those it is drawn by lot: if the oldest had to go, a flood that is fast enough would
-//! let no handshake finish.
+//! At that limit nobody is refused, because an attacker could then lock everybody out with silent connections. Instead a new connection
+//! displaces another one and takes its permit. The victim is a random connection of the address that has the most: if it were the oldest,
+//! a fast flood would let no handshake finish.
 
 use std::{
     collections::HashMap,
@@ -14,9 +14,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::base::limiter::Permit;
 
-/// The connections that have yet to show a token. Clones share them.
+/// The connections that have not sent a token yet. Clones share them.
 #[derive(Clone)]
-pub(crate) struct Lobby {
+pub(crate) struct UnauthenticatedConnections {
     limit: usize,
     waiting: Arc<Mutex<Waiting>>,
 }
@@ -24,24 +24,24 @@ pub(crate) struct Lobby {
 #[derive(Default)]
 struct Waiting {
     /// No list is empty.
-    by_address: HashMap<IpAddr, Vec<Arc<Guest>>>,
+    by_address: HashMap<IpAddr, Vec<Arc<Entry>>>,
     count: usize,
 }
 
-struct Guest {
+struct Entry {
     address: IpAddr,
-    /// For a moment it is shared by the connection that has to go and the one that comes.
-    place: Arc<Permit>,
+    /// For a moment the displaced connection and the new one share it.
+    permit: Arc<Permit>,
     displaced: CancellationToken,
 }
 
-/// A connection's place among all, which it may lose until it calls [`Seat::keep`].
-pub(crate) struct Seat {
-    lobby: Lobby,
-    guest: Arc<Guest>,
+/// A connection's hold on its permit. It can be displaced until it calls [`Admission::keep`].
+pub(crate) struct Admission {
+    unauthenticated: UnauthenticatedConnections,
+    entry: Arc<Entry>,
 }
 
-impl Lobby {
+impl UnauthenticatedConnections {
     pub(crate) fn new(connections: usize) -> Self {
         Self {
             limit: (connections / 4).max(1),
@@ -49,40 +49,40 @@ impl Lobby {
         }
     }
 
-    /// From here on clients have to prove their address, so that packets with a false sender displace nobody.
+    /// From this point on, clients must validate their address, so that spoofed packets displace nobody.
     pub(crate) fn is_half_full(&self) -> bool {
         self.lock().count >= self.limit.div_ceil(2)
     }
 
-    /// Gives a newcomer a free place or that of another. `None` if accepted clients have all places.
-    pub(crate) fn enter(&self, address: IpAddr, free_place: Option<Permit>) -> Option<Seat> {
+    /// Gives a new connection a free permit, or that of a displaced one. `None` if authenticated clients hold all permits.
+    pub(crate) fn admit(&self, address: IpAddr, free_permit: Option<Permit>) -> Option<Admission> {
         let mut waiting = self.lock();
-        let place = match free_place.filter(|_| waiting.count < self.limit) {
-            Some(place) => Arc::new(place),
-            None => waiting.displace()?,
+        let permit = match free_permit.filter(|_| waiting.count < self.limit) {
+            Some(permit) => Arc::new(permit),
+            None => waiting.evict()?,
         };
-        let seat = self.seat(address, place);
+        let admission = self.admission(address, permit);
         waiting
             .by_address
             .entry(address)
             .or_default()
-            .push(Arc::clone(&seat.guest));
+            .push(Arc::clone(&admission.entry));
         waiting.count += 1;
-        Some(seat)
+        Some(admission)
     }
 
-    /// A seat that nobody takes away, for a broker that asks for no tokens.
-    pub(crate) fn pass(&self, address: IpAddr, place: Permit) -> Seat {
-        self.seat(address, Arc::new(place))
+    /// An admission that cannot be displaced, for connections that need no token.
+    pub(crate) fn exempt(&self, address: IpAddr, permit: Permit) -> Admission {
+        self.admission(address, Arc::new(permit))
     }
 
-    fn seat(&self, address: IpAddr, place: Arc<Permit>) -> Seat {
+    fn admission(&self, address: IpAddr, permit: Arc<Permit>) -> Admission {
         let displaced = CancellationToken::new();
-        Seat {
-            lobby: self.clone(),
-            guest: Arc::new(Guest {
+        Admission {
+            unauthenticated: self.clone(),
+            entry: Arc::new(Entry {
                 address,
-                place,
+                permit,
                 displaced,
             }),
         }
@@ -94,48 +94,48 @@ impl Lobby {
 }
 
 impl Waiting {
-    fn displace(&mut self) -> Option<Arc<Permit>> {
-        let lot = |guests: &&Vec<_>| (guests.len(), rand::random::<u32>());
-        let most = self.by_address.values().max_by_key(lot)?;
-        let guest = Arc::clone(&most[rand::random_range(..most.len())]);
-        self.remove(&guest);
-        guest.displaced.cancel();
-        Some(Arc::clone(&guest.place))
+    fn evict(&mut self) -> Option<Arc<Permit>> {
+        let rank = |entries: &&Vec<_>| (entries.len(), rand::random::<u32>());
+        let most = self.by_address.values().max_by_key(rank)?;
+        let entry = Arc::clone(&most[rand::random_range(..most.len())]);
+        self.remove(&entry);
+        entry.displaced.cancel();
+        Some(Arc::clone(&entry.permit))
     }
 
-    fn remove(&mut self, guest: &Arc<Guest>) {
-        if let Some(guests) = self.by_address.get_mut(&guest.address)
-            && let Some(index) = guests.iter().position(|other| Arc::ptr_eq(other, guest))
+    fn remove(&mut self, entry: &Arc<Entry>) {
+        if let Some(entries) = self.by_address.get_mut(&entry.address)
+            && let Some(index) = entries.iter().position(|other| Arc::ptr_eq(other, entry))
         {
-            guests.swap_remove(index);
+            entries.swap_remove(index);
             self.count -= 1;
-            if guests.is_empty() {
-                self.by_address.remove(&guest.address);
+            if entries.is_empty() {
+                self.by_address.remove(&entry.address);
             }
         }
     }
 }
 
-impl Seat {
-    pub(crate) fn place(&self) -> Arc<Permit> {
-        Arc::clone(&self.guest.place)
+impl Admission {
+    pub(crate) fn permit(&self) -> Arc<Permit> {
+        Arc::clone(&self.entry.permit)
     }
 
-    /// Waits until a newcomer has taken the place.
+    /// Waits until a new connection has taken the permit.
     pub(crate) async fn displaced(&self) {
-        self.guest.displaced.cancelled().await;
+        self.entry.displaced.cancelled().await;
     }
 
-    /// Leaves the lobby with the place. Returns false if it was lost already.
+    /// Makes the permit permanent, once the client is authenticated. Returns false if it was displaced already.
     pub(crate) fn keep(&self) -> bool {
-        self.lobby.lock().remove(&self.guest);
-        !self.guest.displaced.is_cancelled()
+        self.unauthenticated.lock().remove(&self.entry);
+        !self.entry.displaced.is_cancelled()
     }
 }
 
-impl Drop for Seat {
+impl Drop for Admission {
     fn drop(&mut self) {
-        self.lobby.lock().remove(&self.guest);
+        self.unauthenticated.lock().remove(&self.entry);
     }
 }
 
@@ -145,31 +145,41 @@ mod tests {
     use crate::base::limiter::Limiter;
 
     const GOOD: [u8; 4] = [127, 0, 0, 1];
-    const STRANGE: [u8; 4] = [127, 0, 0, 2];
+    const FLOODER: [u8; 4] = [127, 0, 0, 2];
 
     #[test]
     fn a_flood_from_one_address_takes_a_quarter_and_displaces_only_itself() {
-        let (lobby, places) = (Lobby::new(16), Limiter::new(16));
-        let good = lobby.enter(GOOD.into(), places.enter()).unwrap();
+        let (unauthenticated, permits) = (UnauthenticatedConnections::new(16), Limiter::new(16));
+        let good = unauthenticated.admit(GOOD.into(), permits.try_acquire()).unwrap();
         let flood: Vec<_> = (0..1000)
-            .map(|_| lobby.enter(STRANGE.into(), places.enter()).unwrap())
+            .map(|_| {
+                unauthenticated
+                    .admit(FLOODER.into(), permits.try_acquire())
+                    .unwrap()
+            })
             .collect();
-        assert_eq!(places.count(), 4);
+        assert_eq!(permits.count(), 4);
         assert!(good.keep());
         drop(flood);
-        let waiting = lobby.lock();
+        let waiting = unauthenticated.lock();
         assert_eq!(
-            (places.count(), waiting.count, waiting.by_address.len()),
+            (permits.count(), waiting.count, waiting.by_address.len()),
             (1, 0, 0)
         );
     }
 
     #[test]
-    fn the_last_place_is_taken_from_a_stranger_but_not_from_an_accepted_client() {
-        let (lobby, places) = (Lobby::new(16), Limiter::new(1));
-        let stranger = lobby.enter(STRANGE.into(), places.enter()).unwrap();
-        let good = lobby.enter(GOOD.into(), places.enter()).unwrap();
-        assert!(good.keep() && !stranger.keep());
-        assert!(lobby.enter(STRANGE.into(), places.enter()).is_none());
+    fn the_last_permit_is_taken_from_an_anonymous_client_but_not_from_an_accepted_client() {
+        let (unauthenticated, permits) = (UnauthenticatedConnections::new(16), Limiter::new(1));
+        let anonymous = unauthenticated
+            .admit(FLOODER.into(), permits.try_acquire())
+            .unwrap();
+        let good = unauthenticated.admit(GOOD.into(), permits.try_acquire()).unwrap();
+        assert!(good.keep() && !anonymous.keep());
+        assert!(
+            unauthenticated
+                .admit(FLOODER.into(), permits.try_acquire())
+                .is_none()
+        );
     }
 }

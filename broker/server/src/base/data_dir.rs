@@ -194,7 +194,7 @@ impl DataDir {
     }
 
     /// The file of the stateless-reset table, which lists the connected clients.
-    pub(crate) fn reset_book_file(&self) -> PathBuf {
+    pub(crate) fn reset_table_file(&self) -> PathBuf {
         self.path.join(RESET_TABLE)
     }
 

@@ -28,12 +28,12 @@ impl Limiter {
     }
 
     /// Takes one permit, unless the limit is reached.
-    pub(crate) fn enter(&self) -> Option<Permit> {
-        self.enter_many(1)
+    pub(crate) fn try_acquire(&self) -> Option<Permit> {
+        self.try_acquire_many(1)
     }
 
     /// Takes `number` permits, all or none.
-    pub(crate) fn enter_many(&self, number: usize) -> Option<Permit> {
+    pub(crate) fn try_acquire_many(&self, number: usize) -> Option<Permit> {
         let more = |count| (count + number <= self.limit).then_some(count + number);
         self.count.fetch_update(Relaxed, Relaxed, more).ok()?;
         let count = Arc::clone(&self.count);
@@ -72,12 +72,12 @@ mod tests {
     #[test]
     fn the_limit_holds_and_permits_come_back() {
         let limiter = Limiter::new(2);
-        let first = limiter.enter().unwrap();
-        let _second = limiter.clone().enter().unwrap();
-        assert!(limiter.enter().is_none());
+        let first = limiter.try_acquire().unwrap();
+        let _second = limiter.clone().try_acquire().unwrap();
+        assert!(limiter.try_acquire().is_none());
         drop(first);
         assert_eq!(limiter.count(), 1);
-        assert!(limiter.enter_many(2).is_none());
-        assert!(limiter.enter_many(1).is_some());
+        assert!(limiter.try_acquire_many(2).is_none());
+        assert!(limiter.try_acquire_many(1).is_some());
     }
 }

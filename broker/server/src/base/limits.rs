@@ -27,7 +27,7 @@ pub(crate) struct Limits {
     /// For each limit, the uptime in seconds from which it is logged again.
     silent_until: [AtomicU64; Limit::ALL.len()],
     /// Notified when a client needs a permit and few or none are left.
-    room_wanted: Notify,
+    reclaim_requested: Notify,
 }
 
 impl Limits {
@@ -36,16 +36,16 @@ impl Limits {
             metrics,
             clock,
             silent_until: Default::default(),
-            room_wanted: Notify::new(),
+            reclaim_requested: Notify::new(),
         }
     }
 
     /// Something was refused because a limit was reached.
-    pub(crate) fn note_refusal(&self, limit: Limit) {
+    pub(crate) fn record_refusal(&self, limit: Limit) {
         self.metrics.observe_limit(limit);
         // Unauthenticated clients must not be able to make the broker probe its accepted clients.
         if !matches!(limit, Limit::Unauthenticated) {
-            self.want_room();
+            self.request_reclaim();
         }
         if self.claim_log_line(limit, self.clock.uptime()) {
             tracing::warn!(limit = limit.name(), "the broker is full: {}", advice(limit));
@@ -53,13 +53,13 @@ impl Limits {
     }
 
     /// Triggers the search for vanished clients that still hold permits.
-    pub(crate) fn want_room(&self) {
-        self.room_wanted.notify_one();
+    pub(crate) fn request_reclaim(&self) {
+        self.reclaim_requested.notify_one();
     }
 
     /// Waits until that search is triggered.
-    pub(crate) async fn room_wanted(&self) {
-        self.room_wanted.notified().await;
+    pub(crate) async fn reclaim_requested(&self) {
+        self.reclaim_requested.notified().await;
     }
 
     /// Whether a line about this limit is due. If so, the caller must log it, and the next one is due an interval later.

@@ -9,7 +9,7 @@ pub(crate) enum Phase {
     /// Clients are served.
     Serving,
     /// The leadership of quorum shards is transferred to other brokers. Peers forward no new client.
-    HandingOver,
+    TransferringLeadership,
     /// Clients are asked to leave; publishers are ended, newcomers refused.
     Leaving,
     /// Subscriptions deliver what there is, then end.

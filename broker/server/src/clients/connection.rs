@@ -9,7 +9,7 @@ use tokio::{task::JoinSet, time};
 use tracing::{Instrument as _, debug_span};
 
 use crate::{
-    auth::unauthenticated::Seat,
+    auth::unauthenticated::Admission,
     base::{
         limiter::{Limiter, Permit},
         memory::STREAM_BYTES,
@@ -49,12 +49,12 @@ pub(crate) async fn serve(
     broker: Arc<ClientContext>,
     connection: Connection,
     connection_state: Arc<ConnectionState>,
-    seat: Seat,
+    admission: Admission,
     forwarded_for: Option<SocketAddr>,
 ) {
     let outcome = tokio::select! {
-        outcome = time::timeout(FIRST_FRAME_TIMEOUT, handshake(&broker, &connection, &connection_state, &seat, forwarded_for)) => outcome,
-        () = seat.displaced() => Ok(Err(displaced(&broker))),
+        outcome = time::timeout(FIRST_FRAME_TIMEOUT, handshake(&broker, &connection, &connection_state, &admission, forwarded_for)) => outcome,
+        () = admission.displaced() => Ok(Err(displaced(&broker))),
     };
     let control = match outcome {
         Ok(Ok(control)) => control,
@@ -92,7 +92,7 @@ pub(crate) async fn serve(
         };
         let Some(permit) = connection_state.stream_permit(&broker.open_streams) else {
             // Refused without a task, because the memory for tasks is used up.
-            broker.limits.note_refusal(Limit::Streams);
+            broker.limits.record_refusal(Limit::Streams);
             let code = close_code(ErrorCode::Overloaded);
             send.reset(code);
             recv.stop(code);
@@ -134,7 +134,7 @@ impl StreamLimit {
 
     /// Doubles the limit, if there are enough permits.
     fn grow(&mut self, connection: &Connection, permits: &Limiter) -> bool {
-        let Some(held) = permits.enter_many(self.streams.div_ceil(STREAMS_PER_PERMIT) as usize) else {
+        let Some(held) = permits.try_acquire_many(self.streams.div_ceil(STREAMS_PER_PERMIT) as usize) else {
             return false;
         };
         self.held.push(held);

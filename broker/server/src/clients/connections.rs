@@ -144,7 +144,7 @@ impl Connections {
 
     /// Takes a permit for a connection before its handshake, if one is left.
     pub(crate) fn try_acquire(&self) -> Option<Permit> {
-        self.permits.enter()
+        self.permits.try_acquire()
     }
 
     /// Registers a connection of a lane after the handshake.
@@ -365,7 +365,7 @@ impl ConnectionState {
 
     /// A permit for another QUIC stream: one of the connection's own, or else one of those that all connections share.
     pub(crate) fn stream_permit(&self, shared: &Limiter) -> Option<Permit> {
-        self.own_streams.enter().or_else(|| shared.enter())
+        self.own_streams.try_acquire().or_else(|| shared.try_acquire())
     }
 
     /// Counts a publisher or subscription until the guard is dropped, and adjusts the connection's windows.

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use crate::{
-    auth::sessions::Gate,
+    auth::sessions::Sessions,
     base::{
         clock::Clock, data_dir::Identity, limiter::Limiter, limits::Limits, memory::Budget, metrics::Metrics,
         shutdown::Stopping,
@@ -24,7 +24,7 @@ pub(crate) struct ClientContext {
     pub(crate) catalogue: Arc<CatalogueService>,
     /// `None` for a broker without peers.
     pub(crate) cluster: Option<Arc<Cluster>>,
-    pub(crate) gate: Arc<Gate>,
+    pub(crate) sessions: Arc<Sessions>,
     pub(crate) subscription_context: SubscriptionContext,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) clock: Clock,

@@ -11,7 +11,7 @@ use felix_wire::{
 use tokio::time;
 
 use crate::{
-    auth::{policy::Action, session::Session, unauthenticated::Seat},
+    auth::{policy::Action, session::Session, unauthenticated::Admission},
     base::{metrics::Limit, request_error::RequestError, shutdown::Phase},
     clients::{
         commit,
@@ -35,7 +35,7 @@ pub(super) async fn handshake(
     broker: &ClientContext,
     connection: &Connection,
     connection_state: &Arc<ConnectionState>,
-    seat: &Seat,
+    admission: &Admission,
     forwarded_for: Option<SocketAddr>,
 ) -> Result<Control, RequestError> {
     let lost = |error: felix_quic::ConnectionError| {
@@ -49,8 +49,8 @@ pub(super) async fn handshake(
     };
     let version = agree(&hello)?;
     tracing::debug!(peer = %connection.remote_address(), agent = hello.agent, version, "a client says hello");
-    let session = Session::begin(&broker.gate, connection, &hello, forwarded_for)?;
-    if !seat.keep() {
+    let session = Session::begin(&broker.sessions, connection, &hello, forwarded_for)?;
+    if !admission.keep() {
         return Err(displaced(broker));
     }
     // A connection that was forwarded here is not forwarded again.
@@ -87,7 +87,7 @@ pub(super) async fn handshake(
 
 /// Counts a connection that was evicted from the unauthenticated ones, and returns the error for it.
 pub(super) fn displaced(broker: &ClientContext) -> RequestError {
-    broker.limits.note_refusal(Limit::Unauthenticated);
+    broker.limits.record_refusal(Limit::Unauthenticated);
     RequestError::new(
         ErrorCode::Overloaded,
         "too many connections have not shown a token yet; try again",

@@ -60,7 +60,10 @@ pub(crate) async fn forward_stream(
     else {
         return Ok(Forwarded::LeaderLost);
     };
-    let _permit = (client.begin(request.role), broker.forwarding.streams.enter());
+    let _permit = (
+        client.begin(request.role),
+        broker.forwarding.streams.try_acquire(),
+    );
     broker.metrics.cluster.forwarded_streams.inc();
     let pump = Pump {
         broker,
@@ -217,7 +220,7 @@ impl Pump<'_> {
         poll_fn(|cx| {
             let has_capacity = self.memory.count() < self.memory.limit() / 4 * 3;
             let memory = has_capacity
-                .then(|| self.memory.enter_many(PIECE_BYTES))
+                .then(|| self.memory.try_acquire_many(PIECE_BYTES))
                 .flatten();
             let mut wanted = if memory.is_some() {
                 PIECE_BYTES

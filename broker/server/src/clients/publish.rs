@@ -78,8 +78,8 @@ pub(crate) async fn serve(
             return refuse(&broker, &mut send, reader.stream(), refused).await;
         }
     };
-    let Some(_permit) = broker.publishers.enter() else {
-        broker.limits.note_refusal(Limit::Publishers);
+    let Some(_permit) = broker.publishers.try_acquire() else {
+        broker.limits.record_refusal(Limit::Publishers);
         let refused = RequestError::new(
             ErrorCode::TooManyPublishers,
             "the broker has as many publishers as it may",

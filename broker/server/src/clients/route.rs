@@ -84,7 +84,7 @@ pub(crate) async fn find_remote_leader(
     };
     // The rules are part of the catalogue, so a precheck stays valid until that changes.
     if prechecked_at.is_none_or(|version| version != broker.catalogue.current().version()) {
-        session.screen(request.stream, action)?;
+        session.precheck(request.stream, action)?;
     }
     let deadline = Instant::now() + ELECTION_TIMEOUT;
     let leader = ShardLeader::find(broker.cluster.as_deref(), &stream, request.shard, deadline).await?;
@@ -111,7 +111,7 @@ pub(crate) async fn refresh_catalogue(
     }
     let version = catalogue.current().version();
     // Without this, the delay would tell any client whether the stream exists.
-    session.screen(name, action)?;
+    session.precheck(name, action)?;
     catalogue.catch_up().await.map_err(|error| {
         RequestError::new(
             ErrorCode::NotLeader,

@@ -60,8 +60,8 @@ pub(crate) async fn serve(
     (mut send, mut reader): (SendStream, FrameReader),
 ) {
     // This comes first, so that a subscription without a permit does not take a name away from another.
-    let Some(_permit) = broker.subscriptions.enter() else {
-        broker.limits.note_refusal(Limit::Subscriptions);
+    let Some(_permit) = broker.subscriptions.try_acquire() else {
+        broker.limits.record_refusal(Limit::Subscriptions);
         let refused = RequestError::new(
             ErrorCode::TooManySubscriptions,
             "the broker has as many subscriptions as it may",
@@ -76,7 +76,7 @@ pub(crate) async fn serve(
         Ok(ending) => ending,
         Err(refused) => {
             if refused.refusal.code == ErrorCode::TooManySubscriptions {
-                broker.limits.note_refusal(Limit::Subscriptions);
+                broker.limits.record_refusal(Limit::Subscriptions);
             }
             return refuse(&broker, &mut send, reader.stream(), refused).await;
         }

@@ -47,7 +47,7 @@ pub(super) async fn put(
     };
     let catalogue = api
         .broker
-        .gate
+        .sessions
         .put_authentication(&api.broker.catalogue, put)
         .await?;
     Ok(view(&catalogue))
@@ -56,7 +56,7 @@ pub(super) async fn put(
 pub(super) async fn list_clients(State(api): State<Api>) -> Json<ClientList> {
     let others = request_all_peers(&api.broker, AdminRequest::Clients).await;
     Json(others.into_iter().fold(
-        report::list_clients(&api.broker.gate, api.broker.cluster.as_deref()).await,
+        report::list_clients(&api.broker.sessions, api.broker.cluster.as_deref()).await,
         report::merge,
     ))
 }

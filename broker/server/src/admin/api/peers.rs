@@ -19,7 +19,7 @@ use crate::{
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Handles a peer's request with this broker's part of the response.
-pub(crate) async fn answer_peer(
+pub(crate) async fn handle_peer_request(
     broker: &AdminContext,
     request: &AdminRequest,
 ) -> Result<Value, RequestError> {
@@ -33,7 +33,9 @@ pub(crate) async fn answer_peer(
         })
     };
     Ok(match request {
-        AdminRequest::Clients => json!(report::list_clients(&broker.gate, broker.cluster.as_deref()).await),
+        AdminRequest::Clients => {
+            json!(report::list_clients(&broker.sessions, broker.cluster.as_deref()).await)
+        }
         AdminRequest::Troubles(stream) => json!(LogHealth::local(streams, stream.as_deref())),
         AdminRequest::Shards(stream) => json!(shards::local(broker, &*find(stream)?).await),
         AdminRequest::Names(stream) => json!(committed_offsets::list_when_open(&*find(stream)?)?),

@@ -64,7 +64,7 @@ impl MetricsSource {
             lanes: self.lanes.iter().zip(totals.lanes).map(with_busy_time).collect(),
             certificate_expiry_seconds: self.certificate.not_after().saturating_sub(now_seconds),
             dropped: clients.catalogue.streams().dropped(),
-            key_ages: providers::key_ages(&catalogue, clients.gate.policies.now()),
+            key_ages: providers::key_ages(&catalogue, clients.sessions.policies.now()),
             cluster: ClusterGauges {
                 forwarded_streams: clients.forwarding.streams.count(),
                 ..ClusterGauges::of(clients.cluster.as_deref(), &clients.catalogue, &catalogue)

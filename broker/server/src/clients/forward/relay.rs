@@ -241,7 +241,7 @@ async fn reserve(share: &Limiter) -> Option<(Permit, usize)> {
     for _ in 0..MEMORY_TRIES {
         // The first clients get large windows, and half of the memory is left for many with small ones.
         let window = ((share.limit() / 2).saturating_sub(share.count()) / 16).clamp(MIN_WINDOW, MAX_WINDOW);
-        if let Some(memory) = share.enter_many(CONNECTION_BYTES + 2 * window) {
+        if let Some(memory) = share.try_acquire_many(CONNECTION_BYTES + 2 * window) {
             return Some((memory, window));
         }
         time::sleep(SHORT_LINGER).await;
