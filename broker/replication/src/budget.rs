@@ -1,25 +1,25 @@
-//! What all copies of a broker share: their memory, and the finding that the disk hangs.
+//! What all replicas of a broker share: the limits of their memory, and the finding that the disk hangs.
 
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-/// The bounds of a broker's copies. Each bound in bytes may be passed by one batch or message.
+/// The limits for all replicas of a broker. Each limit in bytes may be exceeded by one batch or message.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// The bytes of the batches in one message.
+    /// Maximum bytes of the batches in one message.
     pub message_bytes: usize,
-    /// So many messages with batches may be on their way to a follower.
+    /// Maximum number of messages with batches that are in flight to one follower.
     pub messages_in_flight: usize,
-    /// What all followers have taken and not yet synced. They drop further batches, which their leaders send again.
+    /// Maximum bytes that all followers have appended and not yet synced. Beyond that they drop batches, which their leaders resend.
     pub unsynced_bytes: u64,
-    /// What all leaders keep only for followers that are behind. The rest is read from the logs.
+    /// Maximum bytes that all leaders cache only for followers that are behind. The rest is read from the logs.
     pub cached_bytes: u64,
 }
 
 impl Limits {
-    /// The bounds for so many bytes of memory.
+    /// The limits for `memory_bytes` of memory in all.
     pub const fn new(memory_bytes: u64) -> Self {
         Self {
             message_bytes: 1 << 20,
@@ -30,18 +30,18 @@ impl Limits {
     }
 }
 
-/// A broker has one of these.
+/// Counts the memory of all replicas of a broker against their [`Limits`].
 #[derive(Debug)]
 pub struct ReplicationBudget {
     pub(crate) limits: Limits,
     unsynced: AtomicU64,
     cached: AtomicU64,
-    /// The volume's progress when a copy last found that it hangs. Idle copies could not tell by themselves.
+    /// The volume's progress counter when a replica last found that the volume hangs. Idle replicas could not tell by themselves.
     pub(crate) hung_at: AtomicU64,
 }
 
 impl ReplicationBudget {
-    /// One of which nothing is used yet.
+    /// A budget of which nothing is used yet.
     pub fn new(limits: Limits) -> Arc<Self> {
         Arc::new(Self {
             limits,
@@ -57,7 +57,7 @@ impl ReplicationBudget {
     }
 }
 
-/// What one copy holds. It counts until this is dropped.
+/// The part of the budget that one replica uses. It is released when this is dropped.
 pub(crate) struct BudgetShare {
     pub(crate) budget: Arc<ReplicationBudget>,
     unsynced: u64,
@@ -73,7 +73,8 @@ impl BudgetShare {
         }
     }
 
-    /// One follower gets half at most, so that a file which hangs does not stop the others.
+    /// Whether this follower may append more. One follower gets half of the limit at most, so that a file which hangs does not stop the
+    /// others.
     pub(crate) fn has_capacity(&self) -> bool {
         self.budget.unsynced.load(Relaxed) + self.unsynced <= self.budget.limits.unsynced_bytes
     }
@@ -106,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_follower_that_never_syncs_leaves_room_for_the_others() {
+    fn a_follower_that_never_syncs_leaves_capacity_for_the_others() {
         let budget = ReplicationBudget::new(Limits::new(4000));
         let [mut stuck, other] = [(); 2].map(|()| BudgetShare::new(Arc::clone(&budget)));
         while stuck.has_capacity() {

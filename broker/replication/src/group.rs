@@ -1,5 +1,5 @@
-//! A copy as a member of its Raft group. The library decides about terms, votes and commits. Its timers are never run, because they
-//! need heartbeats in every group; the modules here keep time from what is known of the other brokers.
+//! A replica as a member of its Raft group. The library (raft-rs) decides about terms, votes and commits. Its timers are never run,
+//! because they need heartbeats in every group. The modules here derive the timeouts from the heartbeats between brokers instead.
 
 mod advance;
 mod catch_up;
@@ -30,12 +30,12 @@ use advance::PendingReadies;
 use election::Election;
 use leader::LeaderState;
 
-/// For so many ticks a message shows that its sender lives, whatever is known of its broker.
+/// For this number of ticks, a message proves that its sender is alive, even without heartbeats of its broker.
 const LIVENESS_TICKS: u32 = 9;
-/// A busy copy notes so often how far it has answered. Each note takes room in the journal.
+/// The ticks between the hard states in which a busy replica saves how far it has synced. Each takes space in the journal.
 const HARD_STATE_TICKS: u64 = 5;
 
-/// What a copy has whether or not it is a member.
+/// The state that a replica has whether or not it is a member of its group.
 pub(crate) struct Local {
     pub(crate) key: ShardKey,
     pub(crate) placement: Placement,
@@ -54,23 +54,23 @@ pub(crate) struct Group {
     /// `Some` while it leads.
     leader_state: Option<LeaderState>,
     ticks: u64,
-    /// What it tells the others.
+    /// The health that it reports to the others.
     health: Health,
-    /// Whether it has turned out to lack batches that it has answered for.
+    /// Whether it has turned out to lack batches that it has acknowledged.
     pub(crate) is_lost: bool,
     /// Whether a leader has contradicted batches that it has committed.
     pub(crate) has_diverged: bool,
 }
 
 impl Group {
-    /// Joins with a log that is safe and has all that its note says.
+    /// Joins the group with a log that is synced and has all that its hard state promises.
     pub(crate) fn open(log_state: LogState, local: &Local, seed: u64) -> Self {
         let HardState {
             term: saved_term,
             vote,
             ..
         } = local.writes.last_hard_state;
-        // A crash may keep a batch and tear the note of its term. Nothing was answered in that term then.
+        // A crash may keep a batch and tear the hard state with its term. The replica has then sent no response in that term.
         let term = saved_term.max(log_state.end().term);
         let (commit, limits) = (log_state.applied.index, local.budget.limits);
         let state = eraftpb::HardState {
@@ -83,10 +83,10 @@ impl Group {
             applied: commit,
             max_size_per_msg: limits.message_bytes as u64,
             max_inflight_msgs: limits.messages_in_flight,
-            // Without ticks this only makes a copy that has a leader ignore candidates.
+            // Without the library's ticks, this only makes a replica that has a leader ignore candidates.
             check_quorum: true,
             pre_vote: true,
-            // Nobody reads from followers, so they can wait for the next message.
+            // No client reads from followers, so they can learn the commit index with the next message.
             skip_bcast_commit: true,
             ..Config::new(local.placement.id.0)
         };
@@ -156,7 +156,7 @@ impl Group {
 
     pub(crate) fn receive(&mut self, mut message: Message, local: &mut Local, out: &mut Output) {
         let head = &message.head;
-        // A leader names only what this copy has answered for. The library would panic.
+        // A leader's heartbeat commits only what this replica has acknowledged. With a shorter log the library would panic.
         self.is_lost |=
             head.msg_type == MessageType::MsgHeartbeat && head.commit > self.log_state().end().index;
         self.has_diverged |= self.is_contradicted_by(&message);
@@ -166,7 +166,7 @@ impl Group {
         if !self.on_election_message(&mut message, local) || !self.takes_batches(&message, local) {
             return;
         }
-        // The library remembers each input until the writes before it are safe, which may be never.
+        // The library keeps each input until the writes before it are synced, which on this disk may be never.
         if !local.health.can_write() && !local.writes.all_synced() && self.is_redundant(&message) {
             if message.head.msg_type == MessageType::MsgHeartbeat {
                 out.messages
@@ -181,7 +181,7 @@ impl Group {
             .zip(&batches)
             .map(|(index, batch)| entry(index, batch))
             .collect();
-        // It refuses the answers of copies that have left.
+        // The library refuses responses of replicas that have left the group.
         self.node.step(head).ok();
         if !batches.is_empty() {
             self.take_ready(&batches, local, out);
@@ -211,7 +211,8 @@ impl Group {
             .log_state()
             .end_of(head.index)
             .is_some_and(|end| end.term.0 == head.log_term && end.offset != first.base_offset());
-        // A leader that takes no more records has to commit those that it has taken, before it can tell anybody.
+        // A leader that refuses records for lack of space has to commit those that it has appended, because its refusals wait behind
+        // their acks.
         let are_the_last = (*health, local.health) == (Health::Full, Health::Full)
             && head.commit < head.index + batches.len() as u64;
         let has_capacity = (local.health.can_write() || are_the_last) && self.share.has_capacity();

@@ -1,14 +1,15 @@
-//! The copies of quorum shards. Each shard is a Raft group, and each entry of the group is a batch of the shard's log.
+//! Replication of quorum shards. Each shard is a Raft group, and each Raft entry is a batch of the shard's log. "The library" in this
+//! crate's comments is raft-rs.
 //!
-//! A [`Replica`] is one copy. It has no lock, thread, clock or socket: messages, ticks and the news of its log come in through its
-//! methods, and what is to be done comes out in an [`Output`]. The same inputs and seeds give the same output.
+//! A [`Replica`] is one member of such a group. It has no lock, thread, clock or socket. Its [`Driver`] gives it messages, ticks and
+//! the events of its log, and carries out the result through a [`Host`]. The same inputs and seeds give the same output.
 //!
 //! # What always holds
-//! - A copy answers for a batch or a vote only when its log has said that it is safe.
-//! - A batch is *settled* when it is committed and safe in this copy's log. State files and retention know only such batches.
-//! - A copy that finds that it has lost something says nothing any more. Another one, with a new id, takes its place.
-//! - A copy whose committed batches differ from the leader's counts for no majority.
-//! - No bytes reach the protobuf parser of the library.
+//! - A replica acknowledges a batch or grants a vote only after its log has synced that.
+//! - A batch is *applied* when it is committed and synced in this replica's log. State files and retention see only applied batches.
+//! - A replica that finds that it has lost data sends nothing any more. Another one, with a new id, replaces it.
+//! - A replica whose committed batches differ from the leader's counts for no majority.
+//! - No bytes from peers reach the library's protobuf parser.
 
 mod budget;
 mod driver;

@@ -1,4 +1,4 @@
-//! What a copy knows of its log without reading it: what the settled batches have said, and a line for each later one.
+//! What a replica knows about its log without reading it: the state after the applied batches, and a short entry for each later batch.
 
 use std::collections::VecDeque;
 
@@ -11,25 +11,25 @@ use crate::{Members, ReplicaId};
 
 /// The tag of its section in a state file.
 const SECTION: u32 = 4;
-/// A snapshot leaves out the producers that have been silent for longest, so that it fits a message.
+/// Maximum bytes of state in a snapshot, so that it fits a message. The producers that have been silent for longest are left out.
 const SNAPSHOT_BYTES: u64 = 4 << 20;
 
 #[derive(Clone, Debug)]
 pub(crate) struct LogState {
     pub(crate) applied: End,
-    /// Tables and members include the batches up to this number. After a snapshot they are ahead of the log.
+    /// `state` and `members` include the batches up to this log index. After a snapshot they are ahead of the log.
     pub(crate) state_index: u64,
     pub(crate) state: ReplicatedState,
     pub(crate) members: Members,
-    /// The number of the batch that has these members.
+    /// The log index of the batch with these members.
     pub(crate) members_index: u64,
-    /// What every copy had synced, as the last batch says.
+    /// The offset up to which every replica had synced, according to the stamp of the last batch.
     pub(crate) synced_by_all: Offset,
     unapplied: VecDeque<(End, StateUpdate)>,
 }
 
 impl Default for LogState {
-    /// That of an empty log. A copy that joins later begins with the founders too.
+    /// The state of an empty log. A replica that joins later also starts from the initial members.
     fn default() -> Self {
         Self {
             applied: End::default(),
@@ -48,7 +48,7 @@ impl LogState {
         self.unapplied.back().map_or(self.applied, |(end, _)| *end)
     }
 
-    /// The end behind the last settled batch or a later one.
+    /// The end of the batch at a log index, if that is the last applied batch or a later one.
     pub(crate) fn end_of(&self, index: u64) -> Option<End> {
         if index == self.applied.index {
             return Some(self.applied);
@@ -61,7 +61,7 @@ impl LogState {
             .get(index.checked_sub(self.applied.index + 1)? as usize)
     }
 
-    /// The members that a batch will put in force when it is settled.
+    /// The members that the batch at a log index will put in force when it is applied.
     pub(crate) fn change_at(&self, index: u64) -> Option<Members> {
         let (_, StateUpdate::Control(batch)) = self.unapplied_entry(index)? else {
             return None;
@@ -95,10 +95,10 @@ impl LogState {
         self.unapplied.push_back((end, StateUpdate::of(batch)));
     }
 
-    /// Adds a batch that recovery has found, in a log whose note says how far it is `committed`.
+    /// Adds a batch that recovery has found. `committed` is the commit index in the log's hard state.
     pub(crate) fn replay(&mut self, batch: &Batch, committed: u64) {
-        // A change proves that the one before is committed, even if a crash has torn the note that said so. A copy that was two
-        // changes behind its own log could be elected by voters that are long gone.
+        // A membership change proves that the one before is committed, even if a crash has torn the hard state that said so. A replica
+        // that was two changes behind its own log could be elected by voters that are long gone.
         if Members::in_batch(batch).is_some()
             && let Some(earlier) =
                 (self.applied.index..=self.end().index).rfind(|index| self.change_at(*index).is_some())
@@ -109,7 +109,7 @@ impl LogState {
         self.apply(committed);
     }
 
-    /// Settles the batches up to a number, and gives each change of members among them.
+    /// Applies the batches up to the log index `last`, and returns the old and new members of each change among them.
     pub(crate) fn apply(&mut self, last: u64) -> Vec<(Members, Members)> {
         let mut changes = Vec::new();
         while self.applied.index < last {
@@ -130,7 +130,7 @@ impl LogState {
         changes
     }
 
-    /// Takes all for settled, and goes on from `end` whatever is missing before it.
+    /// Applies all batches, and continues from `end` whatever is missing before it.
     pub(crate) fn jump_to(&mut self, end: End) {
         self.apply(u64::MAX);
         (self.applied, self.state_index) = (end, end.index);
@@ -140,12 +140,12 @@ impl LogState {
         self.unapplied.truncate((last - self.applied.index) as usize);
     }
 
-    /// Gives back the memory of a burst.
+    /// Frees the capacity that a burst has left.
     pub(crate) fn shrink(&mut self) {
         self.unapplied.shrink_to(2 * self.unapplied.len() + 4);
     }
 
-    /// The summary for a state file, as it will be when the batches below `offset` are settled.
+    /// The summary for a state file, as it will be when the batches below `offset` are applied.
     pub(crate) fn summary(&self, offset: Offset) -> Vec<u8> {
         let mut then = self.clone();
         then.apply(
@@ -154,7 +154,7 @@ impl LogState {
         then.encode()
     }
 
-    /// The summary for a copy whose log begins behind `base`, which is settled.
+    /// The summary for a replica whose log starts after `base`, which is applied.
     pub(crate) fn snapshot(&self, base: End) -> Vec<u8> {
         let mut other = Self {
             applied: base,

@@ -1,4 +1,4 @@
-//! The copies of a group, the steps by which they change, and the control batch that says so.
+//! The members of a Raft group, the steps of a membership change (joint consensus), and the control batch that stores them.
 
 use std::collections::BTreeSet;
 
@@ -8,22 +8,22 @@ use raft::eraftpb::{ConfChangeSingle, ConfChangeTransition, ConfChangeType, Conf
 
 use crate::ReplicaId;
 
-/// The key of a control record that has all members.
+/// The key of the control record that lists all members.
 const KEY: &[u8] = b"members";
 
-/// The copies of a group.
+/// The members of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
-    /// A decision needs most of these.
+    /// A decision needs a majority of these.
     pub voters: BTreeSet<ReplicaId>,
-    /// The voters before a change that is under way. A decision needs most of these too.
+    /// The voters before a change that is in progress. A decision needs a majority of these too.
     pub outgoing: BTreeSet<ReplicaId>,
-    /// These only copy.
+    /// These get the log, but do not vote.
     pub learners: BTreeSet<ReplicaId>,
 }
 
 impl Members {
-    /// The members while nothing changes.
+    /// A group of only these voters.
     pub fn of(voters: BTreeSet<ReplicaId>) -> Self {
         Self {
             voters,
@@ -31,7 +31,7 @@ impl Members {
         }
     }
 
-    /// Whether these copies can decide.
+    /// Whether the replicas for which `counts` holds are a majority of the voters, and of the outgoing voters.
     pub fn are_majority(&self, counts: impl Fn(ReplicaId) -> bool) -> bool {
         [&self.voters, &self.outgoing]
             .iter()
@@ -74,10 +74,11 @@ impl Members {
         Some(next)
     }
 
-    /// The way to `next` as the library takes it. It always leads through a joint change, since a forced one replaces all voters.
+    /// The change to `next` as the library takes it. It always goes through a joint configuration, because a forced bootstrap replaces
+    /// all voters.
     pub(crate) fn changes_to(&self, next: &Self) -> Vec<ConfChangeV2> {
         let mut changes = Vec::new();
-        // An empty change ends a joint one.
+        // An empty change leaves the joint configuration.
         changes.extend((!self.outgoing.is_empty()).then(ConfChangeV2::default));
         let mut change = ConfChangeV2 {
             transition: ConfChangeTransition::Explicit,

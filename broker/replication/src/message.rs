@@ -1,6 +1,6 @@
-//! The messages between the copies of a group, and their bytes.
+//! The Raft messages between the replicas of a group, and their encoding.
 //!
-//! A head has the kind, flags and the sender's fitness, each `u8`, incarnation `u128`, shard `u32`, nine numbers `u64`, the length of
+//! A head has the kind, flags and the sender's health, each `u8`, incarnation `u128`, shard `u32`, nine numbers `u64`, the length of
 //! the summary and the number of batches, each `u32`, the summary, the length `u32` of each batch, and a CRC-32C of all that. The
 //! batches follow as they are stored. Numbers are little-endian.
 
@@ -15,7 +15,7 @@ use crate::{ReplicaId, status::Health};
 /// No message is longer.
 pub const MAX_MESSAGE_BYTES: usize = MAX_BATCH_BYTES + 4096;
 
-/// A kind is its place in this list. The library's other kinds are not for peers to send.
+/// A kind is encoded as its index in this list. Peers may not send the library's other kinds.
 const KINDS: [MessageType; 10] = [
     MessageType::MsgAppend,
     MessageType::MsgAppendResponse,
@@ -30,22 +30,22 @@ const KINDS: [MessageType; 10] = [
 ];
 const REJECTS: u8 = 1;
 const IS_TRANSFER: u8 = 2;
-/// How the library marks the election of a copy that its leader has chosen.
+/// The context with which the library marks an election after a leader transfer.
 const TRANSFER_CONTEXT: &[u8] = b"CampaignTransfer";
 const COUNTS_AT: usize = 3 + 16 + 4 + 9 * 8;
 
-/// A message from one copy of a shard to another.
+/// A message from one replica of a shard to another.
 #[derive(Clone, Debug)]
 pub struct Message {
     pub(crate) group: ShardKey,
-    /// It has no entries: `batches` stands for them. In the answer to a heartbeat, `index` is what the sender has noted as committed.
-    /// In a snapshot, `reject` says that it leads over damage.
+    /// The head has no entries: `batches` takes their place. In a heartbeat response, `index` is the commit index in the sender's
+    /// synced hard state. In a snapshot, `reject` says that the snapshot skips damaged batches.
     pub(crate) head: eraftpb::Message,
     pub(crate) batches: Vec<Batch>,
     pub(crate) health: Health,
-    /// In an answer that accepts batches, the offset behind them.
+    /// In a response that accepts batches, the offset after them.
     pub(crate) synced_offset: Offset,
-    /// In a snapshot, the outline with which the receiver begins anew.
+    /// In a snapshot, the encoded log state from which the receiver starts again.
     pub(crate) summary: Vec<u8>,
 }
 
@@ -75,12 +75,12 @@ impl Message {
         self.group
     }
 
-    /// The copy that sends it.
+    /// The replica that sends it.
     pub const fn sender(&self) -> ReplicaId {
         ReplicaId(self.head.from)
     }
 
-    /// The copy that is to get it.
+    /// The replica that is to get it.
     pub const fn receiver(&self) -> ReplicaId {
         ReplicaId(self.head.to)
     }
@@ -106,7 +106,7 @@ impl Message {
         COUNTS_AT + 12 + self.summary.len() + self.batches.iter().map(|batch| 4 + batch.len()).sum::<usize>()
     }
 
-    /// The vote of its sender, if it tells of one.
+    /// The term and the candidate, if the message shows how its sender has voted.
     pub fn vote(&self) -> Option<(Term, ReplicaId)> {
         let (kind, term) = (self.head.msg_type, Term(self.head.term));
         if kind == MessageType::MsgRequestVote {
@@ -115,7 +115,7 @@ impl Message {
         (kind == MessageType::MsgRequestVoteResponse && !self.head.reject).then(|| (term, self.receiver()))
     }
 
-    /// Appends the head to `out`, and gives the batches that are to be sent behind it.
+    /// Appends the head to `out`, and returns the batches that are to be sent after it.
     pub fn encode(&self, out: &mut Vec<u8>) -> &[Batch] {
         let (head, start) = (&self.head, out.len());
         out.put_u8(KINDS.iter().take_while(|kind| **kind != head.msg_type).count() as u8);
@@ -186,7 +186,7 @@ impl Message {
             reject_hint: rest.get_u64_le(),
             ..Default::default()
         };
-        // The library takes a message without a term for one of its own.
+        // The library would treat a message without a term as a local one.
         if head.term == 0 || head.index > u64::MAX / 2 || flags > REJECTS + IS_TRANSFER {
             return Err(MessageError::Head);
         }

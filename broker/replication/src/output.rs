@@ -1,4 +1,4 @@
-//! What a copy asks its broker to do.
+//! What a replica asks its broker to do, and the events that it reports.
 
 use felix_core::Effect;
 use felix_wire::Term;
@@ -16,40 +16,40 @@ pub(crate) struct Output {
     pub(crate) events: Vec<Event>,
 }
 
-/// A change that the broker has to act on.
+/// A change in the state of a replica or of its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// It leads, and has a new core for clients.
+    /// The replica leads, and has a new core for clients.
     StartedServing {
-        /// Its term.
+        /// The term in which it leads.
         term: Term,
         /// Why it was elected.
         cause: Cause,
     },
-    /// That core is gone, with its publishers. Batches that have no answer yet get none.
+    /// The core of that term is gone, with its publishers. Batches that are not acknowledged yet get no response.
     SteppedDown {
         /// The term in which it served.
         term: Term,
     },
-    /// It needs a new id.
+    /// The replica has lost records or votes, and needs a new id.
     Lost,
-    /// A copy has committed batches that the leader lacks, so acknowledged records may be missing from the shard.
+    /// A replica has committed batches that the leader lacks, so acknowledged records may be missing from the shard.
     Diverged {
-        /// This copy, or one of its followers.
+        /// This replica, or one of its followers.
         replica: ReplicaId,
     },
 }
 
-/// Why a copy was elected.
+/// Why a replica was elected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// It had known no leader since it was opened.
+    /// The replica had known no leader since it was opened.
     Start,
-    /// The former leader chose it.
+    /// The former leader transferred its leadership to it.
     Transfer,
     /// The former leader was gone.
     Failover {
-        /// For about so long.
+        /// Roughly the number of ticks for which the group had no leader.
         ticks: u32,
     },
 }

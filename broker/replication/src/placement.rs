@@ -1,4 +1,4 @@
-//! What a broker tells a copy about the other copies of its shard.
+//! What a broker tells a replica about the other replicas of its shard, and about their brokers.
 
 use std::{
     cmp::Reverse,
@@ -7,26 +7,27 @@ use std::{
 
 use felix_wire::Term;
 
-/// Names a copy of a shard. The founders are 1, 2 and 3. Later ids rise, and none is given out again.
+/// Identifies a replica of a shard, and is its Raft id. The initial members are 1, 2 and 3. Later ids rise, and none is used again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplicaId(pub u64);
 
-/// What the catalogue says about a shard.
+/// Where the catalogue places the replicas of a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placement {
-    /// The copy on this broker.
+    /// The replica on this broker.
     pub id: ReplicaId,
     /// The broker of each replica, including those that are leaving the group.
     pub brokers: BTreeMap<ReplicaId, u64>,
     /// The voters that a leader works towards.
     pub wanted: BTreeSet<ReplicaId>,
-    /// The copy that stands for election first.
+    /// The replica that campaigns first, and to which other leaders transfer the shard.
     pub preferred: ReplicaId,
-    /// Whether the broker of the preferred replica is being drained. Otherwise other leaders transfer the shard back to it.
+    /// Whether the broker of the preferred replica is being drained. If so, no leader transfers the shard back to it.
     pub preferred_is_draining: bool,
-    /// No higher id has been given out. A leader that has one in its group knows that its catalogue is old.
+    /// The highest id that the catalogue has assigned. A leader with a higher one in its group knows that its catalogue is stale.
     pub highest: ReplicaId,
-    /// The copy that takes over the files on its broker and founds the group anew, because a person has said so.
+    /// The replica that takes over the files on its broker and bootstraps the group by force, because an administrator has asked for
+    /// that.
     pub forced: Option<ReplicaId>,
 }
 
@@ -40,16 +41,16 @@ impl Placement {
         (self.preferred != self.id && !self.preferred_is_draining).then_some(self.preferred)
     }
 
-    /// Of two copies with equal logs, the one with the higher rank is to lead.
+    /// Of two replicas with equal logs, the one with the higher rank is to lead.
     pub(crate) fn rank(&self, id: ReplicaId) -> impl Ord + use<> {
         (self.wanted.contains(&id), id == self.preferred, Reverse(id))
     }
 }
 
-/// What is known of the broker of another copy while that broker is heard.
+/// What the heartbeats of another broker say, while they arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerStatus {
-    /// This changes when it restarts.
+    /// Changes when the broker restarts.
     pub boot_id: u64,
     /// The term in which it claims to lead this shard.
     pub leader_term: Option<Term>,

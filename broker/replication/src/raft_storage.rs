@@ -1,5 +1,5 @@
-//! The log as the library sees it: the outline, and the newest batches. An entry shares the bytes of its batch, so the library's limit
-//! for a message counts them.
+//! The log as the library's `Storage`: the log state, and the newest batches. A Raft entry shares the bytes of its batch, so the
+//! library's size limit for a message counts them.
 
 use std::collections::VecDeque;
 
@@ -15,10 +15,10 @@ use crate::log_state::LogState;
 pub(crate) struct RaftStorage {
     pub(crate) log_state: LogState,
     at_start: HardState,
-    /// The last batches of the log, each with what `pushed_bytes` was before it.
+    /// The last batches of the log, each with the value of `pushed_bytes` before it.
     recent: VecDeque<(Batch, u64)>,
     pub(crate) pushed_bytes: u64,
-    /// Older batches that have just been read, with the number of the first.
+    /// Older batches that have just been read from the log, with the log index of the first.
     pub(crate) fetched: Option<(u64, Vec<Batch>)>,
 }
 
@@ -45,7 +45,7 @@ impl RaftStorage {
         batches.get(index.checked_sub(*first)? as usize)
     }
 
-    /// The memory that the batches up to this number take.
+    /// The bytes of memory that the recent batches up to the log index `last` take.
     pub(crate) fn bytes_to(&self, last: u64) -> u64 {
         let before = |at: u64| {
             self.recent
@@ -67,14 +67,14 @@ impl RaftStorage {
         self.log_state.truncate(last);
     }
 
-    /// Lets go of batches up to the number `last`, while those take more than `bytes`.
+    /// Drops recent batches up to the log index `last`, while those take more than `bytes`.
     pub(crate) fn release(&mut self, last: u64, bytes: u64) {
         while self.bytes_to(last) > bytes {
             self.recent.pop_front();
         }
     }
 
-    /// Gives back the memory of a burst.
+    /// Frees the capacity that a burst has left.
     pub(crate) fn shrink(&mut self) {
         self.recent.shrink_to(2 * self.recent.len() + 4);
         self.log_state.shrink();
@@ -106,7 +106,7 @@ impl Storage for RaftStorage {
         context: GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
         if !context.can_async() {
-            // These are not to be sent, and the library only looks at their types.
+            // These entries are not to be sent, and the library only looks at their types.
             let bare = |index| Entry {
                 index,
                 entry_type: self
@@ -129,7 +129,7 @@ impl Storage for RaftStorage {
         Ok((low..high).map_while(if_it_fits).collect())
     }
 
-    /// The term of an older batch matters only when the next one is sent, which names it.
+    /// The term of an older batch matters only when the next one is sent, whose stamp has that term.
     fn term(&self, index: u64) -> raft::Result<u64> {
         let term = self.log_state.end_of(index).map(|end| end.term);
         Ok(term
@@ -145,7 +145,7 @@ impl Storage for RaftStorage {
         Ok(self.log_state.end().index)
     }
 
-    /// The library never asks. Only a read of the log shows that batches are gone, and the group sends the snapshot itself.
+    /// The library never calls this. Only a read of the log shows that batches are gone, and the group then sends the snapshot itself.
     fn snapshot(&self, _: u64, _: u64) -> raft::Result<Snapshot> {
         Err(StorageError::SnapshotTemporarilyUnavailable.into())
     }

@@ -1,4 +1,4 @@
-//! A read of the leader's log for a follower that lacks more than memory has.
+//! A read of the leader's log for a follower that needs batches which the leader no longer has in memory.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use felix_wire::{Batch, Offset, Term};
 
 use crate::ReplicaId;
 
-/// A read that the broker runs where it may block.
+/// A read that the broker runs on a thread that may block.
 #[derive(Debug)]
 pub struct LogRead {
     pub(crate) log: Arc<ShardLog>,
@@ -19,7 +19,7 @@ pub struct LogRead {
     pub(crate) is_throttled: bool,
 }
 
-/// What a read has found.
+/// A read with its outcome.
 #[derive(Debug)]
 pub struct FinishedRead {
     pub(crate) read: LogRead,
@@ -31,16 +31,17 @@ pub(crate) enum ReadOutcome {
     Batches(Vec<Batch>),
     /// Retention has removed the batches up to this end.
     Removed(End),
-    /// No copy has the batches up to this end.
+    /// No replica has the batches up to this end.
     Lost(End),
     /// The batches up to this end await repair.
     Damaged(End),
-    /// It is worth another try.
+    /// Nothing could be read now. A later try may succeed.
     Nothing,
 }
 
 impl LogRead {
-    /// Whether it may be delayed. Otherwise a majority needs it, or it only makes up for what was published meanwhile.
+    /// Whether the read counts towards the catch-up rate limit. It does not if a majority needs it, or if it only compensates for what
+    /// was published meanwhile.
     pub const fn is_throttled(&self) -> bool {
         self.is_throttled
     }
@@ -73,7 +74,7 @@ impl LogRead {
 }
 
 impl FinishedRead {
-    /// How many bytes it has for the follower.
+    /// The bytes of the batches that were read.
     pub fn bytes(&self) -> u64 {
         let ReadOutcome::Batches(batches) = &self.outcome else {
             return 0;

@@ -1,4 +1,4 @@
-//! One copy of a quorum shard, as its broker drives it.
+//! One replica of a quorum shard: its inputs, and what can be read of its state.
 
 pub(crate) mod lifecycle;
 pub(crate) mod log_events;
@@ -19,34 +19,35 @@ use crate::{
     writes::Writes,
 };
 
-/// What a copy is made with.
+/// What a replica is created with.
 #[derive(Clone, Debug)]
 pub struct ReplicaConfig {
     /// Its shard. `term` and `reached` are ignored.
     pub shard: ShardConfig,
-    /// What the catalogue says.
+    /// Where the catalogue places the shard's replicas.
     pub placement: Placement,
-    /// What it shares with the other copies on its broker.
+    /// The memory limits that it shares with the other replicas on its broker.
     pub budget: Arc<ReplicationBudget>,
     /// As a leader it skips the offsets below this one before it serves. See [`crate::floor_after_restores`].
     pub floor: Offset,
-    /// Its time-outs follow from this.
+    /// The seed of its randomized election timeouts.
     pub seed: u64,
     /// The time, until the first tick.
     pub now: Nanos,
 }
 
-/// One copy of a quorum shard: its core, its place in the Raft group, and its log. No method blocks.
+/// One replica of a quorum shard: its core, its Raft state and its log. Only a [`Driver`](crate::Driver) gives it input. No method
+/// blocks.
 pub struct Replica {
     local: Local,
     stage: Stage,
-    /// It is empty unless the copy serves.
+    /// The core is empty unless the replica serves clients.
     core: Shard,
     serving_term: Option<Term>,
     seed: u64,
-    /// Whether recovery has missed batches that the state file does not stand for.
+    /// Whether recovery has missed batches that the state file does not cover.
     has_hole: bool,
-    /// What the log has last said of itself.
+    /// The health that the log has last reported.
     log_health: Health,
     disk_hangs: bool,
     is_retired: bool,
@@ -60,7 +61,7 @@ enum Stage {
 }
 
 impl Replica {
-    /// A copy whose log is yet to be opened.
+    /// A replica whose log is yet to be opened.
     pub fn new(config: ReplicaConfig, log: Arc<ShardLog>) -> Self {
         let ReplicaConfig {
             shard,
@@ -98,12 +99,12 @@ impl Replica {
         }
     }
 
-    /// What the catalogue has last said.
+    /// The latest placement from the catalogue.
     pub const fn placement(&self) -> &Placement {
         &self.local.placement
     }
 
-    /// Takes what the catalogue says now.
+    /// Takes a new placement. With a new id, the replica has to join its group again.
     pub(crate) fn place(&mut self, placement: Placement, out: &mut Output) {
         if placement.id != self.local.placement.id {
             self.leave(Role::Opening);
@@ -112,7 +113,7 @@ impl Replica {
         self.advance(out);
     }
 
-    /// To be called each 100 ms. `peer` gives nothing for a copy whose broker is silent or unknown.
+    /// To be called every 100 ms. `peer` gives the status of a broker, or `None` if that is silent or unknown.
     pub(crate) fn tick(&mut self, now: Nanos, peer: impl Fn(u64) -> Option<PeerStatus>, out: &mut Output) {
         self.local.now = now;
         let Stage::Member(group) = &mut self.stage else {
@@ -128,7 +129,7 @@ impl Replica {
         self.change_members(out);
     }
 
-    /// Takes a message of another copy. One that is not for this copy is dropped.
+    /// Takes a message of another replica. One that is not for this replica is dropped.
     pub(crate) fn receive(&mut self, message: Message, out: &mut Output) {
         if (message.group, message.receiver()) != (self.local.key, self.local.placement.id) {
             return;
@@ -144,7 +145,7 @@ impl Replica {
         self.advance(out);
     }
 
-    /// Takes back one of [`Output::reads`].
+    /// Takes the result of one of [`Output::reads`].
     pub(crate) fn finish_read(&mut self, read: FinishedRead, out: &mut Output) {
         if let Stage::Member(group) = &mut self.stage {
             group.finish_read(read, &mut self.local, out);
@@ -152,7 +153,7 @@ impl Replica {
         }
     }
 
-    /// The broker is about to stop. The copy hands over as soon as it can and leaves elections to the others, but follows and votes.
+    /// See [`Driver::retire`](crate::Driver::retire).
     pub(crate) fn retire(&mut self, out: &mut Output) {
         self.is_retired = true;
         self.advance(out);
@@ -165,8 +166,8 @@ impl Replica {
         self.advance_service(out);
     }
 
-    /// Whether a tick has found it idle. After a second of that it can do with one tick a second, until it gets another input or a
-    /// [`PeerStatus`] changes. It then learns up to a second later that another copy has found the disk to hang.
+    /// Whether the last tick has left it nothing to do. After a second of that it is quiescent: one tick a second is enough until it
+    /// gets another input or a [`PeerStatus`] changes. If another replica finds that the disk hangs, it learns so up to a second later.
     pub fn is_idle(&self) -> bool {
         let is_idle = |group: &Group| group.follows_claim() || group.is_idle_leader(&self.local);
         !self.disk_hangs && self.local.writes.all_synced() && self.group().is_some_and(is_idle)
@@ -179,9 +180,9 @@ impl Replica {
             .map(Group::term)
     }
 
-    /// What is below this offset is committed, and safe in this copy's log.
+    /// The batches below this offset are committed, and synced in this replica's log.
     pub fn applied_offset(&self) -> Offset {
-        // With a hole, the outline has taken all for settled. The batches of a diverged copy must repair no other one.
+        // After a hole, the log state counts all batches as applied. The batches of a diverged replica must not repair another one.
         if self.has_hole || matches!(self.stage, Stage::Outside(Role::Diverged, _)) {
             Offset::ZERO
         } else {
@@ -189,7 +190,7 @@ impl Replica {
         }
     }
 
-    /// How it is now.
+    /// The replica's present status.
     pub fn status(&self) -> Status {
         let group = self.group();
         Status {
@@ -209,7 +210,7 @@ impl Replica {
         }
     }
 
-    /// The memory of its core and its tables. [`ReplicationBudget`] counts the rest.
+    /// The bytes of its core and its replicated state. [`ReplicationBudget`] counts the rest.
     pub fn held_bytes(&self) -> u64 {
         self.core.held_bytes() + self.log_state().state.bytes()
     }
@@ -217,13 +218,13 @@ impl Replica {
     /// See [`Shard::forget_producers`].
     pub(crate) fn forget_producers(&mut self, gone_before: Nanos, bytes: u64) {
         self.core.forget_producers(gone_before, bytes);
-        // The tables cannot tell who is still connected, so they forget only when anybody may be forgotten.
+        // The replicated state cannot tell which producers are connected, so it forgets them only when any may be forgotten.
         if gone_before == Nanos(u64::MAX) {
             self.log_state_mut().state.forget_producers(gone_before, bytes);
         }
     }
 
-    /// Also true of a new copy that has not yet got the batch which adds it.
+    /// Also true of a new replica that has not yet got the batch which adds it.
     fn is_learner(&self) -> bool {
         let (members, id) = (&self.log_state().members, self.local.placement.id);
         !members.voters.contains(&id) && !members.outgoing.contains(&id)
@@ -250,7 +251,7 @@ impl Replica {
         }
     }
 
-    /// Follows each input.
+    /// Does all that the last input has made possible. Each input ends with this.
     fn advance(&mut self, out: &mut Output) {
         self.local.health = match self.log_health {
             Health::Healthy if self.disk_hangs => Health::Hung,
@@ -275,7 +276,7 @@ impl fmt::Debug for Replica {
         let (log_state, local) = (self.log_state(), &self.local);
         write!(
             f,
-            "{:?} of {}, settled to {} of {}: {:?}",
+            "{:?} of {}, applied to {} of {}: {:?}",
             local.placement.id,
             local.key,
             log_state.applied.index,

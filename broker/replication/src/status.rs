@@ -1,36 +1,37 @@
-//! What a copy says about itself and its group.
+//! The status that a replica reports about itself and its group.
 
 use felix_wire::Term;
 
 use crate::{Members, ReplicaId};
 
-/// A copy at one moment.
+/// The status of a replica at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// What it does.
+    /// Its role.
     pub role: Role,
-    /// The highest term that it has heard of.
+    /// The highest term that it has seen.
     pub term: Term,
     /// The term of the last batch in its log.
     pub last_term: Term,
-    /// The copy that it takes for the leader.
+    /// The leader, as far as it knows.
     pub leader: Option<ReplicaId>,
-    /// Whether its disk has space and answers.
+    /// Whether its disk has free space, and neither hangs nor has failed.
     pub can_write: bool,
     /// Whether it is a learner, and its disk has no space for it.
     pub is_full_learner: bool,
-    /// All members, if it leads.
+    /// The progress of all members, if it leads.
     pub replicas: Vec<Progress>,
-    /// The members that are in force.
+    /// The members as of the last applied change.
     pub members: Members,
-    /// The number of the batch that has them, or 0 for the founders.
+    /// The log index of the batch with these members, or 0 for the initial members.
     pub members_index: u64,
-    /// Whether it leads just the wanted copies, and each of them has noted that. No other copy is ever needed again then.
+    /// Whether it leads exactly the wanted replicas, and each has that change in its hard state. No other replica is ever needed again
+    /// then.
     pub is_membership_final: bool,
 }
 
 impl Status {
-    /// Whether it leads a majority that has caught up, even without this copy.
+    /// Whether it leads a majority that has caught up, even without the replica `spared`.
     pub fn can_spare(&self, spared: ReplicaId) -> bool {
         self.members.are_majority(|id| {
             id != spared
@@ -42,20 +43,20 @@ impl Status {
     }
 }
 
-/// What a copy does.
+/// The role of a replica in its Raft group, or the reason why it is not in the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Its log is being recovered or begun.
+    /// Its log is being recovered or reset.
     Opening,
-    /// It has the files of a former copy, and keeps them until a leader speaks to it.
+    /// It has the files of a former replica, and keeps them until a leader sends it a message.
     Waiting,
-    /// It copies what a leader sends, or waits for one.
+    /// It appends what a leader sends, or waits for a leader.
     Follower,
     /// It asks for votes.
     Candidate,
     /// It was elected.
     Leader,
-    /// It has lost something that it had answered for, and needs a new id.
+    /// It has lost a batch or a vote that it had acknowledged, and needs a new id.
     Lost,
     /// Its log has failed. It is silent until the broker restarts.
     Failed,
@@ -67,17 +68,17 @@ pub enum Role {
 /// A member as its leader sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// Which one.
+    /// The member.
     pub id: ReplicaId,
     /// Whether it is a voter.
     pub votes: bool,
     /// How many committed offsets it lacks.
     pub lag: u64,
-    /// Whether it answers, can write, and has what was committed a moment ago.
+    /// Whether it responds, can write, and has what was committed a moment ago.
     pub has_caught_up: bool,
 }
 
-/// Whether a copy can lead, or why not. Each message says that of its sender.
+/// Whether a replica can lead, or why not. Each message carries the health of its sender.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Health {
     #[default]

@@ -1,4 +1,4 @@
-//! Gives a copy's writes to its log in their order, counts those that are safe, and notices when the disk does not take them.
+//! Passes a replica's writes to its log in order, counts those that are synced, and detects a disk that hangs.
 
 use std::{
     collections::VecDeque,
@@ -11,27 +11,27 @@ use felix_wire::{Batch, Offset};
 
 use crate::{ReplicationBudget, status::Health};
 
-/// The disk hangs if a write waits for so many ticks while the volume finishes no sync, or if one commit takes so long.
+/// The disk hangs if a write waits this number of ticks while the volume finishes no sync, or if one group commit takes that long.
 const HANG_TICKS: u32 = 50;
-/// It also hangs if a log waits for so long while one file operation takes so long. The wait alone proves nothing: on a slow disk, a
-/// thousand logs take minutes for one turn each.
+/// The disk also hangs if a log waits this long while a single file operation takes this long. The wait alone proves nothing: on a slow
+/// disk, it takes minutes until each of a thousand logs has been written once.
 const HANG_TIME: Duration = Duration::from_secs(5);
 
 pub(crate) enum Write {
     Append(Batch),
-    /// It may reach the disk before or after its neighbours.
+    /// A hard state may reach the disk before or after the writes next to it.
     HardState(HardState),
-    /// It begins after all earlier writes are safe, and ends before any later one begins.
+    /// A truncation starts after all earlier writes are synced, and ends before any later one starts.
     Truncation(Truncation),
-    /// Later writes begin after all earlier ones are safe.
+    /// Later writes start after all earlier ones are synced.
     Barrier,
 }
 
-/// What shows that a write is safe.
+/// The event of the log that completes a write.
 enum Completion {
     Synced(Offset),
     HardState(u64, HardState),
-    /// The log is open again: at this offset, or else with an outline to be recalled.
+    /// The log is open again: at this offset, or with `None` after it has replayed a new log state.
     Opened(Option<Offset>),
 }
 
@@ -39,18 +39,18 @@ pub(crate) struct Writes {
     pub(crate) log: Arc<ShardLog>,
     waiting: VecDeque<Write>,
     in_flight: VecDeque<Completion>,
-    /// How many writes are safe.
+    /// The number of writes that are synced.
     pub(crate) synced_writes: u64,
     pub(crate) synced: Offset,
-    /// The serial number of the last safe note.
+    /// The serial number of the last synced hard state.
     pub(crate) synced_serial: u64,
     pub(crate) last_hard_state: HardState,
     pub(crate) synced_hard_state: HardState,
-    /// For how many ticks the oldest write has waited, and for how many of them the volume has been at `progress`.
+    /// The ticks that the oldest write has waited, and those of them in which the volume has stayed at `progress`.
     waited: u32,
     ticks_without_progress: u32,
     progress: u64,
-    /// For how many ticks the commit behind this offset has been under way.
+    /// The ticks for which the group commit after this offset has been in progress.
     committing: (Offset, u32),
     is_learner: bool,
 }
@@ -74,7 +74,7 @@ impl Writes {
         }
     }
 
-    /// What `synced_writes` will be when all writes until now are safe.
+    /// The number of writes so far, synced or not.
     pub(crate) fn submitted(&self) -> u64 {
         self.synced_writes + (self.in_flight.len() + self.waiting.len()) as u64
     }
@@ -83,12 +83,12 @@ impl Writes {
         self.submitted() == self.synced_writes
     }
 
-    /// Whether the log is being recovered with batches that the outline knows nothing of.
+    /// Whether the log is replaying batches that the log state does not know.
     pub(crate) fn is_replaying(&self) -> bool {
         matches!(self.in_flight.front(), Some(Completion::Opened(None)))
     }
 
-    /// Whether the log may have batches that the outline has given up.
+    /// Whether the log may still have batches that the log state has dropped.
     pub(crate) fn is_truncating(&self) -> bool {
         matches!(self.in_flight.front(), Some(Completion::Opened(_)))
             || self
@@ -117,7 +117,7 @@ impl Writes {
         self.waiting.clear();
     }
 
-    /// The log was recovered. Says whether it ends where it should.
+    /// The log was recovered. Returns whether it ends where it should.
     pub(crate) fn opened(&mut self, end: Offset) -> bool {
         if self.synced_writes == 0 {
             self.synced_hard_state = self.log.hard_state();
@@ -127,7 +127,7 @@ impl Writes {
         matches!(self.in_flight.pop_front(), Some(Completion::Opened(expected)) if expected.is_none_or(|offset| offset == end))
     }
 
-    /// Counts what has become safe, and begins what can begin.
+    /// Counts the writes that have been synced, and starts those that can start.
     pub(crate) fn advance(&mut self) {
         while let Some(completion) = self.in_flight.front() {
             match *completion {
@@ -151,7 +151,7 @@ impl Writes {
                         BatchKind::Records
                     };
                     let reserved = match self.log.reserve_for(batch, kind) {
-                        // Its publisher can no longer be refused, and all later answers wait for it.
+                        // The batch can no longer be refused, and all later acks wait for it.
                         Err(ReserveError::Full) => self.log.reserve_for(batch, BatchKind::Replicated),
                         reserved => reserved,
                     };
@@ -179,7 +179,7 @@ impl Writes {
         }
     }
 
-    /// Counts a tick, and says whether the disk hangs. One that is only slow, or has a long queue, does not.
+    /// Counts a tick, and returns whether the disk hangs. A disk that is only slow, or has a long queue, does not.
     pub(crate) fn tick(&mut self, budget: &ReplicationBudget) -> bool {
         let progress = self.log.volume_progress();
         if self.all_synced() {
@@ -187,7 +187,7 @@ impl Writes {
             self.in_flight.shrink_to(4);
         } else {
             self.waited = self.waited.saturating_add(1);
-            // A cut waits for the journal to be emptied, which takes many syncs.
+            // A truncation waits for the journal to be emptied, which takes many syncs.
             self.ticks_without_progress = if progress == self.progress && !self.is_truncating() {
                 self.ticks_without_progress.saturating_add(1)
             } else {
@@ -210,7 +210,7 @@ impl Writes {
         );
         let volume_hangs = budget.hung_at.load(Relaxed) == progress;
         if volume_hangs && self.all_synced() {
-            // Only a sync can show that it works again.
+            // Only a sync can show that the volume works again.
             self.push(Write::HardState(self.last_hard_state));
         }
         let is_delayed = self.waited >= HANG_TICKS || self.log.write_slot_time() >= HANG_TIME;

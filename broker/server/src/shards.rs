@@ -1,4 +1,6 @@
-//! The streams and their shards: which there are, what they hold, and the memory that they share.
+//! This broker's streams and shards: which there are, where they store their records, and the memory that they share.
+//!
+//! Clients hold a `shard::ShardHandle` for one term. It leads to the shard's `slot`, whose lock holds one `backend`.
 
 mod backend;
 pub(crate) mod catalogue;

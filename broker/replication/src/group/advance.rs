@@ -1,4 +1,4 @@
-//! Turns what the library has decided into writes and messages, and holds answers back until the writes before them are safe.
+//! Turns each `Ready` of the library into writes and messages, and holds responses back until the writes before them are synced.
 
 use std::collections::VecDeque;
 
@@ -16,34 +16,34 @@ use crate::{
     writes::{Write, Writes},
 };
 
-/// More answers that wait for the same write are dropped, as a network might do.
+/// Maximum number of responses that wait for the same write. Further ones are dropped, as a network might do.
 const MAX_HELD_RESPONSES: usize = 16;
-/// These promise nothing. If they waited, slow disks would look like dead copies.
+/// These messages promise nothing about the disk. If they waited for it, slow disks would look like dead replicas.
 const SENT_AT_ONCE: [MessageType; 3] = [
     MessageType::MsgHeartbeatResponse,
     MessageType::MsgRequestPreVote,
     MessageType::MsgRequestPreVoteResponse,
 ];
 
-/// What waits for the log.
+/// The `Ready`s whose writes are not synced yet, oldest first.
 #[derive(Default)]
 pub(super) struct PendingReadies {
     list: VecDeque<PendingReady>,
-    /// Term and vote are safe after so many writes.
+    /// The term and the vote are synced once this number of writes is.
     pub(super) vote_writes: u64,
 }
 
 #[derive(Default)]
 struct PendingReady {
-    /// It is done when so many writes are safe.
+    /// The `Ready` is persisted once this number of writes is synced.
     writes: u64,
-    /// The library's number for it.
+    /// The library's number for the `Ready`.
     ready: u64,
     responses: Vec<Message>,
 }
 
 impl Group {
-    /// Follows each input.
+    /// Handles new `Ready`s, and sends the responses whose writes are synced. Each input ends with this.
     pub(crate) fn advance(&mut self, local: &mut Local, out: &mut Output) {
         if std::mem::replace(&mut self.health, local.health) != local.health
             && let Some(leader) = self.leader().filter(|leader| *leader != self.id())
@@ -72,14 +72,14 @@ impl Group {
         self.ask_for_reads(local, out);
     }
 
-    /// Takes what the library has decided. `offered` has the batches that the input has brought.
+    /// Handles the library's next `Ready`, if there is one. `offered` has the batches that the input has brought.
     pub(super) fn take_ready(&mut self, offered: &[Batch], local: &mut Local, out: &mut Output) {
         if !self.node.has_ready() {
             return;
         }
         let mut ready = self.node.ready();
-        let saved_commit = local.writes.last_hard_state;
-        if (self.term(), self.node.raft.vote) != (saved_commit.term, saved_commit.vote) {
+        let saved = local.writes.last_hard_state;
+        if (self.term(), self.node.raft.vote) != (saved.term, saved.vote) {
             self.save_hard_state(&mut local.writes);
         }
         self.append(ready.entries(), offered, local);
@@ -90,7 +90,7 @@ impl Group {
             .pop_back_if(|pending| pending.writes == writes)
             .unwrap_or_default();
         (pending.writes, pending.ready) = (writes, ready.number());
-        // A single voter is elected before its term is safe. What it has to say is repeated later.
+        // A single voter is elected before its term is synced. The messages that are dropped here are repeated later.
         if self.pending.vote_writes <= local.writes.synced_writes {
             out.messages
                 .extend(ready.take_messages().into_iter().map(|head| self.message(head)));
@@ -116,7 +116,8 @@ impl Group {
 
     fn append(&mut self, entries: &[Entry], offered: &[Batch], local: &mut Local) {
         let Some(first) = entries.first() else { return };
-        // The only entry that the library makes itself is that of a new leader. Of what is offered it skips what the log has.
+        // The only entry that the library makes itself is the empty one of a new leader. Of the offered batches it skips those that the
+        // log has.
         let batches = if first.data.is_empty() {
             let batch = leader_batch(local.now);
             &[batch.stamp(&self.log_state().stamp(self.key, self.term(), local.now))]
@@ -128,8 +129,8 @@ impl Group {
             self.node.mut_store().truncate(first.index - 1);
             self.save_hard_state(writes);
             writes.push(Write::Truncation(Truncation::From(batches[0].base_offset())));
-            // A batch that is cut may come again, and its first write must not be taken for the second. The answers that are
-            // dropped were for former leaders.
+            // A truncated batch may be appended again, and the sync of its first write must not count for the second. The responses
+            // that are dropped were for former leaders.
             self.pending.list.clear();
         }
         for batch in batches {
@@ -151,7 +152,7 @@ impl Group {
         }
         self.save_hard_state(&mut local.writes);
         self.update_followers();
-        // The library lets a leader go on that is no member any more, and panics at its next commit.
+        // The library lets a leader go on after its removal from the group, and panics at its next commit.
         if self.role() == Role::Leader && !self.node.raft.promotable() {
             self.step_down();
         }
@@ -163,14 +164,15 @@ impl Group {
         self.update_role();
     }
 
-    /// Has a note written, unless it says nothing new.
+    /// Writes the hard state, unless it is unchanged.
     pub(super) fn save_hard_state(&mut self, writes: &mut Writes) {
         let (raft, last) = (&self.node.raft, writes.last_hard_state);
         let hard_state = HardState {
             replica: raft.id,
             term: self.term(),
             vote: raft.vote,
-            // If this covered batches that share its sync, a power loss could keep it and tear them, in all copies at once.
+            // If this covered batches that share a sync with the hard state, a power loss could keep the hard state and tear them, in
+            // all replicas at once.
             synced_to: self
                 .log_state()
                 .end_of(raft.raft_log.persisted)
@@ -201,7 +203,7 @@ impl Group {
     }
 }
 
-/// An answer that accepts batches stands for the one before it.
+/// Adds a response. One that accepts batches replaces an earlier one that accepted fewer.
 fn push_response(responses: &mut Vec<Message>, response: Message) {
     responses.pop_if(|last| {
         last.accepts_batches()

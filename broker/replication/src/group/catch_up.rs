@@ -1,4 +1,5 @@
-//! Followers that lack more than the leader has in memory. They get batches from its log, and a snapshot for those that are gone.
+//! Catch-up of followers that need batches which the leader no longer has in memory. They get batches from its log, and a snapshot in
+//! place of those that are gone.
 
 use std::sync::Arc;
 
@@ -9,28 +10,28 @@ use raft::eraftpb::MessageType;
 use super::{Group, Local};
 use crate::{FinishedRead, LogRead, Output, ReplicaId, read::ReadOutcome};
 
-/// So many messages that were read may be on their way to a follower.
+/// Maximum number of messages with batches from the log that are in flight to one follower.
 const READS_IN_FLIGHT: usize = 4;
-/// A read that has failed is tried again after so many ticks.
+/// The ticks after which a failed read is retried.
 const RETRY_TICKS: u64 = 10;
-/// Retention waits for a follower for so many ticks in a row at most.
+/// Maximum number of ticks in a row for which retention waits for a follower.
 const RETAIN_TICKS: u64 = 300;
-/// Of what was published meanwhile, so many messages may be made up at once without pacing.
+/// Maximum burst, in messages, of the unthrottled reads that compensate for newly published batches.
 const UNTHROTTLED_MESSAGES: u64 = 16;
 
 #[derive(Default)]
 pub(super) struct CatchUp {
     reader: Option<Reader>,
-    /// Whether a read is under way that is not paced, and one that is.
+    /// Whether an unthrottled read is in progress, and whether a throttled one is.
     is_reading: [bool; 2],
     retry_at: u64,
-    /// The published bytes that reads have made up for. If these were paced too, a busy shard would outrun its follower.
-    /// `None` until the first read after an absence, so that all which was missed before is paced.
+    /// The published bytes that unthrottled reads have compensated for. If all reads were throttled, a busy shard would outrun its
+    /// follower. `None` until the first read after an absence, so that all which the follower missed before is throttled.
     pub(super) compensated_bytes: Option<u64>,
 }
 
 impl Group {
-    /// The number from which a leader's followers may still need batches from memory.
+    /// The lowest log index that a present follower may still need from memory. `None` unless this replica leads.
     pub(super) fn first_needed(&self) -> Option<u64> {
         self.leader_state.as_ref()?;
         let present = self.followers().filter(|(_, follower)| follower.is_present());
@@ -143,7 +144,7 @@ impl Group {
                 self.take_ready(&[], local, out);
                 self.node.mut_store().fetched = None;
             }
-            // Nobody repairs what is not committed, and nothing is committed without it.
+            // Repair covers only committed batches, and no follower can get this one to commit it.
             ReadOutcome::Damaged(end) | ReadOutcome::Lost(end) if end.index > applied => self.is_lost = true,
             ReadOutcome::Removed(base) => self.send_snapshot(id, base, false, out),
             ReadOutcome::Lost(base) if !is_sending => self.send_snapshot(id, base, true, out),
@@ -153,7 +154,7 @@ impl Group {
         }
     }
 
-    /// It has no answer. If it is lost, the follower refuses the next batches and gets another.
+    /// A snapshot gets no response. If it is lost, the follower rejects the next batches and gets another.
     fn send_snapshot(&mut self, to: ReplicaId, base: End, skips_damage: bool, out: &mut Output) {
         let mut message = self.heartbeat(to);
         (message.head.msg_type, message.head.reject) = (MessageType::MsgSnapshot, skips_damage);
@@ -166,7 +167,7 @@ impl Group {
         }
     }
 
-    /// Whether a follower has to give up its log for a snapshot. All of it is then before `base`, or was never committed.
+    /// Whether this follower has to replace its log with a snapshot. Each of its batches is then before `base`, or was never committed.
     pub(crate) fn needs_snapshot(&self, term: u64, base: End) -> bool {
         let log = &self.node.raft.raft_log;
         self.leader_state.is_none()
@@ -175,7 +176,7 @@ impl Group {
             && !log.match_term(base.index, base.term.0)
     }
 
-    /// Whether retention should wait, because a follower would have to begin anew.
+    /// Whether retention should wait, because a follower would otherwise need a snapshot.
     pub(crate) fn retains(&mut self, offset: Offset) -> bool {
         let is_needed = self.health.can_write()
             && self

@@ -1,7 +1,8 @@
-//! Finds a copy that has committed batches which its leader lacks.
+//! Detects a replica that has committed batches which its leader lacks.
 //!
 //! Raft rules that out as long as disks keep what they have synced, so the library does not check: its follower accepts every append
-//! below its commit index, and its leader believes that. Follower and leader both check here, because either may be of 0.2.0.
+//! below its commit index, and its leader believes that. Follower and leader both check here, because either may run release 0.2.0,
+//! which does not.
 
 use felix_wire::{Offset, Term};
 use raft::eraftpb::MessageType;
@@ -10,7 +11,7 @@ use super::Group;
 use crate::Message;
 
 impl Group {
-    /// Whether the append of a leader contradicts what this copy has committed.
+    /// Whether the append of a leader contradicts what this replica has committed.
     pub(super) fn is_contradicted_by(&self, Message { head, batches, .. }: &Message) -> bool {
         if head.msg_type != MessageType::MsgAppend || head.term < self.term().0 {
             return false;
@@ -27,12 +28,12 @@ impl Group {
             .any(|(index, (term, offset))| !self.may_end_with(index, term, offset))
     }
 
-    /// Whether the batch of this number may have this term, and end at this offset.
+    /// Whether the batch at this log index may have this term, and end at this offset.
     fn may_end_with(&self, index: u64, term: Term, offset: Option<Offset>) -> bool {
         let log_state = self.log_state();
         match log_state.end_of(index) {
             Some(own) => own.term == term && offset.is_none_or(|offset| offset == own.offset),
-            // The outline has forgotten that batch, but terms and offsets only rise.
+            // The log state no longer has that batch, but terms and offsets only rise.
             None => {
                 term <= log_state.applied.term
                     && offset.is_none_or(|offset| offset <= log_state.applied.offset)
@@ -40,7 +41,7 @@ impl Group {
         }
     }
 
-    /// Whether a follower's answer to this leader shows that it has committed other batches.
+    /// Whether a follower's response to this leader shows that it has committed other batches.
     pub(super) fn shows_divergence(&self, Message { head, .. }: &Message) -> bool {
         if head.msg_type != MessageType::MsgAppendResponse || head.term != self.term().0 {
             return false;

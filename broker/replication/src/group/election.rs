@@ -1,8 +1,8 @@
-//! Decides when a copy gives its leader up, and when it stands for election.
+//! Decides when a follower considers its leader lost, and when it campaigns.
 //!
-//! All followers of a dead broker notice at the same time, so chance would often split their votes. Instead the better copy stands
-//! first: the one with the longer log, or else the higher rank. The library's priorities are not used, because with them two copies
-//! can refuse each other for ever.
+//! All followers of a dead broker notice at the same time, so random timeouts would often split their votes. Instead the better replica
+//! campaigns first: the one with the longer log, or else the higher rank. The library's priorities are not used, because with them two
+//! replicas can reject each other for ever.
 
 use raft::{INVALID_ID, StateRole, eraftpb::MessageType};
 use rand::{Rng, SeedableRng, rngs::Xoshiro256PlusPlus};
@@ -10,23 +10,23 @@ use rand::{Rng, SeedableRng, rngs::Xoshiro256PlusPlus};
 use super::{Group, LIVENESS_TICKS, Local};
 use crate::{Cause, Message, Placement, ReplicaId, placement::Peers, status::Health};
 
-/// A copy waits so many ticks for each better one.
+/// The ticks that a replica waits for each better one before it campaigns.
 const STAGGER_TICKS: u32 = 3;
-/// The time that a vote may take: with slow disks, a sync that is under way and the next one.
+/// Timeout for a vote. With slow disks it takes the sync that is in progress and the next one.
 const VOTE_TICKS: u32 = 30;
-/// After so many ticks without a leader, any leader will do.
+/// After this number of ticks without a leader, rank no longer matters.
 const RANKING_TICKS: u32 = 30;
 
 pub(super) struct Election {
     rng: Xoshiro256PlusPlus,
-    /// For so many more ticks it stays true to a leader that does not claim the shard.
+    /// The remaining ticks for which it keeps a leader whose broker does not claim the shard.
     grace_ticks: u32,
-    /// The leader with the process of its broker, as of the last tick.
+    /// The leader and the boot id of its broker, as of the last tick.
     watched: Option<(ReplicaId, u64)>,
-    /// The ticks until it stands.
+    /// The ticks until it campaigns.
     campaign_in: u32,
     leaderless: u32,
-    /// The copy to which it has left the next term.
+    /// The better replica for which it refrains from campaigning in the next term.
     yielded_to: Option<ReplicaId>,
     cause: Cause,
 }
@@ -34,7 +34,7 @@ pub(super) struct Election {
 impl Election {
     pub(super) fn new(placement: &Placement, seed: u64) -> Self {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
-        // Brokers do not open their copies of a new stream at the same moment.
+        // Brokers do not open their replicas of a new stream at the same moment.
         let campaign_in = if placement.id == placement.preferred {
             0
         } else {
@@ -57,7 +57,7 @@ impl Election {
             if has_voted { VOTE_TICKS } else { STAGGER_TICKS } + self.rng.next_u32() % LIVENESS_TICKS;
     }
 
-    /// It has just had a leader, which may have been itself.
+    /// Restarts the timeouts, because the group has just had a leader. That may have been this replica.
     pub(super) const fn had_leader(&mut self) {
         (
             self.grace_ticks,
@@ -85,7 +85,7 @@ impl Group {
         self.election.cause
     }
 
-    /// Whether it follows a leader of which only the claim is left to watch.
+    /// Whether it follows a leader, and depends only on the claim in the heartbeats of that leader's broker.
     pub(crate) fn follows_claim(&self) -> bool {
         self.leader_state.is_none() && self.election.grace_ticks == 0 && self.leader().is_some()
     }
@@ -143,7 +143,7 @@ impl Group {
     }
 
     fn can_campaign(&self, local: &Local) -> bool {
-        // If all disks are full, readers still need a leader. A broker that stops may have the only log that can win.
+        // If all disks are full, subscribers still need a leader. A broker that is stopping may have the only log that can win.
         let is_last_resort = matches!(local.health, Health::Full | Health::Retired)
             && self.election.leaderless > RANKING_TICKS;
         (local.health == Health::Healthy || is_last_resort)
@@ -153,13 +153,13 @@ impl Group {
 
     fn campaign(&mut self, local: &Local) {
         let election = &mut self.election;
-        // At first the others may only be a tick from giving the leader up.
+        // At first the others may be only a tick away from noticing that the leader is lost, so the next try comes soon.
         election.campaign_in = if election.leaderless < RANKING_TICKS {
             1
         } else {
             LIVENESS_TICKS / 2 + election.rng.next_u32() % LIVENESS_TICKS
         };
-        // A single voter wins at once, which the library allows only with a safe log. A full disk may never finish its writes.
+        // A single voter wins at once, which the library allows only with a synced log. A full disk may never finish its writes.
         if local.writes.all_synced()
             || (local.health.can_write() && self.log_state().members.voters.len() > 1)
         {
@@ -167,15 +167,15 @@ impl Group {
         }
     }
 
-    /// Says whether the library is to see the message.
+    /// Updates the election state. Returns whether the library is to see the message.
     pub(super) fn on_election_message(&mut self, message: &mut Message, local: &Local) -> bool {
         let (kind, term, sender) = (message.head.msg_type, self.term().0, message.sender());
         let is_current = message.head.term >= term;
         if message.is_from_leader() && is_current {
             self.election.had_leader();
         } else if kind == MessageType::MsgRequestPreVoteResponse && message.head.reject {
-            // A refusal says what is committed, but the library drops one of an older term. If only a copy that has left knows
-            // that a change has ended, the others would ask for its vote for ever.
+            // A rejection carries the commit index, but the library drops one of an older term. If only a removed replica knows that a
+            // membership change has ended, the others would ask for its vote for ever.
             message.head.term = message.head.term.max(term);
         } else if kind == MessageType::MsgTimeoutNow && is_current {
             self.election.cause = Cause::Transfer;
@@ -186,7 +186,7 @@ impl Group {
             && message.head.term == term
             && self.node.raft.state == StateRole::Candidate
         {
-            // The votes are split, so the better copy tries again alone.
+            // The votes are split, so the better replica tries again alone.
             if self.is_better_than(message, local) {
                 self.election.campaign_in = self.election.campaign_in.min(STAGGER_TICKS);
             } else {
@@ -197,7 +197,7 @@ impl Group {
         true
     }
 
-    /// Another copy asks whether it would get this one's vote.
+    /// Handles another replica's pre-vote request. Returns whether the library is to see it.
     fn on_pre_vote(&mut self, message: &Message, local: &Local) -> bool {
         let (state, head) = (self.node.raft.state, &message.head);
         let could_win =

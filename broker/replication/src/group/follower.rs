@@ -1,4 +1,4 @@
-//! What a leader knows of one follower beside the library's progress, and when it asks for more.
+//! What a leader knows about one follower beside the library's `Progress`, and when it sends that follower a Raft heartbeat.
 
 use felix_wire::{Nanos, Offset};
 use raft::{ProgressState, eraftpb::MessageType};
@@ -6,34 +6,34 @@ use raft::{ProgressState, eraftpb::MessageType};
 use super::{LIVENESS_TICKS, catch_up::CatchUp};
 use crate::{Message, PeerStatus, status::Health};
 
-/// The ticks between heartbeats while the leader waits for something. An answer makes the library repeat what was lost.
+/// The ticks between heartbeats while the leader waits for the follower. A response makes the library resend what was lost.
 const FAST_HEARTBEAT_TICKS: u32 = 3;
-/// The same when it has waited for long, or only has a commit to tell.
+/// The ticks between heartbeats after a long wait, or when the follower only lacks the commit index.
 const SLOW_HEARTBEAT_TICKS: u32 = 10;
 /// The time between heartbeats in an idle group. It is not counted in ticks, because an idle leader misses most of them.
 const IDLE_HEARTBEAT_INTERVAL: Nanos = Nanos(20_000_000_000);
-/// A copy that has not answered for so many ticks is gone, although its broker lives.
+/// A follower that has not responded for this number of ticks counts as absent, although its broker is alive.
 const UNRESPONSIVE_TICKS: u32 = 50;
 
 #[derive(Default)]
 pub(super) struct Follower {
-    /// That of its broker, while that is heard.
+    /// The boot id of its broker, while that is alive.
     boot_id: Option<u64>,
-    /// What that process has said last.
+    /// The health that it has last reported since that boot.
     pub(super) health: Option<Health>,
-    /// The ticks since its last message, since the last heartbeat, and since the first one that it has not answered.
+    /// The ticks since its last message, since the last heartbeat, and since the oldest heartbeat without a response.
     since_message: u32,
     since_heartbeat: u32,
     unanswered: Option<u32>,
     /// The time of the last heartbeat, or else of the first tick.
-    heartbeat_at: Option<Nanos>,
-    /// Whether the last tick has left the leader nothing to tell it or to wait for.
+    last_heartbeat: Option<Nanos>,
+    /// Whether, at the last tick, the leader had nothing to send to it and nothing to wait for.
     pub(super) is_idle: bool,
-    /// For how many ticks it has been behind without getting on.
+    /// The ticks for which it has been behind without making progress.
     stalled: u32,
-    /// It has synced what is below this offset.
+    /// It has synced the batches below this offset.
     pub(super) synced_offset: Offset,
-    /// The number that it has noted as committed.
+    /// The commit index in its synced hard state.
     pub(super) saved_commit: u64,
     pub(super) catch_up: CatchUp,
     /// Whether it has committed batches that the leader lacks. It counts as absent then.
@@ -46,7 +46,7 @@ pub(super) struct Goal {
     pub(super) last: u64,
     pub(super) committed: u64,
     pub(super) saved_commit: u64,
-    /// Until the leader serves, its broker does not claim the shard, and only messages keep the followers true.
+    /// Until the leader serves, its broker does not claim the shard, and only messages keep the followers from campaigning.
     pub(super) is_serving: bool,
     pub(super) now: Nanos,
 }
@@ -77,11 +77,11 @@ impl Follower {
         } else if message.accepts_batches() && message.synced_offset > self.synced_offset {
             (self.synced_offset, self.stalled) = (message.synced_offset, 0);
         }
-        // Other answers have waited for the disk, so what they say may be old.
+        // Other responses have waited for the disk, so the health in them may be stale.
         self.health.get_or_insert(message.health);
     }
 
-    /// Counts a tick, and says whether a heartbeat is due.
+    /// Counts a tick, and returns whether a heartbeat is due.
     pub(super) fn tick(
         &mut self,
         peer: Option<PeerStatus>,
@@ -107,7 +107,7 @@ impl Follower {
         {
             *ticks = ticks.saturating_add(1);
         }
-        // The library finds lost messages by sending the next one, which is not read while others are on their way.
+        // The library detects a lost message by sending the next one, but that is not read from the log while others are in flight.
         if progress.next_idx < goal.first_in_memory
             && progress.ins.count() > 0
             && self.stalled >= SLOW_HEARTBEAT_TICKS
@@ -122,13 +122,13 @@ impl Follower {
         }
         let interval = self.interval(progress, goal);
         // The clock may go back.
-        let waited = Nanos(self.heartbeat_at.get_or_insert(goal.now).0.abs_diff(goal.now.0));
+        let waited = Nanos(self.last_heartbeat.get_or_insert(goal.now).0.abs_diff(goal.now.0));
         let is_due = (boot_id.is_some() || self.is_present())
             && interval.map_or(waited >= IDLE_HEARTBEAT_INTERVAL, |ticks| {
                 self.since_heartbeat >= ticks
             });
         if is_due {
-            (self.since_heartbeat, self.heartbeat_at) = (0, Some(goal.now));
+            (self.since_heartbeat, self.last_heartbeat) = (0, Some(goal.now));
             self.unanswered.get_or_insert(0);
         }
         self.is_idle =

@@ -1,4 +1,4 @@
-//! What only a leader does: it proposes batches, watches its followers and changes the members.
+//! What only a leader does: it proposes batches, tracks its followers and changes the membership.
 
 use std::collections::BTreeMap;
 
@@ -15,13 +15,13 @@ use crate::{
     status::Health,
 };
 
-/// A follower has caught up if it has what was committed between one and two times so many ticks ago.
+/// The ticks between samples of the commit index. A follower has caught up if it has reached the older of the last two.
 const COMMIT_SAMPLE_TICKS: u64 = 10;
 
 #[derive(Default)]
 pub(super) struct LeaderState {
     pub(super) followers: BTreeMap<ReplicaId, Follower>,
-    /// What was committed at the last two marks, the older first.
+    /// The last two samples of the commit index, the older first.
     commit_samples: [u64; 2],
     pub(super) transfer_leadership: Transfer,
     /// The tick since which retention has waited for a follower.
@@ -71,7 +71,7 @@ impl Group {
             .map(|(id, follower)| (*id, follower))
     }
 
-    /// Whether this leader and such followers can decide.
+    /// Whether this leader and the followers for which `counts` holds are a majority.
     pub(super) fn has_majority(&self, counts: impl Fn(ReplicaId, &Follower) -> bool) -> bool {
         let follower = |id| self.leader_state.as_ref()?.followers.get(&id);
         self.log_state()
@@ -87,7 +87,8 @@ impl Group {
             .map_or(0, |replica| replica.matched)
     }
 
-    /// Its term, if it leads and has settled a batch of its own. The single voter of a forced group could not keep an ack's promise.
+    /// Its term, if it leads and has applied a batch of that term. The single voter after a forced bootstrap does not serve, because
+    /// its ack would stand for only one disk.
     pub(crate) fn may_serve(&self) -> Option<Term> {
         let log_state = self.log_state();
         (self.leader_state.is_some()
@@ -109,10 +110,11 @@ impl Group {
             && !self.has_majority(|_, follower| follower.is_present() && !is_full(follower))
     }
 
-    /// The library's own way to propose would copy the bytes, and parse those of a change of members.
+    /// Appends a batch and sends it to the followers. The library's `propose` would copy the bytes, and parse those of a membership
+    /// change.
     pub(crate) fn propose(&mut self, batch: Batch, local: &mut Local, out: &mut Output) {
-        let is_taken = self.node.raft.append_entry(&mut [entry(0, &batch)]);
-        assert!(is_taken, "the library has no limit for what is not committed");
+        let is_appended = self.node.raft.append_entry(&mut [entry(0, &batch)]);
+        assert!(is_appended, "the library has no limit for what is not committed");
         if Members::in_batch(&batch).is_some() {
             self.node.raft.pending_conf_index = self.log_state().end().index + 1;
         }
@@ -159,7 +161,7 @@ impl Group {
         self.tick_transfer(local);
     }
 
-    /// Whether it leads, and its last tick has left nothing to count or to wait for.
+    /// Whether it leads, and its last tick has left no timer running and nothing to wait for.
     pub(crate) fn is_idle_leader(&self, local: &Local) -> bool {
         self.leader_state.as_ref().is_some_and(|leader_state| {
             leader_state.followers.values().all(|follower| follower.is_idle)
@@ -176,7 +178,7 @@ impl Group {
         message
     }
 
-    /// Says whether the library is to see the message.
+    /// Updates what is known about the follower that sent the message. Returns whether the library is to see it.
     pub(super) fn on_follower_message(&mut self, message: &mut Message, out: &mut Output) -> bool {
         let (sender, term, applied) = (message.sender(), self.term(), self.log_state().applied);
         let shows_divergence = self.shows_divergence(message);
@@ -201,7 +203,7 @@ impl Group {
             follower.on_message(message);
         }
         let head = &mut message.head;
-        // The library would search terms that the outline no longer has. What the follower has committed surely matches.
+        // The library would search terms that the log state no longer has. What the follower has committed surely matches.
         if head.msg_type == MessageType::MsgAppendResponse
             && head.reject
             && (head.reject_hint < applied.index || head.log_term < applied.term.0)
@@ -243,7 +245,7 @@ impl Group {
         {
             return None;
         }
-        // A change that waits for a copy that is away would stop the shard.
+        // A change that needs an absent replica for its majority would stop the shard.
         let is_available = |id| {
             self.followers()
                 .all(|(other, follower)| other != id || follower.is_healthy())

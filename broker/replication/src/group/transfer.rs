@@ -1,18 +1,18 @@
-//! How a leader makes another copy the leader. It takes no more batches, waits until all are committed and the other copy has them,
-//! tells that one to stand, and steps down.
+//! Leader transfer. The leader takes no more batches, waits until all are committed and its successor has them, tells the successor to
+//! campaign (`MsgTimeoutNow`), and steps down.
 
 use raft::eraftpb::MessageType;
 
 use super::{Group, Local};
 use crate::{Output, ReplicaId, status::Health};
 
-/// A hand-over is given up after so many ticks, and the leader does not try again by itself for as many.
+/// Timeout for a transfer. After it, the leader starts none by itself for the same time.
 const TRANSFER_TIMEOUT_TICKS: u64 = 30;
 
 #[derive(Default)]
 pub(super) struct Transfer {
     is_in_progress: bool,
-    /// `None` stands for the first copy that is ready.
+    /// The successor, or `None` for the first replica that is ready.
     to: Option<ReplicaId>,
     /// The tick at which the attempt, or the pause after it, ends.
     until: u64,
@@ -20,7 +20,7 @@ pub(super) struct Transfer {
 }
 
 impl Transfer {
-    /// Whether neither an attempt nor the pause after it is under way.
+    /// Whether neither an attempt nor the pause after it is in progress.
     pub(super) const fn is_over(&self, ticks: u64) -> bool {
         !self.is_in_progress && ticks >= self.until
     }
@@ -47,12 +47,12 @@ impl Group {
         self.successors(to, local).next().is_some()
     }
 
-    /// Whether all that a copy lacks is in memory. What has to be read from the log for it may wait behind many other shards.
+    /// Whether all that a replica lacks is in memory. A read from the log may have to wait behind those of many other shards.
     pub(crate) fn is_close_behind(&self, id: ReplicaId) -> bool {
         self.matched(id) + 1 >= self.node.store().first_recent()
     }
 
-    /// Whether it has a reason of its own to begin now.
+    /// Whether this leader should start a transfer by itself: it is not healthy, or is to leave the group.
     pub(crate) fn should_transfer(&self, local: &Local) -> bool {
         self.leader_state
             .as_ref()
@@ -100,7 +100,7 @@ impl Group {
         }
     }
 
-    /// Ends a hand-over that is ready, and says so. The whole log is committed then.
+    /// Completes the transfer if the successor is ready, and returns whether it did. The whole log is committed then.
     pub(crate) fn finish_transfer(&mut self, local: &Local, out: &mut Output) -> bool {
         let last = self.log_state().end().index;
         let Some(leader_state) = self
@@ -116,7 +116,7 @@ impl Group {
         let Some(successor) = ready.max_by_key(|id| local.placement.rank(*id)) else {
             return false;
         };
-        // The successor learns the members from this, and the others stay calm when the claim ends.
+        // From these heartbeats the successor learns the members, and the others do not campaign when the claim ends.
         out.messages
             .extend(self.followers().map(|(id, _)| self.heartbeat(id)));
         out.messages

@@ -1,4 +1,4 @@
-//! How a copy comes into its group and out of it. The note of its log says which copy the files belong to.
+//! How a replica joins its Raft group and leaves it. The hard state of its log names the replica that the files belong to.
 
 use std::mem;
 
@@ -11,18 +11,20 @@ use crate::{
 };
 
 pub(super) const LOST: u64 = HardState::LOST;
-/// A forced group skips so many terms, and 2^32 offsets so many times. The lost copies cannot have been that far ahead.
+/// The terms that a forced bootstrap skips. It also skips 2^32 offsets with each of [`LOSS_BATCHES`]. The lost replicas cannot have
+/// been that far ahead.
 const SKIPPED_TERMS: u64 = 1 << 20;
 const LOSS_BATCHES: usize = 16;
 
-/// For a log that was forced and ends at `tail`: an offset behind all that its lost copies had. It lies among the skipped ones until
-/// the log has grown by billions of records.
+/// For a log that was bootstrapped by force and ends at `tail`: an offset beyond all that its lost replicas had. It lies among the
+/// skipped offsets until the log has grown by billions of records.
 pub const fn offset_beyond_lost_replicas(tail: Offset) -> Offset {
     Offset(tail.0 - tail.0 % ((LOSS_BATCHES as u64 / 2) << 32))
 }
 
-/// The offset that a log must pass after so many restores from a backup in which it ends near `end`. Each restore skips as many offsets
-/// as a forced group does. Half a batch less is asked for, so that the leap of a replica whose log was a little shorter satisfies all.
+/// The offset that a log must pass after `restores` restores from a backup in which it ends near `end`. Each restore skips as many
+/// offsets as a forced bootstrap. The result is half a loss batch lower, so that the jump of a replica whose log was a little shorter
+/// satisfies all replicas.
 pub const fn floor_after_restores(end: Offset, restores: u32) -> Offset {
     Offset(end.0 + ((restores as u64 * LOSS_BATCHES as u64) << 32).saturating_sub(1 << 31))
 }
@@ -32,7 +34,7 @@ impl Replica {
         let has_failed = self.log_health == Health::Failed;
         match &self.stage {
             Stage::Outside(Role::Failed | Role::Diverged, _) => {}
-            // A leader hands over first.
+            // A leader first transfers its leadership.
             Stage::Member(_) | Stage::Outside(..) if has_failed && self.leader_term().is_none() => {
                 self.leave(Role::Failed);
                 self.local.writes.drop_waiting();
@@ -53,7 +55,7 @@ impl Replica {
         self.stage = Stage::Outside(role, Box::new(mem::take(self.log_state_mut())));
     }
 
-    /// Takes the next step into the group, with a log that is open and safe.
+    /// Takes the next step towards joining the group. The log is open, and all its writes are synced.
     fn join(&mut self, out: &mut Output) {
         let (hard_state, id, end) = (
             self.local.writes.last_hard_state,
@@ -93,7 +95,7 @@ impl Replica {
         out.events.push(Event::Lost);
     }
 
-    /// A leader knows the new id, so the group no longer needs the old files.
+    /// Empties the log for the new id. A leader has sent a message to that id, so the group no longer needs the old files.
     pub(super) fn replace_former_replica(&mut self) {
         let (former, replica) = (self.local.writes.last_hard_state, self.local.placement.id.0);
         // Otherwise the catalogue is older than the files.
@@ -146,7 +148,8 @@ impl Replica {
         writes.push(Write::Truncation(truncate));
     }
 
-    /// Takes the whole log for committed, and makes this copy the only voter. After a crash before the note, it is done once more.
+    /// Counts the whole log as committed, and makes this replica the only voter. After a crash before the hard state is synced, this is
+    /// done again.
     fn force_bootstrap(&mut self) {
         let Stage::Outside(_, log_state) = &mut self.stage else {
             return;
@@ -155,7 +158,7 @@ impl Replica {
         let term = Term(local.writes.last_hard_state.term.max(end.term).0 + SKIPPED_TERMS);
         log_state.jump_to(end);
         (log_state.synced_by_all, self.has_hole) = (Offset::ZERO, false);
-        // With these numbers, recovery can count on behind a hole.
+        // Each loss batch holds the log index before it, so that recovery can go on counting after a hole.
         let losses = (end.index..)
             .take(LOSS_BATCHES)
             .filter_map(|before| IncomingBatch::loss(local.now, &before.to_le_bytes()));

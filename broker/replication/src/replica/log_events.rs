@@ -69,7 +69,7 @@ impl Replica {
                     && let Some(Ok(mut record)) = batch.records().next()
                     && let Ok(index) = record.value.try_get_u64_le()
                 {
-                    // This copy has founded the group anew here, whatever it lacked.
+                    // This replica has bootstrapped the group by force here, so an earlier hole does not matter.
                     self.log_state_mut().jump_to(End {
                         index,
                         offset: batch.base_offset(),
@@ -98,19 +98,20 @@ impl Replica {
         }
     }
 
-    /// What the safe batches say, once they are committed.
+    /// The summary for a state file: the state after all synced batches, as it will be once they are committed.
     pub fn summary(&self) -> Vec<u8> {
         self.log_state().summary(self.local.writes.synced)
     }
 
-    /// Whether a state file may be written that ends there.
+    /// Whether a state file may be written that covers the log up to `end`.
     pub fn is_committed(&self, end: End) -> bool {
         self.group().is_some()
             && !self.local.writes.is_truncating()
             && end.index <= self.log_state().applied.index
     }
 
-    /// Whether retention may remove what is below `offset`. The log itself waits until its state file has names and members.
+    /// Whether retention may remove the batches below `offset`. The log itself waits until its state file has the named subscriptions
+    /// and the members.
     pub(crate) fn may_remove_below(&mut self, offset: Offset) -> bool {
         match &mut self.stage {
             Stage::Member(group) => !group.retains(offset),

@@ -1,4 +1,4 @@
-//! The leader's core. Each term has its own, so nothing that was not committed outlives its leader in memory.
+//! How a leader serves clients. Each term has its own core, so nothing that was not committed outlives its leader in memory.
 
 use felix_core::{ClientAccess, Publish, PublisherId, Shard, ShardConfig};
 use felix_log::{BatchKind, ReserveError};
@@ -13,7 +13,7 @@ impl Replica {
         self.serving_term
     }
 
-    /// The core of the present term. Its tail is committed and in this copy's log.
+    /// The core of the present term. Its tail is committed and in this replica's log.
     pub const fn core(&self) -> &Shard {
         &self.core
     }
@@ -22,7 +22,7 @@ impl Replica {
         ClientAccess::new(&mut self.core, &mut out.effects)
     }
 
-    /// Offers a batch to the core once the log has room for it. It also has to wait during a hand-over.
+    /// See [`Driver::publish`](crate::Driver::publish).
     pub(crate) fn publish(
         &mut self,
         publisher: PublisherId,
@@ -44,7 +44,7 @@ impl Replica {
         published
     }
 
-    /// Appends a control batch that the core's names have just prepared.
+    /// Appends a control batch that the core has just prepared.
     pub(crate) fn append_control(
         &mut self,
         batch: IncomingBatch,
@@ -60,14 +60,15 @@ impl Replica {
         Ok(())
     }
 
-    /// Begins to make this copy, or any, the leader. Says whether one has caught up. It gives up after 3 s.
+    /// See [`Driver::transfer_leadership`](crate::Driver::transfer_leadership).
     pub(crate) fn transfer_leadership(&mut self, to: Option<ReplicaId>, out: &mut Output) -> bool {
-        let has_begun = self.begin_transfer(to, out);
+        let has_started = self.begin_transfer(to, out);
         self.advance(out);
-        has_begun
+        has_started
     }
 
-    /// Whether a hand-over is under way. It has written the offsets of names, and writes no later ones.
+    /// Whether a leader transfer is in progress. The leader has then written the committed offsets of named subscriptions, and writes
+    /// no later ones.
     pub fn is_transferring(&self) -> bool {
         self.group().is_some_and(Group::is_transferring)
     }
@@ -76,7 +77,7 @@ impl Replica {
         let Stage::Member(group) = &mut self.stage else {
             return false;
         };
-        // Publishers wait from now on, and a leader that can choose its successor is in no hurry.
+        // Publishers wait during a transfer. One to a chosen replica is never urgent, so it starts only when it will be quick.
         let would_be_slow = to.is_some_and(|to| !group.is_close_behind(to));
         if group.is_transferring() || would_be_slow || !group.can_transfer(to, &self.local) {
             return group.is_transferring();
@@ -94,7 +95,7 @@ impl Replica {
             .filter(|group| self.serving_term.is_some() && !group.is_transferring())
             .ok_or(ReserveError::Pending)?;
         match self.local.writes.log.reserve(bytes, kind).map(drop) {
-            // The copy is about to hear of it, and another one may take the batch.
+            // The replica is about to learn that its disk is full, and the next leader may take the batch.
             Err(ReserveError::Full) if self.local.health.can_write() => Err(ReserveError::Pending),
             Err(ReserveError::Failed) => Err(ReserveError::Pending),
             Ok(()) if kind == BatchKind::Records && group.lacks_space() => Err(ReserveError::Full),
@@ -125,7 +126,7 @@ impl Replica {
         }
     }
 
-    /// Proposes batches that stand for lost offsets, until the log reaches its floor.
+    /// Proposes loss batches, which skip offsets, until the log reaches its floor.
     fn skip_to_floor(&mut self, out: &mut Output) {
         while self.leader_term().is_some()
             && self.log_state().end().offset < self.floor
@@ -136,7 +137,7 @@ impl Replica {
         }
     }
 
-    /// Makes the core follow the group.
+    /// Starts and finishes leader transfers, starts and ends serving, and moves the core's tail to the applied offset.
     pub(super) fn advance_service(&mut self, out: &mut Output) {
         if self
             .group()
@@ -147,7 +148,7 @@ impl Replica {
         if let Stage::Member(group) = &mut self.stage
             && group.finish_transfer(&self.local, out)
         {
-            // The others have made it safe, even if this disk never will.
+            // A majority has synced the whole log, even if this disk never will.
             self.core.synced_to(self.core.end(), &mut out.effects);
         }
         let may_serve = self.group().and_then(Group::may_serve);

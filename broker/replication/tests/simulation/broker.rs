@@ -1,4 +1,4 @@
-//! One process of a broker: its volume, its copies, and what it has heard of its peers.
+//! One process of a simulated broker: its volume, its replicas, and the heartbeats that it has received.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,7 +17,7 @@ const SILENT_TICKS: u32 = 9;
 /// The shards that have a folder on a broker, as the catalogue knows them.
 pub(crate) type Folders = Arc<Mutex<BTreeSet<usize>>>;
 
-/// The last sign of life of a peer.
+/// The last heartbeat of a peer.
 #[derive(Clone)]
 pub(crate) struct Heartbeat {
     process: u64,
@@ -31,7 +31,7 @@ pub(crate) struct Process {
     pub(crate) budget: Arc<ReplicationBudget>,
     pub(crate) replicas: BTreeMap<usize, Arc<SimReplica>>,
     pub(crate) heartbeats: BTreeMap<usize, Heartbeat>,
-    /// The living processes and their claims at the last tick.
+    /// The boot ids and claims of the live peers at the last tick.
     known: Vec<(u64, Arc<BTreeMap<usize, Term>>)>,
     /// Rises whenever that changes.
     peers_version: u64,
@@ -63,7 +63,7 @@ impl Process {
         })
     }
 
-    /// Opens, changes or removes its copy of a shard, as the catalogue says.
+    /// Opens, changes or removes its replica of a shard, as the catalogue says.
     pub(crate) fn follow_catalogue(&mut self, broker: usize, shard: &Shard, folders: &Folders) {
         let (key, number) = (shard.key(), shard.number);
         let has_folder = folders.lock().unwrap().contains(&number);

@@ -1,4 +1,4 @@
-//! The readers of a shard: a subscriber of the ring, and one with a name.
+//! The simulated subscribers of a shard: one that reads the ring, and one named subscription.
 
 use felix_core::Delivery;
 use felix_replication::{Driver, Replica};
@@ -10,13 +10,13 @@ pub(crate) fn name() -> SubscriptionName {
     SubscriptionName::new("reader").unwrap()
 }
 
-/// Reads the newest batch of a copy that serves, and notes the position of the name if the log has it.
+/// Reads the newest batch of a replica that serves, and records the committed offset of the named subscription if the log has it.
 pub(crate) fn subscribe(replica: &Replica, term: Term, shard: &mut Shard) {
     let (core, mut deliveries) = (replica.core(), Vec::new());
     let _ = core.read(Offset(core.tail().0 - 1), u64::MAX, &mut deliveries);
     for delivery in deliveries {
         if let Delivery::Batch { batch, .. } = delivery {
-            shard.show(&batch);
+            shard.record_read(&batch);
         }
     }
     let committed_offset = core
@@ -27,7 +27,7 @@ pub(crate) fn subscribe(replica: &Replica, term: Term, shard: &mut Shard) {
     if term >= shard.committed_offset.0 {
         assert!(
             committed_offset >= shard.committed_offset.1,
-            "the stored position of a name has gone back"
+            "the committed offset of a named subscription has gone back"
         );
         if core.control_written_to() <= core.tail() && core.due_control_batch(Nanos(1)).is_none() {
             shard.committed_offset = (term, committed_offset);
@@ -46,7 +46,7 @@ pub(crate) fn commit_tail(driver: &mut Driver<SimHost>) -> Option<Offset> {
     Some(tail)
 }
 
-/// Takes the name, or moves it to the tail.
+/// Creates the named subscription, or commits the tail as its offset.
 pub(crate) fn use_named_subscription(driver: &mut Driver<SimHost>) {
     let batch = if commit_tail(driver).is_some() {
         driver.replica().core().due_control_batch(Nanos(1))

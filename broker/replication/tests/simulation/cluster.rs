@@ -1,4 +1,4 @@
-//! Brokers, their links and their shards. Time passes in beats of 25 ms.
+//! A simulated cluster: brokers, their links and their shards. Time passes in steps of 25 ms.
 
 use std::{mem, sync::Arc, time::Duration};
 
@@ -21,21 +21,21 @@ use crate::{
 
 pub(crate) const STEP: Duration = Duration::from_millis(25);
 const STEPS_PER_TICK: u64 = 4;
-/// A cluster that is well does all that it has to within far fewer beats.
+/// Timeout for each wait. A healthy cluster needs far fewer steps.
 const MAX_STEPS: usize = 8000;
 
 pub(crate) struct Broker {
     pub(crate) machine: FakeMachine,
     pub(crate) process: Option<Process>,
     pub(crate) folders: Folders,
-    /// Nothing runs before this beat. A process that has ended starts again then.
+    /// Nothing runs before this step. A process that has ended starts again then.
     pub(crate) sleeps_until: u64,
-    /// No message or heartbeat of a peer reaches it before this beat. Clients do.
+    /// No message or heartbeat of a peer reaches it before this step. Clients do.
     pub(crate) deaf_until: u64,
     pub(crate) disk_hangs_until: u64,
-    /// It follows the catalogue again from this beat on.
+    /// It follows the catalogue again from this step on.
     pub(crate) stale_until: u64,
-    /// Whether it has sent a vote in the last beat.
+    /// Whether it has sent a vote in the last step.
     pub(crate) has_voted: bool,
 }
 
@@ -192,12 +192,12 @@ impl Cluster {
                 );
                 replica.read(&mut self.shards[shard]);
                 self.repair(&replica, number, shard);
-                self.end_move(&replica, number, shard);
+                self.finish_move(&replica, number, shard);
             }
         }
     }
 
-    /// Does what a copy has asked for.
+    /// Carries out what a replica's driver has asked of its host.
     fn act(&mut self, replica: &SimReplica, broker: usize, shard: usize) {
         let (state, shard) = (&mut *replica.state(), &mut self.shards[shard]);
         if self.brokers[broker].disk_hangs_until <= self.now
@@ -237,7 +237,7 @@ impl Cluster {
                 Event::Diverged { replica } => {
                     assert!(
                         shard.may_diverge,
-                        "a copy has committed other batches than its leader"
+                        "a replica has committed other batches than its leader"
                     );
                     shard.diverged.push(replica);
                 }
@@ -259,7 +259,7 @@ impl Cluster {
         shard
             .producers
             .iter_mut()
-            .for_each(|producer| producer.meet(replica, term, &mut self.dice));
+            .for_each(|producer| producer.contact_leader(replica, term, &mut self.dice));
         clients::subscribe(replica.state().replica(), term, shard);
     }
 
@@ -287,7 +287,7 @@ impl Cluster {
         }
     }
 
-    fn end_move(&mut self, replica: &SimReplica, broker: usize, shard: usize) {
+    fn finish_move(&mut self, replica: &SimReplica, broker: usize, shard: usize) {
         let (state, shard) = (replica.state(), &mut self.shards[shard]);
         if !matches!(
             state.replica().status().role,
@@ -300,14 +300,16 @@ impl Cluster {
         if shard.is_steady() || shard.placement(broker).as_ref() != Some(state.replica().placement()) {
             return;
         }
-        // A log that is not open yet may still turn out to be damaged, also if nothing was ever published.
+        // A log that is not open yet may still turn out to be damaged, even if nothing was ever published.
         if state.read_to == shard.end() && state.replica().status().role != Role::Opening {
-            shard.harmed.take_if(|id| *id == state.replica().placement().id);
+            shard
+                .damaged_replica
+                .take_if(|id| *id == state.replica().placement().id);
         }
         if state.replica().status().is_membership_final {
             self.counts.moves += shard.placed.len() - shard.wanted.len();
             shard.placed.retain(|id, _| shard.wanted.contains(id));
-            shard.harmed.take_if(|id| !shard.wanted.contains(id));
+            shard.damaged_replica.take_if(|id| !shard.wanted.contains(id));
         }
     }
 
@@ -315,11 +317,11 @@ impl Cluster {
         self.shards[shard].producers[self.dice.index(2)].add_batch(self.now, &mut self.dice);
     }
 
-    /// Ends a broker's process for so many beats, with or without a power loss.
+    /// Ends a broker's process for a number of steps, with or without a power loss.
     pub(crate) fn kill(&mut self, number: usize, loss: Option<Loss>, steps: u64) {
         if self.traces {
             println!(
-                "{} broker {number} ends for {steps} beats, power loss: {loss:?}",
+                "{} broker {number} ends for {steps} steps, power loss: {loss:?}",
                 self.now
             );
         }
@@ -355,7 +357,7 @@ impl Cluster {
                 "{:?} wants {:?}; harmed: {:?}",
                 shard.key().shard,
                 shard.wanted,
-                shard.harmed
+                shard.damaged_replica
             );
             for replica in shard
                 .placed
@@ -382,10 +384,10 @@ impl Cluster {
         });
     }
 
-    /// Every shard takes a batch, and then each of its copies reads back all that was ever shown.
+    /// Has every shard acknowledge a batch, and then each of its replicas read back all that was ever read.
     pub(crate) fn check_history(&mut self) {
         (0..self.shards.len()).for_each(|shard| self.get_ack(shard));
-        self.run_until("whole copies", |cluster| {
+        self.run_until("whole replicas", |cluster| {
             cluster.shards.iter().all(|shard| {
                 let has_all = |broker: &usize| {
                     cluster

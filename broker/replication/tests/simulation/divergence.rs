@@ -1,4 +1,4 @@
-//! A disk forgets acknowledged batches unnoticed, a leader is elected without them, and the copy that has them returns.
+//! Divergence: a disk silently loses acknowledged batches, a leader is elected without them, and the replica that has them returns.
 
 use bytes::{BufMut, Bytes};
 use crc_fast::CrcAlgorithm;
@@ -49,8 +49,8 @@ fn assert_diverged_replica_does_not_count(cluster: &mut Cluster, meanwhile: impl
 }
 
 #[test]
-fn a_diverged_copy_leaves_its_group_and_keeps_its_files() {
-    // The leader's log is shorter than that of the copy, or longer.
+fn a_diverged_replica_leaves_its_group_and_keeps_its_files() {
+    // The leader's log is shorter than that of the replica, or longer.
     for further in [1, 20] {
         let mut cluster = after_a_silent_loss(further);
         let replica = cluster.replica(0, 0).unwrap();
@@ -68,19 +68,19 @@ fn a_diverged_copy_leaves_its_group_and_keeps_its_files() {
 }
 
 #[test]
-fn a_diverged_copy_is_filled_anew_once_its_folder_is_gone() {
+fn a_diverged_replica_is_rebuilt_once_its_folder_is_gone() {
     let mut cluster = after_a_silent_loss(1);
     cluster.network.cut.clear();
     cluster.run_until("the divergence", |cluster| !cluster.shards[0].diverged.is_empty());
     cluster.kill(0, None, 0);
     cluster.brokers[0].machine = FakeMachine::new(2);
-    cluster.shards[0].harmed = Some(ReplicaId(1));
+    cluster.shards[0].damaged_replica = Some(ReplicaId(1));
     cluster.check_history();
     assert_eq!(cluster.counts.lost_replicas, 1);
 }
 
-/// What copy 1 answers to copy 3 in 0.2.0, when an append is not beyond its commit index.
-fn answer_of_0_2(term: u64, committed: u64, rejects: bool) -> Message {
+/// The response of replica 1 to replica 3 in release 0.2.0, when an append is not beyond its commit index.
+fn response_of_0_2(term: u64, committed: u64, rejects: bool) -> Message {
     let mut bytes = vec![1, u8::from(rejects), 0];
     bytes.put_u128_le(1);
     bytes.put_u32_le(0);
@@ -97,11 +97,11 @@ fn a_leader_does_not_count_a_diverged_follower_that_does_not_notice() {
     for (beyond, rejects) in [(1, false), (5, false), (0, true)] {
         let mut cluster = after_a_silent_loss(1);
         let (shard, leader) = (&cluster.shards[0], cluster.replica(2, 0).unwrap());
-        let committed = shard.shown.len() as u64;
+        let committed = shard.read_batches.len() as u64;
         let term = leader.state().replica().serving_term().unwrap();
-        let answer = answer_of_0_2(term.0, committed + beyond, rejects);
+        let response = response_of_0_2(term.0, committed + beyond, rejects);
         assert_diverged_replica_does_not_count(&mut cluster, || {
-            leader.drive(|driver| driver.receive(0, answer));
+            leader.drive(|driver| driver.receive(0, response));
         });
     }
 }

@@ -17,7 +17,7 @@ use crate::{
     file_system::Loss,
     machine::{Fault, FaultKind, Lack, VOLUME},
     producer::Producer,
-    scenarios::{calm, pass, started, three},
+    scenarios::{pass, started, three, without_failures},
 };
 
 /// Broker 0 leads, takes batches that are never committed, restarts, cuts them off and follows.
@@ -34,7 +34,7 @@ fn lead_and_follow(cluster: &mut Cluster) {
 }
 
 #[test]
-fn a_copy_goes_on_after_a_lack_at_any_call() {
+fn a_replica_recovers_from_exhaustion_at_any_call() {
     for call in 0.. {
         let kind = [FaultKind::Lack(Lack::Space, 1), FaultKind::Lack(Lack::Files, 2)];
         for kind in kind {
@@ -87,8 +87,8 @@ fn a_leader_notices_within_seconds_that_its_reservation_hangs() {
 }
 
 #[test]
-fn a_learner_leaves_a_second_margin_and_says_that_it_is_full() {
-    let mut cluster = started(calm(0, 4, 1));
+fn a_learner_leaves_a_second_margin_and_reports_that_it_is_full() {
+    let mut cluster = started(without_failures(0, 4, 1));
     (0..100).for_each(|_| cluster.get_ack(0));
     let (machine, margin) = (cluster.brokers[3].machine.clone(), cluster.sizes.margin);
     let capacity = machine.state().files.used() + 4 * margin;
@@ -100,7 +100,7 @@ fn a_learner_leaves_a_second_margin_and_says_that_it_is_full() {
         learner.is_some_and(|replica| replica.state().replica().status().is_full_learner)
     });
     pass(&mut cluster, 100);
-    // Its state file and its note may take a little of the second margin.
+    // Its state file and its hard state may take a little of the second margin.
     let free = capacity - machine.state().files.used();
     assert!(free > margin + margin / 2, "{free} bytes are free");
     machine.state().capacity = VOLUME;

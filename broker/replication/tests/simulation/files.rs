@@ -1,4 +1,4 @@
-//! Any file of a broker is zeroed in one block, cut short or missing.
+//! Damage to any file of a broker: it is zeroed in one block, cut short or missing.
 
 use felix_log::ShardState;
 use memchr::memmem;
@@ -7,10 +7,11 @@ use crate::{
     cluster::Cluster,
     file_system::Loss,
     harm::{Harm, pick_file},
-    scenarios::{SECOND, calm, pass, started, three},
+    scenarios::{SECOND, pass, started, three, without_failures},
 };
 
-/// Damage to what no note covers, or to the last commit of the journal, is left out: it cannot be told from a torn write.
+/// Damage to batches that no hard state covers, or to the last group commit of the journal, is left out: it cannot be told from a torn
+/// write.
 pub(crate) fn harm_file(cluster: &mut Cluster, broker: usize, _: usize) {
     let machine = cluster.brokers[broker].machine.clone();
     let Some(process) = cluster.brokers[broker].process.as_ref() else {
@@ -22,7 +23,7 @@ pub(crate) fn harm_file(cluster: &mut Cluster, broker: usize, _: usize) {
         status.state == ShardState::Open && status.offsets.end <= log.hard_state().synced_to
     });
     let has_failed = machine.state().failures > 0;
-    if has_failed || cluster.shards.iter().any(|shard| shard.harmed.is_some()) {
+    if has_failed || cluster.shards.iter().any(|shard| shard.damaged_replica.is_some()) {
         return;
     }
     cluster.kill(broker, Some(Loss::Nothing), 0);
@@ -45,17 +46,17 @@ pub(crate) fn harm_file(cluster: &mut Cluster, broker: usize, _: usize) {
 }
 
 impl Cluster {
-    /// All replicas of a broker share its journal and its notes.
+    /// All replicas of a broker share its journal and its file of hard states.
     pub(crate) fn harm_replicas(&mut self, broker: usize) {
         for shard in &mut self.shards {
-            shard.harmed = shard.replica_on(broker);
+            shard.damaged_replica = shard.replica_on(broker);
         }
     }
 }
 
-/// The last field of a note is a small number, so its last bytes are zeros.
+/// The last field of a hard state is a small number, so its last bytes are zeros.
 #[test]
-fn a_note_that_is_cut_short_is_not_taken_for_a_frame_of_a_later_version() {
+fn a_truncated_hard_state_is_not_taken_for_a_frame_of_a_later_version() {
     const FRAME_LEN: usize = 20;
     const HARD_STATE_LEN: usize = 68;
     for missing in [1, 7, 8, HARD_STATE_LEN] {
@@ -82,10 +83,10 @@ fn a_note_that_is_cut_short_is_not_taken_for_a_frame_of_a_later_version() {
 }
 
 #[test]
-fn a_copy_that_crashes_before_it_has_noted_its_loss_is_replaced_again() {
+fn a_replica_that_crashes_before_its_loss_is_synced_is_replaced_again() {
     let mut most_losses = 0;
     for seed in 0..8 {
-        let mut cluster = started(calm(seed, 3, 1));
+        let mut cluster = started(without_failures(seed, 3, 1));
         cluster.kill(1, Some(Loss::Nothing), 0);
         Harm::Missing.apply(&mut cluster.brokers[1].machine.state().files, "logs/notes");
         cluster.harm_replicas(1);

@@ -1,4 +1,5 @@
-//! Replicas and real logs on disks and links that fail, without threads. A model checks every vote, acknowledgement and read.
+//! A deterministic simulation: the server's replica drivers and real logs, on disks and links that fail, without threads. A model
+//! checks every vote, acknowledgement and read.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod broker;

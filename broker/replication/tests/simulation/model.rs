@@ -1,4 +1,4 @@
-//! What has been promised about a shard, and where a catalogue that never fails wants its copies.
+//! The model of a shard: all that clients were promised about it, and where a catalogue that never fails places its replicas.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,7 +11,7 @@ use felix_wire::{Batch, Incarnation, Offset, ShardId, Term};
 
 use crate::producer::{Outcomes, Producer, label_of};
 
-/// What the runs have come across.
+/// Counts of what has happened in the runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     pub(crate) acks: usize,
@@ -36,25 +36,25 @@ pub(crate) struct Shard {
     pub(crate) may_have_gaps: bool,
     pub(crate) may_diverge: bool,
     pub(crate) wanted: BTreeSet<ReplicaId>,
-    /// The brokers of the wanted copies, and of those that are leaving.
+    /// The brokers of the wanted replicas, and of those that are leaving.
     pub(crate) placed: BTreeMap<ReplicaId, usize>,
     /// If so, no leader transfers the shard back to the preferred replica.
     pub(crate) preferred_is_draining: bool,
     pub(crate) forced: Option<ReplicaId>,
-    /// The copy that may have lost something, until it has read all again or another one votes in its place.
-    pub(crate) harmed: Option<ReplicaId>,
-    /// The new id of a copy that was lost to a distrusted note, until that note is known to be replaced on the disk.
+    /// The replica that may have lost something, until it has read all again or another one votes in its place.
+    pub(crate) damaged_replica: Option<ReplicaId>,
+    /// The new id of a replica that was lost to an invalidated hard state, until that hard state is known to be replaced on the disk.
     pub(crate) successor: Option<ReplicaId>,
     ids: u64,
     pub(crate) producers: [Producer; 2],
     /// Every batch that was read.
-    pub(crate) shown: BTreeMap<Offset, Batch>,
+    pub(crate) read_batches: BTreeMap<Offset, Batch>,
     pub(crate) outcomes: Outcomes,
-    /// The stored position of the name, and the term of the leader that had it.
+    /// The term of a leader, and the committed offset of the named subscription that it had stored.
     pub(crate) committed_offset: (Term, Option<Offset>),
     pub(crate) leaders: BTreeMap<Term, ReplicaId>,
     pub(crate) causes: Vec<Cause>,
-    /// The copies that were found to have committed other batches than their leader.
+    /// The replicas that were found to have committed other batches than their leader.
     pub(crate) diverged: Vec<ReplicaId>,
     votes: BTreeMap<(ReplicaId, Term), ReplicaId>,
 }
@@ -76,11 +76,11 @@ impl Shard {
             placed,
             preferred_is_draining: false,
             forced: None,
-            harmed: None,
+            damaged_replica: None,
             successor: None,
             ids: 3,
             producers: [1, 2].map(Producer::new),
-            shown: BTreeMap::new(),
+            read_batches: BTreeMap::new(),
             outcomes: Outcomes::default(),
             committed_offset: (Term(0), None),
             leaders: BTreeMap::new(),
@@ -97,7 +97,7 @@ impl Shard {
         }
     }
 
-    pub(crate) const fn keep_little(&mut self) {
+    pub(crate) const fn use_short_retention(&mut self) {
         (self.retention.bytes, self.may_have_gaps) = (Some(2000), true);
     }
 
@@ -125,7 +125,7 @@ impl Shard {
     }
 
     pub(crate) fn is_steady(&self) -> bool {
-        self.harmed.is_none() && self.placed.len() == self.wanted.len()
+        self.damaged_replica.is_none() && self.placed.len() == self.wanted.len()
     }
 
     pub(crate) fn add_replica(&mut self, broker: usize) {
@@ -134,7 +134,7 @@ impl Shard {
         self.placed.insert(ReplicaId(self.ids), broker);
     }
 
-    /// Wants a leaving copy again, in the place of the newest one.
+    /// Makes a leaving replica wanted again, in place of the newest one.
     pub(crate) fn turn_move_back(&mut self) {
         if let Some(leaving) = self.placed.keys().find(|id| !self.wanted.contains(id)) {
             // Ids are versions of the catalogue, so each change takes one.
@@ -144,10 +144,10 @@ impl Shard {
         }
     }
 
-    /// A distrusted note names no copy. If a restart finds it still there, the same damage costs the new id too.
+    /// An invalidated hard state names no replica. If a restart still finds it, the same damage costs the new id too.
     pub(crate) fn report_loss(&mut self, lost: ReplicaId, is_invalidated: bool) {
         if is_invalidated && self.successor == Some(lost) {
-            self.harmed = Some(lost);
+            self.damaged_replica = Some(lost);
         }
         let broker = self.placed[&lost];
         self.replace(lost);
@@ -156,9 +156,9 @@ impl Shard {
 
     pub(crate) fn replace(&mut self, lost: ReplicaId) {
         assert_eq!(
-            self.harmed,
+            self.damaged_replica,
             Some(lost),
-            "a copy whose disk kept all that was synced has lost something"
+            "a replica whose disk kept all that was synced has lost something"
         );
         if let Some(broker) = self.placed.remove(&lost)
             && self.wanted.remove(&lost)
@@ -171,7 +171,7 @@ impl Shard {
         assert_eq!(
             *self.votes.entry((voter, term)).or_insert(chosen),
             chosen,
-            "a copy votes twice in a term"
+            "a replica votes twice in a term"
         );
     }
 
@@ -183,24 +183,24 @@ impl Shard {
         );
     }
 
-    pub(crate) fn show(&mut self, batch: &Batch) {
-        match self.shown.range(..batch.next_offset()).next_back() {
+    pub(crate) fn record_read(&mut self, batch: &Batch) {
+        match self.read_batches.range(..batch.next_offset()).next_back() {
             Some((_, known)) if known.next_offset() > batch.base_offset() => {
                 assert!(known == batch, "what was acknowledged or read is gone")
             }
-            _ => drop(self.shown.insert(batch.base_offset(), batch.clone())),
+            _ => drop(self.read_batches.insert(batch.base_offset(), batch.clone())),
         }
     }
 
     /// Accepts the loss of all batches from `offset` on. New producers go on from there.
     pub(crate) fn give_up_from(&mut self, offset: Offset) {
-        self.shown.retain(|shown, _| *shown < offset);
+        self.read_batches.retain(|read, _| *read < offset);
         self.outcomes.acks.retain(|acked, _| *acked < offset);
         self.producers = [3, 4].map(Producer::new);
     }
 
     pub(crate) fn end(&self) -> Offset {
-        self.shown
+        self.read_batches
             .values()
             .next_back()
             .map_or(Offset::ZERO, Batch::next_offset)
@@ -209,9 +209,9 @@ impl Shard {
     /// Only retention may have taken an acknowledged batch before somebody read it.
     pub(crate) fn check_records(&self) {
         let records = |batch: &Batch| (label_of(batch), batch.header().offsets());
-        let read = || self.shown.iter().filter(|(_, batch)| !batch.is_control());
+        let read = || self.read_batches.iter().filter(|(_, batch)| !batch.is_control());
         let mut all = self.outcomes.acks.clone();
-        for (offset, batch) in &self.shown {
+        for (offset, batch) in &self.read_batches {
             if batch.is_control() {
                 assert_eq!(all.get(offset), None, "what was acknowledged or read is gone");
             } else {

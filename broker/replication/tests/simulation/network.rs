@@ -1,4 +1,4 @@
-//! Links that carry encoded messages, and lose, double, delay and damage them.
+//! Simulated links that carry encoded messages, and lose, duplicate, delay and damage them.
 
 use std::collections::BTreeSet;
 
@@ -11,11 +11,11 @@ use crate::dice::Dice;
 pub(crate) struct Network {
     /// Each direction is cut by itself.
     pub(crate) cut: BTreeSet<(usize, usize)>,
-    /// One message in so many meets trouble.
+    /// One message in this number is lost, duplicated, delayed or damaged.
     pub(crate) failure: Option<u64>,
     pub(crate) sent: usize,
-    /// The beats that each message still takes, its sender and receiver, and its bytes.
-    under_way: Vec<(u64, (usize, usize), Bytes)>,
+    /// The steps that each message still takes, its sender and receiver, and its bytes.
+    in_flight: Vec<(u64, (usize, usize), Bytes)>,
 }
 
 impl Network {
@@ -34,19 +34,19 @@ impl Network {
             match dice.below(6) {
                 0 => return,
                 1 => self
-                    .under_way
+                    .in_flight
                     .push((1 + dice.below(150), (from, to), bytes.clone().into())),
                 2 => bytes[place] ^= 1 << dice.below(8),
                 3 => bytes.truncate(place),
                 _ => steps += dice.below(30),
             }
         }
-        self.under_way.push((steps, (from, to), bytes.into()));
+        self.in_flight.push((steps, (from, to), bytes.into()));
     }
 
     pub(crate) fn arrivals(&mut self) -> Vec<((usize, usize), Bytes)> {
-        self.under_way.iter_mut().for_each(|(steps, ..)| *steps -= 1);
-        self.under_way
+        self.in_flight.iter_mut().for_each(|(steps, ..)| *steps -= 1);
+        self.in_flight
             .extract_if(.., |(steps, ..)| *steps == 0)
             .map(|(_, link, bytes)| (link, bytes))
             .collect()

@@ -1,4 +1,4 @@
-//! A publisher: the outbox of the real client, and the streams between it and the copies that serve.
+//! A simulated publisher: the outbox of the real client, and the QUIC streams between it and the replicas that serve.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -24,7 +24,7 @@ use crate::{
 };
 
 const WINDOW: usize = 12;
-/// Brokers may still read so many streams that the publisher has left.
+/// Maximum number of QUIC streams that the publisher has left and that brokers may still read.
 const FORMER_STREAMS: usize = 3;
 const INCARNATION: Incarnation = Incarnation(1);
 
@@ -63,7 +63,7 @@ pub(crate) struct Producer {
     former: VecDeque<Stream>,
     /// The delivery timeout.
     pub(crate) timeout: Duration,
-    /// Brokers refuse one batch in so many for lack of memory.
+    /// Brokers refuse one batch in this number for lack of memory.
     pub(crate) overload: Option<u64>,
     pub(crate) refusals: usize,
 }
@@ -117,7 +117,7 @@ impl Producer {
         }
     }
 
-    /// Gives up what has waited too long, and writes to its stream whether or not the broker is awake.
+    /// Fails the batches that have timed out, and writes to its QUIC stream even if the broker is paused.
     pub(crate) fn tick(&mut self, now: u64, outcomes: &mut Outcomes) {
         if self.outbox.expire(time(now), self.timeout, || None) {
             self.leave_stream();
@@ -126,8 +126,9 @@ impl Producer {
         self.collect(outcomes);
     }
 
-    /// A copy serves, although it may be deposed. The publisher may open a stream there, and the copy reads its streams.
-    pub(crate) fn meet(&mut self, replica: &Arc<SimReplica>, term: Term, dice: &mut Dice) {
+    /// Called for each replica that serves, although it may be deposed. The publisher may open a QUIC stream there, and the replica
+    /// reads those that it has.
+    pub(crate) fn contact_leader(&mut self, replica: &Arc<SimReplica>, term: Term, dice: &mut Dice) {
         let should_leave =
             |stream: &Stream| !stream.is_served() || (!stream.leads_to(replica) && dice.one_in(10));
         if !self.is_idle() && self.stream.as_ref().is_none_or(should_leave) {
@@ -165,7 +166,7 @@ impl Producer {
                 "a retry is refused: {refusal:?}"
             );
             self.refusals += 1;
-            // Clients of 0.2.0 take this answer for proof, even if they have sent the batch before.
+            // Clients of 0.2.0 take this refusal as proof that the batch is not stored, even if they have sent it before.
             if refusal.code == ErrorCode::SequenceGap {
                 outcomes.not_stored.insert(self.open[0].0);
             }

@@ -107,7 +107,7 @@ impl SimReplica {
         self.state().driver.on_log_event(event);
     }
 
-    /// Reads from the log what is newly settled.
+    /// Reads from the log what is newly applied.
     pub(crate) fn read(&self, shard: &mut Shard) {
         let state = &mut *self.state();
         let end = state.replica().applied_offset();
@@ -123,7 +123,7 @@ impl SimReplica {
                 Read::Batches(batches) => {
                     assert_eq!(batches[0].base_offset(), state.read_to);
                     for batch in batches.iter().take_while(|batch| batch.base_offset() < end) {
-                        shard.show(batch);
+                        shard.record_read(batch);
                         state.read_to = batch.next_offset();
                     }
                 }

@@ -1,4 +1,4 @@
-//! What the seeds cannot assert exactly, or meet too seldom.
+//! Scripted scenarios, for what the randomized runs cannot assert exactly or meet too seldom.
 
 use felix_core::Delivery;
 use felix_log::Worker;
@@ -17,7 +17,7 @@ use crate::{
 
 pub(crate) const SECOND: u64 = 40;
 
-pub(crate) fn calm(seed: u64, brokers: usize, shards: usize) -> Cluster {
+pub(crate) fn without_failures(seed: u64, brokers: usize, shards: usize) -> Cluster {
     let mut cluster = Cluster::new(Dice::new(seed), brokers, shards);
     (cluster.limits.unsynced_bytes, cluster.limits.message_bytes) = (1 << 20, 4000);
     (
@@ -31,13 +31,13 @@ pub(crate) fn calm(seed: u64, brokers: usize, shards: usize) -> Cluster {
 pub(crate) fn started(mut cluster: Cluster) -> Cluster {
     cluster.check_history();
     pass(&mut cluster, SECOND);
-    assert_eq!(cluster.leader(0), Some(0), "the preferred copy leads");
+    assert_eq!(cluster.leader(0), Some(0), "the preferred replica leads");
     cluster
 }
 
 /// Three brokers with one shard, which broker 0 leads.
 pub(crate) fn three() -> Cluster {
-    started(calm(0, 3, 1))
+    started(without_failures(0, 3, 1))
 }
 
 pub(crate) fn pass(cluster: &mut Cluster, steps: u64) {
@@ -57,7 +57,7 @@ fn steps_for_ack(cluster: &mut Cluster) -> u64 {
 #[test]
 fn a_dead_brokers_shards_need_one_election_each() {
     for seed in 0..10 {
-        let mut cluster = started(calm(seed, 3, 12));
+        let mut cluster = started(without_failures(seed, 3, 12));
         // One follower is behind, in half of the runs the one of the higher rank.
         cluster.network.cut.insert((0, 1 + seed as usize % 2));
         (0..6).for_each(|shard| cluster.publish(shard));
@@ -75,7 +75,7 @@ fn a_dead_brokers_shards_need_one_election_each() {
 }
 
 #[test]
-fn an_idle_group_says_next_to_nothing_and_holds_nothing() {
+fn an_idle_group_sends_almost_nothing_and_holds_no_memory() {
     let mut cluster = three();
     pass(&mut cluster, 5 * SECOND);
     let (sent, syncs) = (cluster.network.sent, cluster.brokers[1].machine.state().syncs);
@@ -96,7 +96,7 @@ fn an_idle_group_says_next_to_nothing_and_holds_nothing() {
     );
 }
 
-fn is_idle(cluster: &Cluster, broker: usize) -> bool {
+fn is_quiescent(cluster: &Cluster, broker: usize) -> bool {
     cluster
         .replica(broker, 0)
         .unwrap()
@@ -107,27 +107,27 @@ fn is_idle(cluster: &Cluster, broker: usize) -> bool {
 }
 
 #[test]
-fn a_leader_rests_only_while_its_followers_have_everything() {
+fn a_leader_is_quiescent_only_while_its_followers_have_everything() {
     let mut cluster = three();
     pass(&mut cluster, 5 * SECOND);
-    assert!((0..3).all(|broker| is_idle(&cluster, broker)));
+    assert!((0..3).all(|broker| is_quiescent(&cluster, broker)));
     cluster.brokers[1].disk_hangs_until = cluster.now + 4 * SECOND;
     cluster.get_ack(0);
     while cluster.now < cluster.brokers[1].disk_hangs_until {
         cluster.step();
-        assert!(!is_idle(&cluster, 0));
+        assert!(!is_quiescent(&cluster, 0));
     }
     pass(&mut cluster, 5 * SECOND);
-    assert!((0..3).all(|broker| is_idle(&cluster, broker)));
+    assert!((0..3).all(|broker| is_quiescent(&cluster, broker)));
 }
 
 #[test]
-fn a_resting_leader_that_is_cut_off_steps_down_and_is_replaced() {
-    // The cut comes at each moment between two ticks of the resting leader.
+fn a_quiescent_leader_that_is_cut_off_steps_down_and_is_replaced() {
+    // The link is cut at each moment between two ticks of the quiescent leader.
     for steps in (0..SECOND).step_by(4) {
         let mut cluster = three();
         pass(&mut cluster, 5 * SECOND + steps);
-        assert!(is_idle(&cluster, 0));
+        assert!(is_quiescent(&cluster, 0));
         cluster.isolate(0);
         pass(&mut cluster, SECOND * 5 / 4);
         assert_eq!(
@@ -163,7 +163,7 @@ fn slow_disks_start_no_election_and_let_one_end() {
 
 #[test]
 fn a_follower_that_hangs_slows_nobody_and_takes_bounded_memory() {
-    let mut cluster = calm(0, 3, 1);
+    let mut cluster = without_failures(0, 3, 1);
     (cluster.limits.unsynced_bytes, cluster.limits.cached_bytes) = (3000, 3000);
     let mut cluster = started(cluster);
     cluster.brokers[1].disk_hangs_until = u64::MAX;
@@ -186,7 +186,7 @@ fn a_follower_that_hangs_slows_nobody_and_takes_bounded_memory() {
             .eq([false, true, false])
     );
     let synced = cluster.shards[0]
-        .shown
+        .read_batches
         .values()
         .next_back()
         .unwrap()
@@ -198,8 +198,8 @@ fn a_follower_that_hangs_slows_nobody_and_takes_bounded_memory() {
 }
 
 #[test]
-fn a_follower_catches_up_although_all_that_was_on_its_way_is_lost() {
-    let mut cluster = calm(0, 3, 1);
+fn a_follower_catches_up_although_all_messages_in_flight_are_lost() {
+    let mut cluster = without_failures(0, 3, 1);
     (cluster.limits.message_bytes, cluster.limits.messages_in_flight) = (1, 128);
     let mut cluster = started(cluster);
     cluster.isolate(2);
@@ -220,7 +220,7 @@ fn fill(cluster: &mut Cluster, broker: usize) {
 }
 
 #[test]
-fn a_leader_that_cannot_write_hands_over() {
+fn a_leader_that_cannot_write_transfers_its_leadership() {
     let failures: [fn(&mut Cluster); 3] = [
         |cluster| cluster.brokers[0].disk_hangs_until = u64::MAX,
         |cluster| fill(cluster, 0),
@@ -278,7 +278,7 @@ fn full_disks_refuse_records_until_they_have_space() {
 }
 
 #[test]
-fn a_log_with_notes_opens_on_a_disk_without_a_free_byte() {
+fn a_log_with_hard_states_opens_on_a_disk_without_a_free_byte() {
     let mut cluster = three();
     cluster.kill(1, None, 0);
     let used = cluster.brokers[1].machine.state().files.used();
@@ -292,7 +292,7 @@ fn a_log_with_notes_opens_on_a_disk_without_a_free_byte() {
 
 #[test]
 fn publishers_do_not_wait_for_a_successor_that_needs_batches_from_the_log() {
-    let mut cluster = calm(0, 3, 1);
+    let mut cluster = without_failures(0, 3, 1);
     cluster.limits.cached_bytes = 0;
     let mut cluster = started(cluster);
     let (leader, successor) = (cluster.replica(0, 0).unwrap(), cluster.shards[0].replica_on(1));
@@ -302,12 +302,12 @@ fn publishers_do_not_wait_for_a_successor_that_needs_batches_from_the_log() {
     let replicas = leader.state().replica().status().replicas;
     assert!(replicas.iter().all(|replica| replica.has_caught_up) && !transfer_leadership());
     cluster.network.cut.clear();
-    cluster.run_until("a hand-over", |_| transfer_leadership());
+    cluster.run_until("a leader transfer", |_| transfer_leadership());
     cluster.run_until("the successor", |cluster| cluster.leader(0) == Some(1));
 }
 
 #[test]
-fn a_hand_over_finishes_acks_and_stores_positions() {
+fn a_leader_transfer_finishes_acks_and_stores_committed_offsets() {
     let mut cluster = three();
     let old = cluster.replica(0, 0).unwrap();
     old.drive(clients::use_named_subscription);
@@ -357,7 +357,7 @@ fn a_closed_leader_gives_up_its_claim_and_ignores_all_input() {
         (terms(&cluster), closed.log.status().offsets.end),
         (vec![1, 2], end)
     );
-    assert!(is_idle(&cluster, 0));
+    assert!(is_quiescent(&cluster, 0));
 }
 
 #[test]
@@ -402,9 +402,9 @@ fn a_leader_that_wakes_up_late_does_not_deny_what_its_successor_has_stored() {
 }
 
 #[test]
-fn new_copies_know_the_names_and_producers_of_removed_segments() {
-    let mut cluster = calm(0, 6, 1);
-    cluster.shards[0].keep_little();
+fn new_replicas_know_the_named_subscriptions_and_producers_of_removed_segments() {
+    let mut cluster = without_failures(0, 6, 1);
+    cluster.shards[0].use_short_retention();
     let mut cluster = started(cluster);
     cluster
         .replica(0, 0)
@@ -436,10 +436,10 @@ fn a_quiet_producer_is_known_to_the_next_leader_although_memory_was_short() {
 
 #[test]
 fn retention_goes_on_while_a_leader_stays_segments_ahead_of_its_commits() {
-    let mut cluster = calm(0, 3, 1);
+    let mut cluster = without_failures(0, 3, 1);
     (cluster.limits.message_bytes, cluster.limits.messages_in_flight) = (1, 1);
     cluster.sizes.smallest_segment = 300;
-    cluster.shards[0].keep_little();
+    cluster.shards[0].use_short_retention();
     let mut cluster = started(cluster);
     let [earlier, later] = [5, 30].map(|seconds| {
         for _ in 0..seconds * SECOND {
@@ -453,8 +453,8 @@ fn retention_goes_on_while_a_leader_stays_segments_ahead_of_its_commits() {
 }
 
 #[test]
-fn a_copy_whose_log_has_failed_is_removed_and_none_of_it_comes_back() {
-    let mut cluster = started(calm(0, 4, 1));
+fn a_replica_whose_log_has_failed_is_removed_and_none_of_it_comes_back() {
+    let mut cluster = started(without_failures(0, 4, 1));
     cluster.brokers[2].machine.state().fault = Some(Fault {
         operation: "sync",
         path: "",
@@ -471,27 +471,32 @@ fn a_copy_whose_log_has_failed_is_removed_and_none_of_it_comes_back() {
     cluster.run_until("its removal", |cluster| {
         cluster.brokers[2].folders.lock().unwrap().is_empty()
     });
-    // The journal may still have batches and notes of the former copy.
+    // The journal may still have batches and hard states of the former replica.
     cluster.kill(2, None, 0);
     cluster.shards[0].wanted.pop_last();
     cluster.shards[0].add_replica(2);
     cluster.check_history();
 }
 
-/// Only the leader and broker 1 have the last batch. So many beats after its acknowledgement it is damaged on broker 1.
+/// Only the leader and broker 1 have the last batch. It is damaged on broker 1 `steps` after its acknowledgement.
 fn with_damaged_follower(steps: u64) -> Cluster {
     let mut cluster = three();
     cluster.isolate(2);
     cluster.get_ack(0);
     pass(&mut cluster, steps);
-    let last = cluster.shards[0].shown.values().next_back().unwrap().clone();
+    let last = cluster.shards[0]
+        .read_batches
+        .values()
+        .next_back()
+        .unwrap()
+        .clone();
     damage_batch(&mut cluster, 1, &last);
     cluster.network.cut.clear();
     cluster
 }
 
 #[test]
-fn a_copy_that_has_lost_a_noted_batch_does_not_vote_it_away() {
+fn a_replica_that_has_lost_a_batch_below_its_hard_state_does_not_vote_it_away() {
     let mut cluster = with_damaged_follower(25);
     cluster.kill(0, None, 400);
     cluster.check_history();
@@ -499,30 +504,30 @@ fn a_copy_that_has_lost_a_noted_batch_does_not_vote_it_away() {
 }
 
 #[test]
-fn a_copy_learns_from_its_leader_that_it_has_lost_its_last_commit() {
+fn a_replica_learns_from_its_leader_that_it_has_lost_its_last_group_commit() {
     let mut cluster = with_damaged_follower(0);
     cluster.check_history();
     assert_eq!(cluster.counts.lost_replicas, 1);
 }
 
-/// This is the limit of what one sync for an answer can promise.
+/// This is the limit of what a single sync before an ack can promise.
 #[test]
 #[should_panic(expected = "what was acknowledged or read is gone")]
-fn damage_before_the_note_loses_the_batch_if_the_leader_is_away_too() {
+fn damage_before_the_hard_state_loses_the_batch_if_the_leader_is_down_too() {
     let mut cluster = with_damaged_follower(0);
     cluster.kill(0, None, 400);
     cluster.check_history();
 }
 
 #[test]
-fn damage_that_no_copy_can_repair_does_not_hold_up_a_new_one() {
-    let mut cluster = started(calm(0, 4, 1));
+fn damage_that_no_replica_can_repair_does_not_block_a_new_one() {
+    let mut cluster = started(without_failures(0, 4, 1));
     (0..5).for_each(|_| cluster.get_ack(0));
     pass(&mut cluster, 5 * SECOND);
-    // A start empties the journal, whose damage would cost each copy its vote.
+    // A start empties the journal, whose damage would cost each replica its vote.
     (0..3).for_each(|broker| cluster.kill(broker, None, 0));
     pass(&mut cluster, 5 * SECOND);
-    let batch = cluster.shards[0].shown.values().nth(3).unwrap().clone();
+    let batch = cluster.shards[0].read_batches.values().nth(3).unwrap().clone();
     (0..3).for_each(|broker| damage_batch(&mut cluster, broker, &batch));
     let shard = &mut cluster.shards[0];
     shard.may_have_gaps = true;
@@ -542,13 +547,13 @@ fn damage_that_no_copy_can_repair_does_not_hold_up_a_new_one() {
 #[test]
 fn a_forced_group_keeps_what_is_left_and_uses_no_offset_again() {
     for seed in 0..24 {
-        let mut cluster = started(calm(seed, 3, 1));
+        let mut cluster = started(without_failures(seed, 3, 1));
         (0..4).for_each(|_| cluster.get_ack(0));
         pass(&mut cluster, 35);
         let kept = cluster.shards[0].end();
         if seed % 3 == 0 {
             let batch = cluster.shards[0]
-                .shown
+                .read_batches
                 .values()
                 .nth_back(seed as usize % 2)
                 .unwrap()
@@ -585,7 +590,7 @@ fn a_forced_group_keeps_what_is_left_and_uses_no_offset_again() {
             .iter_mut()
             .for_each(|broker| broker.sleeps_until = 0);
         cluster.check_history();
-        let told = Delivery::from_offset(kept, cluster.shards[0].shown[&kept].clone());
+        let told = Delivery::from_offset(kept, cluster.shards[0].read_batches[&kept].clone());
         assert!(matches!(told, Delivery::Gap(gap) if gap.from == kept && gap.to > Some(used)));
     }
 }

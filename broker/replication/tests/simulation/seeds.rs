@@ -1,4 +1,4 @@
-//! Runs in which a seed chooses all: brokers, sizes, the order of the threads, faults and crashes.
+//! Randomized runs in which a seed chooses everything: brokers, sizes, the order of the threads, faults and crashes.
 //!
 //! `FELIX_SEEDS=0..20000` runs a range of seeds. `FELIX_SEEDS=7` runs one, and prints every message and operation on a disk.
 
@@ -24,7 +24,7 @@ use crate::{
 const STEPS: usize = 1000;
 
 #[test]
-fn copies_and_logs_agree_with_the_model() {
+fn replicas_and_logs_agree_with_the_model() {
     let number = |text: &str| -> u64 {
         text.parse()
             .expect("FELIX_SEEDS is a seed such as 7 or a range such as 0..20000")
@@ -59,7 +59,7 @@ fn a_seed_can_be_repeated() {
     }
 }
 
-/// Something that happens to a broker, or to its copy of a shard.
+/// Something that happens to a broker, or to its replica of a shard.
 type Failure = fn(&mut Cluster, usize, usize);
 
 fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
@@ -67,7 +67,7 @@ fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
     let (brokers, shards) = (dice.pick(&[3, 5]), 1 + dice.index(3));
     let all: [Failure; 20] = [
         use_named_subscription,
-        suspect,
+        race_clocks,
         lag_behind_catalogue,
         retire,
         restart,
@@ -87,16 +87,17 @@ fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
         damage,
         harm_file,
     ];
-    // Each run does without some of these, so that one kind of trouble does not always hide another.
+    // Each run omits some of these, so that one kind of failure does not always hide another.
     let failures: Vec<Failure> = all
         .into_iter()
         .flat_map(|failure| vec![failure; dice.index(3)])
         .chain([heal as Failure; 3])
         .collect();
-    let (calm, idleness, kills_voters) = (dice.pick(&[10, 25, 60]), dice.pick(&[2, 4, 12]), dice.one_in(4));
+    let (failure_odds, idleness, kills_voters) =
+        (dice.pick(&[10, 25, 60]), dice.pick(&[2, 4, 12]), dice.one_in(4));
     let mut cluster = Cluster::new(dice, brokers, shards);
     if cluster.dice.one_in(2) {
-        cluster.shards[0].keep_little();
+        cluster.shards[0].use_short_retention();
     }
     for shard in &mut cluster.shards {
         shard.preferred_is_draining = seed.is_multiple_of(3);
@@ -112,7 +113,7 @@ fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
         if cluster.dice.one_in(idleness) {
             (0..cluster.dice.pick(&[1, 1, 4])).for_each(|_| cluster.publish(shard));
         }
-        if cluster.dice.one_in(calm) {
+        if cluster.dice.one_in(failure_odds) {
             let broker = cluster
                 .leader(shard)
                 .filter(|_| cluster.dice.one_in(2))
@@ -139,8 +140,8 @@ fn end_processes(cluster: &mut Cluster, kills_voters: bool) {
     }
 }
 
-/// After a last power loss, disks and links are well again. At first one broker stays away. In some runs the loss spares the brokers
-/// that need no restart, and a lack is no reason for one.
+/// After a last power loss, disks and links work again. At first one broker stays down. In some runs the power loss spares the brokers
+/// that need no restart, and running out of space or files is no reason for one.
 fn finish(mut cluster: Cluster) -> Counts {
     heal(&mut cluster, 0, 0);
     cluster.network.failure = None;
@@ -154,7 +155,7 @@ fn finish(mut cluster: Cluster) -> Counts {
         cluster.brokers[number].machine.state().fault = None;
     }
     for shard in 0..cluster.shards.len() {
-        if cluster.shards[shard].harmed.is_none() {
+        if cluster.shards[shard].damaged_replica.is_none() {
             cluster.get_ack(shard);
         }
     }
@@ -270,8 +271,8 @@ fn use_named_subscription(cluster: &mut Cluster, broker: usize, shard: usize) {
     }
 }
 
-/// The clocks of all brokers race while they hear nothing, so all copies stand at once.
-fn suspect(cluster: &mut Cluster, _: usize, _: usize) {
+/// The clocks of all brokers race while no heartbeat arrives, so all replicas campaign at once.
+fn race_clocks(cluster: &mut Cluster, _: usize, _: usize) {
     for process in cluster
         .brokers
         .iter_mut()
@@ -285,7 +286,7 @@ fn lag_behind_catalogue(cluster: &mut Cluster, broker: usize, _: usize) {
     cluster.brokers[broker].stale_until = cluster.now + cluster.dice.below(300);
 }
 
-/// One or two copies move, whether or not another move is under way.
+/// One or two replicas move, whether or not another move is under way.
 fn move_replicas(cluster: &mut Cluster, first: usize, shard: usize) {
     let (shard, all) = (&mut cluster.shards[shard], cluster.brokers.len());
     for broker in first..=first + cluster.dice.index(2) {
@@ -310,7 +311,7 @@ fn turn_move_back(cluster: &mut Cluster, _: usize, shard: usize) {
 }
 
 fn wipe(cluster: &mut Cluster, broker: usize, _: usize) {
-    if cluster.shards.iter().any(|shard| shard.harmed.is_some()) {
+    if cluster.shards.iter().any(|shard| shard.damaged_replica.is_some()) {
         return;
     }
     cluster.kill(broker, None, 10);
@@ -318,13 +319,13 @@ fn wipe(cluster: &mut Cluster, broker: usize, _: usize) {
     cluster.counts.wiped_disks += 1;
     for shard in &mut cluster.shards {
         if let Some(id) = shard.replica_on(broker) {
-            shard.harmed = Some(id);
+            shard.damaged_replica = Some(id);
             shard.replace(id);
         }
     }
 }
 
-/// Only batches that a note covers are damaged. Damage to later ones cannot be told from a torn write.
+/// Only batches that a hard state covers are damaged. Damage to later ones cannot be told from a torn write.
 fn damage(cluster: &mut Cluster, broker: usize, number: usize) {
     let shard = &cluster.shards[number];
     let replica = cluster.replica(broker, number).filter(|replica| {
@@ -332,10 +333,12 @@ fn damage(cluster: &mut Cluster, broker: usize, number: usize) {
             .replica_on(broker)
             .is_some_and(|id| id.0 == replica.log.hard_state().replica)
     });
-    let Some(replica) = replica.filter(|_| cluster.shards.iter().all(|shard| shard.harmed.is_none())) else {
+    let Some(replica) =
+        replica.filter(|_| cluster.shards.iter().all(|shard| shard.damaged_replica.is_none()))
+    else {
         return;
     };
-    let covered = shard.shown.range(..replica.log.hard_state().synced_to);
+    let covered = shard.read_batches.range(..replica.log.hard_state().synced_to);
     if let Some((_, batch)) = covered.rev().nth(cluster.dice.pick(&[0, 0, 1, 9])) {
         let batch = batch.clone();
         damage_batch(cluster, broker, &batch);

@@ -1,4 +1,4 @@
-//! Runs reads of logs off the lanes, a few at a time and within the memory budget.
+//! Runs subscriptions' reads of logs on blocking threads, a few at a time and within the memory budget.
 
 use std::{io, sync::Arc};
 
@@ -11,13 +11,13 @@ use tokio::{
 
 use crate::shards::memory_account::MemoryAccount;
 
-/// So many reads run at the same time, and as many searches. Each takes a thread and a file descriptor.
-const AT_ONCE: usize = 4;
-/// Most bytes of one read. Handing a read to another thread costs little beside so many.
+/// Maximum number of concurrent reads, and of concurrent searches. Each takes a thread and a file descriptor.
+const MAX_CONCURRENT: usize = 4;
+/// Maximum bytes of one read. At this size, handing the read to another thread costs little.
 const LARGE_READ: u64 = 1 << 20;
-/// Most bytes of one read while slow subscribers hold much of what was read for them.
+/// Maximum bytes of one read while slow subscribers hold much of what was read for them.
 const SMALL_READ: u64 = 16 << 10;
-/// What was read and waits for QUIC may take one of so many parts of the budget. Readers of a log lose nothing by waiting, so they
+/// What was read and waits for QUIC may take the budget divided by this. Subscriptions that read a log lose nothing by waiting, so they
 /// must not take the memory of publishers and of memory streams.
 const UNSENT_PART: u64 = 2;
 
@@ -25,7 +25,7 @@ pub(crate) struct DiskReads {
     reads: Arc<Semaphore>,
     /// Searches have their own permits, because reads keep theirs while they wait for memory.
     searches: Arc<Semaphore>,
-    /// Bytes that were read and wait for QUIC. Its receivers are the reads that wait for fewer.
+    /// Bytes that were read and wait for QUIC. The receivers are the reads that wait for this to fall.
     unsent: watch::Sender<u64>,
     threads: Handle,
     memory: MemoryAccount,
@@ -43,8 +43,8 @@ impl Drop for Unsent<'_> {
 impl DiskReads {
     pub(crate) fn new(threads: Handle, memory: MemoryAccount) -> Self {
         Self {
-            reads: Arc::new(Semaphore::new(AT_ONCE)),
-            searches: Arc::new(Semaphore::new(AT_ONCE)),
+            reads: Arc::new(Semaphore::new(MAX_CONCURRENT)),
+            searches: Arc::new(Semaphore::new(MAX_CONCURRENT)),
             unsent: watch::Sender::new(0),
             threads,
             memory,
@@ -57,7 +57,7 @@ impl DiskReads {
         // The sender is a field of `self`, so the watch does not end.
         self.unsent
             .subscribe()
-            .wait_for(|unsent| self.has_room(*unsent))
+            .wait_for(|unsent| self.has_capacity(*unsent))
             .await
             .ok();
         self.wait_for_memory().await;
@@ -78,7 +78,7 @@ impl DiskReads {
         read
     }
 
-    /// Counts bytes of a read that QUIC has no room for.
+    /// Counts bytes of a read that QUIC cannot take yet.
     pub(crate) fn hold(&self, bytes: u64) -> Unsent<'_> {
         self.unsent.send_modify(|unsent| *unsent += bytes);
         Unsent(self, bytes)
@@ -86,10 +86,10 @@ impl DiskReads {
 
     /// Whether reads wait until earlier ones are sent.
     pub(crate) fn are_held_up(&self) -> bool {
-        self.unsent.receiver_count() > 0 && !self.has_room(*self.unsent.borrow())
+        self.unsent.receiver_count() > 0 && !self.has_capacity(*self.unsent.borrow())
     }
 
-    fn has_room(&self, unsent: u64) -> bool {
+    fn has_capacity(&self, unsent: u64) -> bool {
         unsent <= self.memory.budget() / UNSENT_PART
     }
 
@@ -102,7 +102,7 @@ impl DiskReads {
         self.threads.spawn_blocking(move || (search(), permit)).await?.0
     }
 
-    /// The permit goes with the read, which runs on if its caller leaves.
+    /// The permit moves into the blocking task, which runs on if its caller is cancelled.
     async fn permit(permits: &Arc<Semaphore>) -> io::Result<OwnedSemaphorePermit> {
         Arc::clone(permits)
             .acquire_owned()
@@ -110,7 +110,7 @@ impl DiskReads {
             .map_err(io::Error::other)
     }
 
-    /// Waits as a publisher does, so that subscriptions which hold memory without reading are ended for readers too.
+    /// Waits for memory as a publisher does, so that subscriptions which hold memory without reading are ended for these reads too.
     async fn wait_for_memory(&self) {
         if !self.memory.is_full() {
             return;

@@ -32,8 +32,8 @@ pub(crate) fn find_place(stream: &Stream, shard: ShardId) -> Result<Place, Reque
     })
 }
 
-/// Passes on the outcome of a request to a shard. A client that may only have known more than a replaced leader is sent to the next
-/// one, because it would take the refusal as final.
+/// Returns the outcome of a request to a shard. If the refusal may only mean that this leader was replaced and is out of date, the
+/// client is sent to the next leader, because it would take the refusal as final.
 pub(crate) async fn confirmed<T>(
     shard: &ShardHandle,
     outcome: Result<T, impl Into<RequestError>>,
@@ -68,7 +68,7 @@ impl From<Ended> for RequestError {
         match ended {
             Ended::Life => Self::new(
                 ErrorCode::StreamEnded,
-                "the stream was deleted, or the shard has begun a new life",
+                "the stream was deleted, or the shard has a new incarnation",
             ),
             Ended::Lead => Self::new(
                 ErrorCode::NotLeader,

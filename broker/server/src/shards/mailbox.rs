@@ -1,4 +1,4 @@
-//! Answers on their way to a publisher that others have released.
+//! Acks on their way to a publisher, when a sync or another task's call has released them.
 
 use std::sync::{
     Arc, Mutex, OnceLock, PoisonError,
@@ -12,26 +12,26 @@ use felix_core::PublisherId;
 use felix_wire::AckEntry;
 use tokio::sync::{Notify, mpsc};
 
-/// The answers for one publisher that were released by somebody else's call: the log's, or another publisher's.
+/// The acks and refusals for one publisher that another thread or task has released.
 #[derive(Debug)]
 pub(crate) struct Mailbox {
     pub(super) publisher: PublisherId,
-    /// In the order of the publisher's batches. Only whoever has the shard adds some.
-    answers: Mutex<Vec<AckEntry>>,
-    /// Whether there are some. Set by whoever has the shard, so that a publisher that has it need not lock the answers to know.
-    has_answers: AtomicBool,
-    /// Woken when there are some, and when the stream has changed or its life is over.
+    /// In the order of the publisher's batches. They are added only under the slot's lock.
+    acks: Mutex<Vec<AckEntry>>,
+    /// Whether there are any. Set under the slot's lock, so a publisher that holds that lock can check this without locking the list.
+    has_acks: AtomicBool,
+    /// Notified when there are acks, when the stream's spec has changed, and when the shard has ended.
     pub(crate) woken: Notify,
-    /// The way to the task of a [`WakeGroup`], if the publisher is in one.
+    /// The channel to the task of a [`WakeGroup`], if the publisher is in one.
     group: OnceLock<Wakes>,
-    /// Whether it is on that way. So no mailbox is there twice.
+    /// Whether the mailbox is in that channel. This bounds the channel to one entry for each mailbox.
     is_queued: AtomicBool,
 }
 
 type Wakes = mpsc::UnboundedSender<Arc<Mailbox>>;
 
-/// Wakes the publishers of one connection from their own lane, so that the acks of one sync share packets. A lane takes tasks that
-/// another thread has woken one by one, and sends a packet after each.
+/// Wakes the publishers of one connection from their own lane, so that the acks of one sync share packets. If another thread woke them,
+/// the lane would run them one by one, and send a packet after each.
 #[derive(Debug, Default)]
 pub(crate) struct WakeGroup(OnceLock<Wakes>);
 
@@ -56,32 +56,32 @@ impl Mailbox {
     pub(super) fn new(publisher: PublisherId) -> Self {
         Self {
             publisher,
-            answers: Mutex::default(),
-            has_answers: AtomicBool::new(false),
+            acks: Mutex::default(),
+            has_acks: AtomicBool::new(false),
             woken: Notify::new(),
             group: OnceLock::new(),
             is_queued: AtomicBool::new(false),
         }
     }
 
-    /// Moves the answers to the end of `out`.
+    /// Moves the acks to the end of `out`.
     pub(crate) fn empty_into(&self, out: &mut Vec<AckEntry>) {
-        if self.has_answers.load(Relaxed) {
-            let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
-            self.has_answers.store(false, Relaxed);
-            out.append(&mut answers);
+        if self.has_acks.load(Relaxed) {
+            let mut acks = self.acks.lock().unwrap_or_else(PoisonError::into_inner);
+            self.has_acks.store(false, Relaxed);
+            out.append(&mut acks);
         }
     }
 
-    /// Adds an answer, and says whether it is the first one, for which the publisher is to be woken.
+    /// Adds an ack, and returns whether it is the first one, for which the publisher has to be woken.
     pub(super) fn put(&self, entry: AckEntry) -> bool {
-        let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
-        answers.push(entry);
-        !self.has_answers.swap(true, Relaxed)
+        let mut acks = self.acks.lock().unwrap_or_else(PoisonError::into_inner);
+        acks.push(entry);
+        !self.has_acks.swap(true, Relaxed)
     }
 }
 
-/// Has publishers look into their mailboxes, or at what has become of the stream.
+/// Wakes publishers, which then check their mailboxes and the state of their stream.
 pub(super) fn wake(publishers: &[Arc<Mailbox>]) {
     for mailbox in publishers {
         let Some(group) = mailbox.group.get() else {

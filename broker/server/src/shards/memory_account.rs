@@ -1,9 +1,9 @@
-//! The account of the memory that all shards hold together, in their rings and for slow subscriptions, and the one reclaimer that
-//! asks them to give way when it is used up.
+//! Counts the memory that all shards hold together, in their rings and for slow subscriptions, and reclaims some when the budget is
+//! used up.
 //!
-//! Shards give up memory in this order: what they remember of publishers that left long ago, the rings of idle streams, all rings, what
-//! they remember of other publishers, then the windows of subscriptions that may lose records. What is left belongs to subscriptions
-//! that must not lose anything, and to writes that QUIC has no room for. Publishers wait until it is free, or are refused.
+//! Shards free memory in this order: the state of producers that left long ago, the rings of idle streams, all rings, the state of
+//! other producers, then the windows of subscriptions that may lose records. What is left belongs to subscriptions that must not lose
+//! anything, and to writes that QUIC cannot take yet. Publishers wait until that is free, or are refused.
 
 mod writes;
 
@@ -26,34 +26,34 @@ use crate::base::clock::Clock;
 pub(crate) use writes::Batches;
 use writes::Written;
 
-/// When the account is full, rings give up memory until only this part of the budget is used. So they are asked rarely.
-const RELIEF: (u64, u64) = (7, 8);
-/// Everything else gives up memory only until this part is used, because users notice it: subscriptions lose records, and a publisher
-/// that comes back may hear that the outcome of a batch is unknown.
-const WINDOWS_RELIEF: (u64, u64) = (31, 32);
-/// For how long it is worth more to remember a producer that has left than to keep records in rings, in ns. A client sends a batch
-/// again for half as long, unless its user says otherwise.
-const REMEMBERED: u64 = 120 * 1_000_000_000;
-/// Names of subscriptions never give way, so they may take only one of so many parts of the budget.
-const NAMES_PART: u64 = 8;
+/// When the account is full, rings shrink until only this fraction of the budget is used. So memory is reclaimed rarely.
+const RECLAIM_TARGET: (u64, u64) = (7, 8);
+/// Everything else is freed only down to this fraction, because users notice it: subscriptions lose records, and a publisher that comes
+/// back may be told that the outcome of a batch is unknown.
+const WINDOWS_RECLAIM_TARGET: (u64, u64) = (31, 32);
+/// For this time, in ns, the state of a producer that has left is worth more than records in rings. By default a client resends a batch
+/// for half as long.
+const PRODUCER_RETENTION_NANOS: u64 = 120 * 1_000_000_000;
+/// Named subscriptions are never reclaimed, so they may take only the budget divided by this.
+const NAMED_SUBSCRIPTIONS_PART: u64 = 8;
 
-/// Batches that wait for the disk may take one of so many parts of the budget, so that a slow disk does not stop memory streams.
+/// Unsynced batches may take the budget divided by this, so that a slow disk does not stop memory streams.
 const UNSYNCED_PART: u64 = 4;
 
-/// Somebody whose memory is counted here and who can give some of it up.
+/// A shard whose memory is counted here, and which can free some of it.
 pub(crate) trait Holder: Debug + Send + Sync {
-    /// When a batch was last stored. Rings give way in this order.
+    /// When a batch was last published. Rings shrink in this order.
     fn last_published(&self) -> Nanos;
     /// Bytes held beside the ring: for slow subscriptions, and of producers that have left.
     fn bytes_beside_ring(&self) -> u64;
-    /// Forgets producers that left before a point in time, until they take so many bytes less.
+    /// Forgets producers that left before `gone_before`, until `bytes` are freed.
     fn forget_producers(&self, gone_before: Nanos, bytes: u64);
-    /// Makes the ring smaller by about so many bytes for now.
+    /// Evicts about `bytes` from the ring, which may grow again.
     fn shrink_ring(&self, bytes: u64);
-    /// Gives up so many bytes, of slow subscriptions' windows too, which are told so by a gap.
-    fn give_way(&self, bytes: u64);
+    /// Frees `bytes`, also from the windows of slow subscriptions, which get a gap.
+    fn release_memory(&self, bytes: u64);
     /// Publishers have begun to wait for memory.
-    fn hear_that_publishers_wait(&self);
+    fn notify_backpressure(&self);
 }
 
 /// The account. Clones share it.
@@ -64,19 +64,19 @@ pub(crate) struct MemoryAccount(Arc<Inner>);
 struct Inner {
     budget: u64,
     used: AtomicU64,
-    /// Of `used`, what writes hold.
+    /// The part of `used` that waiting writes hold.
     in_writes: AtomicU64,
-    /// Of `used`, what names of subscriptions take.
-    in_names: AtomicU64,
-    /// Of `used`, what waits for the disk.
+    /// The part of `used` that named subscriptions take.
+    in_named_subscriptions: AtomicU64,
+    /// The part of `used` that is not synced yet.
     unsynced: AtomicU64,
     written: Mutex<Written>,
-    /// Whether it is worth asking the holders. After they were asked it is not, until something is added.
-    may_give: AtomicBool,
-    /// Whether a publisher has found no room since the account became full.
+    /// Whether the holders may be able to free something. False after they were asked, until something is added.
+    may_reclaim: AtomicBool,
+    /// Whether a publisher has found no memory since the account became full.
     keeps_publishers_out: AtomicBool,
     holders: Mutex<Vec<Weak<dyn Holder>>>,
-    /// Woken when the account is no longer used up.
+    /// Notified when the account is no longer full.
     freed: Notify,
     clock: Clock,
 }
@@ -87,10 +87,10 @@ impl MemoryAccount {
             budget,
             used: AtomicU64::new(0),
             in_writes: AtomicU64::new(0),
-            in_names: AtomicU64::new(0),
+            in_named_subscriptions: AtomicU64::new(0),
             unsynced: AtomicU64::new(0),
             written: Mutex::default(),
-            may_give: AtomicBool::new(true),
+            may_reclaim: AtomicBool::new(true),
             keeps_publishers_out: AtomicBool::new(false),
             holders: Mutex::default(),
             freed: Notify::new(),
@@ -113,18 +113,17 @@ impl MemoryAccount {
         self.used() > self.0.budget
     }
 
-    /// Whether publishers wait for room, or were refused for want of it. An account that is full while nobody publishes is in
-    /// nobody's way.
+    /// Whether publishers wait for memory, or were refused for lack of it. A full account blocks nobody while nobody publishes.
     pub(crate) fn keeps_publishers_out(&self) -> bool {
         self.is_full() && self.0.keeps_publishers_out.load(Relaxed)
     }
 
-    /// Wakes when the account is no longer full. To be made before looking whether it is.
+    /// Completes when the account is no longer full. Call this before checking whether it is.
     pub(crate) fn freed(&self) -> Notified<'_> {
         self.0.freed.notified()
     }
 
-    /// Adds a holder, who is asked to give way from now on.
+    /// Adds a holder, which is asked to free memory from now on.
     pub(crate) fn register(&self, holder: Weak<dyn Holder>) {
         let mut holders = self.0.holders.lock().unwrap_or_else(PoisonError::into_inner);
         // Holders that are gone are removed only when the list would have to grow, so that adding one of many costs little.
@@ -134,86 +133,90 @@ impl MemoryAccount {
         holders.push(holder);
     }
 
-    /// Whether names of subscriptions may take so many bytes more.
-    pub(crate) fn has_room_for_names(&self, bytes: u64) -> bool {
-        self.0.in_names.load(Relaxed) + bytes <= self.0.budget / NAMES_PART
+    /// Whether named subscriptions may take `bytes` more.
+    pub(crate) fn fits_named_subscriptions(&self, bytes: u64) -> bool {
+        self.0.in_named_subscriptions.load(Relaxed) + bytes <= self.0.budget / NAMED_SUBSCRIPTIONS_PART
     }
 
-    /// Notes that the names of a holder went from so many bytes to another number.
-    pub(crate) fn change_names(&self, before: u64, after: u64) {
-        self.0.in_names.fetch_add(after.wrapping_sub(before), Relaxed);
+    /// Records a change in the bytes that a holder's named subscriptions take.
+    pub(crate) fn change_named_subscriptions(&self, before: u64, after: u64) {
+        self.0
+            .in_named_subscriptions
+            .fetch_add(after.wrapping_sub(before), Relaxed);
     }
 
-    /// Notes that a holder went from so many bytes to another number.
+    /// Records a change in the bytes that a holder has.
     pub(crate) fn change(&self, before: u64, after: u64) {
         let budget = self.0.budget;
         if after > before {
             let more = after - before;
             if self.0.used.fetch_add(more, Relaxed) + more > budget {
-                self.expect_more();
+                self.mark_reclaimable();
             }
             return;
         }
         let less = before - after;
         let was = self.0.used.fetch_sub(less, SeqCst);
         if was > budget && was - less <= budget {
-            self.expect_more();
+            self.mark_reclaimable();
             self.0.keeps_publishers_out.store(false, SeqCst);
             self.0.freed.notify_waiters();
         }
     }
 
-    /// Notes that what a shard has waiting for the disk went from so many bytes to another number.
+    /// Records a change in a shard's unsynced bytes.
     pub(crate) fn change_unsynced(&self, before: u64, after: u64) {
         self.0.unsynced.fetch_add(after.wrapping_sub(before), Relaxed);
     }
 
-    /// Whether more waits for the disk than should.
+    /// Whether the unsynced bytes exceed their part of the budget.
     pub(crate) fn disk_is_behind(&self) -> bool {
         self.0.unsynced.load(Relaxed) > self.0.budget / UNSYNCED_PART
     }
 
-    /// Notes that holders can give up something which they could not before.
-    pub(crate) fn expect_more(&self) {
-        self.0.may_give.store(true, Relaxed);
+    /// Records that holders can free something which they could not before.
+    pub(crate) fn mark_reclaimable(&self) {
+        self.0.may_reclaim.store(true, Relaxed);
     }
 
-    /// Asks holders to give way if the account is full, until it is not or they have no more to give. Waits for whoever is doing the
-    /// same, which is short. Not to be called while a holder is locked.
+    /// If the account is full, asks the holders to free memory until it is not, or they can free no more. Waits briefly for another
+    /// thread that does the same. No holder may be locked by the caller.
     pub(crate) fn reclaim(&self) {
         if self.is_full() {
             self.reclaim_from(&mut self.0.holders.lock().unwrap_or_else(PoisonError::into_inner));
         }
     }
 
-    /// A publisher wants to read a batch and asks for room until the request is dropped.
+    /// Starts the request of a publisher that needs memory to read a batch. It lasts until it is dropped.
     pub(crate) const fn ask_for_room(&self) -> RoomRequest<'_> {
         RoomRequest(Some(self))
     }
 
     fn reclaim_from(&self, holders: &mut Vec<Weak<dyn Holder>>) {
-        // Noted before they are asked, so that what is added meanwhile is asked for the next time.
-        if !self.is_full() || !self.0.may_give.swap(false, Relaxed) {
+        // The flag is cleared before the holders are asked, so that what is added meanwhile is reclaimed the next time.
+        if !self.is_full() || !self.0.may_reclaim.swap(false, Relaxed) {
             return;
         }
         holders.retain(|holder| holder.strong_count() > 0);
         let mut all: Vec<Arc<dyn Holder>> = holders.iter().filter_map(Weak::upgrade).collect();
         all.sort_by_cached_key(|holder| holder.last_published());
-        let long_ago = Nanos(self.0.clock.now().0.saturating_sub(REMEMBERED));
+        let long_ago = Nanos(self.0.clock.now().0.saturating_sub(PRODUCER_RETENTION_NANOS));
         let forget =
             |gone_before| move |holder: &dyn Holder, bytes| holder.forget_producers(gone_before, bytes);
-        let is_enough = self.relieve(&all, RELIEF, forget(long_ago))
-            || self.relieve(&all, RELIEF, |holder, bytes| holder.shrink_ring(bytes))
-            || self.relieve(&all, WINDOWS_RELIEF, forget(Nanos(u64::MAX)));
+        let is_enough = self.reclaim_until(&all, RECLAIM_TARGET, forget(long_ago))
+            || self.reclaim_until(&all, RECLAIM_TARGET, |holder, bytes| holder.shrink_ring(bytes))
+            || self.reclaim_until(&all, WINDOWS_RECLAIM_TARGET, forget(Nanos(u64::MAX)));
         if !is_enough {
             all.sort_by_cached_key(|holder| Reverse(holder.bytes_beside_ring()));
-            self.relieve(&all, WINDOWS_RELIEF, |holder, bytes| holder.give_way(bytes));
+            self.reclaim_until(&all, WINDOWS_RECLAIM_TARGET, |holder, bytes| {
+                holder.release_memory(bytes)
+            });
         }
     }
 
-    /// Lets one holder after the other give up what is too much, until only a part of the budget is used. Says whether it came to
-    /// that.
-    fn relieve(
+    /// Asks one holder after the other to free the excess, until only a fraction of the budget is used. Returns whether that was
+    /// reached.
+    fn reclaim_until(
         &self,
         holders: &[Arc<dyn Holder>],
         (part, of): (u64, u64),
@@ -231,19 +234,19 @@ impl MemoryAccount {
     }
 }
 
-/// A publisher's request for room. It may be the only one that is kept out, so its end is noted.
+/// A publisher's request for memory. It may be the only one that waits, so its end clears [`MemoryAccount::keeps_publishers_out`].
 #[derive(Debug)]
 pub(crate) struct RoomRequest<'a>(Option<&'a MemoryAccount>);
 
 impl RoomRequest<'_> {
-    /// Looks for room, for which holders give way. Says whether there is some. If not, subscriptions hear that they may be the
+    /// Reclaims memory if needed, and returns whether some is free. If not, subscriptions are woken to check whether they are the
     /// reason.
     pub(crate) fn look(&self) -> bool {
         let Some(account) = self.0.filter(|account| account.is_full()) else {
             return true;
         };
         let inner = &account.0;
-        // Held until the answer is certain: a batch may be refused for it.
+        // The lock is held until the result is certain, because a batch may be refused on it.
         let mut holders = inner.holders.lock().unwrap_or_else(PoisonError::into_inner);
         account.reclaim_from(&mut holders);
         if !account.is_full() {
@@ -251,19 +254,19 @@ impl RoomRequest<'_> {
         }
         let was_known = inner.keeps_publishers_out.swap(true, SeqCst);
         if inner.used.load(SeqCst) <= inner.budget {
-            // Whoever made room in between may have looked before. Others who wait ask again.
+            // A thread that freed memory in between may have cleared the flag too early. Other waiting publishers ask again.
             inner.keeps_publishers_out.store(false, SeqCst);
             inner.freed.notify_waiters();
             return true;
         }
         if !was_known {
             let holders = holders.iter().filter_map(Weak::upgrade);
-            holders.for_each(|holder| holder.hear_that_publishers_wait());
+            holders.for_each(|holder| holder.notify_backpressure());
         }
         false
     }
 
-    /// The publisher's batch is refused for want of room, which counts until there is room.
+    /// The publisher's batch is refused for lack of memory. Publishers count as kept out until memory is free.
     pub(crate) fn give_up(mut self) {
         self.0 = None;
     }
@@ -271,7 +274,7 @@ impl RoomRequest<'_> {
 
 impl Drop for RoomRequest<'_> {
     fn drop(&mut self) {
-        // Others who wait ask again, and are noted again.
+        // Other waiting publishers ask again, and set the flag again.
         if let Some(account) = self.0
             && account.0.keeps_publishers_out.swap(false, SeqCst)
         {
@@ -291,21 +294,21 @@ mod tests {
     use crate::shards::shard::tests::{publish, shard, unread};
 
     #[test]
-    fn names_leave_most_of_the_budget_to_records() {
+    fn named_subscriptions_leave_most_of_the_budget_to_records() {
         let memory = MemoryAccount::new(8000);
-        memory.change_names(0, 900);
-        assert!(memory.has_room_for_names(100) && !memory.has_room_for_names(101));
-        memory.change_names(900, 400);
-        assert!(memory.has_room_for_names(600) && !memory.has_room_for_names(601));
+        memory.change_named_subscriptions(0, 900);
+        assert!(memory.fits_named_subscriptions(100) && !memory.fits_named_subscriptions(101));
+        memory.change_named_subscriptions(900, 400);
+        assert!(memory.fits_named_subscriptions(600) && !memory.fits_named_subscriptions(601));
     }
 
     #[test]
-    fn rings_give_way_also_after_a_panic_while_room_was_made() {
+    fn rings_shrink_also_after_a_panic_during_a_reclaim() {
         let memory = MemoryAccount::new(100);
         thread::scope(|scope| {
             let panicking = scope.spawn(|| {
-                let _making_room = memory.0.holders.lock().unwrap();
-                panic!("while it makes room, as this test wants it");
+                let _reclaiming = memory.0.holders.lock().unwrap();
+                panic!("during a reclaim, as this test wants it");
             });
             panicking.join().unwrap_err();
         });
@@ -333,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_just_left_is_in_no_publishers_way() {
+    fn a_producer_that_has_just_left_blocks_no_publisher() {
         let memory = MemoryAccount::new(100);
         let shard = shard(&memory);
         publish(&shard);
@@ -351,7 +354,7 @@ mod tests {
         memory.change(0, 101);
         assert!(!memory.ask_for_room().look());
         assert!(!woken.enable(), "a subscription is woken for nothing");
-        // Whoever asks the shards forgets those that are gone.
+        // Each reclaim removes the holders that are gone.
         let known = || memory.0.holders.lock().unwrap().len();
         drop(gone);
         assert!(!memory.ask_for_room().look());
@@ -368,10 +371,10 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_refused_while_room_is_being_made() {
+    fn nobody_is_refused_during_a_reclaim() {
         let memory = MemoryAccount::new(100);
         memory.change(0, 101);
-        let making_room = memory.0.holders.lock().unwrap();
+        let reclaiming = memory.0.holders.lock().unwrap();
         let begun = Barrier::new(2);
         thread::scope(|scope| {
             let second = scope.spawn(|| {
@@ -379,14 +382,14 @@ mod tests {
                 memory.ask_for_room().look()
             });
             begun.wait();
-            // Time enough to answer if it does not wait.
+            // Time enough to return if it does not wait.
             for _ in 0..1000 {
                 thread::yield_now();
-                assert!(!second.is_finished(), "it does not wait for room");
+                assert!(!second.is_finished(), "it does not wait for the reclaim");
             }
             memory.change(101, 0);
-            drop(making_room);
-            assert!(second.join().unwrap(), "it is refused although there is room");
+            drop(reclaiming);
+            assert!(second.join().unwrap(), "it is refused although memory is free");
         });
     }
 }

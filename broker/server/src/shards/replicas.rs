@@ -1,4 +1,4 @@
-//! This broker's copies of quorum shards: it has those that the catalogue names, and gives them messages and ticks.
+//! This broker's replicas of quorum shards: opens and closes them as the catalogue says, and gives them messages and ticks.
 
 mod active;
 mod context;
@@ -33,8 +33,8 @@ pub(crate) use context::ReplicaContext;
 pub(crate) use local::LocalReplica;
 pub(crate) use reads::CatchUpReads;
 
-/// Followers' batches, and those that are kept for slow followers, may take one of so many parts of the shards' memory. They never
-/// wait for it: rings give way, and publishers wait.
+/// Followers' unsynced batches, and those cached for slow followers, may take the shards' memory divided by this. They never wait for
+/// memory: rings shrink, and publishers wait.
 const REPLICATION_PART: u64 = 3;
 
 type Table = BTreeMap<ShardKey, Arc<LocalReplica>>;
@@ -43,7 +43,7 @@ pub(crate) struct LocalReplicas {
     table: RwLock<Table>,
     context: Arc<ReplicaContext>,
     budget: Arc<ReplicationBudget>,
-    /// What the memory account counts for the commons.
+    /// The bytes that the memory account counts for `budget`.
     counted: AtomicU64,
     schedule: TickSchedule,
     active: Arc<ActiveReplicas>,
@@ -51,9 +51,9 @@ pub(crate) struct LocalReplicas {
 }
 
 impl LocalReplicas {
-    /// Begins to listen to the peers, without any copies yet.
+    /// Begins to listen to the peers, without any replicas yet.
     pub(crate) fn start(context: ReplicaContext) -> Arc<Self> {
-        let copies = Arc::new(Self {
+        let replicas = Arc::new(Self {
             table: RwLock::default(),
             budget: ReplicationBudget::new(Limits::new(context.memory.budget() / REPLICATION_PART)),
             context: Arc::new(context),
@@ -62,8 +62,11 @@ impl LocalReplicas {
             active: Arc::default(),
             is_stopping: AtomicBool::new(false),
         });
-        copies.context.replication.listen(Arc::<Self>::downgrade(&copies));
-        copies
+        replicas
+            .context
+            .replication
+            .listen(Arc::<Self>::downgrade(&replicas));
+        replicas
     }
 
     pub(crate) fn get(&self, key: ShardKey) -> Option<Arc<LocalReplica>> {
@@ -74,13 +77,13 @@ impl LocalReplicas {
         self.table().values().cloned().collect()
     }
 
-    /// All but those that have rested for a second, as idle members of their groups.
+    /// The replicas that are not quiescent.
     pub(crate) fn active(&self) -> Vec<Arc<LocalReplica>> {
         let (keys, table) = (self.active.keys(), self.table());
         keys.iter().filter_map(|key| table.get(key).cloned()).collect()
     }
 
-    /// The copies of one stream, in the order of their shards.
+    /// The replicas of one stream, in the order of their shards.
     pub(crate) fn of(&self, incarnation: Incarnation) -> Vec<Arc<LocalReplica>> {
         let key = |number| ShardKey {
             incarnation,
@@ -88,7 +91,7 @@ impl LocalReplicas {
         };
         self.table()
             .range(key(0)..=key(u32::MAX))
-            .map(|(_, copy)| Arc::clone(copy))
+            .map(|(_, replica)| Arc::clone(replica))
             .collect()
     }
 
@@ -106,7 +109,7 @@ impl LocalReplicas {
         self.counted.load(Relaxed)
     }
 
-    /// Opens, changes and closes copies. One that was placed after the version `prepared` waits for its folder. `floor` gives
+    /// Opens, changes and closes replicas. One that was placed after the version `prepared` waits for its folder. `floor` gives
     /// [`felix_replication::ReplicaConfig::floor`].
     pub(crate) fn follow(
         &self,
@@ -133,7 +136,7 @@ impl LocalReplicas {
                     continue;
                 }
                 match self.get(key) {
-                    Some(copy) => copy.assign(assignment),
+                    Some(replica) => replica.assign(assignment),
                     None => {
                         let shard = (key, ShardRef::new(name, stream, number), floor(key));
                         self.add(LocalReplica::open(self, volume, shard, &stream.spec, assignment));
@@ -145,15 +148,15 @@ impl LocalReplicas {
             .table_mut()
             .extract_if(.., |key, _| !named.contains(key))
             .collect();
-        for (_, copy) in gone {
-            copy.drive(Driver::close);
+        for (_, replica) in gone {
+            replica.drive(Driver::close);
         }
     }
 
-    fn add(&self, copy: Arc<LocalReplica>) {
-        self.table_mut().insert(copy.key, Arc::clone(&copy));
+    fn add(&self, replica: Arc<LocalReplica>) {
+        self.table_mut().insert(replica.key, Arc::clone(&replica));
         if self.is_stopping.load(SeqCst) {
-            copy.drive(Driver::retire);
+            replica.drive(Driver::retire);
         }
     }
 
@@ -170,9 +173,9 @@ impl Listener for LocalReplicas {
     fn receive(&self, from: u64, messages: &mut dyn Iterator<Item = Bytes>) -> anyhow::Result<()> {
         for mut bytes in messages {
             let message = Message::decode(&mut bytes)?;
-            // The sender's catalogue may be ahead or behind. It repeats what matters.
-            if let Some(copy) = self.get(message.group()) {
-                copy.drive(|driver| driver.receive(from, message));
+            // The sender's catalogue may be ahead or behind. Raft resends what matters.
+            if let Some(replica) = self.get(message.group()) {
+                replica.drive(|driver| driver.receive(from, message));
             }
         }
         Ok(())
@@ -192,9 +195,9 @@ impl Listener for LocalReplicas {
         } else {
             self.active()
         };
-        for copy in due {
-            let peer = |broker| self.context.peer_status(broker, copy.key);
-            copy.drive(|driver| driver.tick(&mut tick, peer));
+        for replica in due {
+            let peer = |broker| self.context.peer_status(broker, replica.key);
+            replica.drive(|driver| driver.tick(&mut tick, peer));
         }
         let held = self.budget.held_bytes();
         memory.change(self.counted.swap(held, Relaxed), held);

@@ -261,7 +261,7 @@ impl Locked<'_> {
         }
         if has_synced {
             // Publishers may wait for memory that the ring could not free until now.
-            slot.memory.expect_more();
+            slot.memory.mark_reclaimable();
             slot.memory.reclaim();
         }
     }

@@ -1,4 +1,4 @@
-//! The broker's volume of logs. Its folder, journal and threads are made with the first durable stream.
+//! The broker's volume of logs. Its folder, journal and threads are created with the first durable stream.
 
 mod arrival;
 mod restore;
@@ -61,7 +61,7 @@ impl Storage {
         self.volume.get().map(|(volume, _)| volume)
     }
 
-    /// The space of the file system, or zeros if it does not say.
+    /// The size and free space of the file system, or zeros if they are unknown.
     pub(crate) fn space(&self) -> Space {
         RealMachine.space(&self.data_dir).unwrap_or_default()
     }
@@ -115,7 +115,7 @@ impl Storage {
     ) -> io::Result<()> {
         let (this, incarnation) = (Arc::clone(self), parse(&entry.incarnation)?);
         let own = (0..).zip(&entry.shards).filter(|(_, shard)| is_new(shard));
-        // The copies of a quorum shard skip offsets together, with a batch.
+        // The replicas of a quorum shard skip offsets together, with loss batches.
         let losses = |shard: &ShardEntry| if shard.replicas.is_none() { shard.losses } else { 0 };
         let shards: Vec<(u32, u32)> = own.map(|(number, shard)| (number, losses(shard))).collect();
         spawn_blocking(move || {
@@ -142,8 +142,8 @@ impl Storage {
         let Some(volume) = self.volume() else {
             return Ok(());
         };
-        let (tell, removed) = oneshot::channel();
-        volume.remove(parse(incarnation)?, |result| drop(tell.send(result)));
+        let (sender, removed) = oneshot::channel();
+        volume.remove(parse(incarnation)?, |result| drop(sender.send(result)));
         removed.await.map_err(io::Error::other)?
     }
 
@@ -157,12 +157,12 @@ impl Storage {
         let Some(volume) = self.volume() else {
             return Ok(());
         };
-        let (tell, removed) = oneshot::channel();
-        volume.remove_shard(key, |result| drop(tell.send(result)));
+        let (sender, removed) = oneshot::channel();
+        volume.remove_shard(key, |result| drop(sender.send(result)));
         removed.await.map_err(io::Error::other)?
     }
 
-    /// Blocks.
+    /// Opens the volume, unless it is open. Blocks.
     fn open(&self) -> io::Result<&Volume> {
         let _alone = self.opening.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(volume) = self.volume() {
@@ -182,7 +182,7 @@ impl Storage {
     }
 }
 
-/// The incarnation that the catalogue names.
+/// Parses an incarnation from the catalogue.
 pub(crate) fn parse(incarnation: &str) -> io::Result<Incarnation> {
     incarnation
         .parse()

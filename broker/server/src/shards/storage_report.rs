@@ -9,7 +9,7 @@ use crate::shards::streams::{LiveStreams, MAX_SERIES, OTHERS};
 #[derive(Debug, Default)]
 pub(crate) struct StorageReport {
     pub(crate) space: Space,
-    /// Whether some shard refuses records for want of space, or would do so.
+    /// Whether some shard refuses records for lack of space, or would do so.
     pub(crate) is_full: bool,
     pub(crate) damaged_shards: u64,
     /// The bytes of the largest streams, and of all others together.

@@ -1,4 +1,4 @@
-//! The live streams: what the catalogue names, with their shards, ready to publish to and to subscribe to.
+//! The live streams: those that the catalogue names, with the shards that this broker serves.
 
 mod stream;
 
@@ -21,7 +21,7 @@ use crate::{
 use stream::Logs;
 pub(crate) use stream::{Place, Stream};
 
-/// Series of their own that streams have in the metrics; further ones are counted together as [`OTHERS`].
+/// Maximum number of streams with their own series in a metric. Further ones are counted together as [`OTHERS`].
 pub(crate) const MAX_SERIES: usize = 1000;
 /// No stream can have this name.
 pub(crate) const OTHERS: &str = "_others";
@@ -30,10 +30,10 @@ pub(crate) const OTHERS: &str = "_others";
 pub(crate) struct LiveStreams {
     broker: u64,
     live: RwLock<HashMap<StreamName, Arc<Stream>>>,
-    /// What former lives dropped.
+    /// The records that deleted streams had dropped.
     former: Mutex<DropSeries>,
     storage: Arc<Storage>,
-    copies: Option<Arc<LocalReplicas>>,
+    replicas: Option<Arc<LocalReplicas>>,
     memory: MemoryAccount,
 }
 
@@ -42,35 +42,35 @@ impl LiveStreams {
         Self {
             broker,
             storage,
-            copies: None,
+            replicas: None,
             live: RwLock::default(),
             former: Mutex::default(),
             memory,
         }
     }
 
-    /// A broker with peers also has copies of quorum shards.
-    pub(crate) fn with_replicas(self, copies: Option<Arc<LocalReplicas>>) -> Self {
-        Self { copies, ..self }
+    /// A broker with peers also has replicas of quorum shards.
+    pub(crate) fn with_replicas(self, replicas: Option<Arc<LocalReplicas>>) -> Self {
+        Self { replicas, ..self }
     }
 
     /// `None` for a broker without peers.
     pub(crate) fn replicas(&self) -> Option<&LocalReplicas> {
-        self.copies.as_deref()
+        self.replicas.as_deref()
     }
 
-    /// What the chosen copies on this broker say about themselves.
+    /// The statuses of the replicas on this broker that `choose` selects.
     pub(crate) fn replica_statuses(
         &self,
         choose: fn(&LocalReplicas) -> Vec<Arc<LocalReplica>>,
     ) -> Vec<(ShardRef, ReplicaStatus)> {
-        let chosen = self.copies.iter().flat_map(|copies| choose(copies));
+        let chosen = self.replicas.iter().flat_map(|replicas| choose(replicas));
         chosen
-            .filter_map(|copy| Some((copy.name.clone(), copy.status()?)))
+            .filter_map(|replica| Some((replica.name.clone(), replica.status()?)))
             .collect()
     }
 
-    /// This broker's key in the catalogue.
+    /// This broker's node id in the catalogue.
     pub(crate) const fn broker(&self) -> u64 {
         self.broker
     }
@@ -79,7 +79,8 @@ impl LiveStreams {
         self.broker != 0
     }
 
-    /// Notes where the shards end, since other brokers may give them a new life from now on without this one knowing.
+    /// Records the tails of the shards when this broker loses touch with the catalogue. From now on, other brokers may give the shards
+    /// a new incarnation without this one knowing.
     pub(crate) fn record_isolation(&self) {
         for stream in self.live.read().unwrap_or_else(fatal::poisoned).values() {
             stream.record_isolation();
@@ -108,7 +109,7 @@ impl LiveStreams {
             .cloned()
     }
 
-    /// Makes the live streams those of the document: new ones begin, changed ones change, others end.
+    /// Makes the live streams match the catalogue: starts new ones, updates changed ones, and ends the others.
     #[cfg(test)]
     pub(crate) fn follow(&self, catalogue: &Catalogue) {
         self.follow_prepared(catalogue, u64::MAX);
@@ -128,7 +129,7 @@ impl LiveStreams {
             .collect();
         for name in ended {
             if let Some(stream) = live.remove(&name) {
-                self.bury(&stream);
+                self.end_stream(&stream);
             }
         }
         let mut abandoned = 0;
@@ -139,7 +140,7 @@ impl LiveStreams {
             };
             let stream = live
                 .entry(name)
-                .or_insert_with_key(|name| Arc::new(Stream::new(name, entry, self.copies.as_ref())));
+                .or_insert_with_key(|name| Arc::new(Stream::new(name, entry, self.replicas.as_ref())));
             let logs = |shard: &ShardEntry| match entry.spec.class {
                 _ if shard.broker != self.broker => None,
                 felix_catalogue::StreamClass::Quorum => None,
@@ -154,8 +155,8 @@ impl LiveStreams {
             abandoned += stream.follow(entry, logs, &self.memory);
         }
         drop(live);
-        if let Some((copies, volume)) = self.replicas().zip(self.storage.volume()) {
-            copies.follow(catalogue, prepared, volume, |key| self.storage.floor(key));
+        if let Some((replicas, volume)) = self.replicas().zip(self.storage.volume()) {
+            replicas.follow(catalogue, prepared, volume, |key| self.storage.floor(key));
         }
         abandoned
     }
@@ -167,7 +168,7 @@ impl LiveStreams {
         let mut present = Vec::new();
         for stream in live.values() {
             for (policy, records) in stream.dropped() {
-                // Its series is kept from now on.
+                // This reserves the stream's series.
                 former.add(stream.name(), policy, 0);
                 present.push((stream.name(), policy, records));
             }
@@ -187,7 +188,7 @@ impl LiveStreams {
             .collect()
     }
 
-    /// Bytes held beside the rings, but for writes.
+    /// Bytes held beside the rings, without those of waiting writes.
     pub(crate) fn bytes_beside_rings(&self) -> u64 {
         let live = self.live.read().unwrap_or_else(fatal::poisoned);
         live.values()
@@ -197,7 +198,7 @@ impl LiveStreams {
             .sum()
     }
 
-    fn bury(&self, stream: &Stream) {
+    fn end_stream(&self, stream: &Stream) {
         stream.end();
         let mut former = self.former.lock().unwrap_or_else(fatal::poisoned);
         for (policy, records) in stream.dropped() {
@@ -206,16 +207,16 @@ impl LiveStreams {
     }
 }
 
-/// Records dropped by stream and policy. Who has a series keeps it, and who found no place for one never gets it, so no
-/// counter goes back while the process lives.
+/// Records dropped by stream and policy. A stream keeps its series, and one that found none free never gets one, so no counter goes
+/// back while the process lives.
 #[derive(Clone, Debug, Default)]
 struct DropSeries(BTreeMap<(String, SlowSubscriberPolicy), u64>);
 
 impl DropSeries {
     fn add(&mut self, stream: &StreamName, policy: SlowSubscriberPolicy, records: u64) {
         let own = (stream.as_str().to_owned(), policy);
-        let has_place = self.0.len() < MAX_SERIES || self.0.contains_key(&own);
-        let series = if has_place {
+        let has_series = self.0.len() < MAX_SERIES || self.0.contains_key(&own);
+        let series = if has_series {
             own
         } else {
             (OTHERS.to_owned(), policy)

@@ -1,4 +1,4 @@
-//! What writes hold that QUIC has no room for.
+//! Counts the memory of writes to subscribers that wait because QUIC cannot take them yet.
 
 use std::{
     collections::{HashMap, hash_map::Entry},
@@ -13,7 +13,8 @@ use super::{Holder, MemoryAccount};
 /// Batches of a shard, each by its end and its length in bytes.
 pub(crate) type Batches = Vec<(Offset, u64)>;
 
-/// Batches that writes hold: the length of each and how many hold it, by its shard's address and its end.
+/// The batches that writes hold, by the address of their shard's slot and their end: the length of each, and the number of writes that
+/// hold it.
 pub(super) type Written = HashMap<(usize, Offset), (u64, usize)>;
 
 /// What one write holds, counted until this is dropped.
@@ -21,7 +22,7 @@ pub(super) type Written = HashMap<(usize, Offset), (u64, usize)>;
 pub(crate) struct HeldByWrite<'a> {
     account: &'a MemoryAccount,
     own: u64,
-    /// The shard keeps its address meanwhile.
+    /// The reference keeps the address of the slot from being reused.
     shared: Option<(&'a dyn Holder, Batches)>,
 }
 
@@ -36,7 +37,7 @@ impl MemoryAccount {
         }
     }
 
-    /// Bytes that writes hold which wait.
+    /// Bytes that waiting writes hold.
     pub(crate) fn held_by_writes(&self) -> u64 {
         self.0.in_writes.load(Relaxed)
     }
@@ -44,9 +45,9 @@ impl MemoryAccount {
     fn hold_more(&self, bytes: u64) {
         self.0.in_writes.fetch_add(bytes, Relaxed);
         let was = self.0.used.fetch_add(bytes, Relaxed);
-        // A write gives nothing up. Only where there was room until now have the shards not been asked.
+        // A write can free nothing. The shards have to be asked again only if the account was not full until now.
         if was <= self.0.budget && was + bytes > self.0.budget {
-            self.expect_more();
+            self.mark_reclaimable();
         }
     }
 
@@ -57,7 +58,7 @@ impl MemoryAccount {
 
 impl<'a> HeldByWrite<'a> {
     /// Counts batches of a shard too. One that several writes hold counts once. One that the ring has as well counts twice, but the
-    /// ring gives way first.
+    /// ring shrinks first.
     pub(crate) fn share(&mut self, shard: &'a dyn Holder, batches: Batches) {
         let mut more = 0;
         let mut written = self.account.written();

@@ -1,4 +1,4 @@
-//! The parts of the broker that all its copies use.
+//! The parts of the broker that all its replicas use.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::{
 };
 
 pub(crate) struct ReplicaContext {
-    /// This broker's key.
+    /// This broker's node id.
     pub(crate) broker: u64,
     pub(crate) replication: Arc<ReplicationTransport>,
     pub(crate) reads: Arc<CatchUpReads>,

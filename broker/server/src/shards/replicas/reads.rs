@@ -1,4 +1,4 @@
-//! Reads logs for followers that are behind, on threads that may wait for the disk.
+//! Runs the reads of logs for followers that are behind, on threads that may block.
 
 use std::sync::{Arc, Weak};
 
@@ -10,31 +10,31 @@ use crate::{
     shards::{memory_account::MemoryAccount, rate_limiter::RateLimiter, slot::ShardSlot},
 };
 
-/// So many reads of each kind run at the same time.
-const AT_ONCE: usize = 3;
+/// Maximum number of concurrent reads of each kind.
+const MAX_CONCURRENT: usize = 3;
 
-/// Subscriptions have permits of their own, so they cannot hold up replication.
+/// The permits for these reads. Subscriptions have their own, so they cannot delay replication.
 pub(crate) struct CatchUpReads {
     throttled: Semaphore,
-    /// For reads that a majority waits for, or that only make up for what is newly published.
-    prompt: Semaphore,
-    pace: Arc<RateLimiter>,
+    /// For reads that a majority waits for, or that only compensate for newly published batches.
+    unthrottled: Semaphore,
+    rate_limiter: Arc<RateLimiter>,
     memory: MemoryAccount,
     threads: Handle,
 }
 
 impl CatchUpReads {
-    pub(crate) fn new(threads: Handle, pace: Arc<RateLimiter>, memory: MemoryAccount) -> Arc<Self> {
+    pub(crate) fn new(threads: Handle, rate_limiter: Arc<RateLimiter>, memory: MemoryAccount) -> Arc<Self> {
         Arc::new(Self {
-            throttled: Semaphore::new(AT_ONCE),
-            prompt: Semaphore::new(AT_ONCE),
-            pace,
+            throttled: Semaphore::new(MAX_CONCURRENT),
+            unthrottled: Semaphore::new(MAX_CONCURRENT),
+            rate_limiter,
             memory,
             threads,
         })
     }
 
-    /// A copy asks for one read for each follower at a time, which bounds the tasks.
+    /// A replica asks for one read for each follower at a time, which bounds the tasks.
     pub(crate) fn start(self: &Arc<Self>, read: LogRead, slot: Weak<ShardSlot>) {
         self.threads.spawn(Arc::clone(self).run(read, slot));
     }
@@ -44,7 +44,7 @@ impl CatchUpReads {
         let permits = if is_throttled {
             &self.throttled
         } else {
-            &self.prompt
+            &self.unthrottled
         };
         let _permit = permits.acquire().await.ok()?;
         let finished = spawn_blocking(|| essential_blocking("catch-up", || read.run()))
@@ -52,7 +52,7 @@ impl CatchUpReads {
             .ok()?;
         if is_throttled {
             let _counted = self.memory.hold(finished.bytes());
-            self.pace.take(finished.bytes()).await;
+            self.rate_limiter.take(finished.bytes()).await;
         }
         slot.upgrade()?
             .with_replica(|quorum| quorum.driver.finish_read(finished))

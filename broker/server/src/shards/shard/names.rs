@@ -1,4 +1,4 @@
-//! The names of one shard: their changes go through its log, and whoever asked for one waits until it is safe.
+//! The named subscriptions of one shard. Each change is a control batch in the shard's log, and its caller waits until that is synced.
 
 use felix_core::{Claim, NAMED_SUBSCRIPTION_BYTES, NameRefusal, NamedSubscriptions, Shard};
 use felix_log::{ReserveError, ShardState};
@@ -6,7 +6,7 @@ use felix_wire::{ErrorCode, Generation, IncomingBatch, Nanos, Offset, Subscripti
 
 use super::{Ended, ShardHandle};
 
-/// Why something was not done under a name.
+/// Why a request about a named subscription has failed.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub(crate) enum NamesError {
     #[error(transparent)]
@@ -54,7 +54,7 @@ impl From<Ended> for NamesError {
 type Prepared = Result<Option<IncomingBatch>, NamesError>;
 
 impl ShardHandle {
-    /// Looks at the names, and at the offset below which the log is safe.
+    /// Reads the named subscriptions and the shard's tail. Once the term is over, there are none and the tail is 0.
     pub(crate) fn with_names<T>(&self, look: impl FnOnce(&NamedSubscriptions, Offset) -> T) -> T {
         match self.lock() {
             Ok(locked) => look(locked.core().names(), locked.core().tail()),
@@ -62,7 +62,7 @@ impl ShardHandle {
         }
     }
 
-    /// The claim on a name, if `generation` holds it.
+    /// The claim on a named subscription, if `generation` holds it.
     pub(crate) fn held_by(
         &self,
         name: &SubscriptionName,
@@ -71,7 +71,7 @@ impl ShardHandle {
         Ok(self.lock()?.core().names().held_by(name, generation)?)
     }
 
-    /// Waits until `generation` no longer holds a name, and says why.
+    /// Waits until `generation` no longer holds a named subscription, and returns why.
     pub(crate) async fn name_lost(&self, name: &SubscriptionName, generation: Generation) -> NamesError {
         loop {
             let changed = self.slot.signals.claims.notified();
@@ -82,7 +82,8 @@ impl ShardHandle {
         }
     }
 
-    /// Gives a name to the claim that shard 0 has `granted`, or in shard 0 to a new one. A new name stands at `start`.
+    /// Gives a named subscription to the claim that shard 0 has `granted`, or in shard 0 to a new claim. If the subscription is new,
+    /// its committed offset is `start`.
     pub(crate) async fn claim_name(
         &self,
         name: &SubscriptionName,
@@ -93,7 +94,12 @@ impl ShardHandle {
         let mut taken = granted;
         let prepare = |core: &Shard| {
             let names = core.names();
-            if names.claim(name).is_none() && !self.slot.memory.has_room_for_names(NAMED_SUBSCRIPTION_BYTES) {
+            if names.claim(name).is_none()
+                && !self
+                    .slot
+                    .memory
+                    .fits_named_subscriptions(NAMED_SUBSCRIPTION_BYTES)
+            {
                 return Err(NamesError::NoMemory);
             }
             if let Some(claim) = granted {
@@ -107,7 +113,7 @@ impl ShardHandle {
         Ok(taken.ok_or(NameRefusal::Unknown)?)
     }
 
-    /// Deletes the name that the generation `created` has made, if the shard still has it.
+    /// Deletes the named subscription that the generation `created` has made, if the shard still has it.
     pub(crate) async fn delete_name(
         &self,
         name: &SubscriptionName,
@@ -135,12 +141,12 @@ impl ShardHandle {
         })
     }
 
-    /// Gives the log the positions that it needs. Returns false if it has to make room first.
+    /// Appends the committed offsets that are due. Returns false if the log has to reserve space first.
     pub(crate) fn try_write_positions(&self, now: Nanos) -> Result<bool, NamesError> {
         self.try_append(|core| Ok(core.due_control_batch(now)), now)
     }
 
-    /// Gives the log the positions that it needs, as soon as it has room.
+    /// Appends the committed offsets that are due, as soon as the log has space.
     pub(crate) async fn write_positions(&self, now: Nanos) -> Result<(), NamesError> {
         self.until(|| self.try_write_positions(now)).await
     }
@@ -152,13 +158,13 @@ impl ShardHandle {
         match log.state() {
             ShardState::Opening => Err(NamesError::Opening),
             ShardState::Open | ShardState::Full => Ok(()),
-            // Its copy is about to hand over.
+            // Its replica is about to transfer the leadership.
             ShardState::Failed if log.is_replicated() => Err(NamesError::NotLeader),
             ShardState::Failed | ShardState::Unreadable => Err(NamesError::Failed),
         }
     }
 
-    /// Makes a change and waits until it is safe, also where an earlier request has made it.
+    /// Makes a change and waits until it is synced, even if an earlier request has appended it.
     async fn change_holder(
         &self,
         mut prepare: impl FnMut(&Shard) -> Prepared,
@@ -167,11 +173,11 @@ impl ShardHandle {
         self.until(|| self.try_append(&mut prepare, now)).await?;
         self.slot.signals.claims.notify_waiters();
         let end = self.lock()?.core().control_written_to();
-        // A failed log is cut at its tail, which would look as if the change were safe.
+        // A failed log is truncated at its tail, which would look as if the change were synced.
         self.until(|| self.check_log().map(|()| self.tail() >= end)).await
     }
 
-    /// Prepares and appends a control batch under one lock. Returns false if there is no room yet.
+    /// Prepares and appends a control batch under one lock. Returns false if there is no space yet.
     fn try_append(&self, prepare: impl FnOnce(&Shard) -> Prepared, now: Nanos) -> Result<bool, NamesError> {
         self.check_log()?;
         let locked = self.lock()?;
@@ -189,7 +195,7 @@ impl ShardHandle {
         }
     }
 
-    /// Repeats an attempt whenever the log has news, until it succeeds.
+    /// Repeats an attempt after each sync or change of the log's capacity, until it succeeds.
     async fn until(&self, mut attempt: impl FnMut() -> Result<bool, NamesError>) -> Result<(), NamesError> {
         loop {
             let (synced, room_or_failure) = (self.readers().notified(), self.publishers().notified());

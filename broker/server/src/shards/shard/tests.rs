@@ -1,4 +1,4 @@
-//! Tests of a shard behind its lock, and the shards that other tests use.
+//! Tests of a shard's handle and slot, and the shards that other tests use.
 
 use std::{
     pin::pin,
@@ -48,7 +48,7 @@ pub(crate) fn of(producer: u128) -> OpenPublish {
     }
 }
 
-/// Offers the first record of a producer, and gives the answers that come at once.
+/// Offers the first record of a producer, and returns the acks that come at once.
 fn offer(shard: &Arc<ShardHandle>) -> (Publish, Vec<AckEntry>) {
     let mut builder = BatchBuilder::new(BytesMut::new(), 1 << 10);
     builder.push(Nanos(1), None, [].into_iter(), b"value").unwrap();
@@ -59,16 +59,16 @@ fn offer(shard: &Arc<ShardHandle>) -> (Publish, Vec<AckEntry>) {
     };
     let sealed = builder.seal(origin).unwrap();
     let batch = IncomingBatch::check(BytesMut::from(&sealed.batch()[..]), 1 << 10).unwrap();
-    let mut answers = Vec::new();
-    let published = shard.publish(&Mailbox::new(PublisherId(1)), batch, Nanos(1), &mut answers);
-    (published, answers)
+    let mut acks = Vec::new();
+    let published = shard.publish(&Mailbox::new(PublisherId(1)), batch, Nanos(1), &mut acks);
+    (published, acks)
 }
 
 /// Stores the first record of a producer.
 pub(crate) fn publish(shard: &Arc<ShardHandle>) {
-    let (published, answers) = offer(shard);
+    let (published, acks) = offer(shard);
     assert!(matches!(published, Publish::Taken));
-    assert!(matches!(answers[..], [Ok(_)]));
+    assert!(matches!(acks[..], [Ok(_)]));
 }
 
 /// A shard with a batch that a subscription has not read.
@@ -92,7 +92,7 @@ fn nobody_waits_for_a_stream_that_has_ended() {
     assert!(!shard.has_ended());
     shard.end();
     assert_eq!(shard.ask_for_room(), Admission::Open);
-    // A subscription without credit looks at this alone.
+    // A subscription without credit checks only this.
     assert!(shard.has_ended());
     assert!(attached.poll(1, &mut Vec::new()).is_err());
 }
@@ -106,13 +106,13 @@ fn a_publisher_is_told_that_its_stream_has_ended() {
     assert!(told.as_mut().poll(&mut context).is_pending());
     shard.end();
     assert!(told.poll(&mut context).is_ready());
-    // It found the stream while that was there.
+    // This publisher found the stream before it ended.
     let after = shard.enter_publisher(PublisherId(2), &of(2));
     assert!(pin!(after.woken.notified()).poll(&mut context).is_ready());
 }
 
 #[test]
-fn a_subscription_is_looked_at_only_once_publishers_wait() {
+fn a_subscription_is_checked_only_once_publishers_wait() {
     let mut context = Context::from_waker(Waker::noop());
     let memory = MemoryAccount::new(1 << 20);
     let (shard, attached) = unread(&memory, SlowPolicy::Block);
@@ -135,7 +135,7 @@ fn a_subscription_is_looked_at_only_once_publishers_wait() {
 }
 
 #[test]
-fn what_is_remembered_of_who_left_is_counted() {
+fn the_state_of_a_producer_that_has_left_is_counted() {
     let memory = MemoryAccount::new(1 << 20);
     let shard = shard(&memory);
     publish(&shard);
@@ -157,10 +157,10 @@ fn a_publisher_that_has_left_waits_for_nobody() {
 }
 
 #[test]
-fn memory_that_no_publisher_wants_is_in_nobodys_way() {
+fn a_full_account_blocks_nobody_while_no_publisher_waits() {
     let memory = MemoryAccount::new(1 << 20);
     let (shard, attached) = unread(&memory, SlowPolicy::Block);
-    // Now it is held for the subscription alone.
+    // Now the batch is held only for the subscription.
     shard.holder().shrink_ring(1 << 20);
     let _write = memory.hold(1 << 20);
     let mut seen = 0;
@@ -174,7 +174,7 @@ fn memory_that_no_publisher_wants_is_in_nobodys_way() {
     assert!(!attached.blocks_publishers(&mut seen), "the only one has left");
     assert!(
         other_waits.as_mut().enable(),
-        "who still waits is to say so again"
+        "publishers that still wait have to ask again"
     );
 }
 
@@ -195,11 +195,11 @@ fn a_panic_under_the_lock_aborts_before_the_shard_answers_again() {
 #[test]
 fn no_reader_of_the_log_gets_ahead_of_its_shard() {
     let memory = MemoryAccount::new(1 << 20);
-    let (has_heard, has_not) = (shard(&memory), shard(&memory));
-    publish(&has_heard);
-    let read = vec![has_heard.lock().unwrap().core().oldest_in_ring().unwrap().clone()];
-    assert_eq!(has_not.deliveries_of(Offset::ZERO, read.clone()).count(), 0);
-    assert_eq!(has_heard.deliveries_of(Offset::ZERO, read).count(), 1);
+    let (is_synced, is_behind) = (shard(&memory), shard(&memory));
+    publish(&is_synced);
+    let read = vec![is_synced.lock().unwrap().core().oldest_in_ring().unwrap().clone()];
+    assert_eq!(is_behind.deliveries_of(Offset::ZERO, read.clone()).count(), 0);
+    assert_eq!(is_synced.deliveries_of(Offset::ZERO, read).count(), 1);
 }
 
 /// A volume without threads, whose work a test does with [`work`].

@@ -30,7 +30,7 @@ impl Holder for ShardSlot {
         self.free(|state| state.backend.forget_producers(gone_before, bytes));
     }
 
-    fn give_way(&self, bytes: u64) {
+    fn release_memory(&self, bytes: u64) {
         let has_new_gap = self.free(|State { backend, .. }| {
             let before = backend.core().dropped();
             backend.client_access().release_memory(bytes);
@@ -50,7 +50,7 @@ impl Holder for ShardSlot {
         locked.backend().held_bytes() - locked.core().ring_bytes()
     }
 
-    fn hear_that_publishers_wait(&self) {
+    fn notify_backpressure(&self) {
         self.signals.backpressure.notify_waiters();
     }
 }

@@ -20,7 +20,7 @@ impl LogListener for ShardSlot {
     fn opened(&self, end: End) {
         self.on_log_event(LogEvent::Opened(end));
         // The producers that recovery has found may exceed the memory budget.
-        self.memory.expect_more();
+        self.memory.mark_reclaimable();
         self.memory.reclaim();
     }
 

@@ -128,7 +128,7 @@ impl State {
             memory.change(before.total, now.total);
         }
         if before.control != now.control {
-            memory.change_names(before.control, now.control);
+            memory.change_named_subscriptions(before.control, now.control);
         }
         if before.unsynced != now.unsynced {
             memory.change_unsynced(before.unsynced, now.unsynced);

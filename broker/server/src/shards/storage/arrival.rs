@@ -1,4 +1,4 @@
-//! The logs that arrive from other brokers. The volume does not know them yet, so their folders are guarded here.
+//! The logs that arrive from other brokers during a move. The volume does not know them yet, so their folders are guarded here.
 
 use std::{io, sync::Arc};
 

@@ -1,7 +1,8 @@
-//! Makes the offsets of a restored volume leap, so that none of those that were given out after the backup is used again.
+//! Makes the offsets of a restored volume jump, so that none of those that were assigned after the backup is used again.
 //!
-//! A start calls [`Storage::begin_restore`], [`Storage::count_restore`] and [`Storage::finish_restore`], and only then opens logs. After a
-//! crash in between they are repeated with the same result. A longer leap could meet that of a later restore of the same backup.
+//! A start calls [`Storage::begin_restore`], [`Storage::count_restore`] and [`Storage::finish_restore`], and only then opens logs.
+//! After a crash in between they are repeated with the same result. A longer jump could meet that of a later restore of the same
+//! backup.
 
 use std::{collections::BTreeMap, io, sync::Arc};
 
@@ -15,7 +16,7 @@ use super::{Storage, parse};
 use crate::base::data_dir::restores::Restores;
 
 impl Storage {
-    /// Stores the losses that the shards have in the backup, if a leap is pending and that is not done yet.
+    /// Stores how many losses each shard has in the backup, if an offset jump is pending and that is not done yet.
     pub(crate) async fn begin_restore(self: &Arc<Self>, catalogue: Arc<Catalogue>) -> io::Result<()> {
         let (this, mut restores) = (Arc::clone(self), Restores::clone(&self.restores.load()));
         if restores.pending() == 0 || !restores.losses.is_empty() {
@@ -48,7 +49,8 @@ impl Storage {
         Offset(floor.unwrap_or(0))
     }
 
-    /// Stores the leaps of a broker's shards, if any are pending. Shards placed after the version `prepared` have no folders yet.
+    /// Stores the offset jumps of a broker's shards, if any are pending. Shards placed after the version `prepared` have no folders
+    /// yet.
     pub(crate) async fn finish_restore(
         self: &Arc<Self>,
         catalogue: &Arc<Catalogue>,
@@ -59,10 +61,10 @@ impl Storage {
             return Ok(());
         }
         let (this, catalogue) = (Arc::clone(self), Arc::clone(catalogue));
-        spawn_blocking(move || this.leap(&catalogue, broker, prepared)).await?
+        spawn_blocking(move || this.jump_offsets(&catalogue, broker, prepared)).await?
     }
 
-    fn leap(&self, catalogue: &Catalogue, broker: u64, prepared: u64) -> io::Result<()> {
+    fn jump_offsets(&self, catalogue: &Catalogue, broker: u64, prepared: u64) -> io::Result<()> {
         let (before, mut floors, mut shards) = (self.restores.load_full(), BTreeMap::new(), 0);
         for (at, shard) in catalogue.stored_shards() {
             if shard.placed_on(broker).is_none_or(|placed| placed > prepared) {
@@ -90,7 +92,7 @@ impl Storage {
             tracing::warn!(
                 shards,
                 restore = before.asked,
-                "the volume was restored from a backup; offsets leap, and subscribers get a gap"
+                "the volume was restored from a backup; offsets jump, and subscribers get a gap"
             );
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! One live stream: its settings, where its shards are, and those that this broker serves.
+//! One live stream: its spec, the locations of its shards, and handles for those that this broker serves.
 
 use std::sync::{Arc, Mutex, RwLock};
 
@@ -19,34 +19,34 @@ use crate::{
     },
 };
 
-/// One life of a stream.
+/// One incarnation of a stream.
 pub(crate) struct Stream {
     name: StreamName,
     incarnation: Incarnation,
     spec: ArcSwap<StreamSpec>,
-    places: RwLock<Vec<Place>>,
-    /// For a quorum stream. They know its leaders, which the catalogue does not.
-    copies: Option<Arc<LocalReplicas>>,
-    /// What former lives of its shards have dropped here.
+    locations: RwLock<Vec<Place>>,
+    /// `Some` for a quorum stream. The replicas know its leaders, which the catalogue does not.
+    replicas: Option<Arc<LocalReplicas>>,
+    /// The records that former incarnations of its shards have dropped here.
     formerly_dropped: Mutex<Dropped>,
     /// Which policies a subscription has had, in the order of [`SlowSubscriberPolicy::ALL`].
     policies_seen: Mutex<[bool; 3]>,
 }
 
-/// Where a shard is, and in which life.
+/// Where a shard is, and in which incarnation.
 #[derive(Clone, Default)]
 pub(crate) struct Place {
-    /// The key of its owner; 0 for a quorum shard without a leader.
+    /// The node id of its leader; 0 for a quorum shard without one.
     pub(crate) broker: u64,
-    /// See [`ShardEntry::life`].
+    /// See [`ShardEntry::incarnation_version`].
     pub(crate) life: u64,
     /// `None` unless this broker serves it.
     pub(crate) shard: Option<Arc<ShardHandle>>,
-    /// Where it ended when this broker last lost touch with the catalogue.
-    tail_when_cut_off: u64,
+    /// The shard's tail when this broker last lost touch with the catalogue.
+    tail_when_isolated: u64,
 }
 
-/// Where the shards of a stream get their logs.
+/// Where a shard that is not replicated stores its records.
 #[derive(Clone, Copy)]
 pub(super) enum Logs<'a> {
     InMemory,
@@ -75,7 +75,7 @@ impl Logs<'_> {
 }
 
 impl Stream {
-    pub(super) fn new(name: &StreamName, entry: &StreamEntry, copies: Option<&Arc<LocalReplicas>>) -> Self {
+    pub(super) fn new(name: &StreamName, entry: &StreamEntry, replicas: Option<&Arc<LocalReplicas>>) -> Self {
         // The catalogue was checked when it was written; a damaged id only has to differ from every other.
         let incarnation = entry
             .incarnation
@@ -85,8 +85,8 @@ impl Stream {
             name: name.clone(),
             incarnation,
             spec: ArcSwap::from_pointee(entry.spec.clone()),
-            places: RwLock::new(vec![Place::default(); entry.shards.len()]),
-            copies: copies
+            locations: RwLock::new(vec![Place::default(); entry.shards.len()]),
+            replicas: replicas
                 .filter(|_| entry.spec.class == felix_catalogue::StreamClass::Quorum)
                 .cloned(),
             formerly_dropped: Mutex::default(),
@@ -114,7 +114,7 @@ impl Stream {
         self.spec.load_full()
     }
 
-    /// Whether batches are refused rather than paced when memory is used up.
+    /// Whether batches are refused, rather than delayed, when memory is used up.
     pub(crate) fn sheds(&self) -> bool {
         self.spec.load().overload == OverloadPolicy::Shed
     }
@@ -125,14 +125,14 @@ impl Stream {
 
     /// The shards that this broker serves, with their numbers.
     pub(crate) fn shards(&self) -> Vec<(usize, Arc<ShardHandle>)> {
-        if self.copies.is_some() {
+        if self.replicas.is_some() {
             return self
                 .replicas()
-                .filter_map(|copy| Some((copy.key.shard.0 as usize, copy.served()?)))
+                .filter_map(|replica| Some((replica.key.shard.0 as usize, replica.served()?)))
                 .collect();
         }
-        let places = self.places.read().unwrap_or_else(fatal::poisoned);
-        places
+        let locations = self.locations.read().unwrap_or_else(fatal::poisoned);
+        locations
             .iter()
             .enumerate()
             .filter_map(|(number, place)| Some((number, place.shard.clone()?)))
@@ -142,9 +142,9 @@ impl Stream {
     /// The state of each shard that this broker stores, as a leader or as a follower. Closed logs are left out, or every stop would look
     /// like a failed disk.
     pub(crate) fn stored(&self) -> Vec<(usize, Status)> {
-        let mut stored: Vec<_> = if self.copies.is_some() {
+        let mut stored: Vec<_> = if self.replicas.is_some() {
             self.replicas()
-                .map(|copy| (copy.key.shard.0 as usize, copy.log.status()))
+                .map(|replica| (replica.key.shard.0 as usize, replica.log.status()))
                 .collect()
         } else {
             self.shards()
@@ -157,29 +157,31 @@ impl Stream {
     }
 
     fn replicas(&self) -> impl Iterator<Item = Arc<LocalReplica>> {
-        self.copies.iter().flat_map(|copies| copies.of(self.incarnation))
+        self.replicas
+            .iter()
+            .flat_map(|replicas| replicas.of(self.incarnation))
     }
 
     pub(crate) fn place(&self, shard: ShardId) -> Option<Place> {
-        if let Some(copies) = &self.copies {
+        if let Some(replicas) = &self.replicas {
             let key = ShardKey {
                 incarnation: self.incarnation,
                 shard,
             };
             return (shard.0 < self.shard_count()).then(|| Place {
-                broker: copies.leader(key).unwrap_or(0),
-                shard: copies.get(key).and_then(|copy| copy.served()),
+                broker: replicas.leader(key).unwrap_or(0),
+                shard: replicas.get(key).and_then(|replica| replica.served()),
                 ..Place::default()
             });
         }
-        self.places
+        self.locations
             .read()
             .unwrap_or_else(fatal::poisoned)
             .get(shard.0 as usize)
             .cloned()
     }
 
-    /// The brokers that own its shards, that of shard 0 first.
+    /// The brokers that lead its shards, that of shard 0 first.
     pub(crate) fn owners(&self) -> Vec<u64> {
         let mut owners = Vec::new();
         for place in (0..self.shard_count()).filter_map(|number| self.place(ShardId(number))) {
@@ -190,28 +192,28 @@ impl Stream {
         owners
     }
 
-    /// The incarnation of its shards in a life.
+    /// The incarnation of a shard with this [`ShardEntry::incarnation_version`].
     pub(crate) fn incarnation_of(&self, life: u64) -> Incarnation {
         Incarnation(self.incarnation.0 ^ u128::from(life))
     }
 
-    /// Ends the lives that are over and begins the shards for which there are `logs`. Returns how many records the ended lives took
-    /// while this broker was cut off.
+    /// Ends the shards that have moved or got a new incarnation, and opens those for which `logs` gives a place. Returns the number of
+    /// records that the ended incarnations took while this broker was cut off.
     pub(super) fn follow<'a>(
         &self,
         entry: &StreamEntry,
         logs: impl Fn(&ShardEntry) -> Option<Logs<'a>>,
         memory: &MemoryAccount,
     ) -> u64 {
-        let mut places = self.places.write().unwrap_or_else(fatal::poisoned);
+        let mut locations = self.locations.write().unwrap_or_else(fatal::poisoned);
         let mut abandoned = 0;
-        for ((number, wanted), place) in (0..).zip(&entry.shards).zip(places.iter_mut()) {
+        for ((number, wanted), place) in (0..).zip(&entry.shards).zip(locations.iter_mut()) {
             if (place.broker, place.life) != (wanted.broker, wanted.incarnation_version) {
                 if let Some(moved) = place.shard.as_ref().filter(|shard| shard.disk_log().is_some()) {
                     moved.step_down();
                 } else if let Some(shard) = &place.shard {
                     shard.end();
-                    abandoned += shard.tail().0.saturating_sub(place.tail_when_cut_off);
+                    abandoned += shard.tail().0.saturating_sub(place.tail_when_isolated);
                     add(
                         &mut self.formerly_dropped.lock().unwrap_or_else(fatal::poisoned),
                         shard,
@@ -239,12 +241,12 @@ impl Stream {
     }
 
     pub(super) fn record_isolation(&self) {
-        for place in self.places.write().unwrap_or_else(fatal::poisoned).iter_mut() {
-            place.tail_when_cut_off = place.shard.as_ref().map_or(0, |shard| shard.tail().0);
+        for place in self.locations.write().unwrap_or_else(fatal::poisoned).iter_mut() {
+            place.tail_when_isolated = place.shard.as_ref().map_or(0, |shard| shard.tail().0);
         }
     }
 
-    /// From now on the metrics show what this policy drops, be it nothing.
+    /// From now on the metrics show what this policy drops, even if that is 0.
     pub(crate) fn record_policy(&self, policy: SlowPolicy) {
         let index = match policy {
             SlowPolicy::DropNew => 0,
@@ -257,8 +259,8 @@ impl Stream {
     pub(super) fn change_spec(&self, spec: &StreamSpec) {
         if **self.spec.load() != *spec {
             self.spec.store(Arc::new(spec.clone()));
-            if self.copies.is_some() {
-                self.replicas().for_each(|copy| copy.change_spec(spec));
+            if self.replicas.is_some() {
+                self.replicas().for_each(|replica| replica.change_spec(spec));
             } else {
                 self.shards()
                     .iter()

@@ -1,4 +1,4 @@
-//! What is counted of streams and lives that have ended.
+//! Tests of what is counted for streams and incarnations that have ended.
 
 use felix_catalogue::{Contact, PutStream, StreamSpec};
 use felix_core::PublisherId;

@@ -73,7 +73,7 @@ impl Host for BrokerHost {
                     "the replica of a follower"
                 };
                 tracing::error!(
-                    shard = %self.name, folder = %self.key, copy = replica.0,
+                    shard = %self.name, folder = %self.key, replica = replica.0,
                     "{whose} has committed records that the leader lacks, and no longer counts; stop its broker, and move the shard's folder out of the data directory to keep them"
                 );
             }
