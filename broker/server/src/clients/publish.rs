@@ -161,7 +161,7 @@ impl Publisher {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         let id = PublisherId(NEXT_ID.fetch_add(1, Relaxed));
         // The stream's spec is read after this, so that the publisher is woken for every change that it has not seen.
-        let mailbox = shard.enter_publisher(id, open);
+        let mailbox = shard.open_publisher(id, open);
         if shard.disk_log().is_some() {
             connection.wake_group().add(&mailbox);
         }
@@ -250,7 +250,7 @@ impl Publisher {
     fn reason_to_reopen(&self) -> Option<RequestError> {
         // If the incarnation has ended while a batch is arriving, that batch gets the refusal itself.
         if let Err(ended) = self.shard.check_served()
-            && (ended == Ended::Lead || !self.begun.load(Relaxed))
+            && (ended == Ended::Term || !self.begun.load(Relaxed))
         {
             return Some(ended.into());
         }
@@ -329,7 +329,7 @@ impl Publisher {
 impl Drop for Publisher {
     fn drop(&mut self) {
         self.shard
-            .leave_publisher(self.id, self.producer, self.broker.clock.now());
+            .close_publisher(self.id, self.producer, self.broker.clock.now());
     }
 }
 

@@ -48,11 +48,15 @@ impl<'a> OpenRequest<'a> {
 
     /// Whether this broker's view of the stream explains the request. If not, the client may have seen a newer catalogue.
     fn is_explained_by(&self, stream: &Stream, own_id: u64, may_forward: bool) -> bool {
-        let Some(place) = stream.place(self.shard) else {
+        let Some(location) = stream.location(self.shard) else {
             return false;
         };
-        if place.broker == own_id || stream.class() == StreamClass::Quorum {
-            is_known_incarnation(self.incarnation, stream.incarnation(), place.life)
+        if location.broker == own_id || stream.class() == StreamClass::Quorum {
+            is_known_incarnation(
+                self.incarnation,
+                stream.incarnation(),
+                location.incarnation_version,
+            )
         } else {
             // A request that was forwarded here comes from a broker that takes this one for the leader.
             may_forward

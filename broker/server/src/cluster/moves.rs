@@ -147,7 +147,7 @@ async fn send_log(
         .get(&id.at.stream)
         .filter(|stream| stream.incarnation().to_string() == id.at.incarnation);
     let shard = stream
-        .and_then(|stream| stream.place(ShardId(id.at.shard))?.shard)
+        .and_then(|stream| stream.location(ShardId(id.at.shard))?.shard)
         .context("the shard is not served")?;
     shard.recovered().await.map_err(anyhow::Error::msg)?;
     let log = shard.disk_log().context("the shard has no log")?;

@@ -10,7 +10,7 @@ use crate::{
     base::request_error::RequestError,
     cluster::Cluster,
     peers::leaders::Leader,
-    shards::{lookup::find_place, streams::Stream},
+    shards::{lookup::find_location, streams::Stream},
 };
 
 /// Timeout for a request that waits for an election. An error would make the client back off, or fail its first opening.
@@ -31,10 +31,10 @@ impl ShardLeader {
         shard: ShardId,
         deadline: time::Instant,
     ) -> Result<Self, RequestError> {
-        let place = find_place(stream, shard)?;
+        let location = find_location(stream, shard)?;
         let Some(cluster) = cluster.filter(|_| stream.class() == StreamClass::Quorum) else {
             return Ok(Self {
-                broker: place.broker,
+                broker: location.broker,
                 elected: None,
             });
         };

@@ -115,10 +115,10 @@ impl DiskReads {
         if !self.memory.is_full() {
             return;
         }
-        let request = self.memory.ask_for_room();
+        let request = self.memory.request_memory();
         loop {
             let freed = self.memory.freed();
-            if request.look() {
+            if request.poll() {
                 return;
             }
             freed.await;

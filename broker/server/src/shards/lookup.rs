@@ -8,14 +8,14 @@ use felix_wire::{ErrorCode, ShardId};
 use crate::{
     base::request_error::RequestError,
     shards::{
-        shard::{Ended, NamesError, ShardHandle},
-        streams::{Place, Stream},
+        shard::{Ended, NamedSubscriptionError, ShardHandle},
+        streams::{ShardLocation, Stream},
     },
 };
 
 /// Finds a shard that this broker serves.
 pub(crate) fn find_shard(stream: &Stream, shard: ShardId) -> Result<Arc<ShardHandle>, RequestError> {
-    find_place(stream, shard)?.shard.ok_or_else(|| {
+    find_location(stream, shard)?.shard.ok_or_else(|| {
         let message = format!(
             "shard {shard} of stream {} has moved, or its broker cannot create its log; try again",
             stream.name()
@@ -25,8 +25,8 @@ pub(crate) fn find_shard(stream: &Stream, shard: ShardId) -> Result<Arc<ShardHan
 }
 
 /// Finds where a shard is.
-pub(crate) fn find_place(stream: &Stream, shard: ShardId) -> Result<Place, RequestError> {
-    stream.place(shard).ok_or_else(|| {
+pub(crate) fn find_location(stream: &Stream, shard: ShardId) -> Result<ShardLocation, RequestError> {
+    stream.location(shard).ok_or_else(|| {
         let message = format!("stream {} has {} shards", stream.name(), stream.shard_count());
         RequestError::new(ErrorCode::UnknownShard, message)
     })
@@ -49,7 +49,7 @@ pub(crate) async fn confirmed<T>(
     ]
     .contains(&refused.refusal.code);
     if shard.has_stepped_down() || (may_know_more && Box::pin(shard.turns_out_replaced()).await) {
-        return Err(Ended::Lead.into());
+        return Err(Ended::Term.into());
     }
     Err(refused)
 }
@@ -66,11 +66,11 @@ impl From<AttachError> for RequestError {
 impl From<Ended> for RequestError {
     fn from(ended: Ended) -> Self {
         match ended {
-            Ended::Life => Self::new(
+            Ended::Incarnation => Self::new(
                 ErrorCode::StreamEnded,
                 "the stream was deleted, or the shard has a new incarnation",
             ),
-            Ended::Lead => Self::new(
+            Ended::Term => Self::new(
                 ErrorCode::NotLeader,
                 "the shard is getting another leader; open it again",
             ),
@@ -78,14 +78,14 @@ impl From<Ended> for RequestError {
     }
 }
 
-impl From<NamesError> for RequestError {
-    fn from(error: NamesError) -> Self {
+impl From<NamedSubscriptionError> for RequestError {
+    fn from(error: NamedSubscriptionError) -> Self {
         Self::new(error.code(), error.to_string())
     }
 }
 
 impl From<NameRefusal> for RequestError {
     fn from(refusal: NameRefusal) -> Self {
-        NamesError::from(refusal).into()
+        NamedSubscriptionError::from(refusal).into()
     }
 }

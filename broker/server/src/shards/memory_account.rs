@@ -188,8 +188,8 @@ impl MemoryAccount {
     }
 
     /// Starts the request of a publisher that needs memory to read a batch. It lasts until it is dropped.
-    pub(crate) const fn ask_for_room(&self) -> RoomRequest<'_> {
-        RoomRequest(Some(self))
+    pub(crate) const fn request_memory(&self) -> MemoryRequest<'_> {
+        MemoryRequest(Some(self))
     }
 
     fn reclaim_from(&self, holders: &mut Vec<Weak<dyn Holder>>) {
@@ -236,12 +236,12 @@ impl MemoryAccount {
 
 /// A publisher's request for memory. It may be the only one that waits, so its end clears [`MemoryAccount::keeps_publishers_out`].
 #[derive(Debug)]
-pub(crate) struct RoomRequest<'a>(Option<&'a MemoryAccount>);
+pub(crate) struct MemoryRequest<'a>(Option<&'a MemoryAccount>);
 
-impl RoomRequest<'_> {
+impl MemoryRequest<'_> {
     /// Reclaims memory if needed, and returns whether some is free. If not, subscriptions are woken to check whether they are the
     /// reason.
-    pub(crate) fn look(&self) -> bool {
+    pub(crate) fn poll(&self) -> bool {
         let Some(account) = self.0.filter(|account| account.is_full()) else {
             return true;
         };
@@ -272,7 +272,7 @@ impl RoomRequest<'_> {
     }
 }
 
-impl Drop for RoomRequest<'_> {
+impl Drop for MemoryRequest<'_> {
     fn drop(&mut self) {
         // Other waiting publishers ask again, and set the flag again.
         if let Some(account) = self.0
@@ -331,7 +331,7 @@ mod tests {
         assert!(!memory.is_full());
         assert_eq!(slow.dropped().drop_new, 0);
         memory.change(0, 2 * batch);
-        assert!(memory.ask_for_room().look());
+        assert!(memory.request_memory().poll());
         assert_eq!(slow.dropped().drop_new, 1, "now they are not");
     }
 
@@ -340,9 +340,9 @@ mod tests {
         let memory = MemoryAccount::new(100);
         let shard = shard(&memory);
         publish(&shard);
-        shard.leave_publisher(PublisherId(1), ProducerId(1), memory.0.clock.now());
+        shard.close_publisher(PublisherId(1), ProducerId(1), memory.0.clock.now());
         assert!(memory.used() > 100);
-        assert!(memory.ask_for_room().look());
+        assert!(memory.request_memory().poll());
     }
 
     #[test]
@@ -352,21 +352,21 @@ mod tests {
         let woken = pin!(idle.readers().notified());
         // Held for subscriptions that lose nothing.
         memory.change(0, 101);
-        assert!(!memory.ask_for_room().look());
+        assert!(!memory.request_memory().poll());
         assert!(!woken.enable(), "a subscription is woken for nothing");
         // Each reclaim removes the holders that are gone.
         let known = || memory.0.holders.lock().unwrap().len();
         drop(gone);
-        assert!(!memory.ask_for_room().look());
+        assert!(!memory.request_memory().poll());
         let _write = memory.hold(1);
-        assert!(!memory.ask_for_room().look());
+        assert!(!memory.request_memory().poll());
         assert_eq!(
             known(),
             2,
             "they are asked again although nothing was added that they can give"
         );
         memory.change(0, 1);
-        assert!(!memory.ask_for_room().look());
+        assert!(!memory.request_memory().poll());
         assert_eq!(known(), 1, "what was added is not asked for");
     }
 
@@ -379,7 +379,7 @@ mod tests {
         thread::scope(|scope| {
             let second = scope.spawn(|| {
                 begun.wait();
-                memory.ask_for_room().look()
+                memory.request_memory().poll()
             });
             begun.wait();
             // Time enough to return if it does not wait.

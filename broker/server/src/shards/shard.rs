@@ -2,7 +2,7 @@
 
 mod attached;
 mod log;
-mod names;
+mod named_subscriptions;
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub(crate) use crate::shards::{
     slot::Ended,
 };
 pub(crate) use attached::Attached;
-pub(crate) use names::NamesError;
+pub(crate) use named_subscriptions::NamedSubscriptionError;
 
 /// Within this number of ticks a leader that was replaced learns of it, or finds that it has no majority.
 const DEPOSED_WITHIN_TICKS: u32 = 18;
@@ -80,7 +80,7 @@ impl ShardHandle {
 
     /// Says whether a publisher may read its next batch. If not, it waits for [`Self::publishers`]. Once the shard has ended it may,
     /// and learns of the end when it publishes.
-    pub(crate) fn ask_for_room(&self) -> Admission {
+    pub(crate) fn admit(&self) -> Admission {
         let Some(locked) = self.lock().ok().filter(|_| !self.has_ended()) else {
             return Admission::Open;
         };
@@ -98,7 +98,7 @@ impl ShardHandle {
     }
 
     /// Registers a publisher, and gives it the mailbox for acks that come later.
-    pub(crate) fn enter_publisher(&self, publisher: PublisherId, open: &OpenPublish) -> Arc<Mailbox> {
+    pub(crate) fn open_publisher(&self, publisher: PublisherId, open: &OpenPublish) -> Arc<Mailbox> {
         let mailbox = Arc::new(Mailbox::new(publisher));
         if let Ok(mut locked) = self.lock() {
             locked.add_mailbox(Arc::clone(&mailbox));
@@ -115,7 +115,7 @@ impl ShardHandle {
     }
 
     /// Unregisters a publisher. Its remaining acks are dropped.
-    pub(crate) fn leave_publisher(&self, publisher: PublisherId, producer: ProducerId, now: Nanos) {
+    pub(crate) fn close_publisher(&self, publisher: PublisherId, producer: ProducerId, now: Nanos) {
         if let Ok(mut locked) = self.lock() {
             locked.remove_mailbox(publisher);
             locked.update(|backend| backend.client_access().close_publisher(producer, now));
@@ -182,7 +182,7 @@ impl ShardHandle {
     }
 
     pub(crate) fn has_stepped_down(&self) -> bool {
-        self.check_served() == Err(Ended::Lead)
+        self.check_served() == Err(Ended::Term)
     }
 
     /// Whether another broker leads the shard by now. A replica needs up to two seconds to be sure that none does.
@@ -239,9 +239,9 @@ fn refuse(locked: Result<Locked<'_>, Ended>, (own, out): Caller<'_>, refusal: Re
             backend.client_access().refuse(own.publisher, refusal);
         }),
         // An earlier try may have stored the batch, which only the next leader can tell.
-        Err(Ended::Lead) => {}
+        Err(Ended::Term) => {}
         // The stream is deleted and its replica closed, so no further ack will come.
-        Err(Ended::Life) => {
+        Err(Ended::Incarnation) => {
             own.empty_into(out);
             out.push(Err(refusal));
         }

@@ -32,9 +32,9 @@ use state::{State, WakeUps};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ended {
     /// The shard's incarnation is over: its stream was deleted, or its records were given up.
-    Life,
+    Incarnation,
     /// The term is over, and the shard goes on under the next leader.
-    Lead,
+    Term,
 }
 
 /// One term in which this broker serves the shard. The slot and the handles of that term share it.
@@ -129,7 +129,7 @@ impl ShardSlot {
         let locked = self.lock();
         match &locked.state.leadership {
             Some(present) if Arc::ptr_eq(present, leadership) => Ok(locked),
-            Some(_) | None => Err(leadership.ended().unwrap_or(Ended::Lead)),
+            Some(_) | None => Err(leadership.ended().unwrap_or(Ended::Term)),
         }
     }
 
@@ -232,7 +232,7 @@ impl Locked<'_> {
     /// still acknowledged.
     pub(super) fn end_incarnation(mut self) {
         let mut wake_ups = WakeUps::default();
-        self.state.end(Ended::Life, &mut wake_ups);
+        self.state.end(Ended::Incarnation, &mut wake_ups);
         self.state.backend.client_access().set_ring_bytes(0);
         self.unlock(None, wake_ups);
     }

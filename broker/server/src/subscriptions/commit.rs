@@ -6,7 +6,7 @@ use felix_wire::{Commit, Offset, ShardId};
 use crate::{
     base::request_error::RequestError,
     shards::{
-        lookup::{confirmed, find_place, find_shard},
+        lookup::{confirmed, find_location, find_shard},
         streams::Stream,
     },
     subscriptions::{context::SubscriptionContext, name_recovery::forgotten_below},
@@ -22,7 +22,7 @@ pub(crate) async fn check_holder(
     if stream.incarnation() != commit.incarnation {
         return Err(NameRefusal::Unknown.into());
     }
-    let Some(first) = find_place(stream, ShardId(0))?.shard else {
+    let Some(first) = find_location(stream, ShardId(0))?.shard else {
         return Ok(());
     };
     first.check_log()?;

@@ -9,7 +9,7 @@ use felix_log::{ShardState, start_of_offset_epoch};
 use felix_wire::{Nanos, SubscriptionName};
 
 use crate::shards::{
-    shard::NamesError,
+    shard::NamedSubscriptionError,
     streams::{LiveStreams, MAX_SERIES, OTHERS, Stream},
 };
 
@@ -20,7 +20,7 @@ const SPACE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) fn list(stream: &Stream) -> Vec<Subscription> {
     let mut reports = BTreeMap::new();
     for (shard, handle) in stream.shards() {
-        handle.with_names(|names, tail| {
+        handle.with_named_subscriptions(|names, tail| {
             for (name, position, lag) in names.list(tail) {
                 let report = reports.entry(name.clone()).or_insert_with(|| Subscription {
                     name: name.to_string(),
@@ -41,11 +41,11 @@ pub(crate) fn list(stream: &Stream) -> Vec<Subscription> {
 }
 
 /// Like [`list`], but fails while the list would be incomplete because a log is not open.
-pub(crate) fn list_when_open(stream: &Stream) -> Result<Vec<Subscription>, NamesError> {
+pub(crate) fn list_when_open(stream: &Stream) -> Result<Vec<Subscription>, NamedSubscriptionError> {
     for (_, shard) in stream.shards() {
         match shard.status().state {
-            ShardState::Opening => return Err(NamesError::Opening),
-            ShardState::Unreadable => return Err(NamesError::Failed),
+            ShardState::Opening => return Err(NamedSubscriptionError::Opening),
+            ShardState::Unreadable => return Err(NamedSubscriptionError::Failed),
             ShardState::Open | ShardState::Full | ShardState::Failed => {}
         }
     }
@@ -107,11 +107,11 @@ pub(crate) async fn delete(
     name: &SubscriptionName,
     mut up_to: u64,
     now: Nanos,
-) -> Result<(bool, u64), NamesError> {
+) -> Result<(bool, u64), NamedSubscriptionError> {
     let (mut known, given) = (Vec::new(), up_to);
     for (number, shard) in stream.shards() {
         shard.check_log()?;
-        let (claim, tail) = shard.with_names(|names, tail| (names.claim(name), tail));
+        let (claim, tail) = shard.with_named_subscriptions(|names, tail| (names.claim(name), tail));
         // The replica may have stepped down meanwhile.
         shard.check_log()?;
         if number == 0 {
@@ -124,14 +124,14 @@ pub(crate) async fn delete(
         );
     }
     for (shard, claim) in &known {
-        shard.delete_name(name, claim.created, now).await?;
+        shard.delete_subscription(name, claim.created, now).await?;
     }
     Ok((!known.is_empty(), up_to))
 }
 
 /// Appends to each log the committed offsets that are due, in at most one control batch. What a log does not accept stays due for
 /// the next call.
-pub(crate) async fn write_positions(streams: &LiveStreams, now: Nanos) {
+pub(crate) async fn write_committed_offsets(streams: &LiveStreams, now: Nanos) {
     let streams = streams.durable();
     let shards = streams
         .iter()
@@ -139,11 +139,11 @@ pub(crate) async fn write_positions(streams: &LiveStreams, now: Nanos) {
         .map(|(_, shard)| shard);
     // All logs are tried before any is waited for, so that they make space at the same time.
     let waiting: Vec<_> = shards
-        .filter(|shard| matches!(shard.try_write_positions(now), Ok(false)))
+        .filter(|shard| matches!(shard.try_write_committed_offsets(now), Ok(false)))
         .collect();
     let deadline = tokio::time::Instant::now() + SPACE_TIMEOUT;
     for shard in waiting {
-        tokio::time::timeout_at(deadline, shard.write_positions(now))
+        tokio::time::timeout_at(deadline, shard.write_committed_offsets(now))
             .await
             .ok();
     }

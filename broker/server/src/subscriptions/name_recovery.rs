@@ -14,7 +14,7 @@ use crate::{
     base::request_error::RequestError,
     peers::protocol::{REQUEST_TIMEOUT, Request},
     shards::{
-        shard::{NamesError, ShardHandle},
+        shard::{NamedSubscriptionError, ShardHandle},
         streams::Stream,
     },
     subscriptions::context::SubscriptionContext,
@@ -72,7 +72,7 @@ pub(super) fn forgotten_below(
 ) -> Offset {
     if matches!(
         shard.held_by(&commit.name, commit.generation),
-        Err(NamesError::Refused(NameRefusal::Unknown))
+        Err(NamedSubscriptionError::Refused(NameRefusal::Unknown))
     ) {
         lost_below(context, stream, (number, shard))
     } else {
@@ -93,7 +93,7 @@ pub(super) async fn restore(
     if generation.0 >= start.0 {
         return Ok(());
     }
-    let claim = match first.with_names(|names, _| names.claim(name)) {
+    let claim = match first.with_named_subscriptions(|names, _| names.claim(name)) {
         Some(held) if held.generation >= generation => None,
         // Only the last takeover was lost, or a superseded subscription has come back first.
         Some(held) => Some(held),
@@ -102,10 +102,10 @@ pub(super) async fn restore(
     let Some(mut claim) = claim else { return Ok(()) };
     claim.generation = claim.generation.max(generation);
     match first
-        .claim_name(name, Some(claim), Offset::ZERO, context.clock.now())
+        .claim_subscription(name, Some(claim), Offset::ZERO, context.clock.now())
         .await
     {
-        Ok(_) | Err(NamesError::Refused(NameRefusal::Superseded)) => Ok(()),
+        Ok(_) | Err(NamedSubscriptionError::Refused(NameRefusal::Superseded)) => Ok(()),
         Err(error) => Err(error.into()),
     }
 }
@@ -172,7 +172,7 @@ pub(crate) fn traces(
     };
     let trace = |number: usize, shard: &ShardHandle| {
         let is_whole = lost_below(context, &stream, (ShardId(number as u32), shard)) == Offset::ZERO;
-        shard.with_names(|names, _| match names.claim(&name) {
+        shard.with_named_subscriptions(|names, _| match names.claim(&name) {
             Some(claim) => Trace::Held {
                 created: claim.created.0,
                 generation: claim.generation.0,

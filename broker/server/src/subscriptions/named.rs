@@ -13,8 +13,8 @@ use crate::{
     cluster::shard_leader::{ELECTION_TIMEOUT, ShardLeader},
     peers::protocol::Request,
     shards::{
-        lookup::{confirmed, find_place, find_shard},
-        shard::{NamesError, ShardHandle},
+        lookup::{confirmed, find_location, find_shard},
+        shard::{NamedSubscriptionError, ShardHandle},
         streams::Stream,
     },
     subscriptions::context::SubscriptionContext,
@@ -38,14 +38,15 @@ impl Named {
     ) -> Result<LogCursor<'a>, RequestError> {
         let granted = self.granted(context, stream, request).await?;
         let name = &self.name;
-        let log = shard.disk_log().ok_or(NamesError::NotDurable)?;
+        let log = shard.disk_log().ok_or(NamedSubscriptionError::NotDurable)?;
         if granted.is_none() {
             name_recovery::restore(context, stream, shard, name, self.generation).await?;
         }
-        let held = shard.with_names(|names, _| names.claim(name));
+        let held = shard.with_named_subscriptions(|names, _| names.claim(name));
         // A committed offset may lie behind a control batch that is not synced yet.
-        let committed_offset =
-            |claim| shard.with_names(|names, tail| Some(names.committed_offset(name, claim)?.min(tail)));
+        let committed_offset = |claim| {
+            shard.with_named_subscriptions(|names, tail| Some(names.committed_offset(name, claim)?.min(tail)))
+        };
         // If the name is older than this subscriber and the shard has no committed offset, the shard was unavailable when the name
         // was created, or has lost the offset. It then starts at 0, so that nothing is skipped.
         let is_old = granted.is_some_and(|claim| claim.created != claim.generation);
@@ -64,7 +65,7 @@ impl Named {
             Some(claim) if self.committed.is_some() && held == granted => claim,
             Some(_) | None => {
                 shard
-                    .claim_name(name, granted, start, context.clock.now())
+                    .claim_subscription(name, granted, start, context.clock.now())
                     .await?
             }
         };
@@ -106,7 +107,7 @@ impl Named {
         request: &Subscribe,
     ) -> Result<Claim, RequestError> {
         let generation = self.generation;
-        let is_elsewhere = find_place(stream, ShardId(0))?.shard.is_none();
+        let is_elsewhere = find_location(stream, ShardId(0))?.shard.is_none();
         let Some(cluster) = context.cluster.as_ref().filter(|_| is_elsewhere) else {
             return claim_in_first_shard(context, stream, &self.name, generation).await;
         };
@@ -153,7 +154,10 @@ async fn claim_in_first_shard(
     generation: Generation,
 ) -> Result<Claim, RequestError> {
     let first = find_shard(stream, ShardId(0))?;
-    first.recovered().await.map_err(|_| NamesError::Failed)?;
+    first
+        .recovered()
+        .await
+        .map_err(|_| NamedSubscriptionError::Failed)?;
     name_recovery::restore(context, stream, &first, name, generation).await?;
     confirmed(&first, first.held_by(name, generation)).await
 }
@@ -186,7 +190,7 @@ pub(crate) async fn lost(named: Option<&Named>, shard: &ShardHandle) -> RequestE
     let Some(named) = named else {
         return std::future::pending().await;
     };
-    Box::pin(shard.name_lost(&named.name, named.generation))
+    Box::pin(shard.claim_lost(&named.name, named.generation))
         .await
         .into()
 }

@@ -11,7 +11,7 @@ use felix_wire::ErrorKind;
 
 use crate::{
     base::request_error::RequestError,
-    shards::{catalogue::CatalogueError, shard::NamesError},
+    shards::{catalogue::CatalogueError, shard::NamedSubscriptionError},
 };
 
 /// An error with its status; the body says whether to try again.
@@ -120,8 +120,8 @@ impl From<CatalogueError> for ApiError {
     }
 }
 
-impl From<NamesError> for ApiError {
-    fn from(error: NamesError) -> Self {
+impl From<NamedSubscriptionError> for ApiError {
+    fn from(error: NamedSubscriptionError) -> Self {
         RequestError::from(error).into()
     }
 }

@@ -17,7 +17,7 @@ pub(super) async fn list(
 ) -> Result<Json<SubscriptionList>, ApiError> {
     let stream = api.live_stream(&stream)?;
     let mut parts = committed_offsets::list_when_open(&stream)?;
-    for leader in stream.owners() {
+    for leader in stream.leaders() {
         let part = request_leader(
             &api.broker,
             leader,
@@ -38,7 +38,7 @@ pub(super) async fn delete(
     let name =
         SubscriptionName::new(&name).map_err(|error| ApiError::invalid("subscription", error.to_string()))?;
     let (mut was_known, mut up_to) = (false, u64::MAX);
-    for leader in stream.owners() {
+    for leader in stream.leaders() {
         let request = AdminRequest::DeleteName {
             stream: stream.name().to_string(),
             name: name.to_string(),

@@ -183,7 +183,7 @@ impl Publisher {
                 return Ok(());
             }
             if has_stepped_down {
-                return Err(Ended::Lead.into());
+                return Err(Ended::Term.into());
             }
             tokio::select! {
                 () = self.mailbox.woken.notified() => {}

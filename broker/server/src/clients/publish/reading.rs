@@ -83,7 +83,7 @@ impl Publisher {
     /// connection.
     async fn admit(&self, length: u32) -> Result<Option<InFlightPermit>, RequestError> {
         if !self.broker.memory.is_full()
-            && self.shard.ask_for_room() == Admission::Open
+            && self.shard.admit() == Admission::Open
             && let Some(permit) = self.connection.in_flight().try_take(length)
         {
             return Ok(Some(permit));
@@ -115,17 +115,17 @@ impl Publisher {
 
     async fn wait_for_admission(&self, length: u32) -> Option<InFlightPermit> {
         let sheds = self.stream.sheds();
-        let request = self.broker.memory.ask_for_room();
+        let request = self.broker.memory.request_memory();
         loop {
             // These are made before the checks, so that no wake-up between checking and waiting is missed.
             let woken = self.shard.publishers().notified();
             let freed = self.broker.memory.freed();
-            let has_memory = request.look();
+            let has_memory = request.poll();
             if !has_memory && sheds {
                 request.give_up();
                 return None;
             }
-            if self.shard.has_ended() || (has_memory && self.shard.ask_for_room() == Admission::Open) {
+            if self.shard.has_ended() || (has_memory && self.shard.admit() == Admission::Open) {
                 drop(request);
                 break;
             }

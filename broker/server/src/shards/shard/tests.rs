@@ -33,7 +33,7 @@ fn config() -> ShardConfig {
 /// A shard with a publisher.
 pub(crate) fn shard(memory: &MemoryAccount) -> Arc<ShardHandle> {
     let shard = ShardHandle::of(&ShardSlot::in_memory(config(), memory)).unwrap();
-    shard.enter_publisher(PublisherId(1), &of(1));
+    shard.open_publisher(PublisherId(1), &of(1));
     shard
 }
 
@@ -88,10 +88,10 @@ pub(crate) fn unread(memory: &MemoryAccount, policy: SlowPolicy) -> (Arc<ShardHa
 #[test]
 fn nobody_waits_for_a_stream_that_has_ended() {
     let (shard, attached) = unread(&MemoryAccount::new(1 << 20), SlowPolicy::Block);
-    assert_eq!(shard.ask_for_room(), Admission::Wait);
+    assert_eq!(shard.admit(), Admission::Wait);
     assert!(!shard.has_ended());
     shard.end();
-    assert_eq!(shard.ask_for_room(), Admission::Open);
+    assert_eq!(shard.admit(), Admission::Open);
     // A subscription without credit checks only this.
     assert!(shard.has_ended());
     assert!(attached.poll(1, &mut Vec::new()).is_err());
@@ -101,13 +101,13 @@ fn nobody_waits_for_a_stream_that_has_ended() {
 fn a_publisher_is_told_that_its_stream_has_ended() {
     let mut context = Context::from_waker(Waker::noop());
     let shard = shard(&MemoryAccount::new(1 << 20));
-    let before = shard.enter_publisher(PublisherId(1), &of(1));
+    let before = shard.open_publisher(PublisherId(1), &of(1));
     let mut told = pin!(before.woken.notified());
     assert!(told.as_mut().poll(&mut context).is_pending());
     shard.end();
     assert!(told.poll(&mut context).is_ready());
     // This publisher found the stream before it ended.
-    let after = shard.enter_publisher(PublisherId(2), &of(2));
+    let after = shard.open_publisher(PublisherId(2), &of(2));
     assert!(pin!(after.woken.notified()).poll(&mut context).is_ready());
 }
 
@@ -118,7 +118,7 @@ fn a_subscription_is_checked_only_once_publishers_wait() {
     let (shard, attached) = unread(&memory, SlowPolicy::Block);
     let mut waiting = pin!(attached.publishers_wait());
     assert!(waiting.as_mut().poll(&mut context).is_pending());
-    assert_eq!(shard.ask_for_room(), Admission::Wait);
+    assert_eq!(shard.admit(), Admission::Wait);
     assert!(waiting.poll(&mut context).is_ready());
 
     let (_other, attached) = unread(&memory, SlowPolicy::Block);
@@ -127,8 +127,8 @@ fn a_subscription_is_checked_only_once_publishers_wait() {
         let mut waiting = pin!(attached.publishers_wait());
         assert!(waiting.as_mut().poll(&mut context).is_pending());
         let _write = memory.hold(1 << 20);
-        let request = memory.ask_for_room();
-        assert!(!request.look(), "a publisher finds no memory");
+        let request = memory.request_memory();
+        assert!(!request.poll(), "a publisher finds no memory");
         assert!(waiting.poll(&mut context).is_ready());
         assert!(pin!(attached.publishers_wait()).poll(&mut context).is_ready());
     }
@@ -141,18 +141,18 @@ fn the_state_of_a_producer_that_has_left_is_counted() {
     publish(&shard);
     shard.holder().shrink_ring(1 << 20);
     assert_eq!(memory.used(), 0);
-    shard.leave_publisher(PublisherId(1), ProducerId(1), Nanos(0));
+    shard.close_publisher(PublisherId(1), ProducerId(1), Nanos(0));
     assert!(memory.used() > 0);
 }
 
 #[test]
 fn a_publisher_that_has_left_waits_for_nobody() {
     let (shard, attached) = unread(&MemoryAccount::new(1 << 20), SlowPolicy::Block);
-    shard.enter_publisher(PublisherId(2), &of(2));
-    assert_eq!(shard.ask_for_room(), Admission::Wait);
+    shard.open_publisher(PublisherId(2), &of(2));
+    assert_eq!(shard.admit(), Admission::Wait);
     let mut seen = 0;
     assert!(attached.blocks_publishers(&mut seen));
-    shard.leave_publisher(PublisherId(2), ProducerId(2), Nanos(0));
+    shard.close_publisher(PublisherId(2), ProducerId(2), Nanos(0));
     assert!(!attached.blocks_publishers(&mut seen));
 }
 
@@ -165,12 +165,12 @@ fn a_full_account_blocks_nobody_while_no_publisher_waits() {
     let _write = memory.hold(1 << 20);
     let mut seen = 0;
     assert!(memory.is_full() && !attached.blocks_publishers(&mut seen));
-    let request = memory.ask_for_room();
-    assert!(!request.look() && attached.blocks_publishers(&mut seen));
+    let request = memory.request_memory();
+    assert!(!request.poll() && attached.blocks_publishers(&mut seen));
     request.give_up();
     assert!(attached.blocks_publishers(&mut seen), "publishers are refused");
     let mut other_waits = pin!(memory.freed());
-    drop(memory.ask_for_room());
+    drop(memory.request_memory());
     assert!(!attached.blocks_publishers(&mut seen), "the only one has left");
     assert!(
         other_waits.as_mut().enable(),
@@ -228,7 +228,7 @@ fn unsynced(volume: &Volume, memory: &MemoryAccount) -> (Arc<ShardHandle>, Arc<M
     let (slot, _) = ShardSlot::with_log(volume, (key, &StreamSpec::default()), memory, backend);
     let durable = ShardHandle::of(&slot).unwrap();
     work(volume);
-    let mailbox = durable.enter_publisher(PublisherId(1), &of(1));
+    let mailbox = durable.open_publisher(PublisherId(1), &of(1));
     while let (Publish::Wait(_), _) = offer(&durable) {
         work(volume);
     }
@@ -242,12 +242,12 @@ fn a_slow_disk_delays_durable_streams_before_memory_is_full() {
     let (durable, _) = unsynced(&volume, &memory);
     let woken = pin!(durable.publishers().notified());
     assert_eq!(
-        (durable.ask_for_room(), shard(&memory).ask_for_room()),
+        (durable.admit(), shard(&memory).admit()),
         (Admission::Wait, Admission::Open)
     );
     assert!(!memory.is_full());
     work(&volume);
-    assert!(woken.enable() && durable.ask_for_room() == Admission::Open);
+    assert!(woken.enable() && durable.admit() == Admission::Open);
 }
 
 #[test]
@@ -271,10 +271,10 @@ fn the_end_of_a_term_wakes_all_clients_and_locks_them_out() {
     assert!(matches!(offer(&shard), (Publish::Taken, acks) if acks.is_empty()));
     let name = SubscriptionName::new("reader").unwrap();
     let committed = shard.commit(&name, Generation(1), Offset::ZERO);
-    assert!(matches!(committed, Err(NamesError::NotLeader)));
+    assert!(matches!(committed, Err(NamedSubscriptionError::NotLeader)));
     assert_eq!(
         shard.read(Offset::ZERO, 1, &mut Vec::new()).err(),
-        Some(Ended::Lead)
+        Some(Ended::Term)
     );
     work(&volume);
     assert_eq!(shard.status().offsets.end, Offset(1));
@@ -285,8 +285,8 @@ fn publishers_that_wait_for_memory_go_on_when_the_log_has_synced() {
     let (directory, memory) = (tempfile::tempdir().unwrap(), MemoryAccount::new(100));
     let volume = volume(&directory);
     let _shard = unsynced(&volume, &memory);
-    let (request, freed) = (memory.ask_for_room(), pin!(memory.freed()));
-    assert!(!request.look(), "an unsynced batch has left the ring");
+    let (request, freed) = (memory.request_memory(), pin!(memory.freed()));
+    assert!(!request.poll(), "an unsynced batch has left the ring");
     work(&volume);
     assert!(freed.enable() && !memory.is_full());
 }

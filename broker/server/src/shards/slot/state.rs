@@ -87,7 +87,7 @@ impl State {
         if term == self.leadership.as_ref().map(|leadership| leadership.term) {
             return;
         }
-        self.end(Ended::Lead, wake_ups);
+        self.end(Ended::Term, wake_ups);
         self.mailboxes = HashMap::new();
         self.leadership = term.map(|term| {
             self.backend.client_access().set_ring_bytes(self.ring_bytes);

@@ -24,7 +24,7 @@ pub(crate) struct Stream {
     name: StreamName,
     incarnation: Incarnation,
     spec: ArcSwap<StreamSpec>,
-    locations: RwLock<Vec<Place>>,
+    locations: RwLock<Vec<ShardLocation>>,
     /// `Some` for a quorum stream. The replicas know its leaders, which the catalogue does not.
     replicas: Option<Arc<LocalReplicas>>,
     /// The records that former incarnations of its shards have dropped here.
@@ -35,11 +35,11 @@ pub(crate) struct Stream {
 
 /// Where a shard is, and in which incarnation.
 #[derive(Clone, Default)]
-pub(crate) struct Place {
+pub(crate) struct ShardLocation {
     /// The node id of its leader; 0 for a quorum shard without one.
     pub(crate) broker: u64,
     /// See [`ShardEntry::incarnation_version`].
-    pub(crate) life: u64,
+    pub(crate) incarnation_version: u64,
     /// `None` unless this broker serves it.
     pub(crate) shard: Option<Arc<ShardHandle>>,
     /// The shard's tail when this broker last lost touch with the catalogue.
@@ -85,7 +85,7 @@ impl Stream {
             name: name.clone(),
             incarnation,
             spec: ArcSwap::from_pointee(entry.spec.clone()),
-            locations: RwLock::new(vec![Place::default(); entry.shards.len()]),
+            locations: RwLock::new(vec![ShardLocation::default(); entry.shards.len()]),
             replicas: replicas
                 .filter(|_| entry.spec.class == felix_catalogue::StreamClass::Quorum)
                 .cloned(),
@@ -135,7 +135,7 @@ impl Stream {
         locations
             .iter()
             .enumerate()
-            .filter_map(|(number, place)| Some((number, place.shard.clone()?)))
+            .filter_map(|(number, location)| Some((number, location.shard.clone()?)))
             .collect()
     }
 
@@ -162,16 +162,16 @@ impl Stream {
             .flat_map(|replicas| replicas.of(self.incarnation))
     }
 
-    pub(crate) fn place(&self, shard: ShardId) -> Option<Place> {
+    pub(crate) fn location(&self, shard: ShardId) -> Option<ShardLocation> {
         if let Some(replicas) = &self.replicas {
             let key = ShardKey {
                 incarnation: self.incarnation,
                 shard,
             };
-            return (shard.0 < self.shard_count()).then(|| Place {
+            return (shard.0 < self.shard_count()).then(|| ShardLocation {
                 broker: replicas.leader(key).unwrap_or(0),
                 shard: replicas.get(key).and_then(|replica| replica.served()),
-                ..Place::default()
+                ..ShardLocation::default()
             });
         }
         self.locations
@@ -182,19 +182,19 @@ impl Stream {
     }
 
     /// The brokers that lead its shards, that of shard 0 first.
-    pub(crate) fn owners(&self) -> Vec<u64> {
-        let mut owners = Vec::new();
-        for place in (0..self.shard_count()).filter_map(|number| self.place(ShardId(number))) {
-            if !owners.contains(&place.broker) {
-                owners.push(place.broker);
+    pub(crate) fn leaders(&self) -> Vec<u64> {
+        let mut leaders = Vec::new();
+        for location in (0..self.shard_count()).filter_map(|number| self.location(ShardId(number))) {
+            if !leaders.contains(&location.broker) {
+                leaders.push(location.broker);
             }
         }
-        owners
+        leaders
     }
 
     /// The incarnation of a shard with this [`ShardEntry::incarnation_version`].
-    pub(crate) fn incarnation_of(&self, life: u64) -> Incarnation {
-        Incarnation(self.incarnation.0 ^ u128::from(life))
+    pub(crate) fn incarnation_of(&self, incarnation_version: u64) -> Incarnation {
+        Incarnation(self.incarnation.0 ^ u128::from(incarnation_version))
     }
 
     /// Ends the shards that have moved or got a new incarnation, and opens those for which `logs` gives a place. Returns the number of
@@ -207,25 +207,26 @@ impl Stream {
     ) -> u64 {
         let mut locations = self.locations.write().unwrap_or_else(fatal::poisoned);
         let mut abandoned = 0;
-        for ((number, wanted), place) in (0..).zip(&entry.shards).zip(locations.iter_mut()) {
-            if (place.broker, place.life) != (wanted.broker, wanted.incarnation_version) {
-                if let Some(moved) = place.shard.as_ref().filter(|shard| shard.disk_log().is_some()) {
+        for ((number, wanted), location) in (0..).zip(&entry.shards).zip(locations.iter_mut()) {
+            if (location.broker, location.incarnation_version) != (wanted.broker, wanted.incarnation_version)
+            {
+                if let Some(moved) = location.shard.as_ref().filter(|shard| shard.disk_log().is_some()) {
                     moved.step_down();
-                } else if let Some(shard) = &place.shard {
+                } else if let Some(shard) = &location.shard {
                     shard.end();
-                    abandoned += shard.tail().0.saturating_sub(place.tail_when_isolated);
+                    abandoned += shard.tail().0.saturating_sub(location.tail_when_isolated);
                     add(
                         &mut self.formerly_dropped.lock().unwrap_or_else(fatal::poisoned),
                         shard,
                     );
                 }
-                *place = Place {
+                *location = ShardLocation {
                     broker: wanted.broker,
-                    life: wanted.incarnation_version,
-                    ..Place::default()
+                    incarnation_version: wanted.incarnation_version,
+                    ..ShardLocation::default()
                 };
             }
-            if let (None, Some(logs)) = (&place.shard, logs(wanted)) {
+            if let (None, Some(logs)) = (&location.shard, logs(wanted)) {
                 let config = ShardConfig {
                     incarnation: self.incarnation_of(wanted.incarnation_version),
                     shard: ShardId(number),
@@ -234,15 +235,15 @@ impl Stream {
                     ring_bytes: entry.spec.ring_bytes,
                     limits: Limits::default(),
                 };
-                place.shard = ShardHandle::of(&logs.open_slot(config, &entry.spec, memory));
+                location.shard = ShardHandle::of(&logs.open_slot(config, &entry.spec, memory));
             }
         }
         abandoned
     }
 
     pub(super) fn record_isolation(&self) {
-        for place in self.locations.write().unwrap_or_else(fatal::poisoned).iter_mut() {
-            place.tail_when_isolated = place.shard.as_ref().map_or(0, |shard| shard.tail().0);
+        for location in self.locations.write().unwrap_or_else(fatal::poisoned).iter_mut() {
+            location.tail_when_isolated = location.shard.as_ref().map_or(0, |shard| shard.tail().0);
         }
     }
 

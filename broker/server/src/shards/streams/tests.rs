@@ -67,7 +67,7 @@ fn a_broker_that_was_cut_off_counts_what_it_took_meanwhile() {
     streams.follow(&catalogue);
     let shards = streams.get("prices").unwrap().shards();
     for (_, shard) in &shards {
-        shard.enter_publisher(PublisherId(1), &of(1));
+        shard.open_publisher(PublisherId(1), &of(1));
     }
     publish(&shards[0].1);
     streams.record_isolation();

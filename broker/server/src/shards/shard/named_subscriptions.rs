@@ -8,7 +8,7 @@ use super::{Ended, ShardHandle};
 
 /// Why a request about a named subscription has failed.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-pub(crate) enum NamesError {
+pub(crate) enum NamedSubscriptionError {
     #[error(transparent)]
     Refused(#[from] NameRefusal),
     #[error("a memory stream keeps no positions; use a stream of class durable, or subscribe without a name")]
@@ -27,7 +27,7 @@ pub(crate) enum NamesError {
     Failed,
 }
 
-impl NamesError {
+impl NamedSubscriptionError {
     pub(crate) const fn code(self) -> ErrorCode {
         match self {
             Self::Refused(refusal) => refusal.code(),
@@ -41,24 +41,27 @@ impl NamesError {
 }
 
 /// What a former leader knows of named subscriptions is out of date, and a client would take its refusal as final.
-impl From<Ended> for NamesError {
+impl From<Ended> for NamedSubscriptionError {
     fn from(ended: Ended) -> Self {
         match ended {
-            Ended::Life => NameRefusal::Unknown.into(),
-            Ended::Lead => Self::NotLeader,
+            Ended::Incarnation => NameRefusal::Unknown.into(),
+            Ended::Term => Self::NotLeader,
         }
     }
 }
 
 /// The control batch for a change, or `None` if nothing has to change.
-type Prepared = Result<Option<IncomingBatch>, NamesError>;
+type Prepared = Result<Option<IncomingBatch>, NamedSubscriptionError>;
 
 impl ShardHandle {
     /// Reads the named subscriptions and the shard's tail. Once the term is over, there are none and the tail is 0.
-    pub(crate) fn with_names<T>(&self, look: impl FnOnce(&NamedSubscriptions, Offset) -> T) -> T {
+    pub(crate) fn with_named_subscriptions<T>(
+        &self,
+        read: impl FnOnce(&NamedSubscriptions, Offset) -> T,
+    ) -> T {
         match self.lock() {
-            Ok(locked) => look(locked.core().names(), locked.core().tail()),
-            Err(_) => look(&NamedSubscriptions::default(), Offset::ZERO),
+            Ok(locked) => read(locked.core().names(), locked.core().tail()),
+            Err(_) => read(&NamedSubscriptions::default(), Offset::ZERO),
         }
     }
 
@@ -67,12 +70,16 @@ impl ShardHandle {
         &self,
         name: &SubscriptionName,
         generation: Generation,
-    ) -> Result<Claim, NamesError> {
+    ) -> Result<Claim, NamedSubscriptionError> {
         Ok(self.lock()?.core().names().held_by(name, generation)?)
     }
 
     /// Waits until `generation` no longer holds a named subscription, and returns why.
-    pub(crate) async fn name_lost(&self, name: &SubscriptionName, generation: Generation) -> NamesError {
+    pub(crate) async fn claim_lost(
+        &self,
+        name: &SubscriptionName,
+        generation: Generation,
+    ) -> NamedSubscriptionError {
         loop {
             let changed = self.slot.signals.claims.notified();
             match self.held_by(name, generation) {
@@ -84,13 +91,13 @@ impl ShardHandle {
 
     /// Gives a named subscription to the claim that shard 0 has `granted`, or in shard 0 to a new claim. If the subscription is new,
     /// its committed offset is `start`.
-    pub(crate) async fn claim_name(
+    pub(crate) async fn claim_subscription(
         &self,
         name: &SubscriptionName,
         granted: Option<Claim>,
         start: Offset,
         now: Nanos,
-    ) -> Result<Claim, NamesError> {
+    ) -> Result<Claim, NamedSubscriptionError> {
         let mut taken = granted;
         let prepare = |core: &Shard| {
             let names = core.names();
@@ -100,7 +107,7 @@ impl ShardHandle {
                     .memory
                     .fits_named_subscriptions(NAMED_SUBSCRIPTION_BYTES)
             {
-                return Err(NamesError::NoMemory);
+                return Err(NamedSubscriptionError::NoMemory);
             }
             if let Some(claim) = granted {
                 return Ok(names.prepare_claim(name, claim, start, now)?);
@@ -114,12 +121,12 @@ impl ShardHandle {
     }
 
     /// Deletes the named subscription that the generation `created` has made, if the shard still has it.
-    pub(crate) async fn delete_name(
+    pub(crate) async fn delete_subscription(
         &self,
         name: &SubscriptionName,
         created: Generation,
         now: Nanos,
-    ) -> Result<(), NamesError> {
+    ) -> Result<(), NamedSubscriptionError> {
         self.change_holder(|core| Ok(core.names().prepare_deletion(name, created, now)), now)
             .await
     }
@@ -130,37 +137,37 @@ impl ShardHandle {
         name: &SubscriptionName,
         generation: Generation,
         offset: Offset,
-    ) -> Result<(), NamesError> {
+    ) -> Result<(), NamedSubscriptionError> {
         self.lock()?.update(|backend| {
             backend.client_access().commit_offset(name, generation, offset)?;
             // This is checked afterwards, because a move may have sent the offsets to another broker a moment before.
             if backend.is_transferring() {
-                return Err(NamesError::NotLeader);
+                return Err(NamedSubscriptionError::NotLeader);
             }
             Ok(())
         })
     }
 
     /// Appends the committed offsets that are due. Returns false if the log has to reserve space first.
-    pub(crate) fn try_write_positions(&self, now: Nanos) -> Result<bool, NamesError> {
+    pub(crate) fn try_write_committed_offsets(&self, now: Nanos) -> Result<bool, NamedSubscriptionError> {
         self.try_append(|core| Ok(core.due_control_batch(now)), now)
     }
 
     /// Appends the committed offsets that are due, as soon as the log has space.
-    pub(crate) async fn write_positions(&self, now: Nanos) -> Result<(), NamesError> {
-        self.until(|| self.try_write_positions(now)).await
+    pub(crate) async fn write_committed_offsets(&self, now: Nanos) -> Result<(), NamedSubscriptionError> {
+        self.until(|| self.try_write_committed_offsets(now)).await
     }
 
     /// Fails unless the shard has a log that is open and works.
-    pub(crate) fn check_log(&self) -> Result<(), NamesError> {
-        let log = self.disk_log().ok_or(NamesError::NotDurable)?;
+    pub(crate) fn check_log(&self) -> Result<(), NamedSubscriptionError> {
+        let log = self.disk_log().ok_or(NamedSubscriptionError::NotDurable)?;
         self.check_served()?;
         match log.state() {
-            ShardState::Opening => Err(NamesError::Opening),
+            ShardState::Opening => Err(NamedSubscriptionError::Opening),
             ShardState::Open | ShardState::Full => Ok(()),
             // Its replica is about to transfer the leadership.
-            ShardState::Failed if log.is_replicated() => Err(NamesError::NotLeader),
-            ShardState::Failed | ShardState::Unreadable => Err(NamesError::Failed),
+            ShardState::Failed if log.is_replicated() => Err(NamedSubscriptionError::NotLeader),
+            ShardState::Failed | ShardState::Unreadable => Err(NamedSubscriptionError::Failed),
         }
     }
 
@@ -169,7 +176,7 @@ impl ShardHandle {
         &self,
         mut prepare: impl FnMut(&Shard) -> Prepared,
         now: Nanos,
-    ) -> Result<(), NamesError> {
+    ) -> Result<(), NamedSubscriptionError> {
         self.until(|| self.try_append(&mut prepare, now)).await?;
         self.slot.signals.claims.notify_waiters();
         let end = self.lock()?.core().control_written_to();
@@ -178,7 +185,11 @@ impl ShardHandle {
     }
 
     /// Prepares and appends a control batch under one lock. Returns false if there is no space yet.
-    fn try_append(&self, prepare: impl FnOnce(&Shard) -> Prepared, now: Nanos) -> Result<bool, NamesError> {
+    fn try_append(
+        &self,
+        prepare: impl FnOnce(&Shard) -> Prepared,
+        now: Nanos,
+    ) -> Result<bool, NamedSubscriptionError> {
         self.check_log()?;
         let locked = self.lock()?;
         let Some(batch) = prepare(locked.core())? else {
@@ -190,13 +201,16 @@ impl ShardHandle {
         match locked.update(|backend| backend.append_control(batch, now)) {
             Ok(()) => Ok(true),
             Err(ReserveError::Pending) => Ok(false),
-            Err(ReserveError::Full) => Err(NamesError::Full),
-            Err(ReserveError::Failed) => Err(NamesError::Failed),
+            Err(ReserveError::Full) => Err(NamedSubscriptionError::Full),
+            Err(ReserveError::Failed) => Err(NamedSubscriptionError::Failed),
         }
     }
 
     /// Repeats an attempt after each sync or change of the log's capacity, until it succeeds.
-    async fn until(&self, mut attempt: impl FnMut() -> Result<bool, NamesError>) -> Result<(), NamesError> {
+    async fn until(
+        &self,
+        mut attempt: impl FnMut() -> Result<bool, NamedSubscriptionError>,
+    ) -> Result<(), NamedSubscriptionError> {
         loop {
             let (synced, room_or_failure) = (self.readers().notified(), self.publishers().notified());
             if attempt()? {
