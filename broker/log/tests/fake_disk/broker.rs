@@ -63,7 +63,7 @@ impl Broker {
     /// Starts a process, and returns whether that worked. Its logs are yet to be recovered.
     pub(crate) fn start(&mut self) -> bool {
         let mut state = self.machine.state();
-        (state.has_crashed, state.failures, state.lacks) = (false, 0, 0);
+        (state.has_crashed, state.failures, state.exhausted_calls) = (false, 0, 0);
         state.has_damaged_journal = false;
         drop(state);
         let config = VolumeConfig {
@@ -92,8 +92,8 @@ impl Broker {
     }
 
     /// Makes the exhausted resource available again, and gives the logs the tick that they need to resume.
-    pub(crate) fn end_lack(&self) {
-        self.machine.state().end_lack();
+    pub(crate) fn end_exhaustion(&self) {
+        self.machine.state().end_exhaustion();
         self.settle();
         self.tick_after(Duration::from_secs(1));
         self.remove_deleted();

@@ -9,8 +9,8 @@ use memchr::memmem;
 
 use crate::{
     broker::{Broker, Ending, ROOT},
+    corruption::Corruption,
     file_system::Loss,
-    harm::Harm,
     machine::{Fault, FaultKind},
     model::FRAME,
     scenarios::{LARGE, POWER_LOSS, SIZES, SMALL, broker, publish, read_all},
@@ -22,25 +22,25 @@ const ENTRY_HEADER: usize = 48;
 impl Broker {
     /// Damages a file of a stopped broker, and updates what the models allow. Returns whether `check` reports damage. If it does
     /// not, the models allow no gap.
-    pub(crate) fn harm(&self, path: &str, harm: &Harm) -> bool {
+    pub(crate) fn corrupt(&self, path: &str, corruption: &Corruption) -> bool {
         let mut state = self.machine.state();
         state.fault = None;
         state.lose_power(Loss::Nothing);
         let bytes = state.files.inodes[state.files.names[path]].cached.clone();
-        harm.apply(&mut state.files, path);
+        corruption.apply(&mut state.files, path);
         drop(state);
-        if matches!(harm, Harm::Missing) {
+        if matches!(corruption, Corruption::Missing) {
             self.record_missing_segment(path);
         }
         let is_named = self.check_names_damage();
         let is_journal = path.contains("/journal-");
-        let mut lost = match harm {
-            Harm::Zeros(block) => block.clone(),
-            Harm::CutAt(length) => *length..usize::MAX,
-            Harm::Missing => 0..usize::MAX,
+        let mut lost = match corruption {
+            Corruption::Zeros(block) => block.clone(),
+            Corruption::TruncatedAt(length) => *length..usize::MAX,
+            Corruption::Missing => 0..usize::MAX,
         };
         let looks_torn = if is_journal {
-            harm.hits_last_commit(&bytes)
+            corruption.hits_last_commit(&bytes)
         } else {
             path.ends_with(".log")
         };
@@ -115,8 +115,11 @@ impl Broker {
 }
 
 /// Damages a file, starts the broker, and returns the damaged offsets of each shard.
-fn damaged_after(broker: &mut Broker, path: &str, harm: &Harm) -> Vec<Vec<(u64, u64)>> {
-    assert!(broker.harm(path, harm), "check does not name {harm:?} in {path}");
+fn damaged_after(broker: &mut Broker, path: &str, corruption: &Corruption) -> Vec<Vec<(u64, u64)>> {
+    assert!(
+        broker.corrupt(path, corruption),
+        "check does not name {corruption:?} in {path}"
+    );
     assert!(broker.start());
     broker.settle();
     read_all(broker);
@@ -135,7 +138,7 @@ fn the_entries_after_a_zeroed_header_are_kept() {
     let mut broker = broker(1, SIZES);
     assert!((0..30).all(|_| publish(&broker, 0..1, SMALL)));
     broker.end(POWER_LOSS);
-    let damaged = damaged_after(&mut broker, "logs/journal-0", &Harm::Zeros(0..4096));
+    let damaged = damaged_after(&mut broker, "logs/journal-0", &Corruption::Zeros(0..4096));
     assert!(
         matches!(damaged[0][..], [(0, 15), (30, end)] if end == 30 + OFFSET_JUMP),
         "{damaged:?}"
@@ -148,7 +151,7 @@ fn append_times_do_not_go_back_after_an_offset_jump() {
     assert!(publish(&broker, 0..1, LARGE));
     let path = segment(&broker, 0);
     broker.end(Ending::Stop);
-    damaged_after(&mut broker, &path, &Harm::Missing);
+    damaged_after(&mut broker, &path, &Corruption::Missing);
     broker.machine.state().jump_clock(-20);
     broker.restart(Ending::Kill);
     // The shard has forgotten the producer, and refuses its first batch.
@@ -162,7 +165,7 @@ fn a_hole_in_the_journal_is_reported_to_a_shard_that_has_no_entry_after_it() {
     let mut broker = broker(2, SIZES);
     assert!(publish(&broker, 0..1, SMALL) && (0..10).all(|_| publish(&broker, 1..2, SMALL)));
     broker.end(POWER_LOSS);
-    let damaged = damaged_after(&mut broker, "logs/journal-0", &Harm::Zeros(1024..1536));
+    let damaged = damaged_after(&mut broker, "logs/journal-0", &Corruption::Zeros(1024..1536));
     assert_eq!(damaged[0], [(0, OFFSET_JUMP)]);
     assert!(publish(&broker, 0..2, SMALL));
     broker.restart(POWER_LOSS);
@@ -174,14 +177,18 @@ fn a_hole_in_the_journal_is_reported_to_a_shard_that_has_no_entry_after_it() {
 
 #[test]
 fn damage_to_files_without_records_causes_no_gap() {
-    for harm in [Harm::Zeros(0..4096), Harm::CutAt(100), Harm::Missing] {
+    for corruption in [
+        Corruption::Zeros(0..4096),
+        Corruption::TruncatedAt(100),
+        Corruption::Missing,
+    ] {
         for name in [
             "journal-0",
             "journal-1",
             "notes",
             "00000000000000000000000000000001-0/state",
         ] {
-            if matches!(harm, Harm::CutAt(_)) && !name.starts_with("journal") {
+            if matches!(corruption, Corruption::TruncatedAt(_)) && !name.starts_with("journal") {
                 continue;
             }
             let mut broker = broker(1, SIZES);
@@ -189,14 +196,14 @@ fn damage_to_files_without_records_causes_no_gap() {
             broker.tick_and_checkpoint();
             broker.end(Ending::Stop);
             assert_eq!(
-                damaged_after(&mut broker, &format!("{ROOT}/{name}"), &harm),
+                damaged_after(&mut broker, &format!("{ROOT}/{name}"), &corruption),
                 [[]],
                 "{name}"
             );
             broker.end(Ending::Stop);
             assert!(
                 !broker.check_names_damage(),
-                "{name} is not made again after {harm:?}"
+                "{name} is not made again after {corruption:?}"
             );
         }
     }
@@ -208,7 +215,10 @@ fn a_missing_first_segment_is_not_taken_for_retention() {
     assert!((0..7).all(|_| publish(&broker, 0..1, LARGE)));
     let path = segment(&broker, 0);
     broker.end(Ending::Stop);
-    assert_eq!(damaged_after(&mut broker, &path, &Harm::Missing), [[(0, 3)]]);
+    assert_eq!(
+        damaged_after(&mut broker, &path, &Corruption::Missing),
+        [[(0, 3)]]
+    );
 }
 
 #[test]
@@ -217,7 +227,7 @@ fn a_missing_segment_gets_back_what_the_journal_has() {
     assert!((0..3).all(|_| publish(&broker, 0..1, SMALL)));
     let path = segment(&broker, 0);
     broker.end(POWER_LOSS);
-    assert_eq!(damaged_after(&mut broker, &path, &Harm::Missing), [[]]);
+    assert_eq!(damaged_after(&mut broker, &path, &Corruption::Missing), [[]]);
 }
 
 #[test]
@@ -229,7 +239,7 @@ fn a_busy_log_that_is_cut_short_skips_the_offsets_that_it_may_have_used() {
     let path = segment(&broker, 0);
     broker.end(POWER_LOSS);
     assert_eq!(
-        damaged_after(&mut broker, &path, &Harm::CutAt(3000)),
+        damaged_after(&mut broker, &path, &Corruption::TruncatedAt(3000)),
         [[(1, 2 + OFFSET_JUMP)]]
     );
 }
@@ -247,7 +257,7 @@ fn a_missing_file_of_kept_entries_is_reported() {
         .find(|name| name.starts_with("journal-kept-"))
         .unwrap();
     assert_eq!(
-        damaged_after(&mut broker, &format!("{ROOT}/{kept}"), &Harm::Missing),
+        damaged_after(&mut broker, &format!("{ROOT}/{kept}"), &Corruption::Missing),
         [[(0, OFFSET_JUMP)]]
     );
 }
@@ -256,7 +266,7 @@ fn a_missing_file_of_kept_entries_is_reported() {
 fn damage_that_a_running_broker_finds_in_the_journal_is_left_for_the_next_start() {
     let mut broker = broker(1, SIZES);
     assert!(publish(&broker, 0..1, SMALL));
-    Harm::Zeros(1024..1536).apply(&mut broker.machine.state().files, "logs/journal-0");
+    Corruption::Zeros(1024..1536).apply(&mut broker.machine.state().files, "logs/journal-0");
     broker.end(Ending::Stop);
     let damage = check_shared_files(&broker.machine, ROOT.as_ref()).unwrap();
     assert_eq!(damage[0].possible_loss, PossibleLoss::Records);
@@ -279,7 +289,7 @@ fn fail_for_good(broker: &Broker, operation: &'static str, path: &'static str) {
         operation,
         path,
         after: 0,
-        kind: FaultKind::ForGood,
+        kind: FaultKind::Permanent,
         loss: Loss::All,
     });
 }

@@ -10,7 +10,7 @@ use felix_log::{BatchKind, ShardState, Sizes, Worker};
 use crate::{
     broker::{Broker, Ending},
     file_system::Loss,
-    machine::{Fault, FaultKind, Lack},
+    machine::{Fault, FaultKind, Resource},
     scenarios::{HOUR, LARGE, POWER_LOSS, SIZES, SMALL, broker, publish, read_all},
 };
 
@@ -59,15 +59,15 @@ fn the_logs_resume_after_exhaustion_at_any_call() {
         ..SIZES
     };
     for call in 0.. {
-        for (what, calls) in [(Lack::Space, 1), (Lack::Files, 5)] {
+        for (what, calls) in [(Resource::Space, 1), (Resource::Files, 5)] {
             println!("{what:?} at call {call}");
             let mut broker = broker(2, sizes);
-            exhaust(&broker, ("", ""), call, FaultKind::Lack(what, calls));
+            exhaust(&broker, ("", ""), call, FaultKind::Exhausted(what, calls));
             work(&mut broker);
             if broker.machine.state().fault.is_some_and(|fault| fault.after > 0) {
                 return assert!(call > 200, "only {call} calls");
             }
-            broker.end_lack();
+            broker.end_exhaustion();
             assert!(broker.flush() && publish(&broker, 0..2, SMALL));
             for shard in &broker.shards {
                 let status = shard.log.status();
@@ -91,7 +91,7 @@ fn a_stalled_log_refuses_records_and_names_the_file() {
         &broker,
         ("sync", ".log"),
         0,
-        FaultKind::Lack(Lack::Memory, u32::MAX),
+        FaultKind::Exhausted(Resource::Memory, u32::MAX),
     );
     assert!(!publish(&broker, 0..1, LARGE));
     broker.tick_after(Duration::from_secs(1));
@@ -114,7 +114,7 @@ fn open_segments_are_closed_when_files_run_out() {
         broker.tick_after(Duration::from_secs(1));
         broker.flush()
     }));
-    assert!(broker.machine.state().lacks > 0);
+    assert!(broker.machine.state().exhausted_calls > 0);
 }
 
 #[test]

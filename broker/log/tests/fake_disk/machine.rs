@@ -39,16 +39,16 @@ pub(crate) struct Fault {
 pub(crate) enum FaultKind {
     Once,
     /// This many matching operations fail because the resource is exhausted.
-    Lack(Lack, u32),
+    Exhausted(Resource, u32),
     /// All later matching operations fail too.
-    ForGood,
+    Permanent,
     /// The process ends here, so nothing that it does later has an effect.
     Crash,
 }
 
 /// What a machine can run out of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lack {
+pub(crate) enum Resource {
     Space,
     Quota,
     Files,
@@ -56,8 +56,8 @@ pub(crate) enum Lack {
     Memory,
 }
 
-impl Lack {
-    pub(crate) fn any(dice: &mut Dice) -> FaultKind {
+impl Resource {
+    pub(crate) fn random_fault(dice: &mut Dice) -> FaultKind {
         let all = [
             Self::Space,
             Self::Quota,
@@ -65,7 +65,7 @@ impl Lack {
             Self::SystemFiles,
             Self::Memory,
         ];
-        FaultKind::Lack(dice.pick(&all), dice.pick(&[1, 1, 3, 20]))
+        FaultKind::Exhausted(dice.pick(&all), dice.pick(&[1, 1, 3, 20]))
     }
 
     fn error(self) -> io::Error {
@@ -86,7 +86,7 @@ pub(crate) struct State {
     /// The number of operations of this process that a fault has hit, not counting exhausted resources.
     pub(crate) failures: u64,
     /// The number of operations that have failed because a resource was exhausted.
-    pub(crate) lacks: u64,
+    pub(crate) exhausted_calls: u64,
     /// A damaged journal cannot be emptied before the next start, and a stalled log needs that to resume. So while this is set,
     /// an exhausted resource counts as a failure.
     pub(crate) has_damaged_journal: bool,
@@ -142,22 +142,22 @@ impl State {
         if self.traces {
             println!("    fails: {kind:?}");
         }
-        if let FaultKind::Lack(lack, calls) = kind {
-            fault.kind = FaultKind::Lack(lack, calls - 1);
+        if let FaultKind::Exhausted(resource, calls) = kind {
+            fault.kind = FaultKind::Exhausted(resource, calls - 1);
             self.fault.take_if(|_| calls == 1);
-            self.lacks += 1;
+            self.exhausted_calls += 1;
             self.failures += u64::from(self.has_damaged_journal);
-            return Err(lack.error());
+            return Err(resource.error());
         }
         self.failures += 1;
         self.has_crashed = kind == FaultKind::Crash;
-        self.fault.take_if(|_| kind != FaultKind::ForGood);
+        self.fault.take_if(|_| kind != FaultKind::Permanent);
         Err(io::Error::other("the disk has failed"))
     }
 
-    pub(crate) fn end_lack(&mut self) {
+    pub(crate) fn end_exhaustion(&mut self) {
         self.fault
-            .take_if(|fault| matches!(fault.kind, FaultKind::Lack(..)));
+            .take_if(|fault| matches!(fault.kind, FaultKind::Exhausted(..)));
     }
 
     fn find(&self, path: &str) -> io::Result<usize> {
@@ -193,7 +193,7 @@ impl FakeMachine {
             files: FileSystem::default(),
             fault: None,
             failures: 0,
-            lacks: 0,
+            exhausted_calls: 0,
             has_damaged_journal: false,
             has_crashed: false,
             capacity: VOLUME,
@@ -246,8 +246,8 @@ impl Machine for FakeMachine {
         let path = text(path).to_owned();
         let mut state = self.begin("open", &path)?;
         if state.open_files >= state.file_limit {
-            state.lacks += 1;
-            return Err(Lack::Files.error());
+            state.exhausted_calls += 1;
+            return Err(Resource::Files.error());
         }
         if access == Access::Create {
             state.find(parent(&path))?;

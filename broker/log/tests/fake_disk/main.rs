@@ -4,11 +4,11 @@
 
 mod ages;
 mod broker;
+mod corruption;
 mod damage;
 mod dice;
 mod exhaustion;
 mod file_system;
-mod harm;
 mod machine;
 mod model;
 mod moves;

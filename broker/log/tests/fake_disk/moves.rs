@@ -9,7 +9,7 @@ use crate::{
     broker::{Broker, Ending},
     dice::Dice,
     file_system::Loss,
-    machine::{FakeMachine, Fault, FaultKind, Lack, VOLUME},
+    machine::{FakeMachine, Fault, FaultKind, Resource, VOLUME},
     scenarios::{
         HOUR, LARGE, POWER_LOSS, SIZES, SMALL, broker, is_kept_after, publish, read_all, with_closed_segment,
     },
@@ -85,12 +85,12 @@ fn a_log_that_moves_under_load_keeps_each_record_once() {
         source.settle();
         for _ in 0..12 {
             (0..dice.below(20)).for_each(|_| work(&source, dice));
-            let lack = Lack::any(dice);
+            let exhausted = Resource::random_fault(dice);
             dice.pick(&[&source, &target]).machine.state().fault = Some(Fault {
                 operation: "",
                 path: "",
                 after: dice.below(150),
-                kind: dice.pick(&[FaultKind::Once, lack, FaultKind::Crash]),
+                kind: dice.pick(&[FaultKind::Once, exhausted, FaultKind::Crash]),
                 loss: dice.pick(&Loss::EACH),
             });
             let copied = copy(&source, &target, || work(&source, dice));
@@ -110,8 +110,8 @@ fn a_log_that_moves_under_load_keeps_each_record_once() {
                     broker.restart(dice.pick(&[Ending::Kill, POWER_LOSS, Ending::PowerLoss(Loss::Half)]));
                 }
             }
-            source.end_lack();
-            target.end_lack();
+            source.end_exhaustion();
+            target.end_exhaustion();
             assert!(source.flush(), "seed {seed}");
             read_all(&source);
         }

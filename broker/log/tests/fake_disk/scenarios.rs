@@ -144,7 +144,7 @@ fn a_failed_sync_of_the_journal_stops_the_shards_that_used_it_until_a_restart() 
 fn a_segment_whose_sync_has_failed_is_not_synced_again() {
     let mut broker = broker(1, SIZES);
     assert!(publish(&broker, 0..1, SMALL));
-    fail(&broker, "sync", ".log", FaultKind::ForGood);
+    fail(&broker, "sync", ".log", FaultKind::Permanent);
     assert!(!publish(&broker, 0..1, LARGE) && is_kept_after(&broker, 1));
     broker.end(Ending::Stop);
     assert_eq!(broker.machine.state().failures, 1);
@@ -167,7 +167,7 @@ fn a_log_that_cannot_be_read_stops_its_shard_alone_and_loses_nothing() {
     for operation in ["open", "write", "read"] {
         let mut broker = broker(3, SIZES);
         assert!(publish(&broker, 0..3, SMALL));
-        fail(&broker, operation, "-1/", FaultKind::ForGood);
+        fail(&broker, operation, "-1/", FaultKind::Permanent);
         broker.restart(POWER_LOSS);
         assert_eq!(states(&broker), [Open, Unreadable, Open]);
         assert!(publish(&broker, 0..1, SMALL));

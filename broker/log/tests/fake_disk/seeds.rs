@@ -18,10 +18,10 @@ use memchr::memmem;
 use crate::{
     ages::check_expiry,
     broker::{Broker, Ending, ROOT},
+    corruption::{Corruption, pick_file},
     dice::Dice,
     file_system::Loss,
-    harm::{Harm, pick_file},
-    machine::{FakeMachine, Fault, FaultKind, Lack, VOLUME},
+    machine::{FakeMachine, Fault, FaultKind, Resource, VOLUME},
     model::FRAME,
     shard::{PRODUCERS, Served},
 };
@@ -65,7 +65,7 @@ struct Counts {
     unreadable: usize,
     damaged: usize,
     shortened: usize,
-    harmed_files: usize,
+    corrupted_files: usize,
     named_by_check: usize,
 }
 
@@ -79,7 +79,7 @@ impl Counts {
             self.unreadable,
             self.damaged,
             self.shortened,
-            self.harmed_files,
+            self.corrupted_files,
             self.named_by_check,
         ];
         assert!(!counts.contains(&0), "the seeds miss a case: {self:?}");
@@ -96,7 +96,7 @@ struct Run {
     damages_state_files: bool,
     /// Whether a bit of a journal's entry was flipped. Any later start may find that.
     has_flipped_journal: bool,
-    has_harmed_file: bool,
+    has_corrupted_file: bool,
     counts: Counts,
 }
 
@@ -119,7 +119,7 @@ impl Run {
             broker: Broker::new(machine, sizes),
             damages_state_files: dice.one_in(2),
             has_flipped_journal: false,
-            has_harmed_file: false,
+            has_corrupted_file: false,
             dice,
             counts,
         }
@@ -135,7 +135,7 @@ impl Run {
         ];
         // Each run leaves out some of these, so that one kind of fault does not always hide another.
         let faults: [Action; 10] = [
-            Self::harm_file,
+            Self::corrupt_file,
             Self::plan_fault,
             Self::plan_fault,
             Self::evict,
@@ -242,8 +242,9 @@ impl Run {
         let served: Vec<_> = shards.into_iter().filter(|shard| shard.is_served()).collect();
         self.broker.end(ending);
         let state = self.broker.machine.state();
-        let is_saved =
-            matches!(ending, Ending::Stop) && state.failures + state.lacks == 0 && state.capacity == VOLUME;
+        let is_saved = matches!(ending, Ending::Stop)
+            && state.failures + state.exhausted_calls == 0
+            && state.capacity == VOLUME;
         drop(state);
         if is_saved && !self.damages_state_files && !served.is_empty() {
             let shard = self.dice.pick(&served);
@@ -255,7 +256,7 @@ impl Run {
 
     /// Damages one file. Only one may be damaged at a time, so the broker first gets a tick without faults to recover from
     /// earlier ones.
-    fn harm_file(&mut self) {
+    fn corrupt_file(&mut self) {
         self.broker.machine.state().capacity = VOLUME;
         self.broker.end(Ending::Kill);
         self.broker.machine.state().fault = None;
@@ -288,14 +289,14 @@ impl Run {
         let state = self.broker.machine.state();
         let file = pick_file(&state.files, &mut self.dice).map(|path| {
             let length = state.files.inodes[state.files.names[&path]].cached.len();
-            (path, Harm::pick(&mut self.dice, length))
+            (path, Corruption::pick(&mut self.dice, length))
         });
         drop(state);
-        if let Some((path, harm)) = file {
-            self.trace(format_args!("{ending:?}, and then {harm:?} in {path}"));
-            self.has_harmed_file = true;
-            self.counts.harmed_files += 1;
-            self.counts.named_by_check += usize::from(self.broker.harm(&path, &harm));
+        if let Some((path, corruption)) = file {
+            self.trace(format_args!("{ending:?}, and then {corruption:?} in {path}"));
+            self.has_corrupted_file = true;
+            self.counts.corrupted_files += 1;
+            self.counts.named_by_check += usize::from(self.broker.corrupt(&path, &corruption));
         }
         self.start();
     }
@@ -325,8 +326,8 @@ impl Run {
     }
 
     fn plan_fault(&mut self) {
-        use FaultKind::{Crash, ForGood, Once};
-        let lack = Lack::any(&mut self.dice);
+        use FaultKind::{Crash, Once, Permanent};
+        let exhausted = Resource::random_fault(&mut self.dice);
         let (operation, most) =
             self.dice
                 .pick(&[("", 60), ("", 15), ("sync", 6), ("sync file", 3), ("write", 6)]);
@@ -334,9 +335,9 @@ impl Run {
             operation,
             path: self.dice.pick(&["", "", "", ".log", "journal", "-0/"]),
             after: self.dice.below(most),
-            kind: self
-                .dice
-                .pick(&[Crash, Crash, Crash, Once, Once, lack, lack, lack, ForGood]),
+            kind: self.dice.pick(&[
+                Crash, Crash, Crash, Once, Once, exhausted, exhausted, exhausted, Permanent,
+            ]),
             loss: self.dice.pick(&Loss::EACH),
         });
     }
@@ -419,7 +420,7 @@ impl Run {
                     if path.contains("journal") {
                         let mut state = self.broker.machine.state();
                         state.has_damaged_journal = true;
-                        state.failures += state.lacks.min(1);
+                        state.failures += state.exhausted_calls.min(1);
                     }
                 }
             }
@@ -448,7 +449,7 @@ impl Run {
         self.trace(format_args!("the disk has space"));
         self.broker.machine.state().capacity = VOLUME;
         self.tick();
-        self.broker.end_lack();
+        self.broker.end_exhaustion();
         self.settle();
         let has_resumed = self.broker.machine.state().failures == 0 && self.broker.flush();
         assert!(
@@ -531,7 +532,7 @@ impl Run {
         let mut torn = 0;
         let shared = check_shared_files(&self.broker.machine, ROOT.as_ref()).unwrap();
         assert!(
-            shared.is_empty() || self.has_harmed_file || self.has_flipped_journal,
+            shared.is_empty() || self.has_corrupted_file || self.has_flipped_journal,
             "a crash has caused {shared:?}"
         );
         let keys: Vec<ShardKey> = self.broker.shards.iter().map(|shard| shard.key).collect();
@@ -542,12 +543,12 @@ impl Run {
                     Finding::Damaged(range) => shard.clients().model.reported_damaged(range),
                     Finding::DamagedStateFile => {
                         assert!(
-                            self.damages_state_files || self.has_harmed_file,
+                            self.damages_state_files || self.has_corrupted_file,
                             "a crash has damaged a state file"
                         )
                     }
                     Finding::MissingStateFile | Finding::MissingLastSegment(_) => {
-                        assert!(self.has_harmed_file, "a crash has caused {finding:?}")
+                        assert!(self.has_corrupted_file, "a crash has caused {finding:?}")
                     }
                     Finding::IncompleteWrite(bytes) => torn += bytes,
                 }

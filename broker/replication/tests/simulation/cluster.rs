@@ -354,7 +354,7 @@ impl Cluster {
         }
         for shard in &self.shards {
             println!(
-                "{:?} wants {:?}; harmed: {:?}",
+                "{:?} wants {:?}; damaged: {:?}",
                 shard.key().shard,
                 shard.wanted,
                 shard.damaged_replica

@@ -15,7 +15,7 @@ use felix_wire::Nanos;
 use crate::{
     cluster::Cluster,
     file_system::Loss,
-    machine::{Fault, FaultKind, Lack, VOLUME},
+    machine::{Fault, FaultKind, Resource, VOLUME},
     producer::Producer,
     scenarios::{pass, started, three, without_failures},
 };
@@ -36,7 +36,10 @@ fn lead_and_follow(cluster: &mut Cluster) {
 #[test]
 fn a_replica_recovers_from_exhaustion_at_any_call() {
     for call in 0.. {
-        let kind = [FaultKind::Lack(Lack::Space, 1), FaultKind::Lack(Lack::Files, 2)];
+        let kind = [
+            FaultKind::Exhausted(Resource::Space, 1),
+            FaultKind::Exhausted(Resource::Files, 2),
+        ];
         for kind in kind {
             println!("{kind:?} at call {call}");
             let mut cluster = three();
@@ -48,7 +51,7 @@ fn a_replica_recovers_from_exhaustion_at_any_call() {
                 loss: Loss::All,
             });
             lead_and_follow(&mut cluster);
-            if cluster.brokers[0].machine.state().lacks == 0 {
+            if cluster.brokers[0].machine.state().exhausted_calls == 0 {
                 return assert!(call > 50 && cluster.counts.truncations > 0, "only {call} calls");
             }
             // From here on, each acknowledgement needs the disk of broker 0.

@@ -5,14 +5,14 @@ use memchr::memmem;
 
 use crate::{
     cluster::Cluster,
+    corruption::{Corruption, pick_file},
     file_system::Loss,
-    harm::{Harm, pick_file},
     scenarios::{SECOND, pass, started, three, without_failures},
 };
 
 /// Damage to batches that no hard state covers, or to the last group commit of the journal, is left out: it cannot be told from a torn
 /// write.
-pub(crate) fn harm_file(cluster: &mut Cluster, broker: usize, _: usize) {
+pub(crate) fn corrupt_file(cluster: &mut Cluster, broker: usize, _: usize) {
     let machine = cluster.brokers[broker].machine.clone();
     let Some(process) = cluster.brokers[broker].process.as_ref() else {
         return;
@@ -32,22 +32,22 @@ pub(crate) fn harm_file(cluster: &mut Cluster, broker: usize, _: usize) {
         return;
     };
     let bytes = &files.inodes[files.names[&path]].cached;
-    let harm = Harm::pick(&mut cluster.dice, bytes.len());
+    let corruption = Corruption::pick(&mut cluster.dice, bytes.len());
     if (path.ends_with(".log") && !is_all_covered)
-        || (path.contains("/journal-") && harm.hits_last_commit(bytes))
+        || (path.contains("/journal-") && corruption.hits_last_commit(bytes))
     {
         return;
     }
     if cluster.traces {
-        println!("{harm:?} in {path}");
+        println!("{corruption:?} in {path}");
     }
-    harm.apply(files, &path);
-    cluster.harm_replicas(broker);
+    corruption.apply(files, &path);
+    cluster.mark_replicas_damaged(broker);
 }
 
 impl Cluster {
     /// All replicas of a broker share its journal and its file of hard states.
-    pub(crate) fn harm_replicas(&mut self, broker: usize) {
+    pub(crate) fn mark_replicas_damaged(&mut self, broker: usize) {
         for shard in &mut self.shards {
             shard.damaged_replica = shard.replica_on(broker);
         }
@@ -75,8 +75,9 @@ fn a_truncated_hard_state_is_not_taken_for_a_frame_of_a_later_version() {
             .into_iter()
             .find_map(find_hard_state)
             .unwrap();
-        Harm::CutAt(frame + FRAME_LEN + HARD_STATE_LEN - missing).apply(&mut machine.state().files, path);
-        cluster.harm_replicas(1);
+        Corruption::TruncatedAt(frame + FRAME_LEN + HARD_STATE_LEN - missing)
+            .apply(&mut machine.state().files, path);
+        cluster.mark_replicas_damaged(1);
         cluster.check_history();
         assert_eq!(cluster.counts.lost_replicas, 1, "{missing} bytes are missing");
     }
@@ -88,8 +89,8 @@ fn a_replica_that_crashes_before_its_loss_is_synced_is_replaced_again() {
     for seed in 0..8 {
         let mut cluster = started(without_failures(seed, 3, 1));
         cluster.kill(1, Some(Loss::Nothing), 0);
-        Harm::Missing.apply(&mut cluster.brokers[1].machine.state().files, "logs/notes");
-        cluster.harm_replicas(1);
+        Corruption::Missing.apply(&mut cluster.brokers[1].machine.state().files, "logs/notes");
+        cluster.mark_replicas_damaged(1);
         cluster.run_until("a loss", |cluster| cluster.counts.lost_replicas > 0);
         cluster.kill(1, Some(Loss::All), 0);
         cluster.check_history();

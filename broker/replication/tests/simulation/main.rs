@@ -19,6 +19,8 @@ mod client {
 }
 mod clients;
 mod cluster;
+#[path = "../../../log/tests/fake_disk/corruption.rs"]
+mod corruption;
 #[path = "../../../log/tests/fake_disk/dice.rs"]
 mod dice;
 mod divergence;
@@ -29,8 +31,6 @@ mod files;
 /// The corpus is replayed here, because the targets need the same crates and the same fake disk.
 #[path = "../../../fuzz/storage.rs"]
 mod fuzz;
-#[path = "../../../log/tests/fake_disk/harm.rs"]
-mod harm;
 #[path = "../../../log/tests/fake_disk/machine.rs"]
 mod machine;
 mod model;

@@ -229,7 +229,7 @@ fn a_leader_that_cannot_write_transfers_its_leadership() {
                 operation: "sync",
                 path: "",
                 after: 0,
-                kind: FaultKind::ForGood,
+                kind: FaultKind::Permanent,
                 loss: Loss::All,
             })
         },

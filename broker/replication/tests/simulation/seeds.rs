@@ -16,8 +16,8 @@ use crate::{
     cluster::Cluster,
     dice::Dice,
     file_system::Loss,
-    files::harm_file,
-    machine::{Fault, FaultKind, Lack, VOLUME},
+    files::corrupt_file,
+    machine::{Fault, FaultKind, Resource, VOLUME},
     model::Counts,
 };
 
@@ -85,7 +85,7 @@ fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
         turn_move_back,
         wipe,
         damage,
-        harm_file,
+        corrupt_file,
     ];
     // Each run omits some of these, so that one kind of failure does not always hide another.
     let failures: Vec<Failure> = all
@@ -174,7 +174,7 @@ fn heal(cluster: &mut Cluster, _: usize, _: usize) {
     cluster.network.cut.clear();
     for broker in &cluster.brokers {
         broker.machine.state().capacity = VOLUME;
-        broker.machine.state().end_lack();
+        broker.machine.state().end_exhaustion();
     }
 }
 
@@ -196,9 +196,9 @@ fn restart_many(cluster: &mut Cluster, first: usize, shard: usize) {
 }
 
 fn plan_fault(cluster: &mut Cluster, broker: usize, _: usize) {
-    use FaultKind::{Crash, ForGood, Once};
+    use FaultKind::{Crash, Once, Permanent};
     let dice = &mut cluster.dice;
-    let lack = Lack::any(dice);
+    let exhausted = Resource::random_fault(dice);
     let (operation, most) = dice.pick(&[
         ("", 60),
         ("sync", 6),
@@ -211,7 +211,9 @@ fn plan_fault(cluster: &mut Cluster, broker: usize, _: usize) {
         operation,
         path: dice.pick(&["", "", ".log", ".log", "journal", "notes"]),
         after: dice.below(most),
-        kind: dice.pick(&[Crash, Crash, Crash, Once, Once, lack, lack, lack, ForGood]),
+        kind: dice.pick(&[
+            Crash, Crash, Crash, Once, Once, exhausted, exhausted, exhausted, Permanent,
+        ]),
         loss: dice.pick(&Loss::EACH),
     });
 }
@@ -347,7 +349,7 @@ fn damage(cluster: &mut Cluster, broker: usize, number: usize) {
 
 /// The broker loses power, and a bit flips wherever its disk has the batch.
 pub(crate) fn damage_batch(cluster: &mut Cluster, broker: usize, batch: &Batch) {
-    cluster.harm_replicas(broker);
+    cluster.mark_replicas_damaged(broker);
     cluster.kill(broker, Some(Loss::Nothing), 0);
     let files = &mut cluster.brokers[broker].machine.state().files;
     for inode in &mut files.inodes {

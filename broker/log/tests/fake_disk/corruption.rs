@@ -7,9 +7,9 @@ use memchr::memmem;
 use crate::{dice::Dice, file_system::FileSystem};
 
 #[derive(Clone, Debug)]
-pub(crate) enum Harm {
+pub(crate) enum Corruption {
     Zeros(Range<usize>),
-    CutAt(usize),
+    TruncatedAt(usize),
     Missing,
 }
 
@@ -27,7 +27,7 @@ pub(crate) fn pick_file(files: &FileSystem, dice: &mut Dice) -> Option<String> {
     (!paths.is_empty()).then(|| dice.pick(&paths))
 }
 
-impl Harm {
+impl Corruption {
     /// Picks a random damage. Files are tiny here, so most blocks are too. The beginning is preferred, because the end of a
     /// journal file is often unused.
     pub(crate) fn pick(dice: &mut Dice, length: usize) -> Self {
@@ -35,7 +35,7 @@ impl Harm {
         let (position, block) = (dice.index(length.max(1)), dice.pick(&[128, 128, 512, 1024, 4096]));
         let start = position - position % block;
         let zeros = Self::Zeros(start..start + block);
-        dice.pick(&[zeros.clone(), zeros, Self::CutAt(position), Self::Missing])
+        dice.pick(&[zeros.clone(), zeros, Self::TruncatedAt(position), Self::Missing])
     }
 
     /// Whether this hits the last commit of a journal file and spares its header. Such damage may look like a torn write.
@@ -53,7 +53,7 @@ impl Harm {
                 let zeros = block.end.min(inode.cached.len()).saturating_sub(block.start);
                 inode.write(block.start, &vec![0; zeros]);
             }
-            Self::CutAt(length) => inode.cut(*length),
+            Self::TruncatedAt(length) => inode.cut(*length),
             Self::Missing => files.change(vec![(path.to_owned(), None)]),
         }
         files.sync_all();
