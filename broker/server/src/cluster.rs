@@ -62,9 +62,8 @@ impl Cluster {
     /// Starts the catalogue's Raft thread. `replication_memory` is the limit in bytes for batches that wait to be sent.
     pub(crate) fn new(
         settings: &Settings,
-        contact: Contact,
+        (port, contact): (PeerPort, Contact),
         stored: StoredState,
-        port: PeerPort,
         replication_memory: usize,
         logs: Arc<LogMetrics>,
         applied: watch::Sender<Applied>,

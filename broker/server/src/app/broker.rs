@@ -16,6 +16,7 @@ use crate::{
     auth::{metrics::AccessMetrics, sessions::Sessions, unauthenticated::UnauthenticatedConnections},
     base::{
         clock::Clock,
+        data_dir::Identity,
         limiter::Limiter,
         limits::Limits,
         memory::{Budget, InFlight},
@@ -115,9 +116,8 @@ impl Basis {
         let (disk, prepared) = (Disk::new(&settings.data_dir), stored.prepared);
         let cluster = Arc::new(Cluster::new(
             settings,
-            contact,
+            (port, contact),
             stored,
-            port,
             replication_memory(&budget),
             Arc::clone(&metrics.log),
             applied.clone(),
@@ -137,6 +137,39 @@ impl Basis {
             cluster: Some(cluster),
         })
     }
+
+    fn live_streams(
+        &self,
+        prepared: &Prepared,
+        (memory, pace): (&MemoryAccount, &Arc<RateLimiter>),
+        clock: Clock,
+        background: &Handle,
+    ) -> LiveStreams {
+        let Self {
+            budget,
+            metrics,
+            cluster,
+            ..
+        } = self;
+        let storage = Storage::new(
+            prepared.data_dir.path(),
+            budget.rings / 4,
+            Arc::clone(&metrics.log),
+        )
+        .with_restores(prepared.restores.clone());
+        let node_id = cluster.as_ref().map_or(0, |cluster| cluster.node_id);
+        let replicas = cluster.as_ref().map(|cluster| {
+            LocalReplicas::start(ReplicaContext {
+                broker: node_id,
+                replication: Arc::clone(&cluster.replication),
+                reads: CatchUpReads::new(background.clone(), Arc::clone(pace), memory.clone()),
+                memory: memory.clone(),
+                metrics: Arc::clone(&metrics.cluster),
+                clock,
+            })
+        });
+        LiveStreams::new(node_id, memory.clone(), Arc::new(storage)).with_replicas(replicas)
+    }
 }
 
 /// Of the peers' share of the budget, replication gets three eighths and forwarding four. The last eighth is for handshakes and for
@@ -155,100 +188,78 @@ impl Broker {
     pub(super) async fn assemble(
         settings: &Settings,
         prepared: &Prepared,
-        Basis {
-            budget,
-            metrics,
-            store,
-            applied,
-            member,
-            cluster,
-        }: Basis,
+        basis: Basis,
         buffers: Buffers,
         lanes: &[Handle],
         background: &Handle,
     ) -> Result<(Self, Follower), StartError> {
         let (clock, stopping) = (Clock::start(), Stopping::new());
-        let identity = prepared.data_dir.identity();
-        let limits = Arc::new(Limits::new(Arc::clone(&metrics), clock));
+        let (budget, identity) = (basis.budget, prepared.data_dir.identity());
         let buffers = Arc::new(ArcSwap::from_pointee(buffers));
 
         let memory = MemoryAccount::new(budget.rings);
-        let storage = Storage::new(
-            prepared.data_dir.path(),
-            budget.rings / 4,
-            Arc::clone(&metrics.log),
-        )
-        .with_restores(prepared.restores.clone());
-        let node_id = cluster.as_ref().map_or(0, |cluster| cluster.node_id);
         let pace = Arc::new(RateLimiter::new(settings.catch_up_bytes_per_second.0));
-        let replicas = cluster.as_ref().map(|cluster| {
-            LocalReplicas::start(ReplicaContext {
-                broker: node_id,
-                replication: Arc::clone(&cluster.replication),
-                reads: CatchUpReads::new(background.clone(), Arc::clone(&pace), memory.clone()),
-                memory: memory.clone(),
-                metrics: Arc::clone(&metrics.cluster),
-                clock,
-            })
-        });
-        let streams = LiveStreams::new(node_id, memory.clone(), Arc::new(storage)).with_replicas(replicas);
+        let streams = basis.live_streams(prepared, (&memory, &pace), clock, background);
         let disk_reads = Arc::new(DiskReads::new(background.clone(), memory.clone()));
-
-        let (open_streams, access) = (Limiter::new(budget.max_streams()), AccessMetrics::default());
-        let sessions = Sessions::new(store.watch(), open_streams.clone(), access.clone());
-        let (catalogue, follower) = CatalogueService::start(store, streams, clock, applied, member).await?;
+        let (metrics, cluster, newest) = (basis.metrics, basis.cluster, basis.store.watch());
+        let (catalogue, follower) =
+            CatalogueService::start(basis.store, streams, clock, basis.applied, basis.member).await?;
         let catalogue = Arc::new(catalogue);
 
-        let max_connections = max_connections(settings, &budget);
+        let subscription_context = SubscriptionContext {
+            catalogue: Arc::clone(&catalogue),
+            cluster: cluster.clone(),
+            disk_reads: Arc::clone(&disk_reads),
+            metrics,
+            clock,
+            stopping,
+        };
+
+        let (open_streams, access) = (Limiter::new(budget.max_streams()), AccessMetrics::default());
+        let sessions = Sessions::new(newest, open_streams.clone(), access.clone());
+        let clients = Arc::new(client_context(
+            settings,
+            identity,
+            (budget, memory),
+            (&sessions, open_streams),
+            subscription_context,
+        ));
+        let admin = Arc::new(AdminContext {
+            identity: identity.clone(),
+            catalogue,
+            cluster,
+            sessions,
+            disk_reads,
+            clock,
+            buffers,
+        });
+        Ok((
+            Self::around(clients, admin, (pace, access), settings, prepared, lanes),
+            follower,
+        ))
+    }
+
+    /// Adds what the listeners, the probes and the metrics need to the two contexts.
+    fn around(
+        clients: Arc<ClientContext>,
+        admin: Arc<AdminContext>,
+        (pace, access): (Arc<RateLimiter>, AccessMetrics),
+        settings: &Settings,
+        prepared: &Prepared,
+        lanes: &[Handle],
+    ) -> Self {
+        let budget = &clients.budget;
+        let max_connections = max_connections(settings, budget);
         let in_flight = InFlight::new(budget.in_flight);
         let handshakes = Limiter::new(budget.max_handshakes());
         let connections = Arc::new(Connections::new(
             max_connections,
             lanes::bounded(lanes.len()),
-            &budget,
+            budget,
             in_flight.clone(),
         ));
-        let clients = Arc::new(ClientContext {
-            identity: identity.clone(),
-            catalogue: Arc::clone(&catalogue),
-            cluster: cluster.clone(),
-            sessions: Arc::clone(&sessions),
-            subscription_context: SubscriptionContext {
-                catalogue: Arc::clone(&catalogue),
-                cluster: cluster.clone(),
-                disk_reads: Arc::clone(&disk_reads),
-                metrics: Arc::clone(&metrics),
-                clock,
-                stopping: stopping.clone(),
-            },
-            metrics: Arc::clone(&metrics),
-            clock,
-            stopping: stopping.clone(),
-            limits: Arc::clone(&limits),
-            budget,
-            memory,
-            open_streams,
-            publishers: Limiter::new(MAX_PUBLISHERS),
-            subscriptions: Limiter::new(MAX_SUBSCRIPTIONS),
-            forwarding: ForwardLimits {
-                memory: Limiter::new(forward_memory(&budget)),
-                streams: Limiter::new(usize::MAX),
-            },
-            max_record_bytes: usize::try_from(settings.max_record_bytes.0).unwrap_or(usize::MAX),
-            block_timeout: settings.block_timeout_ms.0,
-        });
-
-        let readiness = Arc::new(Readiness::new(cluster.clone(), stopping.clone()));
-        let broker = Self {
-            admin: Arc::new(AdminContext {
-                identity: identity.clone(),
-                catalogue: Arc::clone(&catalogue),
-                cluster: cluster.clone(),
-                sessions: Arc::clone(&sessions),
-                disk_reads,
-                clock,
-                buffers: Arc::clone(&buffers),
-            }),
+        let readiness = Arc::new(Readiness::new(clients.cluster.clone(), clients.stopping.clone()));
+        Self {
             metrics_source: Arc::new(MetricsSource {
                 clients: Arc::clone(&clients),
                 connections: Arc::clone(&connections),
@@ -259,28 +270,59 @@ impl Broker {
                 in_flight,
                 handshakes: handshakes.clone(),
                 sizes: prepared.sizes,
-                buffers: Arc::clone(&buffers),
+                buffers: Arc::clone(&admin.buffers),
             }),
-            clients,
             readiness,
-            catalogue,
-            cluster,
+            catalogue: Arc::clone(&clients.catalogue),
+            cluster: clients.cluster.clone(),
             connections,
-            sessions,
+            sessions: Arc::clone(&clients.sessions),
             unauthenticated: UnauthenticatedConnections::new(max_connections),
             handshakes,
-            limits,
+            limits: Arc::clone(&clients.limits),
             reset_table: Arc::default(),
             lanes: lanes.to_vec(),
             certificate: Arc::clone(&prepared.certificate),
-            buffers,
+            buffers: Arc::clone(&admin.buffers),
             pace,
-            metrics,
-            clock,
-            stopping,
+            metrics: Arc::clone(&clients.metrics),
+            clock: clients.clock,
+            stopping: clients.stopping.clone(),
             lane_lost: CancellationToken::new(),
-        };
-        Ok((broker, follower))
+            clients,
+            admin,
+        }
+    }
+}
+
+fn client_context(
+    settings: &Settings,
+    identity: &Identity,
+    (budget, memory): (Budget, MemoryAccount),
+    (sessions, open_streams): (&Arc<Sessions>, Limiter),
+    shared: SubscriptionContext,
+) -> ClientContext {
+    ClientContext {
+        identity: identity.clone(),
+        catalogue: Arc::clone(&shared.catalogue),
+        cluster: shared.cluster.clone(),
+        sessions: Arc::clone(sessions),
+        metrics: Arc::clone(&shared.metrics),
+        clock: shared.clock,
+        stopping: shared.stopping.clone(),
+        limits: Arc::new(Limits::new(Arc::clone(&shared.metrics), shared.clock)),
+        subscription_context: shared,
+        budget,
+        memory,
+        open_streams,
+        publishers: Limiter::new(MAX_PUBLISHERS),
+        subscriptions: Limiter::new(MAX_SUBSCRIPTIONS),
+        forwarding: ForwardLimits {
+            memory: Limiter::new(forward_memory(&budget)),
+            streams: Limiter::new(usize::MAX),
+        },
+        max_record_bytes: usize::try_from(settings.max_record_bytes.0).unwrap_or(usize::MAX),
+        block_timeout: settings.block_timeout_ms.0,
     }
 }
 

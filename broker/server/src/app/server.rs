@@ -141,17 +141,9 @@ impl Server {
                 "admin port",
                 admin_port.serve(acceptor, admin, stop_serving.clone()),
             )),
-            background.spawn(essential(
-                "UDP buffers",
-                maintenance::buffers(Arc::clone(&broker), handle, stop_serving.clone()),
-            )),
         ]);
-        tasks.extend(spawn_maintenance(
-            &broker,
-            prepared.token,
-            background,
-            &stop_serving,
-        ));
+        let maintenance = spawn_maintenance(&broker, prepared.token, handle, background, &stop_serving);
+        tasks.extend(maintenance);
         broker.readiness.set_started();
         Ok(Self {
             member: spawn_member(&broker, follower, background),
@@ -271,10 +263,15 @@ fn spawn_member(
 fn spawn_maintenance(
     broker: &Arc<Broker>,
     token: Arc<AdminToken>,
+    buffers: BufferHandle,
     background: &Handle,
     stop: &CancellationToken,
-) -> [JoinHandle<()>; 5] {
+) -> [JoinHandle<()>; 6] {
     [
+        background.spawn(essential(
+            "UDP buffers",
+            maintenance::buffers(Arc::clone(broker), buffers, stop.clone()),
+        )),
         background.spawn(essential(
             "lost clients",
             maintenance::dead_clients(Arc::clone(broker), stop.clone()),

@@ -35,7 +35,9 @@ impl ShardHandle {
 
     fn ring_status(&self) -> Status {
         let (offsets, bytes) = self.read_core(|core| {
-            let start = core.oldest_in_ring().map_or(core.tail(), Batch::base_offset);
+            let start = core
+                .oldest_in_ring()
+                .map_or_else(|| core.tail(), Batch::base_offset);
             (start..core.tail(), core.ring_bytes())
         });
         Status {
