@@ -32,7 +32,7 @@ pub(crate) fn is_in_memory(folder: &Path) -> bool {
     rustix::fs::statfs(folder).is_ok_and(|system| i128::from(system.f_type) == TMPFS_MAGIC)
 }
 
-/// Fails unless so many bytes are free, since publishers would wait a minute for a full disk.
+/// Fails unless the given number of bytes is free, since publishers would wait a minute for a full disk.
 pub(crate) fn check_space(folder: &Path, bytes: u64) -> anyhow::Result<()> {
     let system = rustix::fs::statvfs(folder)?;
     let free = system.f_bavail.saturating_mul(system.f_frsize);

@@ -32,7 +32,7 @@ trait Sender: Send + 'static {
     /// What is needed to wait for the ack of a batch.
     type Sent: Send;
 
-    /// Sends a batch. `values` holds its values one behind the other, each of `value_bytes`.
+    /// Sends a batch. `values` holds its values one after the other, each of `value_bytes`.
     fn send(
         &mut self,
         values: &Bytes,

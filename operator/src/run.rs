@@ -44,7 +44,7 @@ pub fn run(args: RunArgs) -> anyhow::Result<()> {
 }
 
 async fn run_until_stopped(args: RunArgs) -> anyhow::Result<()> {
-    // More than one provider may be compiled in; this is the one that all of Felix uses.
+    // More than one crypto provider may be compiled in. Install the one that all of Felix uses.
     let _ = rustls::crypto::CryptoProvider::clone(&felix_tls::provider()).install_default();
     let stop = CancellationToken::new();
     tokio::spawn(stop_on_signal(stop.clone())?);
@@ -110,6 +110,7 @@ async fn client_config() -> anyhow::Result<Config> {
     Ok(config)
 }
 
+/// A client whose writes fail while `gate` is closed. This fences an operator that is no longer the leader.
 async fn gated_client(gate: Arc<Gate>) -> anyhow::Result<Client> {
     Ok(ClientBuilder::try_from(client_config().await?)?
         .with_layer(&TimeoutLayer)

@@ -1,5 +1,5 @@
-//! One row, measured: subscribers are registered, the warm-up runs, then the measured records are published, and every delivery is
-//! verified.
+//! Measures one row of the benchmark matrix: one combination of payload size, fanout and batch size. It opens the subscriptions,
+//! publishes the warm-up and then the measured records, and verifies every delivery.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,11 +33,11 @@ pub(crate) struct Bench {
     pub(crate) subscribers: Vec<Client>,
     /// The stream.
     pub(crate) stream: String,
-    /// Its class.
+    /// The class of the stream.
     pub(crate) class: Class,
     /// The slow-subscriber policy to request; `None` for the stream's default.
     pub(crate) policy: Option<SlowPolicy>,
-    /// At batch 1, wait for the deliveries too.
+    /// With a batch size of 1, the publisher waits for the deliveries of each record, and not only for its ack.
     pub(crate) await_delivery: bool,
     /// A row fails if nothing arrives for this long.
     pub(crate) stall: Duration,
@@ -55,7 +55,7 @@ struct Run<'a> {
     stall: Duration,
 }
 
-/// When the measured part was published, in ns of the clock.
+/// When publishing of the measured records began and ended, in nanoseconds of [`now_ns`].
 #[derive(Default)]
 struct Published {
     first_ns: u64,
@@ -83,7 +83,7 @@ pub(crate) async fn class_of(client: &Client, stream: &str) -> anyhow::Result<Cl
 }
 
 impl Bench {
-    /// Measures a row. An error means that it could not begin; whatever happens later is in the result.
+    /// Measures a row. An error means that the measurement could not begin. Later failures are reported in [`Measured`].
     pub(crate) async fn measure(&self, row: &Row, cancel: &CancellationToken) -> anyhow::Result<Measured> {
         let label = format!(
             "payload {} fanout {} batch {}",
@@ -134,7 +134,7 @@ impl Bench {
         })
     }
 
-    /// Records that the publisher may be ahead of the slowest subscriber.
+    /// The maximum number of records by which the publisher may be ahead of the slowest subscriber.
     fn in_flight(&self, load: &Load) -> u64 {
         if self.await_delivery && load.acked {
             return 1;
@@ -142,7 +142,7 @@ impl Bench {
         match self.class {
             // Subscribers that ask for `block` pace the publisher by themselves.
             Class::Memory => u64::MAX,
-            // The broker paces nobody here, and retention could overtake a subscriber that falls behind.
+            // Slow subscribers cause no back-pressure here, so retention could delete records before they are read.
             Class::Durable | Class::Quorum => (WINDOW_BYTES / load.value_bytes as u64).max(2 * load.batch),
         }
     }

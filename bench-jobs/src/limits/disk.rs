@@ -21,7 +21,7 @@ const FILE_BYTES_MAX: usize = 128 << 20;
 /// Appending ends at this size of the file, in bytes.
 const APPENDED_MAX: usize = 2 << 30;
 
-/// Writes and syncs `bytes` at a time, one write behind the other, in a file below `data_dir`. Unless it `appends`, the blocks
+/// Writes and syncs `bytes` at a time, one write after the other, in a file below `data_dir`. Unless it `appends`, the blocks
 /// were written before, which thin and virtual disks take much faster.
 pub(super) fn syncs(
     data_dir: &Path,

@@ -22,7 +22,7 @@ pub struct Attach {
 /// Why a subscription cannot begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AttachError {
-    /// The requested start lies behind the last record.
+    /// The requested start lies after the last record.
     #[error("the shard ends at offset {end}, before the wanted start")]
     StartBeyondEnd {
         /// Where the shard ends.

@@ -46,7 +46,7 @@ pub(crate) trait ControlState {
     /// Bytes of memory that the state takes.
     fn bytes(&self) -> u64;
 
-    /// The offset behind the last control batch that it has applied; 0 if there was none.
+    /// The offset after the last control batch that it has applied; 0 if there was none.
     fn written_to(&self) -> Offset;
 }
 

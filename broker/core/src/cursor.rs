@@ -25,7 +25,7 @@ pub enum Delivery {
     Batch {
         /// The first offset to deliver.
         from: Offset,
-        /// The offset behind the batch.
+        /// The offset after the batch.
         to: Offset,
         /// The whole batch, as it is stored.
         batch: Batch,
@@ -227,7 +227,7 @@ impl Cursor {
         }
     }
 
-    /// `drop_new` only: if the window is full, records where it ends and unpins what lies behind.
+    /// `drop_new` only: if the window is full, records where it ends and unpins the later batches.
     fn fix_window_end(&mut self, history: &History) {
         if self.policy == SlowPolicy::DropNew && self.full_at.is_none() {
             self.full_at = self.pending_loss(history).map(|loss| loss.from);
@@ -275,7 +275,7 @@ impl Cursor {
         }
     }
 
-    /// Returns the next delivery and the number of records that it reports as dropped, and moves the cursor behind it. A batch of
+    /// Returns the next delivery and the number of records that it reports as dropped, and moves the cursor past it. A batch of
     /// more than `max_bytes` is not returned.
     pub(crate) fn advance(&mut self, history: &History, max_bytes: u64) -> Option<(Delivery, u64)> {
         if let Some(gap) = self.opening_gap.take() {

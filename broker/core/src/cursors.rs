@@ -120,7 +120,7 @@ impl Cursors {
             self.reported.add(cursor.policy, lost);
             match &delivery {
                 Delivery::Batch { batch, .. } => left = left.saturating_sub(batch.len() as u64),
-                // Behind a gap, the cursor needs batches of the ring again.
+                // After a gap, the cursor needs batches of the ring again.
                 Delivery::Gap(_) => self.relied_from = self.relied_from.min(cursor.relies_from(history)),
             }
             out.push(delivery);

@@ -22,7 +22,7 @@ pub enum Effect {
         /// The ack or refusal.
         entry: AckEntry,
     },
-    /// Wake all subscriptions that wait for records: the tail has moved.
+    /// Wake all subscriptions that wait for records: the tail (Kafka's high watermark) has advanced.
     WakeReaders,
     /// Wake all publishers that were made to wait.
     WakePublishers,

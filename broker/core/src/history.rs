@@ -23,7 +23,7 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// An empty history that begins at `offset`, behind a batch of this term.
+    /// An empty history that begins at `offset`, after a batch of this term.
     pub(crate) fn new(offset: Offset, first_term: Term) -> Self {
         let start = Position {
             offset,
@@ -116,7 +116,7 @@ impl History {
         }
     }
 
-    /// Removes the batches that end behind `offset`, which is not below the tail.
+    /// Removes the batches that end after `offset`, which is not below the tail.
     pub(crate) fn truncate_after(&mut self, offset: Offset) {
         self.ring.truncate_after(offset);
         self.end = self.ring.last().map_or(self.tail, |entry| entry.end);

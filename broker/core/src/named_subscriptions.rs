@@ -112,7 +112,7 @@ impl NamedSubscriptions {
     }
 
     /// The claim that shard 0 gives to a new subscriber while its log ends at `end`, and the control batch that stores it. The
-    /// generation is the offset behind that batch, so it rises whatever is deleted or removed. A new name gets `start` as its
+    /// generation is the offset after that batch, so it rises whatever is deleted or removed. A new name gets `start` as its
     /// committed offset.
     pub fn prepare_takeover(
         &self,
@@ -292,7 +292,7 @@ impl ControlState for NamedSubscriptions {
     }
 
     fn truncate(&mut self, end: Offset) {
-        // New records will take the offsets from `end` on, so no committed offset may lie behind it.
+        // New records will take the offsets from `end` on, so no committed offset may lie after it.
         self.controls = self.controls.start.min(end)..self.controls.end.min(end);
         for entry in self.entries.values_mut() {
             *entry = entry.cut(end);

@@ -74,7 +74,7 @@ impl Pins {
         self.sum.0.fetch_add(PIN_OVERHEAD, Relaxed);
     }
 
-    /// Unpins the batches that end behind `offset`.
+    /// Unpins the batches that end after `offset`.
     pub(crate) fn truncate_after(&mut self, offset: Offset) {
         self.entries.truncate_after(offset);
         self.drop_surplus_pins();

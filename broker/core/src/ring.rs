@@ -12,16 +12,16 @@ use crate::limits::{BATCH_OVERHEAD, ENTRY_BYTES};
 pub(crate) struct Position {
     /// The next offset.
     pub(crate) offset: Offset,
-    /// Bytes of the earlier batches, each with [`BATCH_OVERHEAD`]. Comments call this a byte position.
+    /// Bytes of the earlier batches, each with [`BATCH_OVERHEAD`]. Other comments call this total a byte position.
     pub(crate) bytes: u64,
     /// Number of earlier records.
     pub(crate) records: u64,
-    /// Number of earlier batches. It finds the next one in the ring without a search.
+    /// Number of earlier batches. The ring computes the index of the next batch from it, without a search.
     pub(crate) batches: u64,
 }
 
 impl Position {
-    /// The position behind `batch`, which begins here.
+    /// The position after `batch`, which must begin at this position.
     pub(crate) fn after(self, batch: &Batch) -> Self {
         Self {
             offset: batch.next_offset(),
@@ -42,7 +42,7 @@ impl Position {
     }
 }
 
-/// What a batch of this length costs in ring and windows.
+/// The bytes that a batch of this length counts against the ring's budget, and against a subscription's window (its lag limit).
 pub(crate) const fn cost(batch_len: usize) -> u64 {
     batch_len as u64 + BATCH_OVERHEAD
 }
@@ -60,8 +60,8 @@ const _: () = assert!(size_of::<Entry>() as u64 <= ENTRY_BYTES);
 /// Capacity that an empty queue keeps, so that a quiet shard does not allocate again and again.
 const KEPT_CAPACITY: usize = 8;
 
-/// Shrinks a queue whose capacity is more than twice its length, which is what [`BATCH_OVERHEAD`] assumes. Afterwards the length
-/// has to fall by a quarter or grow by half before the next reallocation, so the amortized cost is small.
+/// Shrinks a queue whose capacity is more than twice its length, because [`BATCH_OVERHEAD`] assumes at most twice. Afterwards the
+/// length has to fall by a quarter or grow by half before the next reallocation, so the amortized cost is small.
 pub(crate) fn fit<T>(queue: &mut VecDeque<T>) {
     if queue.capacity() > KEPT_CAPACITY.max(2 * queue.len()) {
         queue.shrink_to(KEPT_CAPACITY.max(queue.len() + queue.len() / 2));
@@ -106,14 +106,14 @@ impl Entries {
         first
     }
 
-    /// Drops what ends behind `offset`.
+    /// Drops the batches that end after `offset`.
     pub(crate) fn truncate_after(&mut self, offset: Offset) {
         self.0
             .truncate(self.0.partition_point(|entry| entry.end.offset <= offset));
         fit(&mut self.0);
     }
 
-    /// Drops what ends at `offset` or before.
+    /// Drops the batches that end at or before `offset`.
     pub(crate) fn remove_before(&mut self, offset: Offset) {
         self.0
             .drain(..self.0.partition_point(|entry| entry.end.offset <= offset));

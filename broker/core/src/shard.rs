@@ -242,7 +242,7 @@ impl Shard {
         self.truncate(self.tail(), ErrorCode::LogFailed, effects);
     }
 
-    /// The log was truncated at `offset`, which is not below the tail, because another leader never saw the batches behind it.
+    /// The log was truncated at `offset`, which is not below the tail, because another leader never saw the batches after it.
     pub fn truncate_to(&mut self, offset: Offset, effects: &mut Vec<Effect>) {
         assert!(offset >= self.tail(), "synced batches are never truncated");
         self.truncate(offset, ErrorCode::OutcomeUnknown, effects);
@@ -318,12 +318,12 @@ impl Shard {
         self.evict_beyond(ring_bytes);
     }
 
-    /// The offset behind the last readable record (Kafka's high watermark).
+    /// The offset after the last readable record (Kafka's high watermark).
     pub const fn tail(&self) -> Offset {
         self.history.tail().offset
     }
 
-    /// The offset behind the last record, synced or not (Kafka's log end offset).
+    /// The offset after the last record, synced or not (Kafka's log end offset).
     pub const fn end(&self) -> Offset {
         self.history.end().offset
     }

@@ -102,7 +102,7 @@ impl SendStream {
         state.protocol.send_stream(self.id).set_priority(priority).ok();
     }
 
-    /// Ends the stream behind what was written, unless it has ended already.
+    /// Ends the stream after what was written, unless it has ended already.
     pub fn finish(&mut self) {
         self.connection.shared().change(|state| {
             state.writers.remove(&self.id);

@@ -362,7 +362,7 @@ mod tests {
             Health::Hung,
             Health::Failed,
         ];
-        // Kinds that are added later come behind these.
+        // Kinds that are added later come after these.
         for (kind, health) in KINDS.iter().take(10).zip(healths.into_iter().cycle()) {
             let (message, mut sent) = (sample(*kind, health), Vec::new());
             for batch in message.encode(&mut sent) {

@@ -32,7 +32,7 @@ thread_local! {
 pub struct GroBatch {
     /// Where it came from, and the size of its datagrams.
     pub meta: RecvMeta,
-    /// The datagrams, one behind the other.
+    /// The datagrams, one after the other.
     pub bytes: BytesMut,
 }
 

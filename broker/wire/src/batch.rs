@@ -67,7 +67,7 @@ impl IncomingBatch {
     pub fn loss(now: Nanos, value: &[u8]) -> Option<Self> {
         let dense = Self::control(now, b"lost", value)?;
         let mut bytes = BytesMut::zeroed(HEADER_LEN + 1);
-        // The zero behind the header is the record's offset delta.
+        // The zero after the header is the record's offset delta.
         bytes.extend_from_slice(&dense.bytes[HEADER_LEN..]);
         let header = BatchHeader {
             dense: false,
@@ -153,7 +153,7 @@ impl Batch {
         base_offset(&self.bytes)
     }
 
-    /// The offset behind the last one that the batch takes.
+    /// The offset after the last one that the batch takes.
     pub fn next_offset(&self) -> Offset {
         self.base_offset()
             .plus(u64::from(last_offset_delta(&self.bytes)) + 1)

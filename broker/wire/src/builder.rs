@@ -14,7 +14,7 @@ use crate::record::{DELETES, HAS_HEADERS, HAS_KEY, Header, LENGTH_SHIFT};
 /// Bytes before the records in the buffer: the publish frame's head and the batch's header.
 const PREFIX_LEN: usize = FRAME_HEAD_LEN + HEADER_LEN;
 
-/// An open batch. Records are encoded straight into the buffer that is sent, behind space that is reserved for the frame's head and
+/// An open batch. Records are encoded straight into the buffer that is sent, after space that is reserved for the frame's head and
 /// the batch's header. A record that is refused does not change the batch.
 #[derive(Debug)]
 pub struct BatchBuilder {

@@ -137,7 +137,7 @@ pub(crate) const fn varint_len(number: u64) -> usize {
     (63 - (number | 1).leading_zeros() as usize) / 7 + 1
 }
 
-/// Reads a varint at `at` and moves `at` behind it. `None` when the bytes end or the number has more than 64 bits.
+/// Reads a varint at `at` and moves `at` past it. `None` when the bytes end or the number has more than 64 bits.
 #[inline]
 pub(crate) fn read_varint(bytes: &[u8], at: &mut usize) -> Option<u64> {
     // The fast path: most varints have one or two bytes, such as a timestamp delta or the head of a value below 2 KiB.

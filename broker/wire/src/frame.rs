@@ -216,7 +216,7 @@ pub enum Frame {
 }
 
 impl Frame {
-    /// Decodes the body of a frame. Fields that newer versions put behind the known ones are ignored.
+    /// Decodes the body of a frame. Fields that newer versions put after the known ones are ignored.
     pub fn decode(kind: FrameKind, body: Bytes) -> Result<Self, DecodeError> {
         Ok(match kind {
             FrameKind::Hello => Self::Hello(Hello::decode(body)?),

@@ -310,7 +310,7 @@ fn header_checksum(bytes: &[u8]) -> u32 {
     checksum(HEADER_SEED, [&bytes[..at::HEADER_CHECKSUM]])
 }
 
-/// CRC32C over the parts, as if they lay behind bytes whose checksum is `seed`.
+/// CRC32C over the parts, as if they followed bytes whose checksum is `seed`.
 fn checksum<const N: usize>(seed: u32, parts: [&[u8]; N]) -> u32 {
     // The library takes the raw CRC register as its initial value, and a finished checksum is that register inverted.
     let mut digest = Digest::new_with_init_state(CrcAlgorithm::Crc32Iscsi, u64::from(!seed));

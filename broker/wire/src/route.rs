@@ -29,7 +29,7 @@ pub struct Owner {
 }
 
 impl Owner {
-    /// Reads the owner at the end of a body. One with an empty id is none, so that later versions can add fields behind it.
+    /// Reads the owner at the end of a body. One with an empty id is none, so that later versions can add fields after it.
     pub(crate) fn decode_optional(fields: &mut Fields) -> Result<Option<Self>, DecodeError> {
         if fields.is_at_end() {
             return Ok(None);

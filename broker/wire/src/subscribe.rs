@@ -246,7 +246,7 @@ impl Selection {
 pub struct Deliver {
     /// The first offset of the range.
     pub from: Offset,
-    /// The offset behind the range.
+    /// The offset after the range.
     pub to: Offset,
     /// Which of the records in the range.
     pub selection: Selection,
@@ -385,7 +385,7 @@ pub enum Lost {
 pub struct Gap {
     /// The first offset of the gap.
     pub from: Offset,
-    /// The offset behind it. `None` if the gap reaches to the end of a former incarnation; the next delivery's offsets then belong
+    /// The offset after the gap. `None` if the gap reaches to the end of a former incarnation; the next delivery's offsets then belong
     /// to the current one.
     pub to: Option<Offset>,
     /// Why.

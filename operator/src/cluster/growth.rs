@@ -2,7 +2,7 @@
 //!
 //! A claim is never deleted for its size, and never requests less than its volume has. Its request is lowered again if the size
 //! in the spec was reverted before the storage expanded the volume, for example because it refuses. The StorageClass says whether
-//! a volume can grow. If the operator may not read that, the API server's response does.
+//! a volume can grow. If the operator is not allowed to read that, the API server's response does.
 
 use felix_crds::{ByteQuantity, FelixCluster};
 use k8s_openapi::api::{core::v1::PersistentVolumeClaim, storage::v1::StorageClass};
@@ -172,7 +172,7 @@ async fn expand(
              allowVolumeExpansion: true there"
         ))),
         Class::Found(_) => patch_size(context, claim, size).await,
-        // The operator may not read classes here, so it cannot see whether the class has changed.
+        // The operator is not allowed to read classes here, so it cannot see whether the class has changed.
         Class::Hidden if refused_before => Ok(Err(format!(
             "the API server has refused it: set allowVolumeExpansion: true in its StorageClass {name:?} if its driver \
              can make volumes larger, see that no quota is in the way, then make spec.storage.size a little larger: \
@@ -188,7 +188,7 @@ pub(crate) enum Class {
     Found(Box<StorageClass>),
     /// It does not exist.
     Missing,
-    /// The operator may not read it. StorageClasses are cluster-scoped, and the operator may have only Roles.
+    /// The operator is not allowed to read it. StorageClasses are cluster-scoped, and the operator may have only Roles.
     Hidden,
 }
 

@@ -14,9 +14,9 @@ use crate::{
 pub(crate) struct ValidatedStream {
     /// The name that clients use.
     pub(crate) name: String,
-    /// The owner to record. It has no uid, so that a recreated FelixStream adopts its stream.
+    /// The owner to record. It does not contain the FelixStream's uid, so that a recreated FelixStream adopts its stream.
     pub(crate) owner: String,
-    /// What an ack means.
+    /// The stream's class, which decides how durable an acknowledged record is.
     pub(crate) class: StreamClass,
     /// The desired settings.
     pub(crate) settings: StreamSpec,
@@ -25,7 +25,7 @@ pub(crate) struct ValidatedStream {
 }
 
 impl ValidatedStream {
-    /// A copy with the access rules of `stream`, if the broker `checks` them.
+    /// Returns a clone with the access rules of `stream`. It has no rules unless `checks` says that the broker enforces them.
     pub(crate) fn with_rules(&self, stream: &FelixStream, checks: bool) -> Self {
         let mut wanted = self.clone();
         wanted.settings.access = checks.then(|| convert::rules(stream.rules()));
@@ -117,8 +117,8 @@ pub(crate) fn plan(stream: &ValidatedStream, found: Option<&StreamResponse>) -> 
     })
 }
 
-/// A request that changes only the access rules, if they differ. Another field that the broker refuses must not delay a
-/// revocation.
+/// A request that changes only the access rules, if they differ. The rules are sent separately, so that a revocation
+/// takes effect even if the broker refuses another field.
 pub(crate) fn rules_alone(stream: &ValidatedStream, found: &StreamResponse) -> Option<PutStream> {
     let held = &found.stream;
     let spec = StreamSpec {

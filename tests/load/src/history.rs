@@ -76,7 +76,7 @@ impl History {
         Ok(())
     }
 
-    /// The offset behind the latest acks.
+    /// The offset after the latest acks.
     pub(crate) fn acked_end(&self) -> u64 {
         self.acked
             .iter()

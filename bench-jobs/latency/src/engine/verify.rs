@@ -52,7 +52,7 @@ pub struct Verifier {
 }
 
 impl Verifier {
-    /// Expects the values of one run from so many publishers.
+    /// Expects the values of one run from the given number of publishers.
     pub fn new(pattern: Arc<Pattern>, publishers: usize) -> Self {
         Self {
             pattern,

@@ -11,18 +11,19 @@ pub struct ShardEntry {
     /// The leader's term, which rises each time the log is opened within one incarnation. A quorum shard has Raft's terms
     /// instead.
     pub term: u32,
-    /// The node id of the broker that leads the shard and has its only replica. For a quorum shard it is that of the preferred
+    /// The node id of the shard's leader, which has its only replica. For a quorum shard, this is the node id of the preferred
     /// leader.
     #[serde(default, skip_serializing_if = "is_default")]
     pub broker: u64,
-    /// The catalogue version that requested the shard's first, empty folders; 0 if none may be created.
+    /// The catalogue version that placed the shard on its brokers, and so told them to create empty folders for its log. 0 means
+    /// that no folder may be created: after a move, for example, an empty folder would hide the loss of the copied log.
     #[serde(default, skip_serializing_if = "is_default")]
     pub placed: u64,
     /// The catalogue version with which the shard's current incarnation began; 0 for the first. The shard's incarnation is the
     /// stream's XOR this number.
     #[serde(rename = "life", default, skip_serializing_if = "is_default")]
     pub incarnation_version: u64,
-    /// How often the shard has continued without records that were lost with volumes. Its offsets jump each time.
+    /// How often the shard has continued after the loss of a volume or a restore. Its offsets jump each time, so none is used twice.
     #[serde(default, skip_serializing_if = "is_default")]
     pub losses: u32,
     /// The replicas of a quorum shard.
@@ -44,7 +45,7 @@ impl ShardEntry {
         moving: None,
     };
 
-    /// If the broker has a replica, the catalogue version that requested its folder.
+    /// The catalogue version that placed a replica of the shard on this broker; `None` if the broker has no replica.
     pub fn placed_on(&self, broker: u64) -> Option<u64> {
         match &self.replicas {
             Some(replicas) => replicas.on(broker).map(|replica| replica.id.max(self.placed)),
@@ -126,7 +127,7 @@ impl Catalogue {
     }
 
     /// Changes a shard in a new catalogue version, unless `change` returns `None`. `change` is given the number of that version.
-    /// Brokers that no longer hold the shard afterwards get it listed as dropped, so that they remove its folder.
+    /// If a broker no longer holds the shard afterwards, the shard is added to its `dropped` list, so that it removes the folder.
     pub(super) fn change_shard(
         &mut self,
         at: &ShardRef,

@@ -1,7 +1,7 @@
 //! `felix subscriptions reset`: moves a named subscription to other offsets.
 //!
-//! Committed offsets never move back. So the name is deleted through the admin API, and created anew by subscribing under it.
-//! The two steps are not atomic: a consumer that reconnects between them creates the name at its own start, and the broker then
+//! Committed offsets never move back. So the subscription is deleted through the admin API, and recreated by subscribing with its name.
+//! The two steps are not atomic: a consumer that reconnects between them recreates it at its own start offsets, and the broker then
 //! ignores ours. Therefore the resulting offsets are checked, and both steps are repeated if they are wrong.
 
 use felix_client::{Client, Delivery, ErrorCode, StreamClass, SubscribeBuilder, SubscribeError};
@@ -18,7 +18,7 @@ use crate::{
     tail::POLL_INTERVAL,
 };
 
-/// Maximum number of times that the name is deleted and created.
+/// Maximum number of times that the subscription is deleted and created.
 const MAX_ATTEMPTS: usize = 5;
 
 pub(crate) async fn run(
@@ -59,7 +59,7 @@ pub(crate) async fn run(
     .await
 }
 
-/// Returns the new offset of each shard. If it fails after the first `delete`, it says that the name may be lost.
+/// Returns the new offset of each shard. If it fails after the first `delete`, the error warns that the subscription may be lost.
 async fn reset(
     client: &Client,
     flags: &ResetSubscription,
@@ -117,8 +117,8 @@ async fn reset(
     })
 }
 
-/// Whether `target` yields a record below `offsets`. Comparing numbers would not do: the broker moves a name past its own control
-/// batches, which take offsets too.
+/// Whether `target` yields a record below `offsets`. Comparing offsets is not enough: control batches take offsets too, and the
+/// broker advances a named subscription past its own control batches.
 async fn skips_records(target: SubscribeBuilder, offsets: &[u64]) -> Result<bool, Failure> {
     let mut probe = target.open().await?;
     let reading = async {
@@ -152,8 +152,8 @@ mod tests {
     use super::*;
     use crate::command::Origin;
 
-    /// Resets a name on a stream with one record. After each of the first `races` deletions, a consumer creates it at `start`.
-    /// Returns whether the name then yields that record.
+    /// Resets a subscription on a stream with one record. After each of the first `races` deletions, a consumer creates it at `start`.
+    /// Returns whether the subscription then yields that record.
     async fn reset_against(to: Origin, start: Start, races: usize) -> Result<bool, Failure> {
         let broker = embedded(EmbeddedConfig::default()).await.unwrap();
         let spec = serde_json::from_value(json!({ "class": "durable" })).unwrap();

@@ -86,7 +86,8 @@ pub(super) async fn exists(
         .any(|subscription| subscription.name == name))
 }
 
-/// Waits while the broker is opening the stream's logs, as it is right after `streams create`.
+/// Fetches the named subscriptions of a stream. Retries while the broker is opening the stream's logs, as it is right after
+/// `streams create`.
 async fn fetch(api: &Client, stream: &str, options: Options) -> Result<Value, Failure> {
     let deadline = Instant::now() + options.timeout.unwrap_or(CONNECT_TIMEOUT);
     let response = loop {

@@ -103,7 +103,7 @@ async fn await_start(kubectl: &Kubectl, job: &str) -> Result<String, Failure> {
     }
 }
 
-/// `None` also if the user may not read events.
+/// `None` also if the user has no permission to read events.
 async fn last_warning(kubectl: &Kubectl, object: &str) -> Option<String> {
     let fields = format!("--field-selector=type=Warning,involvedObject.name={object}");
     let events = kubectl.get(&["events", &fields]).await.ok()?;

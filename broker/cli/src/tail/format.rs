@@ -10,7 +10,7 @@ use crate::{
     json_record::JsonRecord,
 };
 
-/// Says what is read, and from where.
+/// The opening message of `tail`: which stream or shard it reads, and where it starts.
 pub(super) fn start(flags: &Tail, origin: Origin) -> String {
     let shard = flags.shard.map(|shard| format!("shard {shard} of "));
     let what = shard.unwrap_or_default() + &flags.stream;
@@ -77,7 +77,7 @@ pub(super) fn gap_json(gap: &Gap) -> String {
     } }))
 }
 
-/// The reason for programs and for people.
+/// The reason for a gap in two forms: a code for the JSON output, and a phrase for the text output.
 fn reason(reason: GapReason) -> (&'static str, &'static str) {
     match reason {
         GapReason::DropOld | GapReason::DropNew => ("too_slow", "the output was too slow"),

@@ -30,7 +30,7 @@ impl Shard {
         self.control.due(now)
     }
 
-    /// The offset behind the last control batch. Once the log is synced up to there, no crash undoes a change that was appended.
+    /// The offset after the last control batch. Once the log is synced up to there, no crash undoes a change that was appended.
     pub fn control_written_to(&self) -> Offset {
         self.control.written_to()
     }

@@ -1,5 +1,5 @@
 //! Recovery of a durable shard from its log: a new shard restores a summary (a snapshot of producers and control state), replays
-//! the batches behind it, and then resumes.
+//! the batches after it, and then resumes.
 
 use alloc::vec::Vec;
 

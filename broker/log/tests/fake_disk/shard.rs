@@ -381,7 +381,7 @@ impl LogListener for Served {
 fn batch(origin: Origin, values: &[usize]) -> IncomingBatch {
     let mut builder = BatchBuilder::new(BytesMut::new(), 1 << 20);
     for length in values {
-        // A search for the batch behind a damaged one must not stumble over values that begin like a batch.
+        // A search for the batch after a damaged one must not stumble over values that begin like a batch.
         let value = [&b"FLXB"[..], &vec![origin.sequence.0 as u8; *length]].concat();
         builder.push(Nanos(1), None, [].into_iter(), &value).unwrap();
     }

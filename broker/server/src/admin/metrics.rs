@@ -55,7 +55,7 @@ pub(crate) struct Snapshot {
     pub(crate) cluster: ClusterGauges,
     pub(crate) access: AccessMetrics,
     pub(crate) lags: Vec<Lag>,
-    /// Seconds, by the name of the identity provider.
+    /// The name of each identity provider, and the seconds since its keys were fetched.
     pub(crate) key_ages: Vec<(String, u64)>,
 }
 
@@ -160,7 +160,7 @@ impl Metrics {
         }
         register(registry, &LIMITED, limited);
         for file in [WatchedFile::Certificate, WatchedFile::AdminToken] {
-            // A series that begins at 0 shows its first increase.
+            // Create the series at 0, because Prometheus cannot see the first increase of a series that appears at 1.
             drop(
                 self.reload_failures
                     .get_or_create(&FileLabel { file: file.name() }),

@@ -45,7 +45,7 @@ const MAX_WRITE_BYTES: u64 = 256 << 10;
 /// Maximum bytes of batches in one write while memory is full.
 const MAX_SHORT_WRITE_BYTES: u64 = 16 << 10;
 /// After this time, a blocked write also counts the memory of the batches that it shares with other writes. That costs a lookup for
-/// each batch, and few writes wait for so long.
+/// each batch, and few writes are blocked that long.
 const COUNTED_AFTER: Duration = Duration::from_millis(50);
 /// Minimum throughput, in bytes a second, of a subscription that makes publishers wait, by its policy or by the memory that it
 /// holds.

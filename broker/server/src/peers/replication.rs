@@ -129,7 +129,7 @@ impl ReplicationTransport {
     }
 
     fn set_claim(&self, shard: ShardKey, term: Option<Term>) {
-        // The lock makes sure that a new link gets the claim either in its first list or behind it.
+        // The lock makes sure that a new link gets the claim either in its first list or after it.
         let senders = self.senders();
         if self.leaders.set(self.node_id, shard, term) {
             for sender in senders.values() {

@@ -232,7 +232,7 @@ impl ShardHandle {
     }
 }
 
-/// Refuses a batch, behind the acks of the publisher's earlier batches.
+/// Refuses a batch, after the acks of the publisher's earlier batches.
 fn refuse(locked: Result<Locked<'_>, Ended>, (own, out): Caller<'_>, refusal: Refusal) {
     match locked {
         Ok(locked) => locked.update_as((own, out), |backend| {

@@ -38,7 +38,7 @@ pub(crate) enum Trace {
     Unknown,
 }
 
-/// An offset behind all that a shard has lost with volumes or by damage; 0 if it has lost nothing.
+/// An offset after all that a shard has lost with volumes or by damage; 0 if it has lost nothing.
 fn lost_below(
     context: &SubscriptionContext,
     stream: &Stream,

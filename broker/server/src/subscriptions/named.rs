@@ -43,7 +43,7 @@ impl Named {
             name_recovery::restore(context, stream, shard, name, self.generation).await?;
         }
         let held = shard.with_named_subscriptions(|names, _| names.claim(name));
-        // A committed offset may lie behind a control batch that is not synced yet.
+        // A committed offset may lie after a control batch that is not synced yet.
         let committed_offset = |claim| {
             shard.with_named_subscriptions(|names, tail| Some(names.committed_offset(name, claim)?.min(tail)))
         };

@@ -22,7 +22,7 @@ const SHARDS: usize = 4;
 const PRODUCERS: usize = 2 * SHARDS;
 /// Batches that each producer has under way.
 const IN_FLIGHT: u64 = 4;
-/// A new image is made after so many rounds, so that logs stay short and often begin a segment.
+/// A new image is made after this number of rounds, so that logs stay short and often begin a segment.
 const ROUNDS_PER_IMAGE: u64 = 20;
 
 /// Names a record, which is a batch of its own.

@@ -74,7 +74,7 @@ impl Pod {
     /// Time that the broker has had a core, in milliseconds.
     pub(crate) fn cpu_ms(&self) -> u64 {
         let stat = fs::read_to_string(format!("/proc/{}/stat", self.broker.id())).unwrap();
-        // Fields are counted behind the name, which may hold anything. A tick is 10 ms on every Linux that matters.
+        // Fields are counted after the name, which may hold anything. A tick is 10 ms on every Linux that matters.
         let fields: Vec<&str> = stat.rsplit(") ").next().unwrap().split(' ').collect();
         (fields[11].parse::<u64>().unwrap() + fields[12].parse::<u64>().unwrap()) * 10
     }

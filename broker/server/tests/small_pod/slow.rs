@@ -53,7 +53,7 @@ async fn publish_past(pod: &Pod) {
     within(reading).await.unwrap();
 }
 
-/// Reads on to the last record: the records before the gap, the gap, those behind it.
+/// Reads on to the last record: the records before the gap, the gap, those after it.
 async fn read_on(subscription: &mut Subscription) -> (u64, Gap, u64) {
     let (mut before, mut gap, mut expected) = (0, None, 0);
     while expected < RECORDS {

@@ -16,7 +16,7 @@ use k8s_openapi::{
 use super::config::CONFIG_FOLDER;
 use crate::{cluster::validated::ValidatedCluster, k8s::names::PEER_PORT};
 
-/// The first of the flags, and so the one that an older broker complains about.
+/// The first of the peer flags. A broker that is too old to know them names this one in its error message.
 pub(crate) const PEER_FLAG: &str = "--peer-ca";
 
 /// Whether a pod, or the template of one, is made for a cluster of several brokers.
@@ -26,7 +26,7 @@ pub(crate) fn has_peers(pod: Option<&PodSpec>) -> bool {
     arguments.any(|argument| argument.starts_with(PEER_FLAG))
 }
 
-/// Turns the pod of a single broker into that of a member.
+/// Turns the pod spec of a single broker into that of a member of a cluster of several brokers.
 pub(super) fn add(pod: &mut PodSpec, cluster: &ValidatedCluster) {
     for container in &mut pod.containers {
         add_settings(container, cluster);
@@ -41,7 +41,7 @@ fn add_settings(container: &mut Container, cluster: &ValidatedCluster) {
         format!("--peer-key={CONFIG_FOLDER}/tls/tls.key"),
         format!("--peer-bind={}", SocketAddr::new(cluster.any_address, PEER_PORT)),
         format!("--join={}", cluster.names.join_address()),
-        // After a restart, caches would give the former address for the pod's DNS name.
+        // Advertise the IP address, because after a restart DNS caches would resolve the pod's name to its former address.
         "--advertised-host=$(POD_IP)".to_owned(),
         format!("--advertised-tls-name={}", cluster.names.pod_host("$(POD_NAME)")),
         "--broker-name=$(POD_NAME)".to_owned(),
@@ -50,7 +50,7 @@ fn add_settings(container: &mut Container, cluster: &ValidatedCluster) {
         from_field("POD_IP", "status.podIP"),
         from_field("POD_NAME", "metadata.name"),
     ]);
-    // The operator may not read logs. This is how it learns that an image does not know the flags.
+    // The operator has no permission to read logs. The termination message tells it when an image does not know the flags.
     container.termination_message_policy = Some("FallbackToLogsOnError".to_owned());
 }
 
@@ -68,7 +68,7 @@ fn from_field(name: &str, path: &str) -> EnvVar {
     }
 }
 
-/// Only a preference, so that a cluster also runs on fewer nodes than it has brokers.
+/// The anti-affinity is only a preference, so that a cluster also runs on fewer nodes than it has brokers.
 fn on_different_nodes(cluster: &ValidatedCluster) -> PodAntiAffinity {
     let term = WeightedPodAffinityTerm {
         weight: 100,

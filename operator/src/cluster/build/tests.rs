@@ -42,7 +42,7 @@ fn claims(cluster: &ValidatedCluster) -> ClaimTemplate {
 /// Every object, the StatefulSet last.
 fn objects(cluster: &ValidatedCluster) -> Vec<Value> {
     let objects = build(cluster, &material(), &claims(cluster), choose(None, cluster)).unwrap();
-    // The order of the snapshots: the bundle stands behind the CA that it comes from.
+    // The order of the snapshots: the bundle follows the CA that it comes from.
     let budget = super::Desired::new(&super::disruption_budget(cluster, &cluster.evictions)).unwrap();
     let keys = [
         &objects.ca,

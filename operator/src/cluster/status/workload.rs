@@ -60,7 +60,7 @@ pub(super) fn lost_nodes(pods: &[Pod]) -> Option<String> {
     })
 }
 
-/// The operator may not read nodes. When a node stops responding, Kubernetes sets Ready to False on its pods, but leaves
+/// The operator is not allowed to read nodes. When a node stops responding, Kubernetes sets Ready to False on its pods, but leaves
 /// ContainersReady as the kubelet last reported it. Otherwise only a readiness gate makes the two differ.
 fn has_lost_node(pod: &Pod) -> bool {
     let conditions = || {

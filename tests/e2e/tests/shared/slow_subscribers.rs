@@ -96,7 +96,7 @@ async fn drops(space: &Space, policy: SlowPolicy, label: &str) -> Result<()> {
             break;
         }
     }
-    // Once more, so that there are losses at the very end, with no record behind them.
+    // Once more, so that there are losses at the very end, with no record after them.
     published = publish(&publisher, ROUND).await?.max(published);
     let while_not_reading = counted(space, label).await?;
     ensure!(

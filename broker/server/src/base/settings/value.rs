@@ -249,7 +249,7 @@ fn word(text: Option<&str>) -> String {
     text.unwrap_or_default().trim().to_ascii_lowercase()
 }
 
-/// A number and the unit behind it.
+/// A number and the unit after it.
 fn split(text: &str) -> (&str, &str) {
     let text = text.trim();
     let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());

@@ -28,12 +28,12 @@ pub(super) struct Write {
     pub(super) bytes: u64,
     /// When the first batch was stored. `None` for batches from the disk, whose age says nothing about latency.
     pub(super) oldest: Option<Nanos>,
-    /// The offset behind the last delivery.
+    /// The offset after the last delivery.
     pub(super) next: Option<Offset>,
 }
 
 impl Write {
-    /// Large batches are written as they lie in the ring, each behind its head. Small ones are copied into one chunk. For each packet,
+    /// Large batches are written as they lie in the ring, each after its head. Small ones are copied into one chunk. For each packet,
     /// QUIC searches the chunks from the first unacknowledged one on, so many small chunks would cost more than the copy.
     pub(super) fn of(deliveries: &mut Vec<Delivery>, source: Source) -> Self {
         let mut write = Self {

@@ -75,7 +75,7 @@ impl LinkReader {
             chunks
                 .drain(..)
                 .try_for_each(|chunk| splitter.take(&chunk, &mut frames))?;
-            // The first heartbeat waits for the list of claims behind it. Otherwise it would make the claims of a former link count again.
+            // The first heartbeat waits for the list of claims after it. Otherwise it would make the claims of a former link count again.
             has_claims = has_claims || frames.iter().any(|frame| matches!(frame, Frame::AllClaims(_)));
             if has_claims || self.kind == Kind::Data {
                 self.take(&mut frames)?;

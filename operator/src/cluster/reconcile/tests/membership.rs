@@ -1,5 +1,5 @@
-//! Clusters of several brokers: bootstrap, growth, restarts, and the status during failures. These brokers are too old to move
-//! shards or to say whether they may stop.
+//! Clusters of several brokers: bootstrap, growth, restarts, and the status during failures. The fake brokers act as an
+//! older version, which cannot move shards and has no `may-stop` endpoint.
 
 use std::sync::{Arc, Mutex};
 
@@ -13,7 +13,7 @@ const BOOTSTRAP: &str = "0 POST /api/v1/cluster/found";
 
 struct Three {
     lab: Lab,
-    /// The view of each pod. With null it responds to every request with an error.
+    /// The view of the cluster that each pod's broker reports. A broker whose view is null responds to every request with an error.
     views: Arc<Mutex<[Value; 3]>>,
     /// The requests that change something, each with the ordinal of its pod.
     changes: Arc<Mutex<Vec<String>>>,
@@ -27,7 +27,7 @@ pub(super) fn pod(ordinal: usize) -> String {
     POD.replace("-0", &format!("-{ordinal}"))
 }
 
-/// One broker serves.
+/// Sets up a cluster in which one broker serves.
 pub(super) async fn single(broker: &FakeBroker) -> Lab {
     let mut spec = spec();
     spec["replicas"] = json!(1);
@@ -58,7 +58,7 @@ pub(super) fn start(lab: &Lab, ordinal: usize, ready: bool) {
     lab.api.put(&CLAIM.replace("-0", &format!("-{ordinal}")), claim);
 }
 
-/// One broker serves, and the spec asks for three.
+/// Sets up a cluster in which one broker serves, and the spec asks for three.
 async fn growing() -> Three {
     let views = Arc::new(Mutex::new([waiting(), waiting(), waiting()]));
     let changes = Arc::<Mutex<Vec<String>>>::default();
@@ -92,7 +92,7 @@ async fn growing() -> Three {
     three
 }
 
-/// Three brokers serve.
+/// Sets up a cluster in which three brokers serve.
 async fn connected() -> Three {
     let three = growing().await;
     three.start(&[0, 1, 2], true);
