@@ -109,7 +109,7 @@ impl Client {
         match tokio::time::timeout(timeout, exchange).await {
             Ok(response) => response.map_err(|error| self.classify(&*error)),
             Err(_) => Err(Error::Timeout {
-                host: self.host(),
+                host: self.host_and_address(),
                 timeout,
             }),
         }
@@ -151,7 +151,7 @@ impl Client {
 
     /// hyper's own error says only which step failed. The reason is among its sources.
     fn classify(&self, error: &(dyn StdError + 'static)) -> Error {
-        let host = self.host();
+        let host = self.host_and_address();
         if error.is::<LengthLimitError>() {
             let message = format!("it has more than {MAX_RESPONSE_BYTES} bytes");
             return Error::BadResponse { host, message };
@@ -179,6 +179,16 @@ impl Client {
 
     fn host(&self) -> String {
         self.0.host.clone()
+    }
+
+    /// For failures of the connection, whose cause may be a wrong address or port.
+    fn host_and_address(&self) -> String {
+        let Shared { address, host, .. } = &*self.0;
+        if address.host() == host {
+            address.to_string()
+        } else {
+            format!("{host} at {address}")
+        }
     }
 }
 

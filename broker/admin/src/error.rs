@@ -49,7 +49,7 @@ impl Setting {
     }
 }
 
-/// Why a request failed. `host` is the server name of the broker.
+/// Why a request failed. `host` is the server name of the broker. If the connection failed, it also has the address.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages show what the fields are")]
 pub enum Error {

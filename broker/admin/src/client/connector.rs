@@ -43,8 +43,8 @@ impl Connector {
         }
         let name = ServerName::try_from(config.server_name.to_owned()).map_err(|_| Setting::ServerName)?;
         let tls = ClientConfig::builder_with_provider(felix_tls::provider())
-            .with_safe_default_protocol_versions()
-            .expect("the provider has cipher suites for the default versions")
+            .with_protocol_versions(&[&rustls::version::TLS13])
+            .expect("the provider has cipher suites for TLS 1.3")
             .with_root_certificates(roots)
             .with_no_client_auth();
         let mut tcp = HttpConnector::new();

@@ -31,10 +31,17 @@ struct FakeBroker {
 impl FakeBroker {
     /// `respond` gets `METHOD PATH BODY`, and returns status and body.
     async fn start(respond: fn(&str) -> (u16, String)) -> Self {
+        Self::with_tls(&rustls::version::TLS13, respond).await
+    }
+
+    async fn with_tls(
+        version: &'static rustls::SupportedProtocolVersion,
+        respond: fn(&str) -> (u16, String),
+    ) -> Self {
         let identity = rcgen::generate_simple_self_signed([HOST.to_owned()]).unwrap();
         let key = PrivatePkcs8KeyDer::from(identity.signing_key.serialize_der());
         let config = ServerConfig::builder_with_provider(felix_tls::provider())
-            .with_safe_default_protocol_versions()
+            .with_protocol_versions(&[version])
             .unwrap()
             .with_no_client_auth()
             .with_single_cert(vec![identity.cert.der().clone()], key.into())
@@ -115,6 +122,13 @@ async fn another_ca_and_another_name_fail_the_handshake() {
 }
 
 #[tokio::test]
+async fn tls_1_2_is_not_offered() {
+    let broker = FakeBroker::with_tls(&rustls::version::TLS12, ok).await;
+    let error = get(broker.config()).await.unwrap_err();
+    assert!(matches!(error, Error::Tls { .. }), "{error}");
+}
+
+#[tokio::test]
 async fn a_closed_port_is_unreachable_and_a_silent_one_times_out() {
     let broker = FakeBroker::start(ok).await;
     let socket = TcpSocket::new_v4().unwrap();
@@ -127,7 +141,7 @@ async fn a_closed_port_is_unreachable_and_a_silent_one_times_out() {
     let error = get(config).await.unwrap_err();
     assert!(matches!(error, Error::Unreachable { .. }), "{error}");
     assert!(
-        error.to_string().contains(HOST) && error.to_string().contains("refused"),
+        error.to_string().contains(&format!("{HOST} at {address}")) && error.to_string().contains("refused"),
         "{error}"
     );
 

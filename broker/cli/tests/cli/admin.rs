@@ -54,7 +54,8 @@ async fn failures_name_the_flag() {
         "streams --timeout 100ms --admin-api {}",
         silent.local_addr().unwrap()
     );
-    broker.felix(&line).ends(3).await.noted("--admin-api");
+    let ended = broker.felix(&line).ends(3).await.noted("--admin-api");
+    ended.noted(&silent.local_addr().unwrap().to_string());
 }
 
 #[tokio::test]
