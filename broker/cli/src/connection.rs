@@ -123,6 +123,18 @@ impl Connection {
         })?)
     }
 
+    /// For commands that change something. The default admin API may belong to another broker than the one at an unusual port.
+    pub(crate) fn check_admin_is_known(&self) -> Result<(), Failure> {
+        if self.admin_api.is_none() && !self.address.ends_with(":5000") {
+            return Err(Failure::usage(format!(
+                "the admin API at {} may belong to another broker than {}; name the right one with --admin-api (FELIX_ADMIN_API)",
+                self.admin_address(),
+                self.address
+            )));
+        }
+        Ok(())
+    }
+
     /// Whether the files exist that [`Self::admin`] reads.
     pub(crate) fn has_admin_files(&self) -> bool {
         self.ca_file().exists() && self.admin_token_file().exists()

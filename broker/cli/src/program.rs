@@ -69,6 +69,15 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
         }
         Task::Line(Line::Command(line)) => {
             let request = Request::new(line, options, io::stdout().is_terminal())?;
+            if matches!(
+                request.command,
+                Command::CreateStream(_)
+                    | Command::DeleteStream(_)
+                    | Command::ResetSubscription(_)
+                    | Command::DeleteSubscription(_)
+            ) {
+                connection.check_admin_is_known()?;
+            }
             confirm::ask(&request.command, &connection.admin_address(), stop).await?;
             (request, None)
         }
@@ -153,6 +162,22 @@ mod tests {
             request("felix tail orders --raw", true).unwrap_err().exit,
             Exit::Usage
         );
+    }
+
+    #[test]
+    fn the_default_admin_api_goes_with_the_default_port_only() {
+        for (flags, is_known) in [
+            ("-a broker:5000", true),
+            ("-a broker:15000", false),
+            ("-a broker:5001 --admin-api broker:8444", true),
+        ] {
+            let arguments = Arguments::parse_from(format!("felix streams {flags}").split(' '));
+            assert_eq!(
+                arguments.connection.check_admin_is_known().is_ok(),
+                is_known,
+                "{flags}"
+            );
+        }
     }
 
     /// The `felix` of 0.2.0 in a pod refuses any other field.

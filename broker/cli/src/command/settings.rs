@@ -13,6 +13,9 @@ use crate::exit::Failure;
 /// The default of `slowSubscriber.windowBytes`. A window may not exceed the ring.
 const DEFAULT_WINDOW_BYTES: u64 = 8 << 20;
 
+/// What the broker uses if a stream has no `retention.ageSeconds`.
+const DEFAULT_AGE_SECONDS: u64 = 7 * 86_400;
+
 #[derive(Args, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Settings {
@@ -64,6 +67,7 @@ impl Settings {
     pub(crate) fn check_existing(&self, name: &str, existing: &StreamSpec) -> Result<(), Failure> {
         let differs = |wanted: Option<u64>, found| wanted.is_some() && wanted != found;
         let Retention { age_seconds, bytes } = existing.retention;
+        let age_seconds = age_seconds.or(Some(DEFAULT_AGE_SECONDS));
         let flags = [
             ("--class", self.class != existing.class),
             ("--shards", self.shards != existing.shards),

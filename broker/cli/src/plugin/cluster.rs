@@ -24,8 +24,6 @@ pub(super) struct Cluster {
     pub(super) admin_pod: String,
     /// `spec.commonLabels`, which an admission policy may demand of each object.
     pub(super) labels: Map<String, Value>,
-    /// Streams that stay on the brokers although their FelixStream was deleted; the first 100.
-    pub(super) kept_streams: Vec<String>,
 }
 
 pub(super) struct Broker {
@@ -64,8 +62,6 @@ impl Cluster {
             namespace,
             uid,
             admin_pod,
-            kept_streams: serde_json::from_value(all[index]["status"]["keptStreams"].clone())
-                .unwrap_or_default(),
             labels: all[index]["spec"]["commonLabels"]
                 .as_object()
                 .cloned()

@@ -5,7 +5,7 @@ use std::{convert::Infallible, future::pending};
 
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
-    process::{ChildStderr, ChildStdin, ChildStdout},
+    process::{Child, ChildStderr, ChildStdin, ChildStdout},
     sync::{Notify, watch},
 };
 
@@ -28,23 +28,7 @@ pub(super) async fn run(
     request: &Request,
     stop: &Stop,
 ) -> Result<Exit, Failure> {
-    let mut command = kubectl.command(&[
-        "exec",
-        "--stdin",
-        pod,
-        "--container",
-        CONTAINER,
-        "--",
-        PROGRAM,
-        "relay",
-    ]);
-    // In a process group of its own kubectl outlives Ctrl-C, and can still deliver the summary of what was acknowledged.
-    let mut child = command.process_group(0).spawn().map_err(cannot_run)?;
-    let (Some(stdin), Some(stdout), Some(stderr)) =
-        (child.stdin.take(), child.stdout.take(), child.stderr.take())
-    else {
-        unreachable!("the standard streams of kubectl are pipes")
-    };
+    let (mut child, stdin, stdout, stderr) = start(kubectl, pod)?;
     let publishes = matches!(request.command, Command::Publish(_));
     let writes = publishes || matches!(request.command, Command::ResetSubscription(_));
     let unwanted = Notify::new();
@@ -75,6 +59,43 @@ pub(super) async fn run(
         return Err(failure);
     }
     reported.ok_or_else(|| cut_off(&request.command))
+}
+
+/// Runs a command that takes no input, and returns its output instead of printing it.
+pub(super) async fn capture(kubectl: &Kubectl, pod: &str, request: &Request) -> Result<Vec<u8>, Failure> {
+    let (mut child, mut stdin, mut stdout, stderr) = start(kubectl, pod)?;
+    // If the write fails, the command has ended and says why. `stdin` stays open, since closing it stops the command.
+    stdin.write_all(&relay::first_frame(request)).await.ok();
+    let mut printed = Vec::new();
+    let (read, reported) = tokio::join!(stdout.read_to_end(&mut printed), copy_notes(stderr));
+    if read.is_ok() && child.wait().await.is_ok_and(|status| status.success()) {
+        return Ok(printed);
+    }
+    Err(reported.map_or_else(
+        || cut_off(&request.command),
+        |exit| Failure::new(exit, "felix in the pod has failed"),
+    ))
+}
+
+fn start(kubectl: &Kubectl, pod: &str) -> Result<(Child, ChildStdin, ChildStdout, ChildStderr), Failure> {
+    let mut command = kubectl.command(&[
+        "exec",
+        "--stdin",
+        pod,
+        "--container",
+        CONTAINER,
+        "--",
+        PROGRAM,
+        "relay",
+    ]);
+    // In a process group of its own kubectl outlives Ctrl-C, and can still deliver the summary of what was acknowledged.
+    let mut child = command.process_group(0).spawn().map_err(cannot_run)?;
+    let (Some(stdin), Some(stdout), Some(stderr)) =
+        (child.stdin.take(), child.stdout.take(), child.stderr.take())
+    else {
+        unreachable!("the standard streams of kubectl are pipes")
+    };
+    Ok((child, stdin, stdout, stderr))
 }
 
 /// The failure of a command whose result has not arrived.

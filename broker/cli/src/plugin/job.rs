@@ -240,7 +240,6 @@ mod tests {
                 namespace,
                 uid,
                 admin_pod,
-                kept_streams: Vec::new(),
                 labels: [("cost-centre".to_owned(), json!("7"))].into_iter().collect(),
             },
             &broker,

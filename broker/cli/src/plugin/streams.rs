@@ -4,10 +4,16 @@ use felix_admin::{Retention, StreamSpec};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::{cluster::Cluster, kubectl::Kubectl, pod::POLL_INTERVAL};
+use super::{
+    cluster::Cluster,
+    exec,
+    job::{self, Identity},
+    kubectl::Kubectl,
+    pod::{self, POLL_INTERVAL},
+};
 use crate::{
-    admin::{no_such_stream, stream_changes},
-    command::{CreateStream, Options, values},
+    admin::stream_changes,
+    command::{Command, CreateStream, Options, Request, values},
     connection::RESPONSE_TIMEOUT,
     exit::Failure,
     json::{items, text},
@@ -40,19 +46,25 @@ pub(super) async fn create(
         existing.clone()
     } else {
         // A new FelixStream would adopt the stream and change its retention, which may delete records.
-        refuse_kept(cluster, &flags.name)?;
+        if let Some(stream) = on_brokers(kubectl, cluster, &flags.name, options).await? {
+            return Err(not_ours(cluster, &stream));
+        }
         let (name, spec) = (&flags.name, flags.settings.spec());
         kubectl
             .create(&manifest(cluster, name, &spec, items(&all["items"])))
             .await?
     };
     let name = text(&object["metadata"]["name"]);
-    let is_decided =
-        |now: &Value| ready(now)["status"] == "True" || FINAL_REASONS.contains(&text(&ready(now)["reason"]));
+    // A new FelixStream that waited for the name would later adopt the other owner's stream.
+    let is_decided = |now: &Value| {
+        is_ready(now)
+            || FINAL_REASONS.contains(&text(&ready(now)["reason"]))
+            || (existing.is_none() && is_name_taken(now))
+    };
     let decided = wait_until(kubectl, &object, options, is_decided).await;
     let decided = decided
         .map_err(|failure| failure.context(&format!("the FelixStream {name} stays, but is not ready")))?;
-    if ready(&decided)["status"] != "True" {
+    if !is_ready(&decided) {
         if existing.is_none() {
             kubectl.delete(STREAMS, name).await;
         }
@@ -69,13 +81,22 @@ pub(super) async fn delete(
 ) -> Result<(), Failure> {
     let all = kubectl.get(&[STREAMS]).await?;
     let Some(object) = find(items(&all["items"]), &cluster.name, stream) else {
-        refuse_kept(cluster, stream)?;
-        return Err(no_such_stream(stream));
+        let missing = format!("no FelixStream names {stream}");
+        return Err(match on_brokers(kubectl, cluster, stream, options).await? {
+            Some(found) => not_ours(cluster, &found).context(&missing),
+            None => Failure::permanent(format!("{missing}, and the brokers have no such stream")),
+        });
     };
-    if is_name_taken(object) {
-        return Err(Failure::permanent(text(&ready(object)["message"])));
-    }
     let name = text(&object["metadata"]["name"]);
+    // The operator deletes a stream only for its owner, and a FelixStream that is not ready may not be that.
+    if !is_ready(object)
+        && let Some(found) = on_brokers(kubectl, cluster, stream, options).await?
+        && found["owner"] != format!("FelixStream/{}/{name}", cluster.namespace)
+    {
+        return Err(
+            not_ours(cluster, &found).context(&format!("the FelixStream {name} does not own its stream"))
+        );
+    }
     // With the default, `Retain`, the records would stay on the broker.
     let policy = json!({ "spec": { "deletionPolicy": "Delete" } }).to_string();
     kubectl
@@ -98,7 +119,7 @@ pub(super) async fn delete(
     stream_changes::report_deleted(stream, options).await
 }
 
-/// The FelixStream of a stream. If several name it, the one that owns it.
+/// The FelixStream of a stream. If several name it, the one that most likely owns it.
 fn find<'a>(all: &'a [Value], cluster: &str, stream: &str) -> Option<&'a Value> {
     let names_it = |object: &&Value| {
         let name = object["spec"]
@@ -108,7 +129,11 @@ fn find<'a>(all: &'a [Value], cluster: &str, stream: &str) -> Option<&'a Value> 
     };
     all.iter()
         .filter(names_it)
-        .min_by_key(|object| is_name_taken(object))
+        .min_by_key(|object| (!is_ready(object), is_name_taken(object)))
+}
+
+fn is_ready(object: &Value) -> bool {
+    ready(object)["status"] == "True"
 }
 
 fn is_name_taken(object: &Value) -> bool {
@@ -123,15 +148,52 @@ fn ready(object: &Value) -> &Value {
         .unwrap_or(&Value::Null)
 }
 
-fn refuse_kept(cluster: &Cluster, stream: &str) -> Result<(), Failure> {
-    if cluster.kept_streams.iter().any(|kept| kept == stream) {
-        return Err(Failure::permanent(format!(
-            "the brokers keep the stream {stream} of a deleted FelixStream; apply that FelixStream again, or delete the records with \
-             kubectl annotate felixcluster {} felix.dev/delete-streams={stream}",
-            cluster.name
-        )));
-    }
-    Ok(())
+/// Asks the brokers for a stream, through the pod with the admin token. The cluster's `status.keptStreams` would not do: it is late,
+/// and has at most 100 names.
+async fn on_brokers(
+    kubectl: &Kubectl,
+    cluster: &Cluster,
+    name: &str,
+    options: Options,
+) -> Result<Option<Value>, Failure> {
+    let listing = async {
+        let job = job::build(cluster, &cluster.broker(kubectl).await?, &Identity::Admin);
+        let pod = pod::find_or_start(kubectl, job, options).await?;
+        // The `felix` of 0.2.0 in the pod cannot show a single stream.
+        let request = Request {
+            command: Command::Streams,
+            options: Options {
+                json: true,
+                ..options
+            },
+        };
+        let printed = exec::capture(kubectl, &pod, &request).await?;
+        for stream in serde_json::Deserializer::from_slice(&printed).into_iter::<Value>() {
+            let stream = stream.map_err(|error| Failure::retry(error.to_string()))?;
+            if stream["name"] == name {
+                return Ok(Some(stream));
+            }
+        }
+        Ok(None)
+    };
+    listing.await.map_err(|failure: Failure| {
+        failure.context("nothing was changed, because the brokers' streams cannot be listed")
+    })
+}
+
+/// The refusal to touch a stream on the brokers that belongs to somebody else, or to nobody.
+fn not_ours(cluster: &Cluster, stream: &Value) -> Failure {
+    let name = text(&stream["name"]);
+    Failure::permanent(match stream["owner"].as_str() {
+        Some(owner) => format!(
+            "the brokers have a stream {name} that belongs to {owner}; delete it where it was created"
+        ),
+        None => format!(
+            "the brokers keep the stream {name} of a deleted FelixStream; apply that FelixStream again, or delete the records with \
+             kubectl annotate --namespace {} --overwrite felixcluster {} felix.dev/delete-streams={name}",
+            cluster.namespace, cluster.name
+        ),
+    })
 }
 
 /// Polls a FelixStream until it meets the condition, and returns it. It is null once it is gone.
@@ -236,6 +298,7 @@ mod tests {
     fn demo() -> Cluster {
         Cluster {
             name: "demo".into(),
+            namespace: "felix".into(),
             ..Cluster::default()
         }
     }
@@ -257,6 +320,21 @@ mod tests {
         assert_eq!(all[0]["spec"]["retention"]["age"], "1d1m30s");
         assert_eq!(find(&all, "demo", "shop.orders-2").map(spec_of), Some(wanted));
         assert_eq!(find(&all, "other", "shop.orders-2"), None);
+    }
+
+    #[test]
+    fn a_ready_felixstream_is_preferred_to_one_without_a_status() {
+        let mut all = [(); 2].map(|()| manifest(&demo(), "orders", &StreamSpec::default(), &[]));
+        all[1]["status"] = json!({ "conditions": [{ "type": "Ready", "status": "True" }] });
+        assert_eq!(find(&all, "demo", "orders"), Some(&all[1]));
+    }
+
+    #[test]
+    fn the_command_that_deletes_a_kept_stream_is_complete() {
+        let message = not_ours(&demo(), &json!({ "name": "kept", "owner": null })).message;
+        let command =
+            "kubectl annotate --namespace felix --overwrite felixcluster demo felix.dev/delete-streams=kept";
+        assert!(message.ends_with(command), "{message}");
     }
 
     #[test]

@@ -49,20 +49,20 @@ async fn a_publish_that_finds_no_pod_says_that_no_line_is_stored() {
 async fn streams_are_created_and_deleted_through_their_felixstream() {
     let broker = Broker::start().await;
     let file = |name: &str| std::fs::read_to_string(broker.0.data_dir().join(name));
-    broker
-        .plugin("streams delete orders --yes")
-        .ends(1)
-        .await
-        .noted("there is no stream orders");
-    for line in ["streams create kept", "streams delete kept --yes"] {
-        broker
-            .plugin(line)
-            .ends(1)
-            .await
-            .noted("felix.dev/delete-streams=kept");
+    for (line, words) in [
+        ("streams delete audit --yes", "no FelixStream names audit, and"),
+        (
+            "streams delete orders --yes",
+            "no FelixStream names orders: the brokers have",
+        ),
+        ("streams create orders", "a stream orders that belongs to"),
+        ("streams create audit --context name-taken", "another was first"),
+    ] {
+        broker.plugin(line).ends(1).await.noted(words);
+        assert!(file("felixstream").is_err(), "{line}");
     }
 
-    let line = "streams create orders --class Durable --retention-age 36h --json";
+    let line = "streams create audit --class Durable --retention-age 36h --json";
     assert_eq!(broker.plugin(line).ends(0).await.json()[0]["created"], true);
     let manifest: serde_json::Value = serde_json::from_str(&file("felixstream").unwrap()).unwrap();
     assert_eq!(
@@ -70,26 +70,36 @@ async fn streams_are_created_and_deleted_through_their_felixstream() {
         serde_json::json!({ "clusterRef": { "name": "demo" }, "class": "durable", "shards": 1, "retention": { "age": "1d12h" } })
     );
     broker
-        .plugin("streams create orders --shards 2")
+        .plugin("streams create audit --shards 2")
         .ends(1)
         .await
         .noted("another value of --shards");
 
     broker
-        .plugin("streams delete orders")
+        .plugin("streams delete audit")
         .ends(2)
         .await
         .noted("add --yes");
-    assert!(file("felixstream.patch").is_err());
-    // Without the operator's finalizer, the deletion would leave the records on the broker.
-    let line = "streams delete orders --yes --context no-operator --timeout 1ms";
+    let line = "streams create audit --context no-operator --timeout 1ms";
     broker
         .plugin(line)
         .ends(3)
         .await
-        .noted("was not deleted: no answer from the broker");
+        .noted("is not ready: no answer from the broker");
+    // Deleting a FelixStream that does not own the stream would leave the records on the broker.
+    broker.felix("streams create audit").ends(0).await;
+    let line = "streams delete audit --yes --context no-operator";
+    broker.plugin(line).ends(1).await.noted("does not own its stream");
+    assert!(file("felixstream.patch").is_err());
+    // Without the operator's finalizer, the deletion would leave the records on the broker.
+    let line = "streams delete audit --yes --context no-finalizer --timeout 1ms";
+    broker
+        .plugin(line)
+        .ends(3)
+        .await
+        .noted("was not deleted: the operator has not acted");
     assert!(file("felixstream").is_ok());
-    broker.plugin("streams delete orders --yes").ends(0).await;
+    broker.plugin("streams delete audit --yes").ends(0).await;
     assert!(
         file("felixstream.patch")
             .unwrap()

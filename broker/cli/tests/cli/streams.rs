@@ -36,6 +36,36 @@ async fn a_stream_is_created_with_its_flags_and_never_changed() {
 }
 
 #[tokio::test]
+async fn the_default_retention_is_no_other_value() {
+    let broker = Broker::start().await;
+    let line = "streams create payments --class durable --ring-bytes 64Mi --retention-age";
+    broker.felix(&format!("{line} 7d")).ends(0).await;
+    broker.felix(&format!("{line} 6d")).ends(1).await;
+}
+
+#[tokio::test]
+async fn a_change_needs_the_admin_api_of_a_broker_at_another_port() {
+    let broker = Broker::start().await;
+    // Without a CA, no command can connect to the default admin API.
+    let empty = tempfile::tempdir().unwrap();
+    for line in [
+        "streams create new --timeout 1ms",
+        "streams delete orders -y",
+        "subscriptions reset payments billing --to latest -y",
+        "subscriptions delete payments billing -y",
+    ] {
+        let mut command = broker.command("felix", line);
+        command
+            .env_remove("FELIX_ADMIN_API")
+            .env("FELIX_DATA_DIR", empty.path());
+        Running(command.spawn().unwrap())
+            .ends(2)
+            .await
+            .noted("--admin-api");
+    }
+}
+
+#[tokio::test]
 async fn wrong_flags_create_nothing() {
     let broker = Broker::start().await;
     for (flags, words) in [
