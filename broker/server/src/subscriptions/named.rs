@@ -75,7 +75,12 @@ impl Named {
             return Ok(cursor);
         }
         // The former holder may have committed meanwhile.
-        request.start = Start::Offset(committed_offset(claim).ok_or(NameRefusal::Unknown)?);
+        let Some(offset) = committed_offset(claim) else {
+            // A shard that has stepped down shows no names, and the client would take `Unknown` as final.
+            shard.check_served().map_err(NamedSubscriptionError::from)?;
+            return Err(NameRefusal::Unknown.into());
+        };
+        request.start = Start::Offset(offset);
         LogCursor::begin(context, shard, log, &request).await
     }
 
