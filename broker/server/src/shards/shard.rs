@@ -90,7 +90,7 @@ impl ShardHandle {
         {
             return Admission::Wait;
         }
-        let admission = locked.update(|backend| backend.client_access().admit());
+        let admission = locked.admit();
         if admission == Admission::Wait {
             self.slot.signals.backpressure.notify_waiters();
         }

@@ -13,7 +13,7 @@ use std::sync::{
 };
 
 use felix_catalogue::StreamSpec;
-use felix_core::{Shard, ShardConfig};
+use felix_core::{Admission, Shard, ShardConfig};
 use felix_log::{Retention, ShardKey, ShardLog, Volume};
 use felix_wire::{AckEntry, Incarnation, Nanos, Term};
 use tokio::sync::Notify;
@@ -203,6 +203,11 @@ impl Locked<'_> {
 
     pub(super) fn core(&self) -> &Shard {
         self.state.backend.core()
+    }
+
+    /// See [`Shard::admit`]. It runs for each batch, and causes no ack, wake-up or change of memory, so it skips [`Self::unlock`].
+    pub(super) fn admit(mut self) -> Admission {
+        self.state.backend.client_access().admit()
     }
 
     /// Changes the backend, and unlocks.
