@@ -13,7 +13,7 @@ use time::OffsetDateTime;
 use self::{
     execute::execute,
     observe::observe,
-    plan::{Inputs, Stage, plan, requeue_when_blocked},
+    plan::{Inputs, Stage, plan, requeue_when_blocked, requeue_when_not_ready},
 };
 use super::{
     ca_replacement,
@@ -134,6 +134,7 @@ async fn reconcile_valid(
         kept_streams: kept.kept_streams,
         ..status::status(observed, cluster, &state, &crate::runtime::status::now())
     };
+    requeue = requeue.min(requeue_when_not_ready(&status.conditions).unwrap_or(Duration::MAX));
     write_status(context, &observed.cluster, status).await?;
     failures.into_result(requeue)
 }

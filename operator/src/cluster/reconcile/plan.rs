@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use felix_admin::Mode;
-use felix_crds::{AuthenticationKind, ConditionStatus};
+use felix_crds::{AuthenticationKind, Condition, ConditionStatus};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use time::OffsetDateTime;
@@ -16,6 +16,7 @@ use crate::cluster::{
     observed::Observed,
     restart::{RestartStep, is_ready},
     state::ClusterState,
+    status::{READY, STOPPED},
     storage::FOREIGN_CLAIM,
     validated::{Evictions, ValidatedCluster},
 };
@@ -243,6 +244,12 @@ impl Step {
 /// The longest time until the next reconcile while a step fails or is blocked, so that the status keeps following the brokers.
 pub(super) fn requeue_when_blocked(cluster: &ValidatedCluster) -> Duration {
     if cluster.replicas > 1 { FAST } else { PENDING }
+}
+
+/// The longest time until the next reconcile of a cluster that should run and is not ready, even if no step is pending.
+pub(super) fn requeue_when_not_ready(conditions: &[Condition]) -> Option<Duration> {
+    let ready = conditions.iter().find(|condition| condition.kind == READY)?;
+    (ready.status != ConditionStatus::True && ready.reason != STOPPED).then_some(PENDING)
 }
 
 #[cfg(test)]

@@ -251,6 +251,19 @@ async fn the_requeue_time_is_never_longer_than_the_resync_period() {
 }
 
 #[tokio::test]
+async fn a_cluster_that_serves_but_is_not_ready_is_requeued_soon() {
+    let served = authentication::served().await;
+    served.write(json!({})).await;
+    let image = json!({ "repository": "registry.example.com/felix-broker", "tag": "2" });
+    served.write(json!({ "paused": true, "image": image })).await;
+    assert_eq!(served.lab.condition("Ready").reason, "Paused");
+    assert_eq!(
+        served.lab.reconcile().await.unwrap(),
+        Action::requeue(Duration::from_secs(15))
+    );
+}
+
+#[tokio::test]
 async fn every_child_that_is_deleted_comes_back_as_it_was() {
     let lab = lab(&spec());
     lab.settle().await;
