@@ -98,7 +98,7 @@ pub struct RunArgs {
 
 impl RunArgs {
     /// The wildcard address of the IP family that pods use here.
-    pub(crate) fn any_address(&self) -> IpAddr {
+    pub(crate) fn wildcard_address(&self) -> IpAddr {
         match self.pod_ip {
             Some(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
             Some(IpAddr::V4(_)) | None => Ipv4Addr::UNSPECIFIED.into(),
@@ -108,7 +108,7 @@ impl RunArgs {
     /// Where /livez, /readyz and /metrics are served.
     pub(crate) fn http_address(&self) -> SocketAddr {
         self.http_bind
-            .unwrap_or_else(|| SocketAddr::new(self.any_address(), HTTP_PORT))
+            .unwrap_or_else(|| SocketAddr::new(self.wildcard_address(), HTTP_PORT))
     }
 }
 

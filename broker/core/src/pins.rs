@@ -8,7 +8,7 @@ use core::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use felix_wire::Offset;
 
 use crate::limits::PIN_OVERHEAD;
-use crate::ring::{Entries, Entry, cost, fit};
+use crate::ring::{Entries, Entry, cost, shrink_if_sparse};
 
 /// The bytes that the pins of one shard take. Only the holder of the shard's lock changes it, so relaxed ordering is enough.
 #[derive(Clone, Debug, Default)]
@@ -85,7 +85,7 @@ impl Pins {
         let before = self.entries.len();
         self.entries.remove_before(offset);
         self.pins.drain(..before - self.entries.len());
-        fit(&mut self.pins);
+        shrink_if_sparse(&mut self.pins);
         self.uncount(before - self.entries.len());
     }
 
@@ -93,7 +93,7 @@ impl Pins {
     fn drop_surplus_pins(&mut self) {
         let surplus = self.pins.len() - self.entries.len();
         self.pins.truncate(self.entries.len());
-        fit(&mut self.pins);
+        shrink_if_sparse(&mut self.pins);
         self.uncount(surplus);
     }
 

@@ -62,7 +62,7 @@ const KEPT_CAPACITY: usize = 8;
 
 /// Shrinks a queue whose capacity is more than twice its length, because [`BATCH_OVERHEAD`] assumes at most twice. Afterwards the
 /// length has to fall by a quarter or grow by half before the next reallocation, so the amortized cost is small.
-pub(crate) fn fit<T>(queue: &mut VecDeque<T>) {
+pub(crate) fn shrink_if_sparse<T>(queue: &mut VecDeque<T>) {
     if queue.capacity() > KEPT_CAPACITY.max(2 * queue.len()) {
         queue.shrink_to(KEPT_CAPACITY.max(queue.len() + queue.len() / 2));
     }
@@ -102,7 +102,7 @@ impl Entries {
 
     pub(crate) fn pop_first(&mut self) -> Option<Entry> {
         let first = self.0.pop_front();
-        fit(&mut self.0);
+        shrink_if_sparse(&mut self.0);
         first
     }
 
@@ -110,14 +110,14 @@ impl Entries {
     pub(crate) fn truncate_after(&mut self, offset: Offset) {
         self.0
             .truncate(self.0.partition_point(|entry| entry.end.offset <= offset));
-        fit(&mut self.0);
+        shrink_if_sparse(&mut self.0);
     }
 
     /// Drops the batches that end at or before `offset`.
     pub(crate) fn remove_before(&mut self, offset: Offset) {
         self.0
             .drain(..self.0.partition_point(|entry| entry.end.offset <= offset));
-        fit(&mut self.0);
+        shrink_if_sparse(&mut self.0);
     }
 
     /// The batch that begins at `position`, or contains it.

@@ -324,7 +324,7 @@ fn arguments(run: &ValidatedRun) -> Vec<String> {
         format!("--results-configmap={}/{}", run.namespace, run.name),
         format!(
             "--metrics-bind={}",
-            SocketAddr::new(run.any_address, METRICS_PORT)
+            SocketAddr::new(run.wildcard_address, METRICS_PORT)
         ),
     ];
     if run.audience.is_some() {
@@ -390,7 +390,7 @@ mod tests {
 
     const DEFAULTS: Defaults<'static> = Defaults {
         image: "registry.example.com/felix-bench:1",
-        any_address: std::net::IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED),
+        wildcard_address: std::net::IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED),
     };
 
     fn found() -> Found {

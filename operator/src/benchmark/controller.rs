@@ -137,7 +137,7 @@ impl BenchmarkReconciler {
         let found = observed::found(&self.context, benchmark).await?;
         let defaults = Defaults {
             image: &self.context.bench_image,
-            any_address: self.context.any_address,
+            wildcard_address: self.context.wildcard_address,
         };
         let run = match validate(benchmark, &found, &defaults) {
             Ok(run) => run,

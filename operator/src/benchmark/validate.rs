@@ -24,7 +24,7 @@ pub(crate) struct Defaults<'a> {
     /// The image.
     pub(crate) image: &'a str,
     /// The wildcard address to listen on.
-    pub(crate) any_address: IpAddr,
+    pub(crate) wildcard_address: IpAddr,
 }
 
 /// The objects that the benchmark refers to.
@@ -71,7 +71,7 @@ pub(crate) struct ValidatedRun {
     /// The brokers' scheduling, without their priority class.
     pub(crate) scheduling: SchedulingSpec,
     /// The address on which the Job serves metrics.
-    pub(crate) any_address: IpAddr,
+    pub(crate) wildcard_address: IpAddr,
     /// Whether the Job begins suspended.
     pub(crate) suspend: bool,
 }
@@ -125,7 +125,7 @@ pub(crate) fn validate(
         deadline_seconds: i64::try_from(deadline.as_secs()).unwrap_or(i64::MAX),
         resources: resources(&spec.resources)?,
         image: defaults.image.to_owned(),
-        any_address: defaults.any_address,
+        wildcard_address: defaults.wildcard_address,
         pull_policy: cluster
             .spec
             .image

@@ -85,7 +85,7 @@ async fn steps(context: &Context, cluster: &FelixCluster) -> Result<Action, Reco
     let defaults = Defaults {
         broker_image: context.broker_image.clone(),
         cluster_domain: context.cluster_domain.clone(),
-        any_address: context.any_address,
+        wildcard_address: context.wildcard_address,
         tuner_max_bytes: context.udp_buffers_max_bytes,
     };
     let validated = match validate(&observed, &defaults) {

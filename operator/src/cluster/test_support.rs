@@ -20,7 +20,7 @@ pub(super) fn defaults() -> Defaults {
     Defaults {
         broker_image: "localhost/felix-broker:0.1.0".to_owned(),
         cluster_domain: Some("cluster.local".to_owned()),
-        any_address: std::net::Ipv4Addr::UNSPECIFIED.into(),
+        wildcard_address: std::net::Ipv4Addr::UNSPECIFIED.into(),
         tuner_max_bytes: Some(32 << 20),
     }
 }

@@ -35,7 +35,7 @@ pub(crate) struct Defaults {
     /// The domain of this Kubernetes, where it is known.
     pub(crate) cluster_domain: Option<String>,
     /// The wildcard address to listen on.
-    pub(crate) any_address: IpAddr,
+    pub(crate) wildcard_address: IpAddr,
     /// Maximum in bytes to which the node tuner raises a limit, if there is a tuner.
     pub(crate) tuner_max_bytes: Option<i64>,
 }
@@ -105,7 +105,7 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
         scheduling: spec.scheduling.clone().unwrap_or_default(),
         stop: stop_times(&spec.config),
         config: spec.config.clone(),
-        any_address: defaults.any_address,
+        wildcard_address: defaults.wildcard_address,
         tuner_max_bytes: defaults.tuner_max_bytes,
         names: observed.names.clone(),
     };

@@ -51,7 +51,7 @@ pub(crate) struct ValidatedCluster {
     pub(crate) scheduling: SchedulingSpec,
     pub(crate) config: BrokerConfigSpec,
     /// What the brokers listen on.
-    pub(crate) any_address: IpAddr,
+    pub(crate) wildcard_address: IpAddr,
     /// Maximum in bytes to which the node tuner raises a limit, if there is a tuner.
     pub(crate) tuner_max_bytes: Option<i64>,
     pub(crate) stop: StopTimes,

@@ -39,7 +39,7 @@ pub(crate) struct Context {
     /// The domain of this Kubernetes, for example cluster.local, where it is known.
     pub(crate) cluster_domain: Option<String>,
     /// The wildcard address that brokers and benchmarks listen on.
-    pub(crate) any_address: IpAddr,
+    pub(crate) wildcard_address: IpAddr,
     /// The resync period: every object is reconciled this often, even without a change.
     pub(crate) resync: Duration,
     /// The TCP port of the brokers' admin API. Only tests change it.
@@ -71,7 +71,7 @@ impl Context {
             broker_image: args.broker_image.clone(),
             bench_image: args.bench_image.clone(),
             cluster_domain: args.cluster_domain.clone().or_else(domain_of_this_pod),
-            any_address: args.any_address(),
+            wildcard_address: args.wildcard_address(),
             resync: Duration::from_secs(args.resync_seconds),
             admin_port: ADMIN_PORT,
             events: Events::new(client.clone()),

@@ -152,8 +152,8 @@ impl StreamReconciler {
         let broker = &shared.api;
         let found: Option<StreamResponse> = broker.stream(&wanted.name).await?;
         self.context.backoff.record(&broker.endpoint().pod, None);
-        let checks = checks_rights(shared, found.as_ref()).await?;
-        if found.is_none() && !checks && shared.authentication.kind != AuthenticationKind::None {
+        let is_enforced = enforces_rules(shared, found.as_ref()).await?;
+        if found.is_none() && !is_enforced && shared.authentication.kind != AuthenticationKind::None {
             let why = "its broker gets no new stream before it checks tokens; the condition Ready there says why it does not";
             return Ok(not_ready(stream, why));
         }
@@ -162,7 +162,7 @@ impl StreamReconciler {
         {
             return Ok(outcome);
         }
-        let wanted = &wanted.with_rules(stream, checks);
+        let wanted = &wanted.with_rules(stream, is_enforced);
         match plan::plan(wanted, found.as_ref()) {
             Plan::Keep(held) => Ok(ready(stream, wanted, held, shared)),
             Plan::Put(request) => {
@@ -187,7 +187,7 @@ impl StreamReconciler {
                         Ok(release_immutable(stream, shared, &found, &refusal).await?)
                     }
                     (Err(error @ BrokerApiError::Rejected { status: 422, .. }), Some(found)) => {
-                        if let Some(request) = plan::rules_alone(wanted, &found) {
+                        if let Some(request) = plan::rules_only_request(wanted, &found) {
                             broker.put_stream(&wanted.name, &request).await?;
                         }
                         Err(error.into())
@@ -293,7 +293,7 @@ async fn release_immutable(
 
 /// Whether the broker enforces access rules. The broker is asked, because it may be ahead of or behind the cached state of its
 /// cluster. A stream that is stored without rules at the wrong moment would lose all its clients.
-async fn checks_rights(
+async fn enforces_rules(
     broker: &SharedBroker,
     found: Option<&StreamResponse>,
 ) -> Result<bool, BrokerApiError> {

@@ -25,10 +25,10 @@ pub(crate) struct ValidatedStream {
 }
 
 impl ValidatedStream {
-    /// Returns a clone with the access rules of `stream`. It has no rules unless `checks` says that the broker enforces them.
-    pub(crate) fn with_rules(&self, stream: &FelixStream, checks: bool) -> Self {
+    /// Returns a clone with the access rules of `stream`. It has no rules unless `is_enforced` says that the broker enforces them.
+    pub(crate) fn with_rules(&self, stream: &FelixStream, is_enforced: bool) -> Self {
         let mut wanted = self.clone();
-        wanted.settings.access = checks.then(|| convert::rules(stream.rules()));
+        wanted.settings.access = is_enforced.then(|| convert::rules(stream.rules()));
         wanted
     }
 }
@@ -119,7 +119,7 @@ pub(crate) fn plan(stream: &ValidatedStream, found: Option<&StreamResponse>) -> 
 
 /// A request that changes only the access rules, if they differ. The rules are sent separately, so that a revocation
 /// takes effect even if the broker refuses another field.
-pub(crate) fn rules_alone(stream: &ValidatedStream, found: &StreamResponse) -> Option<PutStream> {
+pub(crate) fn rules_only_request(stream: &ValidatedStream, found: &StreamResponse) -> Option<PutStream> {
     let held = &found.stream;
     let spec = StreamSpec {
         access: stream.settings.access.clone(),

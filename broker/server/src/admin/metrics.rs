@@ -114,7 +114,7 @@ impl Metrics {
     /// All metrics in the OpenMetrics text format.
     pub(crate) fn render(&self, snapshot: &Snapshot) -> String {
         let mut registry = Registry::default();
-        self.register_counted(&mut registry);
+        self.register_counters(&mut registry);
         register_broker(&mut registry, snapshot);
         register_memory(&mut registry, snapshot);
         register_network(&mut registry, snapshot);
@@ -131,7 +131,7 @@ impl Metrics {
         text
     }
 
-    fn register_counted(&self, registry: &mut Registry) {
+    fn register_counters(&self, registry: &mut Registry) {
         let results = Family::<ResultLabel, Counter>::default();
         results
             .get_or_create(&ResultLabel { result: "stored" })
@@ -248,7 +248,7 @@ fn register_sizes(registry: &mut Registry, sizes: DatagramSizes) {
         &QUIC_MTU_LIMIT,
         gauges(limits.map(|(peer, size)| (PeerLabel { peer }, u64::from(size)))),
     );
-    register(registry, &LARGE_ARRIVE, gauge(u64::from(sizes.arrive)));
+    register(registry, &LARGE_ARRIVE, gauge(u64::from(sizes.probe_succeeded)));
 }
 
 fn register_lanes(registry: &mut Registry, lanes: &[LaneTotals]) {
@@ -379,7 +379,7 @@ mod tests {
                 loopback: 6500,
                 initial: 1200,
                 largest: 1452,
-                arrive: true,
+                probe_succeeded: true,
             },
             quic: QuicTotals::default(),
             lanes: vec![

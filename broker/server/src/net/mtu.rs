@@ -38,7 +38,7 @@ pub(crate) struct DatagramSizes {
     /// The upper bound of MTU discovery for other peers.
     pub(crate) largest: u16,
     /// Whether datagrams of these sizes have arrived in the test at startup.
-    pub(crate) arrive: bool,
+    pub(crate) probe_succeeded: bool,
 }
 
 /// The MTUs of this machine's interfaces, in bytes including IP headers; `None` where they are unknown.
@@ -97,7 +97,7 @@ impl DatagramSizes {
             loopback: LOOPBACK_MTU.min(loopback).min(allowed),
             initial: initial.min(largest),
             largest,
-            arrive: true,
+            probe_succeeded: true,
         }
     }
 
@@ -119,7 +119,7 @@ impl DatagramSizes {
                 "datagrams of this size vanish between sockets of this machine; a smaller size is used"
             );
             *size = SAFE_MTU;
-            tested.arrive = false;
+            tested.probe_succeeded = false;
         }
         tested
     }
@@ -246,7 +246,7 @@ mod tests {
             (tested.loopback, tested.initial, tested.largest),
             (SAFE_MTU, SAFE_MTU, SAFE_MTU)
         );
-        assert!(!tested.arrive);
+        assert!(!tested.probe_succeeded);
     }
 
     #[test]

@@ -42,7 +42,7 @@ fn config_file(cluster: &ValidatedCluster) -> String {
     let mut set = |key: &str, value: Value| {
         settings.insert(key.to_owned(), value);
     };
-    let any = |port: u16| json!(SocketAddr::new(cluster.any_address, port));
+    let any = |port: u16| json!(SocketAddr::new(cluster.wildcard_address, port));
     set("admin_bind", any(ADMIN_PORT));
     set("admin_token_file", json!(format!("{CONFIG_FOLDER}/admin/token")));
     set("cluster_id", json!(cluster.cluster_id));
@@ -111,7 +111,7 @@ mod tests {
     fn brokers_listen_where_a_probe_to_their_pod_arrives() {
         let mut cluster = validated();
         for (any, listens) in [("0.0.0.0", "0.0.0.0"), ("::", "[::]")] {
-            cluster.any_address = any.parse().unwrap();
+            cluster.wildcard_address = any.parse().unwrap();
             let file = config_file(&cluster);
             for (name, port) in [("admin_bind", 8443), ("metrics_bind", 8080), ("quic_bind", 5000)] {
                 let line = format!("{name}: \"{listens}:{port}\"");

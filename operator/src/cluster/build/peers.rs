@@ -39,7 +39,10 @@ fn add_settings(container: &mut Container, cluster: &ValidatedCluster) {
         format!("{PEER_FLAG}={CONFIG_FOLDER}/tls/ca.crt"),
         format!("--peer-cert={CONFIG_FOLDER}/tls/tls.crt"),
         format!("--peer-key={CONFIG_FOLDER}/tls/tls.key"),
-        format!("--peer-bind={}", SocketAddr::new(cluster.any_address, PEER_PORT)),
+        format!(
+            "--peer-bind={}",
+            SocketAddr::new(cluster.wildcard_address, PEER_PORT)
+        ),
         format!("--join={}", cluster.names.join_address()),
         // Advertise the IP address, because after a restart DNS caches would resolve the pod's name to its former address.
         "--advertised-host=$(POD_IP)".to_owned(),

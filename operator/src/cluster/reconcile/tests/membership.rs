@@ -96,7 +96,7 @@ async fn growing() -> Three {
 async fn connected() -> Three {
     let three = growing().await;
     three.start(&[0, 1, 2], true);
-    three.all_say(&cluster_view(&[true; 3])).await;
+    three.set_all_views(&cluster_view(&[true; 3])).await;
     assert_eq!(three.reported(), "Serving Connected");
     three
 }
@@ -117,13 +117,13 @@ impl Three {
         }
     }
 
-    async fn say(&self, views: [Value; 3]) {
+    async fn set_views(&self, views: [Value; 3]) {
         *self.views.lock().unwrap() = views;
         self.lab.settle().await;
     }
 
-    async fn all_say(&self, view: &Value) {
-        self.say([(); 3].map(|()| view.clone())).await;
+    async fn set_all_views(&self, view: &Value) {
+        self.set_views([(); 3].map(|()| view.clone())).await;
     }
 
     fn pods(&self) -> Vec<usize> {
@@ -144,7 +144,7 @@ impl Three {
     }
 
     #[track_caller]
-    fn says(&self, words: &str) {
+    fn assert_message_contains(&self, words: &str) {
         let message = self.lab.condition("BrokersConnected").message;
         assert!(message.contains(words), "{message}");
     }
@@ -153,17 +153,17 @@ impl Three {
 #[tokio::test]
 async fn the_single_broker_serves_until_the_new_ones_run_and_then_bootstraps_the_cluster() {
     let three = growing().await;
-    three.says("empties its memory streams");
+    three.assert_message_contains("empties its memory streams");
     three.start(&[1, 2], false);
-    three.say([waiting(), waiting(), Value::Null]).await;
+    three.set_views([waiting(), waiting(), Value::Null]).await;
     assert_eq!(three.pods(), [0, 1, 2]);
-    three.all_say(&waiting()).await;
+    three.set_all_views(&waiting()).await;
     assert_eq!((three.pods(), three.changes()), (vec![1, 2], vec![]));
     three.start(&[0], false);
     three.lab.settle().await;
     assert_eq!(three.changes(), [BOOTSTRAP]);
     assert_eq!(three.reported(), "Joining Joining");
-    three.says("demo-broker-1, demo-broker-2");
+    three.assert_message_contains("demo-broker-1, demo-broker-2");
 }
 
 #[tokio::test]
@@ -190,9 +190,9 @@ async fn nothing_is_bootstrapped_while_paused_or_while_a_pod_may_be_a_member() {
     three.lab.edit(CLUSTER, "/spec/paused", json!(true));
     three.lab.settle().await;
     three.lab.edit(CLUSTER, "/spec/paused", json!(false));
-    three.say([waiting(), waiting(), Value::Null]).await;
+    three.set_views([waiting(), waiting(), Value::Null]).await;
     three
-        .say([waiting(), waiting(), json!({ "state": "starting" })])
+        .set_views([waiting(), waiting(), json!({ "state": "starting" })])
         .await;
     assert_eq!(three.reported(), "NoMajority NoMajority");
     assert!(three.changes().is_empty());
@@ -203,7 +203,7 @@ async fn the_bootstrap_is_remembered_when_the_volumes_and_one_of_its_records_are
     let three = connected().await;
     three.start(&[0, 1, 2], false);
     three.lab.api.remove(CA);
-    three.all_say(&waiting()).await;
+    three.set_all_views(&waiting()).await;
     three.lab.edit(CLUSTER, "/status", json!({}));
     three.lab.settle().await;
     assert_eq!(three.reported(), "VolumesEmpty VolumesEmpty");
@@ -229,7 +229,7 @@ async fn further_growth_restarts_nothing_and_no_member_is_removed() {
     let three = connected().await;
     let template = three.template();
     three.scale(9).await;
-    three.all_say(&cluster_view(&[true; 5])).await;
+    three.set_all_views(&cluster_view(&[true; 5])).await;
     for (asked, running) in [(9, 9), (0, 0), (3, 5)] {
         three.scale(asked).await;
         assert_eq!(
@@ -259,10 +259,10 @@ async fn a_broker_is_restarted_only_while_the_others_keep_a_majority() {
     two_voters["brokers"][2]["voter"] = json!(false);
     for next in 0..3 {
         for view in [&cluster_view(&[true, true, false]), &two_voters, &Value::Null] {
-            three.all_say(view).await;
+            three.set_all_views(view).await;
             assert_eq!(three.pods(), [0, 1, 2], "{view}");
         }
-        three.all_say(&cluster_view(&[true; 3])).await;
+        three.set_all_views(&cluster_view(&[true; 3])).await;
         assert!(three.pods().into_iter().eq((0..3).filter(|other| *other != next)));
         three.start(&[next], false);
         three.lab.settle().await;
@@ -274,7 +274,7 @@ async fn a_broker_is_restarted_only_while_the_others_keep_a_majority() {
 #[tokio::test]
 async fn a_cluster_without_a_majority_is_down_although_its_pods_are_ready() {
     let three = connected().await;
-    three.all_say(&cluster_view(&[true, false, false])).await;
+    three.set_all_views(&cluster_view(&[true, false, false])).await;
     assert_eq!(three.lab.state("Available"), "False Down");
 }
 
@@ -283,10 +283,10 @@ async fn rules_go_to_the_majority_while_the_first_broker_is_cut_off() {
     let three = connected().await;
     let majority = cluster_view(&[false, true, true]);
     three
-        .say([cluster_view(&[true, false, false]), majority.clone(), majority])
+        .set_views([cluster_view(&[true, false, false]), majority.clone(), majority])
         .await;
     assert_eq!(three.reported(), "BrokerAway BrokerAway");
-    three.says("without demo-broker-0.");
+    three.assert_message_contains("without demo-broker-0.");
     assert_eq!(three.lab.state("Available"), "True Degraded");
     three.views.lock().unwrap()[1]["streams"] = json!([]);
     three
@@ -309,19 +309,19 @@ async fn a_refused_volume_is_reported_and_its_broker_is_forgotten_only_without_d
     let three = connected().await;
     let majority = cluster_view(&[true, true, false]);
     let refused = json!({ "state": "refused", "problem": "it was restored" });
-    three.say([majority.clone(), majority, refused]).await;
+    three.set_views([majority.clone(), majority, refused]).await;
     assert_eq!(three.reported(), "VolumeRefused VolumeRefused");
-    three.says("demo-broker-2: it was restored");
-    three.says("delete claim data-demo-broker-2");
+    three.assert_message_contains("demo-broker-2: it was restored");
+    three.assert_message_contains("delete claim data-demo-broker-2");
 
     let mut replaced = cluster_view(&[true, true, false, true]);
     replaced["brokers"][3]["name"] = json!("demo-broker-2");
     replaced["brokers"][2]["durableShards"] = json!(1);
-    three.all_say(&replaced).await;
+    three.set_all_views(&replaced).await;
     assert_eq!(three.reported(), "VolumeLost VolumeLost");
     assert!(three.changes().is_empty());
     replaced["brokers"][2]["durableShards"] = json!(0);
-    three.all_say(&replaced).await;
+    three.set_all_views(&replaced).await;
     assert_eq!(three.changes(), ["0 DELETE /api/v1/cluster/brokers/id-2"]);
     assert_eq!(three.reported(), "Serving Connected");
 }
