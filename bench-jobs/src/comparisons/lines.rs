@@ -31,7 +31,7 @@ pub(super) struct Lines {
     random: StdRng,
     /// Ratios that have a bound.
     pub(super) measured: usize,
-    /// Those of them that keep it.
+    /// Ratios that meet their bound.
     pub(super) kept: usize,
     /// Comparisons that could not be measured.
     pub(super) failed: Vec<String>,

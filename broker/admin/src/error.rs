@@ -14,13 +14,13 @@ pub struct ErrorBody {
     pub message: String,
     /// `retry`, `do-not-retry`, or `unknown` if the request may have taken effect.
     pub retry: String,
-    /// The field that is wrong, with `Invalid` and `Immutable`.
+    /// The field that is wrong, if the code is `Invalid` or `Immutable`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub field: Option<String>,
-    /// The owner of the stream, with `OwnedByAnother`.
+    /// The owner of the stream, if the code is `OwnedByAnother`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
-    /// The current version of the catalogue, with `VersionConflict`.
+    /// The current version of the catalogue, if the code is `VersionConflict`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub catalogue_version: Option<u64>,
 }
@@ -49,7 +49,7 @@ impl Setting {
     }
 }
 
-/// Why a request failed. `host` is the server name of the broker. If the connection failed, it also has the address.
+/// Why a request failed. `host` is the server name of the broker. If the connection failed, `host` also includes the address.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages show what the fields are")]
 pub enum Error {
@@ -91,7 +91,7 @@ impl Error {
         Some(&body.code)
     }
 
-    /// Whether the status was 404: the broker lacks the object, the route, or peers.
+    /// Whether the status was 404: the object or the route does not exist, or the route needs a cluster and the broker has no peers.
     pub const fn is_not_found(&self) -> bool {
         matches!(self, Self::Rejected { status: 404, .. })
     }

@@ -2,8 +2,8 @@
 //! that on the other broker.
 //!
 //! Replicas have the same committed batches under the same log indexes, but not the same segments. So a batch is written back to
-//! exactly the location that it had, with a new frame for that location. A crash during a repair leaves no more damage than there
-//! was before.
+//! exactly the location that it had in this replica, and its frame (length, log index and checksum) is built anew for that location.
+//! A crash during a repair leaves no more damage than there was before.
 
 mod hole;
 mod source;

@@ -18,9 +18,9 @@ use crate::k8s::stores::{Guarded, Stores};
 /// A collector that reads the conditions from the controllers' caches at each scrape.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReadyMetrics {
-    /// The clusters that are shown.
+    /// The caches of the FelixClusters whose conditions are exported.
     pub(crate) clusters: Stores<FelixCluster>,
-    /// The streams that are counted.
+    /// The caches of the FelixStreams that are counted for each cluster.
     pub(crate) streams: Stores<FelixStream>,
 }
 
@@ -86,7 +86,8 @@ impl ClusterValues {
 }
 
 /// Summarizes the clusters by namespace and name. Clusters that are stopped or being deleted are left out, so that they cause no
-/// alert. A cluster that cannot be deserialized is not ready. Such a stream is skipped, because its cluster is unknown.
+/// alert. A cluster that cannot be deserialized is not ready. A stream that cannot be deserialized is skipped, because its
+/// cluster is unknown.
 fn summary(
     clusters: &[Arc<Guarded<FelixCluster>>],
     streams: &[Arc<Guarded<FelixStream>>],
@@ -226,8 +227,8 @@ fn encode_clusters(
     Ok(())
 }
 
-/// The label `cluster` stays for compatibility. Many installations overwrite it with the Kubernetes cluster, hence
-/// `felix_cluster`.
+/// Two labels name the FelixCluster. `cluster` stays for compatibility. `felix_cluster` exists because many Prometheus installations
+/// overwrite `cluster` with the name of the Kubernetes cluster.
 fn labels((namespace, cluster): &(String, String)) -> Vec<(&'static str, &str)> {
     vec![
         ("namespace", namespace),

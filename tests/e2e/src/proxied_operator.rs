@@ -68,7 +68,7 @@ impl ProxiedOperator {
     /// that request and right before the next. Returns the number of kills.
     ///
     /// # Errors
-    /// That of `action`.
+    /// If `action` fails.
     pub async fn killed_between_calls(&mut self, action: impl Future<Output = Result<()>>) -> Result<usize> {
         let mut action = std::pin::pin!(action);
         let mut kills = 0;

@@ -48,7 +48,7 @@ impl Window {
 pub enum Counted {
     /// Those that arrive in a window.
     In(Window),
-    /// Those of records from this sequence on: earlier ones are the warm-up.
+    /// Records from this sequence number on are measured. Earlier ones are the warm-up.
     From(u64),
 }
 

@@ -12,13 +12,14 @@ use crate::{
     output,
 };
 
-/// The owner in the catalogue of the streams that are created here.
+/// The catalogue records an owner for each stream. Streams that this command creates get this owner.
 const OWNER: &str = "felix-cli";
 
-/// How the operator's owners begin.
+/// The prefix of the owner of every stream that the operator manages.
 const OPERATOR_OWNER: &str = "FelixStream/";
 
-/// Tries again while the broker is starting, as after `felix-broker &` in a script, and if the catalogue changes meanwhile.
+/// Creates the stream unless it exists. Retries until the timeout while the broker is starting, as after `felix-broker &` in a
+/// script, and when another change of the catalogue conflicts with this one.
 pub(crate) async fn create(
     flags: &CreateStream,
     connection: &Connection,
@@ -27,7 +28,7 @@ pub(crate) async fn create(
     let deadline = Instant::now() + options.timeout.unwrap_or(CONNECT_TIMEOUT);
     let mut is_reported = false;
     loop {
-        // A new broker writes these files when it starts.
+        // A new broker writes its CA and admin token when it starts, so missing files are a reason to retry.
         let has_files = connection.has_admin_files();
         let attempt = async { create_once(&connection.admin(options)?, flags).await };
         match attempt.await {
@@ -52,7 +53,7 @@ async fn create_once(api: &Client, flags: &CreateStream) -> Result<bool, Failure
     }
     let request = PutStream {
         owner: OWNER.to_owned(),
-        // Without it, the request would change a stream that somebody has created since the listing.
+        // Without this version check, the request would change a stream that somebody has created since the listing.
         catalogue_version: Some(list.catalogue_version),
         spec: flags.settings.spec(),
     };
@@ -62,6 +63,7 @@ async fn create_once(api: &Client, flags: &CreateStream) -> Result<bool, Failure
     Ok(true)
 }
 
+/// If the broker has rejected a field, returns a usage error that names the flag for that field.
 fn name_the_flag(error: Error) -> Failure {
     if let Error::Rejected { body, .. } = &error
         && let Some(flag) = body.field.as_deref().and_then(Settings::flag_of)
@@ -71,7 +73,8 @@ fn name_the_flag(error: Error) -> Failure {
     error.into()
 }
 
-/// Deletes the stream in the name of its owner.
+/// Deletes the stream, unless the operator manages it. The request names the stream's current owner, because the broker refuses
+/// any other.
 pub(crate) async fn delete(name: &str, connection: &Connection, options: Options) -> Result<(), Failure> {
     let api = connection.admin(options)?;
     let found = api.stream(name).await?.ok_or_else(|| no_such_stream(name))?;

@@ -11,7 +11,7 @@ pub(super) const PROGRAM: &str = "/usr/local/bin/felix";
 pub(super) const CONTAINER: &str = "felix";
 pub(super) const LIFETIME_SECONDS: i64 = 3600;
 
-/// Its value is a hash of the Job, so that a pod is reused only for the same cluster, image and identity.
+/// The label that holds a hash of the Job, so that a pod is reused only for the same cluster, image and identity.
 const SHAPE_LABEL: &str = "felix.dev/cli";
 
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
@@ -19,7 +19,7 @@ const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 /// A ServiceAccount.
 #[derive(Clone)]
 pub(super) struct Account {
-    /// `None` for that of the cluster.
+    /// `None` means the namespace of the FelixCluster.
     namespace: Option<String>,
     name: String,
 }
@@ -41,11 +41,11 @@ impl Account {
 
 /// The tokens that a pod gets.
 pub(super) enum Identity {
-    /// That of a ServiceAccount; `None` for the default one.
+    /// The token of a ServiceAccount. `None` means the account `default`.
     Client(Option<Account>),
-    /// That of the admin API.
+    /// The token of the admin API.
     Admin,
-    /// Both, since a reset deletes a name through the admin API and creates it as a client.
+    /// Both tokens, because a reset deletes a named subscription through the admin API and creates it again as a client.
     AdminAndClient(Option<Account>),
 }
 
@@ -90,7 +90,7 @@ impl Identity {
     /// For each token, the variable that names its file, and the source of that file in a projected volume.
     fn tokens(&self, cluster: &str, audience: &str) -> Vec<(Value, Value)> {
         let variable = |name, file| json!({ "name": name, "value": format!("/etc/felix/{file}") });
-        // A cluster of the type None ignores this token, so the pod keeps working when the type changes.
+        // The pod always gets this token, so it keeps working when the authentication type changes. The type `None` ignores it.
         let client = |file| {
             let source = json!({ "serviceAccountToken": { "path": file, "audience": audience } });
             (variable("FELIX_TOKEN_FILE", file), source)
@@ -115,7 +115,7 @@ pub(super) struct Job {
 }
 
 impl Job {
-    /// Asks the scheduler for another node than this one. It is no requirement, since there may be no other.
+    /// Asks the scheduler to avoid `node`. This is only a preference, because there may be no other node.
     pub(super) fn avoid_node(&mut self, node: &str) {
         let other =
             json!({ "matchFields": [{ "key": "metadata.name", "operator": "NotIn", "values": [node] }] });

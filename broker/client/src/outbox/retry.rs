@@ -12,8 +12,8 @@ use super::decision::{Progress, RetryDecision};
 use super::{Open, Outbox, Sealed};
 use crate::error::PublishError;
 
-/// While nothing can be sent, a batch accepts records for the delivery timeout divided by this. The time is short, because all
-/// records of a batch time out together with its first one.
+/// While nothing can be sent, the open batch is sealed after `delivery_timeout / LINGER_DIVISOR`. This linger time is short, because
+/// all records of a batch time out together with its first one.
 pub(crate) const LINGER_DIVISOR: u32 = 32;
 
 /// The batches that are sealed during one delivery timeout may use at most half of the limit of unacknowledged batches.
@@ -129,14 +129,15 @@ impl Outbox {
         Some(sealed)
     }
 
+    /// If the broker has refused a batch, continues from that batch's sequence number, which the shard still expects.
     fn take_up_rewind(&mut self) {
         if let Some(sequence) = self.rewind.take() {
             self.next_sequence = sequence;
         }
     }
 
-    /// Records that the broker has opened the publisher on a new QUIC stream. All unanswered batches are then sent again, byte
-    /// for byte.
+    /// Records that the broker has accepted the publisher's request to open on a new QUIC stream. All unanswered batches are then
+    /// sent again, byte for byte.
     ///
     /// If the stream has a new incarnation, the outcome of the batches that were sent is unknown. The others belong to a new
     /// epoch, for which the publisher must be opened again.
@@ -197,7 +198,7 @@ impl Outbox {
             return false;
         }
         let (not_stored, unanswered) = self.errors_of_late(delivery_timeout, connect_error());
-        // The broker stores no batch after one that it does not have.
+        // The broker stores batches only in sequence. So if it cannot have stored the oldest one, it has stored no later one.
         let none_is_stored = self
             .sealed
             .front()

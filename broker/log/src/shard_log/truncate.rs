@@ -16,9 +16,11 @@ use crate::{
 pub enum Truncation {
     /// Removes the batches from this offset on.
     From(Offset),
-    /// Removes all batches. The log then has this end, and replays this summary for everything before it.
+    /// Removes all batches, and continues the log at the given end. The bytes are a snapshot of the shard's state at that end
+    /// ([`LogListener::summary`](crate::LogListener::summary)), which recovery replays in place of the earlier batches.
     All(End, Vec<u8>),
-    /// Like `All`, but keeps the batches. The offsets between the old end and the new one count as damaged.
+    /// Continues at the given end with a snapshot, like `All`, but keeps the existing batches.
+    /// The offsets between the old end and the new one count as damaged.
     Skip(End, Vec<u8>),
 }
 
@@ -132,7 +134,7 @@ impl ShardLog {
         let Disk { machine, root, .. } = &*self.disk;
         // An earlier attempt may have removed a segment without syncing the folder.
         self.disk.sync_folder(self.key)?;
-        // List the folder, because it may have an empty segment that a stalled log created and could not begin to use.
+        // List the folder, because the log may have created an empty segment and then run out of a resource before it could use it.
         let found = LogFolder::list(&**machine, root, self.key)?.segments;
         for (base, _) in found
             .iter()

@@ -1,5 +1,5 @@
-//! Decides when a replica is quiescent, and so gets only one tick a second. A tick is little work for an idle replica, but fetches its
-//! state into the processor's cache.
+//! Decides when a replica is quiescent, and so gets only one tick a second. A tick of an idle replica computes little, but it
+//! still costs time, because it loads the replica's state into the CPU cache.
 
 /// A replica is quiescent after this number of idle ticks in a row.
 const IDLE_TICKS: u64 = 10;

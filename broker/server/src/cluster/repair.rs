@@ -1,7 +1,7 @@
 //! Repairs damage in this broker's replicas of quorum shards with batches from peers, and serves batches to peers that do the same.
 //!
 //! Records are given up only when every other replica has reported that it lacks them. A replica that is down is waited for until it is
-//! back or has been replaced, because a gap cannot be taken back.
+//! back or has been replaced, because a gap that was reported to subscribers is permanent.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -63,12 +63,12 @@ struct Repair<'a> {
     cluster: &'a Cluster,
     metrics: &'a ClusterMetrics,
     replica: &'a LocalReplica,
-    /// The brokers that were asked. One that has failed to respond has `None`.
+    /// The QUIC stream to each peer that was asked for batches. `None` marks a peer that has failed to respond, and is not asked again.
     donors: BTreeMap<u64, Option<(SendStream, RecvStream)>>,
 }
 
 impl Repair<'_> {
-    /// A hole that has to wait does not hold up those behind it.
+    /// Tries to repair every hole in the log, and returns the first error. A hole that cannot be repaired yet does not block later ones.
     async fn fill_all(&mut self) -> anyhow::Result<()> {
         let (mut from, committed, mut outcome) = (Offset::ZERO, self.replica.applied_offset(), Ok(()));
         while let (_, Some(hole)) = on_disk(Arc::clone(&self.replica.log), move |log| {
@@ -97,6 +97,7 @@ impl Repair<'_> {
         Ok(())
     }
 
+    /// Asks the other replicas, live ones first, until one sends batches. A timeout or an error counts as `Later`.
     async fn request_all(&mut self, from: Offset) -> RepairResponse {
         let (mut peers, mut offer) = (self.replica.other_brokers(), RepairResponse::NOTHING);
         peers.sort_by_cached_key(|peer| !self.cluster.replication.is_alive(*peer));

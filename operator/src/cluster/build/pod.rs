@@ -32,10 +32,11 @@ use crate::{
 const UID: i64 = 65532;
 /// The volume with configuration, certificate and token.
 const CONFIG_VOLUME: &str = "config";
-/// Brokers of 0.2.0 refuse unknown settings and flags, but ignore this variable. So it can stay during a rollback.
+/// Passes `spec.holdFormatsAt`, the release that must stay able to read the broker's data. Brokers of 0.2.0 refuse unknown settings
+/// and flags, but ignore this variable, so it can stay set during a rollback.
 const HOLD_VARIABLE: &str = "HOLD_FELIX_FORMATS_AT";
 
-/// The template.
+/// Builds the pod template. It carries a hash of `config`, so that a change of the settings restarts the brokers.
 pub(super) fn template(cluster: &ValidatedCluster, config: &ConfigMap) -> PodTemplateSpec {
     let mut labels = with_common(cluster, cluster.pod_labels.clone());
     let mut annotations = cluster.pod_annotations.clone();
@@ -145,7 +146,8 @@ fn container(cluster: &ValidatedCluster) -> Container {
     }
 }
 
-/// Settings that must not reach pods of an older template. They would if they were in the shared configuration file.
+/// The environment variables. They carry the settings that must not reach pods of an older template, because all pods share one
+/// configuration file.
 fn variables(cluster: &ValidatedCluster) -> Vec<EnvVar> {
     let hold = cluster.hold_formats_at.iter().map(|release| EnvVar {
         name: HOLD_VARIABLE.to_owned(),

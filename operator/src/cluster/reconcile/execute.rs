@@ -16,7 +16,7 @@ use crate::{
     runtime::{context::Context, retry::ReconcileError},
 };
 
-/// Runs a step. After an error, `state` is still fit for the remaining steps and the status.
+/// Runs a step. `state` stays valid after an error, so the caller can still run the remaining steps and compute the status.
 pub(super) async fn execute(
     context: &Context,
     inputs: Inputs<'_>,

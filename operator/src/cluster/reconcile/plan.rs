@@ -61,7 +61,8 @@ pub(super) enum Step {
     SyncAuthentication { dry_run: bool },
     /// Apply the disruption budget, or `fallback` if an admission policy prevents `wanted`.
     ApplyBudget { wanted: Evictions, fallback: Evictions },
-    /// Request the size of the spec in the claims.
+    /// Expand the volume claims to the size in the spec. `refused_before` says whether the API server has already refused that for
+    /// this generation of the spec.
     GrowVolumes { refused_before: bool },
     /// Delete this pod. The StatefulSet recreates it from the current template.
     RestartPod(Box<Pod>),

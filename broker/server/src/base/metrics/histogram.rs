@@ -1,4 +1,4 @@
-//! A latency histogram for the data path: one atomic addition for each observation, no lock.
+//! A latency histogram for the data path: an observation costs two atomic additions and takes no lock.
 
 use std::sync::{
     Arc,

@@ -16,7 +16,7 @@ pub(super) struct State {
     pub(super) backend: Backend,
     /// The term that the backend serves, if any.
     pub(super) leadership: Option<Arc<Leadership>>,
-    /// Those of the publishers of that term.
+    /// The mailbox of each publisher of the served term.
     pub(super) mailboxes: HashMap<PublisherId, Arc<Mailbox>>,
     /// The size of the ring in the stream's spec. The core's own is smaller while memory is reclaimed, and after the end.
     pub(super) ring_bytes: u64,

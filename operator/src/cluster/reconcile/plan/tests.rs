@@ -58,7 +58,7 @@ fn healthy(mut spec: Value) -> Case {
     case
 }
 
-/// No request is ever sent to it.
+/// A broker that counts as reachable. Planning sends no request, so nothing listens at its address.
 fn reached() -> Reached {
     let endpoint = Endpoint {
         address: "127.0.0.1:0".parse().unwrap(),
@@ -236,7 +236,7 @@ fn a_member_restarts_only_after_an_earlier_reconcile_has_closed_the_budget() {
     case.cluster.evictions = Evictions::Forbidden;
     assert_eq!(case.restart().unwrap(), "demo-broker-0");
     assert_eq!(case.requeue_seconds(), Some(3));
-    // This is what a change of members in the first stage leaves behind.
+    // A change of members in the first stage discards the brokers' consent to stop.
     case.state.views.consenting.clear();
     assert!(case.restart().unwrap().ends_with("have caught up"));
 }
