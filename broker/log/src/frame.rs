@@ -11,7 +11,7 @@ pub(crate) const FRAME_LEN: usize = CHECKSUM_AT + 4;
 /// The number of bytes that are needed to verify a frame. Its checksum also covers the header of its batch.
 pub(crate) const CHECKED_LEN: usize = FRAME_LEN + HEADER_LEN;
 /// No log gets this far. A stored log index above it is damage, because counting on from it could overflow.
-pub(crate) const MAX_INDEX: u64 = u64::MAX / 2;
+pub const MAX_INDEX: u64 = u64::MAX / 2;
 const CHECKSUM_AT: usize = 4 + 4 + 8;
 const KIND_BATCH: u32 = 1;
 /// Only the journal has frames of this kind.

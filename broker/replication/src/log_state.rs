@@ -206,7 +206,7 @@ impl LogState {
         }
         let mut rest = summary.strip_prefix(&SECTION.to_le_bytes())?.get(4..)?;
         let mut field = || rest.try_get_u64_le().ok();
-        Some(Self {
+        let decoded = Self {
             applied: End {
                 offset: Offset(field()?),
                 index: field()?,
@@ -219,7 +219,17 @@ impl LogState {
             members: Members::decode(&mut rest)?,
             state,
             unapplied: VecDeque::new(),
-        })
+        };
+        let counters = [
+            decoded.applied.index,
+            decoded.applied.term.0,
+            decoded.state_index,
+            decoded.members_index,
+        ];
+        counters
+            .iter()
+            .all(|counter| *counter <= felix_log::MAX_INDEX)
+            .then_some(decoded)
     }
 }
 
