@@ -293,9 +293,7 @@ impl Cluster {
             state.replica().status().role,
             Role::Opening | Role::Failed | Role::Lost
         ) {
-            shard
-                .successor
-                .take_if(|id| *id == state.replica().placement().id);
+            shard.opened.insert(state.replica().placement().id);
         }
         if shard.is_steady() || shard.placement(broker).as_ref() != Some(state.replica().placement()) {
             return;

@@ -18,10 +18,13 @@ pub(crate) fn corrupt_file(cluster: &mut Cluster, broker: usize, _: usize) {
         return;
     };
     let mut logs = process.replicas.values().map(|replica| &replica.log);
-    let is_all_covered = logs.all(|log| {
-        let status = log.status();
-        status.state == ShardState::Open && status.offsets.end <= log.hard_state().synced_to
-    });
+    // A broker that has not read the catalogue since its start has logs on its disk and no replicas.
+    let is_all_open = logs.len() == cluster.brokers[broker].folders.lock().unwrap().len();
+    let is_all_covered = is_all_open
+        && logs.all(|log| {
+            let status = log.status();
+            status.state == ShardState::Open && status.offsets.end <= log.hard_state().synced_to
+        });
     let has_failed = machine.state().failures > 0;
     if has_failed || cluster.shards.iter().any(|shard| shard.damaged_replica.is_some()) {
         return;
@@ -50,6 +53,7 @@ impl Cluster {
     pub(crate) fn mark_replicas_damaged(&mut self, broker: usize) {
         for shard in &mut self.shards {
             shard.damaged_replica = shard.replica_on(broker);
+            shard.damaged_broker = Some(broker);
         }
     }
 }

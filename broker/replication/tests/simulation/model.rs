@@ -43,8 +43,10 @@ pub(crate) struct Shard {
     pub(crate) forced: Option<ReplicaId>,
     /// The replica that may have lost something, until it has read all again or another one votes in its place.
     pub(crate) damaged_replica: Option<ReplicaId>,
-    /// The new id of a replica that was lost to an invalidated hard state, until that hard state is known to be replaced on the disk.
-    pub(crate) successor: Option<ReplicaId>,
+    /// The broker whose files were damaged last.
+    pub(crate) damaged_broker: Option<usize>,
+    /// The replicas whose logs have been opened with a hard state that reports no damage.
+    pub(crate) opened: BTreeSet<ReplicaId>,
     ids: u64,
     pub(crate) producers: [Producer; 2],
     /// Every batch that was read.
@@ -77,7 +79,8 @@ impl Shard {
             preferred_is_draining: false,
             forced: None,
             damaged_replica: None,
-            successor: None,
+            damaged_broker: None,
+            opened: BTreeSet::new(),
             ids: 3,
             producers: [1, 2].map(Producer::new),
             read_batches: BTreeMap::new(),
@@ -144,14 +147,12 @@ impl Shard {
         }
     }
 
-    /// An invalidated hard state names no replica. If a restart still finds it, the same damage costs the new id too.
+    /// An invalidated hard state names no replica. So the damage also costs each id that the broker gets before it has recovered.
     pub(crate) fn report_loss(&mut self, lost: ReplicaId, is_invalidated: bool) {
-        if is_invalidated && self.successor == Some(lost) {
+        if is_invalidated && self.damaged_broker == Some(self.placed[&lost]) && !self.opened.contains(&lost) {
             self.damaged_replica = Some(lost);
         }
-        let broker = self.placed[&lost];
         self.replace(lost);
-        self.successor = self.replica_on(broker).filter(|_| is_invalidated);
     }
 
     pub(crate) fn replace(&mut self, lost: ReplicaId) {
