@@ -208,6 +208,7 @@ async fn an_unknown_shard_and_a_start_beyond_the_end_are_refused_on_their_stream
             policy: None,
             window: 0,
             credit: 0,
+            filter: None,
         })
     };
     for (frame, code) in [
@@ -257,6 +258,7 @@ async fn credit_bounds_what_is_sent_and_more_credit_resumes() {
         policy: None,
         window: 0,
         credit: 1,
+        filter: None,
     });
     within(send.write_all(&encoded(&subscribe))).await.unwrap();
     read_frame(&mut recv).await;

@@ -12,7 +12,7 @@ use crate::header::{
 };
 use crate::ids::{Nanos, Offset};
 use crate::limits::MAX_BATCH_BYTES;
-use crate::record::{RecordCursor, RecordError, Records};
+use crate::record::{RecordCursor, RecordError, Records, record_fits};
 
 /// A batch from a producer: checked, not yet stamped.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub struct IncomingBatch {
 
 impl IncomingBatch {
     /// Validates all that a broker guarantees to readers: header, lengths, payload checksum, and that each record can be decoded
-    /// and has at most `max_record_bytes` (see [`Record::size`](crate::Record::size)). A producer's batch has to be dense.
+    /// and has at most `max_record_bytes` (see [`record_fits`]). A producer's batch has to be dense.
     pub fn check(bytes: BytesMut, max_record_bytes: usize) -> Result<Self, BatchError> {
         let header = read_header(&bytes)?;
         if header.control || !header.dense {
@@ -119,6 +119,15 @@ impl Batch {
         Ok(Self { bytes })
     }
 
+    /// Writes both parts of the header in front of well-formed records. `bytes` begins with [`HEADER_LEN`] reserved bytes.
+    pub(crate) fn with_header(mut bytes: BytesMut, header: &BatchHeader, stamp: &Stamp) -> Self {
+        write_header(&mut bytes, header);
+        write_stamp(&mut bytes, stamp);
+        Self {
+            bytes: bytes.freeze(),
+        }
+    }
+
     /// The bytes as they travel and are stored.
     pub const fn bytes(&self) -> &Bytes {
         &self.bytes
@@ -197,7 +206,7 @@ fn check_records(bytes: &[u8], header: &BatchHeader, max_record_bytes: usize) ->
         let index = cursor.index();
         let Some(record) = cursor.read(payload) else { break };
         let record = record.map_err(|error| BatchError::Record { index, error })?;
-        if record.size() > max_record_bytes {
+        if !record_fits(record.size(), record.headers, max_record_bytes) {
             let error = RecordError::TooLarge {
                 limit: max_record_bytes,
             };

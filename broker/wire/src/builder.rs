@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::codec::{MAX_VARINT_BYTES, varint_len, write_varint, zigzag};
+use crate::codec::{MAX_VARINT_BYTES, put_varint, varint_len, write_varint, zigzag};
 use crate::frame::{FRAME_HEAD_LEN, FrameHead, FrameKind};
 use crate::header::{BatchHeader, Codec, HEADER_LEN, Origin, decode_header, write_header};
 use crate::ids::Nanos;
@@ -203,9 +203,7 @@ impl BatchBuilder {
     }
 
     fn put_varint(&mut self, number: usize) {
-        let mut bytes = [0; MAX_VARINT_BYTES];
-        let length = write_varint(&mut bytes, number as u64);
-        self.buffer.put_slice(&bytes[..length]);
+        put_varint(&mut self.buffer, number as u64);
     }
 }
 

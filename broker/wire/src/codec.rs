@@ -73,6 +73,14 @@ impl Fields {
         }
     }
 
+    /// A `u32` that is not 0.
+    pub(crate) fn positive_u32(&mut self, field: &'static str) -> Result<u32, DecodeError> {
+        match self.u32(field)? {
+            0 => Err(DecodeError::Zero { field }),
+            number => Ok(number),
+        }
+    }
+
     /// An optional number: a byte that says whether it is set, and then the number, which is always present.
     pub(crate) fn optional_u64(&mut self, field: &'static str) -> Result<Option<u64>, DecodeError> {
         let present = self.flag(field)?;
@@ -130,6 +138,14 @@ pub(crate) fn write_varint(out: &mut [u8], mut number: u64) -> usize {
     }
     out[at] = number as u8;
     at + 1
+}
+
+/// Appends a varint.
+#[inline]
+pub(crate) fn put_varint(out: &mut BytesMut, number: u64) {
+    let mut bytes = [0; MAX_VARINT_BYTES];
+    let length = write_varint(&mut bytes, number);
+    out.put_slice(&bytes[..length]);
 }
 
 /// How many bytes [`write_varint`] takes.

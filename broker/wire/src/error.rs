@@ -107,6 +107,12 @@ errors! {
     StorageFull = 0x010b;
     /// The token may soon be accepted: its time has not begun, or the broker does not have its key yet.
     TokenNotYetValid = 0x010c;
+    /// The shard has no responder, and the request was not stored; start a responder, or try again later.
+    NoResponders = 0x010d;
+    /// The member sent no heartbeat within its session timeout; join the group again.
+    SessionExpired = 0x010e;
+    /// The group or the broker has as many members as it may; try again later.
+    TooManyMembers = 0x010f;
 
     /// The peer broke the protocol: a frame that has no place here, or one that cannot be decoded.
     ProtocolViolation = 0x0201;
@@ -148,6 +154,20 @@ errors! {
     NameNotAllowed = 0x0233;
     /// The stream or the broker has as many named subscriptions as it may; delete one.
     TooManyNames = 0x0234;
+    /// The group was deleted, alone or with its stream; join it as a new member to create it again.
+    UnknownGroup = 0x0235;
+    /// The stream or the broker has as many groups as it may; delete one.
+    TooManyGroups = 0x0236;
+    /// The group exists with another kind; join it with that kind, or use another name.
+    GroupKindMismatch = 0x0237;
+    /// The member settled a record that was never dispatched; settle only the offsets of jobs.
+    NotDealt = 0x0238;
+    /// The member replied to a record that is not a request; acknowledge it instead.
+    NotARequest = 0x0239;
+    /// The stream is durable or quorum; requests need a memory stream.
+    RequestsNotAllowed = 0x023a;
+    /// A broker of the cluster is too old for this feature, or formats are held; finish the upgrade.
+    UpgradeInProgress = 0x023b;
 
     /// The shard does not remember the producer, which has sent before: an earlier try may have been stored.
     UnknownProducer = 0x0301;

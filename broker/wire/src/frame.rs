@@ -5,9 +5,13 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::batch::BatchError;
 use crate::error::ErrorCode;
+use crate::filter::FilterError;
+use crate::group::{Assignment, GroupJoined, JoinGroup};
+use crate::jobs::{GroupStatus, Jobs, MemberCredit, Settle};
 use crate::name::NameError;
 use crate::named::{Commit, SubscribeNamed, SubscribedNamed};
 use crate::publish::{Acks, OpenPublish, PublishOpened};
+use crate::request::{OpenRequest, Reply};
 use crate::route::{Brokers, Leaders, Routes};
 use crate::session::{ErrorFrame, GoAway, Hello, Metadata, MetadataRequest, Welcome};
 use crate::subscribe::{Credit, Deliver, Gap, Subscribe, Subscribed};
@@ -78,6 +82,10 @@ frame_kinds! {
     Publish = 0x12,
     /// [`Acks`], broker to client.
     Acks = 0x13,
+    /// [`OpenRequest`], client to broker.
+    OpenRequest = 0x14,
+    /// [`Reply`], member to broker, and broker to requester.
+    Reply = 0x15,
     /// [`Subscribe`], client to broker.
     Subscribe = 0x20,
     /// [`Subscribed`], broker to client.
@@ -100,6 +108,24 @@ frame_kinds! {
     Error = 0x30,
     /// [`GoAway`], broker to client.
     GoAway = 0x31,
+    /// [`JoinGroup`], client to broker.
+    JoinGroup = 0x40,
+    /// [`GroupJoined`], broker to client.
+    GroupJoined = 0x41,
+    /// [`Jobs`], broker to client.
+    Jobs = 0x42,
+    /// [`Settle`], client to broker.
+    Settle = 0x43,
+    /// [`MemberCredit`], client to broker.
+    MemberCredit = 0x44,
+    /// Asks for an isolated record, client to broker. It has no fields.
+    FetchIsolated = 0x45,
+    /// [`GroupStatus`], broker to client.
+    GroupStatus = 0x46,
+    /// [`Assignment`], broker to client.
+    Assignment = 0x47,
+    /// A member leaves its group, client to broker. It has no fields.
+    LeaveGroup = 0x48,
 }
 
 /// The head of a frame, which precedes its body.
@@ -184,6 +210,10 @@ pub enum Frame {
     Publish(Bytes),
     /// Acks or refusals of batches, in their order.
     Acks(Acks),
+    /// The first frame of a requester's QUIC stream.
+    OpenRequest(OpenRequest),
+    /// The reply to a request.
+    Reply(Reply),
     /// The first frame of a subscription's QUIC stream.
     Subscribe(Subscribe),
     /// The subscription is open.
@@ -206,6 +236,24 @@ pub enum Frame {
     Error(ErrorFrame),
     /// Why the connection will end.
     GoAway(GoAway),
+    /// The first frame of a member's QUIC stream.
+    JoinGroup(JoinGroup),
+    /// The member is in the group.
+    GroupJoined(GroupJoined),
+    /// Records for a member.
+    Jobs(Jobs),
+    /// A member's acks, nacks, releases and claims.
+    Settle(Settle),
+    /// Flow control and heartbeat of a member.
+    MemberCredit(MemberCredit),
+    /// Asks for one record of a lost member, to be tried alone. [`Jobs`] is the response.
+    FetchIsolated,
+    /// What the shard has stored for a member, and what work it has.
+    GroupStatus(GroupStatus),
+    /// The shards of a member of an ordered group.
+    Assignment(Assignment),
+    /// The member leaves, and releases all records that it holds on this shard.
+    LeaveGroup,
     /// A frame to skip.
     Optional {
         /// Its number on the wire.
@@ -232,6 +280,8 @@ impl Frame {
             FrameKind::PublishOpened => Self::PublishOpened(PublishOpened::decode(body)?),
             FrameKind::Publish => Self::Publish(body),
             FrameKind::Acks => Self::Acks(Acks::decode(body)?),
+            FrameKind::OpenRequest => Self::OpenRequest(OpenRequest::decode(body)?),
+            FrameKind::Reply => Self::Reply(Reply::decode(body)?),
             FrameKind::Subscribe => Self::Subscribe(Subscribe::decode(body)?),
             FrameKind::Subscribed => Self::Subscribed(Subscribed::decode(body)?),
             FrameKind::Deliver => Self::Deliver(Deliver::decode(body)?),
@@ -243,6 +293,15 @@ impl Frame {
             FrameKind::Committed => Self::Committed,
             FrameKind::Error => Self::Error(ErrorFrame::decode(body)?),
             FrameKind::GoAway => Self::GoAway(GoAway::decode(body)?),
+            FrameKind::JoinGroup => Self::JoinGroup(JoinGroup::decode(body)?),
+            FrameKind::GroupJoined => Self::GroupJoined(GroupJoined::decode(body)?),
+            FrameKind::Jobs => Self::Jobs(Jobs::decode(body)?),
+            FrameKind::Settle => Self::Settle(Settle::decode(body)?),
+            FrameKind::MemberCredit => Self::MemberCredit(MemberCredit::decode(body)?),
+            FrameKind::FetchIsolated => Self::FetchIsolated,
+            FrameKind::GroupStatus => Self::GroupStatus(GroupStatus::decode(body)?),
+            FrameKind::Assignment => Self::Assignment(Assignment::decode(body)?),
+            FrameKind::LeaveGroup => Self::LeaveGroup,
             FrameKind::Optional(kind) => Self::Optional { kind, body },
         })
     }
@@ -263,6 +322,8 @@ impl Frame {
             Self::PublishOpened(_) => FrameKind::PublishOpened,
             Self::Publish(_) => FrameKind::Publish,
             Self::Acks(_) => FrameKind::Acks,
+            Self::OpenRequest(_) => FrameKind::OpenRequest,
+            Self::Reply(_) => FrameKind::Reply,
             Self::Subscribe(_) => FrameKind::Subscribe,
             Self::Subscribed(_) => FrameKind::Subscribed,
             Self::Deliver(_) => FrameKind::Deliver,
@@ -274,6 +335,15 @@ impl Frame {
             Self::Committed => FrameKind::Committed,
             Self::Error(_) => FrameKind::Error,
             Self::GoAway(_) => FrameKind::GoAway,
+            Self::JoinGroup(_) => FrameKind::JoinGroup,
+            Self::GroupJoined(_) => FrameKind::GroupJoined,
+            Self::Jobs(_) => FrameKind::Jobs,
+            Self::Settle(_) => FrameKind::Settle,
+            Self::MemberCredit(_) => FrameKind::MemberCredit,
+            Self::FetchIsolated => FrameKind::FetchIsolated,
+            Self::GroupStatus(_) => FrameKind::GroupStatus,
+            Self::Assignment(_) => FrameKind::Assignment,
+            Self::LeaveGroup => FrameKind::LeaveGroup,
             Self::Optional { kind, .. } => FrameKind::Optional(*kind),
         }
     }
@@ -295,6 +365,8 @@ impl Frame {
             Self::PublishOpened(frame) => frame.encode(out),
             Self::Publish(batch) => out.put_slice(batch),
             Self::Acks(frame) => frame.encode(out),
+            Self::OpenRequest(frame) => frame.encode(out),
+            Self::Reply(frame) => frame.encode(out),
             Self::Subscribe(frame) => frame.encode(out),
             Self::Subscribed(frame) => frame.encode(out),
             Self::Deliver(frame) => frame.encode(out),
@@ -303,9 +375,16 @@ impl Frame {
             Self::SubscribeNamed(frame) => frame.encode(out),
             Self::SubscribedNamed(frame) => frame.encode(out),
             Self::Commit(frame) => frame.encode(out),
-            Self::TokenRenewed | Self::Committed => {}
+            Self::TokenRenewed | Self::Committed | Self::FetchIsolated | Self::LeaveGroup => {}
             Self::Error(frame) => frame.encode(out),
             Self::GoAway(frame) => frame.encode(out),
+            Self::JoinGroup(frame) => frame.encode(out),
+            Self::GroupJoined(frame) => frame.encode(out),
+            Self::Jobs(frame) => frame.encode(out),
+            Self::Settle(frame) => frame.encode(out),
+            Self::MemberCredit(frame) => frame.encode(out),
+            Self::GroupStatus(frame) => frame.encode(out),
+            Self::Assignment(frame) => frame.encode(out),
             Self::Optional { body, .. } => out.put_slice(body),
         }
         let head = FrameHead {
@@ -341,6 +420,12 @@ pub enum DecodeError {
         /// The field.
         field: &'static str,
     },
+    /// A field is 0 and must not be.
+    #[error("the field {field:?} is 0, and has to be at least 1")]
+    Zero {
+        /// The field.
+        field: &'static str,
+    },
     /// A text is not UTF-8.
     #[error("the field {field:?} is not UTF-8")]
     NotUtf8 {
@@ -350,6 +435,9 @@ pub enum DecodeError {
     /// A stream name breaks the grammar.
     #[error(transparent)]
     Name(#[from] NameError),
+    /// A filter is beyond the limits, or not allowed here.
+    #[error(transparent)]
+    Filter(#[from] FilterError),
     /// A batch cannot be read.
     #[error(transparent)]
     Batch(#[from] BatchError),
@@ -379,6 +467,8 @@ impl DecodeError {
             Self::Truncated { .. }
             | Self::TooLong { .. }
             | Self::Value { .. }
+            | Self::Zero { .. }
+            | Self::Filter(_)
             | Self::NotUtf8 { .. }
             | Self::Name(_) => ErrorCode::ProtocolViolation,
         }

@@ -90,7 +90,7 @@ pub struct BatchHeader {
     pub last_offset_delta: u32,
     /// Length of the records in bytes when not compressed.
     pub uncompressed_len: u32,
-    /// Timestamp of the first record; those of the records are relative to it.
+    /// Timestamp of the producer's first record, also if a cut has left that out. Those of the records are relative to it.
     pub first_timestamp: Nanos,
     /// The highest timestamp in the batch.
     pub max_timestamp: Nanos,

@@ -1,4 +1,4 @@
-//! The identifiers and counters of the protocol, each a type of its own: shards, offsets, terms, incarnations and producers.
+//! The identifiers and counters of the protocol, each a type of its own: shards, offsets, terms, incarnations, producers and members.
 
 use core::fmt;
 use core::str::FromStr;
@@ -103,6 +103,10 @@ identity! {
 identity! {
     /// The id of a producer: 128 random bits that it chooses itself.
     ProducerId
+}
+identity! {
+    /// The id of a member of a consumer group: 128 random bits that it chooses itself.
+    MemberId
 }
 
 /// A text is not an id: 32 lower-case hexadecimal digits.

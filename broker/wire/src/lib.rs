@@ -1,6 +1,6 @@
 //! The Felix protocol as values: ids, record batches, frames and errors, and their bytes.
 //!
-//! The crate does no IO and keeps no state but a half-filled [`BatchBuilder`]. It says *what* travels; who sends it
+//! The crate does no IO and keeps no state but a half-filled [`BatchBuilder`] or the position of a reader. It says *what* travels; who sends it
 //! when is decided elsewhere. `docs/src/wire.md` describes the same bytes for other implementations.
 //!
 //! # The parts
@@ -10,11 +10,11 @@
 //!   [`BatchBuilder`] encodes records straight into the buffer that is sent; [`SealedBatch`] is what is sent, and sent
 //!   again byte for byte on a retry. The broker checks what it received once ([`IncomingBatch`]), stamps the leader's
 //!   part of the header in place ([`Stamp`]) and from then on shares the [`Batch`]. [`Batch::records`] yields
-//!   [`Record`]s that borrow from it.
+//!   [`Record`]s that borrow from it. A [`Cutter`] copies some of them into a smaller batch.
 //! - **Frames** are a kind, a length and a body. [`FrameHead`] is read first (so that a broker can take a memory permit
 //!   before it reads a body); [`take_frame`] cuts complete frames from a buffer; [`Frame::decode`] and [`Frame::encode`]
-//!   are for everything but the two frames that carry batches in bulk, whose heads are written by
-//!   [`SealedBatch`] and [`Deliver::encode_head`].
+//!   are for everything but the frames that carry batches in bulk, whose heads are written by
+//!   [`SealedBatch`], [`Deliver::encode_head`] and [`Jobs::encode_head`].
 //! - [`ErrorCode`]s come from one table; each is of one [`ErrorKind`]: retry, do not retry, unknown.
 //!
 //! # One connection
@@ -24,6 +24,10 @@
 //! [`Subscribed`], then [`Deliver`] and [`Gap`] frames one way and [`Credit`] the other way. A named subscription begins with
 //! [`SubscribeNamed`] and [`SubscribedNamed`], and sends its [`Commit`]s on the control stream. [`RenewToken`] and [`Routes`]
 //! travel there too.
+//!
+//! A member of a consumer group has one QUIC stream for each shard: [`JoinGroup`], [`GroupJoined`], then [`Jobs`], [`GroupStatus`] and
+//! [`Assignment`] one way and [`MemberCredit`] and [`Settle`] the other way. A requester is a publisher that begins with
+//! [`OpenRequest`], and gets the [`Reply`] frames of members between its acks.
 #![no_std]
 
 extern crate alloc;
@@ -31,28 +35,40 @@ extern crate alloc;
 mod batch;
 mod builder;
 mod codec;
+mod cut;
 mod error;
+mod filter;
 mod frame;
+mod group;
 mod hash;
 mod header;
 mod ids;
+mod jobs;
 mod limits;
 mod name;
 mod named;
 mod publish;
 mod record;
+mod request;
 mod route;
 mod session;
+mod shard_set;
 mod subscribe;
 mod token;
 
 pub use batch::{Batch, BatchError, IncomingBatch};
 pub use builder::{BatchBuilder, PushError, SealedBatch};
+pub use cut::{Cut, Cutter};
 pub use error::{ErrorCode, ErrorKind};
+pub use filter::{FEATURE_FILTERS, FilterError, KeyFilter, KeyPattern};
 pub use frame::{DecodeError, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, take_frame};
+pub use group::{Assignment, FEATURE_GROUPS, FEATURE_ORDERED_GROUPS, GroupJoined, GroupKind, JoinGroup};
 pub use hash::{KEY_HASH_SEED, shard_of_key};
 pub use header::{BatchHeader, Codec, HEADER_LEN, Origin, Stamp};
-pub use ids::{Incarnation, Nanos, Offset, ParseIdError, ProducerEpoch, ProducerId, Sequence, ShardId, Term};
+pub use ids::{
+    Incarnation, MemberId, Nanos, Offset, ParseIdError, ProducerEpoch, ProducerId, Sequence, ShardId, Term,
+};
+pub use jobs::{GroupStatus, JobBatch, Jobs, MemberCredit, Outcome, Settle, Settlement};
 pub use limits::*;
 pub use name::{NameError, StreamName};
 pub use named::{
@@ -60,11 +76,15 @@ pub use named::{
     SubscriptionNameError,
 };
 pub use publish::{Ack, AckEntry, Acks, OpenPublish, PublishOpened, Reached, Refusal};
-pub use record::{Header, Headers, Record, RecordCursor, RecordError, Records};
+pub use record::{
+    DEAD_LETTER_HEADER, Header, Headers, Record, RecordCursor, RecordError, Records, record_fits,
+};
+pub use request::{FEATURE_REQUESTS, OpenRequest, RESPONDERS_GROUP, Reply};
 pub use route::{Brokers, FEATURE_LEADERS, FEATURE_ROUTES, Leaders, Owner, Routes};
 pub use session::{
     ALPN, AuthMethod, ErrorFrame, GoAway, Hello, Metadata, MetadataRequest, StreamClass, VERSION, Welcome,
 };
+pub use shard_set::ShardSet;
 pub use subscribe::{
     Credit, Deliver, Gap, GapReason, Lost, Selection, SlowPolicy, Start, Subscribe, Subscribed,
 };

@@ -54,3 +54,19 @@ pub const MAX_UNACKED_BATCHES: usize = 64;
 
 /// Maximum number of entries in one acks frame: one for each batch that can be unacknowledged.
 pub const MAX_ACKS_PER_FRAME: usize = MAX_UNACKED_BATCHES;
+
+/// Maximum number of keys and prefixes in a subscription's filter.
+pub const MAX_FILTER_PATTERNS: usize = 64;
+
+/// Maximum length in bytes of all keys and prefixes of a filter together. They fit into [`MAX_REQUEST_BYTES`] beside the longest name.
+pub const MAX_FILTER_BYTES: usize = 2 << 10;
+
+/// Maximum number of entries in one settle frame. At 17 bytes each they fit into [`MAX_REQUEST_BYTES`].
+pub const MAX_SETTLEMENTS: usize = 192;
+
+/// A broker ends a jobs frame at about this many bytes, unless its one record is larger. So a member begins before all has arrived.
+pub const USUAL_JOBS_BYTES: usize = 1 << 20;
+
+/// How many bytes of [`DEAD_LETTER_HEADER`](crate::DEAD_LETTER_HEADER) do not count against the largest record, so that a record of
+/// that size can become a dead letter. The longest names of a stream and a group fit.
+pub const DEAD_LETTER_ALLOWANCE_BYTES: usize = 1 << 10;

@@ -16,7 +16,7 @@ use crate::subscribe::{Subscribe, Subscribed};
 /// The feature bit without which the frames of named subscriptions are not sent.
 pub const FEATURE_NAMES: u64 = 1;
 
-/// The name of a subscription. It is written like a stream name, in at most 63 bytes. Cloning is cheap.
+/// The name of a subscription or of a group. It is written like a stream name, in at most 63 bytes. Cloning is cheap.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SubscriptionName(StreamName);
 
@@ -42,8 +42,7 @@ impl SubscriptionName {
         self.0.as_str()
     }
 
-    fn decode(fields: &mut Fields) -> Result<Self, DecodeError> {
-        let field = "subscription name";
+    pub(crate) fn decode(fields: &mut Fields, field: &'static str) -> Result<Self, DecodeError> {
         Self::new(&fields.text(field)?).map_err(|_| DecodeError::Value { field })
     }
 }
@@ -60,7 +59,8 @@ impl fmt::Display for SubscriptionName {
     }
 }
 
-/// The fencing token that shard 0 gives to each new subscriber of a name. The highest one holds the name.
+/// The fencing token that shard 0 gives to each new subscriber of a name. The highest one holds the name. Groups and
+/// their assignments have generations too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Generation(pub u64);
 
@@ -79,7 +79,7 @@ pub struct SubscribeNamed {
     /// The offset that this subscriber has committed in this shard, if it was open there before. Then delivery begins at the
     /// requested start. Otherwise it begins at the name's committed offset, and the start counts only for a new name.
     pub committed: Option<Offset>,
-    /// The fields of an ordinary subscription.
+    /// The fields of an ordinary subscription. A filter is refused.
     pub subscribe: Subscribe,
 }
 
@@ -87,10 +87,10 @@ impl SubscribeNamed {
     pub(crate) fn decode(body: Bytes) -> Result<Self, DecodeError> {
         let mut fields = Fields::new(body);
         Ok(Self {
-            name: SubscriptionName::decode(&mut fields)?,
+            name: SubscriptionName::decode(&mut fields, "subscription name")?,
             generation: Generation(fields.u64("generation")?),
             committed: fields.optional_u64("committed")?.map(Offset),
-            subscribe: Subscribe::decode(fields.rest())?,
+            subscribe: Subscribe::decode_unfiltered(fields.rest())?,
         })
     }
 
@@ -148,7 +148,7 @@ impl Commit {
         let mut commit = Self {
             stream: fields.stream_name()?,
             incarnation: Incarnation(fields.u128("incarnation")?),
-            name: SubscriptionName::decode(&mut fields)?,
+            name: SubscriptionName::decode(&mut fields, "subscription name")?,
             generation: Generation(fields.u64("generation")?),
             positions: Vec::new(),
         };

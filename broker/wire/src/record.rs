@@ -8,7 +8,7 @@ use crate::batch::Batch;
 use crate::codec::{read_varint, unzigzag};
 use crate::header::BatchHeader;
 use crate::ids::{Nanos, Offset};
-use crate::limits::{MAX_HEADER_NAME_BYTES, MAX_KEY_BYTES, MAX_RECORD_HEADERS};
+use crate::limits::{DEAD_LETTER_ALLOWANCE_BYTES, MAX_HEADER_NAME_BYTES, MAX_KEY_BYTES, MAX_RECORD_HEADERS};
 
 /// Bit of a record's head: a key follows.
 pub(crate) const HAS_KEY: u64 = 1;
@@ -43,6 +43,25 @@ impl Record<'_> {
     pub fn size(&self) -> usize {
         self.key.map_or(0, <[u8]>::len) + self.headers_size + self.value.len()
     }
+}
+
+/// The name of the header in which a dead letter says where it came from.
+pub const DEAD_LETTER_HEADER: &str = "felix.dead-letter";
+
+/// Whether a record of `size` bytes with these headers is within `limit`. Up to [`DEAD_LETTER_ALLOWANCE_BYTES`] of
+/// [`DEAD_LETTER_HEADER`] do not count. The headers are read only if `size` is above the limit.
+#[inline]
+pub fn record_fits<'a>(size: usize, headers: impl Iterator<Item = Header<'a>>, limit: usize) -> bool {
+    size <= limit || size - limit <= dead_letter_allowance(headers)
+}
+
+#[cold]
+fn dead_letter_allowance<'a>(headers: impl Iterator<Item = Header<'a>>) -> usize {
+    let bytes: usize = headers
+        .filter(|header| header.name == DEAD_LETTER_HEADER)
+        .map(|header| header.name.len() + header.value.len())
+        .sum();
+    bytes.min(DEAD_LETTER_ALLOWANCE_BYTES)
 }
 
 /// A name and a value beside the payload.
@@ -187,6 +206,16 @@ impl RecordCursor {
     /// How many records have been read.
     pub const fn index(&self) -> u32 {
         self.index
+    }
+
+    /// Where the next record begins in the payload.
+    pub(crate) const fn position(&self) -> usize {
+        self.at
+    }
+
+    /// The lowest offset delta that the next record may have.
+    pub(crate) const fn next_delta(&self) -> u32 {
+        self.next_delta
     }
 
     #[inline]

@@ -2,7 +2,8 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::codec::{Fields, MAX_VARINT_BYTES, put_optional_u64, put_text, read_varint, write_varint};
+use crate::codec::{Fields, put_optional_u64, put_text, put_varint, read_varint};
+use crate::filter::{FilterError, KeyFilter};
 use crate::frame::{DecodeError, FrameHead, FrameKind};
 use crate::ids::{Incarnation, Nanos, Offset, ShardId};
 use crate::limits::MAX_BATCH_RECORDS;
@@ -80,6 +81,8 @@ pub struct Subscribe {
     /// How many bytes of deliver frames the broker may send before it is given more by [`Credit`]; 0 for no limit but
     /// QUIC's own.
     pub credit: u64,
+    /// The keys whose records are delivered; `None` for all records. It needs [`FEATURE_FILTERS`](crate::FEATURE_FILTERS).
+    pub filter: Option<KeyFilter>,
 }
 
 impl Subscribe {
@@ -111,7 +114,17 @@ impl Subscribe {
             policy,
             window,
             credit,
+            filter: KeyFilter::decode_optional(&mut fields)?,
         })
+    }
+
+    /// Decodes the fields as part of a request that takes no filter. Ignoring one would deliver records that were not asked for.
+    pub(crate) fn decode_unfiltered(body: Bytes) -> Result<Self, DecodeError> {
+        let subscribe = Self::decode(body)?;
+        match subscribe.filter {
+            None => Ok(subscribe),
+            Some(_) => Err(FilterError::NotAllowed.into()),
+        }
     }
 
     pub(crate) fn encode(&self, out: &mut BytesMut) {
@@ -129,6 +142,9 @@ impl Subscribe {
         out.put_u8(self.policy.map_or(0, SlowPolicy::to_wire));
         out.put_u64_le(self.window);
         out.put_u64_le(self.credit);
+        if let Some(filter) = &self.filter {
+            filter.encode(out);
+        }
     }
 }
 
@@ -206,9 +222,7 @@ impl Selection {
         let mut next = 0;
         for index in indices {
             debug_assert!(u64::from(index) >= next, "indices rise");
-            let mut varint = [0; MAX_VARINT_BYTES];
-            let length = write_varint(&mut varint, u64::from(index).saturating_sub(next));
-            bytes.put_slice(&varint[..length]);
+            put_varint(&mut bytes, u64::from(index).saturating_sub(next));
             next = u64::from(index) + 1;
         }
         Self::Some(bytes.freeze())

@@ -218,6 +218,7 @@ fn subscribing() -> impl Strategy<Value = Frame> {
                     policy,
                     window,
                     credit,
+                    filter: None,
                 })
             }),
         (any::<u128>(), any::<u64>(), option::of(policy()), any::<u64>()).prop_map(

@@ -97,6 +97,7 @@ impl SubscribeParams {
             policy: self.policy,
             window: self.window,
             credit,
+            filter: None,
         };
         let Some(named) = &self.named else {
             return Ok(Frame::Subscribe(subscribe));

@@ -257,5 +257,6 @@ pub(crate) fn subscribe(policy: Option<SlowPolicy>, credit: u64) -> Frame {
         policy,
         window: 0,
         credit,
+        filter: None,
     })
 }

@@ -230,6 +230,7 @@ fn subscribing() -> Vec<(&'static str, Frame)> {
                 policy: Some(SlowPolicy::DropOld),
                 window: 1 << 20,
                 credit: 1 << 22,
+                filter: None,
             }),
         ),
         (
@@ -242,6 +243,7 @@ fn subscribing() -> Vec<(&'static str, Frame)> {
                 policy: None,
                 window: 0,
                 credit: 0,
+                filter: None,
             }),
         ),
         (
@@ -272,6 +274,7 @@ fn named() -> Vec<(&'static str, Frame)> {
             policy: None,
             window: 0,
             credit: 1 << 22,
+            filter: None,
         },
     };
     let subscribed = SubscribedNamed {

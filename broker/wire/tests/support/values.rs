@@ -41,6 +41,7 @@ pub(crate) fn of(frame: &Frame) -> Value {
         Frame::SubscribeNamed(_) | Frame::SubscribedNamed(_) | Frame::Commit(_) | Frame::Committed => {
             named(frame)
         }
+        _ => panic!("{:?} has no golden file", frame.kind()),
     }
 }
 

@@ -1,0 +1,66 @@
+//! The frames of request and reply. A requester is a publisher whose QUIC stream also carries the replies.
+
+use bytes::{BufMut, Bytes, BytesMut};
+
+use crate::codec::Fields;
+use crate::frame::DecodeError;
+use crate::ids::Offset;
+use crate::publish::OpenPublish;
+
+/// The feature bit of [`OpenRequest`], [`Reply`] and [`GroupKind::Responders`](crate::GroupKind::Responders).
+pub const FEATURE_REQUESTS: u64 = 1 << 7;
+
+/// The name of the one group that gets a stream's requests.
+pub const RESPONDERS_GROUP: &str = "responders";
+
+/// Opens a requester on one shard. The response is [`PublishOpened`](crate::PublishOpened).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OpenRequest {
+    /// How long the requester waits for each reply, in milliseconds. Not 0.
+    pub timeout_ms: u32,
+    /// The fields of an ordinary publisher.
+    pub publish: OpenPublish,
+}
+
+impl OpenRequest {
+    pub(crate) fn decode(body: Bytes) -> Result<Self, DecodeError> {
+        let mut fields = Fields::new(body);
+        Ok(Self {
+            timeout_ms: fields.positive_u32("timeout")?,
+            publish: OpenPublish::decode(fields.rest())?,
+        })
+    }
+
+    pub(crate) fn encode(&self, out: &mut BytesMut) {
+        out.put_u32_le(self.timeout_ms);
+        self.publish.encode(out);
+    }
+}
+
+/// The reply to a request. From a member it also acknowledges the record, and counts as a [`Settle`](crate::Settle) frame. The
+/// requester gets it after the ack that gave the request its offset.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reply {
+    /// The offset of the request.
+    pub offset: Offset,
+    /// The payload.
+    pub value: Bytes,
+}
+
+impl Reply {
+    /// Length of the body in bytes without the value.
+    pub const FIXED_LEN: usize = 8;
+
+    pub(crate) fn decode(body: Bytes) -> Result<Self, DecodeError> {
+        let mut fields = Fields::new(body);
+        Ok(Self {
+            offset: Offset(fields.u64("offset")?),
+            value: fields.rest(),
+        })
+    }
+
+    pub(crate) fn encode(&self, out: &mut BytesMut) {
+        out.put_u64_le(self.offset.0);
+        out.put_slice(&self.value);
+    }
+}
