@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use felix_wire::{ErrorCode, ErrorKind, NameError, SubscriptionNameError};
+use felix_wire::{ErrorCode, ErrorKind, FilterError, NameError, SubscriptionNameError};
 use thiserror::Error;
 
 /// Implements `Debug` as `Display`. Rust prints the `Debug` form of an error that `main` returns, and that should include the
@@ -400,6 +400,20 @@ pub enum SubscribeError {
     /// The subscription was given both a name and a shard.
     #[error("a named subscription reads all shards; leave out either name() or shard()")]
     NameAndShard,
+    /// The subscription's keys and prefixes exceed a limit, or it takes none.
+    #[error(transparent)]
+    Filter(#[from] FilterError),
+    /// The subscription was given a shard that has none of its keys.
+    #[error(
+        "none of the keys belongs to shard {shard}; leave out the shard, because the keys choose their own"
+    )]
+    KeysInOtherShards {
+        /// The given shard.
+        shard: u32,
+    },
+    /// The broker's version does not support keys and prefixes.
+    #[error("the broker does not know key filters; upgrade it, or subscribe without keys and prefixes")]
+    FiltersUnsupported,
 }
 
 impl SubscribeError {
@@ -425,6 +439,9 @@ impl SubscribeError {
             | Self::SubscriptionName { .. }
             | Self::NameAndPosition
             | Self::NameAndShard
+            | Self::Filter(_)
+            | Self::KeysInOtherShards { .. }
+            | Self::FiltersUnsupported
             | Self::NotNamed
             | Self::NamesUnsupported => ErrorKind::DoNotRetry,
         }

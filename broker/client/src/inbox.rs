@@ -49,7 +49,8 @@ impl Inbox {
             .filter(|_| self.reading.is_some() || self.gap.is_some())
     }
 
-    /// Handles a frame. Everything from the previous frame must have been yielded.
+    /// Handles a frame. Everything from the previous frame must have been yielded. A delivery is cut off at `end`, from where
+    /// another QUIC stream delivers: with a filter, one delivery may span many batches.
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "every other frame is equally unexpected"
@@ -59,11 +60,13 @@ impl Inbox {
         kind: FrameKind,
         body: Bytes,
         cursor: &mut Cursor,
+        end: Option<Offset>,
     ) -> Result<Taken, SubscribeError> {
         let frame = Frame::decode(kind, body).map_err(SubscribeError::damaged)?;
         self.position = cursor.position();
         match frame {
-            Frame::Deliver(deliver) => {
+            Frame::Deliver(mut deliver) => {
+                deliver.to = end.map_or(deliver.to, |end| end.min(deliver.to));
                 let before = *cursor;
                 // Reset the cursor after an error, so that it never points past a batch that cannot be read.
                 self.take_records(deliver, cursor)
@@ -194,7 +197,7 @@ mod tests {
         let mut bytes = BytesMut::new();
         frame.encode(&mut bytes);
         let (kind, body) = felix_wire::take_frame(&mut bytes, 1 << 20).unwrap().unwrap();
-        inbox.take(kind, body, cursor).unwrap();
+        inbox.take(kind, body, cursor, None).unwrap();
     }
 
     fn values(inbox: &mut Inbox) -> Vec<(u64, Vec<u8>)> {

@@ -56,8 +56,8 @@ pub use client::{BrokerIdentity, Client, TransportStats};
 pub use config::Builder;
 pub use error::{ConnectError, MetadataError, PublishError, SubscribeError};
 pub use felix_wire::{
-    ErrorCode, ErrorKind, GapReason, Header, Headers, Incarnation, Lost, Metadata, NameError, Nanos,
-    PushError, Reached, SlowPolicy, StreamClass, StreamName,
+    ErrorCode, ErrorKind, FilterError, GapReason, Header, Headers, Incarnation, Lost, Metadata, NameError,
+    Nanos, PushError, Reached, SlowPolicy, StreamClass, StreamName,
 };
 pub use position::{ParsePositionError, Position};
 pub use publisher::{Batch, Publisher, PublisherBuilder, PushBatchError, TrySendError};

@@ -54,6 +54,12 @@ impl Position {
     pub(crate) fn of(&self, shard: usize) -> Option<ShardPosition> {
         self.0.get(shard).copied()
     }
+
+    /// Offset 0 in the incarnation of the first shard.
+    pub(crate) fn beginning(&self) -> Option<ShardPosition> {
+        let next = Offset::ZERO;
+        self.of(0).map(|first| ShardPosition { next, ..first })
+    }
 }
 
 /// The format is `INCARNATION:OFFSET,OFFSET,...` with the offsets of the shards. `/INCARNATION:` replaces the comma where the

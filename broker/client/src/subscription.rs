@@ -1,6 +1,7 @@
 //! [`Subscription`]: the public interface for reading. It has one QUIC stream for each shard, which the caller of `next` reads
 //! directly. There is no task and no queue behind it, so not calling `next` is the back-pressure.
 
+mod filter;
 mod named;
 mod opening;
 mod reader;
@@ -9,7 +10,9 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use felix_wire::{ErrorCode, ErrorKind, Nanos, Offset, ShardId, SlowPolicy, StreamName, SubscriptionName};
+use felix_wire::{
+    ErrorCode, ErrorKind, KeyPattern, Nanos, Offset, ShardId, SlowPolicy, StreamName, SubscriptionName,
+};
 
 use crate::client::Client;
 use crate::cursor::Cursor;
@@ -55,6 +58,7 @@ pub struct SubscribeBuilder {
     stream: String,
     name: Option<String>,
     shard: Option<u32>,
+    patterns: Vec<KeyPattern>,
     start: Start,
     position: Option<Position>,
     policy: Option<SlowPolicy>,
@@ -68,6 +72,7 @@ impl SubscribeBuilder {
             stream: stream.to_owned(),
             name: None,
             shard: None,
+            patterns: Vec::new(),
             start: Start::Latest,
             position: None,
             policy: None,
@@ -149,6 +154,7 @@ impl SubscribeBuilder {
     async fn open_once(&self) -> Result<Subscription, SubscribeError> {
         let stream = StreamName::new(&self.stream)?;
         let name = self.checked_name()?;
+        let filter = self.checked_filter()?;
         let (links, delivery_timeout) = (self.client.links(), self.client.delivery_timeout());
         let metadata = links.metadata(&stream).await?;
         if let Some(shard) = self.shard.filter(|shard| *shard >= metadata.shards) {
@@ -166,6 +172,7 @@ impl SubscribeBuilder {
             incarnation: metadata.incarnation,
             shards: metadata.shards,
             named: name.map(|name| Named::new(name, metadata.shards)),
+            filter,
             policy: self.policy,
             window: self.window,
             delivery_timeout,
@@ -194,18 +201,21 @@ impl SubscribeBuilder {
         params: &Arc<SubscribeParams>,
         unavailable: &mut Option<SubscribeError>,
     ) -> Result<Vec<ShardReader>, SubscribeError> {
-        let reader = |shard: u32| {
+        let numbers = filter::shards_to_read(params.filter.as_ref(), self.shard, params.shards)?;
+        let reader = |&shard: &u32| {
             let cursor = match &self.position {
                 None => Cursor::new(self.start.into()),
-                // A shard that the position does not know is read from its beginning.
                 Some(position) => {
-                    Cursor::at(position.of(shard as usize).unwrap_or_else(|| params.beginning()))
+                    // A shard that the position does not know is read from its beginning. The position is then of a former
+                    // incarnation, and this shard has to report the gap unless shard 0 does.
+                    let former = || position.beginning().filter(|_| !numbers.contains(&0));
+                    let known = position.of(shard as usize).or_else(former);
+                    Cursor::at(known.unwrap_or_else(|| params.beginning()))
                 }
             };
             ShardReader::new(params.clone(), ShardId(shard), cursor)
         };
-        let numbers = self.shard.map_or(0..params.shards, |shard| shard..shard + 1);
-        let mut shards: Vec<_> = numbers.map(reader).collect();
+        let mut shards: Vec<_> = numbers.iter().map(reader).collect();
         // A named subscription opens shard 0 first, because it gets its generation there.
         let (first, others) = shards.split_at_mut(usize::from(params.named.is_some()));
         open_together(first, false, unavailable).await?;
@@ -225,7 +235,7 @@ type Take<T> = fn(&mut Inbox) -> Result<Option<T>, SubscribeError>;
 /// Records that are no longer retained, or belonged to a former incarnation of the stream, are reported as a gap.
 pub struct Subscription {
     params: Arc<SubscribeParams>,
-    /// All shards in their order, or the only one that is read.
+    /// The shards that are read, in their order.
     shards: Vec<ShardReader>,
     /// The positions of the shards that are not read.
     resumed_from: Option<Position>,
@@ -290,7 +300,9 @@ impl Subscription {
     /// The position after the last record, batch or gap that was yielded, in each shard. A program that saves this after it has
     /// processed those records misses nothing after a restart; see [`Position::save`] and [`SubscribeBuilder::resume`].
     ///
-    /// If it reads [one shard](SubscribeBuilder::shard), the others stay at the position that it has resumed from, or else at offset 0.
+    /// If it reads [one shard](SubscribeBuilder::shard) or only those of its [keys](SubscribeBuilder::key), the others stay at the
+    /// position that it has resumed from, or else at offset 0. With a filter, the position also moves past other keys while the
+    /// program waits in `next`.
     pub fn position(&self) -> Position {
         let mut readers = self.shards.iter().peekable();
         Position::new((0..self.params.shards).map(|shard| {

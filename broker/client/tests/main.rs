@@ -5,6 +5,7 @@ mod an_error_comes_before_what_is_behind_it;
 mod concurrent_senders_share_batches;
 mod connecting_is_tried_until_it_stands;
 mod disks_may_be_full_or_fail;
+mod filters_choose_their_shards;
 mod flush_waits_for_what_was_sent_before;
 mod futures_may_be_dropped_at_any_point;
 mod large_records_take_batches_of_their_own;

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use felix_wire::{
-    ErrorCode, ErrorKind, Frame, Incarnation, MAX_FRAME_BYTES, Offset, Owner, ShardId, SlowPolicy,
+    ErrorCode, ErrorKind, Frame, Incarnation, KeyFilter, MAX_FRAME_BYTES, Offset, Owner, ShardId, SlowPolicy,
     StreamName, Subscribe, Subscribed,
 };
 
+use super::filter;
 use super::named::Named;
 use crate::backoff::Backoff;
 use crate::credit::CreditLine;
@@ -58,6 +59,7 @@ pub(super) struct SubscribeParams {
     pub(super) incarnation: Incarnation,
     pub(super) shards: u32,
     pub(super) named: Option<Named>,
+    pub(super) filter: Option<KeyFilter>,
     pub(super) policy: Option<SlowPolicy>,
     pub(super) window: u64,
     /// How long the stream or the right to it may be missing before the subscription ends.
@@ -88,6 +90,9 @@ impl SubscribeParams {
         cursor: Cursor,
         credit: u64,
     ) -> Result<Frame, SubscribeError> {
+        if self.filter.is_some() {
+            filter::check_feature(link)?;
+        }
         let (start, incarnation) = cursor.request();
         let mut subscribe = Subscribe {
             stream: self.stream.clone(),
@@ -97,7 +102,7 @@ impl SubscribeParams {
             policy: self.policy,
             window: self.window,
             credit,
-            filter: None,
+            filter: self.filter.clone(),
         };
         let Some(named) = &self.named else {
             return Ok(Frame::Subscribe(subscribe));
@@ -181,6 +186,16 @@ pub(super) async fn open_again(
                 if unavailable.get_or_insert_with(Instant::now).elapsed() >= params.delivery_timeout {
                     return Err(SubscribeError::Refused { code, message });
                 }
+                OpenFailure::Transient
+            }
+            // An older broker may be about to be upgraded.
+            Err(
+                OpenFailure::Broker {
+                    code: ErrorCode::UpgradeInProgress,
+                    ..
+                }
+                | OpenFailure::Final(SubscribeError::FiltersUnsupported),
+            ) if missing.get_or_insert_with(Instant::now).elapsed() < params.delivery_timeout => {
                 OpenFailure::Transient
             }
             // The stream or its access rule was deleted, and may be created again.

@@ -173,7 +173,8 @@ impl ShardReader {
     }
 
     fn take_frame(&mut self, kind: FrameKind, body: bytes::Bytes) -> Result<(), SubscribeError> {
-        match self.inbox.take(kind, body, &mut self.cursor)? {
+        let end = self.successor_start();
+        match self.inbox.take(kind, body, &mut self.cursor, end)? {
             Taken::Delivery => Ok(()),
             Taken::Ended { code, message } => self.refused(code, message),
         }

@@ -715,7 +715,12 @@ async fn subscriber(
         };
         for batch in due {
             let (base, to) = (batch.base_offset(), batch.next_offset());
-            if base.0 > next {
+            if let Some(filter) = &subscribe.filter {
+                // The range of the next matching batch covers the others.
+                if !batch.records().any(|record| filter.matches(record.unwrap().key)) {
+                    continue;
+                }
+            } else if base.0 > next {
                 Frame::Gap(Gap {
                     from: Offset(next),
                     to: Some(base),

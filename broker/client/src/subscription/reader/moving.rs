@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use felix_wire::{Start, Subscribed};
+use felix_wire::{Offset, Start, Subscribed};
 use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -134,6 +134,15 @@ impl ShardReader {
             }
         }
         Poll::Ready(())
+    }
+
+    /// The offset at which the current QUIC stream is left, if a successor waits there.
+    pub(super) fn successor_start(&self) -> Option<Offset> {
+        let Move::Ready(successor) = &self.moving else {
+            return None;
+        };
+        let start = &successor.subscribed;
+        (self.cursor.incarnation() == Some(start.incarnation)).then_some(start.from)
     }
 
     /// Leaves the current QUIC stream if it has been read far enough, and returns whether it did.

@@ -1,0 +1,69 @@
+//! The keys and prefixes of a subscription: how they are set and checked, and which shards they need.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use felix_wire::{FEATURE_FILTERS, FilterError, KeyFilter, KeyPattern, shard_of_key};
+
+use super::SubscribeBuilder;
+use crate::error::SubscribeError;
+use crate::link::Link;
+
+impl SubscribeBuilder {
+    /// Delivers only the records with this key. Further calls of this method and of [`prefix`](Self::prefix) add to the filter,
+    /// which has at most 64 keys and prefixes of 2 KiB in all. The broker filters, and records without a key match nothing. The
+    /// number of lost records in a gap is an upper limit, because it includes other keys.
+    ///
+    /// A filter without prefixes reads only the shards of its keys. A [named](Self::name) subscription takes no filter.
+    #[must_use]
+    pub fn key(mut self, key: impl AsRef<[u8]>) -> Self {
+        let key = Bytes::copy_from_slice(key.as_ref());
+        self.patterns.push(KeyPattern::Key(key));
+        self
+    }
+
+    /// Delivers only the records whose key begins with these bytes; see [`key`](Self::key). `*` is an ordinary byte.
+    #[must_use]
+    pub fn prefix(mut self, prefix: impl AsRef<[u8]>) -> Self {
+        let prefix = Bytes::copy_from_slice(prefix.as_ref());
+        self.patterns.push(KeyPattern::Prefix(prefix));
+        self
+    }
+
+    pub(super) fn checked_filter(&self) -> Result<Option<KeyFilter>, FilterError> {
+        match (&self.patterns[..], &self.name) {
+            ([], _) => Ok(None),
+            (_, Some(_)) => Err(FilterError::NotAllowed),
+            (patterns, None) => KeyFilter::new(patterns.iter().cloned()).map(Some),
+        }
+    }
+}
+
+/// The shards to read, in ascending order: those that can have a matching record, or `only` one of them.
+pub(super) fn shards_to_read(
+    filter: Option<&KeyFilter>,
+    only: Option<u32>,
+    shards: u32,
+) -> Result<BTreeSet<u32>, SubscribeError> {
+    let patterns = filter.map(KeyFilter::patterns);
+    let needed: BTreeSet<_> = match patterns.filter(|all| !all.iter().any(KeyPattern::is_prefix)) {
+        Some(keys) => keys
+            .iter()
+            .map(|key| shard_of_key(key.bytes(), shards).0)
+            .collect(),
+        None => (0..shards).collect(),
+    };
+    match only {
+        None => Ok(needed),
+        Some(shard) if needed.contains(&shard) => Ok([shard].into()),
+        Some(shard) => Err(SubscribeError::KeysInOtherShards { shard }),
+    }
+}
+
+/// An older broker would ignore the filter, and deliver all records.
+pub(super) fn check_feature(link: &Link) -> Result<(), SubscribeError> {
+    if link.welcome.features & FEATURE_FILTERS == 0 {
+        return Err(SubscribeError::FiltersUnsupported);
+    }
+    Ok(())
+}
