@@ -24,5 +24,5 @@ mod several_brokers;
 mod slow_subscriptions;
 mod stored_logs_open;
 mod support;
-mod the_log_may_answer_late;
+mod syncs_hang_or_fail;
 mod unread_durable_subscriptions;

@@ -25,7 +25,7 @@ use k8s_openapi::{
 use super::validate::ValidatedRun;
 use crate::k8s::{
     names::{CLUSTER_LABEL, ClusterNames, FIELD_MANAGER, MANAGED_BY_LABEL, string_map},
-    pods::{outside_of_meshes, scheduling},
+    pods::{scheduling, without_mesh_injection},
 };
 
 /// The label by which a pod is traced to its FelixBenchmark.
@@ -134,7 +134,7 @@ fn job(run: &ValidatedRun) -> Job {
             pod_failure_policy: Some(record_disruptions()),
             suspend: Some(run.suspend),
             template: PodTemplateSpec {
-                metadata: Some(outside_of_meshes(labels(run), BTreeMap::new())),
+                metadata: Some(without_mesh_injection(labels(run), BTreeMap::new())),
                 spec: Some(pod(run)),
             },
             ..JobSpec::default()

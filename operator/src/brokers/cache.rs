@@ -63,7 +63,7 @@ pub(crate) struct List {
 
 /// How fresh a cache entry must be.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Freshness {
+pub(crate) enum CachePolicy {
     /// Any entry within its maximum age.
     Shared,
     /// The lookup must have begun at this time or later. An entry without a broker may be older, because it leads to no write at
@@ -135,7 +135,7 @@ impl BrokerCache {
 
 impl Lookup {
     /// Whether the entry may be used. It is never older than the `resync` period.
-    pub(crate) fn is_fresh(&self, freshness: Freshness, resync: Duration) -> bool {
+    pub(crate) fn is_fresh(&self, freshness: CachePolicy, resync: Duration) -> bool {
         let age = if self.broker.is_ok() {
             BROKER_AGE
         } else {
@@ -143,8 +143,8 @@ impl Lookup {
         };
         let recent = self.looked_up_at.elapsed() < age.min(resync);
         match freshness {
-            Freshness::Shared => recent,
-            Freshness::After(time) => self.looked_up_at >= time || (self.broker.is_err() && recent),
+            CachePolicy::Shared => recent,
+            CachePolicy::After(time) => self.looked_up_at >= time || (self.broker.is_err() && recent),
         }
     }
 

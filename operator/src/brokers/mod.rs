@@ -9,6 +9,6 @@ mod view;
 
 pub(crate) use self::{
     backoff::BrokerBackoff,
-    cache::{Broker, BrokerCache, Freshness, Lookup, SharedBroker},
+    cache::{Broker, BrokerCache, CachePolicy, Lookup, SharedBroker},
     view::{ClusterView, SMALLEST_CLUSTER},
 };

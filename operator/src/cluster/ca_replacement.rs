@@ -156,7 +156,7 @@ fn explain(step: &Step, pod: &str, broker: &BrokerTrust) -> (&'static str, Strin
 
 /// What a replacement of the CA is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Awaited {
+pub(super) enum PendingStep {
     /// Brokers that will load the new files shortly.
     Brokers,
     /// The end of the clients' grace period, a write of the operator, or a person.
@@ -164,19 +164,19 @@ pub(super) enum Awaited {
 }
 
 /// `None`: no replacement is in progress.
-pub(super) fn awaited(observed: &Observed, now: OffsetDateTime) -> Option<Awaited> {
+pub(super) fn awaited(observed: &Observed, now: OffsetDateTime) -> Option<PendingStep> {
     let authority = Authority::read(observed, now);
     let step = authority.step(observed, now);
     match step {
         Step::Settled => None,
         Step::Making if is_first_ca(observed) => None,
         Step::Making | Step::Publishing | Step::WaitingForClients { .. } | Step::InvalidDelay(_) => {
-            Some(Awaited::Other)
+            Some(PendingStep::Other)
         }
         Step::Trusting | Step::Switching | Step::Withdrawing => {
             match lagging_broker(observed, &authority, &step) {
-                Some((_, broker)) if is_stuck(&step, broker) => Some(Awaited::Other),
-                Some(_) | None => Some(Awaited::Brokers),
+                Some((_, broker)) if is_stuck(&step, broker) => Some(PendingStep::Other),
+                Some(_) | None => Some(PendingStep::Brokers),
             }
         }
     }

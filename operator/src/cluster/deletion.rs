@@ -23,7 +23,7 @@ use super::{
     validate::identify_to_delete,
 };
 use crate::{
-    k8s::{apply::delete_same, names::CLUSTER_ID_LABEL, stores::Guarded},
+    k8s::{apply::delete_if_same_uid, names::CLUSTER_ID_LABEL, stores::Guarded},
     runtime::{context::Context, finalizer},
 };
 
@@ -96,24 +96,24 @@ pub(crate) async fn finish(context: &Context, observed: &Observed) -> Result<Del
         // The StatefulSet goes first, because it would recreate its claims.
         if let Some(stateful_set) = &observed.workload.stateful_set {
             let api: Api<StatefulSet> = context.api(namespace);
-            delete_same(&api, stateful_set, PropagationPolicy::Background).await?;
+            delete_if_same_uid(&api, stateful_set, PropagationPolicy::Background).await?;
             return Ok(DeletionProgress::Waiting);
         }
         if !observed.workload.pods.is_empty() {
             let pods: Api<Pod> = context.api(namespace);
             for pod in observed.workload.pods.iter().filter(|pod| is_orphaned(pod)) {
-                delete_same(&pods, pod, PropagationPolicy::Background).await?;
+                delete_if_same_uid(&pods, pod, PropagationPolicy::Background).await?;
             }
             return Ok(DeletionProgress::Waiting);
         }
         let id = identify_to_delete(observed);
         let claims: Api<PersistentVolumeClaim> = context.api(namespace);
         for claim in claims_of(&observed.workload, &id) {
-            delete_same(&claims, claim, PropagationPolicy::Background).await?;
+            delete_if_same_uid(&claims, claim, PropagationPolicy::Background).await?;
         }
         if let Some(ca) = &observed.ca {
             let secrets: Api<Secret> = context.api(namespace);
-            delete_same(&secrets, ca, PropagationPolicy::Background).await?;
+            delete_if_same_uid(&secrets, ca, PropagationPolicy::Background).await?;
         }
     } else if awaits(
         cluster,

@@ -10,7 +10,7 @@ use super::{authentication::Applied, build, observed::Observed, validated::Valid
 use crate::{
     brokers::api::{BrokerApi, Endpoint},
     k8s::{
-        apply::{Desired, apply, delete_same},
+        apply::{Desired, apply, delete_if_same_uid},
         names::{QUIC_PORT, REQUESTED_CLASS},
     },
     runtime::{context::Context, retry::ReconcileError},
@@ -46,7 +46,7 @@ async fn remove(context: &Context, service: &Service) -> Result<(), kube::Error>
         return Ok(());
     }
     let api = context.api(&service.namespace().unwrap_or_default());
-    delete_same(&api, service, PropagationPolicy::Background).await
+    delete_if_same_uid(&api, service, PropagationPolicy::Background).await
 }
 
 /// Applies the Service and checks its address. `broker` is one that has responded, with its authentication mode.

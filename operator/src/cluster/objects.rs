@@ -21,7 +21,7 @@ use super::{
     validated::ValidatedCluster,
 };
 use crate::{
-    k8s::apply::{Desired, apply, apply_if_unchanged, delete_same, delete_unchanged},
+    k8s::apply::{Desired, apply, apply_if_unchanged, delete_if_same_uid, delete_unchanged},
     runtime::{
         context::Context,
         failure::{Failures, Obstacle},
@@ -131,7 +131,7 @@ async fn correct_storage(
         Correction::Orphan => {
             let api: Api<StatefulSet> = context.api(namespace);
             if let Some(stateful_set) = &observed.workload.stateful_set {
-                delete_same(&api, stateful_set, PropagationPolicy::Orphan).await?;
+                delete_if_same_uid(&api, stateful_set, PropagationPolicy::Orphan).await?;
             }
             "the StatefulSet is made again for another class or size of volumes".to_owned()
         }
@@ -156,7 +156,7 @@ async fn delete_waiting_pods(context: &Context, observed: &Observed) -> Result<(
     let api: Api<Pod> = context.api(observed.names.namespace());
     for pod in &observed.workload.pods {
         if !restart::is_ready(pod) && !restart::is_terminating(pod) {
-            delete_same(&api, pod, PropagationPolicy::Background).await?;
+            delete_if_same_uid(&api, pod, PropagationPolicy::Background).await?;
         }
     }
     Ok(())

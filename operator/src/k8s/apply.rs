@@ -340,7 +340,7 @@ fn check_ours(live: &DynamicObject, desired: &Desired) -> Result<(), ApplyError>
 ///
 /// # Errors
 /// If the API server refuses, for example because another object has the name now.
-pub(crate) async fn delete_same<K>(
+pub(crate) async fn delete_if_same_uid<K>(
     api: &Api<K>,
     object: &K,
     propagation: PropagationPolicy,

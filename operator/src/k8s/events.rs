@@ -44,7 +44,7 @@ pub(crate) struct Events {
     client: Client,
     /// The host name, which is the pod's name.
     instance: String,
-    recent: Arc<Mutex<HashMap<Key, Recent>>>,
+    recent: Arc<Mutex<HashMap<Key, RecentEvent>>>,
 }
 
 /// What makes two events the same.
@@ -58,7 +58,7 @@ struct Key {
 }
 
 /// An event that was written a short while ago.
-struct Recent {
+struct RecentEvent {
     name: String,
     count: i32,
     last: Instant,
@@ -172,7 +172,7 @@ impl Events {
             ..Event::default()
         };
         api.create(&PostParams::default(), &event).await?;
-        let recent = Recent {
+        let recent = RecentEvent {
             name,
             count: 1,
             last: Instant::now(),
@@ -194,7 +194,7 @@ impl Events {
         Some((recent.name.clone(), recent.count))
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<Key, Recent>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<Key, RecentEvent>> {
         // A panic while counting leaves a count that is at worst one too low.
         self.recent.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -16,7 +16,7 @@ use k8s_openapi::{
 
 /// Adds the labels and annotations that keep service meshes from injecting a proxy. A proxy does not carry QUIC, would refuse the
 /// operator's requests to a broker, and would keep a finished Job alive.
-pub(crate) fn outside_of_meshes(
+pub(crate) fn without_mesh_injection(
     mut labels: BTreeMap<String, String>,
     mut annotations: BTreeMap<String, String>,
 ) -> ObjectMeta {

@@ -17,7 +17,7 @@ use super::{
     status::{self, NOT_YET, Outcome},
 };
 use crate::{
-    brokers::{Broker, Freshness, SharedBroker, api::BrokerApiError},
+    brokers::{Broker, CachePolicy, SharedBroker, api::BrokerApiError},
     cluster::how_to_delete_streams,
     k8s::{
         api_error::{is_conflict, is_not_found},
@@ -81,7 +81,7 @@ impl StreamReconciler {
         wanted: &ValidatedStream,
     ) -> Result<Outcome, ReconcileError> {
         let begun = Instant::now();
-        let broker = match self.broker(stream, Freshness::Shared).await? {
+        let broker = match self.broker(stream, CachePolicy::Shared).await? {
             Ok(broker) => broker,
             Err(outcome) => return Ok(outcome),
         };
@@ -96,7 +96,7 @@ impl StreamReconciler {
             return self.final_outcome(stream, wanted, &broker, error);
         }
         // A failure only counts with a broker that was looked up during this reconcile.
-        let found = match self.broker(stream, Freshness::After(begun)).await? {
+        let found = match self.broker(stream, CachePolicy::After(begun)).await? {
             Ok(found) => found,
             Err(outcome) => return Ok(outcome),
         };
@@ -113,7 +113,7 @@ impl StreamReconciler {
     async fn broker(
         &self,
         stream: &FelixStream,
-        freshness: Freshness,
+        freshness: CachePolicy,
     ) -> Result<Result<Box<SharedBroker>, Outcome>, ReconcileError> {
         let cluster = &stream.spec.cluster_ref.name;
         Ok(match find(&self.context, stream, freshness).await? {

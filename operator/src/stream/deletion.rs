@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     brokers::{
-        Broker, Freshness,
+        Broker, CachePolicy,
         api::{BrokerApi, BrokerApiError},
     },
     cluster::refresh_kept_streams,
@@ -79,7 +79,7 @@ pub(crate) async fn finish(context: &Context, stream: &FelixStream) -> Result<Pr
     if finalizer::remove_if_namespace_terminates(context, &namespace).await? {
         return Ok(Progress::Done);
     }
-    let broker = match find(context, stream, Freshness::After(Instant::now())).await? {
+    let broker = match find(context, stream, CachePolicy::After(Instant::now())).await? {
         Broker::ClusterGone => return remove_finalizer(context, stream).await,
         Broker::NotYet(why) => return Ok(Progress::Waiting(why)),
         Broker::At(broker) => broker,
@@ -98,7 +98,7 @@ pub(crate) async fn release_what_it_owned(
     context: &Context,
     gone: &FelixStream,
 ) -> Result<(), ReconcileError> {
-    let Broker::At(broker) = find(context, gone, Freshness::After(Instant::now())).await? else {
+    let Broker::At(broker) = find(context, gone, CachePolicy::After(Instant::now())).await? else {
         return Ok(());
     };
     let gone_stream = plan::identify(gone);

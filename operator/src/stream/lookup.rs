@@ -9,7 +9,7 @@ use kube::ResourceExt;
 use tokio::time::Instant;
 
 use crate::{
-    brokers::{Broker, Freshness, Lookup, api::BrokerApi},
+    brokers::{Broker, CachePolicy, Lookup, api::BrokerApi},
     cluster::{any_broker, is_planned},
     k8s::names::ClusterNames,
     runtime::{
@@ -28,7 +28,7 @@ const _: () = assert!(LOOKUP_TIMEOUT.as_secs() * 2 < RECONCILE_TIMEOUT.as_secs()
 pub(crate) async fn find(
     context: &Context,
     stream: &FelixStream,
-    freshness: Freshness,
+    freshness: CachePolicy,
 ) -> Result<Broker, ReconcileError> {
     let names = names_of(stream);
     let entry = context.brokers.entry(&names);

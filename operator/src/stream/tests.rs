@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{controller::StreamReconciler, lookup::find, watch::release};
 use crate::{
-    brokers::Freshness,
+    brokers::CachePolicy,
     cluster::{delete_requested_streams, reached_through},
     config::{Cli, Command},
     metrics::Metrics,
@@ -433,7 +433,7 @@ async fn a_lookup_without_a_response_times_out_before_the_streams_that_wait_for_
     tokio::time::pause();
     let begun = Instant::now();
     let stream = lab.stream("stream-0");
-    let lookup = find(&lab.context, &stream, Freshness::Shared).map(|found| found.map(drop));
+    let lookup = find(&lab.context, &stream, CachePolicy::Shared).map(|found| found.map(drop));
     let result = timeout(Duration::from_secs(3600), lookup).await;
     assert!(
         matches!(result, Ok(Err(ReconcileError::TimedOut(_)))),

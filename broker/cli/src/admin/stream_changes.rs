@@ -59,12 +59,12 @@ async fn create_once(api: &Client, flags: &CreateStream) -> Result<bool, Failure
     };
     api.put_stream(&flags.name, &request)
         .await
-        .map_err(name_the_flag)?;
+        .map_err(to_usage_error)?;
     Ok(true)
 }
 
 /// If the broker has rejected a field, returns a usage error that names the flag for that field.
-fn name_the_flag(error: Error) -> Failure {
+fn to_usage_error(error: Error) -> Failure {
     if let Error::Rejected { body, .. } = &error
         && let Some(flag) = body.field.as_deref().and_then(Settings::flag_of)
     {

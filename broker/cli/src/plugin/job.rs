@@ -12,7 +12,7 @@ pub(super) const CONTAINER: &str = "felix";
 pub(super) const LIFETIME_SECONDS: i64 = 3600;
 
 /// The label that holds a hash of the Job, so that a pod is reused only for the same cluster, image and identity.
-const SHAPE_LABEL: &str = "felix.dev/cli";
+const JOB_HASH_LABEL: &str = "felix.dev/cli";
 
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
@@ -138,7 +138,7 @@ pub(super) fn build(cluster: &Cluster, broker: &Broker, identity: &Identity) -> 
     let shape = format!("{:016x}", XxHash64::oneshot(0, hashed.as_bytes()));
     labels["app.kubernetes.io/name"] = json!("felix-cli");
     labels["felix.dev/cluster"] = json!(cluster.name);
-    labels[SHAPE_LABEL] = json!(shape);
+    labels[JOB_HASH_LABEL] = json!(shape);
     // The proxy of a service mesh does not carry QUIC.
     labels["sidecar.istio.io/inject"] = json!("false");
     labels["istio.io/dataplane-mode"] = json!("none");
@@ -162,7 +162,7 @@ pub(super) fn build(cluster: &Cluster, broker: &Broker, identity: &Identity) -> 
     });
     Job {
         namespace: namespace.clone(),
-        selector: format!("{SHAPE_LABEL}={shape}"),
+        selector: format!("{JOB_HASH_LABEL}={shape}"),
         object,
     }
 }

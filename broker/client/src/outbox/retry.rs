@@ -117,7 +117,7 @@ impl Outbox {
         }
         sealed.fail(error);
         if self.sealed.is_empty() {
-            self.take_up_rewind();
+            self.apply_rewind();
         }
     }
 
@@ -130,7 +130,7 @@ impl Outbox {
     }
 
     /// If the broker has refused a batch, continues from that batch's sequence number, which the shard still expects.
-    fn take_up_rewind(&mut self) {
+    fn apply_rewind(&mut self) {
         if let Some(sequence) = self.rewind.take() {
             self.next_sequence = sequence;
         }
@@ -197,7 +197,7 @@ impl Outbox {
         if !self.sealed.front().is_some_and(|oldest| is_late(oldest.since)) {
             return false;
         }
-        let (not_stored, unanswered) = self.errors_of_late(delivery_timeout, connect_error());
+        let (not_stored, unanswered) = self.timeout_errors(delivery_timeout, connect_error());
         // The broker stores batches only in sequence. So if it cannot have stored the oldest one, it has stored no later one.
         let none_is_stored = self
             .sealed
@@ -223,7 +223,7 @@ impl Outbox {
     }
 
     /// The errors for records that have timed out: one for those that are not stored, and one for those that may be.
-    fn errors_of_late(
+    fn timeout_errors(
         &self,
         delivery_timeout: Duration,
         connect_error: Option<String>,
@@ -273,7 +273,7 @@ impl Outbox {
             });
         }
         self.unwritten.clear();
-        self.take_up_rewind();
+        self.apply_rewind();
     }
 
     /// Fails all sealed batches, and begins the next epoch. Those that were sent fail with `error`.

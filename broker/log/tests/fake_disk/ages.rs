@@ -7,7 +7,7 @@ use felix_log::{BatchKind, End, LogListener, Machine, Replayed, Retention};
 use felix_wire::{Nanos, Offset};
 
 use crate::{
-    broker::{Broker, Ending},
+    broker::{Broker, ProcessExit},
     machine::{FakeMachine, VOLUME},
     scenarios::{HOUR, LARGE, POWER_LOSS, SIZES, SMALL, broker, is_kept_after, publish},
 };
@@ -52,7 +52,7 @@ fn a_segment_is_as_old_as_its_last_record() {
         broker.machine.state().pass(2 * HOUR);
         assert!(publish(&broker, 0..1, SMALL));
         if restarts {
-            broker.restart(Ending::Stop);
+            broker.restart(ProcessExit::Stop);
         }
         assert!(is_kept_after(&broker, 7) && !is_kept_after(&broker, 1));
     }
@@ -60,7 +60,11 @@ fn a_segment_is_as_old_as_its_last_record() {
 
 #[test]
 fn records_grow_old_while_the_broker_is_stopped() {
-    for (length, ending) in [(SMALL, Ending::Stop), (SMALL, POWER_LOSS), (LARGE, Ending::Kill)] {
+    for (length, ending) in [
+        (SMALL, ProcessExit::Stop),
+        (SMALL, POWER_LOSS),
+        (LARGE, ProcessExit::Kill),
+    ] {
         let mut broker = with_record(length);
         broker.machine.state().pass(8 * HOUR);
         broker.restart(ending);
@@ -84,7 +88,7 @@ fn the_times_of_restored_files_do_not_count() {
     for is_new in [true, false] {
         let mut broker = with_record(SMALL);
         assert!(is_kept_after(&broker, 5));
-        broker.end(Ending::Stop);
+        broker.end(ProcessExit::Stop);
         let time = if is_new {
             broker.machine.wall_time()
         } else {
@@ -103,7 +107,7 @@ fn the_times_of_restored_files_do_not_count() {
 fn a_long_log_is_not_read_whole_to_find_its_age() {
     let mut broker = broker(1, SIZES);
     assert!((0..60).all(|_| publish(&broker, 0..1, LARGE)));
-    broker.restart(Ending::Stop);
+    broker.restart(ProcessExit::Stop);
     broker.machine.state().read_bytes = 0;
     broker.tick_after(Duration::from_secs(1));
     assert!(is_kept_after(&broker, 7));

@@ -22,7 +22,7 @@ const MAX_STEPS: usize = 10_000;
 
 /// How a process ends.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Ending {
+pub(crate) enum ProcessExit {
     Stop,
     /// A stop without time for state files and the journal.
     HastyStop,
@@ -100,18 +100,18 @@ impl Broker {
         self.settle();
     }
 
-    pub(crate) fn end(&mut self, ending: Ending) {
+    pub(crate) fn end(&mut self, ending: ProcessExit) {
         match ending {
-            Ending::Stop => self.volume().stop(Duration::MAX),
-            Ending::HastyStop => self.volume().stop(Duration::ZERO),
-            Ending::Kill => {}
-            Ending::PowerLoss(loss) => self.machine.state().lose_power(loss),
+            ProcessExit::Stop => self.volume().stop(Duration::MAX),
+            ProcessExit::HastyStop => self.volume().stop(Duration::ZERO),
+            ProcessExit::Kill => {}
+            ProcessExit::PowerLoss(loss) => self.machine.state().lose_power(loss),
         }
         self.volume = None;
         self.shards.clear();
     }
 
-    pub(crate) fn restart(&mut self, ending: Ending) {
+    pub(crate) fn restart(&mut self, ending: ProcessExit) {
         self.end(ending);
         assert!(self.start());
         self.settle();

@@ -8,7 +8,7 @@ use felix_wire::{HEADER_LEN, Offset};
 use memchr::memmem;
 
 use crate::{
-    broker::{Broker, Ending, ROOT},
+    broker::{Broker, ProcessExit, ROOT},
     corruption::Corruption,
     file_system::Loss,
     machine::{Fault, FaultKind},
@@ -150,10 +150,10 @@ fn append_times_do_not_go_back_after_an_offset_jump() {
     let mut broker = broker(1, SIZES);
     assert!(publish(&broker, 0..1, LARGE));
     let path = segment(&broker, 0);
-    broker.end(Ending::Stop);
+    broker.end(ProcessExit::Stop);
     damaged_after(&mut broker, &path, &Corruption::Missing);
     broker.machine.state().jump_clock(-20);
-    broker.restart(Ending::Kill);
+    broker.restart(ProcessExit::Kill);
     // The shard has forgotten the producer, and refuses its first batch.
     assert!((0..2).all(|_| publish(&broker, 0..1, SMALL)));
     let entries = &broker.shards[0].clients().model.entries;
@@ -194,13 +194,13 @@ fn damage_to_files_without_records_causes_no_gap() {
             let mut broker = broker(1, SIZES);
             assert!(publish(&broker, 0..1, SMALL));
             broker.tick_and_checkpoint();
-            broker.end(Ending::Stop);
+            broker.end(ProcessExit::Stop);
             assert_eq!(
                 damaged_after(&mut broker, &format!("{ROOT}/{name}"), &corruption),
                 [[]],
                 "{name}"
             );
-            broker.end(Ending::Stop);
+            broker.end(ProcessExit::Stop);
             assert!(
                 !broker.check_names_damage(),
                 "{name} is not made again after {corruption:?}"
@@ -214,7 +214,7 @@ fn a_missing_first_segment_is_not_taken_for_retention() {
     let mut broker = broker(1, SIZES);
     assert!((0..7).all(|_| publish(&broker, 0..1, LARGE)));
     let path = segment(&broker, 0);
-    broker.end(Ending::Stop);
+    broker.end(ProcessExit::Stop);
     assert_eq!(
         damaged_after(&mut broker, &path, &Corruption::Missing),
         [[(0, 3)]]
@@ -267,7 +267,7 @@ fn damage_that_a_running_broker_finds_in_the_journal_is_left_for_the_next_start(
     let mut broker = broker(1, SIZES);
     assert!(publish(&broker, 0..1, SMALL));
     Corruption::Zeros(1024..1536).apply(&mut broker.machine.state().files, "logs/journal-0");
-    broker.end(Ending::Stop);
+    broker.end(ProcessExit::Stop);
     let damage = check_shared_files(&broker.machine, ROOT.as_ref()).unwrap();
     assert_eq!(damage[0].possible_loss, PossibleLoss::Records);
 }
@@ -276,7 +276,7 @@ fn damage_that_a_running_broker_finds_in_the_journal_is_left_for_the_next_start(
 fn a_volume_that_opens_no_log_imports_none() {
     let mut broker = broker(1, SIZES);
     fail_for_good(&broker, "read", "journal");
-    broker.restart(Ending::Stop);
+    broker.restart(ProcessExit::Stop);
     assert_eq!(broker.shards[0].log.state(), ShardState::Unreadable);
     let mut key = broker.shards[0].key;
     key.shard.0 += 1;

@@ -8,7 +8,7 @@ use std::{
 use felix_log::{BatchKind, ShardState, Sizes, Worker};
 
 use crate::{
-    broker::{Broker, Ending},
+    broker::{Broker, ProcessExit},
     file_system::Loss,
     machine::{Fault, FaultKind, Resource},
     scenarios::{HOUR, LARGE, POWER_LOSS, SIZES, SMALL, broker, publish, read_all},
@@ -42,7 +42,7 @@ fn work(broker: &mut Broker) {
             served.for_each(|shard| drop(shard.read_whole_log()));
         }
         if round == 1 {
-            broker.end(Ending::Kill);
+            broker.end(ProcessExit::Kill);
             while !broker.start() {}
             broker.settle();
         }

@@ -6,7 +6,7 @@ use std::{io, time::Duration};
 use felix_log::{BatchKind, Export, Import, Retention, Sizes, Worker};
 
 use crate::{
-    broker::{Broker, Ending},
+    broker::{Broker, ProcessExit},
     dice::Dice,
     file_system::Loss,
     machine::{FakeMachine, Fault, FaultKind, Resource, VOLUME},
@@ -107,7 +107,11 @@ fn a_log_that_moves_under_load_keeps_each_record_once() {
             }
             for broker in [&mut source, &mut target] {
                 if broker.machine.state().failures > 0 || dice.one_in(3) {
-                    broker.restart(dice.pick(&[Ending::Kill, POWER_LOSS, Ending::PowerLoss(Loss::Half)]));
+                    broker.restart(dice.pick(&[
+                        ProcessExit::Kill,
+                        POWER_LOSS,
+                        ProcessExit::PowerLoss(Loss::Half),
+                    ]));
                 }
             }
             source.end_exhaustion();

@@ -6,7 +6,7 @@ use felix_log::{Hole, Read, Reader, RepairResponse, RepairSource, Sizes};
 use felix_wire::Offset;
 
 use crate::{
-    broker::{Broker, Ending},
+    broker::{Broker, ProcessExit},
     dice::Dice,
     file_system::Loss,
     machine::{Fault, FaultKind},
@@ -31,7 +31,7 @@ fn replicas() -> [Broker; 3] {
             0..1,
             [SMALL, LARGE][record % 2] + record
         )));
-        replica.restart(Ending::Stop);
+        replica.restart(ProcessExit::Stop);
         replica
     })
 }
@@ -98,7 +98,7 @@ fn only_what_no_replica_has_stays_missing_also_if_a_crash_tears_the_repair() {
             range
         });
         assert_eq!(missing(&replicas[0]), Vec::from_iter(ranges[0].clone()));
-        replicas[0].restart(Ending::Stop);
+        replicas[0].restart(ProcessExit::Stop);
         replicas[0].machine.state().fault = Some(Fault {
             operation: "",
             path: "",
@@ -109,7 +109,7 @@ fn only_what_no_replica_has_stays_missing_also_if_a_crash_tears_the_repair() {
         let is_torn = repair(&replicas, [END; 2]).is_err();
         replicas[0].machine.state().fault = None;
         if is_torn {
-            replicas[0].restart(Ending::PowerLoss(Loss::Half));
+            replicas[0].restart(ProcessExit::PowerLoss(Loss::Half));
             repair(&replicas, [END; 2]).unwrap();
         }
         let lost =
@@ -158,7 +158,7 @@ fn a_removed_segment_comes_back_and_keeps_its_age() {
             .files
             .change(vec![(format!("{folder}/{second}"), None)]);
         if restarts {
-            replicas[0].restart(Ending::Stop);
+            replicas[0].restart(ProcessExit::Stop);
         }
         let lost = missing(&replicas[0]).len() as u64;
         assert!(lost > 1 && repair(&replicas, [END; 2]).unwrap() == lost && missing(&replicas[0]).is_empty());
@@ -178,7 +178,7 @@ fn a_batch_of_another_history_is_refused() {
     assert_eq!(missing(&own), [2]);
     let mut later = broker(1, SIZES);
     assert!(publish(&later, 0..1, SMALL) && publish(&later, 0..1, SMALL));
-    later.restart(Ending::Stop);
+    later.restart(ProcessExit::Stop);
     assert!(publish(&later, 0..1, SMALL));
     assert_eq!(
         repair(&[own, later, other], [END; 2]).unwrap_err().kind(),

@@ -10,7 +10,7 @@ use felix_log::{
 };
 
 use crate::{
-    broker::{Broker, Ending},
+    broker::{Broker, ProcessExit},
     file_system::Loss,
     machine::{FakeMachine, Fault, FaultKind},
 };
@@ -30,7 +30,7 @@ pub(crate) const SMALL: usize = 10;
 pub(crate) const LARGE: usize = 2000;
 pub(crate) const HOUR: Duration = Duration::from_secs(3600);
 const YEAR_SECONDS: i64 = 365 * 24 * 3600;
-pub(crate) const POWER_LOSS: Ending = Ending::PowerLoss(Loss::All);
+pub(crate) const POWER_LOSS: ProcessExit = ProcessExit::PowerLoss(Loss::All);
 
 /// A broker with a stream that keeps records for eight hours, and so closes a segment after one.
 pub(crate) fn broker(shards: u32, sizes: Sizes) -> Broker {
@@ -104,7 +104,11 @@ fn a_jump_of_the_clock_changes_no_age_while_the_broker_runs() {
 
 #[test]
 fn a_segment_keeps_its_age_over_a_restart_also_if_the_journal_writes_to_it() {
-    for (length, ending) in [(LARGE, Ending::Kill), (SMALL, Ending::Stop), (SMALL, POWER_LOSS)] {
+    for (length, ending) in [
+        (LARGE, ProcessExit::Kill),
+        (SMALL, ProcessExit::Stop),
+        (SMALL, POWER_LOSS),
+    ] {
         let mut broker = with_closed_segment(length);
         assert!(is_kept_after(&broker, 4));
         broker.restart(ending);
@@ -119,9 +123,9 @@ fn a_segment_keeps_its_age_over_a_restart_also_if_the_journal_writes_to_it() {
 fn a_time_that_lies_ahead_counts_as_that_of_the_first_start_that_sees_it() {
     let mut broker = with_closed_segment(SMALL);
     broker.machine.state().jump_clock(-YEAR_SECONDS);
-    broker.restart(Ending::Kill);
+    broker.restart(ProcessExit::Kill);
     assert!(is_kept_after(&broker, 5));
-    broker.restart(Ending::Kill);
+    broker.restart(ProcessExit::Kill);
     assert!(is_kept_after(&broker, 2) && !is_kept_after(&broker, 1));
 }
 
@@ -146,7 +150,7 @@ fn a_segment_whose_sync_has_failed_is_not_synced_again() {
     assert!(publish(&broker, 0..1, SMALL));
     fail(&broker, "sync", ".log", FaultKind::Permanent);
     assert!(!publish(&broker, 0..1, LARGE) && is_kept_after(&broker, 1));
-    broker.end(Ending::Stop);
+    broker.end(ProcessExit::Stop);
     assert_eq!(broker.machine.state().failures, 1);
 }
 
@@ -158,7 +162,7 @@ fn records_that_a_restart_brings_back_from_the_journal_are_not_reported_as_damag
     assert!(!publish(&broker, 0..1, LARGE));
     broker.machine.state().files.evict();
     assert!(broker.shards[0].read_whole_log().is_err());
-    broker.restart(Ending::Kill);
+    broker.restart(ProcessExit::Kill);
     read_all(&broker);
 }
 
@@ -182,7 +186,7 @@ fn a_log_that_cannot_be_read_stops_its_shard_alone_and_loses_nothing() {
 fn age_frees_a_disk_that_has_no_byte_left() {
     let mut broker = broker(1, SIZES);
     assert!((0..3).all(|_| publish(&broker, 0..1, LARGE)));
-    broker.restart(Ending::Kill);
+    broker.restart(ProcessExit::Kill);
     let used = broker.machine.state().files.used();
     broker.machine.state().capacity = used;
     assert!(!publish(&broker, 0..1, SMALL));
@@ -259,14 +263,14 @@ fn a_torn_write_does_not_bring_back_an_entry_that_recovery_has_dropped() {
     let bytes = journal();
     let dropped = memchr::memmem::rfind(&bytes, &bytes[..SALT]).unwrap();
     machine.state().files.inodes[inode].write(dropped - SMALL, &[0xff; SMALL]);
-    broker.restart(Ending::PowerLoss(Loss::Nothing));
+    broker.restart(ProcessExit::PowerLoss(Loss::Nothing));
     assert!(publish(&broker, 0..1, LARGE));
-    broker.restart(Ending::Stop);
+    broker.restart(ProcessExit::Stop);
 
     // A new entry is written at the same position, and only its salt reaches the disk.
     let bytes = journal();
     machine.state().files.inodes[inode].write(dropped, &bytes[..SALT]);
-    broker.restart(Ending::PowerLoss(Loss::Nothing));
+    broker.restart(ProcessExit::PowerLoss(Loss::Nothing));
     broker.shards[0].read_whole_log().unwrap();
 }
 

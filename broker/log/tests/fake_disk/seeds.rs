@@ -17,7 +17,7 @@ use memchr::memmem;
 
 use crate::{
     ages::check_expiry,
-    broker::{Broker, Ending, ROOT},
+    broker::{Broker, ProcessExit, ROOT},
     corruption::{Corruption, pick_file},
     dice::Dice,
     file_system::Loss,
@@ -231,18 +231,18 @@ impl Run {
         }
         self.counts.restarts += 1;
         let ending = self.dice.pick(&[
-            Ending::Stop,
-            Ending::HastyStop,
-            Ending::Kill,
-            Ending::Kill,
-            Ending::Kill,
+            ProcessExit::Stop,
+            ProcessExit::HastyStop,
+            ProcessExit::Kill,
+            ProcessExit::Kill,
+            ProcessExit::Kill,
         ]);
         self.trace(format_args!("{ending:?}"));
         let shards = self.broker.shards.clone();
         let served: Vec<_> = shards.into_iter().filter(|shard| shard.is_served()).collect();
         self.broker.end(ending);
         let state = self.broker.machine.state();
-        let is_saved = matches!(ending, Ending::Stop)
+        let is_saved = matches!(ending, ProcessExit::Stop)
             && state.failures + state.exhausted_calls == 0
             && state.capacity == VOLUME;
         drop(state);
@@ -258,7 +258,7 @@ impl Run {
     /// earlier ones.
     fn corrupt_file(&mut self) {
         self.broker.machine.state().capacity = VOLUME;
-        self.broker.end(Ending::Kill);
+        self.broker.end(ProcessExit::Kill);
         self.broker.machine.state().fault = None;
         assert!(self.broker.start());
         self.settle();
@@ -275,13 +275,13 @@ impl Run {
         let loss = self.dice.pick(&Loss::EACH);
         let ending = self
             .dice
-            .pick(&[Ending::Stop, Ending::Kill, Ending::PowerLoss(loss)]);
+            .pick(&[ProcessExit::Stop, ProcessExit::Kill, ProcessExit::PowerLoss(loss)]);
         self.broker.end(ending);
         for clients in self
             .broker
             .catalogue
             .values()
-            .filter(|_| matches!(ending, Ending::Stop))
+            .filter(|_| matches!(ending, ProcessExit::Stop))
         {
             let model = &mut clients.lock().unwrap().model;
             model.checkpointed = model.promised;
@@ -500,7 +500,7 @@ impl Run {
         }
         let loss = self.dice.pick(&Loss::EACH);
         self.trace(format_args!("last power loss: {loss:?}"));
-        self.broker.end(Ending::PowerLoss(loss));
+        self.broker.end(ProcessExit::PowerLoss(loss));
         self.broker.machine.state().fault = None;
         assert!(self.broker.start());
         self.check_files();

@@ -41,7 +41,7 @@ pub(super) struct Follower {
 }
 
 /// What a leader wants its followers to have.
-pub(super) struct Goal {
+pub(super) struct ReplicationTarget {
     pub(super) first_in_memory: u64,
     pub(super) last: u64,
     pub(super) committed: u64,
@@ -86,7 +86,7 @@ impl Follower {
         &mut self,
         peer: Option<PeerStatus>,
         progress: &mut raft::Progress,
-        goal: &Goal,
+        goal: &ReplicationTarget,
     ) -> bool {
         let boot_id = peer.map(|peer| peer.boot_id);
         if self.boot_id != boot_id {
@@ -137,7 +137,7 @@ impl Follower {
     }
 
     /// The ticks between heartbeats, or `None` if one in each [`IDLE_HEARTBEAT_INTERVAL`] is enough.
-    fn interval(&self, progress: &raft::Progress, goal: &Goal) -> Option<u32> {
+    fn interval(&self, progress: &raft::Progress, goal: &ReplicationTarget) -> Option<u32> {
         let lacks_commit =
             progress.committed_index < goal.committed && self.since_message >= SLOW_HEARTBEAT_TICKS;
         if !goal.is_serving || (FAST_HEARTBEAT_TICKS..UNRESPONSIVE_TICKS).contains(&self.stalled) {

@@ -7,7 +7,7 @@ use raft::eraftpb::MessageType;
 
 use super::{
     Group, Local,
-    follower::{Follower, Goal},
+    follower::{Follower, ReplicationTarget},
     transfer::Transfer,
 };
 use crate::{
@@ -125,7 +125,7 @@ impl Group {
     pub(super) fn tick_leader(&mut self, peers: Peers<'_>, local: &Local, out: &mut Output) {
         self.election.count_tick();
         let (log_state, term) = (self.log_state(), self.term());
-        let goal = Goal {
+        let goal = ReplicationTarget {
             first_in_memory: self.node.store().first_recent(),
             last: log_state.end().index,
             committed: self.node.raft.raft_log.committed,

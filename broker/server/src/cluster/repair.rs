@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// The interval between two polls for damage.
-const ROUND: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The back-off after a repair that could not be completed. Each try reads a segment.
 const BACKOFF: Duration = Duration::from_secs(5);
 /// Timeout for a request or a response.
@@ -36,7 +36,7 @@ pub(crate) async fn run(cluster: &Cluster, service: &CatalogueService, metrics: 
     };
     let mut backoffs = BTreeMap::new();
     loop {
-        time::sleep(ROUND).await;
+        time::sleep(POLL_INTERVAL).await;
         backoffs.retain(|_, end| Instant::now() < *end);
         for replica in replicas.all() {
             if replica.log.awaits_repair_from(Offset::ZERO).is_none() || backoffs.contains_key(&replica.key) {

@@ -24,7 +24,7 @@ use crate::{
             ADMIN_PORT, BROKER_CONTAINER, CLAIM_TEMPLATE, CONFIG_HASH, METRICS_PORT, PEER_PORT, QUIC_PORT,
             RESTARTED_AT,
         },
-        pods::{not_empty, outside_of_meshes, scheduling},
+        pods::{not_empty, scheduling, without_mesh_injection},
     },
 };
 
@@ -50,7 +50,7 @@ pub(super) fn template(cluster: &ValidatedCluster, config: &ConfigMap) -> PodTem
         peers::add(&mut pod, cluster);
     }
     PodTemplateSpec {
-        metadata: Some(outside_of_meshes(labels, annotations)),
+        metadata: Some(without_mesh_injection(labels, annotations)),
         spec: Some(pod),
     }
 }

@@ -12,7 +12,7 @@ use crate::{
         restart::RestartStep,
         state::ClusterState,
     },
-    k8s::apply::delete_same,
+    k8s::apply::delete_if_same_uid,
     runtime::{context::Context, retry::ReconcileError},
 };
 
@@ -69,7 +69,7 @@ pub(super) async fn execute(
 
 async fn restart_pod(context: &Context, observed: &Observed, pod: &Pod) -> Result<(), kube::Error> {
     let api: Api<Pod> = context.api(observed.names.namespace());
-    delete_same(&api, pod, PropagationPolicy::Background).await?;
+    delete_if_same_uid(&api, pod, PropagationPolicy::Background).await?;
     let note = format!("restarted pod {} to take the change", pod.name_any());
     context
         .events

@@ -9,7 +9,7 @@ use kube::ResourceExt;
 use time::OffsetDateTime;
 
 use crate::cluster::{
-    ca_replacement::{self, Awaited},
+    ca_replacement::{self, PendingStep},
     disruption, growth,
     membership::{self, MemberChange},
     objects::Applied,
@@ -88,7 +88,7 @@ pub(super) enum Poll {
     /// A volume may fill up, or a log may fail.
     Logs,
     /// The replacement of the CA waits for this.
-    Ca(Awaited),
+    Ca(PendingStep),
 }
 
 /// The steps of a stage, in the order in which they run.
@@ -233,9 +233,9 @@ impl Step {
                 let is_pending = state.external.finding.as_ref()?.status != ConditionStatus::True;
                 (is_pending && state.reports.reached.is_some()).then_some(PENDING)
             }
-            Self::Poll(Poll::PeersBusy | Poll::Ca(Awaited::Brokers)) => Some(FAST),
+            Self::Poll(Poll::PeersBusy | Poll::Ca(PendingStep::Brokers)) => Some(FAST),
             Self::Poll(Poll::Pods) => Some(PENDING),
-            Self::Poll(Poll::PeersIdle | Poll::UdpBuffers | Poll::Logs | Poll::Ca(Awaited::Other)) => {
+            Self::Poll(Poll::PeersIdle | Poll::UdpBuffers | Poll::Logs | Poll::Ca(PendingStep::Other)) => {
                 Some(SLOW)
             }
         }
