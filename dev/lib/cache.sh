@@ -29,3 +29,11 @@ cached() {
     mv "$dir.making" "$dir"
   ) 8>"${dir%/*}/.lock"
 }
+
+# Without optimisation, which would take longer than it ever saves.
+compile_crate() { # folder crate version
+  say "    compiling $2, which takes minutes"
+  CARGO_PROFILE_DEV_DEBUG=false PATH=$1/bin:$PATH cargo install --quiet --locked --debug --root "$1" --target-dir "$1/target" "$2@$3"
+  mv "$1/bin/$2" "$1"
+  rm -r "${1:?}/bin" "$1/target"
+}

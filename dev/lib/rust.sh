@@ -35,28 +35,22 @@ commit_of_checkout() {
 # workspace, so dependencies are shared with other builds. All shipped packages are named, so that the features are always the same.
 build_release() { # package...
   need_rust
-  local package crates packages=() targets=() auditable=$cache/programs/cargo-auditable-$cargo_auditable_version
+  local package crates packages=() targets=() auditable=$cache/programs/auditable-$cargo_auditable_version
   for package; do
     packages+=(-p "$package")
     if [ "$package" = felix-cli ]; then targets+=(--bin felix --bin kubectl-felix); else targets+=(--bin "$package"); fi
   done
-  cached "$auditable" install_cargo_auditable
+  cached "$auditable" compile_cargo_auditable
   (
     cd "$root" || exit
     crates=$(cargo tree --quiet --locked --edges normal,build --prefix none --no-dedupe "${packages[@]}" | sort -u | grep -c .)
-    PATH=$auditable/bin:$PATH FELIX_COMMIT=$(commit_of_checkout) cargo auditable build --quiet --locked --release \
+    PATH=$auditable:$PATH FELIX_COMMIT=$(commit_of_checkout) cargo auditable build --quiet --locked --release \
       -p felix-operator -p felix-broker -p felix-cli -p felix-bench "${targets[@]}" --message-format json-render-diagnostics |
       finished_crates | progress "crates built" "$crates"
   )
 }
 
-# Without optimisation, which would take longer than it ever saves.
-install_cargo_auditable() { # folder
-  say "    compiling cargo-auditable, once"
-  CARGO_PROFILE_DEV_DEBUG=false PATH=$1/bin:$PATH \
-    cargo install --quiet --locked --debug --root "$1" --target-dir "$1/target" "cargo-auditable@$cargo_auditable_version"
-  rm -r "$1/target"
-}
+compile_cargo_auditable() { compile_crate "$1" cargo-auditable "$cargo_auditable_version"; }
 
 # build_debug TARGET...: `wire` is the smallest test program, and is named only for the features that a test brings.
 build_debug() { (cd "$root" && cargo build --quiet "${debug_build[@]}" --test wire "$@"); }
