@@ -10,6 +10,7 @@ mod planner;
 mod removal;
 mod replicas;
 mod shard;
+mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,11 +20,12 @@ use serde::{Deserialize, Serialize};
 use crate::spec::{SpecError, StreamClass, StreamSpec};
 pub use access::PutAuthentication;
 pub use change::Change;
-pub use cluster::{Contact, MAX_BROKERS, Member, REPLICATION_LEVEL};
+pub use cluster::{Contact, GROUPS_LEVEL, MAX_BROKERS, Member, REPLICATION_LEVEL};
 pub use moves::Move;
 pub(crate) use replicas::MAJORITY;
 pub use replicas::{REPLICATION_FACTOR, ReplicaEntry, Replicas};
 pub use shard::{ShardEntry, ShardRef};
+pub use upgrade::{Announcement, UpgradeError};
 
 /// Maximum number of streams. The document is rewritten as a whole on each change.
 const MAX_STREAMS: usize = 10_000;
@@ -34,9 +36,13 @@ pub(crate) const FIRST_FORMAT: u32 = 1;
 /// The format of a document with logs.
 const LOGS_FORMAT: u32 = 2;
 /// The format of a document with authentication. Older brokers, which would let every client in, refuse it.
-pub(crate) const FORMAT: u32 = 3;
-/// The format of a cluster's document, and the latest one.
+pub(crate) const AUTHENTICATION_FORMAT: u32 = 3;
+/// The format of a cluster's document.
 pub(crate) const CLUSTER_FORMAT: u32 = 4;
+/// The format of a single broker whose logs may store groups. Older brokers, which would drop their state, refuse it.
+const GROUPS_FORMAT: u32 = 5;
+/// The same with authentication, and the latest format.
+pub(crate) const GROUPS_AND_AUTHENTICATION_FORMAT: u32 = 6;
 
 /// The metadata of a cluster, as one versioned document.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +61,9 @@ pub struct Catalogue {
     /// In a cluster, the ids of the latest changes, by the version that each was applied to.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     changes: BTreeMap<u64, u64>,
+    /// In a cluster, 0.2.0 checks neither `format` nor `level` of its own document. It refuses this field because it is unknown.
+    #[serde(default, skip_serializing_if = "is_default")]
+    stores_groups: bool,
 }
 
 /// The catalogue's entry for one stream.
@@ -155,6 +164,7 @@ impl Catalogue {
             authentication: None,
             cluster: None,
             changes: BTreeMap::new(),
+            stores_groups: false,
         }
     }
 
@@ -196,8 +206,12 @@ impl Catalogue {
     fn oldest_format(&self) -> u32 {
         if self.cluster.is_some() {
             CLUSTER_FORMAT
+        } else if self.stores_groups && self.authentication.is_some() {
+            GROUPS_AND_AUTHENTICATION_FORMAT
+        } else if self.stores_groups {
+            GROUPS_FORMAT
         } else if self.authentication.is_some() {
-            FORMAT
+            AUTHENTICATION_FORMAT
         } else if self.has_logs() {
             LOGS_FORMAT
         } else {

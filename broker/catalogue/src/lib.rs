@@ -13,9 +13,9 @@ mod status;
 mod store;
 
 pub use catalogue::{
-    Catalogue, Change, ChangeError, Contact, MAX_BROKERS, Member, Move, PutAuthentication, PutOutcome,
-    PutStream, REPLICATION_FACTOR, REPLICATION_LEVEL, ReplicaEntry, Replicas, ShardEntry, ShardRef,
-    StreamEntry,
+    Announcement, Catalogue, Change, ChangeError, Contact, GROUPS_LEVEL, MAX_BROKERS, Member, Move,
+    PutAuthentication, PutOutcome, PutStream, REPLICATION_FACTOR, REPLICATION_LEVEL, ReplicaEntry, Replicas,
+    ShardEntry, ShardRef, StreamEntry, UpgradeError,
 };
 pub use file::{FileStore, OpenError};
 pub use release::Release;

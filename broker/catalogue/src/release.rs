@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr};
 
-use crate::REPLICATION_LEVEL;
+use crate::{GROUPS_LEVEL, REPLICATION_LEVEL};
 
 /// A release of Felix, as far as its formats are concerned. Patch releases add no formats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,7 +22,8 @@ impl Release {
     /// The highest feature level of a cluster that this release can take part in.
     pub const fn level(self) -> u32 {
         match self {
-            Self::V0_2 | Self::V0_3 => REPLICATION_LEVEL,
+            Self::V0_2 => REPLICATION_LEVEL,
+            Self::V0_3 => GROUPS_LEVEL,
         }
     }
 

@@ -16,6 +16,7 @@ pub(crate) mod report;
 pub(crate) mod shard_leader;
 pub(crate) mod store;
 pub(crate) mod trust;
+pub(crate) mod upgrade_gate;
 
 use std::{sync::Arc, time::Duration};
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use felix_access::Trust;
 use serde::{Deserialize, Serialize};
 
-use super::{Catalogue, StreamEntry, cluster::Cluster};
+use super::{Catalogue, StreamEntry, cluster::Cluster, is_default};
 
 /// Maximum number of change ids that the document remembers. A broker needs them if it learns the outcome of its own proposal
 /// from a later snapshot.
@@ -23,6 +23,8 @@ pub struct Change {
     streams: BTreeMap<String, Option<StreamEntry>>,
     authentication: Option<Trust>,
     cluster: Option<Cluster>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    stores_groups: bool,
 }
 
 impl Catalogue {
@@ -45,6 +47,7 @@ impl Catalogue {
             streams,
             authentication: next.authentication,
             cluster: next.cluster,
+            stores_groups: next.stores_groups,
         }
     }
 
@@ -61,6 +64,7 @@ impl Catalogue {
         }
         (self.version, self.authentication, self.cluster) =
             (change.to, change.authentication, change.cluster);
+        self.stores_groups = change.stores_groups;
         self.changes.insert(change.from, change.id);
         if self.changes.len() > MAX_REMEMBERED_CHANGES {
             self.changes.pop_first();

@@ -10,6 +10,9 @@ use crate::{SpecError, StreamClass};
 
 /// The feature level from which brokers replicate and move shards. [`crate::Release::level`] gives the level of a broker.
 pub const REPLICATION_LEVEL: u32 = 2;
+/// The feature level from which brokers know groups, key filters and requests. A cluster reaches it only with
+/// [`Catalogue::raise_format_for_groups`], so that it can be rolled back until then.
+pub const GROUPS_LEVEL: u32 = 3;
 /// Maximum number of brokers that are not silent.
 pub const MAX_BROKERS: usize = 9;
 /// Maximum number of listed brokers, including those whose volumes were lost and that nobody has removed.
@@ -120,7 +123,7 @@ impl Catalogue {
             bootstrap_id,
             members: [(broker, first_member)].into(),
             removed: BTreeSet::new(),
-            level: None,
+            level: self.stores_groups.then_some(GROUPS_LEVEL),
         });
         self.shards_mut().for_each(|(_, shard)| shard.broker = broker);
         self.format = CLUSTER_FORMAT;
@@ -155,7 +158,7 @@ impl Catalogue {
     /// # Errors
     /// The broker is older than the cluster.
     pub fn check_can_join(&self, level: u32) -> Result<(), SpecError> {
-        let message = "the broker is older than the cluster; run the version of the other brokers".to_owned();
+        let message = "the broker is older than the cluster; run the version of the other brokers, without hold_formats_at".to_owned();
         (level >= self.level()).then_some(()).ok_or(SpecError {
             field: "join",
             message,

@@ -118,10 +118,10 @@ fn damage_and_a_later_format_are_told_apart() {
         FileStore::open(directory.path(), "c1"),
         Err(OpenError::Damaged { .. })
     ));
-    fs::write(&file, b"{\"format\":5,\"anything\":true}").unwrap();
+    fs::write(&file, b"{\"format\":7,\"anything\":true}").unwrap();
     assert!(matches!(
         FileStore::open(directory.path(), "c1"),
-        Err(OpenError::Format { found: 5, .. })
+        Err(OpenError::Format { found: 7, .. })
     ));
 }
 

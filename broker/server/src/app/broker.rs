@@ -29,7 +29,7 @@ use crate::{
         connections::Connections,
         context::{ClientContext, ForwardLimits, MAX_PUBLISHERS, MAX_SUBSCRIPTIONS},
     },
-    cluster::{self, Cluster, disk::Disk},
+    cluster::{self, Cluster, disk::Disk, upgrade_gate::UpgradeGate},
     net::{lanes, reset_table::ResetTable, udp::Buffers},
     peers::port::PeerPort,
     shards::{
@@ -209,6 +209,11 @@ impl Broker {
         let subscription_context = SubscriptionContext {
             catalogue: Arc::clone(&catalogue),
             cluster: cluster.clone(),
+            upgrade_gate: UpgradeGate {
+                catalogue: Arc::clone(&catalogue),
+                cluster: cluster.clone(),
+                formats: settings.formats(),
+            },
             disk_reads: Arc::clone(&disk_reads),
             metrics,
             clock,

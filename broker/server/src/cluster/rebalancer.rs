@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use felix_catalogue::{Catalogue, ShardEntry, StreamClass};
+use felix_catalogue::{Catalogue, REPLICATION_LEVEL, ShardEntry, StreamClass};
 use tokio::{
     sync::watch,
     time::{self, Instant},
@@ -181,7 +181,7 @@ async fn remove_folders(cluster: &Cluster, service: &CatalogueService) {
 }
 
 /// Raises the catalogue's feature level to the lowest one of all brokers, apart from those that the same change removes. All must be
-/// running.
+/// running. A higher level than that of 0.2.0 would prevent a rollback, so only the first stored group sets it.
 pub(crate) fn raise_level(cluster: &Cluster, next: &mut Catalogue, removed: &[u64]) {
     let lowest = next
         .members()
@@ -195,6 +195,6 @@ pub(crate) fn raise_level(cluster: &Cluster, next: &mut Catalogue, removed: &[u6
             Some(lowest.min(link.level))
         });
     if let Some(level) = lowest {
-        next.raise_level(level);
+        next.raise_level(level.min(REPLICATION_LEVEL));
     }
 }

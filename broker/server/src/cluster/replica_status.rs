@@ -107,7 +107,7 @@ pub(crate) async fn broker_statuses(
     let asked = cluster.serving().into_iter().map(|node_id| async move {
         let own_status = if node_id == cluster.node_id {
             own_status(cluster, service)
-        } else if cluster.peers.level(node_id)? >= REPLICATION_LEVEL {
+        } else if cluster.peers.announcement(node_id)?.level >= REPLICATION_LEVEL {
             cluster
                 .peers
                 .request(node_id, &Request::BrokerStatus { version })

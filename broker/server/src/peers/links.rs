@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use felix_catalogue::Catalogue;
+use felix_catalogue::{Announcement, Catalogue};
 use felix_catalogue_raft::{RollbackDetector, SyncCounter};
 use felix_quic::{Connection, VarInt};
 use futures::future::join_all;
@@ -166,9 +166,9 @@ impl Peers {
             .collect()
     }
 
-    /// The feature level in a peer's latest hello.
-    pub(crate) fn level(&self, node_id: u64) -> Option<u32> {
-        self.lock().hellos.get(&node_id).map(|hello| hello.level)
+    /// The boot id and the feature level in a peer's latest hello.
+    pub(crate) fn announcement(&self, node_id: u64) -> Option<Announcement> {
+        self.lock().hellos.get(&node_id).map(PeerHello::announcement)
     }
 
     /// Records that a peer has become a member since its hello.

@@ -9,7 +9,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use anyhow::{Context, ensure};
 use bytes::{BufMut, Bytes};
-use felix_catalogue::{Contact, ShardRef};
+use felix_catalogue::{Announcement, Contact, ShardRef};
 use felix_quic::{RecvStream, SendStream};
 use felix_wire::ErrorCode;
 use ring::digest;
@@ -60,6 +60,15 @@ pub(crate) struct PeerHello {
     pub(crate) has_catalogue: bool,
     #[serde(default = "first_level")]
     pub(crate) level: u32,
+}
+
+impl PeerHello {
+    pub(crate) const fn announcement(&self) -> Announcement {
+        Announcement {
+            boot_id: self.boot_id,
+            level: self.level,
+        }
+    }
 }
 
 const fn first_level() -> u32 {

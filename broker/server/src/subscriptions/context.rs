@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::{
     base::{clock::Clock, metrics::Metrics, shutdown::Stopping},
-    cluster::Cluster,
+    cluster::{Cluster, upgrade_gate::UpgradeGate},
     shards::{catalogue::CatalogueService, disk_reads::DiskReads},
 };
 
@@ -12,6 +12,7 @@ pub(crate) struct SubscriptionContext {
     pub(crate) catalogue: Arc<CatalogueService>,
     /// `None` for a broker without peers.
     pub(crate) cluster: Option<Arc<Cluster>>,
+    pub(crate) upgrade_gate: UpgradeGate,
     pub(crate) disk_reads: Arc<DiskReads>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) clock: Clock,

@@ -1,0 +1,97 @@
+//! Refuses key filters, groups and requests until all brokers are upgraded, and raises the format before a log stores a group.
+
+use std::sync::Arc;
+
+use felix_catalogue::{Announcement, GROUPS_LEVEL, Release, UpgradeError};
+use felix_wire::ErrorCode;
+
+use super::Cluster;
+use crate::{base::request_error::RequestError, shards::catalogue::CatalogueService};
+
+/// A feature that release 0.2.0 lacks.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Feature {
+    Filters,
+    Groups,
+    Requests,
+}
+
+pub(crate) struct UpgradeGate {
+    pub(crate) catalogue: Arc<CatalogueService>,
+    /// `None` for a broker without peers.
+    pub(crate) cluster: Option<Arc<Cluster>>,
+    /// The release whose formats this broker writes.
+    pub(crate) formats: Release,
+}
+
+impl UpgradeGate {
+    /// Refuses a feature while a broker of the cluster is older, or holds its formats.
+    pub(crate) fn check(&self, feature: Feature) -> Result<(), RequestError> {
+        let catalogue = self.catalogue.current();
+        // No rollback is possible any more, so holding formats protects nothing.
+        if catalogue.stores_groups() {
+            return Ok(());
+        }
+        if self.formats.level() < GROUPS_LEVEL {
+            let message = format!(
+                "{} are not available while the broker holds its formats at {} for a rollback; remove hold_formats_at (spec.holdFormatsAt in Kubernetes)",
+                feature.name(),
+                self.formats
+            );
+            return Err(RequestError::new(ErrorCode::UpgradeInProgress, message));
+        }
+        catalogue
+            .check_upgraded(|broker| self.announcement(broker))
+            .map_err(|error| refusal(feature, &error))
+    }
+
+    /// Has to succeed before a shard of a durable or quorum stream stores a group. From then on 0.2.0 can serve no volume of the
+    /// cluster. Only the first call changes the catalogue, and later ones return at once.
+    pub(crate) async fn raise_format_for_groups(&self) -> Result<(), RequestError> {
+        if self.catalogue.current().stores_groups() {
+            return Ok(());
+        }
+        self.check(Feature::Groups)?;
+        let changed = self
+            .catalogue
+            .change(|next| Ok(next.raise_format_for_groups(|broker| self.announcement(broker))));
+        let (raised, _) = changed.await.map_err(|error| {
+            let message =
+                format!("the first group of a durable or quorum stream changes the catalogue: {error}");
+            RequestError::new(ErrorCode::NotLeader, message)
+        })?;
+        raised.map_err(|error| refusal(Feature::Groups, &error))?;
+        tracing::info!(
+            "logs store consumer groups from now on, so a rollback to 0.2.0 is no longer possible"
+        );
+        Ok(())
+    }
+
+    fn announcement(&self, broker: u64) -> Option<Announcement> {
+        let cluster = self.cluster.as_ref()?;
+        if broker == cluster.node_id {
+            Some(cluster.hello().announcement())
+        } else {
+            cluster.peers.announcement(broker)
+        }
+    }
+}
+
+impl Feature {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Filters => "key filters",
+            Self::Groups => "groups",
+            Self::Requests => "requests",
+        }
+    }
+}
+
+fn refusal(feature: Feature, error: &UpgradeError) -> RequestError {
+    let code = match error {
+        UpgradeError::Older(_) => ErrorCode::UpgradeInProgress,
+        // The broker may only be restarting, so the client retries.
+        UpgradeError::Unreached(_) => ErrorCode::NotLeader,
+    };
+    RequestError::new(code, format!("{} are not available yet: {error}", feature.name()))
+}
