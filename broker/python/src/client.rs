@@ -1,37 +1,62 @@
 //! A connected client, which opens publishers and subscriptions.
 
+use std::sync::Arc;
+
 use pyo3::exceptions::PyOSError;
 use pyo3::prelude::*;
 
-use crate::engine::Local;
+use crate::engine::{Engine, Local};
 use crate::errors;
+use crate::operation::Operation;
 use crate::publisher::Publisher;
-use crate::subscription::{Options, Subscription};
+use crate::subscription::{self, Subscription};
 
 #[pyclass(frozen, module = "felix._native")]
 pub(crate) struct Client(pub(crate) Local<felix_client::Client>);
 
 #[pymethods]
 impl Client {
-    fn publisher(&self, py: Python<'_>, stream: &str) -> PyResult<Publisher> {
+    fn publisher(&self, stream: &str) -> PyResult<Operation> {
         let (client, engine) = self.0.get()?;
-        // A fork copies this thread's random number generator. Two processes would then draw the same producer id, and the broker would
-        // drop the records of one as duplicates of the other's.
-        rand::rng()
-            .reseed()
-            .map_err(|error| PyOSError::new_err(error.to_string()))?;
-        let opened = engine.wait(py, None, client.publisher(stream).open())?;
-        Ok(Publisher(Local::new(opened.map_err(errors::of_publish)?, engine)))
+        let builder = client.publisher(stream);
+        let open = async { builder.open().await.map_err(errors::of_publish) };
+        opening(engine, open, Publisher::new)
     }
 
-    fn subscribe(&self, py: Python<'_>, stream: &str, options: Options) -> PyResult<Subscription> {
+    fn subscribe(&self, stream: &str, options: subscription::Options) -> PyResult<Operation> {
         let (client, engine) = self.0.get()?;
-        let opened = engine.wait(py, None, options.apply(client.subscribe(stream))?.open())?;
-        Ok(Subscription::new(opened.map_err(errors::of_subscribe)?, engine))
+        let builder = options.apply(client.subscribe(stream))?;
+        let open = async { builder.open().await.map_err(errors::of_subscribe) };
+        opening(engine, open, Subscription::new)
     }
 
-    fn close(&self, py: Python<'_>) -> PyResult<()> {
+    fn close(&self) -> PyResult<Operation> {
         let (client, engine) = self.0.get()?;
-        engine.wait(py, None, client.close())
+        let client = client.clone();
+        Ok(Operation::new(engine, async move {
+            client.close().await;
+            Ok(())
+        }))
     }
+}
+
+/// The operation that opens something, and wraps it for Python.
+fn opening<T: 'static, Wrapped>(
+    engine: &Arc<Engine>,
+    open: impl Future<Output = PyResult<T>> + Send + 'static,
+    wrap: fn(T, &Arc<Engine>) -> Wrapped,
+) -> PyResult<Operation>
+where
+    Wrapped: for<'py> IntoPyObject<'py> + Send + 'static,
+{
+    // A fork copies this thread's random number generator. Two processes would then draw the same id, and the broker would drop the
+    // records of one as duplicates of the other's.
+    rand::rng()
+        .reseed()
+        .map_err(|error| PyOSError::new_err(error.to_string()))?;
+    let owner = engine.clone();
+    Ok(Operation::new(
+        engine,
+        async move { Ok(wrap(open.await?, &owner)) },
+    ))
 }

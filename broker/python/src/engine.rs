@@ -1,4 +1,4 @@
-//! The tokio runtime of one client. Python threads block on it, and the child of a `fork` is kept from using it.
+//! The tokio runtime of one client. Python threads block on it or poll within it, and the child of a `fork` is kept from using it.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -49,24 +49,14 @@ impl Engine {
         future: impl Future<Output = T> + Send,
     ) -> PyResult<T> {
         let mut future = pin!(future);
-        self.repeat(py, timeout, async || future.as_mut().await)
-    }
-
-    /// Like [`wait`](Self::wait), but creates a new future for each time slice. A lock that the future takes is therefore free while a
-    /// signal handler runs, and other threads can take it.
-    pub(crate) fn repeat<T: Send>(
-        &self,
-        py: Python<'_>,
-        timeout: Option<f64>,
-        mut attempt: impl AsyncFnMut() -> T + Send,
-    ) -> PyResult<T> {
         // Reacquiring the GIL from a busy thread takes milliseconds, so it is not released if the future is ready.
-        if let Poll::Ready(done) = self.poll_once(attempt()) {
+        if let Some(done) = self.poll(&mut future, Waker::noop()) {
             return Ok(done);
         }
         let (begun, timeout) = (Instant::now(), timeout.map_or(Duration::MAX, duration));
         while let Some(left) = timeout.checked_sub(begun.elapsed()) {
-            let slice = || self.block_on(async { tokio::time::timeout(left.min(SLICE), attempt()).await });
+            let slice =
+                || self.block_on(async { tokio::time::timeout(left.min(SLICE), future.as_mut()).await });
             if let Ok(done) = py.detach(slice) {
                 return Ok(done);
             }
@@ -83,11 +73,18 @@ impl Engine {
         dispatcher::with_default(&self.log, || self.handle.block_on(future))
     }
 
-    fn poll_once<T>(&self, future: impl Future<Output = T>) -> Poll<T> {
+    /// Polls a future once, on this thread.
+    pub(crate) fn poll<T>(&self, future: impl Future<Output = T>, waker: &Waker) -> Option<T> {
+        match self.enter(|| pin!(future).poll(&mut Context::from_waker(waker))) {
+            Poll::Ready(done) => Some(done),
+            Poll::Pending => None,
+        }
+    }
+
+    /// Runs code that may start tasks and timers, and write to the log.
+    pub(crate) fn enter<T>(&self, code: impl FnOnce() -> T) -> T {
         let _entered = self.handle.enter();
-        dispatcher::with_default(&self.log, || {
-            pin!(future).poll(&mut Context::from_waker(Waker::noop()))
-        })
+        dispatcher::with_default(&self.log, code)
     }
 
     fn is_inherited(&self) -> bool {
@@ -119,10 +116,24 @@ impl<T> Local<T> {
     }
 
     pub(crate) fn get(&self) -> PyResult<&(T, Arc<Engine>)> {
-        self.0.as_ref().filter(|(_, engine)| !engine.is_inherited()).ok_or_else(|| {
-            ForkError::new_err("this client was connected before a fork and belongs to the parent; make a new felix.Client in this process")
-        })
+        self.0
+            .as_ref()
+            .filter(|(_, engine)| !engine.is_inherited())
+            .ok_or_else(inherited)
     }
+
+    pub(crate) fn get_mut(&mut self) -> PyResult<&mut (T, Arc<Engine>)> {
+        self.0
+            .as_mut()
+            .filter(|(_, engine)| !engine.is_inherited())
+            .ok_or_else(inherited)
+    }
+}
+
+fn inherited() -> PyErr {
+    ForkError::new_err(
+        "this client was connected before a fork and belongs to the parent; make a new felix.Client in this process",
+    )
 }
 
 impl<T> Drop for Local<T> {

@@ -1,24 +1,33 @@
-//! The module `felix._native`: blocking wrappers of the Rust client. The public Python interface is in `python/felix`.
+//! The module `felix._native`: wrappers of the Rust client. The public Python interface is in `python/felix`.
 //!
 //! Rust threads never call Python, because such a call aborts the process while the interpreter shuts down. Instead, Python threads
-//! fetch log lines and token requests from queues.
+//! fetch log lines and token requests from queues, and event loops watch a socket.
 
 // `cargo test --all-targets` builds a test program in spite of the manifest, and that would need libpython.
 #![cfg(not(test))]
 
 mod client;
+mod delivery;
 mod engine;
 mod errors;
 mod log;
+mod operation;
 mod publisher;
 mod session;
+mod shared;
 mod subscription;
+#[cfg(unix)]
+mod wakeups;
 
 #[pyo3::pymodule]
 mod _native {
+    #[cfg(unix)]
+    #[pymodule_export]
+    use crate::wakeups::Wakeups;
     #[pymodule_export]
     use crate::{
         client::Client,
+        operation::{Operation, Waker},
         publisher::{Ack, Publisher},
         session::{Session, TokenRequest},
         subscription::Subscription,

@@ -1,15 +1,26 @@
 //! A publisher and the acknowledgements of its records.
 
-use felix_client::{Nanos, Record};
+use std::pin::Pin;
+use std::sync::Arc;
+
+use felix_client::{Nanos, Record, TrySendError};
 use pyo3::prelude::*;
 use pyo3::pybacked::{PyBackedBytes, PyBackedStr};
-use tokio::sync::Mutex;
 
-use crate::engine::Local;
+use crate::engine::{Engine, Local};
 use crate::errors;
+use crate::operation::Operation;
+use crate::shared::Shared;
 
+/// Operations share the publisher, because each clone of it would report a failure again.
 #[pyclass(frozen, module = "felix._native")]
-pub(crate) struct Publisher(pub(crate) Local<felix_client::Publisher>);
+pub(crate) struct Publisher(Local<Arc<felix_client::Publisher>>);
+
+impl Publisher {
+    pub(crate) fn new(publisher: felix_client::Publisher, engine: &Arc<Engine>) -> Self {
+        Self(Local::new(Arc::new(publisher), engine))
+    }
+}
 
 /// Value, key, headers and timestamp. A record without a value deletes its key.
 type Outgoing = (
@@ -21,26 +32,42 @@ type Outgoing = (
 
 #[pymethods]
 impl Publisher {
-    fn send(&self, py: Python<'_>, record: Outgoing, timeout: Option<f64>) -> PyResult<Ack> {
+    fn send(&self, record: Outgoing) -> PyResult<Operation> {
         let (publisher, engine) = self.0.get()?;
-        let sent = engine.wait(py, timeout, publisher.send(borrowed(&record)))?;
-        Ok(Ack(Local::new(
-            Mutex::new(sent.map_err(errors::of_publish)?),
-            engine,
-        )))
+        let (publisher, owner) = (publisher.clone(), engine.clone());
+        Ok(Operation::new(engine, async move {
+            let sent = publisher.send(borrowed(&record)).await;
+            Ok(Ack::new(sent.map_err(errors::of_publish)?, &owner))
+        }))
     }
 
-    fn flush(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<()> {
+    /// Sends a record unless the buffer is full. That saves the operation for most records.
+    fn try_send(&self, record: Outgoing) -> PyResult<Option<Ack>> {
         let (publisher, engine) = self.0.get()?;
-        engine
-            .wait(py, timeout, publisher.flush())?
-            .map_err(errors::of_publish)
+        match engine.enter(|| publisher.try_send(&borrowed(&record))) {
+            Ok(ack) => Ok(Some(Ack::new(ack, engine))),
+            Err(TrySendError::Failed(error)) => Err(errors::of_publish(error)),
+            Err(_) => Ok(None),
+        }
+    }
+
+    fn flush(&self) -> PyResult<Operation> {
+        let (publisher, engine) = self.0.get()?;
+        let publisher = publisher.clone();
+        Ok(Operation::new(engine, async move {
+            publisher.flush().await.map_err(errors::of_publish)
+        }))
     }
 
     fn begin_close(&self) -> PyResult<()> {
         let (publisher, _) = self.0.get()?;
         publisher.begin_close();
         Ok(())
+    }
+
+    fn close(&self) -> PyResult<Operation> {
+        self.begin_close()?;
+        self.flush()
     }
 }
 
@@ -60,15 +87,24 @@ fn borrowed((value, key, headers, timestamp): &Outgoing) -> Record<'_> {
 }
 
 #[pyclass(frozen, module = "felix._native")]
-pub(crate) struct Ack(Local<Mutex<felix_client::Ack>>);
+pub(crate) struct Ack(Local<Arc<Shared<felix_client::Ack>>>);
+
+impl Ack {
+    fn new(ack: felix_client::Ack, engine: &Arc<Engine>) -> Self {
+        Self(Local::new(Shared::new(ack), engine))
+    }
+}
 
 #[pymethods]
 impl Ack {
     /// Waits for shard and offset.
-    fn result(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<(u32, u64)> {
+    fn result(&self) -> PyResult<Operation> {
         let (ack, engine) = self.0.get()?;
-        let answer = engine.repeat(py, timeout, async || (&mut *ack.lock().await).await)?;
-        let receipt = answer.map_err(errors::of_publish)?;
-        Ok((receipt.shard, receipt.offset))
+        let ack = ack.clone();
+        Ok(Operation::new(engine, async move {
+            let outcome = ack.wait(|ack, cx| Pin::new(ack).poll(cx)).await;
+            let receipt = outcome.map_err(errors::of_publish)?;
+            Ok((receipt.shard, receipt.offset))
+        }))
     }
 }

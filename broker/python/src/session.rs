@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::client::Client;
 use crate::engine::{Engine, Local, duration};
+use crate::operation::Operation;
 use crate::{errors, log};
 
 #[pyclass(frozen, module = "felix._native")]
@@ -36,10 +37,13 @@ impl Session {
         Ok(Self(Local::new(queues, &Engine::start(log)?)))
     }
 
-    fn connect(&self, py: Python<'_>, options: Options) -> PyResult<Client> {
+    fn connect(&self, options: Options) -> PyResult<Operation> {
         let (queues, engine) = self.0.get()?;
-        let connected = engine.wait(py, None, options.builder(queues.asking.clone()).connect())?;
-        Ok(Client(Local::new(connected.map_err(errors::of_connect)?, engine)))
+        let (builder, owner) = (options.builder(queues.asking.clone()), engine.clone());
+        Ok(Operation::new(engine, async move {
+            let client = builder.connect().await.map_err(errors::of_connect)?;
+            Ok(Client(Local::new(client, &owner)))
+        }))
     }
 
     /// Waits for a log line. `None` after `stop`.

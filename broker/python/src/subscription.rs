@@ -1,16 +1,19 @@
-//! A subscription, which several threads and signal handlers may use.
+//! A subscription, which several threads, tasks and signal handlers may use.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
-use felix_client::{Delivery, Gap, GapReason, Lost, Nanos, Received, SlowPolicy, Start, SubscribeBuilder};
+use felix_client::{Nanos, Position, SlowPolicy, Start, SubscribeBuilder};
 use pyo3::exceptions::{PyRuntimeError, PyValueError};
 use pyo3::prelude::*;
-use pyo3::types::PyTuple;
-use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::delivery::Delivery;
 use crate::engine::{Engine, Local};
 use crate::errors::{self, ClosedError};
+use crate::operation::Operation;
+use crate::shared::Shared;
 
 /// The arguments of `Client.subscribe`.
 #[derive(FromPyObject)]
@@ -67,116 +70,121 @@ impl Options {
 
 enum State {
     Open(felix_client::Subscription),
+    /// A [`Commit`] has the subscription.
+    Committing(Position),
     /// The last position is kept, because a program may save it after closing.
-    Closed {
-        position: String,
-    },
+    Closed(Position),
 }
 
 impl State {
-    fn position(&self) -> String {
+    fn position(&self) -> Position {
         match self {
-            Self::Open(subscription) => subscription.position().to_string(),
-            Self::Closed { position } => position.clone(),
+            Self::Open(subscription) => subscription.position(),
+            Self::Committing(position) | Self::Closed(position) => position.clone(),
+        }
+    }
+
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<PyResult<Delivery>> {
+        match self {
+            Self::Open(subscription) => pin!(subscription.next()).poll(cx).map(|next| {
+                next.map_err(errors::of_subscribe)?
+                    .map(Delivery)
+                    .ok_or_else(closed)
+            }),
+            Self::Committing(_) => Poll::Pending,
+            Self::Closed(_) => Poll::Ready(Err(closed())),
+        }
+    }
+
+    fn poll_begin_commit(&mut self) -> Poll<PyResult<felix_client::Subscription>> {
+        if matches!(self, Self::Closed(_)) {
+            return Poll::Ready(Err(closed()));
+        }
+        match std::mem::replace(self, Self::Committing(self.position())) {
+            Self::Open(subscription) => Poll::Ready(Ok(subscription)),
+            Self::Committing(_) | Self::Closed(_) => Poll::Pending,
         }
     }
 }
 
+/// A commit in progress. It gives the subscription back when it ends or is cancelled.
+struct Commit {
+    /// `None` only while it is dropped.
+    subscription: Option<felix_client::Subscription>,
+    state: Arc<Shared<State>>,
+}
+
+impl Commit {
+    async fn run(mut self) -> PyResult<()> {
+        let subscription = self.subscription.as_mut().ok_or_else(closed)?;
+        subscription.commit().await.map_err(errors::of_subscribe)
+    }
+}
+
+impl Drop for Commit {
+    fn drop(&mut self) {
+        self.state.change(|state| {
+            if matches!(state, State::Committing(_))
+                && let Some(subscription) = self.subscription.take()
+            {
+                *state = State::Open(subscription);
+            }
+        });
+    }
+}
+
 #[pyclass(frozen, module = "felix._native")]
-pub(crate) struct Subscription(Local<Arc<Mutex<State>>>);
+pub(crate) struct Subscription(Local<Arc<Shared<State>>>);
 
 impl Subscription {
     pub(crate) fn new(subscription: felix_client::Subscription, engine: &Arc<Engine>) -> Self {
-        Self(Local::new(
-            Arc::new(Mutex::new(State::Open(subscription))),
-            engine,
-        ))
+        Self(Local::new(Shared::new(State::Open(subscription)), engine))
     }
 }
 
 #[pymethods]
 impl Subscription {
-    /// Waits for a delivery. Returns whether it is a gap, and the fields of `felix.Gap` or `felix.Record`.
-    fn receive<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<(bool, Bound<'py, PyTuple>)> {
+    fn receive(&self) -> PyResult<Operation> {
         let (state, engine) = self.0.get()?;
-        let next = async || lock_open(state).await?.next().await.map_err(errors::of_subscribe);
-        match engine.repeat(py, timeout, next)??.ok_or_else(closed)? {
-            Delivery::Record(record) => Ok((false, record_fields(py, &record)?)),
-            Delivery::Gap(gap) => Ok((true, gap_fields(py, &gap)?)),
+        let state = state.clone();
+        Ok(Operation::new(engine, async move {
+            state.wait(State::poll_next).await
+        }))
+    }
+
+    /// The next delivery, if it has arrived. That saves the operation for most records.
+    fn try_receive(&self) -> PyResult<Option<Delivery>> {
+        let (state, engine) = self.0.get()?;
+        match engine.enter(|| state.poll_once(State::poll_next)) {
+            Poll::Ready(delivery) => delivery.map(Some),
+            Poll::Pending => Ok(None),
         }
     }
 
-    fn commit(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<()> {
+    fn commit(&self) -> PyResult<Operation> {
         let (state, engine) = self.0.get()?;
         let state = state.clone();
-        let commit = async move {
-            lock_open(&state)
-                .await?
-                .commit()
-                .await
-                .map_err(errors::of_subscribe)
-        };
-        // The commit is a task, so that it finishes while a signal handler waits for the lock.
-        let task = async { AbortOnDropHandle::new(tokio::spawn(commit)).await };
-        engine
-            .wait(py, timeout, task)?
-            .map_err(|error| PyRuntimeError::new_err(error.to_string()))?
+        Ok(Operation::new(engine, async move {
+            let subscription = Some(state.wait(|state, _| state.poll_begin_commit()).await?);
+            // The commit is a task, so that it finishes while a signal handler waits for a record.
+            let task = AbortOnDropHandle::new(tokio::spawn(Commit { subscription, state }.run()));
+            task.await
+                .map_err(|error| PyRuntimeError::new_err(error.to_string()))?
+        }))
     }
 
-    fn position(&self, py: Python<'_>) -> PyResult<String> {
+    fn position(&self) -> PyResult<String> {
+        let (state, _) = self.0.get()?;
+        Ok(state.read(State::position).to_string())
+    }
+
+    fn close(&self) -> PyResult<()> {
         let (state, engine) = self.0.get()?;
-        engine.repeat(py, None, async || state.lock().await.position())
+        engine.enter(|| state.change(|state| *state = State::Closed(state.position())));
+        Ok(())
     }
-
-    fn close(&self, py: Python<'_>) -> PyResult<()> {
-        let (state, engine) = self.0.get()?;
-        engine.repeat(py, None, async || {
-            let mut state = state.lock().await;
-            let position = state.position();
-            *state = State::Closed { position };
-        })
-    }
-}
-
-async fn lock_open(state: &Mutex<State>) -> PyResult<MappedMutexGuard<'_, felix_client::Subscription>> {
-    let open = MutexGuard::try_map(state.lock().await, |state| match state {
-        State::Open(subscription) => Some(subscription),
-        State::Closed { .. } => None,
-    });
-    open.map_err(|_| closed())
 }
 
 fn closed() -> PyErr {
     ClosedError::new_err("the subscription has ended, or its client is closed")
-}
-
-fn record_fields<'py>(py: Python<'py>, record: &Received) -> PyResult<Bound<'py, PyTuple>> {
-    let headers: Vec<_> = record
-        .headers
-        .iter()
-        .map(|header| (header.name, header.value))
-        .collect();
-    (
-        &*record.value,
-        record.key.as_deref(),
-        PyTuple::new(py, headers)?,
-        record.shard,
-        record.offset,
-        record.timestamp.0,
-        record.deletes,
-    )
-        .into_pyobject(py)
-}
-
-fn gap_fields<'py>(py: Python<'py>, gap: &Gap) -> PyResult<Bound<'py, PyTuple>> {
-    let reason = match gap.reason {
-        GapReason::DropNew => "drop_new",
-        GapReason::DropOld => "drop_old",
-        GapReason::NotKept => "not_kept",
-        GapReason::FormerIncarnation => "former_incarnation",
-        GapReason::Damaged => "damaged",
-        GapReason::Unlisted(_) | _ => "other",
-    };
-    let is_exact = matches!(gap.lost, Lost::Exactly(_));
-    (gap.shard, gap.from, gap.to, reason, gap.records(), is_exact).into_pyobject(py)
 }

@@ -1,5 +1,7 @@
 """Each test gets a deadline, and a broker of its own with the memory stream `orders`."""
 
+import asyncio
+import inspect
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -35,6 +37,15 @@ def broker(tmp_path: Path) -> Iterator[Broker]:
 def client(broker: Broker) -> Iterator[felix.Client]:
     with broker.client() as client:
         yield client
+
+
+def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
+    """Runs each `async def` test in a loop of its own."""
+    test = pyfuncitem.obj
+    if not inspect.iscoroutinefunction(test):
+        return None
+    asyncio.run(test(**{name: pyfuncitem.funcargs[name] for name in inspect.signature(test).parameters}))
+    return True
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import felix
+import felix.aio
 
 
 def until(has_happened: Callable[[], object]) -> None:
@@ -65,6 +66,9 @@ class Broker:
 
     def client(self, **options: Any) -> felix.Client:
         return felix.Client(self.address, ca_file=self.ca_file, **options)
+
+    def aio_client(self, **options: Any) -> felix.aio.Client:
+        return felix.aio.Client(self.address, ca_file=self.ca_file, **options)
 
     def run(self, program: str, head: str | None = None) -> str:
         """Runs a program in a process of its own, which must end cleanly. Returns what it has printed.

@@ -16,9 +16,10 @@ README = Path(__file__).parents[3] / "README.md"
 
 
 def test_the_programs_of_the_manual_run(broker: Broker, client: felix.Client) -> None:
-    first, publishing, *reading = re.findall(r"```python\n(.*?)```", PAGE.read_text(encoding="utf-8"), re.DOTALL)
+    first, publishing, *reading, with_asyncio = re.findall(r"```python\n(.*?)```", PAGE.read_text(encoding="utf-8"), re.DOTALL)
     assert broker.run(first.replace("localhost:5000", broker.address)) == "0 b'table-4' b'two beers' {'waiter': b'7'}\n"
     assert broker.run("client = connect()\n" + publishing) == "10000\n"
+    assert broker.run(with_asyncio.replace("localhost:5000", broker.address)) == "b'one tea'\n"
     broker.put_stream("payments", {"class": "durable"})
     for value in ("order 0", "order 1"):
         client.publisher("payments").publish(value)

@@ -1,5 +1,6 @@
 """A broker that asks for tokens lets in those who have one and a right."""
 
+import asyncio
 import json
 import time
 from base64 import urlsafe_b64encode
@@ -42,6 +43,20 @@ def test_a_token_comes_from_a_file(broker: Broker) -> None:
     path.write_text(token() + "\r\n", encoding="utf-8-sig")
     with broker.client(token_file=path) as client:
         client.publisher("orders").publish("x")
+
+
+async def test_a_token_comes_from_a_coroutine_in_the_loop(broker: Broker) -> None:
+    loop = asyncio.get_running_loop()
+
+    async def fetch() -> str:
+        assert asyncio.get_running_loop() is loop
+        return token()
+
+    for source in (fetch, token):
+        async with broker.aio_client(token_from=source) as client, client.publisher("orders") as publisher:
+            await publisher.publish("x")
+    with pytest.raises(felix.RetryError, match="must be str, not NoneType"):
+        await broker.aio_client(token_from=lambda: asyncio.sleep(0)).connect()
 
 
 def test_a_refused_client_is_told_why(broker: Broker) -> None:

@@ -1,4 +1,7 @@
-"""The client of Felix, a pub/sub broker. Begin with `Client`. All calls block, and all times are in seconds."""
+"""The client of Felix, a pub/sub broker. Begin with `Client`. All calls block; `felix.aio` has the same for asyncio.
+
+Times are seconds or a `timedelta`.
+"""
 
 from ._client import Client
 from ._errors import ClosedError, FelixError, FinalError, ForkError, GapError, RetryError, UnknownOutcomeError, WaitTimeoutError

@@ -1,5 +1,6 @@
 """Checks what a program passes, and brings it into the form that the native module takes. Each error names the argument."""
 
+import inspect
 import os
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
@@ -9,6 +10,9 @@ from ._records import EPOCH
 
 Data: TypeAlias = bytes | bytearray | memoryview | str
 Headers: TypeAlias = Mapping[str, Data] | Iterable[tuple[str, Data]]
+Seconds: TypeAlias = float | timedelta
+Outgoing: TypeAlias = tuple[bytes | None, bytes | None, list[tuple[str, bytes]], int | None]
+"""Value, key, headers and timestamp of a record to send."""
 
 
 def data(name: str, value: object) -> bytes:
@@ -31,7 +35,7 @@ def path(name: str, value: object) -> str | None:
     return text(name, os.fspath(value) if isinstance(value, os.PathLike) else value)
 
 
-def headers(given: Headers) -> list[tuple[str, bytes]]:
+def header_pairs(given: Headers) -> list[tuple[str, bytes]]:
     checked = []
     for pair in given.items() if isinstance(given, Mapping) else given:
         match pair:
@@ -42,9 +46,24 @@ def headers(given: Headers) -> list[tuple[str, bytes]]:
     return checked
 
 
+def record(value: Data, key: Data | None, headers: Headers, timestamp: datetime | int | None) -> Outgoing:
+    return (
+        data("value", value),
+        None if key is None else data("key", key),
+        header_pairs(headers) if headers else [],
+        None if timestamp is None else nanoseconds("timestamp", timestamp),
+    )
+
+
+def deletion(key: Data, headers: Headers) -> Outgoing:
+    return (None, data("key", key), header_pairs(headers), None)
+
+
 def seconds(name: str, value: object) -> float:
+    if isinstance(value, timedelta):
+        value = value.total_seconds()
     if not isinstance(value, (int, float)):
-        raise TypeError(f"{name} must be a number of seconds, not {type(value).__name__}")
+        raise TypeError(f"{name} must be a number of seconds or a timedelta, not {type(value).__name__}")
     if not value >= 0:  # This refuses NaN too.
         raise ValueError(f"{name} must be 0 or more seconds, not {value}")
     return value
@@ -79,3 +98,9 @@ def start(value: object) -> tuple[str, int | None]:
 def function(name: str, value: object) -> None:
     if value is not None and not callable(value):
         raise TypeError(f"{name} must be a function, not {type(value).__name__}")
+
+
+def on_gap(value: object) -> None:
+    function("on_gap", value)
+    if inspect.iscoroutinefunction(value):
+        raise TypeError("on_gap is not awaited; give a plain function, or leave it out and catch felix.GapError")

@@ -3,39 +3,59 @@
 import logging
 import os
 import sys
-import time
 import weakref
-from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
 from threading import Thread
+from typing import TypeAlias
 
 from . import _exit, _native
 from ._errors import FelixError, FinalError, RetryError, WaitTimeoutError
+from ._waiting import Deadline, Wait, blocking, run
 
 log = logging.getLogger("felix")
 
 FINAL_FLUSH_TIMEOUT = 5.0
 """Timeout in seconds for outstanding acknowledgements after an exception, or if a client was never closed."""
 
+Part: TypeAlias = _native.Publisher
+"""What has to be closed before the connection."""
+
 
 class Connection:
     """A client's connection. It closes when nothing refers to it any more, at the latest when the program ends."""
 
-    def __init__(self, options: dict[str, object], token_from: Callable[[], str] | None) -> None:
-        _refuse_green_threads()
+    def __init__(self, token_from: Callable[[], str] | None) -> None:
         self.token_from = token_from
+
+    async def connect(self, options: dict[str, object], wait: Wait) -> "Connection":
+        _refuse_green_threads()
         session = _native.Session()
         try:
             Thread(target=_write_log, args=(session,), name="felix-log", daemon=True).start()
-            if token_from is not None:
+            if self.token_from is not None:
                 # The function may refer to the client, which the thread must not keep alive.
                 Thread(target=_give_tokens, args=(session, weakref.ref(self)), name="felix-token", daemon=True).start()
-            self.parts = Parts(session, session.connect(options | {"asks_for_tokens": token_from is not None}))
+            client = await wait(session.connect(options | {"asks_for_tokens": self.token_from is not None}), None)
         except BaseException:
             session.stop()
             raise
+        self.parts = Parts(session, client)
         _exit.register(self.parts)
         when_collected(self, self.parts.close_quietly)
+        return self
+
+
+class Lease:
+    """Held by a publisher and its acks. While it lives, the program can still learn of a failed record by itself."""
+
+    def __init__(self, owner: object, part: Part, connection: Connection) -> None:
+        self.connection = connection
+        connection.parts.add(part)
+        when_collected(owner, partial(connection.parts.begin_close, part))
+        when_collected(self, partial(connection.parts.abandon, part))
 
 
 class Parts:
@@ -43,11 +63,12 @@ class Parts:
 
     def __init__(self, session: _native.Session, client: _native.Client) -> None:
         self.client = client
+        self.is_closed = False
         self._session = session
         self._publishers: set[_native.Publisher] = set()
-        # The publishers to which the program has no reference left, not even through an ack.
-        self._abandoned: set[_native.Publisher] = set()
-        # The worst failure of the abandoned publishers that were freed. `close` raises it.
+        # The parts to which the program has no reference left, not even through an ack.
+        self._abandoned: set[Part] = set()
+        # The worst failure of the parts that were closed without a caller to tell. `close` raises it.
         self._failure: FelixError | None = None
         self._process = os.getpid()
 
@@ -56,39 +77,41 @@ class Parts:
         """Whether this is the child of a fork, which leaves closing to its parent."""
         return self._process != os.getpid()
 
-    def open_publisher(self, stream: str) -> _native.Publisher:
-        if not self.is_inherited:
-            self._free_abandoned()
-        publisher = self.client.publisher(stream)
-        self._publishers.add(publisher)
-        return publisher
+    def add(self, part: Part) -> None:
+        self._publishers.add(part)
+        self._free_abandoned()
 
-    def begin_close(self, publisher: _native.Publisher) -> None:
+    def begin_close(self, part: Part) -> None:
         """Frees the QUIC streams once no record is in flight. The garbage collector calls this, so it must not wait."""
         if not self.is_inherited:
-            publisher.begin_close()
+            part.begin_close()
 
-    def abandon(self, publisher: _native.Publisher) -> None:
-        if publisher in self._publishers:
-            self._abandoned.add(publisher)
+    def abandon(self, part: Part) -> None:
+        if part in self._publishers:
+            self._abandoned.add(part)
 
-    def close_publisher(self, publisher: _native.Publisher, timeout: float | None) -> None:
+    async def close_part(self, part: Part, wait: Wait, timeout: float | None) -> None:
+        """If the wait is cancelled or interrupted, the part is kept, so that `close` waits for it."""
         try:
-            if publisher in self._publishers and not self.is_inherited:
-                publisher.begin_close()
-                publisher.flush(timeout)
-        finally:
-            self._publishers.discard(publisher)
-            self._abandoned.discard(publisher)
+            if part in self._publishers and not self.is_inherited:
+                await wait(part.close(), timeout)
+        except FelixError:
+            self._forget(part)
+            raise
+        self._forget(part)
 
-    def close(self, timeout: float | None) -> None:
-        _exit.unregister(self)
+    async def close(self, wait: Wait, timeout: float | None) -> None:
+        """If a wait for a part is cancelled or interrupted, the connection stays open, and no record in flight is dropped."""
         if self.is_inherited:
+            _exit.unregister(self)
             return
-        with ExitStack() as at_last:
-            at_last.callback(self._session.stop)
-            at_last.callback(self.client.close)
-            errors = self._wait_for_each(self.close_publisher, timeout)
+        errors: list[FelixError] = []
+        try:
+            await self._close_all(wait, Deadline(timeout), errors)
+        except BaseException:
+            for error in errors:
+                self._keep_failure(error)
+            raise
         if self._failure is not None:
             errors.append(self._failure)
             self._failure = None
@@ -99,46 +122,55 @@ class Parts:
             raise errors[0]
 
     def close_quietly(self) -> None:
-        close_quietly(self.close)
+        with logging_failure():
+            run(self.close(blocking, FINAL_FLUSH_TIMEOUT))
 
     def flush_at_exit(self) -> None:
         """Logs records that are not acknowledged in time. Their publishers are closed, so that they are not waited for again."""
-
-        def flush(publisher: _native.Publisher, timeout: float | None) -> None:
-            try:
-                publisher.flush(timeout)
-            except WaitTimeoutError:
-                with suppress(FelixError):
-                    self.close_publisher(publisher, 0)
-                raise
-
-        if not self.is_inherited:
-            for error in self._wait_for_each(flush, FINAL_FLUSH_TIMEOUT):
-                _warn(error)
-
-    def _wait_for_each(self, wait: Callable[[_native.Publisher, float | None], None], timeout: float | None) -> list[FelixError]:
-        begun = time.monotonic()
-        errors = []
+        if self.is_inherited:
+            return
+        deadline = Deadline(FINAL_FLUSH_TIMEOUT)
         for publisher in self._publishers.copy():
+            with logging_failure():
+                try:
+                    publisher.flush().wait(deadline.left())
+                except WaitTimeoutError:
+                    publisher.begin_close()
+                    self._forget(publisher)
+                    raise
+
+    async def _close_all(self, wait: Wait, deadline: Deadline, errors: list[FelixError]) -> None:
+        for part in self._publishers.copy():
             try:
-                wait(publisher, None if timeout is None else max(0, begun + timeout - time.monotonic()))
+                await self.close_part(part, wait, deadline.left())
             except FelixError as error:
                 errors.append(error)
-        return errors
+        self.is_closed = True
+        _exit.unregister(self)
+        try:
+            await wait(self.client.close(), None)
+        finally:
+            self._session.stop()
 
     def _free_abandoned(self) -> None:
-        """Frees the abandoned publishers that have no records in flight."""
-        for publisher in self._abandoned.copy():
+        """Frees the abandoned parts that have nothing in flight."""
+        for part in self._abandoned.copy():
             try:
-                publisher.flush(0)
+                part.close().wait(0)
             except WaitTimeoutError:
                 continue
             except FelixError as error:
-                _warn(error)
-                # A traceback would keep the callers' frames alive, and the client with them.
-                self._failure = min(self._failure or error, error, key=_is_certain).with_traceback(None)
-            self._publishers.discard(publisher)
-            self._abandoned.discard(publisher)
+                self._keep_failure(error)
+            self._forget(part)
+
+    def _keep_failure(self, error: FelixError) -> None:
+        _warn(error)
+        # A traceback would keep the callers' frames alive, and the client with them.
+        self._failure = min(self._failure or error, error, key=_is_certain).with_traceback(None)
+
+    def _forget(self, part: Part) -> None:
+        self._publishers.discard(part)
+        self._abandoned.discard(part)
 
 
 def when_collected(owner: object, action: Callable[[], None]) -> None:
@@ -146,12 +178,27 @@ def when_collected(owner: object, action: Callable[[], None]) -> None:
     weakref.finalize(owner, action).atexit = False
 
 
-def close_quietly(close: Callable[[float], None]) -> None:
-    """Closes and only logs a failure, for callers where an exception would hide another one or reach nobody."""
+@contextmanager
+def logging_failure() -> Iterator[None]:
+    """Only logs a failure to close, for callers where an exception would hide another one or reach nobody."""
     try:
-        close(FINAL_FLUSH_TIMEOUT)
+        yield
     except FelixError as error:
         _warn(error)
+
+
+class ClosesOnExit(ABC):
+    """The end of `with` for objects whose closing waits and may fail."""
+
+    @abstractmethod
+    def close(self, timeout: float | None = None) -> None: ...
+
+    def __exit__(self, raised: object, *_: object) -> None:
+        if raised is None:
+            self.close()
+        else:
+            with logging_failure():
+                self.close(FINAL_FLUSH_TIMEOUT)
 
 
 def _is_certain(error: FelixError) -> bool:

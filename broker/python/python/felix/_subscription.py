@@ -1,59 +1,78 @@
 """Subscriptions. A gap is an exception unless the program has said what to do with it."""
 
-import time
 from collections.abc import Callable, Iterator
-from typing import Any
+from typing import Any, TypeAlias
 
 from . import _arguments as check
 from . import _native
+from ._arguments import Seconds
 from ._connection import Connection
-from ._errors import ClosedError, GapError, WaitTimeoutError
+from ._errors import ClosedError, GapError
 from ._records import Gap, Record
+from ._waiting import Deadline
+
+OnGap: TypeAlias = Callable[[Gap], object]
 
 
-class Subscription:
-    """Yields the records of a stream until it or its client is closed. `Client.subscribe` opens it."""
+def report_gap(gap: Gap, on_gap: OnGap | None) -> None:
+    if on_gap is None:
+        raise GapError(gap)
+    on_gap(gap)
 
-    def __init__(
-        self, stream: str, native: _native.Subscription, connection: Connection, on_gap: Callable[[Gap], object] | None
-    ) -> None:
+
+class BaseSubscription:
+    def __init__(self, stream: str, native: _native.Subscription, connection: Connection, on_gap: OnGap | None) -> None:
         self.stream = stream
         self._native = native
         self._connection = connection
         self._on_gap = on_gap
 
-    def receive(self, timeout: float | None = None) -> Record:
-        """Waits for the next record. After any error but a `FinalError`, the next call resumes at the same position."""
-        left = check.timeout(timeout)
-        deadline = None if left is None else time.monotonic() + left
-        while True:
-            record = self._take(*self._native.receive(left))
-            if record is not None:
-                return record
-            left = None if deadline is None else max(0, deadline - time.monotonic())
-
     def available(self, limit: int = 1000) -> Iterator[Record]:
         """Yields up to `limit` records that have arrived already, so that one commit can cover them."""
         for _ in range(check.unsigned("limit", limit)):
             try:
-                delivery = self._native.receive(0)
-            except (WaitTimeoutError, ClosedError):
+                delivery = self._native.try_receive()
+            except ClosedError:
+                return
+            if delivery is None:
                 return
             if (record := self._take(*delivery)) is not None:
                 yield record
-
-    def commit(self, timeout: float | None = None) -> None:
-        """Commits the offsets of all yielded records, so that the next subscription of this name begins after them."""
-        self._native.commit(check.timeout(timeout))
 
     def position(self) -> str:
         """The position after all yielded records: a line of text for `Client.subscribe(resume=...)`."""
         return self._native.position()
 
-    def close(self) -> None:
-        """Ends the subscription without a commit. Another thread or a signal handler may call this to end a loop."""
+    def _close(self) -> None:
         if not self._connection.parts.is_inherited:
             self._native.close()
+
+    def _take(self, is_gap: bool, fields: tuple[Any, ...]) -> Record | None:
+        """Returns a record, or reports a gap. Callers do not catch what `on_gap` raises."""
+        if not is_gap:
+            return Record(*fields)
+        report_gap(Gap(*fields), self._on_gap)
+        return None
+
+
+class Subscription(BaseSubscription):
+    """Yields the records of a stream until it or its client is closed. `Client.subscribe` opens it."""
+
+    def receive(self, timeout: Seconds | None = None) -> Record:
+        """Waits for the next record. After any error but a `FinalError`, the next call resumes at the same position."""
+        left = check.timeout(timeout)
+        deadline = Deadline(left)
+        while (record := self._take(*self._next_delivery(left))) is None:
+            left = deadline.left()
+        return record
+
+    def commit(self, timeout: Seconds | None = None) -> None:
+        """Commits the offsets of all yielded records, so that the next subscription of this name begins after them."""
+        self._native.commit().wait(check.timeout(timeout))
+
+    def close(self) -> None:
+        """Ends the subscription without a commit. Another thread or a signal handler may call this to end a loop."""
+        self._close()
 
     def __iter__(self) -> "Subscription":
         return self
@@ -61,7 +80,7 @@ class Subscription:
     def __next__(self) -> Record:
         while True:
             try:
-                delivery = self._native.receive(None)
+                delivery = self._next_delivery(None)
             except ClosedError:
                 raise StopIteration from None
             if (record := self._take(*delivery)) is not None:
@@ -76,11 +95,5 @@ class Subscription:
     def __repr__(self) -> str:
         return f"<felix.Subscription of {self.stream}>"
 
-    def _take(self, is_gap: bool, fields: tuple[Any, ...]) -> Record | None:
-        """Returns a record, or reports a gap. Callers do not catch what `on_gap` raises."""
-        if not is_gap:
-            return Record(*fields)
-        if self._on_gap is None:
-            raise GapError(Gap(*fields))
-        self._on_gap(Gap(*fields))
-        return None
+    def _next_delivery(self, timeout: float | None) -> tuple[bool, tuple[Any, ...]]:
+        return self._native.try_receive() or self._native.receive().wait(timeout)

@@ -1,0 +1,75 @@
+"""Publishers and the acknowledgements of their records, for asyncio."""
+
+from collections.abc import Generator
+from datetime import datetime
+from typing import Any
+
+from .. import _arguments as check
+from .._arguments import Data, Headers, Outgoing, Seconds
+from .._publisher import BaseAck, BasePublisher
+from .._records import Receipt
+from ._closing import ClosesOnExit
+from ._loop import checkpoint, wait
+
+
+class Ack(BaseAck):
+    """The pending acknowledgement of a record. If nobody awaits it, `Publisher.flush` and `close` report a failure."""
+
+    __slots__ = ()
+
+    async def result(self, timeout: Seconds | None = None) -> Receipt:
+        """Waits until the record is stored, or raises why it is not. It may be cancelled, and called again."""
+        await checkpoint()
+        return Receipt(*await wait(self._native.result(), check.timeout(timeout)))
+
+    def __await__(self) -> Generator[Any, None, Receipt]:
+        return self.result().__await__()
+
+
+class Publisher(BasePublisher, ClosesOnExit):
+    """Publishes to one stream. `Client.publisher` opens it, and tasks may share it."""
+
+    async def publish(
+        self, value: Data, *, key: Data | None = None, headers: Headers = (), timestamp: datetime | int | None = None
+    ) -> Receipt:
+        """Sends a record and waits until it is stored. For many records of one task, `send` is much faster.
+
+        If it is cancelled, the record is either not sent, or stays in flight like one whose `Ack` nobody awaits.
+        """
+        ack = await self._send(check.record(value, key, headers, timestamp), None)
+        return await ack.result()
+
+    async def send(
+        self,
+        value: Data,
+        *,
+        key: Data | None = None,
+        headers: Headers = (),
+        timestamp: datetime | int | None = None,
+        timeout: Seconds | None = None,
+    ) -> Ack:
+        """Sends a record as `felix.Publisher.send` does. If it is cancelled, the record is not sent."""
+        await checkpoint()
+        return await self._send(check.record(value, key, headers, timestamp), check.timeout(timeout))
+
+    async def send_deletion(self, key: Data, *, headers: Headers = (), timeout: Seconds | None = None) -> Ack:
+        """Sends a record without a value, a tombstone, which tells subscribers that its key is deleted."""
+        await checkpoint()
+        return await self._send(check.deletion(key, headers), check.timeout(timeout))
+
+    async def flush(self, timeout: Seconds | None = None) -> None:
+        """Waits for all records sent so far, as `felix.Publisher.flush` does. If it is cancelled, they stay in flight."""
+        await wait(self._native.flush(), check.timeout(timeout))
+
+    async def close(self, timeout: Seconds | None = None) -> None:
+        """Takes no more records, and waits for those that were sent. If it is cancelled, closing the client waits for them."""
+        await self._lease.connection.parts.close_part(self._native, wait, check.timeout(timeout))
+
+    async def __aenter__(self) -> "Publisher":
+        return self
+
+    def __repr__(self) -> str:
+        return f"<felix.aio.Publisher to {self.stream}>"
+
+    async def _send(self, record: Outgoing, timeout: float | None) -> Ack:
+        return Ack(self._native.try_send(record) or await wait(self._native.send(record), timeout), self._lease)

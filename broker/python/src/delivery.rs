@@ -1,0 +1,52 @@
+//! Turns records and gaps into the fields of `felix.Record` and `felix.Gap`.
+
+use felix_client::{Gap, GapReason, Lost, Received};
+use pyo3::prelude::*;
+use pyo3::types::PyTuple;
+
+/// Python gets whether it is a gap, and its fields.
+pub(crate) struct Delivery(pub(crate) felix_client::Delivery);
+
+impl<'py> IntoPyObject<'py> for Delivery {
+    type Target = PyTuple;
+    type Output = Bound<'py, PyTuple>;
+    type Error = PyErr;
+
+    fn into_pyobject(self, py: Python<'py>) -> PyResult<Self::Output> {
+        match &self.0 {
+            felix_client::Delivery::Record(record) => (false, record_fields(py, record)?).into_pyobject(py),
+            felix_client::Delivery::Gap(gap) => (true, gap_fields(py, gap)?).into_pyobject(py),
+        }
+    }
+}
+
+fn record_fields<'py>(py: Python<'py>, record: &Received) -> PyResult<Bound<'py, PyTuple>> {
+    let headers: Vec<_> = record
+        .headers
+        .iter()
+        .map(|header| (header.name, header.value))
+        .collect();
+    (
+        &*record.value,
+        record.key.as_deref(),
+        PyTuple::new(py, headers)?,
+        record.shard,
+        record.offset,
+        record.timestamp.0,
+        record.deletes,
+    )
+        .into_pyobject(py)
+}
+
+fn gap_fields<'py>(py: Python<'py>, gap: &Gap) -> PyResult<Bound<'py, PyTuple>> {
+    let reason = match gap.reason {
+        GapReason::DropNew => "drop_new",
+        GapReason::DropOld => "drop_old",
+        GapReason::NotKept => "not_kept",
+        GapReason::FormerIncarnation => "former_incarnation",
+        GapReason::Damaged => "damaged",
+        GapReason::Unlisted(_) | _ => "other",
+    };
+    let is_exact = matches!(gap.lost, Lost::Exactly(_));
+    (gap.shard, gap.from, gap.to, reason, gap.records(), is_exact).into_pyobject(py)
+}
