@@ -46,6 +46,7 @@ mod position;
 mod publisher;
 mod received;
 mod record;
+mod reopen;
 mod route;
 mod shard_publisher;
 mod subscription;

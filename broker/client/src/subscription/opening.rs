@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use felix_wire::{
-    ErrorCode, ErrorKind, Frame, Incarnation, KeyFilter, MAX_FRAME_BYTES, Offset, Owner, ShardId, SlowPolicy,
+    ErrorCode, Frame, Incarnation, KeyFilter, MAX_FRAME_BYTES, Offset, Owner, ShardId, SlowPolicy,
     StreamName, Subscribe, Subscribed,
 };
 
@@ -13,44 +13,12 @@ use super::named::Named;
 use crate::backoff::Backoff;
 use crate::credit::CreditLine;
 use crate::cursor::Cursor;
-use crate::error::{ConnectError, MetadataError, SubscribeError, is_missing};
-use crate::frames::{FrameReader, ReadEnd};
+use crate::error::{SubscribeError, is_missing};
+use crate::frames::FrameReader;
 use crate::link::{Link, Links};
 use crate::position::ShardPosition;
+use crate::reopen::{OpenFailure, check_shard_count};
 use crate::route::{OpenRoute, Route, SHORTCUT_TIMEOUT};
-
-/// A subscription that has been open for this long is reopened without a pause when it ends.
-const STABLE_AFTER: Duration = Duration::from_secs(2);
-
-/// The backoff for a subscription that keeps ending soon after it was opened. It is pure: the caller passes in time and
-/// randomness.
-pub(super) struct ReopenBackoff {
-    begun: Instant,
-    short: Backoff,
-}
-
-impl ReopenBackoff {
-    pub(super) fn new(now: Instant) -> Self {
-        Self {
-            begun: now,
-            short: Backoff::default(),
-        }
-    }
-
-    pub(super) fn begin(&mut self, now: Instant) {
-        self.begun = now;
-    }
-
-    /// Returns the pause before the subscription is reopened. Deliveries do not reset the backoff, because a broker may end it
-    /// after one batch each time.
-    pub(super) fn end(&mut self, now: Instant, random: f64) -> Duration {
-        if now.duration_since(self.begun) < STABLE_AFTER {
-            return self.short.next_pause(random);
-        }
-        self.short.reset();
-        Duration::ZERO
-    }
-}
 
 /// The parameters of a subscription, which are the same for every shard and every reconnect.
 pub(super) struct SubscribeParams {
@@ -112,16 +80,8 @@ impl SubscribeParams {
         named.first_frame(link, subscribe)
     }
 
-    /// Checks that a stream that was created again has as many shards as before. Otherwise the subscription would not read all of
-    /// it.
     async fn count_shards(&self) -> Result<(), OpenFailure> {
-        let asked = self.links.metadata(&self.stream).await;
-        let shards = asked.map_err(failure_of_metadata)?.shards;
-        if shards == self.shards {
-            Ok(())
-        } else {
-            Err(OpenFailure::Final(SubscribeError::ShardsChanged { shards }))
-        }
+        check_shard_count(&self.links, &self.stream, self.shards).await
     }
 }
 
@@ -224,36 +184,6 @@ pub(super) async fn open_beside(
     opening.await.ok()?.ok()
 }
 
-/// Why an attempt to open failed.
-enum OpenFailure {
-    /// The connection or the QUIC stream broke.
-    Transient,
-    /// The broker refused.
-    Broker { code: ErrorCode, message: String },
-    /// Another attempt would fail too.
-    Final(SubscribeError),
-}
-
-impl From<ConnectError> for OpenFailure {
-    fn from(error: ConnectError) -> Self {
-        Self::Final(error.into())
-    }
-}
-
-impl OpenFailure {
-    /// The pause before the next attempt, or the error if there is none. The pause has jitter, so that the subscriptions that an
-    /// overloaded broker has refused do not all retry at once.
-    fn pause(self, failures: &mut Backoff, random: f64) -> Result<Duration, SubscribeError> {
-        match self {
-            Self::Broker { code, message } if code.kind() == ErrorKind::DoNotRetry => {
-                Err(SubscribeError::Refused { code, message })
-            }
-            Self::Final(error) => Err(error),
-            Self::Transient | Self::Broker { .. } => Ok(failures.next_pause(random)),
-        }
-    }
-}
-
 async fn try_open(params: &SubscribeParams, shard: ShardId, cursor: Cursor) -> Result<Opened, OpenFailure> {
     let (opened, open_route) = params
         .route(shard)
@@ -275,9 +205,9 @@ async fn open_at(
     let first = params
         .first_frame(&link, shard, cursor, grant.limit())
         .map_err(OpenFailure::Final)?;
-    let (send, recv) = link.open(&first).await.map_err(failure_of_stream)?;
+    let (send, recv) = link.open(&first).await?;
     let mut reader = FrameReader::new(recv, MAX_FRAME_BYTES);
-    let subscribed = match (reader.next().await.map_err(failure_of_stream)?, &params.named) {
+    let subscribed = match (reader.next().await?, &params.named) {
         (Frame::Subscribed(subscribed), None) => subscribed,
         (Frame::SubscribedNamed(answer), Some(named)) => {
             named.opened(shard, &answer);
@@ -310,73 +240,4 @@ async fn open_at(
         open_route: None,
     };
     Ok((opened, leader))
-}
-
-fn failure_of_metadata(error: MetadataError) -> OpenFailure {
-    match error {
-        MetadataError::Refused { code, message } => OpenFailure::Broker { code, message },
-        MetadataError::Connect(error) if error.kind() != ErrorKind::DoNotRetry => OpenFailure::Transient,
-        MetadataError::Connect(_) | MetadataError::Name(_) => OpenFailure::Final(error.into()),
-    }
-}
-
-fn failure_of_stream(end: ReadEnd) -> OpenFailure {
-    match end {
-        ReadEnd::Finished | ReadEnd::Lost(_) => OpenFailure::Transient,
-        ReadEnd::Reset(code) => OpenFailure::Broker {
-            code,
-            message: String::new(),
-        },
-        ReadEnd::Broken(error) => OpenFailure::Final(SubscribeError::Damaged {
-            reason: error.to_string(),
-        }),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn refused(code: ErrorCode) -> OpenFailure {
-        let message = String::new();
-        OpenFailure::Broker { code, message }
-    }
-
-    #[test]
-    fn who_is_refused_again_and_again_asks_with_backoff_and_not_in_step() {
-        let after = |refusals: usize, random| {
-            let mut failures = Backoff::default();
-            let mut pause = || refused(ErrorCode::TooManySubscriptions).pause(&mut failures, random);
-            (0..refusals).map(|_| pause().unwrap()).last().unwrap()
-        };
-        assert!(after(1, 1.0) < after(2, 1.0) && after(2, 1.0) < after(5, 1.0));
-        assert!(after(5, 0.0) < after(5, 0.5) && after(5, 0.5) < after(5, 1.0));
-    }
-
-    #[test]
-    fn a_subscription_that_is_ended_at_once_again_and_again_is_opened_with_backoff() {
-        let mut now = Instant::now();
-        let mut reopen_backoff = ReopenBackoff::new(now);
-        let mut end_after = |lasted| {
-            reopen_backoff.begin(now);
-            now += lasted;
-            reopen_backoff.end(now, 1.0)
-        };
-        assert_eq!(
-            end_after(STABLE_AFTER),
-            Duration::ZERO,
-            "a lost connection costs no time"
-        );
-        let pauses = [(); 4].map(|()| end_after(Duration::ZERO));
-        assert!(pauses.is_sorted_by(|one, next| one < next), "{pauses:?}");
-        assert_eq!(end_after(STABLE_AFTER), Duration::ZERO);
-        assert_eq!(end_after(Duration::ZERO), pauses[0]);
-    }
-
-    #[test]
-    fn what_is_final_is_not_tried_again() {
-        let mut failures = Backoff::default();
-        assert!(refused(ErrorCode::Forbidden).pause(&mut failures, 0.0).is_err());
-        assert!(OpenFailure::Transient.pause(&mut failures, 0.0).is_ok());
-    }
 }

@@ -12,7 +12,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 
 use super::Take;
-use super::opening::{Opened, ReopenBackoff, SubscribeParams, open_again, open_once};
+use super::opening::{Opened, SubscribeParams, open_again, open_once};
 use crate::backoff::Backoff;
 use crate::credit::CreditLine;
 use crate::cursor::Cursor;
@@ -20,6 +20,7 @@ use crate::error::SubscribeError;
 use crate::frames::{FrameReader, ReadEnd};
 use crate::inbox::{Inbox, Taken};
 use crate::position::ShardPosition;
+use crate::reopen::ReopenBackoff;
 use crate::route::OpenRoute;
 use moving::Move;
 

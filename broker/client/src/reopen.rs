@@ -1,0 +1,158 @@
+//! What subscriptions and members of groups have in common when they open a shard again: the failures, and the pauses.
+
+use std::time::{Duration, Instant};
+
+use felix_wire::{ErrorCode, ErrorKind, StreamName};
+
+use crate::backoff::Backoff;
+use crate::error::{ConnectError, MetadataError, SubscribeError};
+use crate::frames::ReadEnd;
+use crate::link::Links;
+
+/// A subscription that has been open for this long is reopened without a pause when it ends.
+const STABLE_AFTER: Duration = Duration::from_secs(2);
+
+/// The backoff for a subscription that keeps ending soon after it was opened. It is pure: the caller passes in time and
+/// randomness.
+pub(crate) struct ReopenBackoff {
+    begun: Instant,
+    short: Backoff,
+}
+
+impl ReopenBackoff {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self {
+            begun: now,
+            short: Backoff::default(),
+        }
+    }
+
+    pub(crate) fn begin(&mut self, now: Instant) {
+        self.begun = now;
+    }
+
+    /// Returns the pause before the subscription is reopened. Deliveries do not reset the backoff, because a broker may end it
+    /// after one batch each time.
+    pub(crate) fn end(&mut self, now: Instant, random: f64) -> Duration {
+        if now.duration_since(self.begun) < STABLE_AFTER {
+            return self.short.next_pause(random);
+        }
+        self.short.reset();
+        Duration::ZERO
+    }
+}
+
+/// Why an attempt to open failed, or a QUIC stream ended.
+pub(crate) enum OpenFailure {
+    /// The connection or the QUIC stream broke.
+    Transient,
+    /// The broker refused.
+    Broker { code: ErrorCode, message: String },
+    /// Another attempt would fail too.
+    Final(SubscribeError),
+}
+
+impl From<ConnectError> for OpenFailure {
+    fn from(error: ConnectError) -> Self {
+        Self::Final(error.into())
+    }
+}
+
+impl From<ReadEnd> for OpenFailure {
+    fn from(end: ReadEnd) -> Self {
+        match end {
+            ReadEnd::Finished | ReadEnd::Lost(_) => Self::Transient,
+            ReadEnd::Reset(code) => Self::Broker {
+                code,
+                message: String::new(),
+            },
+            ReadEnd::Broken(error) => Self::Final(SubscribeError::Damaged {
+                reason: error.to_string(),
+            }),
+        }
+    }
+}
+
+impl OpenFailure {
+    /// The pause before the next attempt, or the error if there is none. The pause has jitter, so that the subscriptions that an
+    /// overloaded broker has refused do not all retry at once.
+    pub(crate) fn pause(self, failures: &mut Backoff, random: f64) -> Result<Duration, SubscribeError> {
+        match self {
+            Self::Broker { code, message } if code.kind() == ErrorKind::DoNotRetry => {
+                Err(SubscribeError::Refused { code, message })
+            }
+            Self::Final(error) => Err(error),
+            Self::Transient | Self::Broker { .. } => Ok(failures.next_pause(random)),
+        }
+    }
+}
+
+/// Checks that a stream that was created again has as many shards as before. Otherwise a reader would not read all of it.
+pub(crate) async fn check_shard_count(
+    links: &Links,
+    stream: &StreamName,
+    before: u32,
+) -> Result<(), OpenFailure> {
+    let shards = links.metadata(stream).await.map_err(failure_of_metadata)?.shards;
+    if shards == before {
+        Ok(())
+    } else {
+        Err(OpenFailure::Final(SubscribeError::ShardsChanged { shards }))
+    }
+}
+
+fn failure_of_metadata(error: MetadataError) -> OpenFailure {
+    match error {
+        MetadataError::Refused { code, message } => OpenFailure::Broker { code, message },
+        MetadataError::Connect(error) if error.kind() != ErrorKind::DoNotRetry => OpenFailure::Transient,
+        MetadataError::Connect(_) | MetadataError::Name(_) => OpenFailure::Final(error.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refused(code: ErrorCode) -> OpenFailure {
+        let message = String::new();
+        OpenFailure::Broker { code, message }
+    }
+
+    #[test]
+    fn who_is_refused_again_and_again_asks_with_backoff_and_not_in_step() {
+        let after = |refusals: usize, random| {
+            let mut failures = Backoff::default();
+            let mut pause = || refused(ErrorCode::TooManySubscriptions).pause(&mut failures, random);
+            (0..refusals).map(|_| pause().unwrap()).last().unwrap()
+        };
+        assert!(after(1, 1.0) < after(2, 1.0) && after(2, 1.0) < after(5, 1.0));
+        assert!(after(5, 0.0) < after(5, 0.5) && after(5, 0.5) < after(5, 1.0));
+    }
+
+    #[test]
+    fn a_subscription_that_is_ended_at_once_again_and_again_is_opened_with_backoff() {
+        let mut now = Instant::now();
+        let mut reopen_backoff = ReopenBackoff::new(now);
+        let mut end_after = |lasted| {
+            reopen_backoff.begin(now);
+            now += lasted;
+            reopen_backoff.end(now, 1.0)
+        };
+        assert_eq!(
+            end_after(STABLE_AFTER),
+            Duration::ZERO,
+            "a lost connection costs no time"
+        );
+        let pauses = [(); 4].map(|()| end_after(Duration::ZERO));
+        assert!(pauses.is_sorted_by(|one, next| one < next), "{pauses:?}");
+        assert_eq!(end_after(STABLE_AFTER), Duration::ZERO);
+        assert_eq!(end_after(Duration::ZERO), pauses[0]);
+    }
+
+    #[test]
+    fn what_is_final_is_not_tried_again() {
+        let mut failures = Backoff::default();
+        assert!(refused(ErrorCode::Forbidden).pause(&mut failures, 0.0).is_err());
+        assert!(OpenFailure::Transient.pause(&mut failures, 0.0).is_ok());
+    }
+}
