@@ -11,8 +11,10 @@ use crate::backoff::Backoff;
 use crate::config::{Builder, Timeouts};
 use crate::connect::Dialer;
 use crate::error::{ConnectError, MayCome, MetadataError};
+use crate::group::GroupBuilder;
 use crate::link::Links;
 use crate::publisher::PublisherBuilder;
+use crate::requester::RequesterBuilder;
 use crate::subscription::SubscribeBuilder;
 
 /// A client of one broker, and through it of the whole cluster.
@@ -75,6 +77,29 @@ impl Client {
     /// Returns a builder for a subscription to a stream.
     pub fn subscribe(&self, stream: &str) -> SubscribeBuilder {
         SubscribeBuilder::new(self.clone(), stream)
+    }
+
+    /// Returns a builder for a requester, which sends requests to the responders of a memory stream.
+    pub fn requester(&self, stream: &str) -> RequesterBuilder {
+        RequesterBuilder::new(self.clone(), stream)
+    }
+
+    /// Returns a builder for a responder: a member of the one group that gets the requests of a memory stream.
+    ///
+    /// ```no_run
+    /// # use felix_client::{Client, GroupEvent};
+    /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let responder = client.responder("prices").open().await?;
+    /// while let Some(event) = responder.next().await? {
+    ///     if let GroupEvent::Job(job) = event {
+    ///         job.reply("7.50")?;
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn responder(&self, stream: &str) -> GroupBuilder {
+        GroupBuilder::responder(self, stream)
     }
 
     /// Fetches the metadata of a stream: its incarnation, its class and its number of shards.

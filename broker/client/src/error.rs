@@ -1,10 +1,14 @@
 //! The errors of the client, with one enum for each operation. The kind of each error says what to do: retry, do not retry, or
 //! treat the outcome as unknown.
 
+mod group;
+
 use std::time::Duration;
 
 use felix_wire::{ErrorCode, ErrorKind, FilterError, NameError, SubscriptionNameError};
 use thiserror::Error;
+
+pub use group::GroupError;
 
 /// Implements `Debug` as `Display`. Rust prints the `Debug` form of an error that `main` returns, and that should include the
 /// advice.
@@ -19,7 +23,13 @@ macro_rules! debug_is_display {
 }
 pub(crate) use debug_is_display;
 
-debug_is_display!(ConnectError, PublishError, SubscribeError, MetadataError);
+debug_is_display!(
+    ConnectError,
+    PublishError,
+    SubscribeError,
+    GroupError,
+    MetadataError
+);
 
 /// Why a connection could not be made.
 #[derive(Clone, Error)]
@@ -198,11 +208,14 @@ impl MayCome for SubscribeError {
         if let Self::Connect(error) = self {
             return error.may_come();
         }
+        if let Self::Group(GroupError::DeadLetterStream { error, .. }) = self {
+            return error.may_come();
+        }
         matches!(self, Self::Refused { code, .. } if code.may_come())
     }
 }
 
-/// Why a record was not, or may not have been, published.
+/// Why a record was not, or may not have been, published; or why a request got no reply.
 #[derive(Clone, Error)]
 #[non_exhaustive]
 pub enum PublishError {
@@ -279,6 +292,23 @@ pub enum PublishError {
     /// The publisher or its client was closed, or the runtime on which it was opened has ended.
     #[error("the publisher or its client is closed")]
     Closed,
+    /// The request was sent and no reply came in time: it may or may not have been processed.
+    #[error("no reply within {waited:?}: the request may or may not have been processed")]
+    NoReply {
+        /// The requester's timeout.
+        waited: Duration,
+    },
+    /// The request was stored, and then the connection or the shard's leader was lost: it may or may not have been processed.
+    #[error(
+        "the connection to the shard ended before the reply came: the request may or may not have been processed"
+    )]
+    ReplyLost,
+    /// The requester was given a timeout of zero.
+    #[error("a requester's timeout must not be 0; set how long it waits for a reply, or leave it at 10 s")]
+    ZeroTimeout,
+    /// The broker's version does not support requests.
+    #[error("the broker does not know requests; upgrade it")]
+    RequestsUnsupported,
 }
 
 /// The broker's message, or the meaning of the code if there is none. The reset of a QUIC stream carries only a code.
@@ -319,7 +349,11 @@ impl PublishError {
                 ..
             } => ErrorKind::Unknown,
             Self::Refused { code, .. } => code.kind(),
-            Self::TimedOut { .. } | Self::OutcomeUnknown { .. } | Self::NewIncarnation => ErrorKind::Unknown,
+            Self::TimedOut { .. }
+            | Self::OutcomeUnknown { .. }
+            | Self::NewIncarnation
+            | Self::NoReply { .. }
+            | Self::ReplyLost => ErrorKind::Unknown,
             Self::NotSent { .. } => ErrorKind::Retry,
             Self::NotAcknowledged { error, .. } => error.kind(),
             Self::Name(_)
@@ -327,6 +361,8 @@ impl PublishError {
             | Self::Record { .. }
             | Self::ShardsChanged { .. }
             | Self::OtherPublisher
+            | Self::ZeroTimeout
+            | Self::RequestsUnsupported
             | Self::Closed => ErrorKind::DoNotRetry,
         }
     }
@@ -352,7 +388,7 @@ impl From<MetadataError> for PublishError {
     }
 }
 
-/// Why a subscription could not be opened, could not commit, or ended.
+/// Why a subscription or a member of a group could not be opened, could not commit, or ended.
 #[derive(Clone, Error)]
 #[non_exhaustive]
 pub enum SubscribeError {
@@ -414,6 +450,9 @@ pub enum SubscribeError {
     /// The broker's version does not support keys and prefixes.
     #[error("the broker does not know key filters; upgrade it, or subscribe without keys and prefixes")]
     FiltersUnsupported,
+    /// An error that only members of consumer groups have.
+    #[error(transparent)]
+    Group(#[from] GroupError),
 }
 
 impl SubscribeError {
@@ -433,6 +472,7 @@ impl SubscribeError {
         match self {
             Self::Connect(error) => error.kind(),
             Self::Refused { code, .. } => code.kind(),
+            Self::Group(error) => error.kind(),
             Self::Name(_)
             | Self::ShardsChanged { .. }
             | Self::Damaged { .. }

@@ -74,13 +74,7 @@ impl Inbox {
             }
             Frame::Gap(gap) => {
                 cursor.skipped(&gap).map_err(SubscribeError::damaged)?;
-                self.gap = Some(Gap {
-                    shard: self.shard.0,
-                    from: gap.from.0,
-                    to: gap.to.map(|to| to.0),
-                    reason: gap.reason,
-                    lost: gap.lost,
-                });
+                self.gap = Some(Gap::new(self.shard, &gap));
             }
             Frame::Error(error) => {
                 return Ok(Taken::Ended {

@@ -3,7 +3,8 @@
 //! A [`Client`] connects to a broker, and reconnects when the connection is lost. In a cluster it also connects to the leaders of
 //! the shards that it uses. A [`Publisher`] batches automatically, and returns for each record a future that resolves when the
 //! broker has acknowledged it. A [`Subscription`] yields records as slices of the received bytes, and reports a gap wherever
-//! records were not delivered.
+//! records were not delivered. The [`Member`]s of a consumer group share the records of a stream, and a [`Requester`] waits for
+//! their replies.
 //!
 //! ```no_run
 //! use felix_client::{Client, Delivery, Record, Start};
@@ -36,8 +37,8 @@ mod credit;
 mod cursor;
 mod error;
 mod frames;
+mod group;
 mod inbox;
-
 mod link;
 mod liveness;
 mod mtu;
@@ -47,6 +48,7 @@ mod publisher;
 mod received;
 mod record;
 mod reopen;
+mod requester;
 mod route;
 mod shard_publisher;
 mod subscription;
@@ -55,15 +57,17 @@ mod token;
 pub use ack::Ack;
 pub use client::{BrokerIdentity, Client, TransportStats};
 pub use config::Builder;
-pub use error::{ConnectError, MetadataError, PublishError, SubscribeError};
+pub use error::{ConnectError, GroupError, MetadataError, PublishError, SubscribeError};
 pub use felix_wire::{
-    ErrorCode, ErrorKind, FilterError, GapReason, Header, Headers, Incarnation, Lost, Metadata, NameError,
-    Nanos, PushError, Reached, SlowPolicy, StreamClass, StreamName,
+    DEAD_LETTER_HEADER, ErrorCode, ErrorKind, FilterError, GapReason, Header, Headers, Incarnation, Lost,
+    Metadata, NameError, Nanos, PushError, Reached, SlowPolicy, StreamClass, StreamName,
 };
+pub use group::{GroupBuilder, GroupEvent, Job, Member, ReplyError};
 pub use position::{ParsePositionError, Position};
 pub use publisher::{Batch, Publisher, PublisherBuilder, PushBatchError, TrySendError};
 pub use received::{BatchDelivery, ReceivedBatch, ReceivedRef};
 pub use record::{Delivery, Gap, Payload, Receipt, Received, ReceivedHeaders, Record};
+pub use requester::{Requester, RequesterBuilder};
 pub use subscription::{Start, SubscribeBuilder, Subscription};
 
 /// Asserts that these types are `Send` and `Sync`, so that a task may hold a reference to them across an `await`.
@@ -72,5 +76,6 @@ const _: () = {
     is_shared::<(Client, Builder)>();
     is_shared::<(Publisher, PublisherBuilder, Batch, Record<'_>, Ack)>();
     is_shared::<(Subscription, SubscribeBuilder, Position, Delivery, BatchDelivery)>();
+    is_shared::<(Member, GroupBuilder, Job, ReplyError, Requester, RequesterBuilder)>();
     is_shared::<(ConnectError, MetadataError, PublishError, SubscribeError)>();
 };

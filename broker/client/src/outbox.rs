@@ -172,7 +172,7 @@ impl Outbox {
     /// Puts a record into the open batch. `now` is called only if the record opens a new batch.
     pub(crate) fn push(&mut self, record: &Record<'_>, now: fn() -> Instant) -> Result<Ack, NotAccepted> {
         let size = record.size();
-        if size > self.limits.record_bytes {
+        if !record.fits(size, self.limits.record_bytes) {
             let limit = self.limits.record_bytes;
             return Err(NotAccepted::Never(PublishError::RecordTooLarge {
                 bytes: size,

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use felix_wire::{
     BatchBuilder, HEADER_LEN, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, Nanos, ProducerId, PushError, ShardId,
@@ -17,7 +18,7 @@ use crate::error::{PublishError, debug_is_display};
 use crate::liveness::Waiting;
 use crate::outbox::{Limits, NotAccepted};
 use crate::record::{self, Record};
-use crate::shard_publisher::{Destination, ShardPublisher};
+use crate::shard_publisher::{Destination, PendingReply, ShardPublisher};
 
 /// The open batch is sent at once while fewer bytes of its shard are unacknowledged. On loopback, all values from 64 to 256 KiB
 /// perform alike. At 16 KiB, 64 senders of single records wait for acks; at 1 MiB, the batches of one busy sender shrink.
@@ -35,6 +36,8 @@ pub struct PublisherBuilder {
     client: Client,
     stream: String,
     limits: Limits,
+    /// For a requester, how long each request waits for its reply.
+    request_timeout: Option<Duration>,
 }
 
 impl PublisherBuilder {
@@ -51,7 +54,14 @@ impl PublisherBuilder {
                 // The broker reports its actual limit when the publisher is opened.
                 record_bytes: MAX_BATCH_BYTES - HEADER_LEN,
             },
+            request_timeout: None,
         }
+    }
+
+    /// Makes this the publisher of a [`Requester`](crate::Requester).
+    pub(crate) fn for_requests(mut self, timeout: Duration) -> Self {
+        self.request_timeout = Some(timeout);
+        self
     }
 
     /// Maximum number of records in an automatic batch (65,536 unless set).
@@ -83,7 +93,7 @@ impl PublisherBuilder {
         self.client.when_ready(|| self.open_once()).await
     }
 
-    async fn open_once(&self) -> Result<Publisher, PublishError> {
+    pub(crate) async fn open_once(&self) -> Result<Publisher, PublishError> {
         let stream = StreamName::new(&self.stream)?;
         let metadata = self.client.links().metadata(&stream).await?;
         let producer = ProducerId(rand::random());
@@ -96,13 +106,15 @@ impl PublisherBuilder {
                 shards: metadata.shards,
                 shard: ShardId(shard),
                 producer,
+                request_timeout: self.request_timeout,
             };
             let links = self.client.links();
             let shard = Arc::new(ShardPublisher::new(
                 destination,
                 links.clone(),
                 self.limits,
-                delivery_timeout,
+                // A request that is not sent within its timeout is never sent.
+                self.request_timeout.unwrap_or(delivery_timeout),
             ));
             let waiting: Arc<dyn Waiting> = shard.clone();
             links.waiting().add(Arc::downgrade(&waiting));
@@ -127,10 +139,10 @@ impl PublisherBuilder {
         for (shard, opened) in publisher.inner.shards.iter().zip(openings) {
             match tokio::time::timeout_at(until, opened).await {
                 Ok(opened) => opened.map_err(|_| PublishError::Closed)??,
-                Err(_) => return Err(shard.not_opened()),
+                Err(_) => return Err(shard.not_opened(delivery_timeout)),
             }
         }
-        publisher.inner.any_open(until).await?;
+        publisher.inner.any_open(until, delivery_timeout).await?;
         Ok(publisher)
     }
 }
@@ -205,6 +217,16 @@ impl Publisher {
             Ok(ack) => Ok(ack),
             Err(NotAccepted::Never(error)) => Err(error),
             Err(NotAccepted::Full) => shard.when_capacity(|| shard.try_send(&record, true)).await,
+        }
+    }
+
+    /// Like [`send`](Self::send), for a requester.
+    pub(crate) async fn send_request(&self, record: &Record<'_>) -> Result<PendingReply, PublishError> {
+        let shard = self.shard_of_record(record.key_bytes())?;
+        match shard.try_request(record, false) {
+            Ok(reply) => Ok(reply),
+            Err(NotAccepted::Never(error)) => Err(error),
+            Err(NotAccepted::Full) => shard.when_capacity(|| shard.try_request(record, true)).await,
         }
     }
 
@@ -366,7 +388,7 @@ impl Batch {
     #[inline]
     pub fn push(&mut self, record: &Record<'_>) -> Result<(), PushBatchError> {
         let (bytes, limit) = (record.size(), self.record_bytes);
-        if bytes > limit {
+        if !record.fits(bytes, limit) {
             return Err(PushBatchError::RecordTooLarge { bytes, limit });
         }
         if let Some(key) = record.key_bytes() {
@@ -451,7 +473,7 @@ impl From<PushBatchError> for PublishError {
 
 impl Inner {
     /// Waits until one shard is open. The shards whose leaders are unavailable adopt its size limits.
-    async fn any_open(&self, until: tokio::time::Instant) -> Result<(), PublishError> {
+    async fn any_open(&self, until: tokio::time::Instant, waited: Duration) -> Result<(), PublishError> {
         let mut pauses = Backoff::default();
         loop {
             if let Some(sizes) = self.shards.iter().find_map(|shard| shard.sizes()) {
@@ -465,7 +487,7 @@ impl Inner {
                 return Err(self
                     .shards
                     .first()
-                    .map_or(PublishError::Closed, |shard| shard.not_opened()));
+                    .map_or(PublishError::Closed, |shard| shard.not_opened(waited)));
             }
             tokio::time::sleep_until(until.min(now + pauses.next_pause(0.0))).await;
         }

@@ -87,6 +87,23 @@ impl ReceivedBatch {
         }
     }
 
+    /// Wraps a batch of which all records are delivered.
+    pub(crate) fn whole(shard: ShardId, batch: Batch) -> Self {
+        Self {
+            state: ReadState {
+                records: RecordCursor::new(&batch.header()),
+                selected: None,
+            },
+            selection: SelectedRecords {
+                shard,
+                base: batch.base_offset(),
+                from: batch.base_offset(),
+                to: batch.next_offset(),
+                batch,
+            },
+        }
+    }
+
     /// The shard that its records are in.
     pub fn shard(&self) -> u32 {
         self.selection.shard.0

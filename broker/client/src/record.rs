@@ -6,7 +6,9 @@ use std::ops::Deref;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use felix_wire::{BatchBuilder, GapReason, Header, Headers, Lost, Nanos, PushError, Reached};
+use felix_wire::{
+    BatchBuilder, GapReason, Header, Headers, Lost, Nanos, PushError, Reached, ShardId, record_fits,
+};
 
 /// Bytes of a record to send, borrowed or owned. Created with `into()` from slices, arrays, strings, `Vec<u8>` and [`Bytes`].
 #[derive(Clone, Debug)]
@@ -170,6 +172,12 @@ impl<'a> Record<'a> {
         }
     }
 
+    /// Whether the broker accepts this record, which has `size` bytes. A dead letter may exceed the limit a little.
+    #[inline]
+    pub(crate) fn fits(&self, size: usize, limit: usize) -> bool {
+        record_fits(size, self.wire_headers(), limit)
+    }
+
     /// The bytes of key, headers and value. This is the size that limits and budgets count.
     #[inline]
     pub(crate) fn size(&self) -> usize {
@@ -321,6 +329,16 @@ impl fmt::Display for Gap {
 }
 
 impl Gap {
+    pub(crate) fn new(shard: ShardId, gap: &felix_wire::Gap) -> Self {
+        Self {
+            shard: shard.0,
+            from: gap.from.0,
+            to: gap.to.map(|to| to.0),
+            reason: gap.reason,
+            lost: gap.lost,
+        }
+    }
+
     /// The number of lost records, exactly or as an upper bound; `None` if it is unknown.
     pub fn records(&self) -> Option<u64> {
         match self.lost {

@@ -4,6 +4,7 @@
 //! seals the batch and writes it to QUIC. Otherwise it wakes the task, which first lets all other tasks run once and then seals
 //! what they have appended. So concurrent senders share batches without a timer.
 
+mod replies;
 mod task;
 
 use std::pin::pin;
@@ -24,6 +25,8 @@ use crate::liveness::Waiting;
 use crate::outbox::{Limits, NotAccepted, Outbox};
 use crate::record::Record;
 use crate::route::Route;
+pub(crate) use replies::PendingReply;
+use replies::Replies;
 use task::{StreamEnd, ended_by};
 
 /// The shard that is published to, and the producer id.
@@ -34,6 +37,8 @@ pub(crate) struct Destination {
     pub(crate) shards: u32,
     pub(crate) shard: ShardId,
     pub(crate) producer: ProducerId,
+    /// For a requester, how long each request waits for its reply.
+    pub(crate) request_timeout: Option<Duration>,
 }
 
 /// The publisher of one shard.
@@ -54,10 +59,14 @@ pub(crate) struct ShardPublisher {
 
 struct State {
     outbox: Outbox,
+    /// Empty unless this is a requester.
+    replies: Replies,
     /// The QUIC stream on which batches are sent; `None` while the publisher is not open at the broker.
     stream: Option<SendStream>,
     /// Whether the publisher is moving to the shard's leader. No further batch is then begun on this QUIC stream.
     moving: bool,
+    /// Whether a requester waits for a moment without pending replies, to move to the shard's leader.
+    moves_when_idle: bool,
     /// The broker's message about the shard's leader, while that is unavailable.
     unavailable: Option<String>,
     /// The broker's maximum sizes of a batch and a record, in bytes; `None` until the publisher has been open.
@@ -106,8 +115,10 @@ impl ShardPublisher {
             delivery_timeout,
             state: Mutex::new(State {
                 outbox,
+                replies: Replies::default(),
                 stream: None,
                 moving: false,
+                moves_when_idle: false,
                 unavailable: None,
                 sizes: None,
                 is_recreated: false,
@@ -162,19 +173,18 @@ impl ShardPublisher {
 
     /// Accepts a record if the outbox has space. Without `has_permit`, the record is accepted only while no other sender waits.
     pub(crate) fn try_send(&self, record: &Record<'_>, has_permit: bool) -> Result<Ack, NotAccepted> {
+        self.lock().send(record, has_permit)
+    }
+
+    /// Accepts a request in the same way.
+    pub(crate) fn try_request(
+        &self,
+        record: &Record<'_>,
+        has_permit: bool,
+    ) -> Result<PendingReply, NotAccepted> {
         let mut state = self.lock();
-        state.check(has_permit)?;
-        let ack = state
-            .outbox
-            .push(record, Instant::now)
-            .inspect_err(|_| state.has_waiting_senders = true)?;
-        if state.stream.is_some() && state.outbox.nothing_in_flight() {
-            state.outbox.seal_due();
-            state.write_now();
-        } else {
-            state.wake_task();
-        }
-        Ok(ack)
+        let ack = state.send(record, has_permit)?;
+        Ok(state.replies.add(ack))
     }
 
     /// Accepts a whole batch in the same way. If the outbox has no space, the batch stays in `batch`.
@@ -263,10 +273,10 @@ impl ShardPublisher {
         self.lock().outbox.unreported()
     }
 
-    /// The error to report when the publisher was not opened within the delivery timeout.
-    pub(crate) fn not_opened(&self) -> PublishError {
+    /// The error to report when the publisher was not opened within `waited`.
+    pub(crate) fn not_opened(&self, waited: Duration) -> PublishError {
         let refused = self.lock().refused.clone();
-        refused.unwrap_or_else(|| self.links.not_opened(self.delivery_timeout).into())
+        refused.unwrap_or_else(|| self.links.not_opened(waited).into())
     }
 
     /// Wakes the senders that wait for space, and the flushes that wait for acknowledgements.
@@ -276,6 +286,7 @@ impl ShardPublisher {
 
     /// Like [`Self::wake_waiting`], for a caller that has changed the state and still holds the lock.
     fn unlock_and_wake(&self, mut state: MutexGuard<'_, State>) {
+        state.replies.advance();
         let has_waiting_senders = std::mem::take(&mut state.has_waiting_senders);
         let flushing = std::mem::take(&mut state.flushing);
         // With an empty outbox, no further acknowledgement will wake the sender that holds the permit. That sender may be a
@@ -296,6 +307,7 @@ impl ShardPublisher {
     fn stop(&self, error: PublishError) {
         let mut state = self.lock();
         state.outbox.fail_all(&error);
+        state.replies.stream_ended();
         state.stopped = Some(error);
         self.unlock_and_wake(state);
     }
@@ -332,6 +344,22 @@ impl Drop for Task<'_> {
 }
 
 impl State {
+    #[inline]
+    fn send(&mut self, record: &Record<'_>, has_permit: bool) -> Result<Ack, NotAccepted> {
+        self.check(has_permit)?;
+        let ack = self
+            .outbox
+            .push(record, Instant::now)
+            .inspect_err(|_| self.has_waiting_senders = true)?;
+        if self.stream.is_some() && self.outbox.nothing_in_flight() {
+            self.outbox.seal_due();
+            self.write_now();
+        } else {
+            self.wake_task();
+        }
+        Ok(ack)
+    }
+
     /// Whether a sender may try to send now.
     fn check(&self, has_permit: bool) -> Result<(), NotAccepted> {
         match &self.stopped {

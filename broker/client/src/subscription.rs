@@ -54,15 +54,15 @@ impl From<Start> for felix_wire::Start {
 /// A builder for a [`Subscription`].
 #[derive(Clone, Debug)]
 pub struct SubscribeBuilder {
-    client: Client,
-    stream: String,
-    name: Option<String>,
-    shard: Option<u32>,
-    patterns: Vec<KeyPattern>,
-    start: Start,
-    position: Option<Position>,
-    policy: Option<SlowPolicy>,
-    window: u64,
+    pub(crate) client: Client,
+    pub(crate) stream: String,
+    pub(crate) name: Option<String>,
+    pub(crate) shard: Option<u32>,
+    pub(crate) patterns: Vec<KeyPattern>,
+    pub(crate) start: Start,
+    pub(crate) position: Option<Position>,
+    pub(crate) policy: Option<SlowPolicy>,
+    pub(crate) window: u64,
 }
 
 impl SubscribeBuilder {

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use felix_quic::SendStream;
 use felix_wire::{
-    ErrorCode, ErrorKind, Frame, FrameKind, MAX_ANSWER_BYTES, OpenPublish, Owner, ProducerEpoch,
-    PublishOpened,
+    ErrorCode, ErrorKind, FEATURE_REQUESTS, Frame, FrameKind, MAX_ANSWER_BYTES, MAX_FRAME_BYTES, OpenPublish,
+    OpenRequest, Owner, ProducerEpoch, PublishOpened,
 };
 use tokio::time::Sleep;
 
@@ -77,15 +77,28 @@ impl ShardPublisher {
             let state = self.lock();
             (state.outbox.epoch(), state.outbox.has_sent())
         };
-        let first = Frame::OpenPublish(OpenPublish {
+        let publish = OpenPublish {
             stream: self.destination.stream.clone(),
             shard: self.destination.shard,
             producer: self.destination.producer,
             epoch,
             sent_before,
-        });
+        };
+        let (first, max_frame_bytes) = match self.destination.request_timeout {
+            None => (Frame::OpenPublish(publish), MAX_ANSWER_BYTES),
+            Some(_) if link.welcome.features & FEATURE_REQUESTS == 0 => {
+                return Err(StreamEnd::Stopped(PublishError::RequestsUnsupported));
+            }
+            Some(timeout) => {
+                let timeout_ms = u32::try_from(timeout.as_millis().max(1)).unwrap_or(u32::MAX);
+                (
+                    Frame::OpenRequest(OpenRequest { timeout_ms, publish }),
+                    MAX_FRAME_BYTES,
+                )
+            }
+        };
         let (send, recv) = link.open(&first).await.map_err(stream_end)?;
-        let mut reader = FrameReader::new(recv, MAX_ANSWER_BYTES);
+        let mut reader = FrameReader::new(recv, max_frame_bytes);
         match reader.next().await.map_err(stream_end)? {
             Frame::PublishOpened(mut opened) => {
                 let leader = opened.owner.take();
@@ -125,7 +138,7 @@ impl ShardPublisher {
         match state.outbox.opened(opened.incarnation) {
             Next::Continue if state.outbox.epoch() == epoch => {
                 state.stream = Some(stream);
-                state.moving = false;
+                (state.moving, state.moves_when_idle) = (false, false);
                 Ok(())
             }
             // Batches were given up meanwhile, so the current epoch is no longer the one that this QUIC stream was opened for.
@@ -181,8 +194,7 @@ impl ShardPublisher {
                 }
                 Err(stream_end) => stream_end,
             };
-            self.lock().stream = None;
-            self.wake_waiting();
+            self.leave_stream();
             pause = match stream_end {
                 StreamEnd::Reopen => Duration::ZERO,
                 StreamEnd::Later(reason) => {
@@ -198,11 +210,8 @@ impl ShardPublisher {
                     pause.min(self.delivery_timeout / 4).max(REOPEN_PAUSE)
                 }
                 StreamEnd::Done => return,
-                // The stream or its access rule was deleted, and may come back. Records fail until then, and the publisher
-                // continues.
-                StreamEnd::Stopped(error @ PublishError::Refused { code, .. })
-                    if opened.is_none() && is_missing(code) =>
-                {
+                // Records fail until the cause has passed, and the publisher continues.
+                StreamEnd::Stopped(error) if opened.is_none() && may_pass(&error) => {
                     self.give_up_all(error);
                     self.until_needed().await;
                     refusals.next_pause(rand::random()).max(REOPEN_PAUSE)
@@ -215,6 +224,13 @@ impl ShardPublisher {
                 }
             };
         }
+    }
+
+    fn leave_stream(&self) {
+        let mut state = self.lock();
+        state.stream = None;
+        state.replies.stream_ended();
+        self.unlock_and_wake(state);
     }
 
     /// Waits until a record was sent, or the publisher is closed.
@@ -294,7 +310,10 @@ impl ShardPublisher {
             Change::Shortcut => {
                 open_route.seeks_shortcut = false;
                 *change = self.route.change(open_route.clone());
-                self.lock().moving = true;
+                let mut state = self.lock();
+                // A reply may take long, so a requester does not hold back its requests to get there.
+                state.moves_when_idle = self.destination.request_timeout.is_some();
+                state.moving = !state.moves_when_idle;
                 cx.waker().wake_by_ref();
                 Poll::Pending
             }
@@ -326,7 +345,10 @@ impl ShardPublisher {
             }
             return Poll::Ready(StreamEnd::Done);
         }
-        if state.moving && state.outbox.all_written_is_answered() {
+        let is_idle = state.moves_when_idle && state.outbox.nothing_in_flight() && state.replies.is_idle();
+        if is_idle || (state.moving && state.outbox.all_written_is_answered()) {
+            // Senders must not write to this QUIC stream any more.
+            state.stream = None;
             return Poll::Ready(StreamEnd::Reopen);
         }
         match &mut state.task {
@@ -391,6 +413,10 @@ impl ShardPublisher {
                 self.unlock_and_wake(state);
                 next
             }
+            Ok(Frame::Reply(reply)) if self.destination.request_timeout.is_some() => {
+                self.lock().replies.reply(reply);
+                Next::Continue
+            }
             Ok(Frame::Error(error)) if error.code == ErrorCode::Forbidden => {
                 tracing::warn!(reason = error.message, "the publisher has lost its right");
                 let mut state = self.lock();
@@ -423,6 +449,12 @@ fn stream_end(end: ReadEnd) -> StreamEnd {
 /// What the publisher does about an error code from the broker.
 pub(super) fn ended_by(code: ErrorCode, detail: u64) -> StreamEnd {
     failed(PublishError::Refused { code, detail })
+}
+
+/// Whether the stream or its access rule was deleted and may come back, or a broker is older for a while.
+fn may_pass(error: &PublishError) -> bool {
+    matches!(error, PublishError::RequestsUnsupported)
+        || matches!(error, PublishError::Refused { code, .. } if is_missing(*code) || *code == ErrorCode::UpgradeInProgress)
 }
 
 /// Transient errors lead to another attempt. The others are final.

@@ -1,0 +1,78 @@
+//! [`GroupError`]: the errors that only members of consumer groups have.
+
+use std::time::Duration;
+
+use felix_wire::{ErrorKind, MAX_SUBSCRIPTION_NAME_BYTES};
+use thiserror::Error;
+
+use super::PublishError;
+
+/// Why a member of a consumer group could not be opened or closed. The broker's refusals are
+/// [`SubscribeError::Refused`](super::SubscribeError::Refused).
+#[derive(Clone, Error)]
+#[non_exhaustive]
+pub enum GroupError {
+    /// The group's name is invalid.
+    #[error(
+        "{name:?} cannot be used: a group's name has 1 to {MAX_SUBSCRIPTION_NAME_BYTES} ASCII letters, digits, '.', '_' and '-', and \
+         begins and ends with a letter or a digit"
+    )]
+    Name {
+        /// The given name.
+        name: String,
+    },
+    /// A time or a limit is zero.
+    #[error("{setting} must not be 0; give it a positive value")]
+    Zero {
+        /// The name of the setting.
+        setting: &'static str,
+    },
+    /// Two settings exclude each other.
+    #[error("{one} cannot be combined with {other}; leave out one of them")]
+    Conflict {
+        /// One setting.
+        one: &'static str,
+        /// The other.
+        other: &'static str,
+    },
+    /// The dead-letter stream is the group's own stream.
+    #[error(
+        "the group would get its own dead letters from {stream:?} again; choose another dead-letter stream"
+    )]
+    DeadLetterLoop {
+        /// The stream.
+        stream: String,
+    },
+    /// The client cannot publish to the dead-letter stream.
+    #[error("the dead-letter stream {stream:?} cannot be used: {error}")]
+    DeadLetterStream {
+        /// The given name.
+        stream: String,
+        /// Why no publisher could be opened.
+        error: Box<PublishError>,
+    },
+    /// The broker's version does not support this kind of group.
+    #[error("the broker does not know consumer groups and responders; upgrade it")]
+    Unsupported,
+    /// The member has closed before a broker confirmed all its acks.
+    #[error("the brokers did not confirm all acks within {waited:?}: their records may be delivered again")]
+    AcksNotStored {
+        /// The delivery timeout.
+        waited: Duration,
+    },
+}
+
+impl GroupError {
+    /// Whether to retry, or whether the outcome is unknown.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::DeadLetterStream { error, .. } => error.kind(),
+            Self::AcksNotStored { .. } => ErrorKind::Unknown,
+            Self::Name { .. }
+            | Self::Zero { .. }
+            | Self::Conflict { .. }
+            | Self::DeadLetterLoop { .. }
+            | Self::Unsupported => ErrorKind::DoNotRetry,
+        }
+    }
+}

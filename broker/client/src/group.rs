@@ -1,0 +1,17 @@
+//! Consumer groups: a [`Member`] shares the records of a stream with the other members of its group, and gets each as a [`Job`].
+//!
+//! `state` makes all decisions, and is pure. `shared` puts it behind one lock, which the program's calls and the member's tasks
+//! take. There is one task for each shard (`session`), and one for the timers (`tasks`).
+
+mod builder;
+mod dead_letter;
+mod job;
+mod member;
+mod session;
+mod shared;
+mod state;
+mod tasks;
+
+pub use builder::GroupBuilder;
+pub use job::{Job, ReplyError};
+pub use member::{GroupEvent, Member};

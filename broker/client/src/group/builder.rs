@@ -1,0 +1,233 @@
+//! [`GroupBuilder`]: the settings of a member, their checks, and the joining of its group.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use felix_wire::{
+    FilterError, GroupKind, MemberId, RESPONDERS_GROUP, SlowPolicy, StreamName, SubscriptionName,
+};
+
+use super::dead_letter::DeadLetters;
+use super::member::Member;
+use super::session::JoinParams;
+use super::shared::Shared;
+use super::state::{Settings, State};
+use super::tasks;
+use crate::client::Client;
+use crate::error::{GroupError, SubscribeError};
+use crate::subscription::{Start, SubscribeBuilder};
+
+/// Default for the records that a member holds unacknowledged. Ten members then reach a shard's limit of 10,000.
+const MAX_IN_FLIGHT: usize = 1_000;
+
+/// Default for the time that a handler may take. It only has to end handlers that hang.
+const ACK_TIMEOUT: Duration = Duration::from_secs(5 * 60);
+
+/// Default for the silence after which the brokers remove a member.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A builder for a [`Member`].
+///
+/// ```no_run
+/// # use std::time::Duration;
+/// # async fn example(client: felix_client::Client) -> Result<(), felix_client::SubscribeError> {
+/// let member = client
+///     .subscribe("orders")
+///     .group("billing")
+///     .ack_timeout(Duration::from_secs(30))
+///     .dead_letters("orders-dead", 5)
+///     .open()
+///     .await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Debug)]
+pub struct GroupBuilder {
+    subscribe: SubscribeBuilder,
+    group: String,
+    is_responder: bool,
+    is_ordered: bool,
+    max_in_flight: usize,
+    ack_timeout: Duration,
+    session_timeout: Duration,
+    /// The dead-letter stream, and the attempts that a record gets before it goes there.
+    dead_letters: Option<(String, u32)>,
+}
+
+impl SubscribeBuilder {
+    /// Joins a consumer group, whose members share the stream's records. The first member creates the group, with its
+    /// [`start`](Self::start), [`policy`](Self::policy) and [`window_bytes`](Self::window_bytes).
+    ///
+    /// A name has 1 to 63 ASCII letters, digits, `.`, `_` and `-`, and begins and ends with a letter or a digit.
+    pub fn group(self, name: &str) -> GroupBuilder {
+        GroupBuilder {
+            subscribe: self,
+            group: name.to_owned(),
+            is_responder: false,
+            is_ordered: false,
+            max_in_flight: MAX_IN_FLIGHT,
+            ack_timeout: ACK_TIMEOUT,
+            session_timeout: SESSION_TIMEOUT,
+            dead_letters: None,
+        }
+    }
+}
+
+impl GroupBuilder {
+    pub(crate) fn responder(client: &Client, stream: &str) -> Self {
+        Self {
+            is_responder: true,
+            ..client.subscribe(stream).group(RESPONDERS_GROUP)
+        }
+    }
+
+    /// Where the group begins if it is new (latest unless set).
+    #[must_use]
+    pub fn start(mut self, start: Start) -> Self {
+        self.subscribe = self.subscribe.start(start);
+        self
+    }
+
+    /// What happens when a new group of a memory stream is slower than the publishers. The default is the stream's policy.
+    #[must_use]
+    pub fn policy(mut self, policy: SlowPolicy) -> Self {
+        self.subscribe = self.subscribe.policy(policy);
+        self
+    }
+
+    /// How far a new group of a memory stream may fall behind before the policy acts, in bytes. The default is the stream's window.
+    #[must_use]
+    pub fn window_bytes(mut self, bytes: u64) -> Self {
+        self.subscribe = self.subscribe.window_bytes(bytes);
+        self
+    }
+
+    /// Keeps the records of each shard, and so of each key, in order: the group has one job of a shard in progress at a time. A
+    /// failing record holds up its shard until it is acknowledged or a dead letter. All members of the group must set this.
+    #[must_use]
+    pub fn ordered(mut self) -> Self {
+        self.is_ordered = true;
+        self
+    }
+
+    /// Maximum number of records that the member holds, in progress and prefetched together (1,000 unless set). Below that, it
+    /// prefetches only what it has recently processed in about 50 ms.
+    #[must_use]
+    pub fn max_in_flight(mut self, records: usize) -> Self {
+        self.max_in_flight = records;
+        self
+    }
+
+    /// How long a job may take before it counts as failed, from when the program gets it (5 minutes unless set). See
+    /// [`Job::extend`](crate::Job::extend).
+    #[must_use]
+    pub fn ack_timeout(mut self, timeout: Duration) -> Self {
+        self.ack_timeout = timeout;
+        self
+    }
+
+    /// How long the brokers wait for a heartbeat before they give the member's records to others (3 s unless set).
+    #[must_use]
+    pub fn session_timeout(mut self, timeout: Duration) -> Self {
+        self.session_timeout = timeout;
+        self
+    }
+
+    /// Publishes a record that has failed `max_attempts` times to `stream`, and then acknowledges it. Without this, a failing
+    /// record is redelivered for ever. Give all members of a group the same setting.
+    ///
+    /// The dead letter has the record's key, value, timestamp and headers. Its header `felix.dead-letter` adds a line of JSON with
+    /// `stream`, `shard`, `offset`, `group` and `attempts`. If the record has 64 headers, the name and value of the last one follow
+    /// that line instead, and `displaced_name_bytes` is the length of the name.
+    #[must_use]
+    pub fn dead_letters(mut self, stream: &str, max_attempts: u32) -> Self {
+        self.dead_letters = Some((stream.to_owned(), max_attempts));
+        self
+    }
+
+    /// Joins the group on every shard, within the delivery timeout. Shards other than 0 whose leader is unavailable are joined
+    /// later. See [`Builder::ready_timeout`](crate::Builder::ready_timeout) for a stream that does not exist yet.
+    pub async fn open(self) -> Result<Member, SubscribeError> {
+        self.check()?;
+        self.subscribe.client.when_ready(|| self.open_once()).await
+    }
+
+    fn check(&self) -> Result<(), SubscribeError> {
+        let subscribe = &self.subscribe;
+        if !subscribe.patterns.is_empty() {
+            return Err(FilterError::NotAllowed.into());
+        }
+        let conflicts = [
+            (subscribe.name.is_some(), "group()", "name()"),
+            (subscribe.shard.is_some(), "group()", "shard()"),
+            (subscribe.position.is_some(), "group()", "resume()"),
+            (self.is_responder && self.is_ordered, "responder()", "ordered()"),
+        ];
+        if let Some((_, one, other)) = conflicts.into_iter().find(|(is_set, ..)| *is_set) {
+            return Err(GroupError::Conflict { one, other }.into());
+        }
+        let zeros = [
+            (self.max_in_flight == 0, "max_in_flight"),
+            (self.ack_timeout.is_zero(), "ack_timeout"),
+            (self.session_timeout.is_zero(), "session_timeout"),
+            (matches!(self.dead_letters, Some((_, 0))), "max_attempts"),
+        ];
+        if let Some((_, setting)) = zeros.into_iter().find(|(is_zero, _)| *is_zero) {
+            return Err(GroupError::Zero { setting }.into());
+        }
+        match &self.dead_letters {
+            Some((stream, _)) if *stream == subscribe.stream => {
+                let stream = stream.clone();
+                Err(GroupError::DeadLetterLoop { stream }.into())
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    fn kind(&self) -> GroupKind {
+        match (self.is_responder, self.is_ordered) {
+            (true, _) => GroupKind::Responders,
+            (false, true) => GroupKind::Ordered,
+            (false, false) => GroupKind::Shared,
+        }
+    }
+
+    async fn open_once(&self) -> Result<Member, SubscribeError> {
+        let client = &self.subscribe.client;
+        let stream = StreamName::new(&self.subscribe.stream)?;
+        let group = SubscriptionName::new(&self.group).map_err(|_| GroupError::Name {
+            name: self.group.clone(),
+        })?;
+        let shards = client.links().metadata(&stream).await?.shards;
+        let dead_letters = match &self.dead_letters {
+            Some((target, _)) => Some(DeadLetters::open(client, target, &stream, &group).await?),
+            None => None,
+        };
+        let settings = Settings {
+            is_ordered: self.is_ordered,
+            max_in_flight: self.max_in_flight,
+            max_attempts: self.dead_letters.as_ref().map(|(_, attempts)| *attempts),
+            ack_timeout: self.ack_timeout,
+            session_timeout: self.session_timeout,
+            close_timeout: client.delivery_timeout(),
+        };
+        let shared = Arc::new(Shared::new(State::new(settings, shards), shards));
+        // From here on, dropping the member ends its tasks.
+        let member = Member::new(shared.clone(), dead_letters);
+        let params = JoinParams {
+            links: client.links().clone(),
+            stream,
+            shards,
+            group,
+            kind: self.kind(),
+            member: MemberId(rand::random()),
+            start: self.subscribe.start.into(),
+            policy: self.subscribe.policy,
+            window: self.subscribe.window,
+            settings,
+            delivery_timeout: client.delivery_timeout(),
+        };
+        tasks::start(shared, params).await?;
+        Ok(member)
+    }
+}

@@ -1,0 +1,191 @@
+//! [`Job`]: a record that a member of a consumer group has to process, and the ways to settle it.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use felix_wire::{ErrorCode, ErrorKind};
+
+use super::shared::Shared;
+use super::state::{JobKey, Started, Verdict};
+use crate::error::debug_is_display;
+use crate::record::{Payload, Received};
+
+/// A record that this member has to process. No method waits: the member's tasks send the outcome, and send it again after a lost
+/// connection. [`Member::close`](crate::Member::close) waits until it is stored.
+///
+/// A job that is dropped, as by a panic, counts as [nacked](Self::nack). So does one that exceeds its
+/// [ack timeout](crate::GroupBuilder::ack_timeout). A later ack still counts, but the record may be redelivered by then.
+///
+/// ```no_run
+/// # use std::time::Duration;
+/// # fn charge(_: &[u8]) -> Result<(), ()> { Ok(()) }
+/// # fn example(job: felix_client::Job) {
+/// match charge(&job.record().value) {
+///     Ok(()) => job.ack(),
+///     Err(_) if job.attempt() == 1 => job.nack_after(Duration::from_millis(100)),
+///     Err(_) => job.nack(),
+/// }
+/// # }
+/// ```
+#[must_use = "a job that is dropped counts as failed, and is redelivered"]
+pub struct Job {
+    shared: Arc<Shared>,
+    /// `None` once the job is settled.
+    key: Option<JobKey>,
+    record: Received,
+    attempt: u32,
+    /// The size of the largest reply in bytes, if the record is a request.
+    max_reply_bytes: Option<u32>,
+}
+
+impl Job {
+    pub(super) fn new(shared: Arc<Shared>, started: Started) -> Self {
+        Self {
+            shared,
+            key: Some(started.key),
+            record: started.record,
+            attempt: started.attempt,
+            max_reply_bytes: started.max_reply_bytes,
+        }
+    }
+
+    /// The record.
+    pub fn record(&self) -> &Received {
+        &self.record
+    }
+
+    /// The record's shard.
+    pub fn shard(&self) -> u32 {
+        self.record.shard
+    }
+
+    /// The record's offset in its shard.
+    pub fn offset(&self) -> u64 {
+        self.record.offset
+    }
+
+    /// 1 plus the number of times that the record has failed.
+    pub fn attempt(&self) -> u32 {
+        self.attempt
+    }
+
+    /// Whether a requester waits for a [reply](Self::reply).
+    pub fn is_request(&self) -> bool {
+        self.max_reply_bytes.is_some()
+    }
+
+    /// Acknowledges the record, so that it is not delivered again. The requester of a request gets no reply, and times out.
+    pub fn ack(mut self) {
+        self.settle(Verdict::Ack);
+    }
+
+    /// Reports a failure. The record is redelivered after a delay that grows with its attempts from 1 s to 1 min.
+    pub fn nack(mut self) {
+        self.settle(Verdict::Nack(None));
+    }
+
+    /// Reports a failure. The record is redelivered after `delay`, which may be zero.
+    pub fn nack_after(mut self, delay: Duration) {
+        self.settle(Verdict::Nack(Some(delay)));
+    }
+
+    /// Returns the record to the group at once. That does not count as a failure.
+    pub fn release(mut self) {
+        self.settle(Verdict::Release);
+    }
+
+    /// Gives the job at least `time` from now before it times out. This has no effect once it has timed out.
+    pub fn extend(&self, time: Duration) {
+        if let Some(key) = &self.key {
+            let now = Instant::now();
+            self.shared.update(|state| state.extend(key, time, now));
+        }
+    }
+
+    /// Sends `value` to the requester, and acknowledges the request. After an error the job is not settled: get it back with
+    /// [`ReplyError::into_job`].
+    pub fn reply<'a>(mut self, value: impl Into<Payload<'a>>) -> Result<(), ReplyError> {
+        let value = value.into();
+        let reason = match self.max_reply_bytes {
+            None => Reason::NotARequest,
+            Some(limit) if value.len() > limit as usize => Reason::TooLarge {
+                bytes: value.len(),
+                limit,
+            },
+            Some(_) => {
+                self.settle(Verdict::Reply(match value {
+                    Payload::Borrowed(bytes) => Bytes::copy_from_slice(bytes),
+                    Payload::Vec(bytes) => bytes.into(),
+                    Payload::Shared(bytes) => bytes,
+                }));
+                return Ok(());
+            }
+        };
+        let job = Box::new(self);
+        Err(ReplyError { job, reason })
+    }
+
+    fn settle(&mut self, verdict: Verdict) {
+        if let Some(key) = self.key.take() {
+            self.shared.update(|state| state.settle(key, verdict));
+        }
+    }
+}
+
+impl Drop for Job {
+    fn drop(&mut self) {
+        self.settle(Verdict::Nack(None));
+    }
+}
+
+impl std::fmt::Debug for Job {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Job")
+            .field("record", &self.record)
+            .field("attempt", &self.attempt)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Why a reply was not sent. The error holds the job, which is nacked if it is dropped with the error.
+#[derive(thiserror::Error)]
+#[error("{reason}")]
+pub struct ReplyError {
+    job: Box<Job>,
+    reason: Reason,
+}
+
+debug_is_display!(ReplyError);
+
+#[derive(Debug, thiserror::Error)]
+enum Reason {
+    #[error(
+        "the record is not a request, so nobody waits for a reply; check is_request(), and ack() the job instead"
+    )]
+    NotARequest,
+    #[error(
+        "the reply has {bytes} bytes, and the broker takes {limit}; reply with less, or raise its max_record_bytes"
+    )]
+    TooLarge { bytes: usize, limit: u32 },
+}
+
+impl ReplyError {
+    /// The job, which is still to be settled.
+    pub fn into_job(self) -> Job {
+        *self.job
+    }
+
+    /// The code with which the broker would have refused the reply.
+    pub fn code(&self) -> ErrorCode {
+        match self.reason {
+            Reason::NotARequest => ErrorCode::NotARequest,
+            Reason::TooLarge { .. } => ErrorCode::RecordTooLarge,
+        }
+    }
+
+    /// Whether to retry.
+    pub fn kind(&self) -> ErrorKind {
+        self.code().kind()
+    }
+}

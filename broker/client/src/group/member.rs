@@ -1,0 +1,160 @@
+//! [`Member`]: the public interface for taking jobs from a consumer group.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use super::dead_letter::DeadLetters;
+use super::job::Job;
+use super::shared::Shared;
+use super::state::Next;
+use crate::error::SubscribeError;
+use crate::record::Gap;
+
+/// What a [`Member`] yields.
+#[derive(Debug)]
+pub enum GroupEvent {
+    /// A record to process.
+    Job(Job),
+    /// Records that no member of the group will get. Only one member is told.
+    Gap(Gap),
+}
+
+/// A member of a consumer group. Each record of the stream goes to one member, and is redelivered until it is acknowledged.
+///
+/// Clones are the same member, and several tasks may wait in [`next`](Self::next) at once. The client's own tasks send the
+/// heartbeats, so a handler may take as long as the ack timeout, but must not block the threads of the runtime.
+///
+/// When all clones are dropped, the member closes in the background, as long as the runtime runs. So call [`close`](Self::close)
+/// before a program ends.
+///
+/// ```no_run
+/// # use felix_client::{Client, GroupEvent, SubscribeError};
+/// # async fn example(client: Client) -> Result<(), SubscribeError> {
+/// let member = client.subscribe("orders").group("billing").open().await?;
+/// while let Some(event) = member.next().await? {
+///     match event {
+///         GroupEvent::Job(job) => {
+///             println!("{:?}", job.record().value);
+///             job.ack();
+///         }
+///         GroupEvent::Gap(gap) => eprintln!("{gap}"),
+///     }
+/// }
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone)]
+pub struct Member {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    shared: Arc<Shared>,
+    dead_letters: Option<DeadLetters>,
+}
+
+impl Member {
+    pub(super) fn new(shared: Arc<Shared>, dead_letters: Option<DeadLetters>) -> Self {
+        let inner = Arc::new(Inner { shared, dead_letters });
+        Self { inner }
+    }
+
+    /// The next job or gap. Returns `None` once the member or its client is closed. Dropping the future loses nothing.
+    ///
+    /// The member reconnects and follows shards to new leaders by itself. So an error is final, for example when the group was
+    /// deleted, and every later call returns it too.
+    pub async fn next(&self) -> Result<Option<GroupEvent>, SubscribeError> {
+        // A loop over prefetched jobs never waits, and would keep the member's tasks from running on its thread.
+        tokio::task::consume_budget().await;
+        let shared = &*self.inner.shared;
+        let mut call = Call {
+            shared,
+            is_waiting: false,
+        };
+        loop {
+            let now = Instant::now();
+            let Some(next) = shared.update(|state| state.take_or_wait(&mut call.is_waiting, now)) else {
+                shared.available().await;
+                continue;
+            };
+            if let Next::End(outcome) = next {
+                return outcome.map(|()| None);
+            }
+            if let Some(event) = self.event(next) {
+                return Ok(Some(event));
+            }
+        }
+    }
+
+    /// The next job or gap that has already arrived. Only [`next`](Self::next) asks the broker for more, and reports errors.
+    pub fn next_buffered(&self) -> Option<GroupEvent> {
+        loop {
+            let now = Instant::now();
+            let next = self.inner.shared.update(|state| state.take(now))?;
+            if matches!(next, Next::End(_)) {
+                return None;
+            }
+            if let Some(event) = self.event(next) {
+                return Some(event);
+            }
+        }
+    }
+
+    /// The event for the program. A dead letter is published instead.
+    fn event(&self, next: Next) -> Option<GroupEvent> {
+        let Inner { shared, dead_letters } = &*self.inner;
+        match next {
+            Next::Job(started) => Some(GroupEvent::Job(Job::new(shared.clone(), started))),
+            Next::Gap(gap) => Some(GroupEvent::Gap(gap)),
+            Next::DeadLetter(started) => {
+                let job = Job::new(shared.clone(), started);
+                dead_letters.as_ref()?.publish(job);
+                None
+            }
+            Next::End(_) => None,
+        }
+    }
+
+    /// Leaves the group. [`next`](Self::next) yields no more jobs, and prefetched records go back to the group at once. Then this
+    /// waits until the jobs in progress are settled or have timed out, so the caller must not hold one itself.
+    ///
+    /// `Ok` means that the broker has stored all acks. The member closes even if the future is dropped.
+    pub async fn close(&self) -> Result<(), SubscribeError> {
+        self.begin_close();
+        self.inner.shared.ended().await
+    }
+
+    /// Begins to [`close`](Self::close), and returns at once.
+    pub fn begin_close(&self) {
+        self.inner.shared.close();
+    }
+}
+
+impl Drop for Inner {
+    fn drop(&mut self) {
+        self.shared.close();
+        for gap in self.shared.update(|state| state.take_gaps()) {
+            tracing::warn!(%gap, "a member was dropped before it yielded a gap");
+        }
+    }
+}
+
+/// One call of [`Member::next`]. While it waits, it counts in the member's capacity.
+struct Call<'a> {
+    shared: &'a Shared,
+    is_waiting: bool,
+}
+
+impl Drop for Call<'_> {
+    fn drop(&mut self) {
+        if self.is_waiting {
+            self.shared.update(|state| state.stop_waiting());
+        }
+    }
+}
+
+impl std::fmt::Debug for Member {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Member").finish_non_exhaustive()
+    }
+}

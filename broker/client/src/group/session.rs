@@ -1,0 +1,364 @@
+//! [`Session`]: the task of a member for one shard. It joins the group there, moves frames between the QUIC stream and the member's
+//! state, and joins again when the stream ends or the shard has a better route.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::{Bytes, BytesMut};
+use felix_quic::{SendStream, VarInt};
+use felix_wire::{
+    Batch, ErrorCode, ErrorKind, Frame, Generation, GroupJoined, GroupKind, Incarnation, Jobs, JoinGroup,
+    MAX_FRAME_BYTES, MemberId, Owner, ShardId, SlowPolicy, Start, StreamName, Subscribe, SubscriptionName,
+};
+use tokio::sync::{oneshot, watch};
+use tokio::time::timeout;
+
+use super::shared::Shared;
+use super::state::{Arrival, Prefetched, Settings};
+use crate::backoff::Backoff;
+use crate::error::{GroupError, SubscribeError, is_missing};
+use crate::frames::FrameReader;
+use crate::link::{Link, Links};
+use crate::received::ReceivedBatch;
+use crate::record::Gap;
+use crate::reopen::{OpenFailure, ReopenBackoff, check_shard_count};
+use crate::route::{OpenRoute, Route};
+
+/// What a member says when it joins. It is the same for every shard and every reconnect.
+pub(super) struct JoinParams {
+    pub(super) links: Arc<Links>,
+    pub(super) stream: StreamName,
+    pub(super) shards: u32,
+    pub(super) group: SubscriptionName,
+    pub(super) kind: GroupKind,
+    pub(super) member: MemberId,
+    pub(super) start: Start,
+    pub(super) policy: Option<SlowPolicy>,
+    pub(super) window: u64,
+    pub(super) settings: Settings,
+    /// How long the first join may take, and how long the stream or the right to it may be missing later.
+    pub(super) delivery_timeout: Duration,
+}
+
+/// A member's task for one shard.
+pub(super) struct Session {
+    params: Arc<JoinParams>,
+    shared: Arc<Shared>,
+    shard: ShardId,
+    route: Route,
+    /// The group's generation, as shard 0 has last named it.
+    generation: watch::Sender<Generation>,
+    /// The shard's incarnation, once the member has joined it.
+    incarnation: Option<Incarnation>,
+}
+
+/// A QUIC stream on which the member has joined.
+struct Joined {
+    send: SendStream,
+    reader: FrameReader,
+    /// The rest of the frames that are being written.
+    unwritten: Bytes,
+}
+
+impl Drop for Joined {
+    fn drop(&mut self) {
+        // The broker would take a stream that is finished within a frame for a protocol violation.
+        if !self.unwritten.is_empty() {
+            self.send.reset(VarInt::from_u32(0));
+        }
+    }
+}
+
+type Opened = (Joined, Option<OpenRoute>);
+
+impl Session {
+    pub(super) fn new(
+        params: Arc<JoinParams>,
+        shared: Arc<Shared>,
+        shard: ShardId,
+        generation: watch::Sender<Generation>,
+    ) -> Self {
+        Self {
+            route: Route::new(&params.links, &params.stream, shard),
+            params,
+            shared,
+            shard,
+            generation,
+            incarnation: None,
+        }
+    }
+
+    fn index(&self) -> usize {
+        self.shard.0 as usize
+    }
+
+    /// Runs until the member has left the shard, or an error is final.
+    pub(super) async fn run(mut self, answered: oneshot::Sender<()>) -> Result<(), SubscribeError> {
+        let mut first = self.join_first().await?;
+        answered.send(()).ok();
+        let mut backoff = ReopenBackoff::new(Instant::now());
+        let (mut pause, mut was_not_dealt) = (Duration::ZERO, false);
+        loop {
+            let (mut joined, open_route) = match first.take() {
+                Some(opened) => opened,
+                None => self.join_again(pause).await?,
+            };
+            backoff.begin(Instant::now());
+            let served = self.serve(&mut joined, open_route).await;
+            if self.shared.update(|state| state.disconnected(self.index())) {
+                return Ok(());
+            }
+            pause = match served {
+                Ok(()) => Duration::ZERO,
+                Err(failure) => {
+                    self.check_end(failure, &mut was_not_dealt)?;
+                    backoff.end(Instant::now(), rand::random())
+                }
+            };
+        }
+    }
+
+    /// Returns the error if the reason for which the QUIC stream has ended is final.
+    fn check_end(&self, failure: OpenFailure, was_not_dealt: &mut bool) -> Result<(), SubscribeError> {
+        let (code, message) = match failure {
+            OpenFailure::Transient => return Ok(()),
+            OpenFailure::Final(error) => return Err(error),
+            OpenFailure::Broker { code, message } => (code, message),
+        };
+        // A new leader may not know the record of a late ack. It accepts that ack with the claims.
+        let is_late_ack = code == ErrorCode::NotDealt && !*was_not_dealt;
+        *was_not_dealt = code == ErrorCode::NotDealt;
+        // An abandoned attempt to join may have replaced this QUIC stream. A missing right or stream may come back.
+        let may_pass = is_late_ack || is_missing(code) || code == ErrorCode::Superseded;
+        if code.kind() == ErrorKind::DoNotRetry && !may_pass {
+            return Err(SubscribeError::Refused { code, message });
+        }
+        if matches!(
+            code,
+            ErrorCode::SessionExpired | ErrorCode::Forbidden | ErrorCode::TooSlow
+        ) {
+            tracing::warn!(%code, reason = message, shard = self.shard.0, "the broker has removed the member; joining again");
+        }
+        Ok(())
+    }
+
+    /// Joins for the first time. Returns `None` if the shard's leader is unavailable and the member can begin without it.
+    async fn join_first(&mut self) -> Result<Option<Opened>, SubscribeError> {
+        let is_first_shard = self.shard == ShardId(0);
+        if !is_first_shard {
+            let mut generation = self.generation.subscribe();
+            generation.wait_for(|known| *known != Generation::NEW).await.ok();
+        }
+        let (waited, mut refused) = (self.params.delivery_timeout, None);
+        let attempts = async {
+            let mut failures = Backoff::default();
+            loop {
+                match self.join().await {
+                    Ok(opened) => return Ok(Some(opened)),
+                    Err(OpenFailure::Transient) => {}
+                    Err(OpenFailure::Final(error)) => return Err(error),
+                    Err(OpenFailure::Broker { code, message }) => {
+                        let error = SubscribeError::Refused { code, message };
+                        if !matches!(
+                            code,
+                            ErrorCode::NotLeader | ErrorCode::ShuttingDown | ErrorCode::StreamEnded
+                        ) {
+                            return Err(error);
+                        } else if !is_first_shard {
+                            return Ok(None);
+                        }
+                        refused = Some(error);
+                    }
+                }
+                self.route.pause(failures.next_pause(rand::random())).await;
+            }
+        };
+        let joined = timeout(waited, attempts).await;
+        joined.unwrap_or_else(|_| Err(refused.unwrap_or_else(|| self.params.links.not_opened(waited).into())))
+    }
+
+    /// Joins after a pause, and retries until that succeeds or an error is final.
+    async fn join_again(&mut self, mut pause: Duration) -> Result<Opened, SubscribeError> {
+        let (mut failures, mut missing_since, mut reported) = (Backoff::default(), None, None);
+        loop {
+            // A new leader waits for the member's claims only for one session timeout.
+            let longest = self.params.settings.heartbeat_interval();
+            self.route.pause(pause.min(longest)).await;
+            match self.join().await {
+                Ok(opened) => return Ok(opened),
+                // One broker may be rolled back for a while.
+                Err(
+                    OpenFailure::Transient
+                    | OpenFailure::Final(SubscribeError::Group(GroupError::Unsupported)),
+                ) => {}
+                Err(OpenFailure::Final(error)) => return Err(error),
+                Err(OpenFailure::Broker { code, message }) => {
+                    let may_pass = if is_missing(code) {
+                        missing_since.get_or_insert_with(Instant::now).elapsed()
+                            < self.params.delivery_timeout
+                    } else {
+                        code.kind() != ErrorKind::DoNotRetry || code == ErrorCode::UpgradeInProgress
+                    };
+                    if !may_pass {
+                        return Err(SubscribeError::Refused { code, message });
+                    }
+                    if reported.replace(code) != Some(code) {
+                        tracing::warn!(%code, reason = message, shard = self.shard.0, "the member waits to join a shard");
+                    }
+                }
+            }
+            pause = failures.next_pause(rand::random());
+        }
+    }
+
+    /// Makes one attempt to join, at the shard's leader if possible.
+    async fn join(&mut self) -> Result<Opened, OpenFailure> {
+        let ((joined, answer), open_route) = self.route.open(|link| self.join_at(link)).await?;
+        if self.incarnation.is_some_and(|known| known != answer.incarnation) {
+            self.check_shard_count().await?;
+        }
+        self.incarnation = Some(answer.incarnation);
+        if self.shard == ShardId(0) {
+            self.generation.send_replace(answer.generation);
+        }
+        self.shared.update(|state| state.joined(self.index(), &answer));
+        Ok((joined, open_route))
+    }
+
+    async fn check_shard_count(&self) -> Result<(), OpenFailure> {
+        check_shard_count(&self.params.links, &self.params.stream, self.params.shards).await
+    }
+
+    async fn join_at(&self, link: Arc<Link>) -> Result<((Joined, GroupJoined), Option<Owner>), OpenFailure> {
+        let features = self.params.kind.features();
+        if link.welcome.features & features != features {
+            return Err(OpenFailure::Final(GroupError::Unsupported.into()));
+        }
+        let (send, recv) = link.open(&self.first_frame()).await?;
+        let mut reader = FrameReader::new(recv, MAX_FRAME_BYTES);
+        let frame = reader.next().await?;
+        let Frame::GroupJoined(mut answer) = frame else {
+            if matches!(&frame, Frame::Error(error) if error.code == ErrorCode::UnknownShard) {
+                self.check_shard_count().await?;
+            }
+            return Err(failure_of(frame));
+        };
+        let joined = Joined {
+            send,
+            reader,
+            unwritten: Bytes::new(),
+        };
+        let leader = answer.owner.take();
+        Ok(((joined, answer), leader))
+    }
+
+    fn first_frame(&self) -> Frame {
+        let params = &*self.params;
+        let generation = *self.generation.borrow();
+        let session_timeout_ms = params.settings.session_timeout.as_millis().max(1);
+        Frame::JoinGroup(JoinGroup {
+            group: params.group.clone(),
+            kind: params.kind,
+            generation,
+            member: params.member,
+            session_timeout_ms: u32::try_from(session_timeout_ms).unwrap_or(u32::MAX),
+            resumes: self.incarnation.is_some(),
+            assigned: self.shared.update(|state| state.assignment()),
+            subscribe: Subscribe {
+                stream: params.stream.clone(),
+                shard: self.shard,
+                start: params.start,
+                incarnation: self.incarnation.unwrap_or_default(),
+                policy: params.policy,
+                window: params.window,
+                credit: 0,
+                filter: None,
+            },
+        })
+    }
+
+    /// Reads and writes frames until the QUIC stream ends. `Ok` means that the shard has a better route.
+    async fn serve(&self, joined: &mut Joined, open_route: Option<OpenRoute>) -> Result<(), OpenFailure> {
+        let mut change = match open_route {
+            Some(open_route) => self.route.change(open_route),
+            None => Box::pin(pending()),
+        };
+        let (mut frames, mut is_writable) = (Vec::new(), true);
+        loop {
+            let is_written = joined.unwritten.is_empty();
+            tokio::select! {
+                biased;
+                written = joined.send.write_chunks(std::slice::from_mut(&mut joined.unwritten)), if !is_written && is_writable => {
+                    // The reason for a failed write is on the receive side.
+                    is_writable = written.is_ok();
+                }
+                () = self.shared.due(self.index()), if is_written => {
+                    self.shared.update(|state| state.take_frames(self.index(), &mut frames));
+                    let mut encoded = BytesMut::with_capacity(256);
+                    for frame in frames.drain(..) {
+                        frame.encode(&mut encoded);
+                    }
+                    joined.unwritten = encoded.freeze();
+                }
+                _ = &mut change => return Ok(()),
+                frame = joined.reader.next() => self.handle(frame?)?,
+            }
+        }
+    }
+
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "every other frame ends the QUIC stream"
+    )]
+    fn handle(&self, frame: Frame) -> Result<(), OpenFailure> {
+        let (shared, shard) = (&self.shared, self.index());
+        match frame {
+            Frame::Jobs(jobs) => {
+                let arrival = decode(self.shard, jobs).map_err(OpenFailure::Final)?;
+                let now = Instant::now();
+                shared.update(|state| state.receive(shard, arrival, now));
+            }
+            Frame::GroupStatus(status) => shared.update(|state| state.status(shard, status)),
+            Frame::Assignment(assignment) => shared.update(|state| state.assign(&assignment.shards)),
+            Frame::Gap(gap) => shared.update(|state| state.gap(Gap::new(self.shard, &gap))),
+            other => return Err(failure_of(other)),
+        }
+        Ok(())
+    }
+}
+
+/// Checks the batches of a frame and splits them into records, outside of the member's lock.
+fn decode(shard: ShardId, jobs: Jobs) -> Result<Arrival, SubscribeError> {
+    let (mut records, mut bytes) = (Vec::new(), 0);
+    for entry in jobs.batches {
+        bytes += entry.batch.len() as u64;
+        let batch = Batch::check(entry.batch).map_err(SubscribeError::damaged)?;
+        records.reserve(batch.record_count() as usize);
+        for record in ReceivedBatch::whole(shard, batch).records() {
+            records.push(Prefetched {
+                record: record?.to_received(),
+                attempt: entry.attempt,
+                expires_in_ms: entry.expires_in_ms,
+            });
+        }
+    }
+    Ok(Arrival {
+        is_isolated: jobs.isolated,
+        backlog: jobs.backlog,
+        bytes,
+        records,
+    })
+}
+
+/// The failure for an `error` frame, or for a frame that has no place here.
+fn failure_of(frame: Frame) -> OpenFailure {
+    let Frame::Error(error) = frame else {
+        let reason = format!("{:?} in answer to a member", frame.kind());
+        return OpenFailure::Final(SubscribeError::Damaged { reason });
+    };
+    OpenFailure::Broker {
+        code: error.code,
+        message: error.message,
+    }
+}

@@ -1,0 +1,73 @@
+//! [`Shared`]: a member's state behind its one lock, and the wake-ups that follow from each change.
+
+use std::sync::{Mutex, PoisonError};
+
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+
+use super::state::State;
+use crate::error::{ConnectError, SubscribeError};
+
+/// What the program's calls and the member's tasks share.
+pub(super) struct Shared {
+    /// This lock is never held across an `await`.
+    state: Mutex<State>,
+    /// Wakes one waiting call of `next`. That call wakes the next one if there is more.
+    available: Notify,
+    /// For each shard, wakes its task when it has frames to send.
+    due: Box<[Notify]>,
+    ended: CancellationToken,
+}
+
+impl Shared {
+    pub(super) fn new(state: State, shards: u32) -> Self {
+        Self {
+            state: Mutex::new(state),
+            available: Notify::new(),
+            due: (0..shards).map(|_| Notify::new()).collect(),
+            ended: CancellationToken::new(),
+        }
+    }
+
+    /// Changes the state, and wakes those who have work now.
+    pub(super) fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let result = change(&mut state);
+        let wakes_caller = state.has_event_for_waiter();
+        while let Some(shard) = state.pop_due() {
+            self.due[shard].notify_one();
+        }
+        drop(state);
+        if wakes_caller {
+            self.available.notify_one();
+        }
+        result
+    }
+
+    /// Waits until a call of `next` may find something.
+    pub(super) async fn available(&self) {
+        self.available.notified().await;
+    }
+
+    /// Waits until a shard has frames to send.
+    pub(super) async fn due(&self, shard: usize) {
+        self.due[shard].notified().await;
+    }
+
+    pub(super) fn close(&self) {
+        self.update(State::close);
+    }
+
+    /// Records that the member's tasks have ended. Only the first outcome counts.
+    pub(super) fn end(&self, outcome: Result<(), SubscribeError>) {
+        self.update(|state| state.end(outcome));
+        self.ended.cancel();
+    }
+
+    /// Waits until the member's tasks have ended.
+    pub(super) async fn ended(&self) -> Result<(), SubscribeError> {
+        self.ended.cancelled().await;
+        let outcome = self.update(|state| state.outcome());
+        outcome.unwrap_or_else(|| Err(ConnectError::Closed.into()))
+    }
+}

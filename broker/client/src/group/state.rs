@@ -1,0 +1,398 @@
+//! [`State`]: all decisions of a member. It is pure: the caller passes in the time, and takes the frames to send.
+//!
+//! A record that a shard has dispatched is prefetched (`buffer`), then in progress (`in_progress`), and then settled
+//! (`settlements`). This file has the program's side of that, `shard` the brokers' side, and `credit` decides how much to ask for.
+
+mod buffer;
+mod credit;
+mod gaps;
+mod in_progress;
+mod settlements;
+mod shard;
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use felix_wire::Outcome;
+
+use crate::error::{ConnectError, GroupError, SubscribeError};
+use crate::record::{Gap, Received};
+pub(super) use buffer::Prefetched;
+use buffer::{Buffer, Delivery};
+use credit::Prefetch;
+use gaps::Gaps;
+pub(super) use in_progress::JobKey;
+use in_progress::{InProgress, Lease};
+pub(super) use shard::Arrival;
+use shard::Shard;
+
+/// The interval of [`State::tick`], which is also the longest time that an ack waits for others to share its frame.
+const TICK: Duration = Duration::from_millis(50);
+
+/// A record that the program has not begun within this time goes back to the group, because another member may be idle.
+const MAX_PREFETCHED_TIME: Duration = Duration::from_millis(200);
+
+/// How long a closing member whose acks are all stored tries to tell the shards that it leaves. Otherwise its sessions expire.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The settings of a member.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Settings {
+    pub(super) is_ordered: bool,
+    pub(super) max_in_flight: usize,
+    /// A record that has failed this often is a dead letter.
+    pub(super) max_attempts: Option<u32>,
+    pub(super) ack_timeout: Duration,
+    pub(super) session_timeout: Duration,
+    /// How long a closing member waits for its acks to be stored.
+    pub(super) close_timeout: Duration,
+}
+
+impl Settings {
+    /// A session survives the loss of two heartbeats. They also let the client notice a dead broker, so there is one a second.
+    pub(super) fn heartbeat_interval(&self) -> Duration {
+        (self.session_timeout / 4).clamp(Duration::from_millis(1), Duration::from_secs(1))
+    }
+
+    pub(super) fn tick_interval(&self) -> Duration {
+        self.heartbeat_interval().min(TICK)
+    }
+}
+
+/// What a call of `next` gets.
+#[derive(Debug)]
+pub(super) enum Next {
+    Job(Started),
+    /// A job whose record has failed too often.
+    DeadLetter(Started),
+    Gap(Gap),
+    /// The member is closed, or has failed.
+    End(Result<(), SubscribeError>),
+}
+
+/// A job that is now in progress.
+#[derive(Debug)]
+pub(super) struct Started {
+    pub(super) key: JobKey,
+    pub(super) record: Received,
+    pub(super) attempt: u32,
+    /// The size of the largest reply in bytes, if the record is a request.
+    pub(super) max_reply_bytes: Option<u32>,
+}
+
+/// How the program settles a job.
+#[derive(Debug)]
+pub(super) enum Verdict {
+    Ack,
+    /// With a delay, or with the group's backoff.
+    Nack(Option<Duration>),
+    Release,
+    Reply(Bytes),
+}
+
+/// The state of one member.
+pub(super) struct State {
+    settings: Settings,
+    shards: Vec<Shard>,
+    /// The shards whose tasks have to be woken, because they have frames to send.
+    due: Vec<usize>,
+    buffer: Buffer,
+    in_progress: InProgress,
+    gaps: Gaps,
+    /// The number of calls of `next` that wait.
+    waiters: usize,
+    prefetch: Prefetch,
+    /// The shard with a backlog that gets credit next.
+    next_shard: usize,
+    /// The shard that was asked for an isolated record and has not answered yet.
+    fetching: Option<usize>,
+    /// The number of jobs that were settled since all shards last sent their settlements.
+    unflushed: usize,
+    last_heartbeat: Option<Instant>,
+    is_closing: bool,
+    /// Since when the closing member has had no job in progress.
+    drained_since: Option<Instant>,
+    /// How the member's tasks have ended.
+    outcome: Option<Result<(), SubscribeError>>,
+}
+
+impl State {
+    pub(super) fn new(settings: Settings, shards: u32) -> Self {
+        Self {
+            settings,
+            shards: (0..shards).map(|_| Shard::new(!settings.is_ordered)).collect(),
+            due: Vec::new(),
+            buffer: Buffer::default(),
+            in_progress: InProgress::default(),
+            gaps: Gaps::default(),
+            waiters: 0,
+            prefetch: Prefetch::new(settings.max_in_flight),
+            next_shard: 0,
+            fetching: None,
+            unflushed: 0,
+            last_heartbeat: None,
+            is_closing: false,
+            drained_since: None,
+            outcome: None,
+        }
+    }
+
+    /// Like [`Self::take`]. If there is nothing, the call counts as waiting until it gets something or [stops](Self::stop_waiting).
+    pub(super) fn take_or_wait(&mut self, is_waiting: &mut bool, now: Instant) -> Option<Next> {
+        let was_waiting = std::mem::take(is_waiting);
+        self.waiters -= usize::from(was_waiting);
+        let next = self.take(now);
+        if next.is_none() {
+            *is_waiting = true;
+            self.waiters += 1;
+            self.grant_credit();
+        }
+        next
+    }
+
+    pub(super) fn stop_waiting(&mut self) {
+        self.waiters -= 1;
+    }
+
+    /// Whether a call waits although there is something to take.
+    pub(super) fn has_event_for_waiter(&self) -> bool {
+        self.waiters > 0 && (self.is_closing || !self.gaps.is_empty() || self.next_delivery().is_some())
+    }
+
+    /// The next event for the program, if there is one.
+    pub(super) fn take(&mut self, now: Instant) -> Option<Next> {
+        if let Some(gap) = self.gaps.pop() {
+            return Some(Next::Gap(gap));
+        }
+        if self.is_closing {
+            return Some(Next::End(match &self.outcome {
+                None | Some(Err(SubscribeError::Connect(ConnectError::Closed))) => Ok(()),
+                Some(outcome) => outcome.clone(),
+            }));
+        }
+        loop {
+            let (index, delivery) = self.next_delivery()?;
+            let (shard, is_isolated) = (delivery.shard, delivery.is_isolated);
+            let age = now.saturating_duration_since(delivery.arrived);
+            // The process may have been paused, and the shard may have given the record to another member by now.
+            if age >= MAX_PREFETCHED_TIME {
+                self.release_stale(now);
+                continue;
+            }
+            let (prefetched, is_last) = self.buffer.pop(index)?;
+            self.shards[shard].prefetched -= 1;
+            let next = self.start(prefetched, is_isolated, age, now);
+            if is_last {
+                self.grant_credit();
+            }
+            if next.is_some() {
+                return next;
+            }
+        }
+    }
+
+    /// The first delivery whose next record may begin. In an ordered group, a shard has one job in progress at a time.
+    fn next_delivery(&self) -> Option<(usize, &Delivery)> {
+        let mut deliveries = self.buffer.deliveries().enumerate();
+        deliveries
+            .find(|(_, delivery)| !self.settings.is_ordered || self.shards[delivery.shard].in_progress == 0)
+    }
+
+    /// Begins a job, unless it is a request whose requester no longer waits.
+    fn start(
+        &mut self,
+        prefetched: Prefetched,
+        is_isolated: bool,
+        age: Duration,
+        now: Instant,
+    ) -> Option<Next> {
+        let Prefetched {
+            record,
+            attempt,
+            expires_in_ms,
+        } = prefetched;
+        let (index, is_request) = (record.shard as usize, expires_in_ms > 0);
+        let shard = &mut self.shards[index];
+        if is_request && age >= Duration::from_millis(expires_in_ms.into()) {
+            shard.settlements.push(Outcome::Ack, record.offset, None);
+            return None;
+        }
+        shard.in_progress += 1;
+        let lease = Lease {
+            shard: index,
+            epoch: shard.epoch,
+            offset: record.offset,
+            attempt,
+            is_isolated,
+        };
+        let started = Started {
+            key: self
+                .in_progress
+                .insert(lease, now.checked_add(self.settings.ack_timeout)),
+            record,
+            attempt,
+            max_reply_bytes: is_request.then_some(shard.max_reply_bytes),
+        };
+        Some(match self.settings.max_attempts {
+            Some(max_attempts) if attempt > max_attempts => Next::DeadLetter(started),
+            Some(_) | None => Next::Job(started),
+        })
+    }
+
+    pub(super) fn extend(&mut self, key: &JobKey, time: Duration, now: Instant) {
+        self.in_progress.extend(key, now.checked_add(time));
+    }
+
+    pub(super) fn settle(&mut self, key: JobKey, verdict: Verdict) {
+        let (lease, has_timed_out) = self.in_progress.remove(key);
+        if !has_timed_out {
+            if !matches!(verdict, Verdict::Release) {
+                self.prefetch.job_done();
+            }
+            self.end_lease(lease, verdict);
+        } else if matches!(verdict, Verdict::Ack | Verdict::Reply(_)) {
+            self.record_verdict(lease, verdict);
+            self.wake(lease.shard);
+        }
+    }
+
+    /// Ends a job in progress, and decides when its settlement is sent.
+    fn end_lease(&mut self, lease: Lease, verdict: Verdict) {
+        let is_ack = matches!(verdict, Verdict::Ack);
+        let shard = &mut self.shards[lease.shard];
+        shard.in_progress -= 1;
+        // The shard of an ordered group dispatches nothing more until it hears of its last record.
+        let blocks_shard = self.settings.is_ordered && shard.prefetched == 0;
+        if self.settings.is_ordered && !is_ack {
+            self.release_where(|delivery| delivery.shard == lease.shard);
+        }
+        self.record_verdict(lease, verdict);
+        self.unflushed += 1;
+        // Acks wait for each other only while further ones are about to follow.
+        let is_last = self.buffer.records() == 0 && self.in_progress.len() == 0;
+        if is_last || self.unflushed >= self.prefetch.records() / 4 {
+            self.flush();
+        } else if !is_ack || blocks_shard || lease.is_isolated {
+            self.wake(lease.shard);
+        }
+        if self.unflushed == 0 || blocks_shard || (self.waiters > 0 && self.buffer.records() == 0) {
+            self.grant_credit();
+        }
+        if self.is_closing {
+            self.wake(lease.shard);
+        }
+    }
+
+    fn record_verdict(&mut self, lease: Lease, verdict: Verdict) {
+        let shard = &mut self.shards[lease.shard];
+        // In another incarnation of the shard, the offset belongs to another record.
+        if shard.epoch != lease.epoch {
+            return;
+        }
+        let settlements = &mut shard.settlements;
+        match verdict {
+            Verdict::Ack => settlements.push(Outcome::Ack, lease.offset, None),
+            Verdict::Release => settlements.push(Outcome::Release, lease.offset, None),
+            Verdict::Reply(value) => settlements.push_reply(lease.offset, value),
+            // The record only comes back to become a dead letter, which needs no delay.
+            Verdict::Nack(_) if self.settings.max_attempts == Some(lease.attempt) => {
+                settlements.push(Outcome::Nack, lease.offset, Some(0));
+            }
+            Verdict::Nack(delay) => {
+                let delay_ms = delay.map(|delay| u32::try_from(delay.as_millis()).unwrap_or(u32::MAX));
+                settlements.push(Outcome::Nack, lease.offset, delay_ms);
+            }
+        }
+    }
+
+    /// Makes every shard send its settlements.
+    fn flush(&mut self) {
+        self.unflushed = 0;
+        for shard in 0..self.shards.len() {
+            if self.shards[shard].settlements.has_unsent() {
+                self.wake(shard);
+            }
+        }
+    }
+
+    /// Returns a prefetched record to its shard.
+    fn release(&mut self, record: &Received) {
+        let index = record.shard as usize;
+        let shard = &mut self.shards[index];
+        shard.prefetched -= 1;
+        shard.settlements.push(Outcome::Release, record.offset, None);
+        self.wake(index);
+    }
+
+    /// Releases the rest of the chosen deliveries, and returns whether there were any.
+    fn release_where(&mut self, is_chosen: impl Fn(&Delivery) -> bool) -> bool {
+        let released = self.buffer.remove_where(is_chosen);
+        for prefetched in &released {
+            self.release(&prefetched.record);
+        }
+        !released.is_empty()
+    }
+
+    fn release_stale(&mut self, now: Instant) {
+        if self
+            .release_where(|delivery| now.saturating_duration_since(delivery.arrived) >= MAX_PREFETCHED_TIME)
+        {
+            self.prefetch.restart();
+            self.revoke_excess_credit();
+        }
+    }
+
+    /// Runs the timers. Returns the outcome of a closing member that gives up waiting for its shards.
+    pub(super) fn tick(&mut self, now: Instant) -> Option<Result<(), SubscribeError>> {
+        for lease in self.in_progress.time_out(now) {
+            self.end_lease(lease, Verdict::Nack(None));
+        }
+        self.release_stale(now);
+        self.age_credit();
+        self.flush();
+        let interval = self.settings.heartbeat_interval();
+        if self
+            .last_heartbeat
+            .is_none_or(|last| now.saturating_duration_since(last) >= interval)
+        {
+            self.last_heartbeat = Some(now);
+            (0..self.shards.len()).for_each(|shard| self.send_credit(shard));
+        }
+        if !self.is_closing || self.in_progress.len() > 0 {
+            return None;
+        }
+        let waited = now.saturating_duration_since(*self.drained_since.get_or_insert(now));
+        if self.shards.iter().all(|shard| shard.settlements.is_stored()) {
+            return (waited >= LEAVE_TIMEOUT).then_some(Ok(()));
+        }
+        let timeout = self.settings.close_timeout;
+        (waited >= timeout).then(|| Err(GroupError::AcksNotStored { waited: timeout }.into()))
+    }
+
+    /// Takes no more jobs. The member leaves each shard once it has no job of that shard in progress.
+    pub(super) fn close(&mut self) {
+        self.is_closing = true;
+        self.release_where(|_| true);
+        self.revoke_excess_credit();
+        (0..self.shards.len()).for_each(|shard| self.wake(shard));
+    }
+
+    /// Records that the member's tasks have ended. Only the first outcome counts.
+    pub(super) fn end(&mut self, outcome: Result<(), SubscribeError>) {
+        self.close();
+        self.outcome.get_or_insert(outcome);
+    }
+
+    pub(super) fn outcome(&self) -> Option<Result<(), SubscribeError>> {
+        self.outcome.clone()
+    }
+
+    pub(super) fn gap(&mut self, gap: Gap) {
+        self.gaps.push(gap);
+    }
+
+    /// Takes the gaps that the program has not got yet.
+    pub(super) fn take_gaps(&mut self) -> Vec<Gap> {
+        std::iter::from_fn(|| self.gaps.pop()).collect()
+    }
+}

@@ -1,0 +1,104 @@
+//! [`Buffer`]: the records that a member has received and its program has not begun, in the order of their arrival.
+
+use std::collections::VecDeque;
+use std::time::Instant;
+
+use crate::record::Received;
+
+/// A record that the program has not begun.
+#[derive(Debug)]
+pub(in crate::group) struct Prefetched {
+    pub(in crate::group) record: Received,
+    pub(in crate::group) attempt: u32,
+    /// For a request, how long its requester still waited when it was dispatched. Otherwise 0.
+    pub(in crate::group) expires_in_ms: u32,
+}
+
+/// What is left of one `jobs` frame.
+pub(super) struct Delivery {
+    pub(super) shard: usize,
+    pub(super) arrived: Instant,
+    pub(super) is_isolated: bool,
+    /// The size of the whole frame, which stays in memory as long as any of its records.
+    pub(super) bytes: u64,
+    pub(super) records: VecDeque<Prefetched>,
+}
+
+/// The prefetched records of all shards.
+#[derive(Default)]
+pub(super) struct Buffer {
+    /// None of them is empty.
+    deliveries: VecDeque<Delivery>,
+    records: usize,
+    bytes: u64,
+}
+
+impl Buffer {
+    pub(super) fn records(&self) -> usize {
+        self.records
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub(super) fn deliveries(&self) -> impl Iterator<Item = &Delivery> {
+        self.deliveries.iter()
+    }
+
+    pub(super) fn has_isolated(&self) -> bool {
+        self.deliveries.front().is_some_and(|first| first.is_isolated)
+    }
+
+    /// Appends a delivery. An isolated record goes to the front, so that no other record can kill the member before it is tried.
+    pub(super) fn push(&mut self, delivery: Delivery) {
+        if delivery.records.is_empty() {
+            return;
+        }
+        self.records += delivery.records.len();
+        self.bytes += delivery.bytes;
+        if delivery.is_isolated {
+            self.deliveries.push_front(delivery);
+        } else {
+            self.deliveries.push_back(delivery);
+        }
+    }
+
+    /// Takes the first record of a delivery. Also returns whether it was the last.
+    pub(super) fn pop(&mut self, index: usize) -> Option<(Prefetched, bool)> {
+        let prefetched = self.deliveries.get_mut(index)?.records.pop_front()?;
+        Some((prefetched, self.taken_from(index)))
+    }
+
+    /// Takes the record that would be begun last.
+    pub(super) fn pop_newest(&mut self) -> Option<Prefetched> {
+        let prefetched = self.deliveries.back_mut()?.records.pop_back()?;
+        self.taken_from(self.deliveries.len() - 1);
+        Some(prefetched)
+    }
+
+    /// Accounts for a record that was taken from a delivery. Returns whether it was the last.
+    fn taken_from(&mut self, index: usize) -> bool {
+        self.records -= 1;
+        let is_empty = self.deliveries[index].records.is_empty();
+        if is_empty && let Some(delivery) = self.deliveries.remove(index) {
+            self.bytes -= delivery.bytes;
+        }
+        is_empty
+    }
+
+    /// Takes all records of the chosen deliveries.
+    pub(super) fn remove_where(&mut self, is_chosen: impl Fn(&Delivery) -> bool) -> Vec<Prefetched> {
+        let mut removed = Vec::new();
+        self.deliveries.retain_mut(|delivery| {
+            let is_removed = is_chosen(delivery);
+            if is_removed {
+                self.bytes -= delivery.bytes;
+                removed.extend(delivery.records.drain(..));
+            }
+            !is_removed
+        });
+        self.records -= removed.len();
+        removed
+    }
+}

@@ -1,0 +1,42 @@
+//! [`Gaps`]: the gaps that a member was told of and its program has not got yet.
+
+use std::collections::VecDeque;
+
+use felix_wire::Lost;
+
+use crate::record::Gap;
+
+/// From this many waiting gaps on, a new one is joined with the last one of its shard.
+const MAX_GAPS: usize = 1024;
+
+/// The gaps that wait for the program.
+#[derive(Default)]
+pub(super) struct Gaps(VecDeque<Gap>);
+
+impl Gaps {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Gap> {
+        self.0.pop_front()
+    }
+
+    pub(super) fn push(&mut self, gap: Gap) {
+        if self.0.len() >= MAX_GAPS
+            && let Some(last) = self.0.iter_mut().rfind(|last| last.shard == gap.shard)
+        {
+            last.from = last.from.min(gap.from);
+            last.to = last.to.zip(gap.to).map(|(one, other)| one.max(other));
+            last.lost = match (last.lost, gap.lost) {
+                (Lost::Exactly(one), Lost::Exactly(other)) => Lost::Exactly(one.saturating_add(other)),
+                (Lost::Exactly(one) | Lost::AtMost(one), Lost::Exactly(other) | Lost::AtMost(other)) => {
+                    Lost::AtMost(one.saturating_add(other))
+                }
+                (Lost::Unknown, _) | (_, Lost::Unknown) => Lost::Unknown,
+            };
+        } else {
+            self.0.push_back(gap);
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! [`InProgress`]: the jobs that the program has begun and not settled, with their deadlines. A job costs no allocation.
+
+use std::time::Instant;
+
+/// Identifies a job until it is settled. It cannot be copied, so each job is settled once.
+#[derive(Debug)]
+pub(in crate::group) struct JobKey(usize);
+
+/// The record of a job.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Lease {
+    pub(super) shard: usize,
+    /// The shard's epoch, to which the offset belongs.
+    pub(super) epoch: u32,
+    pub(super) offset: u64,
+    pub(super) attempt: u32,
+    pub(super) is_isolated: bool,
+}
+
+struct Slot {
+    lease: Lease,
+    /// False if the slot is free, or its job has timed out.
+    is_running: bool,
+    /// `None` if that is too far away for the clock.
+    deadline: Option<Instant>,
+}
+
+/// The jobs that the program holds. One that has timed out keeps its slot for a late ack, but no longer counts.
+#[derive(Default)]
+pub(super) struct InProgress {
+    slots: Vec<Slot>,
+    free: Vec<usize>,
+    running: usize,
+    isolated: usize,
+}
+
+impl InProgress {
+    pub(super) fn len(&self) -> usize {
+        self.running
+    }
+
+    pub(super) fn has_isolated(&self) -> bool {
+        self.isolated > 0
+    }
+
+    pub(super) fn insert(&mut self, lease: Lease, deadline: Option<Instant>) -> JobKey {
+        self.running += 1;
+        self.isolated += usize::from(lease.is_isolated);
+        let slot = Slot {
+            lease,
+            is_running: true,
+            deadline,
+        };
+        let Some(index) = self.free.pop() else {
+            self.slots.push(slot);
+            return JobKey(self.slots.len() - 1);
+        };
+        self.slots[index] = slot;
+        JobKey(index)
+    }
+
+    /// Moves a job's deadline, unless that would shorten its time.
+    pub(super) fn extend(&mut self, key: &JobKey, deadline: Option<Instant>) {
+        let slot = &mut self.slots[key.0];
+        slot.deadline = slot.deadline.zip(deadline).map(|(old, new)| old.max(new));
+    }
+
+    /// Removes a job. Also returns whether it had timed out.
+    pub(super) fn remove(&mut self, key: JobKey) -> (Lease, bool) {
+        self.free.push(key.0);
+        (self.slots[key.0].lease, !self.stop(key.0))
+    }
+
+    /// Returns whether the job was running.
+    fn stop(&mut self, index: usize) -> bool {
+        let slot = &mut self.slots[index];
+        let was_running = std::mem::take(&mut slot.is_running);
+        if was_running {
+            self.running -= 1;
+            self.isolated -= usize::from(slot.lease.is_isolated);
+        }
+        was_running
+    }
+
+    /// Returns the jobs that time out now.
+    pub(super) fn time_out(&mut self, now: Instant) -> Vec<Lease> {
+        let mut leases = Vec::new();
+        for index in 0..self.slots.len() {
+            if self.slots[index].deadline.is_some_and(|deadline| deadline <= now) && self.stop(index) {
+                leases.push(self.slots[index].lease);
+            }
+        }
+        leases
+    }
+
+    /// The offsets of the running jobs of one shard.
+    pub(super) fn offsets(&self, shard: usize, epoch: u32) -> impl Iterator<Item = u64> {
+        let running = self.slots.iter().filter(|slot| slot.is_running);
+        running
+            .filter(move |slot| (slot.lease.shard, slot.lease.epoch) == (shard, epoch))
+            .map(|slot| slot.lease.offset)
+    }
+}

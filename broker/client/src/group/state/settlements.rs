@@ -1,0 +1,136 @@
+//! [`Settlements`]: a member's acks, nacks, releases and replies for one shard. It joins them into ranges, and keeps them until the
+//! shard has stored them, because a new leader may not have them.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use felix_wire::{Frame, MAX_SETTLEMENTS, Offset, Outcome, Reply, Settle, Settlement};
+
+/// A shard gets no credit while this many bytes wait for it to store them.
+const MAX_UNSTORED_BYTES: usize = 16 << 20;
+
+/// The settlements for one shard that are not stored yet.
+#[derive(Default)]
+pub(super) struct Settlements {
+    unsent: Vec<Settlement>,
+    unsent_replies: Vec<Reply>,
+    /// The frames that were sent on the current QUIC stream and are not stored.
+    unstored: VecDeque<Sent>,
+    unstored_bytes: usize,
+    /// How many frames of the current QUIC stream are stored.
+    stored: u64,
+}
+
+enum Sent {
+    Settle(Vec<Settlement>),
+    Reply(Reply),
+}
+
+impl Sent {
+    /// The memory that it takes.
+    fn bytes(&self) -> usize {
+        size_of::<Self>()
+            + match self {
+                Self::Settle(settlements) => size_of_val(&settlements[..]),
+                Self::Reply(reply) => reply.value.len(),
+            }
+    }
+}
+
+impl Settlements {
+    pub(super) fn push(&mut self, outcome: Outcome, offset: u64, delay_ms: Option<u32>) {
+        let settlement = Settlement {
+            outcome,
+            from: Offset(offset),
+            count: 1,
+            delay_ms,
+        };
+        if !self.unsent.last_mut().is_some_and(|last| join(last, &settlement)) {
+            self.unsent.push(settlement);
+        }
+    }
+
+    pub(super) fn push_reply(&mut self, offset: u64, value: Bytes) {
+        let offset = Offset(offset);
+        self.unsent_replies.push(Reply { offset, value });
+    }
+
+    pub(super) fn has_unsent(&self) -> bool {
+        !self.unsent.is_empty() || !self.unsent_replies.is_empty()
+    }
+
+    /// Whether nothing would be lost with the shard's leader. Releases and claims need no storing.
+    pub(super) fn is_stored(&self) -> bool {
+        let are_transient = |settlements: &[Settlement]| settlements.iter().all(|one| !is_lasting(one));
+        let mut unstored = self.unstored.iter();
+        self.unsent_replies.is_empty()
+            && are_transient(&self.unsent)
+            && unstored.all(|sent| matches!(sent, Sent::Settle(settlements) if are_transient(settlements)))
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.unstored_bytes >= MAX_UNSTORED_BYTES
+    }
+
+    /// Appends the frames for what was not sent yet.
+    pub(super) fn take_frames(&mut self, frames: &mut Vec<Frame>) {
+        let known = self.unstored.len();
+        self.unstored
+            .extend(self.unsent_replies.drain(..).map(Sent::Reply));
+        // Concurrent handlers settle out of order. The sort is stable, so the settlements of one offset keep theirs.
+        self.unsent.sort_by_key(|settlement| settlement.from);
+        self.unsent.dedup_by(|next, last| join(last, next));
+        let chunks = self.unsent.chunks(MAX_SETTLEMENTS);
+        self.unstored
+            .extend(chunks.map(|chunk| Sent::Settle(chunk.to_vec())));
+        self.unsent.clear();
+        for sent in self.unstored.range(known..) {
+            self.unstored_bytes += sent.bytes();
+            frames.push(match sent {
+                Sent::Reply(reply) => Frame::Reply(reply.clone()),
+                Sent::Settle(settlements) => Frame::Settle(Settle {
+                    settlements: settlements.clone(),
+                }),
+            });
+        }
+    }
+
+    /// Forgets the first `frames` frames of the current QUIC stream.
+    pub(super) fn stored(&mut self, frames: u64) {
+        while self.stored < frames
+            && let Some(sent) = self.unstored.pop_front()
+        {
+            self.stored += 1;
+            self.unstored_bytes -= sent.bytes();
+        }
+    }
+
+    /// Prepares for a new QUIC stream, on which all that is not stored is sent again. Releases and claims are not: the new claims
+    /// replace them.
+    pub(super) fn resume(&mut self) {
+        let before = std::mem::take(self);
+        for sent in before.unstored {
+            match sent {
+                Sent::Settle(settlements) => self.unsent.extend(settlements),
+                Sent::Reply(reply) => self.unsent_replies.push(reply),
+            }
+        }
+        self.unsent.extend(before.unsent);
+        self.unsent.retain(is_lasting);
+        self.unsent_replies.extend(before.unsent_replies);
+    }
+}
+
+/// Whether the shard has to store it.
+fn is_lasting(settlement: &Settlement) -> bool {
+    matches!(settlement.outcome, Outcome::Ack | Outcome::Nack)
+}
+
+/// Extends `last` by `next` if that continues it. Returns whether it did.
+fn join(last: &mut Settlement, next: &Settlement) -> bool {
+    let continues =
+        last.range().end == next.from && (last.outcome, last.delay_ms) == (next.outcome, next.delay_ms);
+    let count = last.count.checked_add(next.count).filter(|_| continues);
+    last.count = count.unwrap_or(last.count);
+    count.is_some()
+}

@@ -1,0 +1,221 @@
+//! A member's state for one shard: what the frames of that shard change, and which frames the member sends there.
+
+use std::time::Instant;
+
+use felix_wire::{Frame, GroupJoined, GroupStatus, Incarnation, MemberCredit, Outcome, ShardId, ShardSet};
+
+use super::State;
+use super::buffer::{Delivery, Prefetched};
+use super::settlements::Settlements;
+
+/// The contents of a `jobs` frame.
+#[derive(Debug)]
+pub(in crate::group) struct Arrival {
+    pub(in crate::group) is_isolated: bool,
+    pub(in crate::group) backlog: u32,
+    /// The size of its batches.
+    pub(in crate::group) bytes: u64,
+    pub(in crate::group) records: Vec<Prefetched>,
+}
+
+/// What a member knows of one shard.
+#[derive(Default)]
+pub(super) struct Shard {
+    /// Whether the member may take records from it. That is always so, except in an ordered group.
+    pub(super) is_assigned: bool,
+    incarnation: Option<Incarnation>,
+    /// Counts the shard's incarnations.
+    pub(super) epoch: u32,
+    pub(super) max_reply_bytes: u32,
+    /// The number of its records in the buffer.
+    pub(super) prefetched: usize,
+    /// The number of its jobs in progress.
+    pub(super) in_progress: usize,
+    pub(super) settlements: Settlements,
+    pub(super) stream: StreamState,
+}
+
+/// The state of the current QUIC stream to a shard. Without one, it has the default values.
+#[derive(Default)]
+pub(super) struct StreamState {
+    pub(super) phase: Phase,
+    /// What has arrived, without isolated records.
+    pub(super) received: MemberCredit,
+    /// What may arrive in all.
+    pub(super) limit: MemberCredit,
+    /// How many records the shard could dispatch, as far as the member knows.
+    pub(super) backlog: usize,
+    pub(super) has_isolated: bool,
+    /// For how many ticks the member has expected records in vain.
+    pub(super) silent_ticks: u8,
+    sends_credit: bool,
+    pub(super) sends_fetch: bool,
+    /// Whether the shard's task was woken and has not taken its frames yet.
+    is_due: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Phase {
+    #[default]
+    Disconnected,
+    /// The member has joined, and has not sent its claims and its first credit yet.
+    Claiming,
+    Active,
+    /// The member has sent `leave group`.
+    Left,
+}
+
+impl Shard {
+    pub(super) fn new(is_assigned: bool) -> Self {
+        Self {
+            is_assigned,
+            ..Self::default()
+        }
+    }
+}
+
+impl StreamState {
+    pub(super) fn is_open(&self) -> bool {
+        matches!(self.phase, Phase::Claiming | Phase::Active)
+    }
+
+    /// How many more records the shard may send.
+    pub(super) fn credit(&self) -> usize {
+        usize::try_from(self.limit.records.saturating_sub(self.received.records)).unwrap_or(usize::MAX)
+    }
+}
+
+impl State {
+    /// Records that the member has joined a shard on a new QUIC stream.
+    pub(in crate::group) fn joined(&mut self, index: usize, answer: &GroupJoined) {
+        let shard = &mut self.shards[index];
+        if shard.incarnation.replace(answer.incarnation) != Some(answer.incarnation) {
+            shard.epoch = shard.epoch.wrapping_add(1);
+            shard.settlements = Settlements::default();
+        }
+        shard.settlements.resume();
+        shard.max_reply_bytes = answer.max_reply_bytes;
+        shard.stream.phase = Phase::Claiming;
+        self.send_credit(index);
+        self.grant_credit();
+    }
+
+    /// Records that the QUIC stream to a shard has ended. The prefetched records are dropped: the shard releases what the member
+    /// does not claim. Returns whether the member has left the shard for good.
+    pub(in crate::group) fn disconnected(&mut self, index: usize) -> bool {
+        self.buffer.remove_where(|delivery| delivery.shard == index);
+        self.fetching.take_if(|fetching| *fetching == index);
+        let shard = &mut self.shards[index];
+        shard.prefetched = 0;
+        let has_left =
+            std::mem::take(&mut shard.stream).phase == Phase::Left && shard.settlements.is_stored();
+        self.grant_credit();
+        has_left
+    }
+
+    pub(in crate::group) fn receive(&mut self, index: usize, arrival: Arrival, now: Instant) {
+        let shard = &mut self.shards[index];
+        let stream = &mut shard.stream;
+        stream.backlog = arrival.backlog as usize;
+        stream.silent_ticks = 0;
+        if arrival.is_isolated {
+            stream.has_isolated &= !arrival.records.is_empty();
+            self.fetching.take_if(|fetching| *fetching == index);
+        } else {
+            stream.received.records += arrival.records.len() as u64;
+            stream.received.bytes += arrival.bytes;
+        }
+        shard.prefetched += arrival.records.len();
+        let is_wanted = shard.is_assigned && !self.is_closing;
+        self.buffer.push(Delivery {
+            shard: index,
+            arrived: now,
+            is_isolated: arrival.is_isolated,
+            bytes: arrival.bytes,
+            records: arrival.records.into(),
+        });
+        if !is_wanted {
+            self.release_where(|delivery| delivery.shard == index);
+        }
+        self.release_excess();
+        self.check_byte_credit(index);
+        self.grant_credit();
+    }
+
+    pub(in crate::group) fn status(&mut self, index: usize, status: GroupStatus) {
+        let shard = &mut self.shards[index];
+        shard.settlements.stored(status.stored);
+        shard.stream.backlog = status.backlog as usize;
+        shard.stream.has_isolated = status.isolated > 0;
+        self.grant_credit();
+    }
+
+    /// Takes the member's shards in an ordered group. What it has prefetched of others goes back, so that they change hands soon.
+    pub(in crate::group) fn assign(&mut self, shards: &ShardSet) {
+        let is_assigned = |index: usize| shards.contains(ShardId(index as u32));
+        for index in 0..self.shards.len() {
+            self.shards[index].is_assigned = is_assigned(index);
+            if !is_assigned(index) {
+                self.set_credit(index, 0);
+            }
+        }
+        self.release_where(|delivery| !is_assigned(delivery.shard));
+        self.grant_credit();
+    }
+
+    /// The member's shards in an ordered group. Other groups have no assignment.
+    pub(in crate::group) fn assignment(&self) -> ShardSet {
+        let shards = (0..).map(ShardId).zip(&self.shards);
+        let assigned = shards.filter(|(_, shard)| self.settings.is_ordered && shard.is_assigned);
+        assigned.map(|(id, _)| id).collect()
+    }
+
+    /// Has a shard's task woken, so that it takes its frames.
+    pub(super) fn wake(&mut self, index: usize) {
+        let stream = &mut self.shards[index].stream;
+        if stream.is_open() && !std::mem::replace(&mut stream.is_due, true) {
+            self.due.push(index);
+        }
+    }
+
+    /// Sends a shard its current credit, which is also the heartbeat.
+    pub(super) fn send_credit(&mut self, index: usize) {
+        self.shards[index].stream.sends_credit = true;
+        self.wake(index);
+    }
+
+    /// A shard whose task has to be woken.
+    pub(in crate::group) fn pop_due(&mut self) -> Option<usize> {
+        self.due.pop()
+    }
+
+    /// Appends the frames that a shard has to be sent.
+    pub(in crate::group) fn take_frames(&mut self, index: usize, frames: &mut Vec<Frame>) {
+        let shard = &mut self.shards[index];
+        let stream = &mut shard.stream;
+        stream.is_due = false;
+        if !stream.is_open() {
+            return;
+        }
+        if stream.phase == Phase::Claiming {
+            stream.phase = Phase::Active;
+            shard.settlements.take_frames(frames);
+            for offset in self.in_progress.offsets(index, shard.epoch) {
+                shard.settlements.push(Outcome::Claim, offset, None);
+            }
+            shard.settlements.take_frames(frames);
+        }
+        // The credit precedes the settlements, so that it applies to what the shard dispatches because of them.
+        if std::mem::take(&mut stream.sends_credit) {
+            frames.push(Frame::MemberCredit(stream.limit));
+        }
+        shard.settlements.take_frames(frames);
+        if std::mem::take(&mut stream.sends_fetch) {
+            frames.push(Frame::FetchIsolated);
+        }
+        if self.is_closing && shard.in_progress == 0 {
+            stream.phase = Phase::Left;
+            frames.push(Frame::LeaveGroup);
+        }
+    }
+}

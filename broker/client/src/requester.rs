@@ -1,0 +1,93 @@
+//! [`Requester`]: the public interface for sending requests. It is a publisher whose QUIC streams also carry the replies.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::client::Client;
+use crate::error::PublishError;
+use crate::publisher::Publisher;
+use crate::record::Record;
+
+/// Default for how long a request waits for its reply.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The longest timeout that the wire can carry, about 49 days.
+const MAX_TIMEOUT: Duration = Duration::from_millis(u32::MAX as u64);
+
+/// A builder for a [`Requester`].
+#[derive(Clone, Debug)]
+pub struct RequesterBuilder {
+    client: Client,
+    stream: String,
+    timeout: Duration,
+}
+
+impl RequesterBuilder {
+    pub(crate) fn new(client: Client, stream: &str) -> Self {
+        Self {
+            client,
+            stream: stream.to_owned(),
+            timeout: TIMEOUT,
+        }
+    }
+
+    /// How long each request waits for its reply (10 s unless set). After that, it is no longer given to a responder.
+    #[must_use]
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout.min(MAX_TIMEOUT);
+        self
+    }
+
+    /// Opens the requester on every shard, like [`PublisherBuilder::open`](crate::PublisherBuilder::open). The stream must be a
+    /// memory stream. It needs no responder yet.
+    pub async fn open(self) -> Result<Requester, PublishError> {
+        let timeout = self.timeout;
+        if timeout.is_zero() {
+            return Err(PublishError::ZeroTimeout);
+        }
+        let publisher = self.client.publisher(&self.stream).for_requests(timeout);
+        let publisher = publisher.open().await?;
+        Ok(Requester { publisher, timeout })
+    }
+}
+
+/// Sends requests to the [responders](Client::responder) of one stream. Clones share the same requester.
+///
+/// ```no_run
+/// # use felix_client::{Client, PublishError, Record};
+/// # async fn example(client: Client) -> Result<(), PublishError> {
+/// let prices = client.requester("prices").open().await?;
+/// let price = prices.request(Record::new("two beers")).await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Debug)]
+pub struct Requester {
+    publisher: Publisher,
+    timeout: Duration,
+}
+
+impl Requester {
+    /// Sends a request and waits for its reply. Many requests may wait at once, and the future may be dropped.
+    ///
+    /// Without a responder, the error is [`NoResponders`](crate::ErrorCode::NoResponders) at once, and nothing is stored. After an
+    /// error of the kind [`Unknown`](crate::ErrorKind::Unknown), the request may have been processed. If its responder is lost,
+    /// another one gets the request, so it may also be processed twice.
+    pub async fn request(&self, record: Record<'_>) -> Result<Bytes, PublishError> {
+        let waited = self.timeout;
+        let mut is_sent = false;
+        let replied = tokio::time::timeout(waited, async {
+            let reply = self.publisher.send_request(&record).await?;
+            is_sent = true;
+            reply.await.unwrap_or(Err(PublishError::NoReply { waited }))
+        });
+        match replied.await {
+            Ok(reply) => reply,
+            Err(_) if is_sent => Err(PublishError::NoReply { waited }),
+            Err(_) => Err(PublishError::NotSent {
+                reason: format!("the requester's buffer stayed full for {waited:?}"),
+            }),
+        }
+    }
+}
