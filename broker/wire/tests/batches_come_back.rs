@@ -4,15 +4,16 @@ use std::ops::RangeInclusive;
 
 use bytes::BytesMut;
 use felix_wire::{
-    Batch, BatchBuilder, BatchError, HEADER_LEN, Header, Incarnation, IncomingBatch, Nanos, Offset, Origin,
-    ProducerEpoch, ProducerId, PushError, RecordError, SealedBatch, Sequence, ShardId, Stamp, Term,
+    Batch, BatchBuilder, BatchError, DEAD_LETTER_ALLOWANCE_BYTES, DEAD_LETTER_HEADER, HEADER_LEN, Header,
+    Incarnation, IncomingBatch, Nanos, Offset, Origin, ProducerEpoch, ProducerId, PushError, RecordError,
+    SealedBatch, Sequence, ShardId, Stamp, Term,
 };
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 
 #[derive(Clone, Debug, PartialEq)]
-struct Made {
+pub(crate) struct Made {
     timestamp: u64,
     key: Option<Vec<u8>>,
     headers: Vec<(String, Vec<u8>)>,
@@ -21,9 +22,9 @@ struct Made {
 }
 
 /// Times that fit into one batch, whichever comes first.
-const NEAR: RangeInclusive<u64> = 0..=i64::MAX as u64;
+pub(crate) const NEAR: RangeInclusive<u64> = 0..=i64::MAX as u64;
 
-fn made(times: impl Strategy<Value = u64>) -> impl Strategy<Value = Made> {
+pub(crate) fn made(times: impl Strategy<Value = u64>) -> impl Strategy<Value = Made> {
     let bytes = || vec(any::<u8>(), 0..40);
     let headers = prop_oneof![3 => Just(Vec::new()), 1 => vec(("[a-zä]{1,8}", bytes()), 1..4)];
     let value = option::weighted(0.8, bytes());
@@ -35,7 +36,7 @@ fn made(times: impl Strategy<Value = u64>) -> impl Strategy<Value = Made> {
     })
 }
 
-fn origin() -> Origin {
+pub(crate) fn origin() -> Origin {
     Origin {
         producer: ProducerId(9),
         epoch: ProducerEpoch(2),
@@ -52,7 +53,7 @@ fn push(builder: &mut BatchBuilder, record: &Made) -> Result<u32, PushError> {
     }
 }
 
-fn seal(records: &[Made]) -> SealedBatch {
+pub(crate) fn seal(records: &[Made]) -> SealedBatch {
     seal_as(origin(), records)
 }
 
@@ -64,11 +65,11 @@ fn seal_as(origin: Origin, records: &[Made]) -> SealedBatch {
     builder.seal(origin).unwrap()
 }
 
-fn receive(batch: &[u8]) -> Result<IncomingBatch, BatchError> {
+pub(crate) fn receive(batch: &[u8]) -> Result<IncomingBatch, BatchError> {
     IncomingBatch::check(BytesMut::from(batch), 1 << 20)
 }
 
-fn stamp() -> Stamp {
+pub(crate) fn stamp() -> Stamp {
     Stamp {
         incarnation: Incarnation(3),
         shard: ShardId(5),
@@ -267,4 +268,31 @@ fn a_batch_that_ends_beyond_the_last_offset_is_refused() {
     };
     assert_eq!(at(Offset(u64::MAX - 2)), Ok(Offset(u64::MAX)));
     assert_eq!(at(Offset(u64::MAX - 1)), Err(BatchError::Count));
+}
+
+#[test]
+fn the_dead_letter_header_has_an_allowance_and_nothing_else_has() {
+    const LIMIT: usize = 100;
+    let accepted = |name: &str, header_bytes: usize, value_bytes| {
+        let record = Made {
+            timestamp: 0,
+            key: None,
+            headers: vec![(name.to_owned(), vec![0; header_bytes - name.len()])],
+            value: Some(vec![0; value_bytes]),
+        };
+        IncomingBatch::check(seal(&[record]).batch()[..].into(), LIMIT).is_ok()
+    };
+    assert!(accepted(DEAD_LETTER_HEADER, DEAD_LETTER_ALLOWANCE_BYTES, LIMIT));
+    assert!(accepted(
+        DEAD_LETTER_HEADER,
+        DEAD_LETTER_ALLOWANCE_BYTES + 10,
+        LIMIT - 10
+    ));
+    assert!(!accepted(
+        DEAD_LETTER_HEADER,
+        DEAD_LETTER_ALLOWANCE_BYTES + 1,
+        LIMIT
+    ));
+    assert!(!accepted(DEAD_LETTER_HEADER, 50, LIMIT + 1));
+    assert!(!accepted("felix.other", 50, LIMIT));
 }

@@ -4,17 +4,21 @@ use bytes::{Bytes, BytesMut};
 use felix_wire::{
     Ack, Acks, AuthMethod, Brokers, Commit, Credit, DecodeError, Deliver, ErrorCode, ErrorFrame,
     FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, Gap, GapReason, Generation, GoAway, Hello, Incarnation,
-    Leaders, Lost, MAX_ACKS_PER_FRAME, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_FRAME_BYTES, MAX_SHARDS,
-    Metadata, MetadataRequest, Nanos, Offset, OpenPublish, Owner, ProducerEpoch, ProducerId, PublishOpened,
-    Reached, Refusal, RenewToken, Routes, Selection, ShardId, SlowPolicy, Start, StreamClass, StreamName,
-    Subscribe, SubscribeNamed, Subscribed, SubscribedNamed, SubscriptionName, Term, Welcome, take_frame,
+    KeyFilter, Leaders, Lost, MAX_ACKS_PER_FRAME, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_FRAME_BYTES,
+    MAX_SHARDS, Metadata, MetadataRequest, Nanos, Offset, OpenPublish, Owner, ProducerEpoch, ProducerId,
+    PublishOpened, Reached, Refusal, RenewToken, Routes, Selection, ShardId, SlowPolicy, Start, StreamClass,
+    StreamName, Subscribe, SubscribeNamed, Subscribed, SubscribedNamed, SubscriptionName, Term, Welcome,
+    take_frame,
 };
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-fn name() -> impl Strategy<Value = StreamName> {
+use crate::filters_match_their_keys::{patterns, subscribe};
+use crate::group_frames_come_back;
+
+pub(crate) fn name() -> impl Strategy<Value = StreamName> {
     "[a-zA-Z0-9]([a-zA-Z0-9._-]{0,250}[a-zA-Z0-9])?".prop_map(|name| StreamName::new(&name).unwrap())
 }
 
@@ -22,7 +26,7 @@ fn text() -> impl Strategy<Value = String> {
     vec(any::<char>(), 0..200).prop_map(|chars| chars.into_iter().collect())
 }
 
-fn payload() -> impl Strategy<Value = Bytes> {
+pub(crate) fn payload() -> impl Strategy<Value = Bytes> {
     vec(any::<u8>(), 0..300).prop_map(Bytes::from)
 }
 
@@ -30,7 +34,7 @@ fn code() -> impl Strategy<Value = ErrorCode> {
     (1..=u16::MAX).prop_map(ErrorCode::from_wire)
 }
 
-fn owner() -> impl Strategy<Value = Owner> {
+pub(crate) fn owner() -> impl Strategy<Value = Owner> {
     ("[a-f0-9]{1,32}", text(), text()).prop_map(|(broker_id, address, server_name)| Owner {
         broker_id,
         address,
@@ -281,17 +285,28 @@ fn named() -> impl Strategy<Value = Frame> {
     prop_oneof![openings, commits]
 }
 
-fn frame() -> impl Strategy<Value = Frame> {
-    prop_oneof![session(), publishing(), subscribing(), named()]
+fn filtered() -> impl Strategy<Value = Frame> {
+    patterns().prop_map(|patterns| Frame::Subscribe(subscribe(Some(KeyFilter::new(patterns).unwrap()))))
 }
 
-fn encode(frame: &Frame) -> BytesMut {
+fn frame() -> impl Strategy<Value = Frame> {
+    prop_oneof![
+        session(),
+        publishing(),
+        subscribing(),
+        named(),
+        filtered(),
+        group_frames_come_back::frame()
+    ]
+}
+
+pub(crate) fn encode(frame: &Frame) -> BytesMut {
     let mut bytes = BytesMut::new();
     frame.encode(&mut bytes);
     bytes
 }
 
-fn body(frame: &Frame) -> Bytes {
+pub(crate) fn body(frame: &Frame) -> Bytes {
     encode(frame).split_off(FRAME_HEAD_LEN).freeze()
 }
 
@@ -338,7 +353,7 @@ proptest! {
     }
 
     #[test]
-    fn foreign_bodies_do_not_panic(kind in 0..0x40_u16, bytes in vec(any::<u8>(), 0..200)) {
+    fn foreign_bodies_do_not_panic(kind in 0..0x50_u16, bytes in vec(any::<u8>(), 0..200)) {
         let Ok(kind) = FrameKind::from_wire(kind) else { return Ok(()) };
         if let Ok(frame) = Frame::decode(kind, bytes.into()) {
             prop_assert_eq!(Frame::decode(kind, body(&frame)), Ok(frame));

@@ -17,6 +17,10 @@ use felix_wire::{
     MAX_BATCH_RECORDS, MAX_FRAME_BYTES, Offset, RecordError, Selection,
 };
 
+#[path = "support/group_frames.rs"]
+mod group_frames;
+#[path = "support/group_values.rs"]
+mod group_values;
 #[path = "support/frames.rs"]
 mod made;
 #[path = "support/values.rs"]
@@ -60,6 +64,22 @@ const FROZEN: &[(&str, u32)] = &[
     ("routes", 0x8bafa81d),
     ("leaders", 0xc97ca25a),
     ("brokers", 0x46e43903),
+    ("assignment", 0x595b42ac),
+    ("deliver-cut", 0xc77b16a1),
+    ("fetch-isolated", 0x32760eed),
+    ("group-joined-owner", 0xa7112ed7),
+    ("group-joined", 0xca70456b),
+    ("group-status", 0x6b70b0cc),
+    ("jobs-none-isolated", 0xa36100c8),
+    ("jobs-requests", 0x0aa37ff0),
+    ("jobs", 0xf97cf9d9),
+    ("join-group", 0xcc33bcf2),
+    ("leave-group", 0x48a25d6c),
+    ("member-credit", 0x45d677a3),
+    ("open-request", 0x0789056f),
+    ("reply", 0xfc8c0c5a),
+    ("settle", 0xd67db891),
+    ("subscribe-filter", 0xd8615d3c),
 ];
 
 fn folder() -> PathBuf {

@@ -2,8 +2,8 @@
 
 use bytes::{Bytes, BytesMut};
 use felix_wire::{
-    Batch, FRAME_HEAD_LEN, Frame, HEADER_LEN, Incarnation, IncomingBatch, MAX_FRAME_BYTES, Offset, Stamp,
-    StreamName, take_frame,
+    Batch, Cutter, FRAME_HEAD_LEN, Frame, HEADER_LEN, Incarnation, IncomingBatch, KeyPattern,
+    MAX_FRAME_BYTES, Offset, Stamp, StreamName, take_frame,
 };
 
 /// Takes foreign bytes.
@@ -30,7 +30,7 @@ pub(crate) fn frames(data: &[u8]) {
 
 /// The body of a hello, the first thing that a stranger can send; and the same bytes as every other body.
 pub(crate) fn hello(data: &[u8]) {
-    for number in 0..0x40 {
+    for number in 0..0x50 {
         let Ok(kind) = felix_wire::FrameKind::from_wire(number) else {
             continue;
         };
@@ -57,8 +57,12 @@ pub(crate) fn batch(data: &[u8]) {
             base_offset,
             ..Stamp::default()
         });
-        let records = read(&Batch::check(stamped.into_bytes()).expect("a stamped batch is whole"));
-        assert!(records.is_some(), "a broker took a batch that cannot be read");
+        let stamped = Batch::check(stamped.into_bytes()).expect("a stamped batch is whole");
+        assert!(
+            read(&stamped).is_some(),
+            "a broker took a batch that cannot be read"
+        );
+        cut(&stamped);
     }
     // What a subscriber might be sent by a hostile broker: a stamp over records that nobody looked at.
     bytes[132..134].copy_from_slice(&(HEADER_LEN as u16).to_le_bytes());
@@ -66,7 +70,24 @@ pub(crate) fn batch(data: &[u8]) {
     bytes[136..140].copy_from_slice(&checksum.to_le_bytes());
     if let Ok(batch) = Batch::check(bytes.into()) {
         read(&batch);
+        cut(&batch);
     }
+}
+
+/// Cuts out the records with a key, in small pieces. The pieces have exactly these records, up to the first malformed one.
+fn cut(batch: &Batch) {
+    let mut expected = batch.records().flatten().filter(|record| record.key.is_some());
+    let (mut cutter, mut from) = (Cutter::new(batch.clone()), batch.base_offset());
+    while let Some(cut) = cutter.matching(from..batch.next_offset(), 2 * HEADER_LEN, |record| {
+        record.key.is_some()
+    }) {
+        let piece = Batch::check(cut.batch.into_bytes()).expect("a cut is a valid batch");
+        for record in piece.records() {
+            assert_eq!(record.ok(), expected.next());
+        }
+        from = cut.to;
+    }
+    assert_eq!(expected.next(), None);
 }
 
 /// Names and ids as texts.
@@ -94,6 +115,24 @@ fn look_inside(frame: &Frame) {
         if let Ok(batch) = Batch::check(deliver.batch.clone()) {
             read(&batch);
         }
+    }
+    if let Frame::Jobs(jobs) = frame {
+        for batch in jobs
+            .batches
+            .iter()
+            .flat_map(|entry| Batch::check(entry.batch.clone()))
+        {
+            read(&batch);
+        }
+    }
+    if let Frame::Subscribe(subscribe) = frame
+        && let Some(filter) = &subscribe.filter
+    {
+        let matches = |pattern: &KeyPattern| filter.matches(Some(pattern.bytes()));
+        assert!(
+            filter.patterns().iter().all(matches),
+            "a filter matches its own patterns"
+        );
     }
 }
 

@@ -32,7 +32,7 @@ def each_file_holds_the_values_beside_it() -> str:
         found = frame(data)
         assert found == values, f"{name}: {found} is not {values}"
         decoded += 1
-    assert decoded >= 32, f"only {decoded} files in {GOLDEN}"
+    assert decoded >= 50, f"only {decoded} files in {GOLDEN}"
     return f"decoded {decoded} golden files"
 
 
@@ -61,22 +61,23 @@ def each_changed_byte_of_a_batch_is_refused() -> str:
 def each_cut_is_refused() -> str:
     cuts = 0
     for name, data, values in goldens():
-        # A body that ends before its owner is that of a broker without peers.
-        older = {key: value for key, value in values.items() if key != "owner"} if "owner" in values else None
+        # A body may end before its owner or its filter.
+        older = {key: value for key, value in values.items() if key not in ("owner", "filter")}
+        allowed = (None, older) if older != values else (None,)
         for length in range(len(data)):
             assert read(data[:length]) is None, f"{name}: its first {length} bytes are taken for the whole"
-            if length >= 6 and values["frame"] not in ("acks", "skipped", "deliver"):
+            if length >= 6 and values["frame"] not in ("acks", "skipped", "deliver", "jobs", "reply"):
                 # The head says that the body ends here.
                 shorter = data[:2] + (length - 6).to_bytes(4, "little") + data[6:length]
-                assert read(shorter) in (None, older), f"{name}: a body of {length - 6} bytes is taken for the whole"
+                assert read(shorter) in allowed, f"{name}: a body of {length - 6} bytes is taken for the whole"
             cuts += 1
     return f"cut files at {cuts} places"
 
 
 def what_later_versions_add_is_passed_over() -> None:
     for name, data, values in goldens():
-        if values["frame"] not in ("publish", "acks", "deliver", "skipped"):
-            # Where the owner is missing, an empty one stands before later fields.
+        if values["frame"] not in ("publish", "acks", "deliver", "jobs", "reply", "skipped"):
+            # Where the owner or the filter is missing, an empty one stands before later fields.
             added = bytes(6) + b"new"
             longer = data[:2] + (len(data) - 6 + len(added)).to_bytes(4, "little") + data[6:] + added
             assert read(longer) == values, f"{name}: a field at its end is not passed over"

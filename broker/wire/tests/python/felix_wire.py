@@ -423,7 +423,21 @@ def _subscribe(body: Fields) -> Values:
         "policy": _bounded(body.u8(), 0, 3, "the policy"),
         "window": body.u64(),
         "credit": body.u64(),
-    }
+    } | _filter_or_nothing(body)
+
+
+def _filter_or_nothing(body: Fields) -> Values:
+    count = 0 if body.is_at_end() else _bounded(body.u8(), 0, 64, "the number of keys and prefixes")
+    patterns = [(_bounded(body.u8(), 0, 1, "the kind of a pattern"), body.raw(body.u16())) for _ in range(count)]
+    _bounded(sum(len(pattern) for _, pattern in patterns), 0, 2048, "the length of a filter")
+    return {"filter": [[kind, pattern.hex()] for kind, pattern in patterns]} if patterns else {}
+
+
+def _subscribe_without_filter(body: Fields) -> Values:
+    values = _subscribe(body)
+    if "filter" in values:
+        raise Refused("only `subscribe` has a filter")
+    return {"frame": "subscribe", **values}
 
 
 def _subscribed(body: Fields) -> Values:
@@ -483,7 +497,7 @@ def _subscribe_named(body: Fields) -> Values:
         "name": name,
         "generation": generation,
         "committed": committed if present else None,
-        "rest": {"frame": "subscribe", **_subscribe(body)},
+        "rest": _subscribe_without_filter(body),
     }
 
 
@@ -499,6 +513,77 @@ def _commit(body: Fields) -> Values:
         "generation": body.u64(),
         "positions": [[body.u32(), body.u64()] for _ in range(_bounded(body.u16(), 0, 256, "the number of positions"))],
     }
+
+
+def _open_request(body: Fields) -> Values:
+    return {"timeout": _positive(body, "the timeout"), "rest": {"frame": "open publish", **_open_publish(body)}}
+
+
+def _reply(body: Fields) -> Values:
+    return {"offset": body.u64(), "value": body.rest().hex()}
+
+
+def _positive(body: Fields, what: str) -> int:
+    return _bounded(body.u32(), 1, 0xFFFFFFFF, what)
+
+
+def _shard_set(body: Fields) -> list[int]:
+    bits = body.number(_bounded(body.u16(), 0, 128, "the length of a shard set"))
+    return [shard for shard in range(1024) if bits >> shard & 1]
+
+
+def _join_group(body: Fields) -> Values:
+    return {
+        "group name": _subscription_name(body),
+        "group kind": _bounded(body.u8(), 0, 2, "the kind of a group"),
+        "generation": body.u64(),
+        "member id": body.id(),
+        "session timeout": body.u32(),
+        "resumes": _bounded(body.u8(), 0, 1, "resumes"),
+        "assigned": _shard_set(body),
+        "rest": _subscribe_without_filter(body),
+    }
+
+
+def _group_joined(body: Fields) -> Values:
+    return {
+        "generation": body.u64(),
+        "incarnation": body.id(),
+        "largest reply in bytes": body.u32(),
+    } | _owner_or_nothing(body)
+
+
+def _jobs(body: Fields) -> Values:
+    values: Values = {"isolated": _bounded(body.u8(), 0, 1, "isolated"), "backlog": body.u32(), "entries": []}
+    while not body.is_at_end():
+        entry: Values = {"attempt": _positive(body, "the attempt"), "expires in": body.u32()}
+        values["entries"].append(entry | {"batch": batch(body.raw(body.u32()), stamped=True)})
+    return values
+
+
+def _settle(body: Fields) -> Values:
+    return {"entries": [_settlement(body) for _ in range(_bounded(body.u16(), 0, 192, "the number of entries"))]}
+
+
+def _settlement(body: Fields) -> Values:
+    return {
+        "outcome": _bounded(body.u8(), 0, 3, "the outcome"),
+        "from": body.u64(),
+        "count": _positive(body, "the count"),
+        "delay": None if (delay := body.u32()) == 0xFFFFFFFF else delay,
+    }
+
+
+def _member_credit(body: Fields) -> Values:
+    return {"records": body.u64(), "bytes": body.u64()}
+
+
+def _group_status(body: Fields) -> Values:
+    return {"stored": body.u64(), "backlog": body.u32(), "isolated": body.u32()}
+
+
+def _assignment(body: Fields) -> Values:
+    return {"generation": body.u64(), "shards": _shard_set(body)}
 
 
 def _no_fields(_body: Fields) -> Values:
@@ -527,6 +612,8 @@ _FRAMES = {
     0x11: ("publish opened", _publish_opened),
     0x12: ("publish", _publish),
     0x13: ("acks", _acks),
+    0x14: ("open request", _open_request),
+    0x15: ("reply", _reply),
     0x20: ("subscribe", _subscribe),
     0x21: ("subscribed", _subscribed),
     0x22: ("deliver", _deliver),
@@ -538,4 +625,13 @@ _FRAMES = {
     0x28: ("committed", _no_fields),
     0x30: ("error", _error),
     0x31: ("go away", _go_away),
+    0x40: ("join group", _join_group),
+    0x41: ("group joined", _group_joined),
+    0x42: ("jobs", _jobs),
+    0x43: ("settle", _settle),
+    0x44: ("member credit", _member_credit),
+    0x45: ("fetch isolated", _no_fields),
+    0x46: ("group status", _group_status),
+    0x47: ("assignment", _assignment),
+    0x48: ("leave group", _no_fields),
 }

@@ -10,8 +10,8 @@ use felix_wire::{
     SubscribedNamed, SubscriptionName, Term, Welcome,
 };
 
-const LIFE: Incarnation = Incarnation(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10);
-const PRODUCER: ProducerId = ProducerId(0x1112_1314_1516_1718_191a_1b1c_1d1e_1f20);
+pub(crate) const LIFE: Incarnation = Incarnation(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10);
+pub(crate) const PRODUCER: ProducerId = ProducerId(0x1112_1314_1516_1718_191a_1b1c_1d1e_1f20);
 
 fn origin() -> Origin {
     Origin {
@@ -61,7 +61,7 @@ pub(crate) fn sealed(deletes: bool) -> Bytes {
     builder.seal(origin()).unwrap().frame().clone()
 }
 
-fn stamped(batch: &[u8]) -> Batch {
+pub(crate) fn stamped(batch: &[u8]) -> Batch {
     IncomingBatch::check(BytesMut::from(batch), 1 << 16)
         .unwrap()
         .stamp(&stamp())
@@ -114,7 +114,7 @@ pub(crate) fn deliver(batch: Bytes, selection: Selection) -> Frame {
     })
 }
 
-fn stream() -> StreamName {
+pub(crate) fn stream() -> StreamName {
     StreamName::new("orders.eu-1").unwrap()
 }
 
@@ -310,12 +310,16 @@ fn renewal() -> Vec<(&'static str, Frame)> {
     ]
 }
 
-fn routes() -> Vec<(&'static str, Frame)> {
-    let owner = Owner {
+pub(crate) fn owner() -> Owner {
+    Owner {
         broker_id: "b2".into(),
         address: "demo-2.example:5000".into(),
         server_name: "demo.example".into(),
-    };
+    }
+}
+
+fn routes() -> Vec<(&'static str, Frame)> {
+    let owner = owner();
     let opened = PublishOpened {
         incarnation: LIFE,
         max_batch_bytes: 4 << 20,
@@ -418,6 +422,7 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         named(),
         deliveries(),
         gaps(),
+        super::group_frames::frames(),
     ]
     .concat()
 }

@@ -41,7 +41,7 @@ pub(crate) fn of(frame: &Frame) -> Value {
         Frame::SubscribeNamed(_) | Frame::SubscribedNamed(_) | Frame::Commit(_) | Frame::Committed => {
             named(frame)
         }
-        _ => panic!("{:?} has no golden file", frame.kind()),
+        _ => super::group_values::of(frame),
     }
 }
 
@@ -53,7 +53,7 @@ fn of_owner(owner: &Owner) -> Value {
     })
 }
 
-fn with_owner(mut values: Value, owner: Option<&Owner>) -> Value {
+pub(crate) fn with_owner(mut values: Value, owner: Option<&Owner>) -> Value {
     if let Some(owner) = owner {
         values["owner"] = of_owner(owner);
     }
@@ -225,14 +225,14 @@ fn named(frame: &Frame) -> Value {
     }
 }
 
-fn subscribe(subscribe: &Subscribe) -> Value {
+pub(crate) fn subscribe(subscribe: &Subscribe) -> Value {
     let (kind, number) = match subscribe.start {
         Start::Latest => (0, 0),
         Start::Earliest => (1, 0),
         Start::Offset(offset) => (2, offset.0),
         Start::Time(time) => (3, time.0),
     };
-    json!({
+    let mut values = json!({
         "frame": "subscribe",
         "stream name": subscribe.stream.as_str(),
         "shard": subscribe.shard.0,
@@ -242,7 +242,14 @@ fn subscribe(subscribe: &Subscribe) -> Value {
         "policy": policy(subscribe.policy),
         "window": subscribe.window,
         "credit": subscribe.credit,
-    })
+    });
+    if let Some(filter) = &subscribe.filter {
+        let patterns = filter.patterns().iter();
+        values["filter"] = patterns
+            .map(|pattern| json!([u8::from(pattern.is_prefix()), hex(pattern.bytes())]))
+            .collect();
+    }
+    values
 }
 
 fn policy(policy: Option<SlowPolicy>) -> u8 {
@@ -266,7 +273,7 @@ fn deliver(deliver: &Deliver) -> Value {
     })
 }
 
-fn batch(batch: &Batch) -> Value {
+pub(crate) fn batch(batch: &Batch) -> Value {
     let (header, stamp) = (batch.header(), batch.stamp());
     let records: Vec<_> = batch
         .records()
@@ -310,10 +317,10 @@ fn record(record: &Record<'_>) -> Value {
     })
 }
 
-fn id(number: u128) -> String {
+pub(crate) fn id(number: u128) -> String {
     format!("{number:032x}")
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
