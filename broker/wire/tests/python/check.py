@@ -9,7 +9,8 @@ import traceback
 from collections.abc import Iterator
 from pathlib import Path
 
-from felix_wire import FIRST_OF_BATCH, HEADER, Refused, Values, crc32c, frame, hash_of_key
+from felix_batch import FIRST_OF_BATCH, HEADER, Refused, Values, crc32c, hash_of_key
+from felix_wire import frame
 
 HERE = Path(__file__).resolve().parent
 GOLDEN = Path(sys.argv[1]) if len(sys.argv) > 1 else HERE.parent / "golden"
