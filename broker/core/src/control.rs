@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 
 use felix_wire::{Batch, IncomingBatch, Nanos, Offset};
 
+use crate::groups::Groups;
 use crate::named_subscriptions::NamedSubscriptions;
 use crate::summary::write_section;
 
@@ -24,7 +25,8 @@ pub(crate) trait ControlState {
     /// Applies a control batch that was appended or recovered. It gets every control batch, also those without a record of its key.
     fn apply(&mut self, batch: &Batch, tail: Offset);
 
-    /// The value of a control record with the changes that the log does not have yet. It is empty if there are none.
+    /// The value of a control record with the changes that the log does not have yet. It is empty if there are none. If they are large,
+    /// it has only some, and the others stay due.
     fn due(&self) -> Vec<u8>;
 
     /// Appends the state that is valid if a crash truncates the log at `tail`.
@@ -54,17 +56,24 @@ pub(crate) trait ControlState {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ControlStates {
     pub(crate) named_subscriptions: NamedSubscriptions,
+    pub(crate) groups: Groups,
 }
 
 impl ControlStates {
-    fn all(&self) -> [&dyn ControlState; 1] {
-        let Self { named_subscriptions } = self;
-        [named_subscriptions]
+    fn all(&self) -> [&dyn ControlState; 2] {
+        let Self {
+            named_subscriptions,
+            groups,
+        } = self;
+        [named_subscriptions, groups]
     }
 
-    fn all_mut(&mut self) -> [&mut dyn ControlState; 1] {
-        let Self { named_subscriptions } = self;
-        [named_subscriptions]
+    fn all_mut(&mut self) -> [&mut dyn ControlState; 2] {
+        let Self {
+            named_subscriptions,
+            groups,
+        } = self;
+        [named_subscriptions, groups]
     }
 
     pub(crate) fn apply(&mut self, batch: &Batch, tail: Offset) {
@@ -82,10 +91,14 @@ impl ControlStates {
         IncomingBatch::control_records(now, due.map(|(key, value)| (*key, &value[..])))
     }
 
-    /// Appends one section of a summary for each state.
+    /// Appends one section of a summary for each state that is not empty.
     pub(crate) fn snapshot(&self, tail: Offset, out: &mut Vec<u8>) {
         for state in self.all() {
-            write_section(out, state.section(), |out| state.snapshot(tail, out));
+            let mut section = Vec::new();
+            state.snapshot(tail, &mut section);
+            if !section.is_empty() {
+                write_section(out, state.section(), |out| out.append(&mut section));
+            }
         }
     }
 
@@ -118,8 +131,11 @@ impl ControlStates {
 
     /// This is read for every stored batch, so it makes no dynamic call.
     pub(crate) fn bytes(&self) -> u64 {
-        let Self { named_subscriptions } = self;
-        named_subscriptions.bytes()
+        let Self {
+            named_subscriptions,
+            groups,
+        } = self;
+        named_subscriptions.bytes() + groups.bytes()
     }
 
     pub(crate) fn written_to(&self) -> Offset {

@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 
 use felix_wire::{AckEntry, Batch};
 
+use crate::groups::ConsumerId;
 use crate::shard::Shard;
 
 /// Identifies a publisher's QUIC stream; the caller chooses it. The acks for one id come in the order of its batches.
@@ -26,6 +27,8 @@ pub enum Effect {
     WakeReaders,
     /// Wake all publishers that were made to wait.
     WakePublishers,
+    /// Wake the task of a group's member, which then polls.
+    WakeMember(ConsumerId),
 }
 
 /// Stands in for the log of a memory stream: every write counts as synced as soon as it is in the ring.
@@ -36,7 +39,7 @@ pub fn sync_at_once(shard: &mut Shard, effects: &mut Vec<Effect>) {
             written = Some(batch.next_offset());
             false
         }
-        Effect::Ack { .. } | Effect::WakeReaders | Effect::WakePublishers => true,
+        Effect::Ack { .. } | Effect::WakeReaders | Effect::WakePublishers | Effect::WakeMember(_) => true,
     });
     if let Some(end) = written {
         shard.synced_to(end, effects);

@@ -1,5 +1,5 @@
 //! The decisions of a broker about one shard: which batches it accepts, which offsets they get, when they are acknowledged, and
-//! which records or gaps each subscription gets.
+//! which records or gaps each subscription and each member of a group gets.
 //!
 //! The crate is pure. It opens nothing, reads no clock and has no callbacks: time and the log's progress come in as arguments, and
 //! actions come out as [`Effect`]s in a list that the caller reuses.
@@ -53,6 +53,7 @@ mod control;
 mod cursor;
 mod cursors;
 mod effect;
+mod groups;
 mod history;
 mod limits;
 mod named_subscriptions;
@@ -66,11 +67,16 @@ pub use attach::{Attach, AttachError};
 pub use cursor::{CursorId, Delivery};
 pub use cursors::Dropped;
 pub use effect::{Effect, PublisherId, sync_at_once};
+pub use groups::{
+    Consumer, ConsumerId, GROUP_ENTRY_BYTES, GROUPS_SPLIT_BYTES, GroupConfig, GroupLookup, GroupRefusal,
+    GroupReport, Groups, MAX_GROUPS, MAX_MEMBERS, MAX_PENDING_REQUESTS, MAX_UNACKNOWLEDGED, MemberOutput,
+    MemberProgress,
+};
 pub use limits::{BATCH_OVERHEAD, Limits, MAX_BATCHES_PER_POLL};
 pub use named_subscriptions::{
     Claim, MAX_NAMED_SUBSCRIPTIONS, NAMED_SUBSCRIPTION_BYTES, NameRefusal, NamedSubscriptions,
 };
 pub use shard::{
-    Admission, ClientAccess, LogStart, Publish, ReplicatedState, Shard, ShardConfig, Source, StateUpdate,
-    leader_batch,
+    Admission, ClientAccess, GroupAccess, LogStart, Publish, ReplicatedState, Requester, Shard, ShardConfig,
+    Source, StateUpdate, leader_batch,
 };

@@ -2,6 +2,7 @@
 
 mod client_access;
 mod control;
+mod groups;
 mod read;
 mod recovery;
 mod replicated;
@@ -19,11 +20,13 @@ use crate::control::ControlStates;
 use crate::cursor::{Cursor, CursorId, Delivery};
 use crate::cursors::{Cursors, Dropped};
 use crate::effect::{Effect, PublisherId};
+use crate::groups::Groups;
 use crate::history::History;
 use crate::limits::Limits;
 use crate::producers::{Producers, Verdict};
 use crate::ring::cost;
 pub use client_access::ClientAccess;
+pub use groups::{GroupAccess, Requester};
 pub use read::{LogStart, Source};
 pub use replicated::{ReplicatedState, StateUpdate};
 
@@ -233,6 +236,9 @@ impl Shard {
         self.evict_beyond(self.config.ring_bytes);
         self.acks.release(self.tail(), effects);
         effects.push(Effect::WakeReaders);
+        if !self.groups().is_empty() {
+            self.with_groups(effects, Groups::on_synced);
+        }
         self.wake_publishers(effects);
     }
 
@@ -354,14 +360,16 @@ impl Shard {
         self.cursors.pinned().get()
     }
 
-    /// All bytes that the shard holds: the ring, pinned batches, control state, and the state of producers without a publisher.
+    /// All bytes that the shard holds: the ring, the batches of slow subscriptions and of groups, control state, and the state of
+    /// producers without a publisher.
     pub fn held_bytes(&self) -> u64 {
-        self.ring_bytes() + self.pinned_bytes() + self.producers.absent_bytes() + self.control.bytes()
+        let batches = self.ring_bytes() + self.pinned_bytes() + self.groups().record_bytes();
+        batches + self.producers.absent_bytes() + self.control.bytes()
     }
 
     /// Memory is short: evicts the ring, then shrinks the windows of slow subscriptions, largest first, until `bytes` are freed.
     /// The records that they lose are counted and reported as gaps, as under their policies. Subscriptions with the policy `block`
-    /// lose nothing.
+    /// lose nothing. Last, groups drop the batches that they keep for redelivery.
     pub fn release_memory(&mut self, bytes: u64) {
         let target = self.held_bytes().saturating_sub(bytes);
         self.evict_beyond(0);
@@ -369,6 +377,8 @@ impl Shard {
         if excess > 0 {
             self.cursors.release_memory(excess, &self.history);
         }
+        let excess = self.held_bytes().saturating_sub(target);
+        self.control.groups.release_memory(excess);
     }
 
     /// Whether a publisher was made to wait and has not been woken yet.

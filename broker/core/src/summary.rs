@@ -10,6 +10,7 @@ use bytes::{Buf, BufMut};
 pub(crate) const PRODUCERS: u32 = 1;
 pub(crate) const NAMED_SUBSCRIPTIONS: u32 = 2;
 pub(crate) const FORGOTTEN: u32 = 3;
+pub(crate) const GROUPS: u32 = 5;
 
 pub(crate) fn write_section(out: &mut Vec<u8>, tag: u32, write: impl FnOnce(&mut Vec<u8>)) {
     let mut section = Vec::new();

@@ -1,10 +1,11 @@
 //! The operations on a shard that leave its log as it is.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use felix_wire::{Generation, Nanos, Offset, Origin, ProducerEpoch, ProducerId, Refusal, SubscriptionName};
 
-use super::{Admission, Shard};
+use super::{Admission, GroupAccess, Shard};
 use crate::{Attach, AttachError, CursorId, Delivery, Effect, NameRefusal, PublisherId};
 
 /// Mutable access to a shard that cannot append a batch, truncate the log or move the tail. A replica hands out only this, so nothing
@@ -69,6 +70,12 @@ impl<'a> ClientAccess<'a> {
         offset: Offset,
     ) -> Result<(), NameRefusal> {
         self.shard.commit_offset(name, generation, offset)
+    }
+
+    /// The operations on the shard's groups, at the monotonic time `now`.
+    pub const fn groups(self, now: Duration) -> GroupAccess<'a> {
+        let Self { shard, effects } = self;
+        GroupAccess { shard, effects, now }
     }
 
     /// See [`Shard::set_ring_bytes`].

@@ -25,7 +25,8 @@ impl Shard {
     }
 
     /// The control batch with all changes of control state that the log does not have yet; `None` if it has them all. The caller
-    /// appends it periodically, and before the shard gets another leader.
+    /// appends it periodically, and before the shard gets another leader, with no other change in between. After a batch of
+    /// [`GROUPS_SPLIT_BYTES`](crate::GROUPS_SPLIT_BYTES) or more, further groups may be due.
     pub fn due_control_batch(&self, now: Nanos) -> Option<IncomingBatch> {
         self.control.due(now)
     }

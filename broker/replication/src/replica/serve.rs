@@ -1,6 +1,6 @@
 //! How a leader serves clients. Each term has its own core, so nothing that was not committed outlives its leader in memory.
 
-use felix_core::{ClientAccess, Publish, PublisherId, Shard, ShardConfig};
+use felix_core::{ClientAccess, MAX_GROUPS, Publish, PublisherId, Shard, ShardConfig};
 use felix_log::{BatchKind, ReserveError};
 use felix_wire::{Batch, IncomingBatch, Nanos, Term};
 
@@ -83,8 +83,12 @@ impl Replica {
             return group.is_transferring();
         }
         group.begin_transfer(to);
-        if let Some(offsets) = self.core.due_control_batch(self.local.now) {
-            self.propose_control(offsets, self.local.now, out);
+        // Large groups take a batch each.
+        for _ in 0..=MAX_GROUPS {
+            let Some(due) = self.core.due_control_batch(self.local.now) else {
+                break;
+            };
+            self.propose_control(due, self.local.now, out);
         }
         true
     }

@@ -76,7 +76,7 @@ impl State {
                 Effect::WakeReaders => wake_ups.readers = true,
                 Effect::WakePublishers => wake_ups.publishers = true,
                 // The backend has taken these.
-                Effect::Write(_) => {}
+                Effect::Write(_) | Effect::WakeMember(_) => {}
             }
         }
     }

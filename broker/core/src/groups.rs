@@ -1,0 +1,296 @@
+//! The consumer groups of one shard. A group is one cursor that several members read: each record goes to one of them, and stays
+//! *unacknowledged* until a member acks it.
+//!
+//! This file has the table of groups, and the rules for their creation and deletion. [`GroupAccess`](crate::GroupAccess) has the
+//! operations. All times named `now` come from a monotonic clock.
+//!
+//! # What always holds
+//! - Each offset below a group's `next` is acknowledged or in exactly one run (`runs.rs`), which one member holds or which waits.
+//! - A gap is dispatched like a record, and counts as acknowledged once it was written to a member.
+//! - What is stored never calls a record acknowledged that is not. A crash can therefore repeat records, but not skip them.
+
+mod assignment;
+mod dispatch;
+mod group;
+mod member;
+mod membership;
+mod output;
+mod poll;
+mod records;
+mod requests;
+mod runs;
+mod settle;
+mod stored;
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use felix_wire::{ErrorCode, Generation, GroupKind, MemberId, Offset, SlowPolicy, Start, SubscriptionName};
+
+pub(crate) use group::{Context, Group};
+pub use member::{Consumer, ConsumerId};
+pub use output::{MemberOutput, MemberProgress};
+pub use stored::GROUPS_SPLIT_BYTES;
+
+/// Maximum number of groups of a stream.
+pub const MAX_GROUPS: usize = 100;
+/// Maximum number of members of a group.
+pub const MAX_MEMBERS: usize = 1000;
+/// At this number of unacknowledged records, a group gets no new ones from the shard. Redeliveries go on.
+pub const MAX_UNACKNOWLEDGED: u64 = 10_000;
+/// Maximum number of batches of requests that wait for replies in a shard.
+pub const MAX_PENDING_REQUESTS: usize = 10_000;
+/// Bytes of memory that a group counts without its members and records, and that each member counts.
+pub const GROUP_ENTRY_BYTES: u64 = 1024;
+
+/// For this time after its creation on shard 0, a group begins at its start on the other shards too.
+const NEW_FOR: Duration = Duration::from_secs(10);
+/// A group of a memory stream is deleted after this time without members.
+const MAX_IDLE: Duration = Duration::from_secs(24 * 3600);
+
+/// What shard 0 decides about a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GroupConfig {
+    /// Higher than that of every deleted group of this name.
+    pub generation: Generation,
+    /// How the members share the records.
+    pub kind: GroupKind,
+    /// For a memory stream, the slow-subscriber policy and the window in bytes. `None` for a stream with a log.
+    pub window: Option<(SlowPolicy, u64)>,
+    /// Where the group begins, while it is new. A shard that does not know an older group has lost it, and begins at offset 0.
+    pub start: Option<Start>,
+}
+
+/// What a shard knows about a group's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GroupLookup {
+    /// The group, if the shard has it.
+    pub group: Option<GroupConfig>,
+    /// The highest generation of any group that the shard has deleted.
+    pub deleted: Generation,
+}
+
+impl GroupLookup {
+    /// Decides from the lookup in shard 0 which group a member joins. `wanted` has the member's generation and settings.
+    ///
+    /// Generations rise only with deletions. So a generation above `deleted` that has no group was lost, not deleted, and a group that
+    /// is created again after such a loss usually gets its former generation.
+    pub fn resolve(&self, wanted: GroupConfig) -> Result<GroupConfig, GroupRefusal> {
+        let is_first_join = wanted.generation == Generation::NEW;
+        match self.group {
+            Some(group) if is_first_join || wanted.generation >= group.generation => Ok(group),
+            None if is_first_join => Ok(GroupConfig {
+                generation: Generation(self.deleted.0.saturating_add(1)),
+                ..wanted
+            }),
+            None if wanted.generation > self.deleted => Ok(GroupConfig {
+                start: None,
+                ..wanted
+            }),
+            Some(_) | None => Err(GroupRefusal::Unknown),
+        }
+    }
+}
+
+/// The state of a group in one shard, for the admin API and the metrics.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupReport {
+    /// The group's name.
+    pub name: SubscriptionName,
+    /// Its kind.
+    pub kind: GroupKind,
+    /// Its generation.
+    pub generation: Generation,
+    /// The members that have joined this leader, and whose sessions have not expired.
+    pub members: Vec<MemberId>,
+    /// All records below this offset are acknowledged.
+    pub position: Offset,
+    /// The offsets that are not acknowledged, dispatched or not. It is an upper limit, because control batches take offsets too.
+    pub lag: u64,
+    /// The records that were dispatched and are not acknowledged.
+    pub unacknowledged: u64,
+    /// The highest attempt of these records; 0 if there are none.
+    pub highest_attempt: u32,
+    /// How many records this leader has dispatched again after a nack or the loss of a member.
+    pub redeliveries: u64,
+}
+
+/// Why an operation on a group is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum GroupRefusal {
+    /// The group does not exist with this generation.
+    #[error("the group was deleted; open a new member to create it again")]
+    Unknown,
+    /// The stream has the maximum number of groups.
+    #[error("the stream has {MAX_GROUPS} groups, as many as it may; delete one with `felix groups`")]
+    TooManyGroups,
+    /// The group has the maximum number of members, or the shard that of cursors.
+    #[error(
+        "the group has {MAX_MEMBERS} members, or the shard as many subscriptions as it may; use fewer members, with more tasks in each"
+    )]
+    TooManyMembers,
+    /// The group is of this other kind.
+    #[error(
+        "the group is of the kind `{}`; open all its members in the same way, use another name, or delete the group",
+        .0.as_str()
+    )]
+    KindMismatch(GroupKind),
+    /// The member is no longer in the group through this QUIC stream.
+    #[error("the member's session has expired, or it has joined on another stream; join again")]
+    SessionExpired,
+    /// A settlement names this offset, which was never dispatched.
+    #[error("offset {0} was never delivered to this group; settle only the jobs that the member has got")]
+    NotDispatched(Offset),
+    /// A reply names this offset, which is no request.
+    #[error("the record at offset {0} is not a request; ack it instead of replying")]
+    NotARequest(Offset),
+    /// A reset needs a group without members.
+    #[error("the group has members; stop them before the reset")]
+    HasMembers,
+}
+
+impl GroupRefusal {
+    /// The error code for the client.
+    pub const fn code(self) -> ErrorCode {
+        match self {
+            Self::Unknown => ErrorCode::UnknownGroup,
+            Self::TooManyGroups => ErrorCode::TooManyGroups,
+            Self::TooManyMembers | Self::HasMembers => ErrorCode::TooManyMembers,
+            Self::KindMismatch(_) => ErrorCode::GroupKindMismatch,
+            Self::SessionExpired => ErrorCode::SessionExpired,
+            Self::NotDispatched(_) => ErrorCode::NotDealt,
+            Self::NotARequest(_) => ErrorCode::NotARequest,
+        }
+    }
+}
+
+/// The groups of one shard.
+#[derive(Clone, Debug, Default)]
+pub struct Groups {
+    groups: BTreeMap<SubscriptionName, Group>,
+    /// See [`GroupLookup::deleted`].
+    deleted: u64,
+    /// Deleted groups that the log still has.
+    tombstones: Vec<SubscriptionName>,
+    /// The offset after the last control batch with groups.
+    written_to: Offset,
+    /// A leader has used the table. From then on control batches are copies of it, and no longer its source.
+    is_live: bool,
+}
+
+impl Groups {
+    /// Whether the shard has no group.
+    pub fn is_empty(&self) -> bool {
+        self.groups.is_empty()
+    }
+
+    /// What the shard knows about a name.
+    pub fn lookup(&self, name: &SubscriptionName, now: Duration) -> GroupLookup {
+        let group = self.groups.get(name).map(|group| GroupConfig {
+            start: group.config.start.filter(|_| now < group.created_at + NEW_FOR),
+            ..group.config
+        });
+        GroupLookup {
+            group,
+            deleted: Generation(self.deleted),
+        }
+    }
+
+    /// The state of each group, sorted by name. `tail` is the shard's.
+    pub fn reports(&self, tail: Offset) -> impl Iterator<Item = GroupReport> {
+        self.groups
+            .iter()
+            .map(move |(name, group)| group.report(name, tail))
+    }
+
+    /// A group, after its timers have run up to `now`.
+    pub(crate) fn advanced(
+        &mut self,
+        name: &SubscriptionName,
+        now: Duration,
+        context: &mut Context<'_>,
+    ) -> Result<&mut Group, GroupRefusal> {
+        self.is_live = true;
+        let group = self.groups.get_mut(name).ok_or(GroupRefusal::Unknown)?;
+        group.advance(now, context);
+        Ok(group)
+    }
+
+    /// See [`GroupAccess::create`](crate::GroupAccess::create).
+    pub(crate) fn create(
+        &mut self,
+        name: &SubscriptionName,
+        (config, mut start): (GroupConfig, Offset),
+        now: Duration,
+        context: &mut Context<'_>,
+    ) -> Result<(), GroupRefusal> {
+        let is_full = self.groups.len() >= MAX_GROUPS;
+        match self.groups.get_mut(name) {
+            Some(known) if known.config.generation >= config.generation => return Ok(()),
+            // Either a deletion has not reached this shard, or shard 0 has lost the group. In the second case nothing may be skipped.
+            Some(former) => {
+                start = start.min(former.position());
+                former.close(context);
+            }
+            None if is_full => return Err(GroupRefusal::TooManyGroups),
+            None => {}
+        }
+        self.is_live = true;
+        self.tombstones.retain(|deleted| deleted != name);
+        self.groups
+            .insert(name.clone(), Group::create(config, start, now));
+        Ok(())
+    }
+
+    /// See [`GroupAccess::delete`](crate::GroupAccess::delete).
+    pub(crate) fn delete(
+        &mut self,
+        name: &SubscriptionName,
+        up_to: Generation,
+        context: &mut Context<'_>,
+    ) -> Option<Generation> {
+        self.groups
+            .get(name)
+            .filter(|group| group.config.generation <= up_to)?;
+        let mut group = self.groups.remove(name)?;
+        group.close(context);
+        self.is_live = true;
+        self.deleted = self.deleted.max(group.config.generation.0);
+        if group.has_log() {
+            self.tombstones.push(name.clone());
+        }
+        Some(group.config.generation)
+    }
+
+    /// See [`GroupAccess::tick`](crate::GroupAccess::tick).
+    pub(crate) fn tick(&mut self, now: Duration, context: &mut Context<'_>) {
+        self.is_live |= !self.is_empty();
+        self.groups.retain(|_, group| {
+            group.advance(now, context);
+            group.dispatch(context);
+            group.records.compact(&group.runs, group.next);
+            group.has_log() || !group.members.is_empty() || now < group.idle_since + MAX_IDLE
+        });
+    }
+
+    /// The tail has advanced: there are new records, or a control batch is synced.
+    pub(crate) fn on_synced(&mut self, context: &mut Context<'_>) {
+        for group in self.groups.values_mut() {
+            group.confirm_stored(context);
+            group.dispatch(context);
+        }
+    }
+
+    /// Bytes of the batches that the groups keep for dispatch and redelivery.
+    pub(crate) fn record_bytes(&self) -> u64 {
+        self.groups.values().map(|group| group.records.bytes()).sum()
+    }
+
+    /// Drops kept batches until `bytes` are freed. On a memory stream, their records become a gap if they are redelivered.
+    pub(crate) fn release_memory(&mut self, mut bytes: u64) {
+        for group in self.groups.values_mut() {
+            bytes = bytes.saturating_sub(group.release_memory(bytes));
+        }
+    }
+}

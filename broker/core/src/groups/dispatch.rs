@@ -1,0 +1,264 @@
+//! Decides which member gets which records. Dispatch runs after each change, puts runs into the outboxes of members with credit, and
+//! wakes only those members. Their tasks cut the records out of the batches, outside of the shard's lock.
+
+use core::ops::Range;
+
+use felix_wire::{Batch, Gap, GroupStatus, Lost, MemberId, Offset};
+
+use super::MAX_UNACKNOWLEDGED;
+use super::group::{Context, Group};
+use super::output::Dispatched;
+use super::runs::{Run, State};
+use crate::cursor::Delivery;
+
+/// Records are not split into smaller shares than this for evenness alone, because each share costs a wake-up and a frame.
+const MIN_SHARE: u64 = 32;
+/// A member that had no credit when it was its turn may catch up on this many records later.
+const MAX_CATCH_UP: u64 = 1024;
+/// While memory for control state is short, a group with this many runs gets no new records.
+const THROTTLED_RUNS: usize = 64;
+
+impl Group {
+    /// Dispatches all that can be, and wakes the members whose status has changed.
+    pub(crate) fn dispatch(&mut self, context: &mut Context<'_>) {
+        if self.members.is_empty() {
+            return;
+        }
+        self.records.wanted = None;
+        if self.candidate(Offset::ZERO, context.tail()).is_some() && self.may_dispatch() {
+            self.dispatch_candidates(context);
+        }
+        let status = self.status(context.tail());
+        let flags = (status.backlog > 0, status.isolated > 0);
+        if core::mem::replace(&mut self.announced, flags) != flags {
+            for member in self.members.values_mut() {
+                if let Some(connection) = &member.connection {
+                    member.wake_by(connection.status_due_at(status), context);
+                }
+            }
+        }
+    }
+
+    /// Whether no claim is outstanding, and in an ordered group no record.
+    fn may_dispatch(&self) -> bool {
+        !(self.awaits_claims() || (self.is_ordered() && self.runs.held_records() > 0))
+    }
+
+    pub(super) fn awaits_claims(&self) -> bool {
+        self.members.values().any(|member| member.is_awaited)
+    }
+
+    /// The next offsets to dispatch: those that are ready again, or else new ones. In an ordered group they are the first ones from
+    /// `after` on, and there are none while those wait for something else.
+    fn candidate(&self, after: Offset, tail: Offset) -> Option<(Range<Offset>, Run)> {
+        let again = if self.is_ordered() {
+            self.runs.first_from(after)
+        } else {
+            self.runs.first_ready()
+        };
+        match again {
+            Some((range, run)) => (run.state == State::Ready && !run.is_isolated).then_some((range, run)),
+            None => (self.next < tail).then_some((self.next..tail, Run::NEW)),
+        }
+    }
+
+    /// How many more records may be in progress. Ready ones do not count, so redeliveries go out at the limit too.
+    fn capacity(&self) -> u64 {
+        let in_progress = self.runs.records() - self.runs.ready_records();
+        // The lowest record of an ordered group must not wait for its successors.
+        let least = u64::from(self.is_ordered() && self.runs.held_records() == 0);
+        MAX_UNACKNOWLEDGED.saturating_sub(in_progress).max(least)
+    }
+
+    fn dispatch_candidates(&mut self, context: &mut Context<'_>) {
+        let (tail, share) = (context.tail(), self.share(context.tail()));
+        // An ordered group fills the outbox of one member, in the order of the offsets.
+        let (mut owner, mut after) = (None, Offset::ZERO);
+        while let Some((range, run)) = self.candidate(after, tail) {
+            if self.skip(range.clone(), context) {
+                continue;
+            }
+            let is_new = range.start >= self.next;
+            if self.capacity() == 0 || (is_new && self.takes_no_new_records()) {
+                return;
+            }
+            let Some(id) = self.next_member(owner) else { return };
+            let Some(found) = self.records.fetch(range.start, self.has_log(), context) else {
+                return self.request_read(range.start, context);
+            };
+            let given = match found {
+                Delivery::Batch { to, batch, .. } => {
+                    let end = range
+                        .end
+                        .min(to)
+                        .min(range.start.plus(share.min(self.capacity())));
+                    self.give_records(id, range.start..end, run, batch)
+                }
+                Delivery::Gap(gap) => self.give_gap(id, range, gap),
+            };
+            if let Some(given) = given {
+                after = given.end;
+                self.hold(given, run.held_by(id, false));
+                if let Some(member) = self.members.get_mut(&id) {
+                    member.wake(context);
+                }
+            }
+            owner = self.is_ordered().then_some(id);
+        }
+    }
+
+    fn takes_no_new_records(&self) -> bool {
+        self.is_throttled && self.runs.len() >= THROTTLED_RUNS
+    }
+
+    /// The most records that a member gets in one turn.
+    fn share(&self, tail: Offset) -> u64 {
+        if self.is_ordered() {
+            return MAX_UNACKNOWLEDGED;
+        }
+        let waiting = self.runs.ready_records() + self.next.distance_to(tail);
+        if waiting <= MIN_SHARE {
+            return MIN_SHARE;
+        }
+        let members = self
+            .members
+            .values()
+            .filter(|member| member.has_capacity())
+            .count();
+        MIN_SHARE.max(waiting.min(self.capacity()).div_ceil(members.max(1) as u64))
+    }
+
+    /// Acknowledges the start of `range` if no member has to see it: a control batch, or requests that nobody waits for.
+    pub(super) fn skip(&mut self, range: Range<Offset>, context: &mut Context<'_>) -> bool {
+        let end = if self.has_log() {
+            self.records.end_of_control_batch(range.start, context.history)
+        } else {
+            self.requests.end_of_abandoned(range.start)
+        };
+        let Some(end) = end.map(|end| end.min(range.end)) else {
+            return false;
+        };
+        self.records.skip_to(end, context);
+        self.acknowledge(range.start..end);
+        true
+    }
+
+    fn next_member(&self, only: Option<MemberId>) -> Option<MemberId> {
+        let able = self.members.iter().filter(|(_, member)| member.has_capacity());
+        let allowed = able.filter(|(id, _)| only.is_none_or(|only| only == **id));
+        allowed.min_by_key(|(_, member)| member.turn).map(|(id, _)| *id)
+    }
+
+    /// Only the log has this offset. All members that could get it are woken, because the task of one may be blocked in a write.
+    fn request_read(&mut self, from: Offset, context: &mut Context<'_>) {
+        self.records.wanted = Some(from);
+        if !self.records.is_being_read() {
+            let able = self.members.values_mut().filter(|member| member.has_capacity());
+            able.for_each(|member| member.wake(context));
+        }
+    }
+
+    /// Puts as much of `range` into a member's outbox as its credit allows, and returns that part. `None` if the outbox is full.
+    fn give_records(
+        &mut self,
+        id: MemberId,
+        range: Range<Offset>,
+        run: Run,
+        batch: Batch,
+    ) -> Option<Range<Offset>> {
+        let member = self.members.get_mut(&id)?;
+        let connection = member.connection.as_mut()?;
+        if !connection.outbox.reserve(batch.len()) {
+            return None;
+        }
+        let (left, record_bytes) = (connection.credit_left(), Dispatched::record_bytes(&batch));
+        let allowed = left.records.min(left.bytes.div_ceil(record_bytes));
+        let records = range.start.distance_to(range.end).min(allowed);
+        let range = range.start..range.start.plus(records);
+        connection.used.records += records;
+        connection.used.bytes += records * record_bytes;
+        connection.outbox.jobs.push(Dispatched {
+            range: range.clone(),
+            attempt: run.attempt(),
+            expires_at: self.requests.expiry_of(range.start),
+            batch,
+        });
+        self.turn = self.turn.max(member.turn);
+        member.turn = member.turn.max(self.turn.saturating_sub(MAX_CATCH_UP)) + records;
+        self.redeliveries += if run.failures > 0 { records } else { 0 };
+        Some(range)
+    }
+
+    /// Like [`Self::give_records`], for the part of a gap that lies in `range`.
+    fn give_gap(&mut self, id: MemberId, range: Range<Offset>, gap: Gap) -> Option<Range<Offset>> {
+        let outbox = &mut self.members.get_mut(&id)?.connection.as_mut()?.outbox;
+        if !outbox.reserve_for_gap() {
+            return None;
+        }
+        let (from, to) = (range.start, gap.to.map_or(range.end, |to| to.min(range.end)));
+        let is_whole = (gap.from, gap.to) == (from, Some(to));
+        outbox.gap = Some(Gap {
+            from,
+            to: Some(to),
+            reason: gap.reason,
+            lost: if is_whole || gap.lost == Lost::Unknown {
+                gap.lost
+            } else {
+                Lost::AtMost(from.distance_to(to))
+            },
+        });
+        Some(from..to)
+    }
+
+    /// Records that offsets were dispatched, new ones or those of one run.
+    pub(super) fn hold(&mut self, range: Range<Offset>, run: Run) {
+        if range.start >= self.next {
+            self.next = range.end;
+            self.runs.insert(range, run);
+        } else {
+            self.runs.update(range, |_| Some(run));
+        }
+    }
+
+    /// The isolated records that could be fetched now, if there are any: the first run of them.
+    pub(super) fn fetchable(&self) -> Option<(Range<Offset>, Run)> {
+        let (range, run) = self.runs.first_isolated()?;
+        let is_next = !self.is_ordered() || range.start == self.position();
+        (is_next && self.may_dispatch()).then_some((range, run))
+    }
+
+    /// The backlog and the number of isolated records, which are the same for all members.
+    pub(super) fn status(&self, tail: Offset) -> GroupStatus {
+        let saturated = |records| u32::try_from(records).unwrap_or(u32::MAX);
+        let isolated = match self.fetchable() {
+            Some(_) if self.is_ordered() => 1,
+            Some(_) => self.runs.isolated_records(),
+            None => 0,
+        };
+        GroupStatus {
+            stored: 0,
+            backlog: saturated(self.backlog(tail)),
+            isolated: saturated(isolated),
+        }
+    }
+
+    /// The records that only credit, or the acks for held records, keep from being dispatched.
+    fn backlog(&self, tail: Offset) -> u64 {
+        let (ready, held) = (self.runs.ready_records(), self.runs.held_records());
+        let failed = self.runs.records() - ready - held;
+        let is_held_up = if self.is_ordered() {
+            failed > 0 && self.candidate(Offset::ZERO, tail).is_none()
+        } else {
+            failed >= MAX_UNACKNOWLEDGED
+        };
+        let new = if self.takes_no_new_records() {
+            0
+        } else {
+            self.next.distance_to(tail)
+        };
+        if ready + new == 0 || is_held_up || self.awaits_claims() {
+            return 0;
+        }
+        ready + new
+    }
+}

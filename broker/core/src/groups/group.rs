@@ -1,0 +1,246 @@
+//! The state of one group in one shard, and its timers. The files beside this one add its operations.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::ops::Range;
+use core::time::Duration;
+
+use felix_wire::{GroupKind, MemberId, Offset, SlowPolicy, SubscriptionName};
+
+use super::member::Member;
+use super::records::Records;
+use super::requests::Requests;
+use super::runs::{ALL_OFFSETS, Runs, State};
+use super::stored::Storage;
+use super::{GROUP_ENTRY_BYTES, GroupConfig, GroupRefusal, GroupReport};
+use crate::cursors::Cursors;
+use crate::effect::Effect;
+use crate::history::History;
+
+/// Bytes of memory for a run or a batch of requests: its entries in trees whose nodes may be half empty.
+const RANGE_BYTES: u64 = 192;
+/// The timers of a group run at most once in this time, because each time they visit all its runs.
+const TIMER_RESOLUTION: Duration = Duration::from_millis(10);
+/// After a restart or failover, members get this long to find the leader before their session timeouts count.
+const RECONNECT_GRACE: Duration = Duration::from_secs(30);
+
+/// The parts of a shard that a group uses during one operation.
+pub(crate) struct Context<'a> {
+    pub(crate) history: &'a History,
+    pub(crate) cursors: &'a mut Cursors,
+    pub(crate) effects: &'a mut Vec<Effect>,
+    /// A group's cursor was the last one that blocked publishers, and no longer does.
+    pub(crate) has_unblocked: bool,
+}
+
+impl Context<'_> {
+    pub(super) const fn tail(&self) -> Offset {
+        self.history.tail().offset
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Group {
+    pub(super) config: GroupConfig,
+    /// The first offset that was never dispatched. It may lie after control batches that are not synced yet.
+    pub(super) next: Offset,
+    /// The offsets below `next` that are not acknowledged.
+    pub(super) runs: Runs,
+    pub(super) members: BTreeMap<MemberId, Member>,
+    pub(super) records: Records,
+    pub(super) requests: Requests,
+    pub(super) storage: Storage,
+    /// Where the group has begun in this incarnation of the shard. `None` once the loss of a former one was reported.
+    pub(super) began_at: Option<Offset>,
+    /// The turn of the member that has last got records; see [`Member::turn`].
+    pub(super) turn: u64,
+    /// Whether there was a backlog, and whether there were isolated records, when the members' statuses were last checked.
+    pub(super) announced: (bool, bool),
+    /// Ordered groups on shard 0: the number of shards of the stream. Otherwise 0.
+    pub(super) shards_to_assign: u32,
+    pub(super) assignment_generation: u64,
+    /// The broker's memory for control state is used up, so the group keeps few runs.
+    pub(super) is_throttled: bool,
+    pub(super) redeliveries: u64,
+    /// The time of the latest operation. `None` for a group that was read from the log and not used since: its delays count from 0.
+    now: Option<Duration>,
+    /// No session, delay or request ends before this time.
+    pub(super) timer: Duration,
+    pub(super) created_at: Duration,
+    /// When the last member has gone.
+    pub(super) idle_since: Duration,
+}
+
+impl Group {
+    pub(super) fn create(config: GroupConfig, start: Offset, now: Duration) -> Self {
+        let mut group = Self {
+            now: Some(now),
+            created_at: now,
+            idle_since: now,
+            began_at: Some(start),
+            ..Self::recovered(config, start)
+        };
+        group.storage.is_due = true;
+        group
+    }
+
+    pub(super) fn recovered(config: GroupConfig, next: Offset) -> Self {
+        Self {
+            config,
+            next,
+            runs: Runs::default(),
+            members: BTreeMap::new(),
+            records: Records::default(),
+            requests: Requests::default(),
+            storage: Storage::default(),
+            began_at: None,
+            turn: 0,
+            announced: (false, false),
+            shards_to_assign: 0,
+            assignment_generation: 0,
+            is_throttled: false,
+            redeliveries: 0,
+            now: None,
+            timer: Duration::ZERO,
+            created_at: Duration::ZERO,
+            idle_since: Duration::ZERO,
+        }
+    }
+
+    pub(super) fn now(&self) -> Duration {
+        self.now.unwrap_or_default()
+    }
+
+    pub(super) const fn has_log(&self) -> bool {
+        self.config.window.is_none()
+    }
+
+    pub(super) fn is_ordered(&self) -> bool {
+        self.config.kind == GroupKind::Ordered
+    }
+
+    /// The offset below which all records are acknowledged.
+    pub(super) fn position(&self) -> Offset {
+        let first = self.runs.first_from(Offset::ZERO);
+        first.map_or(self.next, |(range, _)| range.start)
+    }
+
+    /// Runs the timers up to `now`. The caller dispatches afterwards.
+    pub(super) fn advance(&mut self, now: Duration, context: &mut Context<'_>) {
+        if self.now.is_none() {
+            self.start_timers(now);
+        }
+        let now = self.now().max(now);
+        self.now = Some(now);
+        if now < self.timer {
+            return;
+        }
+        self.expire_sessions(context);
+        self.abandon_requests(|request| request.expires_at <= now);
+        let sessions = self.members.values().map(|member| member.expires_at);
+        let mut earliest = sessions.fold(self.requests.next_expiry(), Duration::min);
+        self.runs.update(ALL_OFFSETS, |run| match run.state {
+            State::Delayed(until) if until <= now => Some(run.with(State::Ready)),
+            State::Delayed(until) => {
+                earliest = earliest.min(until);
+                Some(run)
+            }
+            State::Ready | State::Held(_) => Some(run),
+        });
+        self.timer = earliest.max(now + TIMER_RESOLUTION);
+    }
+
+    /// The delays and sessions that were read from the log begin `now`.
+    fn start_timers(&mut self, now: Duration) {
+        let stored = core::mem::take(&mut self.runs);
+        for (range, mut run) in stored.within(ALL_OFFSETS) {
+            if let State::Delayed(delay) = &mut run.state {
+                *delay += now;
+            }
+            self.runs.insert(range, run);
+        }
+        for member in self.members.values_mut() {
+            member.expires_at = now + RECONNECT_GRACE + member.session_timeout;
+        }
+    }
+
+    /// Acknowledges the offsets of `range`, and frees what was kept for them. It does not begin after `next`.
+    pub(super) fn acknowledge(&mut self, range: Range<Offset>) {
+        self.storage.is_due |= self.runs.update(range.clone(), |_| None) || range.end > self.next;
+        self.next = self.next.max(range.end);
+        let is_done = |part: Range<Offset>| part.end <= self.next && self.runs.within(part).next().is_none();
+        self.records.prune(range.clone(), is_done);
+        self.requests.prune(range, is_done);
+    }
+
+    /// Makes `start` the group's position, and forgets all attempts.
+    pub(crate) fn reset(&mut self, start: Offset, context: &mut Context<'_>) -> Result<(), GroupRefusal> {
+        if self.members.values().any(Member::is_present) {
+            return Err(GroupRefusal::HasMembers);
+        }
+        self.close(context);
+        (self.next, self.began_at) = (start, None);
+        self.runs = Runs::default();
+        self.requests = Requests::default();
+        // Nobody has to wait for the claims of a former leader's members any more.
+        self.members.clear();
+        self.storage.is_due = true;
+        Ok(())
+    }
+
+    /// Wakes the members of a group that is deleted or reset, and detaches its cursor.
+    pub(super) fn close(&mut self, context: &mut Context<'_>) {
+        for member in self.members.values_mut() {
+            member.wake(context);
+        }
+        self.records.detach(context);
+    }
+
+    /// Bytes of memory, without those of kept batches.
+    pub(super) fn bytes(&self) -> u64 {
+        let ranges = self.runs.len() + self.requests.len();
+        (1 + self.members.len() as u64) * GROUP_ENTRY_BYTES + ranges as u64 * RANGE_BYTES
+    }
+
+    /// Drops kept batches until `bytes` are freed, and returns how many were.
+    pub(super) fn release_memory(&mut self, bytes: u64) -> u64 {
+        if bytes == 0 {
+            return 0;
+        }
+        let connections = self
+            .members
+            .values()
+            .filter_map(|member| member.connection.as_ref());
+        let outboxes = connections.flat_map(|connection| &connection.outbox.jobs);
+        let mut unsent = Vec::from_iter(outboxes.map(|jobs| jobs.range.start));
+        unsent.sort_unstable();
+        let is_unsent = |range: &Range<Offset>| {
+            let first = unsent.get(unsent.partition_point(|offset| *offset < range.start));
+            first.is_some_and(|offset| range.contains(offset))
+        };
+        let policy = self.config.window.map(|(policy, _)| policy);
+        self.records.release(bytes, |range| {
+            let is_held = || self.runs.within(range.clone()).any(|(_, run)| run.is_held());
+            // The rest of a batch that has left the window exists nowhere else. Under `block`, only failed records may be lost.
+            is_unsent(&range)
+                || (policy.is_some() && range.end > self.next)
+                || (policy == Some(SlowPolicy::Block) && is_held())
+        })
+    }
+
+    pub(super) fn report(&self, name: &SubscriptionName, tail: Offset) -> GroupReport {
+        let present = self.members.iter().filter(|(_, member)| member.is_present());
+        let attempts = self.runs.within(ALL_OFFSETS).map(|(_, run)| run.attempt());
+        GroupReport {
+            name: name.clone(),
+            kind: self.config.kind,
+            generation: self.config.generation,
+            members: present.map(|(id, _)| *id).collect(),
+            position: self.position().min(tail),
+            lag: self.runs.records() + self.next.distance_to(tail),
+            unacknowledged: self.runs.records(),
+            highest_attempt: attempts.max().unwrap_or(0),
+            redeliveries: self.redeliveries,
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! What a shard knows about one member of a group: its session, and the state of its current QUIC stream.
+
+use alloc::vec::Vec;
+use core::ops::Range;
+use core::time::Duration;
+
+use felix_wire::{
+    Gap, Generation, GroupStatus, MemberCredit, MemberId, Offset, ShardSet, SubscriptionName,
+    USUAL_JOBS_BYTES,
+};
+
+use super::group::Context;
+use super::output::Dispatched;
+use crate::effect::Effect;
+
+/// Maximum number of batches in one `jobs` frame.
+const MAX_JOB_BATCHES: usize = 256;
+/// The least time between two statuses if the backlog has come or gone. Under load it may do so with each batch.
+const BACKLOG_INTERVAL: Duration = Duration::from_millis(10);
+/// The least time between two statuses if only more is stored.
+const STORED_INTERVAL: Duration = Duration::from_millis(100);
+/// The time between two statuses if nothing has changed.
+const STATUS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Identifies one QUIC stream of a member; the caller chooses it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ConsumerId(pub u64);
+
+/// A member of a group on one of its QUIC streams.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Consumer {
+    /// The QUIC stream.
+    pub id: ConsumerId,
+    /// The group's name.
+    pub group: SubscriptionName,
+    /// The group's generation.
+    pub generation: Generation,
+    /// The member.
+    pub member: MemberId,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Member {
+    pub(super) session_timeout: Duration,
+    /// When the session expires. It does not while the member waits for its join or its leave to be stored.
+    pub(super) expires_at: Duration,
+    /// It was a member under a former leader, and has not finished its claims here. Nothing is dispatched meanwhile.
+    pub(super) is_awaited: bool,
+    /// It has left, and waits until that is stored.
+    pub(super) is_leaving: bool,
+    /// Grows with each record that it gets. The member with the lowest turn is next, as in fair queueing.
+    pub(super) turn: u64,
+    /// Its assignment, on shard 0 of an ordered group.
+    pub(super) shards: ShardSet,
+    /// `None` while it has no QUIC stream.
+    pub(super) connection: Option<Connection>,
+}
+
+impl Member {
+    pub(super) fn new(session_timeout: Duration) -> Self {
+        Self {
+            session_timeout,
+            expires_at: Duration::MAX,
+            is_awaited: false,
+            is_leaving: false,
+            turn: 0,
+            shards: ShardSet::default(),
+            connection: None,
+        }
+    }
+
+    /// Whether it has joined this leader and has not left.
+    pub(super) const fn is_present(&self) -> bool {
+        !self.is_leaving && (!self.is_awaited || self.connection.is_some())
+    }
+
+    /// Whether it can be given more records now.
+    pub(super) fn has_capacity(&self) -> bool {
+        self.connection.as_ref().is_some_and(|connection| {
+            let left = connection.credit_left();
+            left.records > 0 && left.bytes > 0 && !connection.outbox.is_full
+        })
+    }
+
+    pub(super) fn wake(&mut self, context: &mut Context<'_>) {
+        self.wake_by(Duration::ZERO, context);
+    }
+
+    /// Wakes its task, unless that polls by `deadline` anyway.
+    pub(super) fn wake_by(&mut self, deadline: Duration, context: &mut Context<'_>) {
+        if let Some(connection) = &mut self.connection
+            && deadline < connection.polls_at
+        {
+            connection.polls_at = Duration::ZERO;
+            context.effects.push(Effect::WakeMember(connection.id));
+        }
+    }
+}
+
+/// What the settlements at the beginning of a QUIC stream refer to. The first credit ends this phase.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Claims {
+    /// The member does not resume.
+    None,
+    /// To records that this shard has dispatched, possibly under a former leader.
+    Valid,
+    /// To another incarnation of the shard. They are ignored.
+    Stale,
+}
+
+/// The state of a member's QUIC stream.
+#[derive(Clone, Debug)]
+pub(super) struct Connection {
+    pub(super) id: ConsumerId,
+    /// `None` after the first credit.
+    pub(super) claims: Option<Claims>,
+    pub(super) credit: MemberCredit,
+    /// What was dispatched against the credit. Its bytes are estimates until the caller has reported what it sent.
+    pub(super) used: MemberCredit,
+    pub(super) outbox: Outbox,
+    /// The gap of the last poll. The next poll shows that it was written.
+    pub(super) gap_in_write: Option<Range<Offset>>,
+    /// The loss of a former incarnation, which this member has to be told.
+    pub(super) opening_gap: Option<Gap>,
+    /// `fetch isolated` frames without a response.
+    pub(super) fetches: u64,
+    pub(super) is_assignment_due: bool,
+    /// The number of its settle and reply frames.
+    pub(super) settles: u64,
+    /// How many of its changes are synced. Each settle or reply frame is one change, and so is its leave.
+    pub(super) stored: u64,
+    /// The end of a control batch that is not synced yet, and the number of its changes in that batch.
+    pub(super) in_write: Option<(Offset, u64)>,
+    /// The status as the member knows it, and when the last status frame was sent.
+    pub(super) told: GroupStatus,
+    pub(super) told_at: Option<Duration>,
+    /// Its task polls by this time without being woken.
+    pub(super) polls_at: Duration,
+}
+
+impl Connection {
+    pub(super) fn new(id: ConsumerId, claims: Claims) -> Self {
+        Self {
+            id,
+            claims: Some(claims),
+            credit: MemberCredit::default(),
+            used: MemberCredit::default(),
+            outbox: Outbox::default(),
+            gap_in_write: None,
+            opening_gap: None,
+            fetches: 0,
+            is_assignment_due: false,
+            settles: 0,
+            stored: 0,
+            in_write: None,
+            told: GroupStatus::default(),
+            told_at: None,
+            polls_at: Duration::ZERO,
+        }
+    }
+
+    pub(super) const fn credit_left(&self) -> MemberCredit {
+        MemberCredit {
+            records: self.credit.records.saturating_sub(self.used.records),
+            bytes: self.credit.bytes.saturating_sub(self.used.bytes),
+        }
+    }
+
+    /// The member's own status, from that of its group.
+    pub(super) fn status(&self, of_group: GroupStatus) -> GroupStatus {
+        GroupStatus {
+            stored: self.stored.min(self.settles),
+            ..of_group
+        }
+    }
+
+    /// When the member has to be sent a status.
+    pub(super) fn status_due_at(&self, of_group: GroupStatus) -> Duration {
+        let status = self.status(of_group);
+        match self.told_at {
+            None => Duration::ZERO,
+            Some(_) if (status.isolated > 0) != (self.told.isolated > 0) => Duration::ZERO,
+            Some(last) if (status.backlog > 0) != (self.told.backlog > 0) => last + BACKLOG_INTERVAL,
+            Some(last) if status.stored != self.told.stored => last + STORED_INTERVAL,
+            Some(last) => last + STATUS_INTERVAL,
+        }
+    }
+}
+
+/// What was dispatched to a member and waits for its task: one `jobs` frame, or one gap.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Outbox {
+    pub(super) jobs: Vec<Dispatched>,
+    pub(super) gap: Option<Gap>,
+    /// The length of the batches before they are cut. It bounds the frame, and the memory that the outbox pins.
+    whole_bytes: usize,
+    is_full: bool,
+}
+
+impl Outbox {
+    /// Makes space for records of a batch of this length. Returns false if the outbox has to be emptied first.
+    pub(super) fn reserve(&mut self, batch_len: usize) -> bool {
+        self.whole_bytes += batch_len;
+        let fits = self.jobs.is_empty() || self.whole_bytes <= USUAL_JOBS_BYTES;
+        self.is_full = self.whole_bytes >= USUAL_JOBS_BYTES || self.jobs.len() + 1 >= MAX_JOB_BATCHES;
+        fits
+    }
+
+    /// Like [`Self::reserve`], for a gap.
+    pub(super) fn reserve_for_gap(&mut self) -> bool {
+        self.is_full = true;
+        self.jobs.is_empty()
+    }
+}

@@ -1,0 +1,299 @@
+//! How members join a group, leave it, and are lost.
+
+use alloc::vec::Vec;
+use core::ops::Range;
+use core::time::Duration;
+
+use felix_wire::{
+    Gap, GapReason, GroupKind, Incarnation, JoinGroup, Lost, MemberCredit, MemberId, Offset, ShardId,
+    SlowPolicy,
+};
+
+use super::group::{Context, Group};
+use super::member::{Claims, Connection, Consumer, ConsumerId, Member};
+use super::runs::{ALL_OFFSETS, Hold, Run, State};
+use super::settle::fail;
+use super::{GroupRefusal, MAX_MEMBERS};
+use crate::cursor::CursorId;
+use crate::shard::ShardConfig;
+
+const FORMER_INCARNATION: Gap = Gap {
+    from: Offset::ZERO,
+    to: None,
+    reason: GapReason::FormerIncarnation,
+    lost: Lost::Unknown,
+};
+
+impl Group {
+    /// Fails unless the member may join. Otherwise returns the policy, window and start of the cursor that has to be attached first,
+    /// if the group is on a memory stream and has none.
+    pub(crate) fn check_join(
+        &self,
+        join: &JoinGroup,
+    ) -> Result<Option<(SlowPolicy, u64, Offset)>, GroupRefusal> {
+        if join.kind != self.config.kind {
+            return Err(GroupRefusal::KindMismatch(self.config.kind));
+        }
+        if self.members.len() >= MAX_MEMBERS && !self.members.contains_key(&join.member) {
+            return Err(GroupRefusal::TooManyMembers);
+        }
+        let window = self.config.window.filter(|_| !self.records.is_attached());
+        Ok(window.map(|(policy, bytes)| (policy, bytes, self.next)))
+    }
+
+    /// Takes the cursor that [`Self::check_join`] has asked for.
+    pub(crate) const fn attach(&mut self, cursor: CursorId) {
+        self.records.attach(cursor, self.next);
+    }
+
+    /// Adds a member, or gives a known one its new QUIC stream. `shards` is the stream's number of shards.
+    pub(crate) fn join(
+        &mut self,
+        (id, join): (ConsumerId, &JoinGroup),
+        (shard, shards): (&ShardConfig, u32),
+        context: &mut Context<'_>,
+    ) -> Consumer {
+        let is_stale = ![Incarnation(0), shard.incarnation].contains(&join.subscribe.incarnation);
+        let claims = match (join.resumes, is_stale) {
+            (false, _) => Claims::None,
+            (true, false) => Claims::Valid,
+            (true, true) => Claims::Stale,
+        };
+        let mut connection = Connection::new(id, claims);
+        connection.opening_gap = self.report_former_incarnation(is_stale);
+        self.close_connection(join.member, context);
+        self.runs.update(ALL_OFFSETS, |run| {
+            let unclaimed = |hold| {
+                State::Held(Hold {
+                    is_unclaimed: true,
+                    ..hold
+                })
+            };
+            Some(
+                run.hold_of(join.member)
+                    .map_or(run, |hold| run.with(unclaimed(hold))),
+            )
+        });
+        self.shorten_wait_for_claims();
+
+        let session_timeout = Duration::from_millis(join.session_timeout_ms.into());
+        let was_present = self.members.get(&join.member).is_some_and(Member::is_present);
+        let member = self
+            .members
+            .entry(join.member)
+            .or_insert_with(|| Member::new(session_timeout));
+        self.storage.is_due |= !was_present || member.session_timeout != session_timeout;
+        (member.session_timeout, member.expires_at) = (session_timeout, Duration::MAX);
+        (member.is_leaving, member.turn) = (false, member.turn.max(self.turn));
+        if self.config.kind == GroupKind::Ordered && shard.shard == ShardId(0) {
+            connection.is_assignment_due = true;
+            self.shards_to_assign = shards;
+            // So that the numbers rise over a change of the leader.
+            self.assignment_generation = self.assignment_generation.max(shard.term.0 << 32 | 1);
+        }
+        member.connection = Some(connection);
+        if !was_present {
+            self.restore_assignment(join.member, &join.assigned, context);
+        }
+        self.rebalance(context);
+        Consumer {
+            id,
+            group: join.group.clone(),
+            generation: self.config.generation,
+            member: join.member,
+        }
+    }
+
+    /// If this join is the first sign that the group had a former incarnation of the shard, returns the gap for that. The group then
+    /// also gets what lies before its start in the current one.
+    fn report_former_incarnation(&mut self, is_stale: bool) -> Option<Gap> {
+        let was_lost = is_stale || (self.config.start.is_none() && !self.has_log());
+        let began_at = self.began_at.take_if(|_| was_lost)?;
+        // Requesters do not outlive an incarnation, so responders have missed nothing.
+        if self.config.kind == GroupKind::Responders {
+            return None;
+        }
+        self.runs
+            .insert(Offset::ZERO..began_at.min(self.position()), Run::NEW);
+        self.storage.is_due = true;
+        Some(FORMER_INCARNATION)
+    }
+
+    /// One member has found this leader, so the others need no more than their session timeout.
+    fn shorten_wait_for_claims(&mut self) {
+        let now = self.now();
+        for member in self
+            .members
+            .values_mut()
+            .filter(|member| member.connection.is_none())
+        {
+            member.expires_at = member.expires_at.min(now + member.session_timeout);
+            self.timer = self.timer.min(member.expires_at);
+        }
+    }
+
+    /// Fails unless this is the member's current QUIC stream.
+    pub(super) fn connection(&mut self, consumer: &Consumer) -> Result<&mut Connection, GroupRefusal> {
+        if consumer.generation != self.config.generation {
+            return Err(GroupRefusal::Unknown);
+        }
+        let member = self.members.get_mut(&consumer.member);
+        let connection = member.and_then(|member| member.connection.as_mut());
+        connection
+            .filter(|connection| connection.id == consumer.id)
+            .ok_or(GroupRefusal::SessionExpired)
+    }
+
+    /// A frame of the member has arrived.
+    pub(crate) fn heartbeat(&mut self, consumer: &Consumer) -> Result<(), GroupRefusal> {
+        self.connection(consumer)?;
+        self.renew_session(consumer.member);
+        Ok(())
+    }
+
+    pub(super) fn renew_session(&mut self, id: MemberId) {
+        let now = self.now();
+        if let Some(member) = self.members.get_mut(&id).filter(|member| !member.is_leaving) {
+            member.expires_at = now + member.session_timeout;
+            self.timer = self.timer.min(member.expires_at);
+        }
+    }
+
+    /// Sets the member's credit. The first one ends its claims.
+    pub(crate) fn set_credit(
+        &mut self,
+        consumer: &Consumer,
+        credit: MemberCredit,
+        context: &mut Context<'_>,
+    ) -> Result<(), GroupRefusal> {
+        let is_leaving = self
+            .members
+            .get(&consumer.member)
+            .is_some_and(|member| member.is_leaving);
+        let connection = self.connection(consumer)?;
+        if is_leaving {
+            return Ok(());
+        }
+        connection.credit = credit;
+        if connection.claims.take().is_none() {
+            return Ok(());
+        }
+        self.release(consumer.member, ALL_OFFSETS, |hold| hold.is_unclaimed);
+        if let Some(member) = self.members.get_mut(&consumer.member) {
+            member.is_awaited = false;
+        }
+        self.rebalance(context);
+        Ok(())
+    }
+
+    /// Releases all that the member holds. It stays in the table until its QUIC stream ends, to learn that its acks are stored.
+    pub(crate) fn leave(
+        &mut self,
+        consumer: &Consumer,
+        context: &mut Context<'_>,
+    ) -> Result<(), GroupRefusal> {
+        self.connection(consumer)?.credit = MemberCredit::default();
+        self.recall_unsent(consumer.member);
+        self.release(consumer.member, ALL_OFFSETS, |_| true);
+        if let Some(member) = self.members.get_mut(&consumer.member) {
+            (member.is_leaving, member.is_awaited, member.expires_at) = (true, false, Duration::MAX);
+            member.wake(context);
+        }
+        self.storage.is_due = true;
+        self.rebalance(context);
+        Ok(())
+    }
+
+    /// The member's QUIC stream has ended. Unless it has left, it keeps its records until its session expires.
+    pub(crate) fn disconnect(&mut self, consumer: &Consumer, context: &mut Context<'_>) {
+        if self.connection(consumer).is_err() {
+            return;
+        }
+        self.close_connection(consumer.member, context);
+        match self.members.get(&consumer.member) {
+            Some(member) if member.is_leaving => self.remove(consumer.member, context),
+            Some(member) if member.expires_at == Duration::MAX => self.renew_session(consumer.member),
+            Some(_) | None => {}
+        }
+    }
+
+    /// Removes the members whose sessions have expired, and isolates their records.
+    pub(super) fn expire_sessions(&mut self, context: &mut Context<'_>) {
+        let now = self.now();
+        let expired = self.members.iter().filter(|(_, member)| member.expires_at <= now);
+        let expired = Vec::from_iter(expired.map(|(id, _)| *id));
+        if expired.is_empty() {
+            return;
+        }
+        for &id in &expired {
+            self.close_connection(id, context);
+            self.remove(id, context);
+        }
+        self.runs.update(ALL_OFFSETS, |run| {
+            let isolated = Run {
+                is_isolated: true,
+                ..run
+            };
+            Some(match run.state {
+                State::Held(hold) if expired.binary_search(&hold.member).is_err() => run,
+                State::Held(hold) if hold.is_alone => fail(isolated, None, now),
+                State::Held(_) => isolated.with(State::Ready),
+                State::Ready | State::Delayed(_) => run,
+            })
+        });
+        self.storage.is_due = true;
+        self.rebalance(context);
+    }
+
+    fn remove(&mut self, id: MemberId, context: &mut Context<'_>) {
+        self.members.remove(&id);
+        if self.members.is_empty() {
+            self.idle_since = self.now();
+            self.records.detach(context);
+        }
+    }
+
+    /// Ends the member's QUIC stream, if it has one. Its task is woken to find that out.
+    fn close_connection(&mut self, id: MemberId, context: &mut Context<'_>) {
+        self.recall_unsent(id);
+        let Some(member) = self.members.get_mut(&id) else {
+            return;
+        };
+        member.wake(context);
+        let Some(connection) = member.connection.take() else {
+            return;
+        };
+        self.records.end_read(connection.id);
+        if connection.opening_gap.is_some() {
+            self.began_at = Some(Offset::ZERO);
+        }
+    }
+
+    /// Releases what the member cannot have got.
+    fn recall_unsent(&mut self, id: MemberId) {
+        let Some(connection) = self
+            .members
+            .get_mut(&id)
+            .and_then(|member| member.connection.as_mut())
+        else {
+            return;
+        };
+        let outbox = core::mem::take(&mut connection.outbox);
+        let gaps = [
+            connection.gap_in_write.take(),
+            outbox.gap.and_then(|gap| Some(gap.from..gap.to?)),
+        ];
+        let jobs = outbox.jobs.into_iter().map(|jobs| jobs.range);
+        for range in jobs.chain(gaps.into_iter().flatten()) {
+            self.release(id, range, |_| true);
+        }
+    }
+
+    /// Makes the records in `range` ready that the member holds in a way that `applies` accepts.
+    pub(super) fn release(&mut self, id: MemberId, range: Range<Offset>, applies: impl Fn(&Hold) -> bool) {
+        self.runs.update(range, |run| {
+            let is_released = run.hold_of(id).is_some_and(|hold| applies(&hold));
+            Some(if is_released { run.with(State::Ready) } else { run })
+        });
+    }
+}

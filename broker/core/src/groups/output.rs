@@ -1,0 +1,106 @@
+//! What a poll gives to a member's task, and how that becomes frames.
+
+use alloc::vec::Vec;
+use core::ops::Range;
+use core::time::Duration;
+
+use felix_wire::{Assignment, Batch, Cutter, Frame, Gap, GroupStatus, JobBatch, Jobs, Offset};
+
+/// Records of one batch that were dispatched to a member, and are not cut out of it yet.
+#[derive(Clone, Debug)]
+pub(super) struct Dispatched {
+    pub(super) range: Range<Offset>,
+    pub(super) attempt: u32,
+    /// For requests, when their requester stops waiting.
+    pub(super) expires_at: Option<Duration>,
+    pub(super) batch: Batch,
+}
+
+impl Dispatched {
+    /// The average bytes of a record. Credit is charged with this until the records are cut.
+    pub(super) fn record_bytes(batch: &Batch) -> u64 {
+        (batch.len() as u64).div_ceil(batch.record_count().max(1).into())
+    }
+
+    pub(super) const fn records(&self) -> u64 {
+        self.range.start.distance_to(self.range.end)
+    }
+}
+
+/// What a member's task reports with each poll.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MemberProgress {
+    /// The bytes of the batches in all `jobs` frames that it has written, without isolated records.
+    pub sent_bytes: u64,
+    /// Whether control state has used up its share of the broker's memory.
+    pub is_memory_short: bool,
+}
+
+/// The result of a poll. The task writes [`Self::into_frames`], and polls again at once unless there were none.
+#[derive(Debug, Default)]
+pub struct MemberOutput {
+    /// The task has to read the log from this offset, and pass the result to [`GroupAccess::supply`](crate::GroupAccess::supply). There
+    /// are no frames then.
+    pub read_from: Option<Offset>,
+    /// The task has to poll by this time, even if it is not woken.
+    pub poll_at: Duration,
+    /// The member has left, and all is stored. These are the last frames.
+    pub has_left: bool,
+    /// How many further records could be dispatched.
+    pub backlog: u32,
+    pub(super) now: Duration,
+    pub(super) assignment: Option<Assignment>,
+    pub(super) gaps: [Option<Gap>; 2],
+    pub(super) jobs: Vec<Dispatched>,
+    /// The response to a `fetch isolated`.
+    pub(super) fetched: Option<Option<Dispatched>>,
+    pub(super) status: Option<GroupStatus>,
+}
+
+impl MemberOutput {
+    /// Whether there is no frame to write.
+    pub fn is_empty(&self) -> bool {
+        self.assignment.is_none()
+            && self.gaps == [None, None]
+            && self.jobs.is_empty()
+            && self.fetched.is_none()
+            && self.status.is_none()
+    }
+
+    /// The frames in their order. This copies and checksums records, so it is called outside of the shard's lock.
+    pub fn into_frames(self) -> impl Iterator<Item = Frame> {
+        let (now, backlog) = (self.now, self.backlog);
+        let frame = |isolated, batches| {
+            Frame::Jobs(Jobs {
+                isolated,
+                backlog,
+                batches,
+            })
+        };
+        let jobs = (!self.jobs.is_empty()).then(|| frame(false, cut(self.jobs, now)));
+        let fetched = self.fetched.map(|fetched| frame(true, cut(fetched, now)));
+        let [opening_gap, gap] = self.gaps.map(|gap| gap.map(Frame::Gap));
+        let (assignment, status) = (
+            self.assignment.map(Frame::Assignment),
+            self.status.map(Frame::GroupStatus),
+        );
+        [assignment, opening_gap, gap, jobs, fetched, status]
+            .into_iter()
+            .flatten()
+    }
+}
+
+fn cut(dispatched: impl IntoIterator<Item = Dispatched>, now: Duration) -> Vec<JobBatch> {
+    let mut last: Option<Cutter> = None;
+    let entries = dispatched.into_iter().filter_map(|jobs| {
+        last.take_if(|cutter| cutter.batch().bytes().as_ptr() != jobs.batch.bytes().as_ptr());
+        let cutter = last.get_or_insert_with(|| Cutter::new(jobs.batch));
+        let millis = |at: Duration| u32::try_from(at.saturating_sub(now).as_millis()).unwrap_or(u32::MAX);
+        Some(JobBatch {
+            attempt: jobs.attempt,
+            expires_in_ms: jobs.expires_at.map_or(0, |at| millis(at).max(1)),
+            batch: cutter.range(jobs.range, usize::MAX)?.batch.into_bytes(),
+        })
+    });
+    entries.collect()
+}

@@ -1,0 +1,204 @@
+//! A member's poll: takes what was dispatched to it, and decides which other frames are due.
+
+use alloc::vec::Vec;
+use core::mem;
+use core::ops::Range;
+use core::time::Duration;
+
+use felix_wire::{Assignment, Generation, MemberId, Offset};
+
+use super::GroupRefusal;
+use super::group::{Context, Group};
+use super::member::Consumer;
+use super::output::{Dispatched, MemberOutput, MemberProgress};
+use super::runs::Run;
+use crate::cursor::Delivery;
+
+/// The outcome of a `fetch isolated`.
+enum Fetch {
+    /// The record, or `None` if there is none.
+    Done(Option<Dispatched>),
+    /// Only the log has the record at this offset.
+    Read(Offset),
+}
+
+impl Group {
+    /// See [`GroupAccess::poll`](crate::GroupAccess::poll).
+    pub(crate) fn poll(
+        &mut self,
+        consumer: &Consumer,
+        progress: MemberProgress,
+        context: &mut Context<'_>,
+    ) -> Result<MemberOutput, GroupRefusal> {
+        self.begin_poll(consumer, progress)?;
+        let mut output = MemberOutput {
+            now: self.now(),
+            ..MemberOutput::default()
+        };
+        if self.connection(consumer)?.fetches > 0 {
+            match self.fetch_isolated(consumer.member, context) {
+                Fetch::Done(fetched) => output.fetched = Some(fetched),
+                Fetch::Read(from) => output.read_from = Some(from),
+            }
+        }
+        self.dispatch(context);
+        self.take_outbox(consumer, &mut output)?;
+        self.add_status(consumer, &mut output, context.tail());
+        output.read_from = if output.is_empty() {
+            output.read_from.or_else(|| self.records.begin_read(consumer.id))
+        } else {
+            None
+        };
+        Ok(output)
+    }
+
+    /// The frames of the last poll are written, or its read has ended.
+    fn begin_poll(&mut self, consumer: &Consumer, progress: MemberProgress) -> Result<(), GroupRefusal> {
+        let connection = self.connection(consumer)?;
+        // The task is awake.
+        connection.polls_at = Duration::ZERO;
+        let unsent = connection.outbox.jobs.iter();
+        let unsent = unsent.map(|jobs| jobs.records() * Dispatched::record_bytes(&jobs.batch));
+        connection.used.bytes = progress.sent_bytes + unsent.sum::<u64>();
+        let is_first = connection.told_at.is_none();
+        if let Some(gap) = connection.gap_in_write.take() {
+            self.acknowledge(gap);
+        }
+        if is_first {
+            self.renew_session(consumer.member);
+        }
+        self.records.end_read(consumer.id);
+        self.is_throttled = progress.is_memory_short;
+        Ok(())
+    }
+
+    fn fetch_isolated(&mut self, id: MemberId, context: &mut Context<'_>) -> Fetch {
+        let is_leaving = self.members.get(&id).is_none_or(|member| member.is_leaving);
+        while let Some((range, run)) = self.fetchable().filter(|_| !is_leaving) {
+            if self.skip(range.clone(), context) {
+                continue;
+            }
+            match self.records.fetch(range.start, self.has_log(), context) {
+                None => return Fetch::Read(range.start),
+                Some(Delivery::Batch { batch, .. }) => {
+                    let range = range.start..range.start.plus(1);
+                    self.hold(range.clone(), run.held_by(id, true));
+                    self.redeliveries += 1;
+                    return Fetch::Done(Some(Dispatched {
+                        attempt: run.attempt(),
+                        expires_at: self.requests.expiry_of(range.start),
+                        range,
+                        batch,
+                    }));
+                }
+                // A gap can harm no member, so it is dispatched as usual.
+                Some(Delivery::Gap(gap)) => {
+                    let end = gap.to.map_or(range.end, |to| to.min(range.end));
+                    self.hold(
+                        range.start..end,
+                        Run {
+                            is_isolated: false,
+                            ..run
+                        },
+                    );
+                }
+            }
+        }
+        Fetch::Done(None)
+    }
+
+    fn take_outbox(&mut self, consumer: &Consumer, output: &mut MemberOutput) -> Result<(), GroupRefusal> {
+        let mut outbox = mem::take(&mut self.connection(consumer)?.outbox);
+        // Requests may have been abandoned since they were dispatched.
+        let is_abandoned = |jobs: &mut Dispatched| {
+            jobs.expires_at.is_some() && self.requests.expiry_of(jobs.range.start).is_none()
+        };
+        let refund: u64 = outbox
+            .jobs
+            .extract_if(.., is_abandoned)
+            .map(|jobs| jobs.records())
+            .sum();
+        let connection = self.connection(consumer)?;
+        connection.used.records -= refund;
+        connection.fetches -= u64::from(output.fetched.is_some());
+        connection.gap_in_write = outbox.gap.and_then(|gap| Some(gap.from..gap.to?));
+        output.gaps = [connection.opening_gap.take(), outbox.gap];
+        output.jobs = outbox.jobs;
+        // The refund is credit that dispatch has not seen.
+        output.poll_at = if refund > 0 { Duration::ZERO } else { self.timer };
+        Ok(())
+    }
+
+    fn add_status(&mut self, consumer: &Consumer, output: &mut MemberOutput, tail: Offset) {
+        let (of_group, is_stored) = (self.status(tail), self.is_stored(tail));
+        let awaits_claims = self.shards_to_assign > 0 && self.awaits_claims();
+        let Some(member) = self.members.get_mut(&consumer.member) else {
+            return;
+        };
+        let Some(connection) = &mut member.connection else {
+            return;
+        };
+        if !awaits_claims && !member.is_leaving && mem::take(&mut connection.is_assignment_due) {
+            output.assignment = Some(Assignment {
+                generation: Generation(self.assignment_generation),
+                shards: member.shards.clone(),
+            });
+        }
+        if is_stored {
+            connection.stored = connection.settles + u64::from(member.is_leaving);
+        }
+        if !output.jobs.is_empty() || output.fetched.is_some() {
+            connection.told.backlog = of_group.backlog;
+        }
+        if matches!(output.fetched, Some(None)) {
+            connection.told.isolated = 0;
+        }
+        output.backlog = of_group.backlog;
+        output.has_left = member.is_leaving && connection.stored > connection.settles;
+        if output.has_left || connection.status_due_at(of_group) <= output.now {
+            (connection.told, connection.told_at) = (connection.status(of_group), Some(output.now));
+            output.status = Some(connection.told);
+        }
+        output.poll_at = output.poll_at.min(connection.status_due_at(of_group));
+        connection.polls_at = output.poll_at;
+    }
+
+    /// Finishes the handling of a member's frame: dispatches, and wakes the member's task if it has to poll earlier than it planned.
+    pub(crate) fn after_frame(&mut self, consumer: &Consumer, context: &mut Context<'_>) {
+        self.dispatch(context);
+        let (status, is_stored) = (self.status(context.tail()), self.is_stored(context.tail()));
+        if let Some(member) = self.members.get_mut(&consumer.member)
+            && let Some(connection) = &mut member.connection
+        {
+            if is_stored {
+                connection.stored = connection.stored.max(connection.settles);
+            }
+            let due_at = connection.status_due_at(status).min(self.timer);
+            let deadline = if connection.fetches > 0 {
+                Duration::ZERO
+            } else {
+                due_at
+            };
+            member.wake_by(deadline, context);
+        }
+    }
+
+    /// The member asks for an isolated record. Its next poll responds.
+    pub(crate) fn request_isolated(&mut self, consumer: &Consumer) -> Result<(), GroupRefusal> {
+        self.connection(consumer)?.fetches += 1;
+        Ok(())
+    }
+
+    /// Takes what a member's task has read from the log.
+    pub(crate) fn supply(
+        &mut self,
+        consumer: &Consumer,
+        deliveries: Vec<Delivery>,
+    ) -> Result<(), GroupRefusal> {
+        self.connection(consumer)?;
+        let is_needed =
+            |range: Range<Offset>| range.end > self.next || self.runs.within(range).next().is_some();
+        self.records.supply(deliveries, is_needed);
+        Ok(())
+    }
+}

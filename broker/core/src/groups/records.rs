@@ -1,0 +1,250 @@
+//! Where a group finds the bytes of its records. It keeps the batches that have unacknowledged records, for redelivery.
+//!
+//! A group of a memory stream reads new batches through an ordinary cursor, so the slow-subscriber policies apply to what it has not
+//! dispatched yet. A group of a stream with a log reads the ring, and otherwise has a member's task read the log.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use felix_wire::{Cutter, Offset};
+
+use super::group::Context;
+use super::member::ConsumerId;
+use super::runs::Runs;
+use crate::attach::not_kept;
+use crate::cursor::{CursorId, Delivery};
+use crate::history::History;
+use crate::ring::cost;
+
+/// Maximum bytes of batches that one tick compacts, because the shard is locked meanwhile.
+const COMPACTED_PER_TICK: usize = 4 << 20;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Records {
+    /// Batches and gaps by the first offset for which they are kept, with the end of these offsets. They do not overlap.
+    kept: BTreeMap<Offset, (Offset, Delivery)>,
+    bytes: u64,
+    /// On a memory stream while the group has members: its cursor, and the first offset that this has not returned.
+    cursor: Option<(CursorId, Offset)>,
+    /// The offset at which dispatch waits for a read of the log.
+    pub(super) wanted: Option<Offset>,
+    /// The member's task that is reading it.
+    reader: Option<ConsumerId>,
+}
+
+impl Records {
+    pub(super) const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub(super) const fn is_attached(&self) -> bool {
+        self.cursor.is_some()
+    }
+
+    pub(super) const fn attach(&mut self, cursor: CursorId, at: Offset) {
+        self.cursor = Some((cursor, at));
+    }
+
+    /// Drops the cursor and all that is kept.
+    pub(super) fn detach(&mut self, context: &mut Context<'_>) {
+        if let Some((cursor, _)) = core::mem::take(self).cursor {
+            context.has_unblocked |= context.cursors.detach(cursor, context.history);
+        }
+    }
+
+    /// The batch or gap that covers `offset`, which lies below the tail. `None` if it has to be read from the log.
+    pub(super) fn fetch(
+        &mut self,
+        offset: Offset,
+        has_log: bool,
+        context: &mut Context<'_>,
+    ) -> Option<Delivery> {
+        while let Some((_, read_to)) = self.cursor
+            && read_to <= offset
+            && self.read_cursor(offset, context)
+        {}
+        if let Some(kept) = self.find(offset) {
+            return Some(kept.clone());
+        }
+        if let Some(found) = in_ring(offset, context.history) {
+            self.keep(found);
+            return self.find(offset).cloned();
+        }
+        let read_to = self.cursor.map(|(_, read_to)| read_to);
+        let end = self.next_kept(offset).min(context.history.earliest().offset);
+        let end = read_to
+            .map_or(end, |read_to| end.min(read_to))
+            .max(offset.plus(1));
+        (!has_log).then(|| Delivery::Gap(not_kept(offset, end)))
+    }
+
+    /// Moves the cursor past records that will not be dispatched.
+    pub(super) fn skip_to(&mut self, end: Offset, context: &mut Context<'_>) {
+        while let Some((_, read_to)) = self.cursor
+            && read_to < end
+            && self.read_cursor(end, context)
+        {}
+    }
+
+    /// Takes the cursor's next deliveries, and keeps those that reach beyond `from`. Returns false if there were none.
+    fn read_cursor(&mut self, from: Offset, context: &mut Context<'_>) -> bool {
+        let Some((cursor, _)) = self.cursor else {
+            return false;
+        };
+        let mut deliveries = Vec::new();
+        context.has_unblocked |= context.cursors.poll(cursor, 1, context.history, &mut deliveries);
+        let has_read = !deliveries.is_empty();
+        for delivery in deliveries {
+            let end = offsets(&delivery).end;
+            self.cursor = Some((cursor, end));
+            if end > from {
+                self.keep(delivery);
+            }
+        }
+        has_read
+    }
+
+    /// The end of the control batch at `offset`, if there is one and memory has it.
+    pub(super) fn end_of_control_batch(&self, offset: Offset, history: &History) -> Option<Offset> {
+        match self.find(offset).cloned().or_else(|| in_ring(offset, history))? {
+            Delivery::Batch { to, batch, .. } => batch.is_control().then_some(to),
+            Delivery::Gap(_) => None,
+        }
+    }
+
+    pub(super) const fn is_being_read(&self) -> bool {
+        self.reader.is_some()
+    }
+
+    /// The offset that this task has to read, if a read is wanted and no other task makes it.
+    pub(super) fn begin_read(&mut self, reader: ConsumerId) -> Option<Offset> {
+        let from = self.wanted.filter(|_| self.reader.is_none())?;
+        self.reader = Some(reader);
+        Some(from)
+    }
+
+    pub(super) fn end_read(&mut self, reader: ConsumerId) {
+        self.reader.take_if(|own| *own == reader);
+    }
+
+    /// Keeps those deliveries of the log whose offsets are needed.
+    pub(super) fn supply(&mut self, deliveries: Vec<Delivery>, is_needed: impl Fn(Range<Offset>) -> bool) {
+        for delivery in deliveries {
+            if is_needed(offsets(&delivery)) {
+                self.keep(delivery);
+            }
+        }
+    }
+
+    /// Drops what overlaps `range` and is done.
+    pub(super) fn prune(&mut self, range: Range<Offset>, is_done: impl Fn(Range<Offset>) -> bool) {
+        let mut below = range.end;
+        while let Some((&from, &(to, _))) = self.kept.range(..below).next_back()
+            && to > range.start
+        {
+            if is_done(from..to) {
+                self.remove(from);
+            }
+            below = from;
+        }
+    }
+
+    /// Copies failed records out of their batches, so that a few of them do not keep large batches in memory.
+    pub(super) fn compact(&mut self, runs: &Runs, next: Offset) {
+        if runs.records() == runs.held_records() {
+            return;
+        }
+        let mut budget = COMPACTED_PER_TICK;
+        for (&from, (to, delivery)) in &mut self.kept {
+            let Delivery::Batch { batch, .. } = delivery else {
+                continue;
+            };
+            let parts = || runs.within(from..*to);
+            let records: u64 = parts().map(|(part, _)| part.start.distance_to(part.end)).sum();
+            if *to > next
+                || 2 * records > batch.record_count().into()
+                || parts().any(|(_, run)| run.is_held())
+            {
+                continue;
+            }
+            let (base, mut wanted) = (batch.base_offset(), parts().map(|(part, _)| part).peekable());
+            let cut = Cutter::new(batch.clone()).matching(from..*to, usize::MAX, |record| {
+                let offset = record.offset(base);
+                while wanted.next_if(|part| part.end <= offset).is_some() {}
+                wanted.peek().is_some_and(|part| part.contains(&offset))
+            });
+            budget = budget.saturating_sub(batch.len());
+            if let Some(cut) = cut {
+                self.bytes = self.bytes - cost(batch.len()) + cost(cut.batch.len());
+                *batch = cut.batch;
+            }
+            if budget == 0 {
+                return;
+            }
+        }
+    }
+
+    /// Drops batches, the oldest first, until `bytes` are freed. Returns how many were.
+    pub(super) fn release(&mut self, bytes: u64, must_stay: impl Fn(Range<Offset>) -> bool) -> u64 {
+        let mut freed = 0;
+        self.kept.retain(|&from, (to, delivery)| {
+            let stays = freed >= bytes || matches!(delivery, Delivery::Gap(_)) || must_stay(from..*to);
+            freed += if stays { 0 } else { bytes_of(delivery) };
+            stays
+        });
+        self.bytes -= freed;
+        freed
+    }
+
+    fn find(&self, offset: Offset) -> Option<&Delivery> {
+        let (_, (to, delivery)) = self.kept.range(..=offset).next_back()?;
+        (*to > offset).then_some(delivery)
+    }
+
+    fn next_kept(&self, offset: Offset) -> Offset {
+        let next = self.kept.range(offset..).next();
+        next.map_or(Offset(u64::MAX), |(from, _)| *from)
+    }
+
+    /// Keeps a delivery for those of its first offsets that nothing covers yet.
+    fn keep(&mut self, mut delivery: Delivery) {
+        let Range { start, end } = offsets(&delivery);
+        let end = end.min(self.next_kept(start));
+        if start >= end || self.find(start).is_some() {
+            return;
+        }
+        match &mut delivery {
+            Delivery::Batch { to, .. } => *to = end,
+            Delivery::Gap(gap) => gap.to = Some(end),
+        }
+        self.bytes += bytes_of(&delivery);
+        self.kept.insert(start, (end, delivery));
+    }
+
+    fn remove(&mut self, from: Offset) {
+        if let Some((_, delivery)) = self.kept.remove(&from) {
+            self.bytes -= bytes_of(&delivery);
+        }
+    }
+}
+
+/// The records of the ring's batch from `offset` on.
+fn in_ring(offset: Offset, history: &History) -> Option<Delivery> {
+    let entry = history.ring().last_where(|entry| entry.start.offset <= offset)?;
+    (offset < entry.end.offset).then(|| Delivery::from_offset(offset, entry.batch.clone()))
+}
+
+fn offsets(delivery: &Delivery) -> Range<Offset> {
+    match delivery {
+        Delivery::Batch { from, to, .. } => *from..*to,
+        Delivery::Gap(gap) => gap.from..gap.to.unwrap_or(gap.from),
+    }
+}
+
+fn bytes_of(delivery: &Delivery) -> u64 {
+    match delivery {
+        Delivery::Batch { batch, .. } => cost(batch.len()),
+        Delivery::Gap(_) => cost(0),
+    }
+}

@@ -1,0 +1,144 @@
+//! Applies what a member says about its records: acks, nacks, releases and claims.
+
+use core::ops::Range;
+use core::time::Duration;
+
+use felix_wire::{MemberId, Offset, Outcome, Settlement};
+
+use super::group::Group;
+use super::member::{Claims, Consumer};
+use super::runs::{Run, State};
+use super::{GroupRefusal, MAX_UNACKNOWLEDGED};
+
+/// The delay after a record's first failure. It doubles with each further one.
+const FIRST_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
+/// After a failover, the offsets since the stored state are unacknowledged too, and settlements split them. At this number of runs,
+/// those for records that the member does not hold are ignored, which only repeats records.
+const MAX_RUNS: usize = 4 * MAX_UNACKNOWLEDGED as usize;
+/// Claims are ignored beyond this number of records in progress. The former leader has allowed only half as many.
+const MAX_CLAIMED: u64 = 2 * MAX_UNACKNOWLEDGED;
+
+/// Counts a failure. The records become ready after `delay`, or else after the backoff.
+pub(super) fn fail(run: Run, delay: Option<Duration>, now: Duration) -> Run {
+    let backoff = || MAX_BACKOFF.min(FIRST_BACKOFF.saturating_mul(2_u32.saturating_pow(run.failures)));
+    let delay = delay.unwrap_or_else(backoff);
+    Run {
+        state: if delay.is_zero() {
+            State::Ready
+        } else {
+            State::Delayed(now + delay)
+        },
+        failures: run.failures.saturating_add(1),
+        ..run
+    }
+}
+
+impl Group {
+    /// Applies one settle frame, up to the first settlement that is refused.
+    pub(crate) fn settle(
+        &mut self,
+        consumer: &Consumer,
+        settlements: &[Settlement],
+        tail: Offset,
+    ) -> Result<(), GroupRefusal> {
+        let claims = self.connection(consumer)?.claims;
+        if claims != Some(Claims::Stale) {
+            for settlement in settlements {
+                self.settle_one(
+                    consumer.member,
+                    settlement,
+                    (claims == Some(Claims::Valid)).then_some(tail),
+                )?;
+            }
+        }
+        self.connection(consumer)?.settles += 1;
+        Ok(())
+    }
+
+    /// While the member resumes, it may name any offset below `claimable`, because a new leader does not know what was dispatched.
+    fn settle_one(
+        &mut self,
+        member: MemberId,
+        settlement: &Settlement,
+        claimable: Option<Offset>,
+    ) -> Result<(), GroupRefusal> {
+        let (range, end) = (settlement.range(), claimable.unwrap_or(self.next));
+        if range.end > end {
+            return Err(GroupRefusal::NotDispatched(range.start.max(end)));
+        }
+        let is_own = |(_, run): (Range<Offset>, Run)| run.hold_of(member).is_some();
+        if self.runs.len() >= MAX_RUNS && !self.runs.within(range.clone()).any(is_own) {
+            return Ok(());
+        }
+        if range.end > self.next {
+            self.runs.insert(self.next..range.end, Run::NEW);
+            self.next = range.end;
+        }
+        match settlement.outcome {
+            Outcome::Ack => self.acknowledge(range),
+            Outcome::Release => self.release(member, range, |_| true),
+            Outcome::Claim if claimable.is_some() => self.claim(member, range),
+            Outcome::Claim => {}
+            Outcome::Nack => {
+                if claimable.is_some() {
+                    self.claim(member, range.clone());
+                }
+                let delay = settlement
+                    .delay_ms
+                    .map(|delay| Duration::from_millis(delay.into()));
+                self.nack(member, range, delay);
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives the member the records that it held, and those that are ready. A delayed record has been nacked since.
+    fn claim(&mut self, member: MemberId, range: Range<Offset>) {
+        let in_progress = self.runs.records() - self.runs.ready_records();
+        let fits = in_progress + range.start.distance_to(range.end) <= MAX_CLAIMED;
+        self.runs.update(range, |run| {
+            Some(match run.hold_of(member) {
+                Some(hold) => run.held_by(member, hold.is_alone),
+                None if fits && run.state == State::Ready => run.held_by(member, false),
+                None => run,
+            })
+        });
+    }
+
+    fn nack(&mut self, member: MemberId, range: Range<Offset>, delay: Option<Duration>) {
+        let now = self.now();
+        self.storage.is_due |= self.runs.update(range, |run| {
+            if run.hold_of(member).is_none() {
+                return Some(run);
+            }
+            // The member has survived the record, so the record needs no isolation.
+            let failed = fail(
+                Run {
+                    is_isolated: false,
+                    ..run
+                },
+                delay,
+                now,
+            );
+            if let State::Delayed(until) = failed.state {
+                self.timer = self.timer.min(until);
+            }
+            Some(failed)
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_backoff_doubles_from_a_second_to_a_minute() {
+        let after = |failures| fail(Run { failures, ..Run::NEW }, None, Duration::ZERO).state;
+        assert_eq!(
+            [0, 1, 5, 6, u32::MAX].map(after),
+            [1, 2, 32, 60, 60].map(|seconds| State::Delayed(Duration::from_secs(seconds)))
+        );
+    }
+}

@@ -1,0 +1,261 @@
+//! The operations on a shard's consumer groups. None of them appends to the log: they make groups due, and
+//! [`Shard::due_control_batch`] stores those.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use felix_wire::{
+    ErrorCode, Generation, Incarnation, IncomingBatch, JoinGroup, MemberCredit, Nanos, Offset, Settlement,
+    Start, SubscriptionName,
+};
+
+use super::{Publish, Shard};
+use crate::attach::Attach;
+use crate::cursor::Delivery;
+use crate::effect::{Effect, PublisherId};
+use crate::groups::{
+    Consumer, ConsumerId, Context, Group, GroupConfig, GroupRefusal, Groups, MemberOutput, MemberProgress,
+};
+
+/// The publisher of requests.
+#[derive(Clone, Debug)]
+pub struct Requester {
+    /// Its QUIC stream.
+    pub publisher: PublisherId,
+    /// The group of the responders.
+    pub group: SubscriptionName,
+    /// How long it waits for each reply.
+    pub timeout: Duration,
+}
+
+/// Mutable access to a shard's groups at one moment; see [`ClientAccess::groups`](crate::ClientAccess::groups).
+///
+/// A member's task calls [`Self::join`], then [`Self::poll`] whenever it is woken or its time has come, one method for each frame
+/// that it reads, and finally [`Self::disconnect`].
+#[derive(Debug)]
+pub struct GroupAccess<'a> {
+    pub(super) shard: &'a mut Shard,
+    pub(super) effects: &'a mut Vec<Effect>,
+    pub(super) now: Duration,
+}
+
+impl GroupAccess<'_> {
+    /// Creates a group that begins at `start`, which is not beyond the tail. Does nothing if the shard has it with this generation or
+    /// a higher one.
+    pub fn create(
+        &mut self,
+        name: &SubscriptionName,
+        config: GroupConfig,
+        start: Offset,
+    ) -> Result<(), GroupRefusal> {
+        let now = self.now;
+        self.shard.with_groups(self.effects, |groups, context| {
+            groups.create(name, (config, start), now, context)
+        })
+    }
+
+    /// Deletes a group if its generation is at most `up_to`, and returns that generation. Its members are woken.
+    pub fn delete(&mut self, name: &SubscriptionName, up_to: Generation) -> Option<Generation> {
+        self.shard.with_groups(self.effects, |groups, context| {
+            groups.delete(name, up_to, context)
+        })
+    }
+
+    /// Lets a group without members begin again at `start`, which is not beyond the tail.
+    pub fn reset(&mut self, name: &SubscriptionName, start: Offset) -> Result<(), GroupRefusal> {
+        self.with_group(name, |group, context| group.reset(start, context))
+    }
+
+    /// Runs the timers of groups that no member polls, copies failed records out of their batches, and deletes idle groups of a memory
+    /// stream. The caller does this about once a second.
+    pub fn tick(&mut self) {
+        let now = self.now;
+        self.shard
+            .with_groups(self.effects, |groups, context| groups.tick(now, context));
+    }
+
+    /// Adds a member to an existing group, or resumes it on a new QUIC stream. The caller has checked the generation; `shards` is the
+    /// stream's number of shards.
+    ///
+    /// On a stream with a log, the caller has to store the group before the first poll. A later leader waits only for the claims of
+    /// the members that it knows.
+    pub fn join(&mut self, id: ConsumerId, join: &JoinGroup, shards: u32) -> Result<Consumer, GroupRefusal> {
+        let missing_cursor = self.with_group(&join.group, |group, _| group.check_join(join))?;
+        let attached = missing_cursor.map(|(policy, window, next)| {
+            self.shard.attach(Attach {
+                start: Start::Offset(next),
+                incarnation: Incarnation(0),
+                policy,
+                window,
+            })
+        });
+        let attached = attached.transpose().map_err(|_| GroupRefusal::TooManyMembers)?;
+        let config = self.shard.config;
+        self.with_group(&join.group, |group, context| {
+            if let Some((cursor, _)) = attached {
+                group.attach(cursor);
+            }
+            let consumer = group.join((id, join), (&config, shards), context);
+            group.dispatch(context);
+            Ok(consumer)
+        })
+    }
+
+    /// Returns what the member has to be sent. The frames of the previous poll have to be written by then.
+    pub fn poll(
+        &mut self,
+        consumer: &Consumer,
+        progress: MemberProgress,
+    ) -> Result<MemberOutput, GroupRefusal> {
+        self.with_group(&consumer.group, |group, context| {
+            group.poll(consumer, progress, context)
+        })
+    }
+
+    /// Takes the result of the read that [`MemberOutput::read_from`] has asked for. The member polls next.
+    pub fn supply(&mut self, consumer: &Consumer, deliveries: Vec<Delivery>) -> Result<(), GroupRefusal> {
+        self.with_group(&consumer.group, |group, context| {
+            group.supply(consumer, deliveries)?;
+            group.dispatch(context);
+            Ok(())
+        })
+    }
+
+    /// Renews the member's session while one of its frames is still arriving.
+    pub fn heartbeat(&mut self, consumer: &Consumer) -> Result<(), GroupRefusal> {
+        self.on_frame(consumer, |_, _| Ok(()))
+    }
+
+    /// Handles a `member credit` frame.
+    pub fn credit(&mut self, consumer: &Consumer, credit: MemberCredit) -> Result<(), GroupRefusal> {
+        self.on_frame(consumer, |group, context| {
+            group.set_credit(consumer, credit, context)
+        })
+    }
+
+    /// Handles a `settle` frame.
+    pub fn settle(&mut self, consumer: &Consumer, settlements: &[Settlement]) -> Result<(), GroupRefusal> {
+        let tail = self.shard.tail();
+        self.on_frame(consumer, |group, _| group.settle(consumer, settlements, tail))
+    }
+
+    /// Handles a `reply` frame. Returns the requester that has to be sent the reply, if one waits for it.
+    pub fn reply(
+        &mut self,
+        consumer: &Consumer,
+        offset: Offset,
+    ) -> Result<Option<PublisherId>, GroupRefusal> {
+        let tail = self.shard.tail();
+        self.on_frame(consumer, |group, _| group.reply(consumer, offset, tail))
+    }
+
+    /// Handles a `fetch isolated` frame.
+    pub fn fetch_isolated(&mut self, consumer: &Consumer) -> Result<(), GroupRefusal> {
+        self.on_frame(consumer, |group, _| group.request_isolated(consumer))
+    }
+
+    /// Handles a `leave group` frame. The member polls on until [`MemberOutput::has_left`].
+    pub fn leave(&mut self, consumer: &Consumer) -> Result<(), GroupRefusal> {
+        self.on_frame(consumer, |group, context| group.leave(consumer, context))
+    }
+
+    /// The member's QUIC stream has ended, for whatever reason.
+    pub fn disconnect(&mut self, consumer: &Consumer) {
+        let disconnected = self.with_group(&consumer.group, |group, context| {
+            group.disconnect(consumer, context);
+            group.dispatch(context);
+            Ok(())
+        });
+        // A deleted group has no members.
+        disconnected.ok();
+    }
+
+    /// Abandons the requests of a requester whose QUIC stream has ended.
+    pub fn close_requester(&mut self, requester: &Requester) {
+        let closed = self.with_group(&requester.group, |group, context| {
+            group.close_requester(requester.publisher);
+            group.dispatch(context);
+            Ok(())
+        });
+        // Without the group there are no requests.
+        closed.ok();
+    }
+
+    fn on_frame<T>(
+        &mut self,
+        consumer: &Consumer,
+        handle: impl FnOnce(&mut Group, &mut Context<'_>) -> Result<T, GroupRefusal>,
+    ) -> Result<T, GroupRefusal> {
+        self.with_group(&consumer.group, |group, context| {
+            let handled = group.heartbeat(consumer).and_then(|()| handle(group, context));
+            group.after_frame(consumer, context);
+            handled
+        })
+    }
+
+    fn with_group<T>(
+        &mut self,
+        name: &SubscriptionName,
+        operation: impl FnOnce(&mut Group, &mut Context<'_>) -> Result<T, GroupRefusal>,
+    ) -> Result<T, GroupRefusal> {
+        let now = self.now;
+        self.shard.with_groups(self.effects, |groups, context| {
+            operation(groups.advanced(name, now, context)?, context)
+        })
+    }
+}
+
+impl Shard {
+    /// The shard's consumer groups.
+    pub const fn groups(&self) -> &Groups {
+        &self.control.groups
+    }
+
+    /// Like [`Self::publish`], for a batch of requests to a memory stream. `now` is the wall time and the monotonic time.
+    pub fn publish_requests(
+        &mut self,
+        requester: &Requester,
+        batch: IncomingBatch,
+        (wall, now): (Nanos, Duration),
+        effects: &mut Vec<Effect>,
+    ) -> Publish {
+        let checked = self.with_groups(effects, |groups, context| {
+            let group = groups.advanced(&requester.group, now, context);
+            group.map_or(Err(ErrorCode::NoResponders), |group| group.check_request())
+        });
+        if let Err(code) = checked {
+            let unread = (batch.header().origin, batch.header().offsets());
+            self.refuse_unread(requester.publisher, unread, code.into(), effects);
+            return Publish::Taken;
+        }
+        let from = self.end();
+        let published = self.publish(requester.publisher, batch, wall, effects);
+        let range = from..self.end();
+        self.with_groups(effects, |groups, context| {
+            if let Ok(group) = groups.advanced(&requester.group, now, context)
+                && !range.is_empty()
+            {
+                group.add_requests(range, requester.publisher, requester.timeout);
+            }
+        });
+        published
+    }
+
+    pub(super) fn with_groups<T>(
+        &mut self,
+        effects: &mut Vec<Effect>,
+        operation: impl FnOnce(&mut Groups, &mut Context<'_>) -> T,
+    ) -> T {
+        let mut context = Context {
+            history: &self.history,
+            cursors: &mut self.cursors,
+            effects,
+            has_unblocked: false,
+        };
+        let outcome = operation(&mut self.control.groups, &mut context);
+        if context.has_unblocked {
+            self.wake_publishers(effects);
+        }
+        outcome
+    }
+}
