@@ -9,6 +9,8 @@ mod gaps;
 mod in_progress;
 mod settlements;
 mod shard;
+#[cfg(test)]
+mod tests;
 
 use std::time::{Duration, Instant};
 

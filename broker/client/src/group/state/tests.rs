@@ -1,0 +1,315 @@
+//! Tests of a member's decisions, against the model in `world`.
+
+mod world;
+
+use felix_wire::{ErrorKind, GapReason, Lost};
+use proptest::prelude::*;
+
+use super::credit::MAX_PREFETCHED_BYTES;
+use super::*;
+use world::{Phase, World};
+
+const SETTINGS: Settings = Settings {
+    is_ordered: false,
+    max_in_flight: 1000,
+    max_attempts: None,
+    ack_timeout: Duration::from_secs(1),
+    session_timeout: Duration::from_secs(3),
+    close_timeout: Duration::from_secs(30),
+};
+
+const ORDERED: Settings = Settings {
+    is_ordered: true,
+    ..SETTINGS
+};
+
+/// Makes the step that `kind` chooses. `number` chooses its shard, task or job.
+fn step(world: &mut World, kind: u8, number: usize) {
+    let (shard, job) = (number % world.shards.len(), number.checked_rem(world.jobs.len()));
+    match (kind, job) {
+        (0..=2, _) => world.publish(shard, 1 + number % 7, false),
+        (3, _) => world.publish(shard, 1, true),
+        (4..=11, _) => drop(world.next(number % 4)),
+        (12, _) => world.cancel(number % 4),
+        (13..=17, Some(job)) => world.settle(job, Verdict::Ack),
+        (18, Some(job)) => world.settle(job, Verdict::Reply(Bytes::new())),
+        (19, Some(job)) => world.settle(job, Verdict::Nack(None)),
+        (20, Some(job)) => world.settle(job, Verdict::Release),
+        (21..=24, _) => world.write(),
+        (25..=29, _) => drop(world.serve(shard, number > 200)),
+        (30..=34, _) => drop(world.read(shard)),
+        (35, _) => world.tick(2 * number as u64),
+        (36, _) => world.assign(number as u32),
+        (37, _) => {
+            world.cut(shard, number > 100);
+            world.join(shard, 1);
+        }
+        _ => world.exchange(),
+    }
+}
+
+proptest! {
+    /// The model checks limits, order, isolation and repeats at each step. At the end, the rest needs no timer.
+    #[test]
+    fn every_record_is_acknowledged_once_whatever_happens(
+        is_ordered: bool,
+        shards in 1..5_u32,
+        max_in_flight in prop_oneof![1..6_usize, Just(1000)],
+        record_bytes in prop_oneof![Just(100), Just(MAX_PREFETCHED_BYTES / 5)],
+        steps in prop::collection::vec((0..40_u8, 0..256_usize), 0..400),
+    ) {
+        let mut world = World::new(Settings { is_ordered, max_in_flight, ..SETTINGS }, shards);
+        world.record_bytes = record_bytes;
+        for (kind, number) in steps {
+            step(&mut world, kind, number);
+        }
+        world.assign(u32::MAX);
+        while !world.jobs.is_empty() {
+            world.settle(0, Verdict::Ack);
+        }
+        world.work();
+        prop_assert_eq!((world.count(Phase::Waiting), world.count(Phase::Held)), (0, 0));
+        prop_assert!(world.state.shards.iter().all(|shard| shard.settlements.is_stored()));
+    }
+
+    #[test]
+    fn a_closing_member_keeps_only_its_jobs_in_progress_and_then_leaves(
+        is_ordered: bool,
+        steps in prop::collection::vec((0..40_u8, 0..256_usize), 0..200),
+    ) {
+        let ack_timeout = Duration::from_secs(3600);
+        let mut world = World::new(Settings { is_ordered, ack_timeout, ..SETTINGS }, 3);
+        for (kind, number) in steps {
+            step(&mut world, kind, number);
+        }
+        world.state.close();
+        loop {
+            world.exchange();
+            prop_assert!(!world.next(0));
+            prop_assert_eq!(world.count(Phase::Held), world.jobs.len());
+            if world.jobs.is_empty() {
+                break;
+            }
+            world.settle(0, Verdict::Ack);
+        }
+        for shard in 0..3 {
+            prop_assert!(world.shards[shard].stream.has_left && world.state.disconnected(shard));
+        }
+    }
+}
+
+/// A world with this many records in each shard.
+fn filled(settings: Settings, shards: u32, records: usize) -> World {
+    let mut world = World::new(settings, shards);
+    (0..shards as usize).for_each(|shard| world.publish(shard, records, false));
+    world.exchange();
+    world
+}
+
+/// Takes a job after at most one exchange of frames.
+fn take(world: &mut World, task: usize) {
+    if !world.next(task) {
+        world.exchange();
+        assert!(world.next(task), "no job");
+    }
+    world.exchange();
+}
+
+#[test]
+fn slow_jobs_are_fetched_one_at_a_time_from_the_shards_in_turn() {
+    for settings in [SETTINGS, ORDERED] {
+        let mut world = filled(settings, 16, 3);
+        let mut shards = Vec::new();
+        for _ in 0..32 {
+            take(&mut world, 0);
+            shards.push(world.jobs[0].id.0);
+            assert_eq!(world.count(Phase::Held), 1);
+            (0..4).for_each(|_| world.tick(50));
+            world.settle(0, Verdict::Ack);
+            world.exchange();
+        }
+        assert!(shards.into_iter().eq((0..16).chain(0..16)));
+        let mut settlements = world.shards.iter().flat_map(|shard| &shard.settlements);
+        assert!(settlements.all(|settlement| settlement.outcome == Outcome::Ack));
+    }
+}
+
+#[test]
+fn quick_jobs_come_in_large_frames_and_are_acknowledged_in_ranges() {
+    for settings in [SETTINGS, ORDERED] {
+        let mut world = filled(settings, 2, 5000);
+        assert!(world.work() < 40);
+        assert_eq!(world.count(Phase::Acked), 10_000);
+        assert!(world.shards.iter().all(|shard| shard.settlements.len() < 40));
+    }
+}
+
+#[test]
+fn a_new_record_needs_no_round_trip_and_the_excess_goes_back() {
+    let mut world = filled(SETTINGS, 8, 0);
+    assert!(!world.next(0));
+    world.exchange();
+    for shard in [5, 2, 7] {
+        world.publish(shard, 1, false);
+        world.serve(shard, false);
+        world.read(shard);
+    }
+    assert!(world.state.has_event_for_waiter() && world.next(0));
+    world.exchange();
+    assert_eq!((world.jobs[0].id, world.count(Phase::Held)), ((5, 0), 1));
+}
+
+#[test]
+fn prefetched_records_go_back_when_jobs_become_slow_or_the_process_pauses() {
+    for is_paused in [false, true] {
+        let mut world = filled(SETTINGS, 1, 100);
+        world.work();
+        world.publish(0, 100, false);
+        world.exchange();
+        take(&mut world, 0);
+        assert!(world.count(Phase::Held) > 10);
+        if is_paused {
+            world.now += MAX_PREFETCHED_TIME;
+            assert!(!world.next(1));
+            world.cancel(1);
+        } else {
+            (0..4).for_each(|_| world.tick(50));
+        }
+        world.exchange();
+        assert_eq!(world.count(Phase::Held), 1);
+    }
+}
+
+#[test]
+fn large_records_are_prefetched_within_the_limit_in_bytes() {
+    let mut world = filled(SETTINGS, 4, 500);
+    world.work();
+    world.record_bytes = 1 << 20;
+    (0..4).for_each(|shard| world.publish(shard, 200, false));
+    take(&mut world, 0);
+    let held = world.count(Phase::Held) as u64 * world.record_bytes;
+    assert!((MAX_PREFETCHED_BYTES..=2 * MAX_PREFETCHED_BYTES + (4 << 20)).contains(&held));
+}
+
+#[test]
+fn a_silent_shard_does_not_keep_the_capacity() {
+    let mut world = filled(SETTINGS, 2, 5);
+    assert!(!world.next(0));
+    for _ in 0..2 {
+        world.tick(50);
+        world.write();
+        while world.serve(1, false) | world.read(1) {}
+    }
+    assert!(world.next(0));
+    assert_eq!(world.jobs[0].id, (1, 0));
+}
+
+#[test]
+fn the_calls_of_an_ordered_member_get_jobs_of_different_shards() {
+    let mut world = filled(ORDERED, 4, 10);
+    assert!((0..4).all(|task| !world.next(task)));
+    world.exchange();
+    assert!((0..4).all(|task| world.next(task)));
+}
+
+#[test]
+fn a_job_times_out_unless_it_is_extended_and_its_late_ack_counts() {
+    let mut world = filled(SETTINGS, 1, 1);
+    take(&mut world, 0);
+    for seconds in [2, 0] {
+        world
+            .state
+            .extend(&world.jobs[0].key, Duration::from_secs(seconds), world.now);
+    }
+    for (millis, phase) in [(1999, Phase::Held), (1, Phase::Waiting)] {
+        world.tick(millis);
+        world.exchange();
+        assert_eq!(world.count(phase), 1);
+    }
+    world.settle(0, Verdict::Ack);
+    world.exchange();
+    assert_eq!(
+        (world.count(Phase::Acked), world.shards[0].log[0].failures),
+        (1, 1)
+    );
+}
+
+#[test]
+fn a_record_is_a_dead_letter_right_after_its_last_attempt() {
+    let max_attempts = Some(2);
+    let mut world = filled(
+        Settings {
+            max_attempts,
+            ..SETTINGS
+        },
+        1,
+        1,
+    );
+    for is_dead_letter in [false, false, true] {
+        take(&mut world, 0);
+        assert_eq!(world.jobs[0].is_dead_letter, is_dead_letter);
+        world.settle(0, Verdict::Nack(None));
+        (0..2).for_each(|_| world.tick(50));
+    }
+    world.exchange();
+    let delays = world.shards[0].settlements.iter().map(|nack| nack.delay_ms);
+    assert!(delays.eq([None, Some(0), None]));
+}
+
+#[test]
+fn an_expired_request_is_acknowledged_unseen() {
+    let mut world = filled(SETTINGS, 1, 1);
+    world.expires_in_ms = 10;
+    assert!(!world.next(0));
+    world.exchange();
+    world.now += Duration::from_millis(10);
+    assert!(!world.next(0));
+    world.tick(50);
+    world.exchange();
+    assert_eq!(world.count(Phase::Acked), 1);
+}
+
+#[test]
+fn nothing_of_a_former_incarnation_is_settled_or_claimed() {
+    let mut world = filled(SETTINGS, 1, 2);
+    (0..2).for_each(|task| take(&mut world, task));
+    world.settle(0, Verdict::Ack);
+    world.cut(0, true);
+    world.join(0, 2);
+    world.exchange();
+    world.settle(0, Verdict::Ack);
+    world.exchange();
+    assert_eq!(world.shards[0].settlements, []);
+}
+
+#[test]
+fn closing_gives_up_on_a_shard_that_does_not_answer() {
+    let mut world = filled(SETTINGS, 1, 1);
+    take(&mut world, 0);
+    world.cut(0, false);
+    world.settle(0, Verdict::Ack);
+    world.state.close();
+    assert!(world.state.tick(world.now).is_none());
+    assert!(world.state.tick(world.now + LEAVE_TIMEOUT).is_none());
+    let outcome = world.state.tick(world.now + SETTINGS.close_timeout);
+    assert_eq!(outcome.unwrap().unwrap_err().kind(), ErrorKind::Unknown);
+}
+
+#[test]
+fn unread_gaps_take_bounded_memory_and_keep_their_count() {
+    let mut state = State::new(SETTINGS, 2);
+    for from in 0..10_000 {
+        state.gap(Gap {
+            shard: from as u32 % 2,
+            from,
+            to: Some(from + 1),
+            reason: GapReason::NotKept,
+            lost: Lost::Exactly(1),
+        });
+    }
+    state.close();
+    assert!(matches!(state.take(Instant::now()), Some(Next::Gap(_))));
+    let gaps = state.take_gaps();
+    assert!(gaps.len() < 2000);
+    assert_eq!(gaps.iter().filter_map(Gap::records).sum::<u64>(), 9999);
+}
