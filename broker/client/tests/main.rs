@@ -9,6 +9,7 @@ mod filters_choose_their_shards;
 mod flush_waits_for_what_was_sent_before;
 mod futures_may_be_dropped_at_any_point;
 mod large_records_take_batches_of_their_own;
+mod older_brokers_have_no_groups;
 mod one_shard_may_be_read_alone;
 mod openings_may_be_refused_or_late;
 mod paths_may_carry_little;
