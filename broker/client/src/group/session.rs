@@ -222,7 +222,9 @@ impl Session {
         if self.shard == ShardId(0) {
             self.generation.send_replace(answer.generation);
         }
-        self.shared.update(|state| state.joined(self.index(), &answer));
+        let now = Instant::now();
+        self.shared
+            .update(|state| state.joined(self.index(), &answer, now));
         Ok((joined, open_route))
     }
 
@@ -294,7 +296,8 @@ impl Session {
                     is_writable = written.is_ok();
                 }
                 () = self.shared.due(self.index()), if is_written => {
-                    self.shared.update(|state| state.take_frames(self.index(), &mut frames));
+                    let now = Instant::now();
+                    self.shared.update(|state| state.take_frames(self.index(), &mut frames, now));
                     let mut encoded = BytesMut::with_capacity(256);
                     for frame in frames.drain(..) {
                         frame.encode(&mut encoded);

@@ -389,7 +389,13 @@ impl State {
         self.outcome.clone()
     }
 
+    /// Keeps a gap for the program, and confirms it to its shard.
     pub(super) fn gap(&mut self, gap: Gap) {
+        if gap.to.is_some() {
+            let shard = gap.shard as usize;
+            self.shards[shard].settlements.push(Outcome::Ack, gap.from, None);
+            self.wake(shard);
+        }
         self.gaps.push(gap);
     }
 

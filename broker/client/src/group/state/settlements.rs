@@ -2,12 +2,16 @@
 //! shard has stored them, because a new leader may not have them.
 
 use std::collections::VecDeque;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use felix_wire::{Frame, MAX_SETTLEMENTS, Offset, Outcome, Reply, Settle, Settlement};
 
 /// A shard gets no credit while this many bytes wait for it to store them.
 const MAX_UNSTORED_BYTES: usize = 16 << 20;
+
+/// The shortest delay of the group's backoff.
+const MIN_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The settlements for one shard that are not stored yet.
 #[derive(Default)]
@@ -22,7 +26,8 @@ pub(super) struct Settlements {
 }
 
 enum Sent {
-    Settle(Vec<Settlement>),
+    /// With the time at which it was sent.
+    Settle(Vec<Settlement>, Instant),
     Reply(Reply),
 }
 
@@ -31,7 +36,7 @@ impl Sent {
     fn bytes(&self) -> usize {
         size_of::<Self>()
             + match self {
-                Self::Settle(settlements) => size_of_val(&settlements[..]),
+                Self::Settle(settlements, _) => size_of_val(&settlements[..]),
                 Self::Reply(reply) => reply.value.len(),
             }
     }
@@ -65,7 +70,7 @@ impl Settlements {
         let mut unstored = self.unstored.iter();
         self.unsent_replies.is_empty()
             && are_transient(&self.unsent)
-            && unstored.all(|sent| matches!(sent, Sent::Settle(settlements) if are_transient(settlements)))
+            && unstored.all(|sent| matches!(sent, Sent::Settle(settlements, _) if are_transient(settlements)))
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -73,7 +78,7 @@ impl Settlements {
     }
 
     /// Appends the frames for what was not sent yet.
-    pub(super) fn take_frames(&mut self, frames: &mut Vec<Frame>) {
+    pub(super) fn take_frames(&mut self, frames: &mut Vec<Frame>, now: Instant) {
         let known = self.unstored.len();
         self.unstored
             .extend(self.unsent_replies.drain(..).map(Sent::Reply));
@@ -82,13 +87,13 @@ impl Settlements {
         self.unsent.dedup_by(|next, last| join(last, next));
         let chunks = self.unsent.chunks(MAX_SETTLEMENTS);
         self.unstored
-            .extend(chunks.map(|chunk| Sent::Settle(chunk.to_vec())));
+            .extend(chunks.map(|chunk| Sent::Settle(chunk.to_vec(), now)));
         self.unsent.clear();
         for sent in self.unstored.range(known..) {
             self.unstored_bytes += sent.bytes();
             frames.push(match sent {
                 Sent::Reply(reply) => Frame::Reply(reply.clone()),
-                Sent::Settle(settlements) => Frame::Settle(Settle {
+                Sent::Settle(settlements, _) => Frame::Settle(Settle {
                     settlements: settlements.clone(),
                 }),
             });
@@ -107,11 +112,15 @@ impl Settlements {
 
     /// Prepares for a new QUIC stream, on which all that is not stored is sent again. Releases and claims are not: the new claims
     /// replace them.
-    pub(super) fn resume(&mut self) {
+    pub(super) fn resume(&mut self, now: Instant) {
         let before = std::mem::take(self);
         for sent in before.unstored {
             match sent {
-                Sent::Settle(settlements) => self.unsent.extend(settlements),
+                Sent::Settle(settlements, sent_at) => {
+                    let age = now.saturating_duration_since(sent_at);
+                    self.unsent
+                        .extend(settlements.into_iter().filter(|one| !is_outdated(one, age)));
+                }
                 Sent::Reply(reply) => self.unsent_replies.push(reply),
             }
         }
@@ -124,6 +133,15 @@ impl Settlements {
 /// Whether the shard has to store it.
 fn is_lasting(settlement: &Settlement) -> bool {
     matches!(settlement.outcome, Outcome::Ack | Outcome::Nack)
+}
+
+/// Whether it is a nack whose record may have been dispatched again. Repeating it would fail that attempt, while leaving it out at
+/// worst leaves one failure uncounted.
+fn is_outdated(settlement: &Settlement, age: Duration) -> bool {
+    let delay = settlement
+        .delay_ms
+        .map(|delay| Duration::from_millis(delay.into()));
+    settlement.outcome == Outcome::Nack && age >= delay.unwrap_or(MIN_BACKOFF)
 }
 
 /// Extends `last` by `next` if that continues it. Returns whether it did.

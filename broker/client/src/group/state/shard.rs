@@ -87,13 +87,13 @@ impl StreamState {
 
 impl State {
     /// Records that the member has joined a shard on a new QUIC stream.
-    pub(in crate::group) fn joined(&mut self, index: usize, answer: &GroupJoined) {
+    pub(in crate::group) fn joined(&mut self, index: usize, answer: &GroupJoined, now: Instant) {
         let shard = &mut self.shards[index];
         if shard.incarnation.replace(answer.incarnation) != Some(answer.incarnation) {
             shard.epoch = shard.epoch.wrapping_add(1);
             shard.settlements = Settlements::default();
         }
-        shard.settlements.resume();
+        shard.settlements.resume(now);
         shard.max_reply_bytes = answer.max_reply_bytes;
         shard.stream.phase = Phase::Claiming;
         self.send_credit(index);
@@ -190,7 +190,7 @@ impl State {
     }
 
     /// Appends the frames that a shard has to be sent.
-    pub(in crate::group) fn take_frames(&mut self, index: usize, frames: &mut Vec<Frame>) {
+    pub(in crate::group) fn take_frames(&mut self, index: usize, frames: &mut Vec<Frame>, now: Instant) {
         let shard = &mut self.shards[index];
         let stream = &mut shard.stream;
         stream.is_due = false;
@@ -199,17 +199,17 @@ impl State {
         }
         if stream.phase == Phase::Claiming {
             stream.phase = Phase::Active;
-            shard.settlements.take_frames(frames);
+            shard.settlements.take_frames(frames, now);
             for offset in self.in_progress.offsets(index, shard.epoch) {
                 shard.settlements.push(Outcome::Claim, offset, None);
             }
-            shard.settlements.take_frames(frames);
+            shard.settlements.take_frames(frames, now);
         }
         // The credit precedes the settlements, so that it applies to what the shard dispatches because of them.
         if std::mem::take(&mut stream.sends_credit) {
             frames.push(Frame::MemberCredit(stream.limit));
         }
-        shard.settlements.take_frames(frames);
+        shard.settlements.take_frames(frames, now);
         if std::mem::take(&mut stream.sends_fetch) {
             frames.push(Frame::FetchIsolated);
         }

@@ -283,6 +283,21 @@ fn nothing_of_a_former_incarnation_is_settled_or_claimed() {
 }
 
 #[test]
+fn a_nack_is_sent_again_only_while_its_record_is_still_delayed() {
+    for (millis, is_repeated) in [(99, true), (100, false)] {
+        let mut world = filled(SETTINGS, 1, 1);
+        take(&mut world, 0);
+        world.settle(0, Verdict::Nack(Some(Duration::from_millis(100))));
+        world.write();
+        world.cut(0, true);
+        world.tick(millis);
+        world.join(0, 1);
+        world.exchange();
+        assert_eq!(world.shards[0].settlements.len(), usize::from(is_repeated));
+    }
+}
+
+#[test]
 fn closing_gives_up_on_a_shard_that_does_not_answer() {
     let mut world = filled(SETTINGS, 1, 1);
     take(&mut world, 0);

@@ -104,7 +104,7 @@ impl World {
             max_reply_bytes: 1000,
             owner: None,
         };
-        self.state.joined(shard, &answer);
+        self.state.joined(shard, &answer, self.now);
     }
 
     /// Loses the frames in flight. A new leader also lacks the acks that were not stored.
@@ -195,7 +195,7 @@ impl World {
     pub(super) fn write(&mut self) {
         while let Some(shard) = self.state.pop_due() {
             let mut frames = Vec::new();
-            self.state.take_frames(shard, &mut frames);
+            self.state.take_frames(shard, &mut frames, self.now);
             self.shards[shard].stream.to_shard.extend(frames);
         }
     }
