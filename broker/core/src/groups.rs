@@ -6,7 +6,8 @@
 //!
 //! # What always holds
 //! - Each offset below a group's `next` is acknowledged or in exactly one run (`runs.rs`), which one member holds or which waits.
-//! - A gap is dispatched like a record, and counts as acknowledged once it was written to a member.
+//! - A gap is dispatched like a record, and counts as acknowledged once it was written to a member. It is sent again if that
+//!   member does not confirm it.
 //! - What is stored never calls a record acknowledged that is not. A crash can therefore repeat records, but not skip them.
 
 mod assignment;
@@ -21,6 +22,7 @@ mod requests;
 mod runs;
 mod settle;
 mod stored;
+mod unconfirmed_gap;
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

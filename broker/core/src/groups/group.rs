@@ -12,6 +12,7 @@ use super::records::Records;
 use super::requests::Requests;
 use super::runs::{ALL_OFFSETS, Runs, State};
 use super::stored::Storage;
+use super::unconfirmed_gap::UnconfirmedGap;
 use super::{GROUP_ENTRY_BYTES, GroupConfig, GroupRefusal, GroupReport};
 use crate::cursors::Cursors;
 use crate::effect::Effect;
@@ -52,6 +53,8 @@ pub(crate) struct Group {
     pub(super) storage: Storage,
     /// Where the group has begun in this incarnation of the shard. `None` once the loss of a former one was reported.
     pub(super) began_at: Option<Offset>,
+    /// The gaps of QUIC streams that have ended without confirming them. The next member that polls is told.
+    pub(super) orphaned_gap: UnconfirmedGap,
     /// The turn of the member that has last got records; see [`Member::turn`].
     pub(super) turn: u64,
     /// Whether there was a backlog, and whether there were isolated records, when the members' statuses were last checked.
@@ -94,6 +97,7 @@ impl Group {
             requests: Requests::default(),
             storage: Storage::default(),
             began_at: None,
+            orphaned_gap: UnconfirmedGap::default(),
             turn: 0,
             announced: (false, false),
             shards_to_assign: 0,
@@ -182,6 +186,7 @@ impl Group {
         (self.next, self.began_at) = (start, None);
         self.runs = Runs::default();
         self.requests = Requests::default();
+        self.orphaned_gap = UnconfirmedGap::default();
         // Nobody has to wait for the claims of a former leader's members any more.
         self.members.clear();
         self.storage.is_due = true;

@@ -11,6 +11,7 @@ use felix_wire::{
 
 use super::group::Context;
 use super::output::Dispatched;
+use super::unconfirmed_gap::UnconfirmedGap;
 use crate::effect::Effect;
 
 /// Maximum number of batches in one `jobs` frame.
@@ -120,6 +121,7 @@ pub(super) struct Connection {
     pub(super) outbox: Outbox,
     /// The gap of the last poll. The next poll shows that it was written.
     pub(super) gap_in_write: Option<Range<Offset>>,
+    pub(super) unconfirmed_gap: UnconfirmedGap,
     /// The loss of a former incarnation, which this member has to be told.
     pub(super) opening_gap: Option<Gap>,
     /// `fetch isolated` frames without a response.
@@ -147,6 +149,7 @@ impl Connection {
             used: MemberCredit::default(),
             outbox: Outbox::default(),
             gap_in_write: None,
+            unconfirmed_gap: UnconfirmedGap::default(),
             opening_gap: None,
             fetches: 0,
             is_assignment_due: false,

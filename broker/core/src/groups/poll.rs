@@ -118,11 +118,22 @@ impl Group {
             .extract_if(.., is_abandoned)
             .map(|jobs| jobs.records())
             .sum();
+        let is_leaving = self
+            .members
+            .get(&consumer.member)
+            .is_some_and(|member| member.is_leaving);
         let connection = self.connection(consumer)?;
+        // A member that resumes may still confirm the gap among its claims.
+        let takes_gap = !is_leaving && connection.claims.is_none() && connection.opening_gap.is_none();
+        let orphaned_gap = takes_gap.then(|| self.orphaned_gap.take()).flatten();
+        let connection = self.connection(consumer)?;
+        for gap in [orphaned_gap, outbox.gap].into_iter().flatten() {
+            connection.unconfirmed_gap.add(gap);
+        }
         connection.used.records -= refund;
         connection.fetches -= u64::from(output.fetched.is_some());
         connection.gap_in_write = outbox.gap.and_then(|gap| Some(gap.from..gap.to?));
-        output.gaps = [connection.opening_gap.take(), outbox.gap];
+        output.gaps = [connection.opening_gap.take().or(orphaned_gap), outbox.gap];
         output.jobs = outbox.jobs;
         // The refund is credit that dispatch has not seen.
         output.poll_at = if refund > 0 { Duration::ZERO } else { self.timer };

@@ -50,6 +50,12 @@ impl Group {
                     settlement,
                     (claims == Some(Claims::Valid)).then_some(tail),
                 )?;
+                if settlement.outcome == Outcome::Ack {
+                    self.orphaned_gap.confirm(&settlement.range());
+                    self.connection(consumer)?
+                        .unconfirmed_gap
+                        .confirm(&settlement.range());
+                }
             }
         }
         self.connection(consumer)?.settles += 1;
