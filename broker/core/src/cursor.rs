@@ -51,6 +51,14 @@ impl Delivery {
             batch,
         }
     }
+
+    /// The offset after it; `None` for the gap that ends a former incarnation.
+    pub const fn end(&self) -> Option<Offset> {
+        match self {
+            Self::Batch { to, .. } => Some(*to),
+            Self::Gap(gap) => gap.to,
+        }
+    }
 }
 
 /// A range of records that will not be delivered.
@@ -103,6 +111,11 @@ impl Cursor {
             full_at: None,
             opening_gap,
         }
+    }
+
+    /// Moves a cursor that had caught up to a later batch, without a gap.
+    pub(crate) const fn skip_to(&mut self, next: Position) {
+        self.next = next;
     }
 
     /// The byte position of the tail beyond which this cursor lags too much.

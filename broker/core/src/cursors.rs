@@ -72,22 +72,34 @@ impl Cursors {
     pub(crate) fn attach(&mut self, cursor: Cursor, history: &History) -> CursorId {
         let id = CursorId(self.next_id);
         self.next_id += 1;
+        self.insert(id, cursor, history);
+        id
+    }
+
+    /// Adds a cursor under its id, also one that [`Self::take`] has returned.
+    pub(crate) fn insert(&mut self, id: CursorId, cursor: Cursor, history: &History) {
         self.relied_from = self.relied_from.min(cursor.relies_from(history));
         self.blocking += usize::from(cursor.blocks_at(self.counted_at));
         self.attached.insert(id, cursor);
-        id
+    }
+
+    /// Takes a cursor out, and also returns whether it was the last one known to block publishers.
+    pub(crate) fn take(&mut self, id: CursorId) -> Option<(Cursor, bool)> {
+        let cursor = self.attached.remove(&id)?;
+        let has_unblocked = cursor.blocks_at(self.counted_at) && self.unblock_one();
+        Some((cursor, has_unblocked))
     }
 
     /// Removes a cursor. Returns whether it was the last one known to block publishers. Records that it had dropped stay counted,
     /// also if their gap was never delivered.
     pub(crate) fn detach(&mut self, id: CursorId, history: &History) -> bool {
-        let Some(cursor) = self.attached.remove(&id) else {
+        let Some((cursor, has_unblocked)) = self.take(id) else {
             return false;
         };
         if let Some(loss) = cursor.pending_loss(history) {
             self.reported.add(cursor.policy, loss.records());
         }
-        cursor.blocks_at(self.counted_at) && self.unblock_one()
+        has_unblocked
     }
 
     fn unblock_one(&mut self) -> bool {

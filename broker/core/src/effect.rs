@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 
 use felix_wire::{AckEntry, Batch};
 
+use crate::filters::FilterId;
 use crate::groups::ConsumerId;
 use crate::shard::Shard;
 
@@ -25,6 +26,8 @@ pub enum Effect {
     },
     /// Wake all subscriptions that wait for records: the tail (Kafka's high watermark) has advanced.
     WakeReaders,
+    /// Wake the parked subscription of this filter: a record matches.
+    WakeFilter(FilterId),
     /// Wake all publishers that were made to wait.
     WakePublishers,
     /// Wake the task of a group's member, which then polls.
@@ -39,7 +42,11 @@ pub fn sync_at_once(shard: &mut Shard, effects: &mut Vec<Effect>) {
             written = Some(batch.next_offset());
             false
         }
-        Effect::Ack { .. } | Effect::WakeReaders | Effect::WakePublishers | Effect::WakeMember(_) => true,
+        Effect::Ack { .. }
+        | Effect::WakeReaders
+        | Effect::WakeFilter(_)
+        | Effect::WakePublishers
+        | Effect::WakeMember(_) => true,
     });
     if let Some(end) = written {
         shard.synced_to(end, effects);

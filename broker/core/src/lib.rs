@@ -39,7 +39,8 @@
 //! - Offsets are dense: each batch begins where its predecessor ended.
 //! - A producer's records are stored in the order of their sequences, each at most once.
 //! - Nothing is delivered before the log has reported it as synced.
-//! - The deliveries and gaps of a cursor together cover all offsets from its start on, each once.
+//! - The deliveries and gaps of a cursor together cover all offsets from its start on, each once. With a key filter, they leave out
+//!   only batches in which no record matches.
 //! - A record that a policy drops is counted once, at the moment it can no longer be delivered.
 //! - The ring stays within its budget, except for one control batch. In addition, a cursor pins at most its window and two batches,
 //!   plus its initial backlog if the ring has since been made smaller.
@@ -53,13 +54,16 @@ mod control;
 mod cursor;
 mod cursors;
 mod effect;
+mod filters;
 mod groups;
 mod history;
+mod key_index;
 mod limits;
 mod named_subscriptions;
 mod pins;
 mod producers;
 mod ring;
+mod selector;
 mod shard;
 mod summary;
 
@@ -67,15 +71,17 @@ pub use attach::{Attach, AttachError};
 pub use cursor::{CursorId, Delivery};
 pub use cursors::Dropped;
 pub use effect::{Effect, PublisherId, sync_at_once};
+pub use filters::{FilterId, FilterStatus};
 pub use groups::{
     Consumer, ConsumerId, GROUP_ENTRY_BYTES, GROUPS_SPLIT_BYTES, GroupConfig, GroupLookup, GroupRefusal,
     GroupReport, Groups, MAX_GROUPS, MAX_MEMBERS, MAX_PENDING_REQUESTS, MAX_UNACKNOWLEDGED, MemberOutput,
     MemberProgress,
 };
-pub use limits::{BATCH_OVERHEAD, Limits, MAX_BATCHES_PER_POLL};
+pub use limits::{BATCH_OVERHEAD, Limits, MAX_BATCHES_PER_POLL, filter_bytes};
 pub use named_subscriptions::{
     Claim, MAX_NAMED_SUBSCRIPTIONS, NAMED_SUBSCRIPTION_BYTES, NameRefusal, NamedSubscriptions,
 };
+pub use selector::{Matches, Selected, Selector};
 pub use shard::{
     Admission, ClientAccess, GroupAccess, LogStart, Publish, ReplicatedState, Requester, Shard, ShardConfig,
     Source, StateUpdate, leader_batch,

@@ -1,5 +1,7 @@
 //! The limits of a shard, and the overheads that its memory accounting assumes.
 
+use felix_wire::KeyFilter;
+
 /// Maximum size of an entry of the ring, in bytes.
 pub(crate) const ENTRY_BYTES: u64 = 96;
 
@@ -14,11 +16,24 @@ pub const BATCH_OVERHEAD: u64 = PIN_OVERHEAD + 64;
 /// Maximum number of batches that one poll returns. The shard's lock is then held only for 64 clones of a reference.
 pub const MAX_BATCHES_PER_POLL: usize = 64;
 
+/// Bytes that a key or prefix of a filter costs in addition to its own: its place in the filter, and its entry in the index.
+const PATTERN_OVERHEAD: usize = 384;
+
+/// Bytes of memory that the keys and prefixes of a subscription take. The caller counts them; [`Shard`](crate::Shard) does not.
+pub fn filter_bytes(filter: &KeyFilter) -> u64 {
+    let patterns = filter.patterns().iter();
+    patterns
+        .map(|pattern| (pattern.bytes().len() + PATTERN_OVERHEAD) as u64)
+        .sum()
+}
+
 /// Limits of one shard. The defaults suit a small pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Maximum number of cursors that are attached at a time.
+    /// Maximum number of cursors that are attached at a time. Parked ones do not count.
     pub max_cursors: usize,
+    /// Maximum number of subscriptions with a key filter. One record may wake them all.
+    pub max_filters: usize,
     /// Maximum number of remembered producers that have no open publisher. The one that left first is forgotten first. Each takes
     /// some 300 bytes, and at most 64 runs of 24 bytes. With the default, a fleet that loses its network for a moment is still
     /// known when it comes back, and takes 5 MB.
@@ -31,6 +46,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             max_cursors: 10_000,
+            max_filters: 20_000,
             max_producers: 16_384,
             max_pending_acks: 1 << 16,
         }

@@ -2,6 +2,7 @@
 
 mod client_access;
 mod control;
+mod filters;
 mod groups;
 mod read;
 mod recovery;
@@ -20,6 +21,7 @@ use crate::control::ControlStates;
 use crate::cursor::{Cursor, CursorId, Delivery};
 use crate::cursors::{Cursors, Dropped};
 use crate::effect::{Effect, PublisherId};
+use crate::filters::Filters;
 use crate::groups::Groups;
 use crate::history::History;
 use crate::limits::Limits;
@@ -89,6 +91,7 @@ pub struct Shard {
     control: ControlStates,
     acks: Acks,
     cursors: Cursors,
+    filters: Filters,
     publishers_wait: bool,
     /// A waiting publisher has its batch in memory already.
     batch_waits: bool,
@@ -110,6 +113,7 @@ impl Shard {
             control: ControlStates::default(),
             acks: Acks::default(),
             cursors: Cursors::new(),
+            filters: Filters::default(),
             publishers_wait: false,
             batch_waits: false,
             waits: 0,
@@ -230,9 +234,13 @@ impl Shard {
     /// The log is synced up to `offset`: releases acks, and moves the tail that readers see.
     pub fn synced_to(&mut self, offset: Offset, effects: &mut Vec<Effect>) {
         assert!(offset <= self.end(), "the log cannot be synced beyond its end");
+        let former_tail = self.history.tail();
         if !self.history.sync_to(offset) {
             return;
         }
+        // This comes before the eviction, so that the cursors which it wakes pin their batches.
+        self.filters
+            .wake_matching(former_tail, &self.history, &mut self.cursors, effects);
         self.evict_beyond(self.config.ring_bytes);
         self.acks.release(self.tail(), effects);
         effects.push(Effect::WakeReaders);

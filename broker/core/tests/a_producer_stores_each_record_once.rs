@@ -32,7 +32,11 @@ fn publish_by_present(shard: &mut Shard, batch: IncomingBatch) -> AckEntry {
     sync_at_once(shard, &mut effects);
     let acks = effects.iter().filter_map(|effect| match effect {
         Effect::Ack { entry, .. } => Some(*entry),
-        Effect::Write(_) | Effect::WakeReaders | Effect::WakePublishers | Effect::WakeMember(_) => None,
+        Effect::Write(_)
+        | Effect::WakeReaders
+        | Effect::WakeFilter(_)
+        | Effect::WakePublishers
+        | Effect::WakeMember(_) => None,
     });
     let acks: Vec<_> = acks.collect();
     assert_eq!(acks.len(), 1, "one ack for each batch");

@@ -11,7 +11,11 @@ fn publish(shard: &mut Shard, origin: Origin, now: u64) -> (Option<Batch>, Resul
     assert!(!matches!(published, Publish::Wait(_)));
     let written = effects.iter().find_map(|effect| match effect {
         Effect::Write(batch) => Some(batch.clone()),
-        Effect::Ack { .. } | Effect::WakeReaders | Effect::WakePublishers | Effect::WakeMember(_) => None,
+        Effect::Ack { .. }
+        | Effect::WakeReaders
+        | Effect::WakeFilter(_)
+        | Effect::WakePublishers
+        | Effect::WakeMember(_) => None,
     });
     sync_at_once(shard, &mut effects);
     let Some(Effect::Ack { entry, .. }) = effects.first() else {

@@ -19,7 +19,11 @@ fn a_clock_that_is_put_back_holds_the_times_until_it_has_caught_up() {
         assert!(matches!(taken, Publish::Taken));
         times.extend(effects.iter().filter_map(|effect| match effect {
             Effect::Write(batch) => Some(batch.append_time().0),
-            Effect::Ack { .. } | Effect::WakeReaders | Effect::WakePublishers | Effect::WakeMember(_) => None,
+            Effect::Ack { .. }
+            | Effect::WakeReaders
+            | Effect::WakeFilter(_)
+            | Effect::WakePublishers
+            | Effect::WakeMember(_) => None,
         }));
     }
     assert_eq!(times, [100, 100, 100, 101]);

@@ -4,6 +4,7 @@ pub(crate) mod commit;
 pub(crate) mod committed_offsets;
 pub(crate) mod context;
 pub(crate) mod cursor;
+pub(crate) mod filter;
 mod log_cursor;
 pub(crate) mod name_recovery;
 pub(crate) mod named;

@@ -11,6 +11,7 @@ mod connections_are_shared_evenly;
 mod connections_stay_on_their_lane;
 mod durable_streams;
 mod hostile_clients;
+mod key_filters;
 mod limits_hold;
 mod logging_never_blocks;
 mod named_subscriptions;

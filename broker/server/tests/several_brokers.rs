@@ -10,6 +10,7 @@ mod durable_moves;
 mod failures;
 mod forwarding;
 mod growing;
+mod key_filters;
 mod leaders;
 mod lost_durable_shards;
 mod lost_replicas;

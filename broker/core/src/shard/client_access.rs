@@ -3,10 +3,12 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use felix_wire::{Generation, Nanos, Offset, Origin, ProducerEpoch, ProducerId, Refusal, SubscriptionName};
+use felix_wire::{
+    Generation, KeyFilter, Nanos, Offset, Origin, ProducerEpoch, ProducerId, Refusal, SubscriptionName,
+};
 
 use super::{Admission, GroupAccess, Shard};
-use crate::{Attach, AttachError, CursorId, Delivery, Effect, NameRefusal, PublisherId};
+use crate::{Attach, AttachError, CursorId, Delivery, Effect, FilterId, NameRefusal, PublisherId};
 
 /// Mutable access to a shard that cannot append a batch, truncate the log or move the tail. A replica hands out only this, so nothing
 /// changes its log past Raft. Each method calls the one of the same name on [`Shard`].
@@ -60,6 +62,21 @@ impl<'a> ClientAccess<'a> {
     /// See [`Shard::detach`].
     pub fn detach(self, cursor: CursorId) {
         self.shard.detach(cursor, self.effects);
+    }
+
+    /// See [`Shard::add_filter`].
+    pub fn add_filter(self, filter: KeyFilter, cursor: Option<CursorId>) -> Result<FilterId, AttachError> {
+        self.shard.add_filter(filter, cursor)
+    }
+
+    /// See [`Shard::park_filter`].
+    pub fn park_filter(self, filter: FilterId, next: Offset) -> bool {
+        self.shard.park_filter(filter, next, self.effects)
+    }
+
+    /// See [`Shard::remove_filter`].
+    pub fn remove_filter(self, filter: FilterId) {
+        self.shard.remove_filter(filter, self.effects);
     }
 
     /// See [`Shard::commit_offset`].

@@ -5,8 +5,9 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use felix_quic::{Connection, SendStream};
 use felix_wire::{
-    ErrorCode, FEATURE_LEADERS, FEATURE_NAMES, FEATURE_RENEWAL, FEATURE_ROUTES, Frame, FrameKind, GoAway,
-    Hello, MAX_HELLO_BYTES, MAX_REQUEST_BYTES, Metadata, MetadataRequest, RenewToken, VERSION, Welcome,
+    ErrorCode, FEATURE_FILTERS, FEATURE_LEADERS, FEATURE_NAMES, FEATURE_RENEWAL, FEATURE_ROUTES, Frame,
+    FrameKind, GoAway, Hello, MAX_HELLO_BYTES, MAX_REQUEST_BYTES, Metadata, MetadataRequest, RenewToken,
+    VERSION, Welcome,
 };
 use tokio::time;
 
@@ -56,7 +57,10 @@ pub(super) async fn handshake(
     // A connection that was forwarded here is not forwarded again.
     let cluster = broker.cluster.as_ref().filter(|_| forwarded_for.is_none());
     let features = hello.features
-        & (FEATURE_NAMES | FEATURE_RENEWAL | cluster.map_or(0, |_| FEATURE_ROUTES | FEATURE_LEADERS));
+        & (FEATURE_NAMES
+            | FEATURE_RENEWAL
+            | FEATURE_FILTERS
+            | cluster.map_or(0, |_| FEATURE_ROUTES | FEATURE_LEADERS));
     let welcome = Frame::Welcome(Welcome {
         version,
         features,

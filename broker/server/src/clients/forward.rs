@@ -56,7 +56,7 @@ pub(crate) async fn forward_stream(
 ) -> Result<Forwarded, RequestError> {
     let what = format!("shard {} of stream {}", request.shard, request.stream);
     let Some(((_relay, mut to_leader, mut from_leader), response)) =
-        Box::pin(open(relays, &mut leader, &what, first)).await?
+        Box::pin(open(relays, &mut leader, &what, (first, request.feature))).await?
     else {
         return Ok(Forwarded::LeaderLost);
     };
@@ -103,13 +103,13 @@ pub(crate) async fn forward_stream(
 
 type Upstream = (Arc<Relay>, SendStream, RecvStream);
 
-/// Opens the QUIC stream at the leader. For an elected leader it also reads the response, and returns `None` if that leader is gone
-/// first.
+/// Opens the QUIC stream at the leader; see [`Relays::open`]. For an elected leader it also reads the response, and returns `None` if
+/// that leader is gone first.
 async fn open(
     relays: &Relays,
     leader: &mut ShardLeader,
     what: &str,
-    first: Bytes,
+    first: (Bytes, u64),
 ) -> Result<Option<(Upstream, Option<Bytes>)>, RequestError> {
     let node_id = leader.broker;
     if !leader.is_elected() {

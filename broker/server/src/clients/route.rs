@@ -3,7 +3,9 @@
 //! Routing grants nothing. The broker that serves the request authorizes it in [`super::open`]. The prechecks here only keep a client
 //! without a right from learning whether a stream exists, and from using up the memory for forwarding.
 
-use felix_wire::{ErrorCode, Frame, Incarnation, ShardId, StreamClass, StreamName, SubscribeNamed};
+use felix_wire::{
+    ErrorCode, FEATURE_FILTERS, Frame, Incarnation, ShardId, StreamClass, StreamName, SubscribeNamed,
+};
 use tokio::time::Instant;
 
 use crate::{
@@ -19,6 +21,8 @@ pub(crate) struct OpenRequest<'a> {
     pub(crate) stream: &'a StreamName,
     pub(crate) shard: ShardId,
     pub(crate) role: Role,
+    /// The feature bits that the shard's leader has to have.
+    pub(crate) feature: u64,
     /// The incarnation of the shard that the client has read before, or 0.
     incarnation: Incarnation,
 }
@@ -31,6 +35,7 @@ impl<'a> OpenRequest<'a> {
                 stream: &open.stream,
                 shard: open.shard,
                 role: Role::Publish,
+                feature: 0,
                 incarnation: Incarnation(0),
             });
         }
@@ -42,6 +47,7 @@ impl<'a> OpenRequest<'a> {
             stream: &open.stream,
             shard: open.shard,
             role: Role::Subscribe,
+            feature: if open.filter.is_some() { FEATURE_FILTERS } else { 0 },
             incarnation: open.incarnation,
         })
     }

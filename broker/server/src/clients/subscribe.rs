@@ -1,5 +1,6 @@
 //! Serves one subscription: polls its cursor, writes the batches to QUIC as they are stored, and waits for more.
 
+mod filtered;
 mod write;
 
 use std::{
@@ -32,12 +33,15 @@ use crate::{
         stall_timeout::{StallOutcome, StallTimeout},
         write_slots::WriteQueue,
     },
+    cluster::upgrade_gate::Feature,
     shards::{memory_account::Batches, shard::ShardHandle},
     subscriptions::{
         cursor::{Cursor, ReadCredit, Terms},
+        filter::Filter,
         named::{self, Named},
     },
 };
+use filtered::open_filter;
 use write::{MAX_HEADS_BYTES, Write};
 
 /// Maximum bytes of batches in one write. While QUIC blocks the write, it holds them in addition to the subscription's window.
@@ -125,8 +129,12 @@ async fn open_and_serve(
         mut grant,
     } = open_shard(broker, &caller, (&request.stream, request.shard), Role::Subscribe).await?;
     let context = &broker.subscription_context;
+    if request.filter.is_some() {
+        context.upgrade_gate.check(Feature::Filters)?;
+    }
     let (cursor, Terms { from, policy, window }) =
         Cursor::open(context, &stream, &shard, request, named.as_mut()).await?;
+    let filter = open_filter(broker, &shard, (&cursor, from), request)?;
     // A subscription keeps only its own shard in memory, not all shards of a deleted stream.
     drop(stream);
     let subscribed = Subscribed {
@@ -148,6 +156,7 @@ async fn open_and_serve(
         connection: &caller.connection,
         shard: &shard,
         cursor,
+        filter,
         progress: Progress::new(&shard, from),
         taken: Arc::default(),
         credit: (request.credit > 0).then_some(request.credit),
@@ -179,6 +188,8 @@ struct Subscription<'a> {
     connection: &'a ConnectionState,
     shard: &'a ShardHandle,
     cursor: Cursor<'a>,
+    /// Boxed, so that the tasks of other subscriptions stay small.
+    filter: Option<Box<Filter<'a>>>,
     progress: Arc<Progress>,
     /// Bytes that QUIC has taken from this subscription.
     taken: Arc<AtomicU64>,
@@ -235,10 +246,15 @@ impl Subscription<'_> {
                     return Err(RequestError::stopping());
                 }
                 tokio::select! {
-                    () = woken => {}
+                    () = self.changed(woken) => {}
                     frame = &mut frame => break frame,
                     // The last records and the broker's shutdown may come at the same time. The records are sent first.
-                    () = &mut draining, if !drains => drains = true,
+                    () = &mut draining, if !drains => {
+                        drains = true;
+                        if let Some(filter) = &mut self.filter {
+                            filter.request_position();
+                        }
+                    }
                 }
             };
             match frame {
@@ -276,6 +292,9 @@ impl Subscription<'_> {
         // The frames' heads use up credit too. While there is any credit left, one frame may exceed it.
         let ring = credit.saturating_sub(MAX_HEADS_BYTES).clamp(1, most);
         let credit = ReadCredit { ring, log: credit };
+        if self.filter.is_some() {
+            return self.deliver_filtered(send, credit).await;
+        }
         let source = self.cursor.poll(credit, &mut self.deliveries).await?;
         if self.deliveries.is_empty() {
             return Ok(None);

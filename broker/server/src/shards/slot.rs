@@ -13,9 +13,9 @@ use std::sync::{
 };
 
 use felix_catalogue::StreamSpec;
-use felix_core::{Admission, Shard, ShardConfig};
+use felix_core::{Admission, AttachError, CursorId, FilterId, Shard, ShardConfig};
 use felix_log::{Retention, ShardKey, ShardLog, Volume};
-use felix_wire::{AckEntry, Incarnation, Nanos, Term};
+use felix_wire::{AckEntry, Incarnation, KeyFilter, Nanos, Term};
 use tokio::sync::Notify;
 
 use crate::{
@@ -233,6 +233,23 @@ impl Locked<'_> {
         self.state.mailboxes.remove(&publisher);
     }
 
+    /// See [`Shard::add_filter`]. `woken` is notified for the filter until it is removed, or the term ends.
+    pub(super) fn add_filter(
+        &mut self,
+        filter: KeyFilter,
+        cursor: Option<CursorId>,
+        woken: &Arc<Notify>,
+    ) -> Result<FilterId, AttachError> {
+        let id = self.state.backend.client_access().add_filter(filter, cursor)?;
+        self.state.filters.insert(id, Arc::clone(woken));
+        Ok(id)
+    }
+
+    pub(super) fn remove_filter(mut self, id: FilterId) {
+        self.state.filters.remove(&id);
+        self.update(|backend| backend.client_access().remove_filter(id));
+    }
+
     /// Ends the incarnation: frees the ring and wakes all clients. The term goes on, so that batches which wait for their sync are
     /// still acknowledged.
     pub(super) fn end_incarnation(mut self) {
@@ -253,6 +270,7 @@ impl Locked<'_> {
 
         let signals = &slot.signals;
         wake(&wake_ups.mailboxes);
+        wake_ups.filters.iter().for_each(|filter| filter.notify_one());
         if wake_ups.readers || wake_ups.has_ended {
             signals.readers.notify_waiters();
         }

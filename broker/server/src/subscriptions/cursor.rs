@@ -125,6 +125,22 @@ impl<'a> Cursor<'a> {
         self.shard.ended().notified()
     }
 
+    /// Skips the offsets below `offset`, in which no record matches the subscription's filter. The shard does that itself for a
+    /// cursor in the ring.
+    pub(super) fn skip_to(&mut self, offset: Offset) {
+        if let Kind::Log(cursor) = &mut self.kind {
+            cursor.skip_to(offset);
+        }
+    }
+
+    /// The cursor's attachment to the ring; `None` in a stream with a log.
+    pub(super) fn attached(&self) -> Option<&Attached> {
+        match &self.kind {
+            Kind::Ring(attached, _) => Some(attached),
+            Kind::Log(_) => None,
+        }
+    }
+
     /// The cursor's attachment to the ring, if it has the policy `block` and so can make publishers wait.
     pub(crate) const fn blocking(&self) -> Option<&Arc<Attached>> {
         if let Kind::Ring(attached, SlowPolicy::Block) = &self.kind {

@@ -59,6 +59,11 @@ impl<'a> LogCursor<'a> {
         self.next
     }
 
+    /// See [`Cursor::skip_to`](super::cursor::Cursor::skip_to).
+    pub(super) fn skip_to(&mut self, offset: Offset) {
+        self.next = self.next.max(offset);
+    }
+
     /// See [`Cursor::poll`](super::cursor::Cursor::poll).
     pub(super) async fn poll(
         &mut self,
@@ -71,10 +76,7 @@ impl<'a> LogCursor<'a> {
             // Boxed, so that the tasks of subscriptions which never read the disk stay small.
             Box::pin(self.read_log(credit.log, out)).await?;
         }
-        match out.last() {
-            Some(Delivery::Batch { to, .. } | Delivery::Gap(Gap { to: Some(to), .. })) => self.next = *to,
-            Some(Delivery::Gap(_)) | None => {}
-        }
+        self.next = out.last().and_then(Delivery::end).unwrap_or(self.next);
         Ok(source)
     }
 

@@ -54,6 +54,8 @@ pub(super) struct Relay {
     connection: Connection,
     /// The boot id of the leader's process that it is connected to.
     boot_id: u64,
+    /// The feature bits of the leader's `welcome`.
+    features: u64,
     control: Mutex<(SendStream, RecvStream)>,
     was_used: AtomicBool,
     _memory: Permit,
@@ -77,14 +79,22 @@ impl Relays {
         }
     }
 
-    /// Opens a QUIC stream to the leader, and sends its first frame. `what` names the shard in errors.
+    /// Opens a QUIC stream to the leader, and sends its first frame if the leader has the feature bits that this needs. `what` names
+    /// the shard in errors.
     pub(super) async fn open(
         &self,
         leader: u64,
         what: &str,
-        first: Bytes,
+        (first, features): (Bytes, u64),
     ) -> Result<(Arc<Relay>, SendStream, RecvStream), RequestError> {
         let relay = self.to(leader, what).await?;
+        // An older leader would ignore a field that it does not know, such as a filter.
+        if relay.features & features != features {
+            let message = format!(
+                "the leader of {what} is too old for this request; finish the upgrade of all brokers"
+            );
+            return Err(RequestError::new(ErrorCode::UpgradeInProgress, message));
+        }
         let opened = time::timeout(REQUEST_TIMEOUT, relay.connection.open_bi()).await;
         let opened = opened.map_err(|_| takes_no_stream(what))?;
         let (mut send, recv) = opened.map_err(|_| self.cluster.unreachable_error(leader, what))?;
@@ -116,7 +126,7 @@ impl Relays {
             () = lost(), if is_elected => return Err(unreachable()),
         };
         tokio::select! {
-            response = relay.request(request) => response.ok_or_else(unreachable)?,
+            response = relay.request(request) => response.ok_or_else(unreachable)?.map(drop),
             () = lost(), if is_elected => {
                 relay.close();
                 Err(unreachable())
@@ -138,7 +148,7 @@ impl Relays {
         join_all(slots.into_iter().map(|slot| async move {
             let relay = slot.lock().await.upgrade();
             if let Some(relay) = relay
-                && !matches!(relay.request(request).await, Some(Ok(())))
+                && !matches!(relay.request(request).await, Some(Ok(_)))
             {
                 relay.close();
             }
@@ -217,6 +227,7 @@ impl Relays {
         let relay = Relay {
             connection,
             boot_id,
+            features: 0,
             control,
             was_used: AtomicBool::new(false),
             _memory: memory,
@@ -224,7 +235,14 @@ impl Relays {
         let welcome = relay
             .request(&Frame::Hello(self.session.hello(self.features)))
             .await?;
-        Some(welcome.map(|()| relay))
+        Some(welcome.map(|welcome| {
+            let features = if let Frame::Welcome(welcome) = welcome {
+                welcome.features
+            } else {
+                0
+            };
+            Relay { features, ..relay }
+        }))
     }
 }
 
@@ -252,10 +270,10 @@ async fn reserve(share: &Limiter) -> Option<(Permit, usize)> {
 impl Relay {
     /// Sends a request. `None` if no response comes. The relay is then closed, because a late response would be mistaken for the
     /// next one.
-    async fn request(&self, request: &Frame) -> Option<Result<(), RequestError>> {
+    async fn request(&self, request: &Frame) -> Option<Result<Frame, RequestError>> {
         match time::timeout(REQUEST_TIMEOUT, self.exchange(request)).await {
             Ok(Ok(Frame::Error(error))) => Some(Err(RequestError::new(error.code, error.message))),
-            Ok(Ok(_)) => Some(Ok(())),
+            Ok(Ok(response)) => Some(Ok(response)),
             Ok(Err(_)) | Err(_) => {
                 let refusal = self.refusal();
                 self.close();

@@ -1,7 +1,9 @@
 //! Turns deliveries into the chunks of one write to a subscription's stream.
 
+use std::ops::Range;
+
 use bytes::{Bytes, BytesMut};
-use felix_core::{Delivery, MAX_BATCHES_PER_POLL, Source};
+use felix_core::{Delivery, MAX_BATCHES_PER_POLL, Matches, Selected, Source};
 use felix_wire::{Deliver, Frame, Nanos, Offset, Selection};
 
 use crate::shards::memory_account::Batches;
@@ -38,10 +40,7 @@ impl Write {
     pub(super) fn of(deliveries: &mut Vec<Delivery>, source: Source) -> Self {
         let mut write = Self {
             chunks: Vec::with_capacity(2 * deliveries.len()),
-            next: deliveries.last().and_then(|last| match last {
-                Delivery::Batch { to, .. } => Some(*to),
-                Delivery::Gap(gap) => gap.to,
-            }),
+            next: deliveries.last().and_then(Delivery::end),
             ..Self::default()
         };
         let mut joined = BytesMut::with_capacity(deliveries.iter().map(joined_bytes).sum());
@@ -50,39 +49,75 @@ impl Write {
                 // A control batch is sent as an empty range: subscribers would skip it, and it may hold the committed offsets of a
                 // thousand other subscriptions.
                 Delivery::Batch { from, to, batch } if batch.is_control() => {
-                    let before = joined.len();
-                    Deliver::encode_head(from, to, &Selection::All, 0, &mut joined);
-                    write.deliver_bytes += (joined.len() - before) as u64;
+                    write.add_empty(from..to, &mut joined)
                 }
                 Delivery::Batch { from, to, batch } => {
-                    if source == Source::Ring {
-                        write.oldest.get_or_insert_with(|| batch.append_time());
-                    }
-                    write.records += to.0 - from.0;
-                    write.bytes += batch.len() as u64;
-                    let before = joined.len();
-                    Deliver::encode_head(from, to, &Selection::All, batch.len(), &mut joined);
-                    write.deliver_bytes += (joined.len() - before + batch.len()) as u64;
-                    if batch.len() < COPIED_BELOW {
-                        joined.extend_from_slice(batch.bytes());
-                    } else {
-                        write.own_bytes += joined.len() as u64;
-                        match source {
-                            Source::Ring => write.shared.push((to, batch.len() as u64)),
-                            Source::Log => write.own_bytes += batch.len() as u64,
-                        }
-                        write.chunks.push(joined.split().freeze());
-                        write.chunks.push(batch.into_bytes());
-                    }
+                    let all = Matches {
+                        batch,
+                        selection: Selection::All,
+                        records: to.0 - from.0,
+                        is_cut: false,
+                    };
+                    write.add_records(from..to, all, source, &mut joined);
                 }
                 Delivery::Gap(gap) => Frame::Gap(gap).encode(&mut joined),
             }
         }
-        if !joined.is_empty() {
-            write.own_bytes += joined.len() as u64;
-            write.chunks.push(joined.freeze());
+        write.finish(joined)
+    }
+
+    /// The same for what a key filter has let through. It has no chunks if there are no items.
+    pub(super) fn of_selected(items: Vec<Selected>, source: Source) -> Self {
+        let mut write = Self::default();
+        let mut joined = BytesMut::with_capacity(items.iter().map(joined_bytes_of_selected).sum());
+        for item in items {
+            match item {
+                Selected::Range(range, None) => write.add_empty(range, &mut joined),
+                Selected::Range(range, Some(matches)) => {
+                    write.add_records(range, matches, source, &mut joined)
+                }
+                Selected::Gap(gap) => Frame::Gap(gap).encode(&mut joined),
+            }
         }
-        write
+        write.finish(joined)
+    }
+
+    fn add_empty(&mut self, range: Range<Offset>, joined: &mut BytesMut) {
+        let before = joined.len();
+        Deliver::encode_head(range.start, range.end, &Selection::All, 0, joined);
+        self.deliver_bytes += (joined.len() - before) as u64;
+    }
+
+    #[inline]
+    fn add_records(&mut self, range: Range<Offset>, matches: Matches, source: Source, joined: &mut BytesMut) {
+        let (batch, bytes) = (&matches.batch, matches.batch.len() as u64);
+        if source == Source::Ring {
+            self.oldest.get_or_insert_with(|| batch.append_time());
+        }
+        self.records += matches.records;
+        self.bytes += bytes;
+        let before = joined.len();
+        Deliver::encode_head(range.start, range.end, &matches.selection, batch.len(), joined);
+        self.deliver_bytes += (joined.len() - before) as u64 + bytes;
+        if batch.len() < COPIED_BELOW {
+            return joined.extend_from_slice(batch.bytes());
+        }
+        self.own_bytes += joined.len() as u64;
+        if source == Source::Ring && !matches.is_cut {
+            self.shared.push((batch.next_offset(), bytes));
+        } else {
+            self.own_bytes += bytes;
+        }
+        self.chunks.push(joined.split().freeze());
+        self.chunks.push(matches.batch.into_bytes());
+    }
+
+    fn finish(mut self, joined: BytesMut) -> Self {
+        if !joined.is_empty() {
+            self.own_bytes += joined.len() as u64;
+            self.chunks.push(joined.freeze());
+        }
+        self
     }
 }
 
@@ -91,5 +126,15 @@ fn joined_bytes(delivery: &Delivery) -> usize {
     match delivery {
         Delivery::Batch { batch, .. } if batch.len() < COPIED_BELOW => HEAD_BYTES + batch.len(),
         Delivery::Batch { .. } | Delivery::Gap(_) => HEAD_BYTES,
+    }
+}
+
+/// The same for an item of a filter, without its selection.
+fn joined_bytes_of_selected(item: &Selected) -> usize {
+    match item {
+        Selected::Range(_, Some(Matches { batch, .. })) if batch.len() < COPIED_BELOW => {
+            HEAD_BYTES + batch.len()
+        }
+        Selected::Range(..) | Selected::Gap(_) => HEAD_BYTES,
     }
 }

@@ -11,7 +11,7 @@ use super::{Ended, ShardHandle};
 #[derive(Debug)]
 pub(crate) struct Attached {
     shard: Arc<ShardHandle>,
-    cursor: CursorId,
+    pub(super) cursor: CursorId,
 }
 
 impl ShardHandle {

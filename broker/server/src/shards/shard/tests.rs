@@ -9,8 +9,8 @@ use bytes::BytesMut;
 use felix_core::{Attach, Limits, ShardConfig};
 use felix_log::{RealMachine, ShardKey, Sizes, Volume, VolumeConfig, Worker};
 use felix_wire::{
-    BatchBuilder, Generation, Incarnation, Origin, ProducerEpoch, Reached, Sequence, ShardId, SlowPolicy,
-    Start, StreamName, SubscriptionName, Term,
+    BatchBuilder, Generation, Incarnation, KeyFilter, KeyPattern, Origin, ProducerEpoch, Reached, Sequence,
+    ShardId, SlowPolicy, Start, StreamName, SubscriptionName, Term,
 };
 
 use super::*;
@@ -95,6 +95,21 @@ fn nobody_waits_for_a_stream_that_has_ended() {
     // A subscription without credit checks only this.
     assert!(shard.has_ended());
     assert!(attached.poll(1, &mut Vec::new()).is_err());
+}
+
+#[test]
+fn a_parked_filter_is_woken_by_the_end_of_its_stream_but_not_by_other_records() {
+    let mut context = Context::from_waker(Waker::noop());
+    let shard = shard(&MemoryAccount::new(1 << 20));
+    let any_key = KeyFilter::new([KeyPattern::Prefix("".into())]).unwrap();
+    let filter = shard.add_filter(any_key, None).unwrap().unwrap();
+    assert!(filter.park(Offset::ZERO));
+    let mut woken = pin!(filter.woken());
+    publish(&shard);
+    assert!(woken.as_mut().poll(&mut context).is_pending());
+    assert_eq!(filter.status().unwrap().skip_to, Offset(1));
+    shard.end();
+    assert!(woken.poll(&mut context).is_ready() && filter.status().is_err());
 }
 
 #[test]

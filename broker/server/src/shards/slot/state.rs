@@ -1,12 +1,13 @@
 //! What a slot's lock protects, and the steps that follow each change of the backend.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     mem,
     sync::{Arc, OnceLock},
 };
 
-use felix_core::{Effect, PublisherId};
+use felix_core::{Effect, FilterId, PublisherId};
+use tokio::sync::Notify;
 
 use super::{Caller, Ended, Leadership};
 use crate::shards::{backend::Backend, mailbox::Mailbox, memory_account::MemoryAccount};
@@ -18,6 +19,8 @@ pub(super) struct State {
     pub(super) leadership: Option<Arc<Leadership>>,
     /// The mailbox of each publisher of the served term.
     pub(super) mailboxes: HashMap<PublisherId, Arc<Mailbox>>,
+    /// What each subscription with a key filter waits for while it is parked.
+    pub(super) filters: BTreeMap<FilterId, Arc<Notify>>,
     /// The size of the ring in the stream's spec. The core's own is smaller while memory is reclaimed, and after the end.
     pub(super) ring_bytes: u64,
     counted: Counted,
@@ -37,6 +40,7 @@ struct Counted {
 #[derive(Default)]
 pub(super) struct WakeUps {
     pub(super) mailboxes: Vec<Arc<Mailbox>>,
+    pub(super) filters: Vec<Arc<Notify>>,
     pub(super) readers: bool,
     pub(super) publishers: bool,
     pub(super) has_ended: bool,
@@ -49,6 +53,7 @@ impl State {
             backend,
             leadership: None,
             mailboxes: HashMap::new(),
+            filters: BTreeMap::new(),
             counted: Counted::default(),
         };
         state.follow_term(&mut WakeUps::default());
@@ -74,6 +79,7 @@ impl State {
                     }
                 },
                 Effect::WakeReaders => wake_ups.readers = true,
+                Effect::WakeFilter(id) => wake_ups.filters.extend(self.filters.get(&id).cloned()),
                 Effect::WakePublishers => wake_ups.publishers = true,
                 // The backend has taken these.
                 Effect::Write(_) | Effect::WakeMember(_) => {}
@@ -89,6 +95,7 @@ impl State {
         }
         self.end(Ended::Term, wake_ups);
         self.mailboxes = HashMap::new();
+        self.filters.clear();
         self.leadership = term.map(|term| {
             self.backend.client_access().set_ring_bytes(self.ring_bytes);
             let ended = OnceLock::new();
@@ -101,6 +108,7 @@ impl State {
         if let Some(leadership) = &self.leadership {
             leadership.ended.get_or_init(|| reason);
             wake_ups.mailboxes.extend(self.mailboxes.values().cloned());
+            wake_ups.filters.extend(self.filters.values().cloned());
             wake_ups.has_ended = true;
         }
     }

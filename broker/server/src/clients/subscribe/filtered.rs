@@ -1,0 +1,90 @@
+//! The steps in which a subscription with a key filter differs from others.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use felix_core::{MAX_BATCHES_PER_POLL, Source};
+use felix_quic::SendStream;
+use felix_wire::{Offset, Subscribe};
+use tokio::{sync::futures::Notified, task};
+
+use super::{Subscription, write::Write};
+use crate::{
+    base::request_error::RequestError,
+    clients::context::ClientContext,
+    shards::shard::ShardHandle,
+    subscriptions::{
+        cursor::{Cursor, ReadCredit},
+        filter::{Filter, FilterContext},
+    },
+};
+
+/// Opens the filter that a request asks for, if any; see [`Filter::open`].
+pub(super) fn open_filter<'a>(
+    broker: &'a ClientContext,
+    shard: &'a ShardHandle,
+    cursor: (&Cursor<'_>, Offset),
+    request: &Subscribe,
+) -> Result<Option<Box<Filter<'a>>>, RequestError> {
+    let context = FilterContext {
+        subscriptions: &broker.subscriptions,
+        open_streams: &broker.open_streams,
+        clock: &broker.clock,
+    };
+    let open = |filter| Filter::open(context, shard, cursor, filter).map(Box::new);
+    request.filter.as_ref().map(open).transpose()
+}
+
+impl Subscription<'_> {
+    /// Reads once and sends what matches; `None` if there was nothing to read or send.
+    pub(super) async fn deliver_filtered(
+        &mut self,
+        send: &mut SendStream,
+        credit: ReadCredit,
+    ) -> Result<Option<()>, RequestError> {
+        let Some(filter) = &mut self.filter else {
+            return Ok(None);
+        };
+        // Selections use credit too, and take less than half as many bytes as their batches.
+        let credit = ReadCredit {
+            ring: credit.ring.div_ceil(2),
+            log: credit.log.div_ceil(2),
+        };
+        let polled = filter
+            .poll(&mut self.cursor, credit, &mut self.deliveries)
+            .await?;
+        if polled.items.is_empty() && polled.read_bytes == 0 {
+            return Ok(None);
+        }
+        let is_parked = filter.is_parked();
+        self.progress.advance(filter.lags_from());
+        self.deliveries.shrink_to(MAX_BATCHES_PER_POLL);
+        let mut write = Write::of_selected(polled.items, polled.source);
+        // For publishers that wait, a record that is filtered out is as much progress as one that is sent.
+        self.taken
+            .fetch_add(polled.read_bytes.saturating_sub(write.bytes), Relaxed);
+        if !write.chunks.is_empty() {
+            if polled.source == Source::Log {
+                // A batch of the log keeps the buffer of its whole read in memory.
+                write.own_bytes = write.own_bytes.max(polled.read_bytes);
+            }
+            self.sent += write.deliver_bytes;
+            self.write(send, write, polled.source).await?;
+        }
+        if is_parked {
+            task::consume_budget().await;
+        } else {
+            // Neither credit nor flow control stops a subscription that filters a backlog in which nothing matches.
+            task::yield_now().await;
+        }
+        Ok(Some(()))
+    }
+
+    /// Completes when there may be more to deliver. A subscription that is not parked waits for `cursor_changed`.
+    pub(super) async fn changed(&mut self, cursor_changed: Notified<'_>) {
+        let Some(filter) = &mut self.filter else {
+            return cursor_changed.await;
+        };
+        self.progress.advance(filter.lags_from());
+        filter.changed(cursor_changed).await;
+    }
+}

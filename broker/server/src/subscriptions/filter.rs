@@ -1,0 +1,178 @@
+//! Reads a [`Cursor`] through a key filter. While no record matches, the subscription is parked in the shard and only a timer wakes
+//! it, to tell the subscriber its position.
+
+use std::{pin::Pin, time::Duration};
+
+use felix_core::{Delivery, Selected, Selector, Source, filter_bytes};
+use felix_wire::{ErrorCode, KeyFilter, Offset};
+use tokio::time::{Instant, Sleep, sleep};
+
+use crate::{
+    base::{
+        clock::Clock,
+        limiter::{Limiter, Permit},
+        memory::STREAM_BYTES,
+        request_error::RequestError,
+    },
+    shards::shard::{RegisteredFilter, ShardHandle},
+    subscriptions::cursor::{Cursor, ReadCredit},
+};
+
+/// Maximum number of position updates of a broker in a second. A subscription gets one each second, or fewer if there are more.
+const POSITIONS_PER_SECOND: usize = 1000;
+/// The timers of all subscriptions expire at multiples of this many nanoseconds, so that their updates share wake-ups and packets.
+const TIMER_GRID_NANOS: u64 = 100_000_000;
+/// Bytes of a filter that the permit of its QUIC stream covers: a key or two.
+const COVERED_BYTES: u64 = 1 << 10;
+
+/// The parts of the broker that a [`Filter`] uses.
+#[derive(Clone, Copy)]
+pub(crate) struct FilterContext<'a> {
+    /// Counts the broker's subscriptions.
+    pub(crate) subscriptions: &'a Limiter,
+    /// The permits for QUIC streams, of [`STREAM_BYTES`] each.
+    pub(crate) open_streams: &'a Limiter,
+    pub(crate) clock: &'a Clock,
+}
+
+/// The key filter of one subscription in one shard.
+pub(crate) struct Filter<'a> {
+    context: FilterContext<'a>,
+    registered: RegisteredFilter<'a>,
+    selector: Selector,
+    /// Whether it was parked at the last poll, and has not been woken since.
+    is_parked: bool,
+    was_ever_parked: bool,
+    is_position_due: bool,
+    position_timer: Pin<Box<Sleep>>,
+    _memory: Permit,
+}
+
+/// The result of [`Filter::poll`].
+pub(crate) struct Polled {
+    /// What the subscriber has to be sent.
+    pub(crate) items: Vec<Selected>,
+    pub(crate) source: Source,
+    /// Bytes of the batches that were read, matching or not.
+    pub(crate) read_bytes: u64,
+}
+
+impl<'a> Filter<'a> {
+    /// Adds a filter to a cursor that has not been polled, and whose deliveries begin at `from`.
+    pub(crate) fn open(
+        context: FilterContext<'a>,
+        shard: &'a ShardHandle,
+        (cursor, from): (&Cursor<'_>, Offset),
+        filter: &KeyFilter,
+    ) -> Result<Self, RequestError> {
+        let permits = filter_bytes(filter)
+            .saturating_sub(COVERED_BYTES)
+            .div_ceil(STREAM_BYTES);
+        let memory = context
+            .open_streams
+            .try_acquire_many(permits as usize)
+            .ok_or_else(|| {
+                let message =
+                    "the broker has no memory for this filter; use fewer keys, or raise memory_budget";
+                RequestError::new(ErrorCode::Overloaded, message)
+            })?;
+        Ok(Self {
+            context,
+            registered: shard.add_filter(filter.clone(), cursor.attached())??,
+            selector: Selector::new(filter.clone(), from),
+            is_parked: false,
+            was_ever_parked: false,
+            is_position_due: false,
+            position_timer: Box::pin(sleep(context.position_interval())),
+            _memory: memory,
+        })
+    }
+
+    /// Polls the cursor once, unless it is parked. `deliveries` is empty before and after. If nothing was read and nothing has to be
+    /// sent, wait for [`Self::changed`].
+    pub(crate) async fn poll(
+        &mut self,
+        cursor: &mut Cursor<'_>,
+        credit: ReadCredit,
+        deliveries: &mut Vec<Delivery>,
+    ) -> Result<Polled, RequestError> {
+        let mut polled = Polled {
+            items: Vec::new(),
+            source: Source::Ring,
+            read_bytes: 0,
+        };
+        if self.is_parked && !self.is_position_due {
+            return Ok(polled);
+        }
+        let status = self.registered.status()?;
+        self.selector.skip_to(status.skip_to);
+        self.is_parked = status.is_parked;
+        if !self.is_parked {
+            cursor.skip_to(status.skip_to);
+            polled.source = cursor.poll(credit, deliveries).await?;
+            polled.read_bytes = deliveries.iter().map(batch_bytes).sum();
+            // It is parked before the records are filtered. On a busy shard it would otherwise never find itself at the tail.
+            let next = deliveries.last().and_then(Delivery::end);
+            self.is_parked = self
+                .registered
+                .park(next.unwrap_or_else(|| self.selector.next_offset()));
+            self.selector.select(deliveries.drain(..), &mut polled.items);
+        }
+        // A subscription that reads a long log does not wait, so it has to look at the timer here.
+        let has_expired = !self.is_parked && self.position_timer.deadline() <= Instant::now();
+        if self.is_position_due || has_expired || (self.is_parked && !self.was_ever_parked) {
+            self.selector.report_position(&mut polled.items);
+            self.is_position_due = false;
+            let deadline = Instant::now() + self.context.position_interval();
+            self.position_timer.as_mut().reset(deadline);
+        }
+        self.was_ever_parked |= self.is_parked;
+        Ok(polled)
+    }
+
+    /// Completes when a poll may have a new result. `cursor_changed` is what a subscription without a filter would wait for.
+    pub(crate) async fn changed(&mut self, cursor_changed: impl Future<Output = ()>) {
+        if !self.is_parked {
+            return cursor_changed.await;
+        }
+        tokio::select! {
+            biased;
+            // The timer comes first, so that frequent wake-ups do not keep it from being polled.
+            () = &mut self.position_timer, if !self.is_position_due => self.is_position_due = true,
+            () = self.registered.woken() => self.is_parked = false,
+        }
+    }
+
+    /// Lets the next poll tell the subscriber its position.
+    pub(crate) const fn request_position(&mut self) {
+        self.is_position_due = true;
+    }
+
+    pub(crate) const fn is_parked(&self) -> bool {
+        self.is_parked
+    }
+
+    /// The offset from which the subscription's lag counts. A parked one has none.
+    pub(crate) const fn lags_from(&self) -> Offset {
+        if self.is_parked {
+            Offset(u64::MAX)
+        } else {
+            self.selector.next_offset()
+        }
+    }
+}
+
+impl FilterContext<'_> {
+    /// The time until a subscription's next position update.
+    fn position_interval(&self) -> Duration {
+        let seconds = self.subscriptions.count().div_ceil(POSITIONS_PER_SECOND).max(1);
+        Duration::from_secs(seconds as u64) - Duration::from_nanos(self.clock.now().0 % TIMER_GRID_NANOS)
+    }
+}
+
+fn batch_bytes(delivery: &Delivery) -> u64 {
+    match delivery {
+        Delivery::Batch { batch, .. } => batch.len() as u64,
+        Delivery::Gap(_) => 0,
+    }
+}
