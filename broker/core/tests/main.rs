@@ -8,6 +8,7 @@ mod a_shard_recovers_from_its_log;
 mod a_slow_subscription_loses_what_its_policy_says;
 mod acks_wait_for_the_log;
 mod committed_offsets_survive_crashes;
+mod groups;
 mod memory_is_freed;
 mod no_record_is_allocated_for;
 mod support;

@@ -1,0 +1,396 @@
+//! What the server does around a shard with groups: its log, its clock, and one task for each QUIC stream of a member.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::time::Duration;
+
+use felix_core::{
+    Admission, ClientAccess, Consumer, ConsumerId, Delivery, Effect, GroupAccess, GroupConfig, GroupRefusal,
+    GroupReport, MemberProgress, Publish, PublisherId, Requester, Shard, ShardConfig, sync_at_once,
+};
+use felix_wire::{
+    Batch, ErrorCode, Frame, Gap, GapReason, Generation, GroupKind, IncomingBatch, JoinGroup, Lost,
+    MemberCredit, MemberId, Nanos, Offset, Outcome, ProducerEpoch, ProducerId, Reached, Settlement, ShardId,
+    ShardSet, SlowPolicy, Start, StreamName, Subscribe, SubscriptionName, Term,
+};
+
+use crate::support::{INCARNATION, batch, config, origin};
+
+pub(super) const WALL_TIME: Nanos = Nanos(1);
+pub(super) const SESSION_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(super) fn name(number: usize) -> SubscriptionName {
+    SubscriptionName::new(&format!("g{number}")).unwrap()
+}
+
+/// The first join of a member to group 0.
+pub(super) fn join_frame(member: u128, kind: GroupKind) -> JoinGroup {
+    JoinGroup {
+        group: name(0),
+        kind,
+        generation: Generation(1),
+        member: MemberId(member),
+        session_timeout_ms: SESSION_TIMEOUT.as_millis() as u32,
+        resumes: false,
+        assigned: ShardSet::default(),
+        subscribe: Subscribe {
+            stream: StreamName::new("orders").unwrap(),
+            shard: ShardId(0),
+            start: Start::Earliest,
+            incarnation: INCARNATION,
+            policy: None,
+            window: 0,
+            credit: 0,
+            filter: None,
+        },
+    }
+}
+
+pub(super) fn settlement(outcome: Outcome, from: u64, count: u32) -> Settlement {
+    Settlement {
+        outcome,
+        from: Offset(from),
+        count,
+        delay_ms: None,
+    }
+}
+
+/// The offsets of a batch in `jobs`, after the checks of a client.
+pub(super) fn offsets(batch: &bytes::Bytes) -> Vec<u64> {
+    let batch = Batch::check(batch.clone()).unwrap();
+    assert!(!batch.is_control(), "a control batch is dispatched");
+    batch
+        .records()
+        .map(|record| record.unwrap().offset(batch.base_offset()).0)
+        .collect()
+}
+
+/// The offset and the attempt of each job in the frames.
+pub(super) fn jobs_in(frames: &[Frame]) -> Vec<(u64, u32)> {
+    let mut found = Vec::new();
+    for frame in frames {
+        let Frame::Jobs(jobs) = frame else { continue };
+        for entry in &jobs.batches {
+            found.extend(
+                offsets(&entry.batch)
+                    .into_iter()
+                    .map(|offset| (offset, entry.attempt)),
+            );
+        }
+    }
+    found
+}
+
+/// The server's task for one QUIC stream of a member.
+#[derive(Debug)]
+pub(super) struct Task {
+    pub(super) consumer: Consumer,
+    pub(super) progress: MemberProgress,
+    pub(super) has_left: bool,
+    poll_at: Duration,
+}
+
+pub(super) struct Leader {
+    pub(super) shard: Shard,
+    pub(super) now: Duration,
+    pub(super) log: Vec<Batch>,
+    /// Retention has removed the log below this offset.
+    pub(super) first: Offset,
+    /// The stream's number of shards.
+    pub(super) shards: u32,
+    /// The policy of a memory stream; `None` for a stream with a log.
+    policy: Option<SlowPolicy>,
+    /// A summary, and the offset up to which it covers the log.
+    summary: Option<(Vec<u8>, Offset)>,
+    woken: BTreeSet<ConsumerId>,
+    refusal: Option<ErrorCode>,
+    tasks: u64,
+    epoch: u32,
+    sequence: u64,
+}
+
+impl Leader {
+    pub(super) fn new(policy: Option<SlowPolicy>, ring_bytes: u64) -> Self {
+        let reached = policy.map_or(Reached::Synced, |_| Reached::InMemory);
+        let mut shard = Shard::new(ShardConfig {
+            reached,
+            ..config(ring_bytes)
+        });
+        shard.open_publisher(ProducerId(1), ProducerEpoch(0), false);
+        Self {
+            shard,
+            now: Duration::from_secs(100),
+            log: Vec::new(),
+            first: Offset::ZERO,
+            shards: 1,
+            policy,
+            summary: None,
+            woken: BTreeSet::new(),
+            refusal: None,
+            tasks: 0,
+            epoch: 0,
+            sequence: 0,
+        }
+    }
+
+    /// A leader with a large ring and group 0.
+    pub(super) fn with_group(policy: Option<SlowPolicy>, kind: GroupKind) -> Self {
+        let mut leader = Self::new(policy, 64 << 20);
+        leader.create(0, kind).unwrap();
+        leader
+    }
+
+    pub(super) const fn has_log(&self) -> bool {
+        self.policy.is_none()
+    }
+
+    /// Creates a group that begins at offset 0, as shard 0 would.
+    pub(super) fn create(&mut self, number: usize, kind: GroupKind) -> Result<Generation, GroupRefusal> {
+        let config = self
+            .shard
+            .groups()
+            .lookup(&name(number), self.now)
+            .resolve(GroupConfig {
+                generation: Generation::NEW,
+                kind,
+                window: self.policy.map(|policy| (policy, u64::MAX)),
+                start: Some(Start::Earliest),
+            })?;
+        self.groups(|groups| groups.create(&name(number), config, Offset::ZERO))?;
+        Ok(config.generation)
+    }
+
+    pub(super) fn groups<T>(&mut self, operation: impl FnOnce(&mut GroupAccess<'_>) -> T) -> T {
+        let mut effects = Vec::new();
+        let outcome = operation(&mut ClientAccess::new(&mut self.shard, &mut effects).groups(self.now));
+        self.execute(effects);
+        outcome
+    }
+
+    fn execute(&mut self, mut effects: Vec<Effect>) {
+        if !self.has_log() {
+            sync_at_once(&mut self.shard, &mut effects);
+        }
+        for effect in effects {
+            if let Effect::Write(batch) = effect {
+                self.log.push(batch);
+            } else if let Effect::WakeMember(id) = effect {
+                self.woken.insert(id);
+            } else if let Effect::Ack {
+                entry: Err(refusal), ..
+            } = effect
+            {
+                self.refusal = Some(refusal.code);
+            }
+        }
+    }
+
+    /// Publishes one batch, and returns its offsets. There are none if the publisher has to wait.
+    pub(super) fn publish(
+        &mut self,
+        records: u32,
+        requester: Option<&Requester>,
+    ) -> Result<Range<u64>, ErrorCode> {
+        let (from, mut effects) = (self.shard.end().0, Vec::new());
+        if self.shard.admit() == Admission::Open {
+            let batch = batch(origin(1, self.epoch, self.sequence), records, 20);
+            let _: Publish = match requester {
+                None => self.shard.publish(PublisherId(0), batch, WALL_TIME, &mut effects),
+                Some(requester) => {
+                    self.shard
+                        .publish_requests(requester, batch, (WALL_TIME, self.now), &mut effects)
+                }
+            };
+        }
+        self.execute(effects);
+        self.sequence += self.shard.end().0 - from;
+        self.refusal.take().map_or(Ok(from..self.shard.end().0), Err)
+    }
+
+    /// Publishes one batch and syncs it.
+    pub(super) fn store_records(&mut self, records: u32) -> Range<u64> {
+        let offsets = self.publish(records, None).unwrap();
+        self.sync_to(self.shard.end());
+        offsets
+    }
+
+    pub(super) fn append_control(&mut self, batch: IncomingBatch) {
+        self.log.push(self.shard.append_control(batch, WALL_TIME));
+    }
+
+    /// Appends the control batch that is due. Returns false if there is none.
+    pub(super) fn write_due(&mut self) -> bool {
+        let due = self.shard.due_control_batch(WALL_TIME);
+        due.map(|batch| self.append_control(batch)).is_some()
+    }
+
+    pub(super) fn sync_to(&mut self, offset: Offset) {
+        let mut effects = Vec::new();
+        self.shard.synced_to(offset, &mut effects);
+        self.execute(effects);
+    }
+
+    /// Writes and syncs all that is due.
+    pub(super) fn store_groups(&mut self) {
+        while self.write_due() {}
+        self.sync_to(self.shard.end());
+    }
+
+    pub(super) fn pass(&mut self, time: Duration) {
+        self.now += time;
+        self.groups(|groups| groups.tick());
+    }
+
+    /// Removes the log below `offset`, where a synced batch ends, if the groups allow it.
+    pub(super) fn remove_below(&mut self, offset: Offset) -> bool {
+        let may_remove = self.shard.prepare_removal_below(offset);
+        if may_remove {
+            self.log.retain(|batch| batch.base_offset() >= offset);
+            self.shard.remove_below(offset);
+            self.first = offset;
+        }
+        may_remove
+    }
+
+    pub(super) fn summarize(&mut self) {
+        self.summary = Some((self.shard.summary(), self.shard.tail()));
+    }
+
+    /// Recovers from a log that ends at `end`. Returns the offset of the summary, if one was used.
+    pub(super) fn crash(&mut self, end: Offset, uses_summary: bool) -> Option<Offset> {
+        self.log.retain(|batch| batch.next_offset() <= end);
+        let config = self.shard.config();
+        self.shard = Shard::new(config);
+        let summary = self
+            .summary
+            .take()
+            .filter(|(_, covered)| uses_summary && *covered >= self.first);
+        let (bytes, covered) = summary.clone().unwrap_or_default();
+        self.shard.restore_summary(&bytes);
+        for batch in self.log.iter().filter(|batch| batch.base_offset() >= covered) {
+            self.shard.replay_batch(batch);
+        }
+        self.shard.resume(end, Term(config.term.0), WALL_TIME);
+        (self.epoch, self.sequence) = (self.epoch + 1, 0);
+        self.shard
+            .open_publisher(ProducerId(1), ProducerEpoch(self.epoch), false);
+        self.pass(Duration::ZERO);
+        summary.map(|(_, covered)| covered)
+    }
+
+    pub(super) fn report(&self, number: usize) -> Option<GroupReport> {
+        let mut reports = self.shard.groups().reports(self.shard.tail());
+        reports.find(|report| report.name == name(number))
+    }
+
+    /// The bytes of the batches that groups keep or pin.
+    pub(super) fn kept_bytes(&self) -> u64 {
+        self.shard.held_bytes() - self.shard.ring_bytes() - self.shard.control_bytes()
+    }
+
+    /// The caller stores the group before the task's first poll.
+    pub(super) fn join(&mut self, join: &JoinGroup) -> Result<Task, GroupRefusal> {
+        self.tasks += 1;
+        let (id, shards) = (ConsumerId(self.tasks), self.shards);
+        Ok(Task {
+            consumer: self.groups(|groups| groups.join(id, join, shards))?,
+            progress: MemberProgress::default(),
+            has_left: false,
+            poll_at: Duration::ZERO,
+        })
+    }
+
+    /// Joins, stores that, and gives credit for so many records.
+    pub(super) fn open(&mut self, join: &JoinGroup, records: u64) -> Task {
+        let task = self.join(join).unwrap();
+        self.store_groups();
+        self.credit(&task, records).unwrap();
+        task
+    }
+
+    pub(super) fn credit(&mut self, task: &Task, records: u64) -> Result<(), GroupRefusal> {
+        self.groups(|groups| {
+            groups.credit(
+                &task.consumer,
+                MemberCredit {
+                    records,
+                    bytes: u64::MAX,
+                },
+            )
+        })
+    }
+
+    pub(super) fn settle(&mut self, task: &Task, settlements: &[Settlement]) -> Result<(), GroupRefusal> {
+        self.groups(|groups| groups.settle(&task.consumer, settlements))
+    }
+
+    /// A task polls only if it was woken or its time has come, so a missing wake-up shows as a stall.
+    pub(super) fn is_due(&self, task: &Task) -> bool {
+        !task.has_left && (self.woken.contains(&task.consumer.id) || task.poll_at <= self.now)
+    }
+
+    /// One poll, and the read of the log that it asks for.
+    pub(super) fn poll(&mut self, task: &mut Task) -> Result<Vec<Frame>, GroupRefusal> {
+        self.woken.remove(&task.consumer.id);
+        let output = self.groups(|groups| groups.poll(&task.consumer, task.progress))?;
+        let polls_again = output.read_from.is_some() || !output.is_empty();
+        task.poll_at = if polls_again {
+            Duration::ZERO
+        } else {
+            output.poll_at
+        };
+        task.has_left = output.has_left;
+        if let Some(from) = output.read_from {
+            let deliveries = self.read(from);
+            self.groups(|groups| groups.supply(&task.consumer, deliveries))?;
+        }
+        let frames = Vec::from_iter(output.into_frames());
+        for frame in &frames {
+            if let Frame::Jobs(jobs) = frame
+                && !jobs.isolated
+            {
+                task.progress.sent_bytes += jobs
+                    .batches
+                    .iter()
+                    .map(|entry| entry.batch.len() as u64)
+                    .sum::<u64>();
+            }
+        }
+        Ok(frames)
+    }
+
+    /// All frames that the task writes before it has to wait.
+    pub(super) fn run(&mut self, task: &mut Task) -> Vec<Frame> {
+        let mut frames = Vec::new();
+        for _ in 0..1000 {
+            if !self.is_due(task) {
+                return frames;
+            }
+            frames.extend(self.poll(task).unwrap());
+        }
+        panic!("a task polls without end");
+    }
+
+    fn read(&self, from: Offset) -> Vec<Delivery> {
+        assert!(
+            self.has_log() && from < self.shard.tail(),
+            "the log does not have offset {from}"
+        );
+        if from < self.first {
+            return vec![Delivery::Gap(Gap {
+                from,
+                to: Some(self.first),
+                reason: GapReason::NotKept,
+                lost: Lost::AtMost(from.distance_to(self.first)),
+            })];
+        }
+        let readable = self
+            .log
+            .iter()
+            .filter(|batch| batch.next_offset() > from && batch.next_offset() <= self.shard.tail());
+        readable
+            .take(2)
+            .map(|batch| Delivery::from_offset(from, batch.clone()))
+            .collect()
+    }
+}

@@ -1,0 +1,11 @@
+//! The tests of consumer groups. `leader` stands in for the server, `model` says what has to happen to each record, and `world` runs
+//! members against both.
+
+mod a_group_agrees_with_its_model;
+mod assignments_are_even_and_sticky;
+mod gaps;
+mod leader;
+mod limits_hold;
+mod model;
+mod state_survives_crashes;
+mod world;

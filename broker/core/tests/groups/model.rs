@@ -1,0 +1,298 @@
+//! The rules of a group, record by record: each is acknowledged, held by one member, or waiting. A record that was told as a gap counts
+//! as acknowledged. The model does not choose who gets what; it checks each choice of the shard.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use felix_core::PublisherId;
+use felix_wire::{MemberId, Outcome};
+
+use super::leader::SESSION_TIMEOUT;
+
+/// A new leader waits this much longer for its former members, until the first member joins.
+const RECONNECT_GRACE: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    /// It may be dispatched from this time on.
+    Waiting(Duration),
+    Held {
+        member: MemberId,
+        is_alone: bool,
+        is_claimed: bool,
+    },
+    Acknowledged,
+}
+
+const READY: State = State::Waiting(Duration::ZERO);
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Record {
+    pub(super) state: State,
+    pub(super) is_isolated: bool,
+    /// Its requester, and when that stops waiting.
+    pub(super) request: Option<(PublisherId, Duration)>,
+    failures: u32,
+}
+
+impl Record {
+    const NEW: Self = Self {
+        state: READY,
+        is_isolated: false,
+        request: None,
+        failures: 0,
+    };
+
+    pub(super) const fn holder(&self) -> Option<MemberId> {
+        match self.state {
+            State::Held { member, .. } => Some(member),
+            State::Waiting(_) | State::Acknowledged => None,
+        }
+    }
+
+    pub(super) fn is_ready(&self, now: Duration) -> bool {
+        matches!(self.state, State::Waiting(until) if until <= now)
+    }
+
+    fn fail(&mut self, delay: Option<Duration>, now: Duration) {
+        let backoff = Duration::from_secs(60.min(1 << self.failures.min(6)));
+        self.state = State::Waiting(now + delay.unwrap_or(backoff));
+        self.failures += 1;
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Session {
+    expires_at: Duration,
+    /// It was a member under a former leader, and has not ended its claims.
+    pub(super) is_awaited: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Model {
+    pub(super) is_ordered: bool,
+    pub(super) now: Duration,
+    pub(super) records: BTreeMap<u64, Record>,
+    pub(super) sessions: BTreeMap<MemberId, Session>,
+}
+
+impl Model {
+    pub(super) fn publish(&mut self, offsets: Range<u64>, request: Option<(PublisherId, Duration)>) {
+        self.records.extend(offsets.map(|offset| {
+            (
+                offset,
+                Record {
+                    request,
+                    ..Record::NEW
+                },
+            )
+        }));
+    }
+
+    pub(super) fn unacknowledged(&self) -> impl Iterator<Item = (u64, &Record)> {
+        let open = self
+            .records
+            .iter()
+            .filter(|(_, record)| record.state != State::Acknowledged);
+        open.map(|(offset, record)| (*offset, record))
+    }
+
+    /// The records that may be dispatched now: all that are ready, or in an ordered group the lowest one while none is held.
+    pub(super) fn available(&self) -> Vec<(u64, &Record)> {
+        let is_out = self.records.values().any(|record| record.holder().is_some());
+        if self.sessions.values().any(|session| session.is_awaited) || (self.is_ordered && is_out) {
+            return Vec::new();
+        }
+        let candidates = self
+            .unacknowledged()
+            .take(if self.is_ordered { 1 } else { usize::MAX });
+        candidates
+            .filter(|(_, record)| record.is_ready(self.now))
+            .collect()
+    }
+
+    pub(super) fn join(&mut self, id: MemberId) {
+        let expires_at = self.now + SESSION_TIMEOUT;
+        for session in self.sessions.values_mut() {
+            session.expires_at = session.expires_at.min(expires_at);
+        }
+        let is_awaited = self.sessions.get(&id).is_some_and(|session| session.is_awaited);
+        self.sessions.insert(
+            id,
+            Session {
+                expires_at,
+                is_awaited,
+            },
+        );
+        for record in self.held_by(id) {
+            if let State::Held { is_claimed, .. } = &mut record.state {
+                *is_claimed = false;
+            }
+        }
+    }
+
+    /// A frame of the member arrives. Returns false if its session has expired.
+    pub(super) fn heartbeat(&mut self, id: MemberId) -> bool {
+        let session = self.sessions.get_mut(&id);
+        session
+            .map(|session| session.expires_at = self.now + SESSION_TIMEOUT)
+            .is_some()
+    }
+
+    pub(super) fn end_claims(&mut self, id: MemberId) {
+        self.sessions.get_mut(&id).unwrap().is_awaited = false;
+        for record in self.held_by(id) {
+            if matches!(
+                record.state,
+                State::Held {
+                    is_claimed: false,
+                    ..
+                }
+            ) {
+                record.state = READY;
+            }
+        }
+    }
+
+    pub(super) fn leave(&mut self, id: MemberId) {
+        self.sessions.remove(&id);
+        self.held_by(id).for_each(|record| record.state = READY);
+    }
+
+    pub(super) fn pass_to(&mut self, now: Duration) {
+        self.now = now;
+        let expired = Vec::from_iter(
+            self.sessions
+                .extract_if(.., |_, session| session.expires_at <= now),
+        );
+        for (id, _) in expired {
+            for record in self.held_by(id) {
+                record.is_isolated = true;
+                if matches!(record.state, State::Held { is_alone: true, .. }) {
+                    record.fail(None, now);
+                } else {
+                    record.state = READY;
+                }
+            }
+        }
+        self.abandon_requests(|(_, expires_at)| expires_at <= now);
+    }
+
+    pub(super) fn abandon_requests(&mut self, applies: impl Fn((PublisherId, Duration)) -> bool) {
+        let abandoned = self
+            .records
+            .values_mut()
+            .filter(|record| record.request.is_some_and(&applies));
+        abandoned.for_each(|record| record.state = State::Acknowledged);
+    }
+
+    /// Checks one `jobs` frame, given as offsets and attempts.
+    pub(super) fn dispatch(&mut self, member: MemberId, jobs: &[(u64, u32)], is_alone: bool) {
+        let Some((first, _)) = jobs.first() else { return };
+        let is_available = self.available().iter().any(|(offset, _)| offset == first);
+        assert!(
+            is_available,
+            "record {first} is dispatched too early or again: {:?}",
+            self.records.get(first)
+        );
+        if self.is_ordered {
+            let lowest = Vec::from_iter(self.unacknowledged().map(|(offset, _)| offset).take(jobs.len()));
+            assert_eq!(
+                Vec::from_iter(jobs.iter().map(|(offset, _)| *offset)),
+                lowest,
+                "records are out of order"
+            );
+        }
+        assert!(!is_alone || jobs.len() == 1, "an isolated record has company");
+        for (offset, attempt) in jobs {
+            let record = self.records.get_mut(offset).unwrap();
+            assert!(
+                record.is_ready(self.now),
+                "record {offset} is dispatched too early or again: {record:?}"
+            );
+            assert_eq!(
+                record.is_isolated, is_alone,
+                "the isolation of record {offset} is wrong"
+            );
+            assert_eq!(
+                *attempt,
+                record.failures + 1,
+                "the attempt of record {offset} is wrong"
+            );
+            record.state = State::Held {
+                member,
+                is_alone,
+                is_claimed: true,
+            };
+        }
+    }
+
+    /// Checks the records of a new gap.
+    pub(super) fn gap(&mut self, offsets: Range<u64>) {
+        for (offset, record) in self.records.range_mut(offsets) {
+            let is_abandoned = record.request.is_some() && record.state == State::Acknowledged;
+            assert!(
+                record.is_ready(self.now) || is_abandoned,
+                "record {offset} is in a gap: {record:?}"
+            );
+            record.state = State::Acknowledged;
+        }
+    }
+
+    pub(super) fn settle(
+        &mut self,
+        member: MemberId,
+        offset: u64,
+        (outcome, delay): (Outcome, Option<Duration>),
+        resumes: bool,
+    ) {
+        let record = self.records.get_mut(&offset).unwrap();
+        // A member that resumes claims a record with its nack too.
+        if resumes && matches!(outcome, Outcome::Claim | Outcome::Nack) {
+            let is_own = record.holder() == Some(member);
+            if is_own || record.is_ready(self.now) {
+                let is_alone = matches!(record.state, State::Held { is_alone: true, .. });
+                record.state = State::Held {
+                    member,
+                    is_alone,
+                    is_claimed: true,
+                };
+            }
+        }
+        let is_own = record.holder() == Some(member);
+        match outcome {
+            Outcome::Ack => record.state = State::Acknowledged,
+            Outcome::Nack if is_own => {
+                record.is_isolated = false;
+                record.fail(delay, self.now);
+            }
+            Outcome::Release if is_own => record.state = READY,
+            Outcome::Nack | Outcome::Release | Outcome::Claim => {}
+        }
+    }
+
+    /// A new leader goes on from `stored`, with a log that ends at `end`. It knows no holder, and the stored delays begin again.
+    pub(super) fn recover(&mut self, stored: &Self, end: u64) {
+        self.records.split_off(&end);
+        for (offset, record) in &mut self.records {
+            *record = stored.records.get(offset).copied().unwrap_or(Record::NEW);
+            record.state = match record.state {
+                State::Waiting(until) => State::Waiting(self.now + until.saturating_sub(stored.now)),
+                State::Held { .. } => READY,
+                State::Acknowledged => State::Acknowledged,
+            };
+        }
+        let awaited = Session {
+            expires_at: self.now + RECONNECT_GRACE + SESSION_TIMEOUT,
+            is_awaited: true,
+        };
+        self.sessions = stored.sessions.keys().map(|id| (*id, awaited)).collect();
+    }
+
+    fn held_by(&mut self, id: MemberId) -> impl Iterator<Item = &mut Record> {
+        self.records
+            .values_mut()
+            .filter(move |record| record.holder() == Some(id))
+    }
+}

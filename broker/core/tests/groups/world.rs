@@ -1,0 +1,582 @@
+//! Members that follow the protocol, between a shard and its model. Each frame in either direction goes to both.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use felix_core::{GroupRefusal, PublisherId, Requester};
+use felix_wire::{
+    ErrorCode, Frame, Gap, GroupKind, Jobs, JoinGroup, MemberCredit, MemberId, Offset, Outcome, Settlement,
+    SlowPolicy,
+};
+
+use super::gaps::Gaps;
+use super::leader::{Leader, Task, jobs_in, join_frame, name, offsets, settlement};
+use super::model::{Model, State};
+
+pub(super) const MEMBERS: usize = 3;
+/// A ring of this size holds a few batches.
+pub(super) const SMALL_RING: u64 = 2500;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A member's QUIC stream.
+struct Stream {
+    task: Task,
+    credit: MemberCredit,
+    /// The jobs that it has got against its credit.
+    received: u64,
+    /// Its settle and reply frames.
+    settles: u64,
+    last_gap: Option<Offset>,
+    is_claiming: bool,
+    is_leaving: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Member {
+    id: MemberId,
+    stream: Option<Stream>,
+    resumes: bool,
+    pub(super) jobs: Vec<u64>,
+    /// The acks and nacks that were not reported as stored, with the number of their frame.
+    unstored: VecDeque<(u64, Settlement)>,
+}
+
+pub(super) struct World {
+    pub(super) leader: Leader,
+    pub(super) model: Model,
+    pub(super) members: [Member; MEMBERS],
+    pub(super) gaps: Gaps,
+    kind: GroupKind,
+    /// The model as each control batch has it, by the end of the batch.
+    written: BTreeMap<Offset, Model>,
+    /// The model as the summary has it.
+    summarized: Model,
+    ids: u128,
+}
+
+impl World {
+    pub(super) fn new(kind: GroupKind, policy: Option<SlowPolicy>, ring_bytes: u64) -> Self {
+        let mut leader = Leader::new(policy, ring_bytes);
+        leader.create(0, kind).unwrap();
+        let model = Model {
+            is_ordered: kind == GroupKind::Ordered,
+            now: leader.now,
+            ..Model::default()
+        };
+        let mut world = Self {
+            leader,
+            model,
+            members: Default::default(),
+            gaps: Gaps::new(
+                ring_bytes == SMALL_RING && policy.is_some_and(|policy| policy != SlowPolicy::Block),
+            ),
+            kind,
+            written: BTreeMap::new(),
+            summarized: Model::default(),
+            ids: 0,
+        };
+        (0..MEMBERS).for_each(|member| world.replace(member));
+        world.store();
+        world
+    }
+
+    /// Publishes a batch. To responders, it is one of requests unless `requester` is 0.
+    pub(super) fn publish(&mut self, records: u32, requester: u64) {
+        let requester =
+            (self.kind == GroupKind::Responders && requester > 0).then(|| self::requester(requester));
+        let request = requester
+            .as_ref()
+            .map(|requester| (requester.publisher, self.leader.now + REQUEST_TIMEOUT));
+        let is_unheard = request.is_some() && self.model.sessions.is_empty();
+        match self.leader.publish(records, requester.as_ref()) {
+            Ok(offsets) => {
+                assert!(
+                    offsets.is_empty() || !is_unheard,
+                    "a request is stored without a responder"
+                );
+                self.model.publish(offsets, request);
+            }
+            Err(code) => assert!(
+                is_unheard && code == ErrorCode::NoResponders,
+                "a batch is refused: {code}"
+            ),
+        }
+    }
+
+    pub(super) fn close_requester(&mut self, number: u64) {
+        self.leader
+            .groups(|groups| groups.close_requester(&requester(number)));
+        self.model
+            .abandon_requests(|(publisher, _)| publisher == PublisherId(number));
+    }
+
+    pub(super) fn write(&mut self) {
+        if self.leader.write_due() {
+            self.written.insert(self.leader.shard.end(), self.model.clone());
+        }
+    }
+
+    pub(super) fn store(&mut self) {
+        self.write();
+        self.leader.sync_to(self.leader.shard.end());
+    }
+
+    pub(super) fn summarize(&mut self) {
+        self.leader.summarize();
+        self.summarized = self.model.clone();
+    }
+
+    pub(super) fn crash(&mut self, end: Offset, uses_summary: bool) {
+        let covered = self.leader.crash(end, uses_summary);
+        self.gaps = Gaps::new(false);
+        self.written.retain(|written_to, _| *written_to <= end);
+        let (written_to, written) = self.written.last_key_value().unwrap();
+        let is_summary_later = covered.is_some_and(|covered| covered >= *written_to);
+        self.model.recover(
+            if is_summary_later {
+                &self.summarized
+            } else {
+                written
+            },
+            end.0,
+        );
+        for member in 0..MEMBERS {
+            if self.members[member]
+                .stream
+                .take()
+                .is_some_and(|stream| stream.is_leaving)
+            {
+                self.replace(member);
+            }
+        }
+    }
+
+    pub(super) fn pass(&mut self, time: Duration) {
+        self.leader.pass(time);
+        self.model.pass_to(self.leader.now);
+    }
+
+    /// The member's process ends without a word, and a new one takes its place.
+    pub(super) fn replace(&mut self, member: usize) {
+        self.disconnect(member);
+        self.ids += 1;
+        self.members[member] = Member {
+            id: MemberId(self.ids),
+            ..Member::default()
+        };
+    }
+
+    pub(super) fn disconnect(&mut self, member: usize) {
+        if let Some(stream) = self.members[member].stream.take() {
+            self.leader
+                .groups(|groups| groups.disconnect(&stream.task.consumer));
+            if stream.is_leaving {
+                self.replace(member);
+            }
+        }
+    }
+
+    /// The connection is cut, and the frames that the task has just written are lost.
+    pub(super) fn lose_frames(&mut self, member: usize) {
+        let Member { id, stream, .. } = &mut self.members[member];
+        let Some(stream) = stream else { return };
+        // A gap counts as written with the poll after it.
+        while let Ok(frames) = self.leader.poll(&mut stream.task) {
+            let mut has_gap = false;
+            for frame in &frames {
+                if let Frame::Gap(gap) = frame {
+                    self.gaps.write(*gap, &mut self.model, self.leader.first);
+                    has_gap = true;
+                }
+            }
+            self.model.dispatch(*id, &jobs_in(&frames), false);
+            if !has_gap {
+                break;
+            }
+        }
+        self.disconnect(member);
+    }
+
+    /// Confirms the last gap that has arrived on the member's stream.
+    pub(super) fn confirm_gap(&mut self, member: usize) {
+        let Some(from) = self.members[member]
+            .stream
+            .as_mut()
+            .and_then(|stream| stream.last_gap.take())
+        else {
+            return;
+        };
+        if self
+            .send(member, |leader, task| {
+                leader.settle(task, &[settlement(Outcome::Ack, from.0, 1)])
+            })
+            .is_some()
+        {
+            self.members[member].stream.as_mut().unwrap().settles += 1;
+        }
+    }
+
+    /// Joins or resumes, possibly while the former stream is still open. The member has begun its first `begun` jobs.
+    pub(super) fn join(&mut self, member: usize, begun: usize) {
+        if self.members[member]
+            .stream
+            .as_ref()
+            .is_some_and(|stream| stream.is_leaving)
+        {
+            return;
+        }
+        let Member { id, resumes, .. } = self.members[member];
+        let task = self
+            .leader
+            .join(&JoinGroup {
+                resumes,
+                ..join_frame(id.0, self.kind)
+            })
+            .unwrap();
+        self.model.join(id);
+        let stream = Stream {
+            task,
+            credit: MemberCredit::default(),
+            received: 0,
+            settles: 0,
+            last_gap: None,
+            is_claiming: true,
+            is_leaving: false,
+        };
+        if let Some(mut former) = self.members[member].stream.replace(stream) {
+            assert!(
+                self.leader.is_due(&former.task),
+                "the task of a replaced stream sleeps on"
+            );
+            assert_eq!(
+                self.leader.poll(&mut former.task),
+                Err(GroupRefusal::SessionExpired)
+            );
+            self.leader
+                .groups(|groups| groups.disconnect(&former.task.consumer));
+        }
+        let own = &mut self.members[member];
+        own.resumes = true;
+        own.jobs.truncate(begun);
+        let claims = own
+            .jobs
+            .iter()
+            .map(|offset| settlement(Outcome::Claim, *offset, 1));
+        let resent = Vec::from_iter(
+            own.unstored
+                .drain(..)
+                .map(|(_, settlement)| settlement)
+                .chain(claims),
+        );
+        self.store();
+        self.run(member);
+        for settlement in resent {
+            self.settle(member, settlement);
+        }
+    }
+
+    /// Sends a frame, and returns its outcome unless the member has no session.
+    fn send<T>(
+        &mut self,
+        member: usize,
+        frame: impl FnOnce(&mut Leader, &Task) -> Result<T, GroupRefusal>,
+    ) -> Option<T> {
+        let Member { id, stream, .. } = &self.members[member];
+        let stream = stream.as_ref().filter(|stream| !stream.is_leaving)?;
+        let outcome = frame(&mut self.leader, &stream.task);
+        if self.model.heartbeat(*id) {
+            return Some(outcome.unwrap());
+        }
+        assert_eq!(outcome.err(), Some(GroupRefusal::SessionExpired));
+        self.disconnect(member);
+        None
+    }
+
+    /// Gives credit for so much more, or with `None` repeats the last one as a heartbeat.
+    pub(super) fn credit(&mut self, member: usize, more: Option<(u64, u64)>) {
+        if more.is_some() {
+            // What was dispatched against a higher credit arrives first.
+            self.run(member);
+        }
+        let Some(stream) = &self.members[member].stream else {
+            return;
+        };
+        let credit = more.map_or(stream.credit, |(records, bytes)| MemberCredit {
+            records: stream.received + records,
+            bytes: stream.task.progress.sent_bytes + bytes,
+        });
+        if self
+            .send(member, |leader, task| {
+                leader.groups(|groups| groups.credit(&task.consumer, credit))
+            })
+            .is_some()
+        {
+            let stream = self.members[member].stream.as_mut().unwrap();
+            (stream.credit, stream.is_claiming) = (credit, false);
+            self.model.end_claims(self.members[member].id);
+        }
+    }
+
+    /// Settles up to `count` jobs with consecutive offsets, from the one with this index on.
+    pub(super) fn settle_jobs(
+        &mut self,
+        member: usize,
+        (index, count): (usize, usize),
+        outcome: Outcome,
+        delay_ms: Option<u32>,
+    ) {
+        let jobs = &mut self.members[member].jobs;
+        let Some(index) = index.checked_rem(jobs.len()) else {
+            return;
+        };
+        let from = jobs[index];
+        let count = jobs[index..]
+            .iter()
+            .zip(from..)
+            .take(count)
+            .take_while(|(job, offset)| *job == offset)
+            .count();
+        jobs.drain(index..index + count);
+        self.settle(
+            member,
+            Settlement {
+                delay_ms,
+                ..settlement(outcome, from, count as u32)
+            },
+        );
+    }
+
+    fn settle(&mut self, member: usize, settlement: Settlement) {
+        let id = self.members[member].id;
+        let offsets = settlement.from.0..settlement.range().end.0;
+        if offsets
+            .clone()
+            .any(|offset| self.model.records[&offset].holder() != Some(id))
+        {
+            // The model learns of a dispatch only from its frame, and has to know who holds these records.
+            self.run_all();
+        }
+        let record = self.model.records[&offsets.start];
+        let request = record
+            .request
+            .filter(|_| settlement.outcome == Outcome::Ack && settlement.count == 1);
+        let sent = self.send(member, |leader, task| match request {
+            None => leader.settle(task, &[settlement]).map(|()| None),
+            Some(_) => leader.groups(|groups| groups.reply(&task.consumer, settlement.from)),
+        });
+        let own = &mut self.members[member];
+        let mut frame = u64::MAX;
+        if let (Some(requester), Some(stream)) = (sent, &mut own.stream) {
+            let waiting = request.filter(|_| record.state != State::Acknowledged);
+            assert_eq!(
+                requester,
+                waiting.map(|(publisher, _)| publisher),
+                "a reply goes astray"
+            );
+            let delay = settlement
+                .delay_ms
+                .map(|delay| Duration::from_millis(delay.into()));
+            offsets.for_each(|offset| {
+                self.model
+                    .settle(id, offset, (settlement.outcome, delay), stream.is_claiming)
+            });
+            stream.settles += 1;
+            frame = stream.settles;
+        }
+        if matches!(settlement.outcome, Outcome::Ack | Outcome::Nack) {
+            own.unstored.push_back((frame, settlement));
+        }
+    }
+
+    pub(super) fn fetch_isolated(&mut self, member: usize) {
+        self.run_all();
+        if self
+            .send(member, |leader, task| {
+                leader.groups(|groups| groups.fetch_isolated(&task.consumer))
+            })
+            .is_some()
+        {
+            assert_eq!(self.run(member), 1, "a fetch does not get one response at once");
+        }
+    }
+
+    pub(super) fn leave(&mut self, member: usize) {
+        if self
+            .send(member, |leader, task| {
+                leader.groups(|groups| groups.leave(&task.consumer))
+            })
+            .is_some()
+        {
+            let own = &mut self.members[member];
+            own.stream.as_mut().unwrap().is_leaving = true;
+            own.jobs.clear();
+            self.model.leave(own.id);
+        }
+    }
+
+    /// Lets the member's task poll until it has to wait. Returns the number of responses to `fetch isolated`.
+    pub(super) fn run(&mut self, member: usize) -> usize {
+        let mut responses = 0;
+        for _ in 0..1000 {
+            let Member { id, stream, .. } = &mut self.members[member];
+            let Some(stream) = stream.as_mut().filter(|stream| self.leader.is_due(&stream.task)) else {
+                return responses;
+            };
+            let had_bytes = stream.task.progress.sent_bytes < stream.credit.bytes;
+            let polled = self.leader.poll(&mut stream.task);
+            assert_eq!(
+                polled.is_ok(),
+                stream.is_leaving || self.model.sessions.contains_key(id),
+                "a session ends at the wrong time"
+            );
+            let (has_left, has_ended) = (stream.task.has_left, polled.is_err());
+            for frame in polled.unwrap_or_default() {
+                if let Frame::Jobs(jobs) = frame {
+                    assert!(jobs.isolated || had_bytes, "jobs exceed the credit in bytes");
+                    responses += usize::from(jobs.isolated);
+                    self.on_jobs(member, jobs);
+                } else if let Frame::Gap(gap) = frame {
+                    self.on_gap(member, gap);
+                } else if let Frame::GroupStatus(status) = frame {
+                    self.on_stored(member, status.stored);
+                }
+            }
+            assert!(
+                !has_left || self.members[member].unstored.is_empty(),
+                "a member has left before its acks are stored"
+            );
+            if has_left || has_ended {
+                self.disconnect(member);
+            }
+        }
+        panic!("a task polls without end");
+    }
+
+    /// Runs all tasks until all have to wait. Then no record may be waiting for a member that has credit.
+    pub(super) fn run_all(&mut self) {
+        while let Some(member) = (0..MEMBERS).find(|member| {
+            let stream = self.members[*member].stream.as_ref();
+            stream.is_some_and(|stream| self.leader.is_due(&stream.task))
+        }) {
+            self.run(member);
+        }
+        let has_credit = self
+            .members
+            .iter()
+            .flat_map(|member| &member.stream)
+            .any(|stream| {
+                let Stream { credit, task, .. } = stream;
+                !stream.is_leaving
+                    && stream.received < credit.records
+                    && task.progress.sent_bytes < credit.bytes
+            });
+        let tail = self.leader.shard.tail().0;
+        let mut available = self.model.available().into_iter();
+        let stalled = available.find(|(offset, record)| has_credit && *offset < tail && !record.is_isolated);
+        assert!(
+            stalled.is_none(),
+            "a record waits although a member has credit: {stalled:?}"
+        );
+    }
+
+    fn on_jobs(&mut self, member: usize, jobs: Jobs) {
+        let is_isolated = jobs.isolated;
+        for entry in &jobs.batches {
+            let first = offsets(&entry.batch)[0];
+            let left = self.model.records[&first]
+                .request
+                .map(|(_, expires_at)| expires_at - self.leader.now);
+            assert_eq!(
+                u128::from(entry.expires_in_ms),
+                left.unwrap_or_default().as_millis()
+            );
+        }
+        let jobs = jobs_in(&[Frame::Jobs(jobs)]);
+        if is_isolated && jobs.is_empty() && !self.model.is_ordered {
+            let mut available = self.model.available().into_iter();
+            let withheld = available.find(|(offset, record)| {
+                record.is_isolated && !self.gaps.may_be_lost(*offset, self.leader.first)
+            });
+            assert!(
+                withheld.is_none(),
+                "an isolated record cannot be fetched: {withheld:?}"
+            );
+        }
+        assert!(
+            jobs.iter()
+                .all(|(offset, _)| *offset < self.leader.shard.tail().0),
+            "a job is not synced"
+        );
+        let own = &mut self.members[member];
+        self.model.dispatch(own.id, &jobs, is_isolated);
+        own.jobs.extend(jobs.iter().map(|(offset, _)| offset));
+        let stream = own.stream.as_mut().unwrap();
+        if !is_isolated {
+            stream.received += jobs.len() as u64;
+            assert!(stream.received <= stream.credit.records, "jobs exceed the credit");
+        }
+    }
+
+    fn on_gap(&mut self, member: usize, gap: Gap) {
+        self.gaps.write(gap, &mut self.model, self.leader.first);
+        self.gaps.receive(gap);
+        self.members[member].stream.as_mut().unwrap().last_gap = Some(gap.from);
+    }
+
+    /// The acks in the member's first `frames` settle frames have to be in the last control batch that is synced.
+    fn on_stored(&mut self, member: usize, frames: u64) {
+        let synced = self.written.range(..=self.leader.shard.tail()).next_back();
+        let durable = synced.map_or(&self.model, |(_, model)| model);
+        while let Some((_, settlement)) = self.members[member]
+            .unstored
+            .pop_front_if(|(frame, _)| *frame <= frames)
+        {
+            for offset in
+                (settlement.from.0..settlement.range().end.0).filter(|_| settlement.outcome == Outcome::Ack)
+            {
+                let state = durable.records.get(&offset).map(|record| record.state);
+                assert_eq!(
+                    state,
+                    Some(State::Acknowledged),
+                    "an ack is reported as stored, and a crash would undo it"
+                );
+            }
+        }
+    }
+
+    /// What the admin API and the metrics show agrees with the model.
+    pub(super) fn check_report(&self) {
+        let report = self.leader.report(0).expect("the group is gone");
+        let tail = self.leader.shard.tail().0;
+        let open = Vec::from_iter(
+            self.model
+                .unacknowledged()
+                .map(|(offset, _)| offset)
+                .filter(|offset| *offset < tail),
+        );
+        assert!(
+            report.position.0 <= open.first().copied().unwrap_or(tail),
+            "a record is skipped: {report:?}"
+        );
+        assert!(report.lag >= open.len() as u64, "the lag is too low: {report:?}");
+        let is_connected = |id: MemberId| {
+            self.members
+                .iter()
+                .any(|member| member.id == id && member.stream.is_some())
+        };
+        let present = self
+            .model
+            .sessions
+            .iter()
+            .filter(|(id, session)| !session.is_awaited || is_connected(**id));
+        assert_eq!(report.members, Vec::from_iter(present.map(|(id, _)| *id)));
+    }
+}
+
+fn requester(number: u64) -> Requester {
+    Requester {
+        publisher: PublisherId(number),
+        group: name(0),
+        timeout: REQUEST_TIMEOUT,
+    }
+}
