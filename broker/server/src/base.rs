@@ -10,6 +10,7 @@ pub mod logging;
 pub(crate) mod memory;
 pub(crate) mod metrics;
 pub(crate) mod request_error;
+pub(crate) mod session_clock;
 pub mod settings;
 pub(crate) mod shutdown;
 pub(crate) mod tls;

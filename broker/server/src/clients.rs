@@ -7,6 +7,7 @@ pub(crate) mod context;
 mod control;
 pub(crate) mod forward;
 pub(crate) mod frames;
+mod member;
 mod open;
 pub(crate) mod publish;
 pub(crate) mod refusal;

@@ -10,6 +10,7 @@ mod mailbox;
 pub(crate) mod memory_account;
 pub(crate) mod rate_limiter;
 pub(crate) mod replicas;
+mod replies;
 pub(crate) mod shard;
 mod slot;
 pub(crate) mod storage;

@@ -1,10 +1,11 @@
-//! Subscriptions apart from their connection: cursors, named subscriptions and their committed offsets.
+//! Subscriptions apart from their connection: cursors, consumer groups, named subscriptions and their committed offsets.
 
 pub(crate) mod commit;
 pub(crate) mod committed_offsets;
 pub(crate) mod context;
 pub(crate) mod cursor;
 pub(crate) mod filter;
+pub(crate) mod groups;
 mod log_cursor;
 pub(crate) mod name_recovery;
 pub(crate) mod named;

@@ -21,6 +21,7 @@ use crate::{
         limits::Limits,
         memory::{Budget, InFlight},
         metrics::Metrics,
+        session_clock::SessionClock,
         settings::Settings,
         shutdown::Stopping,
         tls::Certificate,
@@ -217,6 +218,7 @@ impl Broker {
             disk_reads: Arc::clone(&disk_reads),
             metrics,
             clock,
+            session_clock: SessionClock::start(),
             stopping,
         };
 

@@ -1,6 +1,10 @@
-//! The periodic tasks of a running broker: they enlarge UDP buffers, close dead connections, tick the logs, and reload changed files.
+//! The periodic tasks of a running broker: they enlarge UDP buffers, close dead connections, tick logs and groups, and reload changed files.
 
-use std::{fmt::Display, sync::Arc, time::Duration};
+use std::{
+    fmt::Display,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use felix_wire::ErrorCode;
 use tokio::{
@@ -13,11 +17,12 @@ use crate::{
     admin::api::AdminToken,
     app::broker::Broker,
     base::{
-        fatal::essential_blocking, metrics::WatchedFile, request_error::close_code, tls::RELOAD_INTERVAL,
+        fatal::essential_blocking, metrics::WatchedFile, request_error::close_code, session_clock,
+        tls::RELOAD_INTERVAL,
     },
     clients::connections::POLLS_PER_ROUND,
     net::udp::BufferHandle,
-    subscriptions::committed_offsets,
+    subscriptions::{committed_offsets, groups},
 };
 
 /// The interval at which UDP buffers are requested again while they are too small.
@@ -119,6 +124,25 @@ pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
         () = ticks => {}
         () = positions => {}
         () = deletions => {}
+    }
+}
+
+/// Ticks the session clock, and runs the timers of groups.
+pub(super) async fn groups(broker: Arc<Broker>, stop: CancellationToken) {
+    let clock = &broker.clients.subscription_context.session_clock;
+    loop {
+        clock.tick(Instant::now());
+        // A broker without groups locks no shard.
+        if broker.clients.memory.has_control_state() {
+            groups::tick(broker.catalogue.streams(), clock.now());
+        }
+        if stop
+            .run_until_cancelled(time::sleep(session_clock::TICK))
+            .await
+            .is_none()
+        {
+            return;
+        }
     }
 }
 

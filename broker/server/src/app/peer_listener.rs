@@ -31,7 +31,7 @@ use crate::{
         },
         replication::LinkReader,
     },
-    subscriptions::{name_recovery, named},
+    subscriptions::{groups, name_recovery, named},
 };
 
 const MAX_HANDSHAKES: usize = 32;
@@ -350,6 +350,11 @@ impl Router {
                     (&stream, &incarnation),
                     &name
                 )));
+            }
+            Request::Group(query) => {
+                return Ok(json!(
+                    groups::lookup::for_peer(&self.broker.clients.subscription_context, &query).await?
+                ));
             }
             Request::Admin(question) => return api::handle_peer_request(&self.broker.admin, &question).await,
         }

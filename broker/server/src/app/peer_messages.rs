@@ -13,7 +13,7 @@ use crate::{
         protocol::{Opening, PeerHello, Request, Response},
         rejection::PeerRejection,
     },
-    subscriptions::name_recovery::Trace,
+    subscriptions::{groups::lookup::GroupResponse, name_recovery::Trace},
 };
 
 /// Parses a message, and returns it as this version would send it.
@@ -34,6 +34,7 @@ pub(crate) const MESSAGES: &[(&str, Rewrite)] = &[
     ("DeleteNameAnswer", rewrite::<Response<(bool, u64)>>),
     ("Catalogue", rewrite::<Catalogue>),
     ("Change", rewrite::<Change>),
+    ("GroupAnswer", rewrite::<Response<GroupResponse>>),
 ];
 
 fn rewrite<T: Serialize + DeserializeOwned>(message: &[u8]) -> serde_json::Result<Value> {

@@ -266,7 +266,7 @@ fn spawn_maintenance(
     buffers: BufferHandle,
     background: &Handle,
     stop: &CancellationToken,
-) -> [JoinHandle<()>; 6] {
+) -> [JoinHandle<()>; 7] {
     [
         background.spawn(essential(
             "UDP buffers",
@@ -279,6 +279,10 @@ fn spawn_maintenance(
         background.spawn(essential(
             "logs",
             maintenance::logs(Arc::clone(broker), stop.clone()),
+        )),
+        background.spawn(essential(
+            "groups",
+            maintenance::groups(Arc::clone(broker), stop.clone()),
         )),
         background.spawn(essential(
             "access review",

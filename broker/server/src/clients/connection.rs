@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use felix_quic::{Connection, RecvStream, SendStream};
-use felix_wire::{ErrorCode, Frame, MAX_REQUEST_BYTES, Subscribe};
+use felix_wire::{ErrorCode, Frame, JoinGroup, MAX_REQUEST_BYTES, OpenPublish, Subscribe};
 use tokio::{task::JoinSet, time};
 use tracing::{Instrument as _, debug_span};
 
@@ -22,6 +22,7 @@ use crate::{
         control::{displaced, handshake, out_of_place},
         forward::{Forwarded, Relays, forward_stream},
         frames::{FrameError, FrameReader},
+        member,
         open::Caller,
         publish,
         refusal::refuse,
@@ -155,6 +156,30 @@ struct StreamTask {
 }
 
 impl StreamTask {
+    async fn publish(
+        self,
+        open: OpenPublish,
+        reply_timeout: Option<Duration>,
+        stream: (SendStream, FrameReader),
+    ) {
+        let _task = self.broker.stopping.publisher_tasks.token();
+        let span = debug_span!("publisher", stream = %open.stream, shard = open.shard.0);
+        publish::serve(self.broker, self.caller, (open, reply_timeout), stream)
+            .instrument(span)
+            .await;
+    }
+
+    async fn join(self, request: JoinGroup, stream: (SendStream, FrameReader)) {
+        let _task = self.broker.stopping.subscription_tasks.token();
+        let Subscribe {
+            stream: name, shard, ..
+        } = &request.subscribe;
+        let span = debug_span!("member", stream = %name, shard = shard.0, group = %request.group);
+        member::serve(self.broker, self.caller, request, stream)
+            .instrument(span)
+            .await;
+    }
+
     async fn subscribe(self, request: Subscribe, named: Option<Named>, stream: (SendStream, FrameReader)) {
         let _task = self.broker.stopping.subscription_tasks.token();
         let span = debug_span!("subscription", stream = %request.stream, shard = request.shard.0);
@@ -218,18 +243,17 @@ impl StreamTask {
         Ok((!was_forwarded).then_some(first))
     }
 
-    /// Serves the publisher or subscription that the first frame asks for.
+    /// Serves the publisher, subscription or member that the first frame asks for.
     async fn serve(self, mut send: SendStream, recv: RecvStream) {
         let mut reader = FrameReader::new(Arc::clone(&self.caller.connection), recv);
         let refused = match self.first_frame(&mut send, &mut reader).await {
             Ok(None) => return,
-            Ok(Some(Frame::OpenPublish(open))) => {
-                let _task = self.broker.stopping.publisher_tasks.token();
-                let span = debug_span!("publisher", stream = %open.stream, shard = open.shard.0);
-                return publish::serve(self.broker, self.caller, open, (send, reader))
-                    .instrument(span)
-                    .await;
+            Ok(Some(Frame::OpenPublish(open))) => return self.publish(open, None, (send, reader)).await,
+            Ok(Some(Frame::OpenRequest(open))) => {
+                let timeout = Duration::from_millis(open.timeout_ms.into());
+                return self.publish(open.publish, Some(timeout), (send, reader)).await;
             }
+            Ok(Some(Frame::JoinGroup(request))) => return self.join(request, (send, reader)).await,
             Ok(Some(Frame::Subscribe(request))) => {
                 return self.subscribe(request, None, (send, reader)).await;
             }

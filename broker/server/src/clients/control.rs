@@ -5,9 +5,9 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use felix_quic::{Connection, SendStream};
 use felix_wire::{
-    ErrorCode, FEATURE_FILTERS, FEATURE_LEADERS, FEATURE_NAMES, FEATURE_RENEWAL, FEATURE_ROUTES, Frame,
-    FrameKind, GoAway, Hello, MAX_HELLO_BYTES, MAX_REQUEST_BYTES, Metadata, MetadataRequest, RenewToken,
-    VERSION, Welcome,
+    ErrorCode, FEATURE_FILTERS, FEATURE_GROUPS, FEATURE_LEADERS, FEATURE_NAMES, FEATURE_ORDERED_GROUPS,
+    FEATURE_RENEWAL, FEATURE_REQUESTS, FEATURE_ROUTES, Frame, FrameKind, GoAway, Hello, MAX_HELLO_BYTES,
+    MAX_REQUEST_BYTES, Metadata, MetadataRequest, RenewToken, VERSION, Welcome,
 };
 use tokio::time;
 
@@ -60,6 +60,9 @@ pub(super) async fn handshake(
         & (FEATURE_NAMES
             | FEATURE_RENEWAL
             | FEATURE_FILTERS
+            | FEATURE_GROUPS
+            | FEATURE_ORDERED_GROUPS
+            | FEATURE_REQUESTS
             | cluster.map_or(0, |_| FEATURE_ROUTES | FEATURE_LEADERS));
     let welcome = Frame::Welcome(Welcome {
         version,

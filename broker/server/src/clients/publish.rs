@@ -3,6 +3,7 @@
 
 mod acks;
 mod reading;
+mod replies;
 
 use std::{
     sync::{
@@ -23,6 +24,8 @@ use tokio::time;
 
 use acks::{PendingAcks, Sent};
 use reading::Incoming;
+pub(super) use reading::read_body;
+use replies::Requests;
 
 use crate::{
     auth::session::Grant,
@@ -32,7 +35,7 @@ use crate::{
         shutdown::Phase,
     },
     clients::{
-        connections::{ConnectionState, Role},
+        connections::{ConnectionState, Role, RoleGuard},
         context::ClientContext,
         frames::FrameReader,
         open::{Caller, Opened, open_shard},
@@ -42,6 +45,7 @@ use crate::{
         shard::{Ended, Mailbox, ShardHandle},
         streams::Stream,
     },
+    subscriptions::groups::check_requests_allowed,
 };
 
 /// The maximum batch size that is announced to publishers, unless records may be larger. Throughput gains nothing from more.
@@ -54,25 +58,15 @@ const LAST_ACKS_TIMEOUT: Duration = Duration::from_secs(1);
 /// How a publisher's QUIC stream ends: as its client wanted, or with an error.
 type Ending = Result<(), RequestError>;
 
-/// Serves a publisher until its QUIC stream ends.
+/// Serves a publisher until its QUIC stream ends. With a `reply_timeout` it is a requester.
 pub(crate) async fn serve(
     broker: Arc<ClientContext>,
     caller: Caller,
-    open: OpenPublish,
+    (open, reply_timeout): (OpenPublish, Option<Duration>),
     (mut send, mut reader): (SendStream, FrameReader),
 ) {
-    let opened = open_shard(&broker, &caller, (&open.stream, open.shard), Role::Publish).await;
-    let (publisher, _role_guard, grant) = match opened {
-        Ok(Opened {
-            stream,
-            shard,
-            role_guard,
-            grant,
-        }) => (
-            Publisher::new(&broker, caller.connection, (stream, shard), &open),
-            role_guard,
-            grant,
-        ),
+    let (publisher, _role_guard, grant) = match open_publisher(&broker, caller, &open, reply_timeout).await {
+        Ok(opened) => opened,
         Err(refused) => {
             broker.metrics.observe_refused(refused.refusal.code);
             return refuse(&broker, &mut send, reader.stream(), refused).await;
@@ -135,6 +129,28 @@ pub(crate) async fn serve(
     }
 }
 
+async fn open_publisher(
+    broker: &Arc<ClientContext>,
+    caller: Caller,
+    open: &OpenPublish,
+    reply_timeout: Option<Duration>,
+) -> Result<(Publisher, RoleGuard, Grant), RequestError> {
+    let Opened {
+        stream,
+        shard,
+        role_guard,
+        grant,
+    } = open_shard(broker, &caller, (&open.stream, open.shard), Role::Publish).await?;
+    if reply_timeout.is_some() {
+        check_requests_allowed(&broker.subscription_context, &stream)?;
+    }
+    let mut publisher = Publisher::new(broker, caller.connection, (stream, shard), open);
+    if let Some(timeout) = reply_timeout {
+        publisher.expect_replies(timeout);
+    }
+    Ok((publisher, role_guard, grant))
+}
+
 /// A publisher on one shard.
 struct Publisher {
     broker: Arc<ClientContext>,
@@ -149,6 +165,8 @@ struct Publisher {
     max_record_bytes: usize,
     /// Whether a part of a batch has been read. The batch holds memory, or waits for some.
     begun: AtomicBool,
+    /// Set for a requester.
+    requests: Option<Box<Requests>>,
 }
 
 impl Publisher {
@@ -178,6 +196,7 @@ impl Publisher {
             max_record_bytes: broker.max_record_bytes.min(max_batch_bytes - HEADER_LEN),
             stream,
             begun: AtomicBool::new(false),
+            requests: None,
         }
     }
 
@@ -218,6 +237,10 @@ impl Publisher {
                         () = &mut woken => {
                             woken.set(self.mailbox.woken.notified());
                             self.empty_mailbox(pending);
+                            if self.requests.is_some() {
+                                // Boxed, so that the tasks of other publishers stay small.
+                                Box::pin(self.write_replies(send, pending)).await?;
+                            }
                             if let Some(refused) = self.reason_to_reopen() {
                                 break Err(refused);
                             }
@@ -300,10 +323,16 @@ impl Publisher {
         let records = batch.header().record_count;
         loop {
             let woken = self.shard.publishers().notified();
-            match self
-                .shard
-                .publish(&self.mailbox, batch, self.broker.clock.now(), out)
-            {
+            let now = self.broker.clock.now();
+            let published = match &self.requests {
+                None => self.shard.publish(&self.mailbox, batch, now, out),
+                Some(requests) => {
+                    let now = (now, self.broker.subscription_context.session_clock.now());
+                    self.shard
+                        .publish_requests((&self.mailbox, &requests.requester), batch, now, out)
+                }
+            };
+            match published {
                 Publish::Taken => return (records, length),
                 // The batch was sent before, and its records were counted then.
                 Publish::Known => return (0, 0),
@@ -328,6 +357,10 @@ impl Publisher {
 
 impl Drop for Publisher {
     fn drop(&mut self) {
+        if let Some(requests) = &self.requests {
+            let now = self.broker.subscription_context.session_clock.now();
+            self.shard.close_requester(&requests.requester, now);
+        }
         self.shard
             .close_publisher(self.id, self.producer, self.broker.clock.now());
     }

@@ -4,7 +4,8 @@
 //! without a right from learning whether a stream exists, and from using up the memory for forwarding.
 
 use felix_wire::{
-    ErrorCode, FEATURE_FILTERS, Frame, Incarnation, ShardId, StreamClass, StreamName, SubscribeNamed,
+    ErrorCode, FEATURE_FILTERS, FEATURE_REQUESTS, Frame, Incarnation, OpenPublish, ShardId, StreamClass,
+    StreamName, Subscribe, SubscribeNamed,
 };
 use tokio::time::Instant;
 
@@ -28,28 +29,44 @@ pub(crate) struct OpenRequest<'a> {
 }
 
 impl<'a> OpenRequest<'a> {
-    /// `None` if the frame opens neither a publisher nor a subscription.
+    /// `None` if the frame opens no publisher, requester, subscription or member.
     pub(crate) const fn of(first: &'a Frame) -> Option<Self> {
         if let Frame::OpenPublish(open) = first {
-            return Some(Self {
-                stream: &open.stream,
-                shard: open.shard,
-                role: Role::Publish,
-                feature: 0,
-                incarnation: Incarnation(0),
-            });
+            Some(Self::to_publish(open, 0))
+        } else if let Frame::OpenRequest(open) = first {
+            Some(Self::to_publish(&open.publish, FEATURE_REQUESTS))
+        } else if let Frame::Subscribe(open) | Frame::SubscribeNamed(SubscribeNamed { subscribe: open, .. }) =
+            first
+        {
+            Some(Self::to_subscribe(
+                open,
+                if open.filter.is_some() { FEATURE_FILTERS } else { 0 },
+            ))
+        } else if let Frame::JoinGroup(join) = first {
+            Some(Self::to_subscribe(&join.subscribe, join.kind.features()))
+        } else {
+            None
         }
-        let (Frame::Subscribe(open) | Frame::SubscribeNamed(SubscribeNamed { subscribe: open, .. })) = first
-        else {
-            return None;
-        };
-        Some(Self {
+    }
+
+    const fn to_publish(open: &'a OpenPublish, feature: u64) -> Self {
+        Self {
+            stream: &open.stream,
+            shard: open.shard,
+            role: Role::Publish,
+            feature,
+            incarnation: Incarnation(0),
+        }
+    }
+
+    const fn to_subscribe(open: &'a Subscribe, feature: u64) -> Self {
+        Self {
             stream: &open.stream,
             shard: open.shard,
             role: Role::Subscribe,
-            feature: if open.filter.is_some() { FEATURE_FILTERS } else { 0 },
+            feature,
             incarnation: open.incarnation,
-        })
+        }
     }
 
     /// Whether this broker's view of the stream explains the request. If not, the client may have seen a newer catalogue.

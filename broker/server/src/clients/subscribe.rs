@@ -42,6 +42,7 @@ use crate::{
     },
 };
 use filtered::open_filter;
+pub(super) use write::COPIED_BELOW;
 use write::{MAX_HEADS_BYTES, Write};
 
 /// Maximum bytes of batches in one write. While QUIC blocks the write, it holds them in addition to the subscription's window.
@@ -53,7 +54,7 @@ const MAX_SHORT_WRITE_BYTES: u64 = 16 << 10;
 const COUNTED_AFTER: Duration = Duration::from_millis(50);
 /// Minimum throughput, in bytes a second, of a subscription that makes publishers wait, by its policy or by the memory that it
 /// holds.
-const MIN_BLOCKING_THROUGHPUT: u64 = 16 << 10;
+pub(super) const MIN_BLOCKING_THROUGHPUT: u64 = 16 << 10;
 
 /// Serves a subscription until its QUIC stream ends.
 pub(crate) async fn serve(
@@ -65,24 +66,36 @@ pub(crate) async fn serve(
 ) {
     // This comes first, so that a subscription without a permit does not take a name away from another.
     let Some(_permit) = broker.subscriptions.try_acquire() else {
-        broker.limits.record_refusal(Limit::Subscriptions);
-        let refused = RequestError::new(
-            ErrorCode::TooManySubscriptions,
-            "the broker has as many subscriptions as it may",
-        );
-        return refuse(&broker, &mut send, reader.stream(), refused).await;
+        return end(&broker, (send, reader), Err(no_permit())).await;
     };
+    let ending = open_and_serve(&broker, caller, &request, named, (&mut send, &mut reader)).await;
+    end(&broker, (send, reader), ending).await;
+}
+
+pub(super) fn no_permit() -> RequestError {
+    RequestError::new(
+        ErrorCode::TooManySubscriptions,
+        "the broker has as many subscriptions as it may",
+    )
+}
+
+/// Ends the QUIC stream of a subscription or of a group's member. `ending` is an error if it could not be opened.
+pub(super) async fn end(
+    broker: &ClientContext,
+    (mut send, mut reader): (SendStream, FrameReader),
+    ending: Result<Ending, RequestError>,
+) {
     let Ending {
         served,
         is_mid_frame,
         _role_guard,
-    } = match open_and_serve(&broker, caller, &request, named, (&mut send, &mut reader)).await {
+    } = match ending {
         Ok(ending) => ending,
         Err(refused) => {
             if refused.refusal.code == ErrorCode::TooManySubscriptions {
                 broker.limits.record_refusal(Limit::Subscriptions);
             }
-            return refuse(&broker, &mut send, reader.stream(), refused).await;
+            return refuse(broker, &mut send, reader.stream(), refused).await;
         }
     };
     match served {
@@ -99,17 +112,17 @@ pub(crate) async fn serve(
             // What was delivered shall arrive before the connection is closed.
             send.stopped().await;
         }
-        Err(refused) => refuse(&broker, &mut send, reader.stream(), refused).await,
+        Err(refused) => refuse(broker, &mut send, reader.stream(), refused).await,
     }
 }
 
 /// How a subscription that was open has ended.
-struct Ending {
-    served: Result<(), RequestError>,
+pub(super) struct Ending {
+    pub(super) served: Result<(), RequestError>,
     /// A write was interrupted, so the QUIC stream may end in the middle of a frame.
-    is_mid_frame: bool,
+    pub(super) is_mid_frame: bool,
     /// Keeps the connection's send window for the last frame.
-    _role_guard: RoleGuard,
+    pub(super) _role_guard: RoleGuard,
 }
 
 /// Opens the subscription and delivers until it ends. Fails if it cannot be opened.

@@ -100,6 +100,8 @@ pub(crate) enum Request {
         incarnation: String,
         name: String,
     },
+    /// Asks the leader of a shard what it knows of a consumer group.
+    Group(GroupQuery),
     Admin(AdminRequest),
     /// Asks for the status of a broker's replicas. The response comes when it has applied this version of the catalogue.
     #[serde(rename = "Statement")]
@@ -109,6 +111,15 @@ pub(crate) enum Request {
     /// Asks how many of the quorum shards that a broker leads have all their replicas.
     #[serde(rename = "WholeShards")]
     FullyReplicatedShards,
+}
+
+/// Names a consumer group in one shard.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct GroupQuery {
+    pub(crate) stream: String,
+    pub(crate) incarnation: String,
+    pub(crate) shard: u32,
+    pub(crate) name: String,
 }
 
 /// What the admin API asks of another broker.

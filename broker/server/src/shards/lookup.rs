@@ -8,7 +8,7 @@ use felix_wire::{ErrorCode, ShardId};
 use crate::{
     base::request_error::RequestError,
     shards::{
-        shard::{Ended, NamedSubscriptionError, ShardHandle},
+        shard::{Ended, GroupError, NamedSubscriptionError, ShardHandle},
         streams::{ShardLocation, Stream},
     },
 };
@@ -45,6 +45,9 @@ pub(crate) async fn confirmed<T>(
     let may_know_more = [
         ErrorCode::StartBeyondEnd,
         ErrorCode::UnknownName,
+        ErrorCode::UnknownGroup,
+        ErrorCode::GroupKindMismatch,
+        ErrorCode::NotDealt,
         ErrorCode::ProtocolViolation,
     ]
     .contains(&refused.refusal.code);
@@ -80,6 +83,12 @@ impl From<Ended> for RequestError {
 
 impl From<NamedSubscriptionError> for RequestError {
     fn from(error: NamedSubscriptionError) -> Self {
+        Self::new(error.code(), error.to_string())
+    }
+}
+
+impl From<GroupError> for RequestError {
+    fn from(error: GroupError) -> Self {
         Self::new(error.code(), error.to_string())
     }
 }

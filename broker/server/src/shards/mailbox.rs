@@ -9,8 +9,10 @@ use std::sync::{
 };
 
 use felix_core::PublisherId;
-use felix_wire::AckEntry;
+use felix_wire::{AckEntry, Reply};
 use tokio::sync::{Notify, mpsc};
+
+use crate::shards::replies::Replies;
 
 /// The acks and refusals for one publisher that another thread or task has released.
 #[derive(Debug)]
@@ -20,12 +22,14 @@ pub(crate) struct Mailbox {
     acks: Mutex<Vec<AckEntry>>,
     /// Whether there are any. Set under the slot's lock, so a publisher that holds that lock can check this without locking the list.
     has_acks: AtomicBool,
-    /// Notified when there are acks, when the stream's spec has changed, and when the shard has ended.
+    /// Notified when there are acks or replies, when the stream's spec has changed, and when the shard has ended.
     pub(crate) woken: Notify,
     /// The channel to the task of a [`WakeGroup`], if the publisher is in one.
     group: OnceLock<Wakes>,
     /// Whether the mailbox is in that channel. This bounds the channel to one entry for each mailbox.
     is_queued: AtomicBool,
+    /// Set if the publisher is a requester.
+    pub(super) replies: OnceLock<Box<Replies>>,
 }
 
 type Wakes = mpsc::UnboundedSender<Arc<Mailbox>>;
@@ -61,6 +65,7 @@ impl Mailbox {
             woken: Notify::new(),
             group: OnceLock::new(),
             is_queued: AtomicBool::new(false),
+            replies: OnceLock::new(),
         }
     }
 
@@ -70,6 +75,19 @@ impl Mailbox {
             let mut acks = self.acks.lock().unwrap_or_else(PoisonError::into_inner);
             self.has_acks.store(false, Relaxed);
             out.append(&mut acks);
+        }
+    }
+
+    /// The replies for a requester; `None` for other publishers.
+    pub(crate) fn replies(&self) -> Option<&Replies> {
+        self.replies.get().map(Box::as_ref)
+    }
+
+    /// Adds a reply, and wakes the requester. No slot may be locked meanwhile.
+    pub(super) fn put_reply(&self, reply: Reply) {
+        if let Some(replies) = self.replies() {
+            replies.put(reply);
+            self.woken.notify_one();
         }
     }
 

@@ -34,8 +34,8 @@ const WINDOWS_RECLAIM_TARGET: (u64, u64) = (31, 32);
 /// For this time, in ns, the state of a producer that has left is worth more than records in rings. By default a client resends a batch
 /// for half as long.
 const PRODUCER_RETENTION_NANOS: u64 = 120 * 1_000_000_000;
-/// Named subscriptions are never reclaimed, so they may take only the budget divided by this.
-const NAMED_SUBSCRIPTIONS_PART: u64 = 8;
+/// Control state (named subscriptions and groups) is never reclaimed, so it may take only the budget divided by this.
+const CONTROL_STATE_PART: u64 = 8;
 
 /// Unsynced batches may take the budget divided by this, so that a slow disk does not stop memory streams.
 const UNSYNCED_PART: u64 = 4;
@@ -66,8 +66,8 @@ struct Inner {
     used: AtomicU64,
     /// The part of `used` that waiting writes hold.
     in_writes: AtomicU64,
-    /// The part of `used` that named subscriptions take.
-    in_named_subscriptions: AtomicU64,
+    /// The part of `used` that control state takes.
+    in_control_state: AtomicU64,
     /// The part of `used` that is not synced yet.
     unsynced: AtomicU64,
     written: Mutex<Written>,
@@ -87,7 +87,7 @@ impl MemoryAccount {
             budget,
             used: AtomicU64::new(0),
             in_writes: AtomicU64::new(0),
-            in_named_subscriptions: AtomicU64::new(0),
+            in_control_state: AtomicU64::new(0),
             unsynced: AtomicU64::new(0),
             written: Mutex::default(),
             may_reclaim: AtomicBool::new(true),
@@ -133,15 +133,20 @@ impl MemoryAccount {
         holders.push(holder);
     }
 
-    /// Whether named subscriptions may take `bytes` more.
-    pub(crate) fn fits_named_subscriptions(&self, bytes: u64) -> bool {
-        self.0.in_named_subscriptions.load(Relaxed) + bytes <= self.0.budget / NAMED_SUBSCRIPTIONS_PART
+    /// Whether control state may take `bytes` more.
+    pub(crate) fn fits_control_state(&self, bytes: u64) -> bool {
+        self.0.in_control_state.load(Relaxed) + bytes <= self.0.budget / CONTROL_STATE_PART
     }
 
-    /// Records a change in the bytes that a holder's named subscriptions take.
-    pub(crate) fn change_named_subscriptions(&self, before: u64, after: u64) {
+    /// Whether any shard has a named subscription or a group.
+    pub(crate) fn has_control_state(&self) -> bool {
+        self.0.in_control_state.load(Relaxed) > 0
+    }
+
+    /// Records a change in the bytes that a holder's control state takes.
+    pub(crate) fn change_control_state(&self, before: u64, after: u64) {
         self.0
-            .in_named_subscriptions
+            .in_control_state
             .fetch_add(after.wrapping_sub(before), Relaxed);
     }
 
@@ -296,10 +301,10 @@ mod tests {
     #[test]
     fn named_subscriptions_leave_most_of_the_budget_to_records() {
         let memory = MemoryAccount::new(8000);
-        memory.change_named_subscriptions(0, 900);
-        assert!(memory.fits_named_subscriptions(100) && !memory.fits_named_subscriptions(101));
-        memory.change_named_subscriptions(900, 400);
-        assert!(memory.fits_named_subscriptions(600) && !memory.fits_named_subscriptions(601));
+        memory.change_control_state(0, 900);
+        assert!(memory.fits_control_state(100) && !memory.fits_control_state(101));
+        memory.change_control_state(900, 400);
+        assert!(memory.fits_control_state(600) && !memory.fits_control_state(601));
     }
 
     #[test]

@@ -2,13 +2,14 @@
 
 mod attached;
 mod filter;
+mod groups;
 mod log;
 mod named_subscriptions;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use felix_catalogue::StreamSpec;
-use felix_core::{Admission, Dropped, Publish, PublisherId, Shard};
+use felix_core::{Admission, Dropped, Publish, PublisherId, Requester, Shard};
 use felix_wire::{
     AckEntry, BatchHeader, ErrorCode, Incarnation, IncomingBatch, Nanos, Offset, OpenPublish, ProducerId,
     Refusal,
@@ -18,6 +19,7 @@ use tokio::sync::Notify;
 use crate::shards::{
     backend::Backend,
     memory_account::Holder,
+    replies::Replies,
     slot::{Caller, Leadership, Locked, ShardSlot},
 };
 pub(crate) use crate::shards::{
@@ -26,6 +28,7 @@ pub(crate) use crate::shards::{
 };
 pub(crate) use attached::Attached;
 pub(crate) use filter::RegisteredFilter;
+pub(crate) use groups::{GroupError, Membership};
 pub(crate) use named_subscriptions::NamedSubscriptionError;
 
 /// Within this number of ticks a leader that was replaced learns of it, or finds that it has no majority.
@@ -116,6 +119,12 @@ impl ShardHandle {
         mailbox
     }
 
+    /// Lets a publisher's mailbox take replies.
+    pub(crate) fn open_replies(&self, own: &Mailbox) {
+        own.replies
+            .get_or_init(|| Box::new(Replies::new(self.slot.memory.clone())));
+    }
+
     /// Unregisters a publisher. Its remaining acks are dropped.
     pub(crate) fn close_publisher(&self, publisher: PublisherId, producer: ProducerId, now: Nanos) {
         if let Ok(mut locked) = self.lock() {
@@ -134,6 +143,36 @@ impl ShardHandle {
         now: Nanos,
         out: &mut Vec<AckEntry>,
     ) -> Publish {
+        self.offer((own, out), now, |backend| {
+            backend.publish(own.publisher, batch, now)
+        })
+    }
+
+    /// Like [`Self::publish`], for requests. `now` is the wall time and that of the session clock.
+    pub(crate) fn publish_requests(
+        &self,
+        (own, requester): (&Mailbox, &Requester),
+        batch: IncomingBatch,
+        now: (Nanos, Duration),
+        out: &mut Vec<AckEntry>,
+    ) -> Publish {
+        self.offer((own, out), now.0, |backend| match backend {
+            Backend::Memory(memory) => memory.publish_requests(requester, batch, now),
+            Backend::Durable(_) | Backend::Quorum(_) => {
+                backend
+                    .client_access()
+                    .refuse(own.publisher, ErrorCode::RequestsNotAllowed.into());
+                Publish::Taken
+            }
+        })
+    }
+
+    fn offer(
+        &self,
+        (own, out): Caller<'_>,
+        now: Nanos,
+        publish: impl FnOnce(&mut Backend) -> Publish,
+    ) -> Publish {
         let locked = match self.lock() {
             Ok(locked) if !self.has_ended() => locked,
             ended => {
@@ -142,7 +181,7 @@ impl ShardHandle {
             }
         };
         self.slot.record_publish(now);
-        let published = locked.update_as((own, out), |backend| backend.publish(own.publisher, batch, now));
+        let published = locked.update_as((own, out), publish);
         self.slot.memory.reclaim();
         if let Publish::Wait(_) = published {
             self.slot.signals.backpressure.notify_waiters();

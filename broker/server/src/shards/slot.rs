@@ -7,15 +7,18 @@ mod holder;
 mod listener;
 mod state;
 
-use std::sync::{
-    Arc, Mutex, MutexGuard, OnceLock, Weak,
-    atomic::{AtomicU64, Ordering::Relaxed},
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Mutex, MutexGuard, OnceLock, Weak,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
 };
 
 use felix_catalogue::StreamSpec;
-use felix_core::{Admission, AttachError, CursorId, FilterId, Shard, ShardConfig};
-use felix_log::{Retention, ShardKey, ShardLog, Volume};
-use felix_wire::{AckEntry, Incarnation, KeyFilter, Nanos, Term};
+use felix_core::{Admission, AttachError, ConsumerId, CursorId, FilterId, PublisherId, Shard, ShardConfig};
+use felix_log::{Reader, Retention, ShardKey, ShardLog, Volume};
+use felix_wire::{AckEntry, Incarnation, KeyFilter, Nanos, SubscriptionName, Term};
 use tokio::sync::Notify;
 
 use crate::{
@@ -229,8 +232,25 @@ impl Locked<'_> {
         self.state.mailboxes.insert(mailbox.publisher, mailbox);
     }
 
-    pub(super) fn remove_mailbox(&mut self, publisher: felix_core::PublisherId) {
+    pub(super) fn remove_mailbox(&mut self, publisher: PublisherId) {
         self.state.mailboxes.remove(&publisher);
+    }
+
+    pub(super) fn mailbox(&self, publisher: PublisherId) -> Option<Arc<Mailbox>> {
+        self.state.mailboxes.get(&publisher).cloned()
+    }
+
+    /// `woken` is notified for this member of a group until it is removed, or the term ends.
+    pub(super) fn add_member(&mut self, id: ConsumerId, woken: &Arc<Notify>) {
+        self.state.members.insert(id, Arc::clone(woken));
+    }
+
+    pub(super) fn remove_member(&mut self, id: ConsumerId) {
+        self.state.members.remove(&id);
+    }
+
+    pub(super) fn group_readers(&mut self) -> &mut BTreeMap<SubscriptionName, Reader> {
+        &mut self.state.group_readers
     }
 
     /// See [`Shard::add_filter`]. `woken` is notified for the filter until it is removed, or the term ends.
@@ -270,7 +290,7 @@ impl Locked<'_> {
 
         let signals = &slot.signals;
         wake(&wake_ups.mailboxes);
-        wake_ups.filters.iter().for_each(|filter| filter.notify_one());
+        wake_ups.tasks.iter().for_each(|task| task.notify_one());
         if wake_ups.readers || wake_ups.has_ended {
             signals.readers.notify_waiters();
         }

@@ -91,6 +91,12 @@ impl LiveStreams {
         &self.storage
     }
 
+    /// All streams, in any order.
+    pub(crate) fn all(&self) -> Vec<Arc<Stream>> {
+        let live = self.live.read().unwrap_or_else(fatal::poisoned);
+        live.values().cloned().collect()
+    }
+
     /// The durable and quorum streams, in any order.
     pub(crate) fn durable(&self) -> Vec<Arc<Stream>> {
         let live = self.live.read().unwrap_or_else(fatal::poisoned);

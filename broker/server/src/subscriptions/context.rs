@@ -1,9 +1,9 @@
-//! The parts of the broker that cursors and named subscriptions use.
+//! The parts of the broker that cursors, groups and named subscriptions use.
 
 use std::sync::Arc;
 
 use crate::{
-    base::{clock::Clock, metrics::Metrics, shutdown::Stopping},
+    base::{clock::Clock, metrics::Metrics, session_clock::SessionClock, shutdown::Stopping},
     cluster::{Cluster, upgrade_gate::UpgradeGate},
     shards::{catalogue::CatalogueService, disk_reads::DiskReads},
 };
@@ -16,5 +16,6 @@ pub(crate) struct SubscriptionContext {
     pub(crate) disk_reads: Arc<DiskReads>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) clock: Clock,
+    pub(crate) session_clock: SessionClock,
     pub(crate) stopping: Stopping,
 }

@@ -157,7 +157,10 @@ impl<'a> Cursor<'a> {
 }
 
 /// The slow-subscriber policy and the window of a subscription: those that it asks for, otherwise the stream's.
-fn policy_and_window(request: &Subscribe, spec: &StreamSpec) -> Result<(SlowPolicy, u64), RequestError> {
+pub(super) fn policy_and_window(
+    request: &Subscribe,
+    spec: &StreamSpec,
+) -> Result<(SlowPolicy, u64), RequestError> {
     let default = match spec.slow_subscriber.policy {
         SlowSubscriberPolicy::DropNew => SlowPolicy::DropNew,
         SlowSubscriberPolicy::DropOld => SlowPolicy::DropOld,

@@ -46,12 +46,29 @@ impl<'a> LogCursor<'a> {
         // The start is valid only if this broker still serves the shard.
         shard.check_served()?;
         Ok(Self {
+            opening_gap,
+            ..Self::at(context, shard, reader, next)
+        })
+    }
+
+    /// A cursor at an offset that is not beyond the tail.
+    pub(super) const fn at(
+        context: &'a SubscriptionContext,
+        shard: &'a ShardHandle,
+        reader: Reader,
+        next: Offset,
+    ) -> Self {
+        Self {
             context,
             shard,
             reader,
             next,
-            opening_gap,
-        })
+            opening_gap: None,
+        }
+    }
+
+    pub(super) fn into_reader(self) -> Reader {
+        self.reader
     }
 
     /// The first offset that has not been returned by a poll.

@@ -39,7 +39,7 @@ pub(crate) enum Trace {
 }
 
 /// An offset after all that a shard has lost with volumes or by damage; 0 if it has lost nothing.
-fn lost_below(
+pub(super) fn lost_below(
     context: &SubscriptionContext,
     stream: &Stream,
     (number, shard): (ShardId, &ShardHandle),

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use felix_quic::SendStream;
 use felix_wire::{AckEntry, Acks, ErrorCode, Frame, MAX_ACKS_PER_FRAME, MAX_UNACKED_BATCHES};
 use tokio::time;
@@ -127,8 +128,24 @@ impl Publisher {
         pending.count(&self.broker.metrics);
     }
 
-    /// Writes the gathered acks, in as many frames as they need. If the client's flow control blocks them for too long, the QUIC
-    /// stream is reset: nothing is read meanwhile, not even a batch that holds memory already.
+    /// Writes acks or replies. If the client's flow control blocks them for too long, the QUIC stream is reset: nothing is read
+    /// meanwhile, not even a batch that holds memory already.
+    pub(super) async fn write_chunk(&self, send: &mut SendStream, chunk: Bytes) -> Result<(), RequestError> {
+        let mut chunks = [chunk];
+        let written = tokio::select! {
+            biased;
+            written = self.connection.write_slots().write(send, &mut chunks, WriteQueue::Normal, |_| {}) => written,
+            () = self.acks_block_others() => {
+                let refused = unread();
+                // An error frame cannot follow: the stream may be in the middle of a frame, and flow control blocks it anyway.
+                send.reset(close_code(refused.refusal.code));
+                return Err(refused);
+            }
+        };
+        written.map_err(|error| RequestError::new(ErrorCode::ProtocolViolation, error.to_string()))
+    }
+
+    /// Writes the gathered acks, in as many frames as they need.
     pub(super) async fn write(
         &self,
         send: &mut SendStream,
@@ -137,18 +154,7 @@ impl Publisher {
         let acks = &mut pending.gathered;
         while !acks.is_empty() {
             let frame = Frame::Acks(Acks::take_from(acks));
-            let mut chunks = [encode(&frame)];
-            let written = tokio::select! {
-                biased;
-                written = self.connection.write_slots().write(send, &mut chunks, WriteQueue::Normal, |_| {}) => written,
-                () = self.acks_block_others() => {
-                    let refused = unread();
-                    // An error frame cannot follow: the stream may be in the middle of a frame, and flow control blocks it anyway.
-                    send.reset(close_code(refused.refusal.code));
-                    return Err(refused);
-                }
-            };
-            written.map_err(|error| RequestError::new(ErrorCode::ProtocolViolation, error.to_string()))?;
+            self.write_chunk(send, encode(&frame)).await?;
             if let (Frame::Acks(written), true) = (frame, acks.is_empty()) {
                 // Reuses the allocation.
                 *acks = written.into_entries();
@@ -194,13 +200,16 @@ impl Publisher {
         }
     }
 
-    /// Completes when a write of acks has been blocked for [`BATCH_TIMEOUT`], or for [`BATCH_GRACE`] while others wait for memory
-    /// or the broker is stopping.
+    /// Completes when a write of acks has been blocked for [`BATCH_TIMEOUT`], or for [`BATCH_GRACE`] while others wait for memory,
+    /// replies were dropped, or the broker is stopping.
     async fn acks_block_others(&self) {
         let poll = || {
             let holds_memory = self.begun.load(Relaxed) && self.connection.in_flight().is_short();
+            let replies = self.mailbox.replies();
+            let holds_replies = replies
+                .is_some_and(|replies| replies.has_overflowed() || self.broker.memory.keeps_publishers_out());
             (
-                holds_memory || self.broker.stopping.has_reached(Phase::Leaving),
+                holds_memory || holds_replies || self.broker.stopping.has_reached(Phase::Leaving),
                 0,
             )
         };
@@ -211,5 +220,8 @@ impl Publisher {
 }
 
 fn unread() -> RequestError {
-    RequestError::new(ErrorCode::Overloaded, "the client does not read its acks")
+    RequestError::new(
+        ErrorCode::Overloaded,
+        "the client does not read its acks or replies",
+    )
 }

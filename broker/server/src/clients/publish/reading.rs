@@ -11,6 +11,7 @@ use super::Publisher;
 use crate::{
     base::{memory::InFlightPermit, request_error::RequestError},
     clients::{
+        connections::ConnectionState,
         frames::{FrameError, FrameReader},
         stall_timeout::StallTimeout,
     },
@@ -70,7 +71,7 @@ impl Publisher {
                 .skip_batch(reader, length, ErrorCode::Overloaded.into())
                 .await;
         };
-        let bytes = self.read(reader, length).await?;
+        let bytes = read_body(&self.connection, reader, length).await?;
         Ok(Some(Incoming::Batch {
             bytes,
             permit,
@@ -159,26 +160,30 @@ impl Publisher {
             .map_err(|_| late())??;
         Ok(Some(Incoming::Refused(header, refusal)))
     }
+}
 
-    /// Reads a batch, if it comes in time.
-    async fn read(&self, reader: &mut FrameReader, length: usize) -> Result<BytesMut, RequestError> {
-        let begun = time::Instant::now();
-        let mut body = BytesMut::with_capacity(length);
-        let mut stall_timeout = StallTimeout::new(BATCH_STOPPED, 1);
-        loop {
-            match time::timeout(BATCH_CHECK, reader.fill(&mut body, length)).await {
-                Ok(filled) => {
-                    filled?;
-                    return Ok(body);
-                }
-                Err(_) if begun.elapsed() >= BATCH_TIMEOUT => return Err(late()),
-                Err(_) => {
-                    let (now, moved) = (time::Instant::now(), body.len() as u64);
-                    let in_flight = self.connection.in_flight();
-                    let is_slow = in_flight.is_short() && is_too_slow(begun.elapsed(), body.len());
-                    if is_slow || stall_timeout.record(now, (in_flight.own_is_short(), moved)) {
-                        return Err(too_slow());
-                    }
+/// Reads a batch or a reply whose memory permit the caller holds, if it comes in time.
+pub(crate) async fn read_body(
+    connection: &ConnectionState,
+    reader: &mut FrameReader,
+    length: usize,
+) -> Result<BytesMut, RequestError> {
+    let begun = time::Instant::now();
+    let mut body = BytesMut::with_capacity(length);
+    let mut stall_timeout = StallTimeout::new(BATCH_STOPPED, 1);
+    loop {
+        match time::timeout(BATCH_CHECK, reader.fill(&mut body, length)).await {
+            Ok(filled) => {
+                filled?;
+                return Ok(body);
+            }
+            Err(_) if begun.elapsed() >= BATCH_TIMEOUT => return Err(late()),
+            Err(_) => {
+                let (now, moved) = (time::Instant::now(), body.len() as u64);
+                let in_flight = connection.in_flight();
+                let is_slow = in_flight.is_short() && is_too_slow(begun.elapsed(), body.len());
+                if is_slow || stall_timeout.record(now, (in_flight.own_is_short(), moved)) {
+                    return Err(too_slow());
                 }
             }
         }

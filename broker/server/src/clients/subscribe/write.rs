@@ -14,7 +14,7 @@ const HEAD_BYTES: usize = 32;
 pub(super) const MAX_HEADS_BYTES: u64 = (MAX_BATCHES_PER_POLL * HEAD_BYTES) as u64;
 /// Batches with fewer bytes than this are copied into the write. They fill about a packet, and encrypting it costs ten times as much
 /// as the copy.
-const COPIED_BELOW: usize = 4 << 10;
+pub(crate) const COPIED_BELOW: usize = 4 << 10;
 
 /// One write to a subscription's QUIC stream, with its counts for credit, memory and metrics.
 #[derive(Default)]

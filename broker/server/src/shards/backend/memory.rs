@@ -1,6 +1,8 @@
 //! The backend of a memory stream's shard: a batch is acknowledged as soon as it is in the ring.
 
-use felix_core::{ClientAccess, Effect, Publish, PublisherId, Shard, ShardConfig, sync_at_once};
+use std::time::Duration;
+
+use felix_core::{ClientAccess, Effect, Publish, PublisherId, Requester, Shard, ShardConfig, sync_at_once};
 use felix_wire::{IncomingBatch, Nanos};
 
 #[derive(Debug)]
@@ -27,6 +29,20 @@ impl MemoryBackend {
 
     pub(super) fn publish(&mut self, publisher: PublisherId, batch: IncomingBatch, now: Nanos) -> Publish {
         let published = self.core.publish(publisher, batch, now, &mut self.effects);
+        sync_at_once(&mut self.core, &mut self.effects);
+        published
+    }
+
+    /// See [`Shard::publish_requests`].
+    pub(crate) fn publish_requests(
+        &mut self,
+        requester: &Requester,
+        batch: IncomingBatch,
+        now: (Nanos, Duration),
+    ) -> Publish {
+        let published = self
+            .core
+            .publish_requests(requester, batch, now, &mut self.effects);
         sync_at_once(&mut self.core, &mut self.effects);
         published
     }

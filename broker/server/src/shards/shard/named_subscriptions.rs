@@ -5,6 +5,7 @@ use felix_log::{ReserveError, ShardState};
 use felix_wire::{ErrorCode, Generation, IncomingBatch, Nanos, Offset, SubscriptionName};
 
 use super::{Ended, ShardHandle};
+use crate::shards::backend::Backend;
 
 /// Why a request about a named subscription has failed.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
@@ -101,12 +102,7 @@ impl ShardHandle {
         let mut taken = granted;
         let prepare = |core: &Shard| {
             let names = core.names();
-            if names.claim(name).is_none()
-                && !self
-                    .slot
-                    .memory
-                    .fits_named_subscriptions(NAMED_SUBSCRIPTION_BYTES)
-            {
+            if names.claim(name).is_none() && !self.slot.memory.fits_control_state(NAMED_SUBSCRIPTION_BYTES) {
                 return Err(NamedSubscriptionError::NoMemory);
             }
             if let Some(claim) = granted {
@@ -148,9 +144,17 @@ impl ShardHandle {
         })
     }
 
-    /// Appends the committed offsets that are due. Returns false if the log has to reserve space first.
+    /// Appends the committed offsets and the groups that are due. Returns false if the log has to reserve space first.
     pub(crate) fn try_write_committed_offsets(&self, now: Nanos) -> Result<bool, NamedSubscriptionError> {
-        self.try_append(|core| Ok(core.due_control_batch(now)), now)
+        self.check_log()?;
+        // Large groups take several batches. Nothing becomes due under the lock, so the loop ends.
+        let appended = self.lock()?.update(|backend| {
+            while let Some(batch) = backend.core().due_control_batch(now) {
+                append_control(backend, batch, now)?;
+            }
+            Ok(())
+        });
+        was_appended(appended)
     }
 
     /// Appends the committed offsets that are due, as soon as the log has space.
@@ -179,6 +183,11 @@ impl ShardHandle {
     ) -> Result<(), NamedSubscriptionError> {
         self.until(|| self.try_append(&mut prepare, now)).await?;
         self.slot.signals.claims.notify_waiters();
+        self.control_synced().await
+    }
+
+    /// Waits until all control batches that were appended are synced.
+    pub(super) async fn control_synced(&self) -> Result<(), NamedSubscriptionError> {
         let end = self.lock()?.core().control_written_to();
         // A failed log is truncated at its tail, which would look as if the change were synced.
         self.until(|| self.check_log().map(|()| self.tail() >= end)).await
@@ -195,15 +204,7 @@ impl ShardHandle {
         let Some(batch) = prepare(locked.core())? else {
             return Ok(true);
         };
-        if !locked.core().can_append_control() {
-            return Ok(false);
-        }
-        match locked.update(|backend| backend.append_control(batch, now)) {
-            Ok(()) => Ok(true),
-            Err(ReserveError::Pending) => Ok(false),
-            Err(ReserveError::Full) => Err(NamedSubscriptionError::Full),
-            Err(ReserveError::Failed) => Err(NamedSubscriptionError::Failed),
-        }
+        was_appended(locked.update(|backend| append_control(backend, batch, now)))
     }
 
     /// Repeats an attempt after each sync or change of the log's capacity, until it succeeds.
@@ -221,5 +222,22 @@ impl ShardHandle {
                 () = room_or_failure => {}
             }
         }
+    }
+}
+
+fn append_control(backend: &mut Backend, batch: IncomingBatch, now: Nanos) -> Result<(), ReserveError> {
+    if !backend.core().can_append_control() {
+        return Err(ReserveError::Pending);
+    }
+    backend.append_control(batch, now)
+}
+
+/// False if there is no space yet.
+const fn was_appended(outcome: Result<(), ReserveError>) -> Result<bool, NamedSubscriptionError> {
+    match outcome {
+        Ok(()) => Ok(true),
+        Err(ReserveError::Pending) => Ok(false),
+        Err(ReserveError::Full) => Err(NamedSubscriptionError::Full),
+        Err(ReserveError::Failed) => Err(NamedSubscriptionError::Failed),
     }
 }

@@ -6,7 +6,9 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use felix_core::{Effect, FilterId, PublisherId};
+use felix_core::{ConsumerId, Effect, FilterId, PublisherId};
+use felix_log::Reader;
+use felix_wire::SubscriptionName;
 use tokio::sync::Notify;
 
 use super::{Caller, Ended, Leadership};
@@ -21,6 +23,10 @@ pub(super) struct State {
     pub(super) mailboxes: HashMap<PublisherId, Arc<Mailbox>>,
     /// What each subscription with a key filter waits for while it is parked.
     pub(super) filters: BTreeMap<FilterId, Arc<Notify>>,
+    /// What the task of each member of a group waits for.
+    pub(super) members: BTreeMap<ConsumerId, Arc<Notify>>,
+    /// For each group that reads the log, the reader that its members' tasks pass on.
+    pub(super) group_readers: BTreeMap<SubscriptionName, Reader>,
     /// The size of the ring in the stream's spec. The core's own is smaller while memory is reclaimed, and after the end.
     pub(super) ring_bytes: u64,
     counted: Counted,
@@ -30,7 +36,7 @@ pub(super) struct State {
 #[derive(Clone, Copy, Debug, Default)]
 struct Counted {
     total: u64,
-    /// The part that named subscriptions take.
+    /// The part that named subscriptions and groups take.
     control: u64,
     /// The part that waits for a sync, or for a Raft commit.
     unsynced: u64,
@@ -40,7 +46,8 @@ struct Counted {
 #[derive(Default)]
 pub(super) struct WakeUps {
     pub(super) mailboxes: Vec<Arc<Mailbox>>,
-    pub(super) filters: Vec<Arc<Notify>>,
+    /// Subscriptions with a filter, and members of groups.
+    pub(super) tasks: Vec<Arc<Notify>>,
     pub(super) readers: bool,
     pub(super) publishers: bool,
     pub(super) has_ended: bool,
@@ -54,6 +61,8 @@ impl State {
             leadership: None,
             mailboxes: HashMap::new(),
             filters: BTreeMap::new(),
+            members: BTreeMap::new(),
+            group_readers: BTreeMap::new(),
             counted: Counted::default(),
         };
         state.follow_term(&mut WakeUps::default());
@@ -79,10 +88,11 @@ impl State {
                     }
                 },
                 Effect::WakeReaders => wake_ups.readers = true,
-                Effect::WakeFilter(id) => wake_ups.filters.extend(self.filters.get(&id).cloned()),
+                Effect::WakeFilter(id) => wake_ups.tasks.extend(self.filters.get(&id).cloned()),
+                Effect::WakeMember(id) => wake_ups.tasks.extend(self.members.get(&id).cloned()),
                 Effect::WakePublishers => wake_ups.publishers = true,
                 // The backend has taken these.
-                Effect::Write(_) | Effect::WakeMember(_) => {}
+                Effect::Write(_) => {}
             }
         }
     }
@@ -96,6 +106,8 @@ impl State {
         self.end(Ended::Term, wake_ups);
         self.mailboxes = HashMap::new();
         self.filters.clear();
+        self.members.clear();
+        self.group_readers.clear();
         self.leadership = term.map(|term| {
             self.backend.client_access().set_ring_bytes(self.ring_bytes);
             let ended = OnceLock::new();
@@ -108,7 +120,9 @@ impl State {
         if let Some(leadership) = &self.leadership {
             leadership.ended.get_or_init(|| reason);
             wake_ups.mailboxes.extend(self.mailboxes.values().cloned());
-            wake_ups.filters.extend(self.filters.values().cloned());
+            wake_ups
+                .tasks
+                .extend(self.filters.values().chain(self.members.values()).cloned());
             wake_ups.has_ended = true;
         }
     }
@@ -136,7 +150,7 @@ impl State {
             memory.change(before.total, now.total);
         }
         if before.control != now.control {
-            memory.change_named_subscriptions(before.control, now.control);
+            memory.change_control_state(before.control, now.control);
         }
         if before.unsynced != now.unsynced {
             memory.change_unsynced(before.unsynced, now.unsynced);

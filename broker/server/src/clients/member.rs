@@ -1,0 +1,101 @@
+//! Serves one member of a consumer group on one shard. Its task has two halves that do not wait for each other: one reads the
+//! member's frames, so that heartbeats count while a write is blocked, and one writes what the group has for it.
+
+mod reading;
+mod writing;
+
+use std::sync::Arc;
+
+use felix_quic::SendStream;
+use felix_wire::{Frame, GroupJoined, GroupKind, JoinGroup, Reply};
+
+use crate::{
+    base::request_error::RequestError,
+    clients::{
+        connections::Role,
+        context::ClientContext,
+        frames::FrameReader,
+        open::{Caller, Opened, open_shard},
+        subscribe::{Ending, end, no_permit},
+    },
+    shards::lookup::confirmed,
+    subscriptions::groups,
+};
+use reading::Reading;
+use writing::Writing;
+
+/// Serves a member until its QUIC stream ends.
+pub(crate) async fn serve(
+    broker: Arc<ClientContext>,
+    caller: Caller,
+    request: JoinGroup,
+    (mut send, mut reader): (SendStream, FrameReader),
+) {
+    let Some(_permit) = broker.subscriptions.try_acquire() else {
+        return end(&broker, (send, reader), Err(no_permit())).await;
+    };
+    let ending = join_and_serve(&broker, caller, &request, (&mut send, &mut reader)).await;
+    end(&broker, (send, reader), ending).await;
+}
+
+/// Joins the group and serves the member until it ends. Fails if it cannot join.
+async fn join_and_serve(
+    broker: &ClientContext,
+    caller: Caller,
+    request: &JoinGroup,
+    (send, reader): (&mut SendStream, &mut FrameReader),
+) -> Result<Ending, RequestError> {
+    let Opened {
+        stream,
+        shard,
+        role_guard,
+        mut grant,
+    } = open_shard(
+        broker,
+        &caller,
+        (&request.subscribe.stream, request.subscribe.shard),
+        Role::Subscribe,
+    )
+    .await?;
+    let membership = tokio::select! {
+        biased;
+        refused = grant.revoked() => return Err(refused),
+        // An abandoned join must not take the member's place away from its newer QUIC stream.
+        () = send.stopped() => return Err(RequestError::stopping()),
+        // Boxed, so that its state is freed once the member has joined.
+        joined = Box::pin(groups::join(&broker.subscription_context, &stream, &shard, request)) => joined?,
+    };
+    // A member keeps only its own shard in memory, not all shards of a deleted stream.
+    drop(stream);
+    // Replies need a receive window, as batches do.
+    let _publishes = (request.kind == GroupKind::Responders).then(|| caller.connection.begin(Role::Publish));
+    let in_budget = usize::try_from(broker.budget.max_batch_bytes()).unwrap_or(usize::MAX);
+    let max_reply_bytes = broker
+        .max_record_bytes
+        .min(in_budget.saturating_sub(Reply::FIXED_LEN));
+    let response = Frame::GroupJoined(GroupJoined {
+        generation: membership.consumer.generation,
+        incarnation: shard.incarnation,
+        max_reply_bytes: u32::try_from(max_reply_bytes).unwrap_or(u32::MAX),
+        owner: broker.as_owner(),
+    });
+    let reading = Reading {
+        broker,
+        connection: &caller.connection,
+        membership: &membership,
+        max_reply_bytes,
+    };
+    let mut writing = Writing::new(broker, &caller.connection, &membership);
+    let served = tokio::select! {
+        refused = grant.revoked() => Err(refused),
+        served = reading.run(reader) => served,
+        served = writing.run(&response, send) => served,
+    };
+    let is_mid_frame = writing.is_mid_frame;
+    drop(membership);
+    Ok(Ending {
+        served: confirmed(&shard, served).await,
+        is_mid_frame,
+        _role_guard: role_guard,
+    })
+}

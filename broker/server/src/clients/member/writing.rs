@@ -1,0 +1,171 @@
+//! Polls a member's group and writes the resulting frames: jobs, gaps, statuses and assignments.
+
+use std::{
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::Duration,
+};
+
+use bytes::{Bytes, BytesMut};
+use felix_core::MemberOutput;
+use felix_quic::SendStream;
+use felix_wire::{BatchHeader, ErrorCode, Frame};
+use tokio::time::{self, Instant};
+
+use crate::{
+    base::{request_error::RequestError, shutdown::Phase},
+    clients::{
+        connections::ConnectionState,
+        context::ClientContext,
+        refusal::encode,
+        stall_timeout::{StallOutcome, StallTimeout},
+        subscribe::{COPIED_BELOW, MIN_BLOCKING_THROUGHPUT},
+        write_slots::WriteQueue,
+    },
+    shards::shard::Membership,
+    subscriptions::groups,
+};
+
+/// The delay before the log is read again if it had nothing, as while damage is being repaired.
+const READ_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+pub(super) struct Writing<'a> {
+    broker: &'a ClientContext,
+    connection: &'a ConnectionState,
+    membership: &'a Membership<'a>,
+    /// Bytes of batches that have used up credit.
+    sent_bytes: u64,
+    /// A write is under way, so the QUIC stream may be in the middle of a frame.
+    pub(super) is_mid_frame: bool,
+}
+
+impl<'a> Writing<'a> {
+    pub(super) const fn new(
+        broker: &'a ClientContext,
+        connection: &'a ConnectionState,
+        membership: &'a Membership<'a>,
+    ) -> Self {
+        Self {
+            broker,
+            connection,
+            membership,
+            sent_bytes: 0,
+            is_mid_frame: false,
+        }
+    }
+
+    /// Sends the response to the join, and then serves the member until it has left or the broker stops.
+    pub(super) async fn run(&mut self, response: &Frame, send: &mut SendStream) -> Result<(), RequestError> {
+        self.write(send, &mut [encode(response)]).await?;
+        let (broker, membership) = (self.broker, self.membership);
+        let (draining, timer) = (
+            broker.stopping.reached(Phase::Draining),
+            time::sleep(Duration::ZERO),
+        );
+        tokio::pin!(draining, timer);
+        let (mut drains, mut timer_at) = (false, None);
+        loop {
+            // A log keeps its records for the next process.
+            if drains && membership.shard.disk_log().is_some() {
+                return Err(RequestError::stopping());
+            }
+            let output = membership.poll(self.sent_bytes)?;
+            if !output.is_empty() {
+                let has_left = output.has_left;
+                self.write_output(send, output).await?;
+                if has_left {
+                    return Ok(());
+                }
+                drains = broker.stopping.has_reached(Phase::Draining);
+                tokio::task::consume_budget().await;
+                continue;
+            }
+            if let Some(from) = output.read_from {
+                // Boxed, so that the tasks of members which never read the disk stay small.
+                if !Box::pin(groups::read_log(&broker.subscription_context, membership, from)).await? {
+                    time::sleep(READ_RETRY_DELAY).await;
+                }
+                continue;
+            }
+            if drains && output.backlog == 0 {
+                return Err(RequestError::stopping());
+            }
+            if timer_at.replace(output.poll_at) != Some(output.poll_at) {
+                let wait = output.poll_at.saturating_sub(membership.clock.now());
+                timer.as_mut().reset(Instant::now() + wait);
+            }
+            tokio::select! {
+                biased;
+                () = membership.woken.notified() => {}
+                () = &mut timer => timer_at = None,
+                () = &mut draining, if !drains => drains = true,
+            }
+        }
+    }
+
+    /// Cuts the records and writes all frames. Small batches are copied into one chunk, as for a subscription.
+    async fn write_output(
+        &mut self,
+        send: &mut SendStream,
+        output: MemberOutput,
+    ) -> Result<(), RequestError> {
+        let (mut chunks, mut joined) = (Vec::new(), BytesMut::new());
+        let (mut records, mut bytes) = (0, 0);
+        for frame in output.into_frames() {
+            let Frame::Jobs(jobs) = frame else {
+                frame.encode(&mut joined);
+                continue;
+            };
+            jobs.encode_head(&mut joined);
+            for entry in jobs.batches {
+                let length = entry.batch.len() as u64;
+                records += BatchHeader::peek(&entry.batch).map_or(0, |header| u64::from(header.record_count));
+                bytes += length;
+                self.sent_bytes += if jobs.isolated { 0 } else { length };
+                entry.encode_head(&mut joined);
+                if entry.batch.len() < COPIED_BELOW {
+                    joined.extend_from_slice(&entry.batch);
+                } else {
+                    chunks.extend([joined.split().freeze(), entry.batch]);
+                }
+            }
+        }
+        chunks.extend((!joined.is_empty()).then(|| joined.freeze()));
+        self.write(send, &mut chunks).await?;
+        if records > 0 {
+            // A job's age says nothing about the broker's latency, because it may have waited for credit.
+            self.broker.metrics.observe_delivered(records, bytes, None);
+        }
+        Ok(())
+    }
+
+    async fn write(&mut self, send: &mut SendStream, chunks: &mut [Bytes]) -> Result<(), RequestError> {
+        let (bytes, taken) = (
+            chunks.iter().map(|chunk| chunk.len() as u64).sum(),
+            AtomicU64::new(0),
+        );
+        let count = |bytes| {
+            taken.fetch_add(bytes as u64, Relaxed);
+        };
+        // This stays set if the future is dropped.
+        self.is_mid_frame = true;
+        let written = tokio::select! {
+            biased;
+            written = self.connection.write_slots().write(send, chunks, WriteQueue::Normal, count) => written,
+            // This is polled only if QUIC cannot take the write at once.
+            () = self.hold(bytes, &taken) => {
+                return Err(RequestError::new(ErrorCode::Overloaded, "the member reads too slowly while memory is used up"));
+            }
+        };
+        self.is_mid_frame = false;
+        written.map_err(|error| RequestError::new(ErrorCode::Overloaded, error.to_string()))
+    }
+
+    /// Counts the memory that a write holds while QUIC blocks it. Completes when publishers have waited for memory for too long.
+    async fn hold(&self, bytes: u64, taken: &AtomicU64) {
+        let memory = &self.broker.memory;
+        let _held = memory.hold(bytes);
+        let mut stall_timeout = StallTimeout::new(self.broker.block_timeout, MIN_BLOCKING_THROUGHPUT);
+        let poll = || (memory.keeps_publishers_out(), taken.load(Relaxed));
+        while stall_timeout.watch(poll).await == StallOutcome::NotBlocking {}
+    }
+}

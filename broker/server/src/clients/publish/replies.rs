@@ -1,0 +1,65 @@
+//! What a requester does beyond a publisher: its opening, and the writing of its replies.
+
+use std::time::Duration;
+
+use bytes::BytesMut;
+use felix_core::Requester;
+use felix_quic::SendStream;
+use felix_wire::{ErrorCode, Frame, RESPONDERS_GROUP, SubscriptionName};
+
+use super::{Publisher, acks::PendingAcks};
+use crate::{
+    base::request_error::RequestError,
+    clients::connections::{Role, RoleGuard},
+};
+
+/// The state of a publisher whose records are requests.
+pub(super) struct Requests {
+    pub(super) requester: Requester,
+    /// Replies need a send window, as deliveries do.
+    _subscribes: RoleGuard,
+}
+
+impl Publisher {
+    /// Makes the publisher a requester that waits this long for each reply.
+    pub(super) fn expect_replies(&mut self, timeout: Duration) {
+        let group = SubscriptionName::new(RESPONDERS_GROUP).expect("the name is valid");
+        self.shard.open_replies(&self.mailbox);
+        self.requests = Some(Box::new(Requests {
+            requester: Requester {
+                publisher: self.id,
+                group,
+                timeout,
+            },
+            _subscribes: self.connection.begin(Role::Subscribe),
+        }));
+    }
+
+    /// Writes the replies that have come, after the acks that gave their requests offsets.
+    pub(super) async fn write_replies(
+        &self,
+        send: &mut SendStream,
+        pending: &mut PendingAcks,
+    ) -> Result<(), RequestError> {
+        let Some(replies) = self.mailbox.replies() else {
+            return Ok(());
+        };
+        let mut bytes = BytesMut::new();
+        for reply in replies.begin_write() {
+            Frame::Reply(reply).encode(&mut bytes);
+        }
+        if !bytes.is_empty() {
+            self.empty_mailbox(pending);
+            self.write(send, pending).await?;
+            self.write_chunk(send, bytes.freeze()).await?;
+            replies.finish_write();
+        }
+        if replies.has_overflowed() {
+            return Err(RequestError::new(
+                ErrorCode::Overloaded,
+                "the client does not read its replies fast enough",
+            ));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,268 @@
+//! The consumer groups of one shard: their creation, deletion and storage, and a member's handle on its group.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use felix_core::{
+    Consumer, ConsumerId, GROUP_ENTRY_BYTES, GroupAccess, GroupConfig, GroupLookup, GroupRefusal,
+    GroupReport, MemberOutput, MemberProgress, Requester,
+};
+use felix_log::Reader;
+use felix_wire::{ErrorCode, Generation, JoinGroup, Nanos, Offset, Reply, SubscriptionName};
+use tokio::sync::Notify;
+
+use super::{Ended, NamedSubscriptionError, ShardHandle};
+use crate::{base::session_clock::SessionClock, shards::slot::Locked};
+
+/// Why an operation on a group has failed.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(crate) enum GroupError {
+    #[error(transparent)]
+    Refused(#[from] GroupRefusal),
+    #[error(
+        "the broker has no memory for another group; delete one with `felix groups`, or give the broker more memory"
+    )]
+    NoMemoryForGroup,
+    #[error("the broker has no memory for another member; use fewer members, or give the broker more memory")]
+    NoMemoryForMember,
+    #[error("the stream was deleted, or the shard has a new incarnation")]
+    StreamEnded,
+    /// The log cannot store the group, or the term is over.
+    #[error(transparent)]
+    Log(NamedSubscriptionError),
+}
+
+impl GroupError {
+    pub(crate) const fn code(self) -> ErrorCode {
+        match self {
+            Self::Refused(refusal) => refusal.code(),
+            Self::NoMemoryForGroup => ErrorCode::TooManyGroups,
+            Self::NoMemoryForMember => ErrorCode::TooManyMembers,
+            Self::StreamEnded => ErrorCode::StreamEnded,
+            Self::Log(error) => error.code(),
+        }
+    }
+}
+
+impl From<Ended> for GroupError {
+    fn from(ended: Ended) -> Self {
+        match ended {
+            Ended::Incarnation => Self::StreamEnded,
+            Ended::Term => Self::Log(NamedSubscriptionError::NotLeader),
+        }
+    }
+}
+
+impl ShardHandle {
+    /// The state of each group, sorted by name. There are none once the term is over.
+    pub(crate) fn group_reports(&self) -> Vec<GroupReport> {
+        self.read_core(|core| core.groups().reports(core.tail()).collect())
+    }
+
+    /// See [`felix_core::Groups::lookup`].
+    pub(crate) fn lookup_group(
+        &self,
+        name: &SubscriptionName,
+        now: Duration,
+    ) -> Result<GroupLookup, GroupError> {
+        Ok(self.lock_served()?.core().groups().lookup(name, now))
+    }
+
+    /// See [`GroupAccess::create`]. The first member's join stores the group.
+    pub(crate) fn create_group(
+        &self,
+        name: &SubscriptionName,
+        (config, start): (GroupConfig, Offset),
+        now: Duration,
+    ) -> Result<(), GroupError> {
+        // The group's first member has to fit too.
+        if !self.slot.memory.fits_control_state(2 * GROUP_ENTRY_BYTES) {
+            return Err(GroupError::NoMemoryForGroup);
+        }
+        self.with_groups(now, |groups| groups.create(name, config, start))
+    }
+
+    /// Deletes a group whose generation is at most `up_to`, and waits until that is stored. Returns the generation, if there was such a
+    /// group.
+    pub(crate) async fn delete_group(
+        &self,
+        name: &SubscriptionName,
+        up_to: Generation,
+        now: Nanos,
+    ) -> Result<Option<Generation>, GroupError> {
+        self.check_group_log()?;
+        // A deletion starts no timer, so it needs no time.
+        let deleted = self.with_groups(Duration::ZERO, |groups| Ok(groups.delete(name, up_to)))?;
+        self.store_groups(now).await?;
+        Ok(deleted)
+    }
+
+    /// See [`GroupAccess::reset`]. Waits until the reset is stored.
+    pub(crate) async fn reset_group(
+        &self,
+        name: &SubscriptionName,
+        start: Offset,
+        now: Nanos,
+    ) -> Result<(), GroupError> {
+        self.check_group_log()?;
+        // A reset leaves no timer, so it needs no time.
+        self.with_groups(Duration::ZERO, |groups| groups.reset(name, start))?;
+        self.store_groups(now).await
+    }
+
+    /// See [`GroupAccess::tick`].
+    pub(crate) fn tick_groups(&self, now: Duration) {
+        // Groups must not be touched while recovery still replays them.
+        if self.read_core(|core| !core.groups().is_empty())
+            && self.check_group_log().is_ok()
+            && let Ok(locked) = self.lock_served()
+        {
+            locked.update(|backend| backend.client_access().groups(now).tick());
+        }
+    }
+
+    /// See [`GroupAccess::join`].
+    pub(crate) fn join_group<'a>(
+        &'a self,
+        request: &JoinGroup,
+        shards: u32,
+        clock: &'a SessionClock,
+    ) -> Result<Membership<'a>, GroupError> {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+        // A member that resumes usually has its entry, and may hold records whose acks free memory.
+        if !request.resumes && !self.slot.memory.fits_control_state(GROUP_ENTRY_BYTES) {
+            return Err(GroupError::NoMemoryForMember);
+        }
+        let id = ConsumerId(NEXT_ID.fetch_add(1, Relaxed));
+        let membership = Membership {
+            shard: self,
+            consumer: self.with_groups(clock.now(), |groups| groups.join(id, request, shards))?,
+            woken: Arc::default(),
+            clock,
+        };
+        // No wake-up is missed, because the member's task begins with a poll.
+        self.lock_served()?.add_member(id, &membership.woken);
+        Ok(membership)
+    }
+
+    /// Waits until the log, if there is one, has synced all changes of the groups.
+    pub(crate) async fn store_groups(&self, now: Nanos) -> Result<(), GroupError> {
+        if self.disk_log().is_none() {
+            return Ok(());
+        }
+        let stored = async {
+            self.write_committed_offsets(now).await?;
+            self.control_synced().await
+        };
+        stored.await.map_err(|error| self.log_error(error))
+    }
+
+    /// See [`GroupAccess::close_requester`].
+    pub(crate) fn close_requester(&self, requester: &Requester, now: Duration) {
+        if let Ok(locked) = self.lock() {
+            locked.update(|backend| backend.client_access().groups(now).close_requester(requester));
+        }
+    }
+
+    /// Fails if the shard has a log that cannot take changes.
+    fn check_group_log(&self) -> Result<(), GroupError> {
+        let checked = self.disk_log().map_or(Ok(()), |_| self.check_log());
+        checked.map_err(|error| self.log_error(error))
+    }
+
+    fn log_error(&self, error: NamedSubscriptionError) -> GroupError {
+        self.check_served()
+            .map_or_else(GroupError::from, |()| GroupError::Log(error))
+    }
+
+    fn lock_served(&self) -> Result<Locked<'_>, Ended> {
+        let locked = self.lock()?;
+        self.check_served()?;
+        Ok(locked)
+    }
+
+    fn with_groups<T>(
+        &self,
+        now: Duration,
+        operation: impl FnOnce(&mut GroupAccess<'_>) -> Result<T, GroupRefusal>,
+    ) -> Result<T, GroupError> {
+        let locked = self.lock_served()?;
+        let outcome = locked.update(|backend| operation(&mut backend.client_access().groups(now)));
+        // The group may keep more batches than before.
+        self.slot.memory.reclaim();
+        Ok(outcome?)
+    }
+}
+
+/// A member of a group on one QUIC stream. Dropping it disconnects the member.
+#[derive(Debug)]
+pub(crate) struct Membership<'a> {
+    pub(crate) shard: &'a ShardHandle,
+    pub(crate) consumer: Consumer,
+    /// Notified when a poll may have a new result.
+    pub(crate) woken: Arc<Notify>,
+    pub(crate) clock: &'a SessionClock,
+}
+
+impl Membership<'_> {
+    /// Runs an operation of this member on its group.
+    pub(crate) fn apply<T>(
+        &self,
+        operation: impl FnOnce(&mut GroupAccess<'_>, &Consumer) -> Result<T, GroupRefusal>,
+    ) -> Result<T, GroupError> {
+        self.shard
+            .with_groups(self.clock.now(), |groups| operation(groups, &self.consumer))
+    }
+
+    /// See [`GroupAccess::poll`] and [`MemberProgress::sent_bytes`].
+    pub(crate) fn poll(&self, sent_bytes: u64) -> Result<MemberOutput, GroupError> {
+        let progress = MemberProgress {
+            sent_bytes,
+            is_memory_short: !self.shard.slot.memory.fits_control_state(0),
+        };
+        self.apply(|groups, consumer| groups.poll(consumer, progress))
+    }
+
+    /// Acknowledges a request, and passes the reply on if its requester still waits.
+    pub(crate) fn reply(&self, reply: Reply) -> Result<(), GroupError> {
+        let requester = self.apply(|groups, consumer| groups.reply(consumer, reply.offset))?;
+        let mailbox = requester.and_then(|requester| self.shard.lock().ok()?.mailbox(requester));
+        if let Some(mailbox) = mailbox {
+            mailbox.put_reply(reply);
+        }
+        Ok(())
+    }
+
+    /// The reader with which any member of the group has last read the log. It knows where the next batch lies.
+    pub(crate) fn last_reader(&self) -> Option<Reader> {
+        self.shard
+            .lock()
+            .ok()?
+            .group_readers()
+            .get(&self.consumer.group)
+            .cloned()
+    }
+
+    pub(crate) fn keep_reader(&self, reader: Reader) {
+        if let Ok(mut locked) = self.shard.lock() {
+            locked.group_readers().insert(self.consumer.group.clone(), reader);
+        }
+    }
+}
+
+impl Drop for Membership<'_> {
+    fn drop(&mut self) {
+        if let Ok(mut locked) = self.shard.lock() {
+            locked.remove_member(self.consumer.id);
+            // So that no entry outlives its group's members.
+            locked.group_readers().remove(&self.consumer.group);
+            let now = self.clock.now();
+            locked.update(|backend| backend.client_access().groups(now).disconnect(&self.consumer));
+        }
+    }
+}

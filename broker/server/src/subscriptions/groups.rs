@@ -1,0 +1,224 @@
+//! Consumer groups apart from their members' connections: a member's join, reads of the log for a group, and the groups' timers.
+//!
+//! Shard 0 decides that a group exists, and what its settings are. A shard that does not know a member's generation asks it.
+
+pub(crate) mod lookup;
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use felix_core::{Delivery, GroupConfig, GroupRefusal};
+use felix_log::Reader;
+use felix_wire::{
+    Batch, ErrorCode, Generation, GroupKind, Incarnation, JoinGroup, Offset, RESPONDERS_GROUP, ShardId,
+    Start, StreamClass, Subscribe,
+};
+
+use crate::{
+    base::request_error::RequestError,
+    cluster::upgrade_gate::Feature,
+    shards::{
+        lookup::confirmed,
+        shard::{GroupError, Membership, ShardHandle},
+        streams::{LiveStreams, Stream},
+    },
+    subscriptions::{
+        context::SubscriptionContext,
+        cursor::{Cursor, ReadCredit, policy_and_window},
+        log_cursor::LogCursor,
+        name_recovery::lost_below,
+    },
+};
+
+/// Maximum bytes of one read for a group.
+const READ_BYTES: u64 = 1 << 20;
+
+/// Adds a member to its group in one shard, and creates the group there if necessary. Returns once that is stored.
+pub(crate) async fn join<'a>(
+    context: &'a SubscriptionContext,
+    stream: &Stream,
+    shard: &'a Arc<ShardHandle>,
+    request: &JoinGroup,
+) -> Result<Membership<'a>, RequestError> {
+    check(context, stream, request)?;
+    let clock = &context.session_clock;
+    let known = shard.lookup_group(&request.group, clock.now())?.group;
+    // A member that this shard knows can go on while shard 0 is unavailable.
+    if known.is_none_or(|group| group.generation != request.generation) {
+        create(context, stream, shard, request).await?;
+    }
+    if shard.disk_log().is_some() {
+        // The catalogue may have been restored from a backup that is older than the group.
+        context.upgrade_gate.raise_format_for_groups().await?;
+    }
+    let membership = confirmed(shard, shard.join_group(request, stream.shard_count(), clock)).await?;
+    shard.store_groups(context.clock.now()).await?;
+    Ok(membership)
+}
+
+/// Refuses requests and responders on a stream that has a log.
+pub(crate) fn check_requests_allowed(
+    context: &SubscriptionContext,
+    stream: &Stream,
+) -> Result<(), RequestError> {
+    context.upgrade_gate.check(Feature::Requests)?;
+    if stream.class() == StreamClass::Memory {
+        return Ok(());
+    }
+    let message = format!(
+        "stream {} keeps its records on disk, but a request is worthless once its requester has stopped waiting; use a stream of class memory",
+        stream.name()
+    );
+    Err(RequestError::new(ErrorCode::RequestsNotAllowed, message))
+}
+
+fn check(context: &SubscriptionContext, stream: &Stream, request: &JoinGroup) -> Result<(), RequestError> {
+    let is_responder = request.kind == GroupKind::Responders;
+    if is_responder {
+        check_requests_allowed(context, stream)?;
+    }
+    context.upgrade_gate.check(Feature::Groups)?;
+    let violation = if request.session_timeout_ms == 0 {
+        "the session timeout is 0; set it to a few seconds"
+    } else if request.generation == Generation::NEW && request.subscribe.shard != ShardId(0) {
+        "generation 0 is only for shard 0; join that first, and send the generation that it gives"
+    } else if is_responder && request.group.as_str() != RESPONDERS_GROUP {
+        "a stream has one group of responders; join it under the name `responders`"
+    } else {
+        return Ok(());
+    };
+    Err(RequestError::new(ErrorCode::ProtocolViolation, violation))
+}
+
+/// Creates the group as shard 0 has decided it, unless the shard has it.
+async fn create(
+    context: &SubscriptionContext,
+    stream: &Stream,
+    shard: &Arc<ShardHandle>,
+    request: &JoinGroup,
+) -> Result<(), RequestError> {
+    let mut config = decide(context, stream, shard, request).await?;
+    if config.kind != request.kind {
+        return confirmed(
+            shard,
+            Err(GroupError::from(GroupRefusal::KindMismatch(config.kind))),
+        )
+        .await;
+    }
+    let known = shard
+        .lookup_group(&request.group, context.session_clock.now())?
+        .group;
+    if known.is_some_and(|group| group.generation >= config.generation) {
+        return Ok(());
+    }
+    config.start = match (config.start, request.subscribe.start) {
+        _ if request.resumes => None,
+        // An offset belongs to one shard.
+        (Some(Start::Offset(_)), own @ Start::Offset(_)) => Some(own),
+        (start, _) => start,
+    };
+    let subscribe = Subscribe {
+        start: match config.kind {
+            // Older requests have no requester any more.
+            GroupKind::Responders => Start::Latest,
+            // If the shard has lost the group, the members get what is left and a gap for the rest.
+            GroupKind::Shared | GroupKind::Ordered => config.start.unwrap_or(Start::Offset(Offset::ZERO)),
+        },
+        incarnation: Incarnation(0),
+        policy: config
+            .window
+            .map_or(request.subscribe.policy, |(policy, _)| Some(policy)),
+        window: config.window.map_or(0, |(_, bytes)| bytes),
+        ..request.subscribe.clone()
+    };
+    // A group begins where a subscription would, and is refused for the same reasons.
+    let (_, terms) = Cursor::open(context, stream, shard, &subscribe, None).await?;
+    if shard.disk_log().is_some() {
+        context.upgrade_gate.raise_format_for_groups().await?;
+    }
+    let created = shard.create_group(&request.group, (config, terms.from), context.session_clock.now());
+    confirmed(shard, created).await
+}
+
+/// The group that the member joins, according to shard 0.
+async fn decide(
+    context: &SubscriptionContext,
+    stream: &Stream,
+    shard: &ShardHandle,
+    request: &JoinGroup,
+) -> Result<GroupConfig, RequestError> {
+    let has_log = shard.disk_log().is_some();
+    let window = (!has_log).then(|| policy_and_window(&request.subscribe, &stream.spec()));
+    let mut wanted = GroupConfig {
+        generation: request.generation,
+        kind: request.kind,
+        window: window.transpose()?,
+        start: Some(request.subscribe.start),
+    };
+    let first = lookup::in_shard(context, stream, ShardId(0), &request.group).await?;
+    if first.lookup.group.is_some() || request.generation != Generation::NEW || !first.has_losses {
+        return Ok(first.lookup.resolve(wanted).map_err(GroupError::from)?);
+    }
+    // Shard 0 has lost data, so the group may only look new. Shard 1 is asked as a witness.
+    let witness = match stream.shard_count() {
+        1 => None,
+        _ => match lookup::in_shard(context, stream, ShardId(1), &request.group).await {
+            Err(refused) if has_log => return Err(refused),
+            witness => witness.ok(),
+        },
+    };
+    match witness.and_then(|witness| witness.lookup.group) {
+        Some(known) if known.generation > first.lookup.deleted => wanted = known,
+        _ if has_log && witness.is_none_or(|witness| witness.has_losses) => wanted.start = None,
+        Some(_) | None => {}
+    }
+    Ok(first.lookup.resolve(wanted).map_err(GroupError::from)?)
+}
+
+/// Whether a shard may have lost groups: by damage, with a volume, or with an incarnation.
+fn has_losses(
+    context: &SubscriptionContext,
+    stream: &Stream,
+    (number, shard): (ShardId, &ShardHandle),
+) -> bool {
+    shard.incarnation != stream.incarnation() || lost_below(context, stream, (number, shard)) > Offset::ZERO
+}
+
+/// Reads the log from `from` on for a member's group. Returns false if nothing can be read yet.
+pub(crate) async fn read_log(
+    context: &SubscriptionContext,
+    membership: &Membership<'_>,
+    from: Offset,
+) -> Result<bool, RequestError> {
+    let new_reader = || membership.shard.disk_log().cloned().map(Reader::new);
+    let Some(reader) = membership.last_reader().or_else(new_reader) else {
+        return Ok(false);
+    };
+    let (mut cursor, mut deliveries) = (LogCursor::at(context, membership.shard, reader, from), Vec::new());
+    let credit = ReadCredit {
+        ring: READ_BYTES,
+        log: READ_BYTES,
+    };
+    let _source = cursor.poll(credit, &mut deliveries).await?;
+    membership.keep_reader(cursor.into_reader());
+    // The batches of a read share one buffer. The group may keep a single one for long, and counts only its length.
+    for delivery in &mut deliveries {
+        if let Delivery::Batch { batch, .. } = delivery
+            && let Ok(copy) = Batch::check(Bytes::copy_from_slice(batch.bytes()))
+        {
+            *batch = copy;
+        }
+    }
+    let has_read = !deliveries.is_empty();
+    membership.apply(|groups, consumer| groups.supply(consumer, deliveries))?;
+    Ok(has_read)
+}
+
+/// Runs the timers of the groups in all shards of this broker.
+pub(crate) fn tick(streams: &LiveStreams, now: Duration) {
+    for stream in streams.all() {
+        for (_, shard) in stream.shards() {
+            shard.tick_groups(now);
+        }
+    }
+}
