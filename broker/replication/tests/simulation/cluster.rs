@@ -12,6 +12,7 @@ use crate::{
     clients,
     dice::Dice,
     file_system::Loss,
+    groups::Group,
     machine::FakeMachine,
     model::{Counts, Shard},
     network::Network,
@@ -54,6 +55,8 @@ impl Broker {
 pub(crate) struct Cluster {
     pub(crate) brokers: Vec<Broker>,
     pub(crate) shards: Vec<Shard>,
+    /// The consumer group of each shard, or none at all.
+    pub(crate) groups: Vec<Group>,
     pub(crate) network: Network,
     pub(crate) dice: Dice,
     pub(crate) now: u64,
@@ -78,6 +81,7 @@ impl Cluster {
         Self {
             brokers: (0..brokers).map(broker).collect(),
             shards: (0..shards).map(|number| Shard::new(number, brokers)).collect(),
+            groups: Vec::new(),
             network: Network::default(),
             now: 0,
             counts: Counts::default(),
@@ -255,12 +259,15 @@ impl Cluster {
         let Some(term) = replica.state().replica().serving_term() else {
             return;
         };
-        let shard = &mut self.shards[shard];
+        let (group, shard) = (self.groups.get_mut(shard), &mut self.shards[shard]);
         shard
             .producers
             .iter_mut()
             .for_each(|producer| producer.contact_leader(replica, term, &mut self.dice));
         clients::subscribe(replica.state().replica(), term, shard);
+        if let Some(group) = group {
+            group.contact_leader(replica, term, self.now, shard);
+        }
     }
 
     fn repair(&mut self, replica: &SimReplica, broker: usize, shard: usize) {
@@ -385,6 +392,13 @@ impl Cluster {
     /// Has every shard acknowledge a batch, and then each of its replicas read back all that was ever read.
     pub(crate) fn check_history(&mut self) {
         (0..self.shards.len()).for_each(|shard| self.get_ack(shard));
+        self.run_until("the acks of the groups", |cluster| {
+            cluster
+                .groups
+                .iter()
+                .zip(&cluster.shards)
+                .all(|(group, shard)| group.is_done(shard))
+        });
         self.run_until("whole replicas", |cluster| {
             cluster.shards.iter().all(|shard| {
                 let has_all = |broker: &usize| {
@@ -398,5 +412,8 @@ impl Cluster {
             })
         });
         self.shards.iter().for_each(Shard::check_records);
+        for (group, shard) in self.groups.iter().zip(&self.shards) {
+            self.counts.stored_group_acks += group.check_records(shard);
+        }
     }
 }

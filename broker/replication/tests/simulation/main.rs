@@ -31,6 +31,7 @@ mod files;
 /// The corpus is replayed here, because the targets need the same crates and the same fake disk.
 #[path = "../../../fuzz/storage.rs"]
 mod fuzz;
+mod groups;
 #[path = "../../../log/tests/fake_disk/machine.rs"]
 mod machine;
 mod model;

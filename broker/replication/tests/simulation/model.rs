@@ -28,6 +28,7 @@ pub(crate) struct Counts {
     pub(crate) wiped_disks: usize,
     pub(crate) lost_replicas: usize,
     pub(crate) repaired_batches: u64,
+    pub(crate) stored_group_acks: usize,
 }
 
 pub(crate) struct Shard {

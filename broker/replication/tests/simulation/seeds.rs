@@ -17,6 +17,7 @@ use crate::{
     dice::Dice,
     file_system::Loss,
     files::corrupt_file,
+    groups::Group,
     machine::{Fault, FaultKind, Resource, VOLUME},
     model::Counts,
 };
@@ -106,6 +107,7 @@ fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
         producer.timeout = Duration::from_secs(cluster.dice.pick(&[2, 10, 60]));
         producer.overload = cluster.dice.pick(&[None, None, Some(40)]);
     }
+    add_groups(&mut cluster, seed);
     (cluster.traces, cluster.counts) = (traces, counts);
     cluster.network.failure = cluster.dice.pick(&[None, Some(50), Some(15), Some(4)]);
     for _ in 0..STEPS {
@@ -124,6 +126,15 @@ fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
         end_processes(&mut cluster, kills_voters);
     }
     finish(cluster)
+}
+
+/// Groups write control batches all the time. So most runs have none, and their shards can become idle.
+fn add_groups(cluster: &mut Cluster, seed: u64) {
+    if seed % 4 == 1 {
+        let mut dice = Dice::new(!seed);
+        let groups = cluster.shards.iter().map(|_| Group::new(Dice::new(dice.any())));
+        cluster.groups = groups.collect();
+    }
 }
 
 fn end_processes(cluster: &mut Cluster, kills_voters: bool) {
@@ -145,6 +156,10 @@ fn end_processes(cluster: &mut Cluster, kills_voters: bool) {
 fn finish(mut cluster: Cluster) -> Counts {
     heal(&mut cluster, 0, 0);
     cluster.network.failure = None;
+    cluster
+        .groups
+        .iter_mut()
+        .for_each(|group| group.has_faults = false);
     let away = cluster.dice.index(cluster.brokers.len());
     let spares = cluster.dice.one_in(3);
     for number in 0..cluster.brokers.len() {

@@ -1,0 +1,432 @@
+//! A simulated consumer group of a shard. Its members resume at any replica that serves, even a deposed one. No record is skipped, and
+//! none is dispatched by a later leader once its ack was reported as stored.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    ops::Range,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use felix_core::{Consumer, ConsumerId, Delivery, GroupAccess, GroupConfig, GroupRefusal, MemberProgress};
+use felix_log::{Read, Reader};
+use felix_wire::{
+    Batch, Frame, GapReason, Generation, GroupKind, Incarnation, Jobs, JoinGroup, MemberCredit, MemberId,
+    Nanos, Offset, Outcome, Settlement, ShardId, ShardSet, Start, StreamName, Subscribe, SubscriptionName,
+    Term,
+};
+
+use crate::{cluster::STEP, dice::Dice, model::Shard, replica::SimReplica};
+
+const PREFETCH: u64 = 6;
+
+fn name() -> SubscriptionName {
+    SubscriptionName::new("workers").unwrap()
+}
+
+/// A replica that serves, at one moment.
+struct Leader<'a> {
+    replica: &'a Arc<SimReplica>,
+    term: Term,
+    now: Duration,
+}
+
+impl Leader<'_> {
+    fn groups<T>(&self, operation: impl FnOnce(&mut GroupAccess<'_>) -> T) -> T {
+        self.replica
+            .drive(|driver| operation(&mut driver.client_access().groups(self.now)))
+    }
+
+    fn tail(&self) -> Offset {
+        self.replica.state().replica().core().tail()
+    }
+
+    /// Appends what is due. Returns the offset at which it is committed, unless the replica accepts no batch now.
+    fn write(&self) -> Option<Offset> {
+        self.replica.drive(|driver| {
+            if let Some(batch) = driver.replica().core().due_control_batch(Nanos(1)) {
+                driver.append_control(batch, Nanos(1)).ok()?;
+            }
+            Some(driver.replica().core().control_written_to())
+        })
+    }
+
+    /// Nothing is returned while the log cannot be read, or waits for a repair.
+    fn read(&self, from: Offset) -> Vec<Delivery> {
+        let (log, tail) = (&self.replica.log, self.tail());
+        match Reader::new(log.clone()).read(from, 4000) {
+            Ok(Read::Batches(batches)) => {
+                let committed = batches
+                    .into_iter()
+                    .take_while(|batch| batch.next_offset() <= tail);
+                committed
+                    .map(|batch| Delivery::from_offset(from, batch))
+                    .collect()
+            }
+            Ok(Read::Gap(gap)) if gap.reason != GapReason::Damaged || log.lost_until(from).is_some() => {
+                vec![Delivery::Gap(gap)]
+            }
+            Ok(Read::Gap(_)) | Err(_) => Vec::new(),
+        }
+    }
+}
+
+/// What the members have done and been told.
+#[derive(Default)]
+struct History {
+    /// The value of each record that a member has got.
+    dispatched: BTreeMap<Offset, Vec<u8>>,
+    acked: BTreeSet<Offset>,
+    gaps: Vec<Range<Offset>>,
+    /// The acks that were reported as stored, with the term of the first leader that did so.
+    stored: BTreeMap<Offset, Term>,
+    /// The first term in which a join was committed.
+    created_in: Option<Term>,
+}
+
+impl History {
+    /// The first record below `end` that is neither acknowledged nor in a gap.
+    fn first_open(&self, shard: &Shard, end: Offset) -> Option<Offset> {
+        let batches = shard
+            .read_batches
+            .range(..end)
+            .filter(|(_, batch)| !batch.is_control());
+        let read = batches.map(|(base, batch)| (*base, batch.header().offsets()));
+        let published = shard
+            .outcomes
+            .acks
+            .range(..end)
+            .map(|(base, (_, records))| (*base, *records));
+        let offsets = read
+            .chain(published)
+            .flat_map(|(base, records)| (0..records).map(move |index| base.plus(index)));
+        let mut open = offsets.filter(|offset| *offset < end && !self.acked.contains(offset));
+        open.find(|offset| !self.gaps.iter().any(|gap| gap.contains(offset)))
+    }
+}
+
+/// A member's QUIC stream, and the broker's task for it.
+struct Stream {
+    replica: Weak<SimReplica>,
+    term: Term,
+    consumer: Consumer,
+    phase: Phase,
+    received: u64,
+    settles: u64,
+}
+
+#[derive(Clone, Copy)]
+enum Phase {
+    /// The join waits to be appended.
+    Joined,
+    /// The join waits for the commit of the log below this offset.
+    Written(Offset),
+    Open,
+}
+
+struct Member {
+    id: MemberId,
+    stream: Option<Stream>,
+    resumes: bool,
+    jobs: VecDeque<Offset>,
+    /// The acks that were not reported as stored, with the number of their frame.
+    unstored: VecDeque<(u64, Offset)>,
+}
+
+pub(crate) struct Group {
+    kind: GroupKind,
+    members: [Member; 2],
+    history: History,
+    /// The group has its own, so that it takes no choice away from the cluster.
+    dice: Dice,
+    /// Whether members die and jobs fail.
+    pub(crate) has_faults: bool,
+}
+
+impl Group {
+    pub(crate) fn new(mut dice: Dice) -> Self {
+        Self {
+            kind: dice.pick(&[GroupKind::Shared, GroupKind::Ordered]),
+            members: [(); 2].map(|()| Member::new(&mut dice)),
+            history: History::default(),
+            dice,
+            has_faults: true,
+        }
+    }
+
+    /// Called in each step for each replica that serves.
+    pub(crate) fn contact_leader(&mut self, replica: &Arc<SimReplica>, term: Term, step: u64, shard: &Shard) {
+        let leader = Leader {
+            replica,
+            term,
+            now: STEP * step as u32,
+        };
+        for number in 0..self.members.len() {
+            if self.has_faults && self.dice.one_in(300) {
+                self.members[number] = Member::new(&mut self.dice);
+            }
+            let member = &mut self.members[number];
+            if member.is_served_by(&leader) {
+                match self.run_member(number, &leader, shard) {
+                    Ok(()) => {}
+                    Err(GroupRefusal::SessionExpired) => self.members[number].stream = None,
+                    Err(refusal) => panic!("a member that follows the protocol is refused: {refusal}"),
+                }
+            } else if !member.is_served() || self.dice.one_in(10) {
+                member.join(&leader, self.kind, &mut self.dice);
+            }
+        }
+        if self.dice.one_in(20) {
+            leader.groups(|groups| groups.tick());
+            leader.write();
+            self.check_position(&leader, shard);
+        }
+    }
+
+    /// Whether every record of the shard is acknowledged or was told as a gap.
+    pub(crate) fn is_done(&self, shard: &Shard) -> bool {
+        self.history.first_open(shard, Offset(u64::MAX)).is_none()
+    }
+
+    /// Members have got only committed records. Returns how many of their acks were reported as stored.
+    pub(crate) fn check_records(&self, shard: &Shard) -> usize {
+        for (offset, value) in &self.history.dispatched {
+            let batch = shard.read_batches.range(..=offset).next_back();
+            let Some((base, batch)) = batch.filter(|(_, batch)| *offset < batch.next_offset()) else {
+                assert!(shard.may_have_gaps, "a job is not in the log");
+                continue;
+            };
+            let record = batch
+                .records()
+                .nth(base.distance_to(*offset) as usize)
+                .unwrap()
+                .unwrap();
+            assert!(
+                !batch.is_control() && record.value == value,
+                "a job is not in the log"
+            );
+        }
+        self.history.stored.len()
+    }
+
+    fn check_position(&self, leader: &Leader<'_>, shard: &Shard) {
+        let tail = leader.tail();
+        let report = leader
+            .replica
+            .state()
+            .replica()
+            .core()
+            .groups()
+            .reports(tail)
+            .next();
+        let must_exist = self.history.created_in.is_some_and(|term| term <= leader.term);
+        assert!(report.is_some() || !must_exist, "a group is gone");
+        let skipped = report.and_then(|report| self.history.first_open(shard, report.position));
+        assert_eq!(skipped, None, "a group has skipped a record");
+    }
+
+    fn run_member(&mut self, number: usize, leader: &Leader<'_>, shard: &Shard) -> Result<(), GroupRefusal> {
+        let member = &mut self.members[number];
+        let stream = member.stream.as_mut().unwrap();
+        match stream.phase {
+            Phase::Joined => stream.phase = leader.write().map_or(Phase::Joined, Phase::Written),
+            Phase::Written(end) if end <= leader.tail() => {
+                stream.phase = Phase::Open;
+                self.history.created_in.get_or_insert(leader.term);
+                member.resume(leader)?;
+            }
+            Phase::Written(_) => {}
+            Phase::Open => {
+                let fails = self.has_faults && self.dice.one_in(10);
+                member.work(leader, &mut self.history, fails)?;
+                for frame in member.poll(leader)? {
+                    self.receive(number, frame, leader.term, shard);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn receive(&mut self, number: usize, frame: Frame, term: Term, shard: &Shard) {
+        if let Frame::Jobs(jobs) = frame {
+            self.receive_jobs(number, jobs, term, shard);
+        } else if let Frame::Gap(gap) = frame {
+            assert!(shard.may_have_gaps, "a group has lost records: {gap:?}");
+            self.history.gaps.push(gap.from..gap.to.unwrap());
+        } else if let Frame::GroupStatus(status) = frame {
+            let unstored = &mut self.members[number].unstored;
+            while let Some((_, offset)) = unstored.pop_front_if(|(frame, _)| *frame <= status.stored) {
+                self.history.stored.entry(offset).or_insert(term);
+            }
+        }
+    }
+
+    fn receive_jobs(&mut self, number: usize, jobs: Jobs, term: Term, shard: &Shard) {
+        let member = &mut self.members[number];
+        for (index, entry) in jobs.batches.into_iter().enumerate() {
+            let batch = Batch::check(entry.batch).unwrap();
+            let records = Vec::from_iter(batch.records().map(Result::unwrap));
+            if self.kind == GroupKind::Ordered && index == 0 {
+                let overtaken = self
+                    .history
+                    .first_open(shard, records[0].offset(batch.base_offset()));
+                assert_eq!(overtaken, None, "an ordered group dispatches out of order");
+            }
+            for record in records {
+                let offset = record.offset(batch.base_offset());
+                let is_stored = self
+                    .history
+                    .stored
+                    .get(&offset)
+                    .is_some_and(|stored_in| *stored_in < term);
+                assert!(!is_stored, "a record comes again after its ack was stored");
+                self.history.dispatched.insert(offset, record.value.to_vec());
+                member.jobs.push_back(offset);
+                member.stream.as_mut().unwrap().received += u64::from(!jobs.isolated);
+            }
+        }
+    }
+}
+
+impl Member {
+    fn new(dice: &mut Dice) -> Self {
+        Self {
+            id: MemberId(dice.any().into()),
+            stream: None,
+            resumes: false,
+            jobs: VecDeque::new(),
+            unstored: VecDeque::new(),
+        }
+    }
+
+    fn is_served(&self) -> bool {
+        self.stream.as_ref().is_some_and(|stream| {
+            let replica = stream.replica.upgrade();
+            replica.is_some_and(|replica| replica.state().replica().serving_term() == Some(stream.term))
+        })
+    }
+
+    fn is_served_by(&self, leader: &Leader<'_>) -> bool {
+        let stream = self.stream.as_ref();
+        stream.is_some_and(|stream| {
+            stream.replica.as_ptr() == Arc::as_ptr(leader.replica) && stream.term == leader.term
+        })
+    }
+
+    /// The broker of the former stream is not told, as if the connection were cut.
+    fn join(&mut self, leader: &Leader<'_>, kind: GroupKind, dice: &mut Dice) {
+        let config = GroupConfig {
+            generation: Generation(1),
+            kind,
+            window: None,
+            start: Some(Start::Earliest),
+        };
+        let join = JoinGroup {
+            group: name(),
+            kind,
+            generation: config.generation,
+            member: self.id,
+            session_timeout_ms: 3000,
+            resumes: self.resumes,
+            assigned: ShardSet::default(),
+            subscribe: Subscribe {
+                stream: StreamName::new("orders").unwrap(),
+                shard: ShardId(0),
+                start: Start::Earliest,
+                incarnation: Incarnation(0),
+                policy: None,
+                window: 0,
+                credit: 0,
+                filter: None,
+            },
+        };
+        let consumer = leader.groups(|groups| {
+            groups.create(&name(), config, Offset::ZERO)?;
+            groups.join(ConsumerId(dice.any()), &join, 1)
+        });
+        self.stream = Some(Stream {
+            replica: Arc::downgrade(leader.replica),
+            term: leader.term,
+            consumer: consumer.unwrap(),
+            phase: Phase::Joined,
+            received: 0,
+            settles: 0,
+        });
+    }
+
+    /// Sends the unstored acks again, and claims the job in progress.
+    fn resume(&mut self, leader: &Leader<'_>) -> Result<(), GroupRefusal> {
+        self.resumes = true;
+        self.jobs.truncate(1);
+        for index in 0..self.unstored.len() {
+            self.unstored[index].0 = self.settle(leader, Outcome::Ack, self.unstored[index].1)?;
+        }
+        if let Some(&job) = self.jobs.front() {
+            self.settle(leader, Outcome::Claim, job)?;
+        }
+        self.give_credit(leader)
+    }
+
+    /// Processes one job. After a nack it releases the rest, as an ordered group demands.
+    fn work(&mut self, leader: &Leader<'_>, history: &mut History, fails: bool) -> Result<(), GroupRefusal> {
+        match self.jobs.pop_front() {
+            Some(job) if fails => {
+                let rest = std::mem::take(&mut self.jobs);
+                self.settle(leader, Outcome::Nack, job)?;
+                for job in rest {
+                    self.settle(leader, Outcome::Release, job)?;
+                }
+            }
+            Some(job) => {
+                history.acked.insert(job);
+                let sent = self.settle(leader, Outcome::Ack, job);
+                self.unstored.push_back((sent.unwrap_or(u64::MAX), job));
+                sent?;
+            }
+            None => {
+                let consumer = &self.stream.as_ref().unwrap().consumer;
+                leader.groups(|groups| groups.fetch_isolated(consumer))?;
+            }
+        }
+        self.give_credit(leader)
+    }
+
+    /// Returns the number of the frame.
+    fn settle(&mut self, leader: &Leader<'_>, outcome: Outcome, from: Offset) -> Result<u64, GroupRefusal> {
+        let stream = self.stream.as_mut().unwrap();
+        let settlement = Settlement {
+            outcome,
+            from,
+            count: 1,
+            delay_ms: Some(100),
+        };
+        leader.groups(|groups| groups.settle(&stream.consumer, &[settlement]))?;
+        stream.settles += 1;
+        Ok(stream.settles)
+    }
+
+    fn give_credit(&self, leader: &Leader<'_>) -> Result<(), GroupRefusal> {
+        let stream = self.stream.as_ref().unwrap();
+        let credit = MemberCredit {
+            records: stream.received + PREFETCH.saturating_sub(self.jobs.len() as u64),
+            bytes: u64::MAX,
+        };
+        leader.groups(|groups| groups.credit(&stream.consumer, credit))
+    }
+
+    /// Polls until the task has to wait or has read the log.
+    fn poll(&self, leader: &Leader<'_>) -> Result<Vec<Frame>, GroupRefusal> {
+        let (consumer, mut frames) = (&self.stream.as_ref().unwrap().consumer, Vec::new());
+        loop {
+            let output = leader.groups(|groups| groups.poll(consumer, MemberProgress::default()))?;
+            if let Some(from) = output.read_from {
+                let deliveries = leader.read(from);
+                leader.groups(|groups| groups.supply(consumer, deliveries))?;
+            }
+            if output.is_empty() {
+                return Ok(frames);
+            }
+            frames.extend(output.into_frames());
+        }
+    }
+}
