@@ -82,7 +82,8 @@ impl Group {
             .members
             .entry(join.member)
             .or_insert_with(|| Member::new(session_timeout));
-        self.storage.is_due |= !was_present || member.session_timeout != session_timeout;
+        // Also for a known member. The Raft commit proves that this leader is not deposed, so it has all that the member may claim.
+        self.storage.is_due = true;
         (member.session_timeout, member.expires_at) = (session_timeout, Duration::MAX);
         (member.is_leaving, member.turn) = (false, member.turn.max(self.turn));
         if self.config.kind == GroupKind::Ordered && shard.shard == ShardId(0) {

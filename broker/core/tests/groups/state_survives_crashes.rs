@@ -156,3 +156,18 @@ fn the_acks_of_a_former_incarnation_acknowledge_nothing() {
     );
     assert_eq!(jobs_in(&frames), [(0, 1), (1, 1)]);
 }
+
+/// A deposed leader lacks the records that its successor has dispatched, and would refuse their claims as never dispatched.
+#[test]
+fn every_join_is_written_so_that_a_deposed_leader_cannot_complete_it() {
+    let mut leader = Leader::with_group(None, GroupKind::Shared);
+    leader.open(&join_frame(1, GroupKind::Shared), 10);
+    assert!(!leader.write_due());
+    leader
+        .join(&JoinGroup {
+            resumes: true,
+            ..join_frame(1, GroupKind::Shared)
+        })
+        .unwrap();
+    assert!(leader.write_due());
+}
