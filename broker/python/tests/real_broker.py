@@ -1,4 +1,4 @@
-"""A broker process on loopback, and its admin API."""
+"""A broker process on loopback, its admin API, and waits for events."""
 
 import json
 import os
@@ -6,6 +6,7 @@ import ssl
 import subprocess
 import sys
 import textwrap
+import threading
 import time
 from collections.abc import Callable
 from http.client import HTTPSConnection
@@ -20,6 +21,23 @@ def until(has_happened: Callable[[], object]) -> None:
     """Waits for an event. The deadline of each test ends the wait."""
     while not has_happened():
         time.sleep(0.01)
+
+
+def when_waiting(action: Callable[[], object]) -> None:
+    """Runs the action on another thread, once that has repeatedly seen this thread blocked at one place in the package."""
+    waiting = threading.get_ident()
+    places = []
+
+    def stands_still() -> bool:
+        frame = sys._current_frames()[waiting]
+        places.append((frame, frame.f_lasti))
+        return frame.f_globals["__package__"] == "felix" and places[-5:] == places[-1:] * 5
+
+    def act() -> None:
+        until(stands_still)
+        action()
+
+    threading.Thread(target=act, daemon=True).start()
 
 
 class Broker:

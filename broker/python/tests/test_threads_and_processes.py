@@ -2,33 +2,14 @@
 
 import os
 import signal
-import sys
 import threading
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from itertools import islice
 
 import felix
 import pytest
 
-from real_broker import Broker, until
-
-
-def when_waiting(action: Callable[[], object]) -> None:
-    """Runs the action on another thread, once that has repeatedly seen this thread blocked at one place in the package."""
-    waiting = threading.get_ident()
-    places = []
-
-    def stands_still() -> bool:
-        frame = sys._current_frames()[waiting]
-        places.append((frame, frame.f_lasti))
-        return frame.f_globals["__package__"] == "felix" and places[-5:] == places[-1:] * 5
-
-    def act() -> None:
-        until(stands_still)
-        action()
-
-    threading.Thread(target=act, daemon=True).start()
+from real_broker import Broker, until, when_waiting
 
 
 def test_ctrl_c_interrupts_each_wait(broker: Broker, client: felix.Client) -> None:
