@@ -20,7 +20,7 @@ impl<'py> IntoPyObject<'py> for Delivery {
     }
 }
 
-fn record_fields<'py>(py: Python<'py>, record: &Received) -> PyResult<Bound<'py, PyTuple>> {
+pub(crate) fn record_fields<'py>(py: Python<'py>, record: &Received) -> PyResult<Bound<'py, PyTuple>> {
     let headers: Vec<_> = record
         .headers
         .iter()
@@ -38,7 +38,7 @@ fn record_fields<'py>(py: Python<'py>, record: &Received) -> PyResult<Bound<'py,
         .into_pyobject(py)
 }
 
-fn gap_fields<'py>(py: Python<'py>, gap: &Gap) -> PyResult<Bound<'py, PyTuple>> {
+pub(crate) fn gap_fields<'py>(py: Python<'py>, gap: &Gap) -> PyResult<Bound<'py, PyTuple>> {
     let reason = match gap.reason {
         GapReason::DropNew => "drop_new",
         GapReason::DropOld => "drop_old",

@@ -2,13 +2,16 @@
 
 use std::fmt::Display;
 
-use felix_client::{ConnectError, ErrorCode, ErrorKind, PublishError, SubscribeError};
+use felix_client::{
+    ConnectError, ErrorCode, ErrorKind, GroupError, PublishError, ReplyError, SubscribeError,
+};
 use pyo3::exceptions::PyValueError;
 use pyo3::{PyErr, import_exception};
 
 import_exception!(felix._errors, ClosedError);
 import_exception!(felix._errors, FinalError);
 import_exception!(felix._errors, ForkError);
+import_exception!(felix._errors, NoRespondersError);
 import_exception!(felix._errors, RetryError);
 import_exception!(felix._errors, UnknownOutcomeError);
 import_exception!(felix._errors, WaitTimeoutError);
@@ -23,6 +26,9 @@ pub(crate) fn of_connect(error: ConnectError) -> PyErr {
 pub(crate) fn of_publish(error: PublishError) -> PyErr {
     if matches!(error, PublishError::Closed) {
         return ClosedError::new_err(error.to_string());
+    }
+    if matches!(error, PublishError::ZeroTimeout) {
+        return PyValueError::new_err(error.to_string());
     }
     of_kind(error.kind(), &error, publish_code(&error))
 }
@@ -42,8 +48,21 @@ pub(crate) fn of_subscribe(error: SubscribeError) -> PyErr {
         SubscribeError::NameAndPosition => PyValueError::new_err(
             "a named subscription goes on where its name stood; leave out name or resume",
         ),
+        SubscribeError::Filter(_)
+        | SubscribeError::Group(GroupError::Zero { .. } | GroupError::DeadLetterLoop { .. }) => {
+            PyValueError::new_err(error.to_string())
+        }
+        SubscribeError::Group(GroupError::DeadLetterStream { error: ref cause, .. }) => {
+            of_kind(error.kind(), &error, publish_code(cause))
+        }
         _ => of_kind(error.kind(), &error, None),
     }
+}
+
+pub(crate) fn of_reply(error: &ReplyError) -> PyErr {
+    // In Python, `is_request` is an attribute.
+    let message = error.to_string().replace("is_request()", "is_request");
+    of_kind(error.kind(), &message, Some(error.code()))
 }
 
 fn connect_code(error: &ConnectError) -> Option<ErrorCode> {
@@ -67,6 +86,7 @@ fn publish_code(error: &PublishError) -> Option<ErrorCode> {
 fn of_kind(kind: ErrorKind, error: &dyn Display, code: Option<ErrorCode>) -> PyErr {
     let arguments = (error.to_string(), code.map(ErrorCode::name));
     match kind {
+        ErrorKind::Retry if code == Some(ErrorCode::NoResponders) => NoRespondersError::new_err(arguments),
         ErrorKind::Retry => RetryError::new_err(arguments),
         ErrorKind::DoNotRetry => FinalError::new_err(arguments),
         ErrorKind::Unknown => UnknownOutcomeError::new_err(arguments),

@@ -10,9 +10,12 @@ mod client;
 mod delivery;
 mod engine;
 mod errors;
+mod job;
 mod log;
+mod member;
 mod operation;
 mod publisher;
+mod requester;
 mod session;
 mod shared;
 mod subscription;
@@ -27,8 +30,11 @@ mod _native {
     #[pymodule_export]
     use crate::{
         client::Client,
+        job::Job,
+        member::Member,
         operation::{Operation, Waker},
         publisher::{Ack, Publisher},
+        requester::Requester,
         session::{Session, TokenRequest},
         subscription::Subscription,
     };

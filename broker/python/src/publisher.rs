@@ -23,7 +23,7 @@ impl Publisher {
 }
 
 /// Value, key, headers and timestamp. A record without a value deletes its key.
-type Outgoing = (
+pub(crate) type Outgoing = (
     Option<PyBackedBytes>,
     Option<PyBackedBytes>,
     Vec<(PyBackedStr, PyBackedBytes)>,
@@ -71,7 +71,7 @@ impl Publisher {
     }
 }
 
-fn borrowed((value, key, headers, timestamp): &Outgoing) -> Record<'_> {
+pub(crate) fn borrowed((value, key, headers, timestamp): &Outgoing) -> Record<'_> {
     let mut record = match (value.as_deref(), key.as_deref()) {
         (Some(value), Some(key)) => Record::new(value).key(key),
         (Some(value), None) => Record::new(value),

@@ -23,6 +23,8 @@ pub(crate) struct Options {
     name: Option<String>,
     shard: Option<u64>,
     resume: Option<String>,
+    keys: Vec<Vec<u8>>,
+    prefixes: Vec<Vec<u8>>,
     policy: Option<String>,
     window_bytes: u64,
 }
@@ -42,6 +44,8 @@ impl Options {
             }
         };
         let mut builder = builder.start(start).window_bytes(self.window_bytes);
+        builder = self.keys.into_iter().fold(builder, SubscribeBuilder::key);
+        builder = self.prefixes.into_iter().fold(builder, SubscribeBuilder::prefix);
         if let Some(name) = self.name {
             builder = builder.name(&name);
         }

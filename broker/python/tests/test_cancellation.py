@@ -73,6 +73,19 @@ async def test_a_receive_that_is_cancelled_after_its_wake_up_leaves_the_record(b
             assert record.offset == offset
 
 
+async def test_cancelled_receives_of_a_member_take_no_job(broker: Broker) -> None:
+    canceller = Canceller()
+    async with broker.aio_client() as client, client.publisher("orders") as publisher:
+        member = await client.member("orders", "billing", session_timeout=60)
+        for offset in range(100):
+            await publisher.send("x")
+            while (job := await canceller.attempt(member.receive())) is None:
+                pass
+            with job:
+                assert (job.record.offset, job.attempt) == (offset, 1)
+    assert canceller.cancelled
+
+
 async def test_a_cancelled_publish_is_stored_at_most_once(broker: Broker) -> None:
     canceller = Canceller()
     async with broker.aio_client() as client, client.subscribe("orders") as orders, client.publisher("orders") as publisher:

@@ -46,6 +46,15 @@ def header_pairs(given: Headers) -> list[tuple[str, bytes]]:
     return checked
 
 
+def patterns(name: str, given: object) -> list[bytes]:
+    """Keys or prefixes. A single one need not be in a list."""
+    if given is None:
+        return []
+    if isinstance(given, (bytes, bytearray, memoryview, str)) or not isinstance(given, Iterable):
+        return [data(name, given)]
+    return [data(f"each of {name}", each) for each in given]
+
+
 def record(value: Data, key: Data | None, headers: Headers, timestamp: datetime | int | None) -> Outgoing:
     return (
         data("value", value),

@@ -1,22 +1,28 @@
 """The options of a client and of all that it opens, which are the same in both interfaces."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from datetime import datetime
 from os import PathLike
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Generic, Literal, TypeAlias, TypeVar
 
 from . import _arguments as check
-from ._arguments import Seconds
+from ._arguments import Data, Seconds
 from ._subscription import OnGap
+
+Start: TypeAlias = Literal["latest", "earliest"] | int | datetime
+Policy: TypeAlias = Literal["block", "drop_new", "drop_old"]
+Patterns: TypeAlias = Data | Iterable[Data]
 
 TokenFrom = TypeVar("TokenFrom", bound=Callable[[], Any])
 # What the calls return: the object itself, or in asyncio its `Opening`.
 PublisherT = TypeVar("PublisherT")
 SubscriptionT = TypeVar("SubscriptionT")
+MemberT = TypeVar("MemberT")
+RequesterT = TypeVar("RequesterT")
 
 
-class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT]):
+class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, MemberT, RequesterT]):
     def __init__(
         self,
         address: str,
@@ -70,11 +76,13 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT]):
         self,
         stream: str,
         *,
-        start: Literal["latest", "earliest"] | int | datetime = "latest",
+        start: Start = "latest",
+        keys: Patterns | None = None,
+        prefixes: Patterns | None = None,
         name: str | None = None,
         shard: int | None = None,
         resume: str | None = None,
-        policy: Literal["block", "drop_new", "drop_old"] | None = None,
+        policy: Policy | None = None,
         window_bytes: int | None = None,
         on_gap: OnGap | None = None,
     ) -> SubscriptionT:
@@ -82,6 +90,8 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT]):
 
         Args:
             start: Where it begins, unless `resume` or a known `name` says so. An int is an offset in every shard.
+            keys: Delivers only the records with one of these keys, or of the `prefixes`. Up to 64 together; not with `name`.
+            prefixes: Delivers only the records whose key begins with one of these, or is one of the `keys`.
             name: Resumes at this name's committed offsets, and ends its former subscription. The stream must be durable
                 or a quorum stream.
             shard: Reads only this shard, counted from 0. Not with `name`.
@@ -91,15 +101,68 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT]):
             on_gap: Is called with each gap, in its place between the records. Without it, a gap raises `GapError`.
         """
         check.on_gap(on_gap)
-        options: dict[str, object] = {
-            "start": check.start(start),
-            "name": check.text("name", name),
-            "shard": None if shard is None else check.unsigned("shard", shard),
-            "resume": check.text("resume", resume),
-            "policy": check.text("policy", policy),
-            "window_bytes": check.unsigned("window_bytes", window_bytes or 0),
-        }
+        options = _subscribe_options(start, policy, window_bytes) | _filter_options(keys, prefixes)
+        options["name"] = check.text("name", name)
+        options["shard"] = None if shard is None else check.unsigned("shard", shard)
+        options["resume"] = check.text("resume", resume)
         return self._open_subscription(stream, options, on_gap)
+
+    def member(
+        self,
+        stream: str,
+        group: str,
+        *,
+        start: Start = "latest",
+        ordered: bool = False,
+        max_in_flight: int = 1000,
+        ack_timeout: Seconds = 300,
+        session_timeout: Seconds = 3,
+        dead_letters: str | None = None,
+        max_attempts: int | None = None,
+        policy: Policy | None = None,
+        window_bytes: int | None = None,
+        on_gap: OnGap | None = None,
+    ) -> MemberT:
+        """Joins a consumer group. Each record goes to one of its members, and is redelivered until it is acknowledged.
+
+        Args:
+            start: Where the group begins if it is new. `policy` and `window_bytes` also count only then; see `subscribe`.
+            ordered: The group has one job of a shard in progress at a time, so keys keep their order. All members must agree.
+            max_in_flight: How many records the member may hold, in progress and prefetched together.
+            ack_timeout: How long a job may take before it counts as failed, from when the program gets it.
+            session_timeout: How long the brokers wait for a heartbeat before they give the member's records to others.
+            dead_letters: The stream to which a record is published after it has failed `max_attempts` times. Without the two,
+                a failing record is redelivered for ever.
+            on_gap: Is called with each gap. Only one member is told. Without it, a gap raises `GapError`.
+        """
+        check.on_gap(on_gap)
+        if not isinstance(group, str):
+            raise TypeError(f"group must be str, not {type(group).__name__}")
+        if (dead_letters is None) != (max_attempts is None):
+            raise ValueError("give dead_letters and max_attempts together: the stream, and how often a record may fail")
+        options = _member_options(max_in_flight, ack_timeout, session_timeout)
+        options["group"] = (group, _subscribe_options(start, policy, window_bytes))
+        options["ordered"] = bool(ordered)
+        if dead_letters is not None:
+            options["dead_letters"] = (check.text("dead_letters", dead_letters), check.unsigned("max_attempts", max_attempts))
+        return self._open_member(stream, options, on_gap)
+
+    def responder(
+        self,
+        stream: str,
+        *,
+        max_in_flight: int = 1000,
+        ack_timeout: Seconds = 300,
+        session_timeout: Seconds = 3,
+        on_gap: OnGap | None = None,
+    ) -> MemberT:
+        """Joins the group that gets the requests of a memory stream. `Job.reply` answers one. `member` explains the options."""
+        check.on_gap(on_gap)
+        return self._open_member(stream, _member_options(max_in_flight, ack_timeout, session_timeout), on_gap)
+
+    def requester(self, stream: str, *, timeout: Seconds = 10) -> RequesterT:
+        """Opens a requester on a memory stream. Each request waits for its reply for `timeout`, and then expires."""
+        return self._open_requester(stream, check.seconds("timeout", timeout))
 
     @abstractmethod
     def _configure(self, options: dict[str, object], token_from: TokenFrom | None) -> None: ...
@@ -109,3 +172,41 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT]):
 
     @abstractmethod
     def _open_subscription(self, stream: str, options: dict[str, object], on_gap: OnGap | None) -> SubscriptionT: ...
+
+    @abstractmethod
+    def _open_member(self, stream: str, options: dict[str, object], on_gap: OnGap | None) -> MemberT: ...
+
+    @abstractmethod
+    def _open_requester(self, stream: str, timeout: float) -> RequesterT: ...
+
+
+def _subscribe_options(start: Start, policy: Policy | None, window_bytes: int | None) -> dict[str, object]:
+    return {
+        "start": check.start(start),
+        "policy": check.text("policy", policy),
+        "window_bytes": check.unsigned("window_bytes", window_bytes or 0),
+        "name": None,
+        "shard": None,
+        "resume": None,
+        "keys": [],
+        "prefixes": [],
+    }
+
+
+def _filter_options(keys: Patterns | None, prefixes: Patterns | None) -> dict[str, object]:
+    options: dict[str, object] = {"keys": check.patterns("keys", keys), "prefixes": check.patterns("prefixes", prefixes)}
+    # The Rust client would take this for no filter, and deliver everything.
+    if not any(options.values()) and (keys is not None or prefixes is not None):
+        raise ValueError("keys and prefixes are empty, so no record would match; give at least one, or leave both out")
+    return options
+
+
+def _member_options(max_in_flight: int, ack_timeout: Seconds, session_timeout: Seconds) -> dict[str, object]:
+    return {
+        "max_in_flight": check.unsigned("max_in_flight", max_in_flight),
+        "ack_timeout": check.seconds("ack_timeout", ack_timeout),
+        "session_timeout": check.seconds("session_timeout", session_timeout),
+        "group": None,
+        "ordered": False,
+        "dead_letters": None,
+    }

@@ -6,16 +6,18 @@ from . import _arguments as check
 from ._arguments import Seconds
 from ._base_client import BaseClient
 from ._connection import ClosesOnExit, Connection
+from ._member import Member
 from ._publisher import Publisher
+from ._requester import Requester
 from ._subscription import OnGap, Subscription
 from ._waiting import blocking, run
 
 
-class Client(BaseClient[Callable[[], str], Publisher, Subscription], ClosesOnExit):
+class Client(BaseClient[Callable[[], str], Publisher, Subscription, Member, Requester], ClosesOnExit):
     """Connects to a broker. Threads may share a client; each process needs its own."""
 
     def close(self, timeout: Seconds | None = None) -> None:
-        """Closes all publishers as `Publisher.close` does, then the connection. Loops over its subscriptions end."""
+        """Closes all members, then all publishers, then the connection. Loops over its subscriptions end."""
         run(self._connection.parts.close(blocking, check.timeout(timeout)))
 
     def __enter__(self) -> "Client":
@@ -32,3 +34,9 @@ class Client(BaseClient[Callable[[], str], Publisher, Subscription], ClosesOnExi
 
     def _open_subscription(self, stream: str, options: dict[str, object], on_gap: OnGap | None) -> Subscription:
         return Subscription(stream, self._connection.parts.client.subscribe(stream, options).wait(None), self._connection, on_gap)
+
+    def _open_member(self, stream: str, options: dict[str, object], on_gap: OnGap | None) -> Member:
+        return Member(stream, self._connection.parts.client.member(stream, options).wait(None), self._connection, on_gap)
+
+    def _open_requester(self, stream: str, timeout: float) -> Requester:
+        return Requester(stream, self._connection.parts.client.requester(stream, timeout).wait(None), self._connection)

@@ -1,4 +1,4 @@
-"""Owns what a client has running: the native client, its threads and its open publishers, and closes them in order."""
+"""Owns what a client has running: the native client, its threads, publishers and members, and closes them in order."""
 
 import logging
 import os
@@ -6,7 +6,7 @@ import sys
 import weakref
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from threading import Thread
 from typing import TypeAlias
@@ -18,9 +18,9 @@ from ._waiting import Deadline, Wait, blocking, run
 log = logging.getLogger("felix")
 
 FINAL_FLUSH_TIMEOUT = 5.0
-"""Timeout in seconds for outstanding acknowledgements after an exception, or if a client was never closed."""
+"""Timeout in seconds for outstanding jobs and acknowledgements after an exception, or if a client was never closed."""
 
-Part: TypeAlias = _native.Publisher
+Part: TypeAlias = _native.Publisher | _native.Member
 """What has to be closed before the connection."""
 
 
@@ -49,7 +49,7 @@ class Connection:
 
 
 class Lease:
-    """Held by a publisher and its acks. While it lives, the program can still learn of a failed record by itself."""
+    """Held by a publisher and its acks, or a member and its jobs. While it lives, the program can still use the part."""
 
     def __init__(self, owner: object, part: Part, connection: Connection) -> None:
         self.connection = connection
@@ -66,7 +66,8 @@ class Parts:
         self.is_closed = False
         self._session = session
         self._publishers: set[_native.Publisher] = set()
-        # The parts to which the program has no reference left, not even through an ack.
+        self._members: set[_native.Member] = set()
+        # The parts to which the program has no reference left, not even through an ack or a job.
         self._abandoned: set[Part] = set()
         # The worst failure of the parts that were closed without a caller to tell. `close` raises it.
         self._failure: FelixError | None = None
@@ -78,7 +79,10 @@ class Parts:
         return self._process != os.getpid()
 
     def add(self, part: Part) -> None:
-        self._publishers.add(part)
+        if isinstance(part, _native.Member):
+            self._members.add(part)
+        else:
+            self._publishers.add(part)
         self._free_abandoned()
 
     def begin_close(self, part: Part) -> None:
@@ -87,14 +91,14 @@ class Parts:
             part.begin_close()
 
     def abandon(self, part: Part) -> None:
-        if part in self._publishers:
+        if self._has(part):
             self._abandoned.add(part)
 
     async def close_part(self, part: Part, wait: Wait, timeout: float | None) -> None:
         """If the wait is cancelled or interrupted, the part is kept, so that `close` waits for it."""
         try:
-            if part in self._publishers and not self.is_inherited:
-                await wait(part.close(), timeout)
+            if self._has(part) and not self.is_inherited:
+                await _close_part(part, wait, timeout)
         except FelixError:
             self._forget(part)
             raise
@@ -140,11 +144,15 @@ class Parts:
                     raise
 
     async def _close_all(self, wait: Wait, deadline: Deadline, errors: list[FelixError]) -> None:
-        for part in self._publishers.copy():
-            try:
-                await self.close_part(part, wait, deadline.left())
-            except FelixError as error:
-                errors.append(error)
+        for member in self._members.copy():
+            member.begin_close()
+        # The members come first, because their jobs may still publish.
+        for parts in (self._members, self._publishers):
+            for part in parts.copy():
+                try:
+                    await self.close_part(part, wait, deadline.left())
+                except FelixError as error:
+                    errors.append(error)
         self.is_closed = True
         _exit.unregister(self)
         try:
@@ -168,9 +176,22 @@ class Parts:
         # A traceback would keep the callers' frames alive, and the client with them.
         self._failure = min(self._failure or error, error, key=_is_certain).with_traceback(None)
 
+    def _has(self, part: Part) -> bool:
+        return part in self._publishers or part in self._members
+
     def _forget(self, part: Part) -> None:
+        self._members.discard(part)
         self._publishers.discard(part)
         self._abandoned.discard(part)
+
+
+async def _close_part(part: Part, wait: Wait, timeout: float | None) -> None:
+    """A job that the program has forgotten to settle holds up its member until the ack timeout, so a long wait is explained."""
+    if isinstance(part, _native.Member) and timeout is None:
+        with suppress(WaitTimeoutError):
+            return await wait(part.close(), FINAL_FLUSH_TIMEOUT)
+        log.warning("a member is still closing: it waits until each of its jobs is acked or nacked, and the acks are stored")
+    await wait(part.close(), timeout)
 
 
 def when_collected(owner: object, action: Callable[[], None]) -> None:
@@ -207,7 +228,7 @@ def _is_certain(error: FelixError) -> bool:
 
 
 def _warn(error: FelixError) -> None:
-    log.warning("a publisher was closed with records that are not acknowledged: %s", str(error))
+    log.warning("a publisher or member was closed with records that are not acknowledged: %s", str(error))
 
 
 def _refuse_green_threads() -> None:

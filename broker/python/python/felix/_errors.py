@@ -30,8 +30,12 @@ class UnknownOutcomeError(FelixError):
     """It may have been done. A record that is sent again may be stored twice."""
 
 
+class NoRespondersError(RetryError):
+    """The stream has no responder, so the request was not stored."""
+
+
 class ClosedError(FinalError):
-    """The client, publisher or subscription is closed."""
+    """The client, or what it has opened, is closed."""
 
 
 class ForkError(FinalError):
@@ -43,10 +47,10 @@ class WaitTimeoutError(FelixError, TimeoutError):
 
 
 class GapError(FelixError):
-    """Records were not delivered. The subscription continues after them."""
+    """Records were not delivered. The subscription or member continues after them."""
 
     def __init__(self, gap: Gap) -> None:
-        super().__init__(f"{gap}; to go on after gaps, subscribe with on_gap or catch felix.GapError")
+        super().__init__(f"{gap}; to go on after gaps, pass on_gap or catch felix.GapError")
         self.gap = gap
 
     def __reduce__(self) -> tuple[type["GapError"], tuple[Gap]]:

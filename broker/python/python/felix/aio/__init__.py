@@ -1,11 +1,13 @@
-"""The client of Felix for asyncio. Begin with `Client`. Records and exceptions are those of `felix`.
+"""The client of Felix for asyncio. Begin with `Client`. Records, jobs and exceptions are those of `felix`.
 
 A cancelled `await` loses nothing. Each method says what its cancellation leaves behind.
 """
 
 from ._client import Client
+from ._member import Member
 from ._opening import Opening
 from ._publisher import Ack, Publisher
+from ._requester import Requester
 from ._subscription import Subscription
 
-__all__ = ["Ack", "Client", "Opening", "Publisher", "Subscription"]
+__all__ = ["Ack", "Client", "Member", "Opening", "Publisher", "Requester", "Subscription"]

@@ -14,8 +14,10 @@ from .._errors import ClosedError
 from .._subscription import OnGap
 from ._closing import ClosesOnExit
 from ._loop import wait
+from ._member import Member
 from ._opening import Opening
 from ._publisher import Publisher
+from ._requester import Requester
 from ._subscription import Subscription
 
 TokenFrom: TypeAlias = Callable[[], str | Awaitable[str]]
@@ -24,7 +26,7 @@ TOKEN_TIMEOUT = 10.0
 """The seconds after which the Rust client stops waiting for a token."""
 
 
-class Client(BaseClient[TokenFrom, Opening[Publisher], Opening[Subscription]], ClosesOnExit):
+class Client(BaseClient[TokenFrom, Opening[Publisher], Opening[Subscription], Opening[Member], Opening[Requester]], ClosesOnExit):
     """A client that `async with` or `connect()` connects to a broker. Tasks may share it; each process needs its own connection.
 
     What it opens is awaited, or used in `async with`. `token_from` may be an `async def`, which runs in the connecting loop.
@@ -43,7 +45,7 @@ class Client(BaseClient[TokenFrom, Opening[Publisher], Opening[Subscription]], C
         return self
 
     async def close(self, timeout: Seconds | None = None) -> None:
-        """Closes as `felix.Client.close` does. If it is cancelled while records are in flight, the connection stays open."""
+        """Closes as `felix.Client.close` does. If it is cancelled, the connection stays open for what is in flight."""
         if self._connection is not None:
             await self._connection.parts.close(wait, check.timeout(timeout))
 
@@ -73,6 +75,18 @@ class Client(BaseClient[TokenFrom, Opening[Publisher], Opening[Subscription]], C
     def _open_subscription(self, stream: str, options: dict[str, object], on_gap: OnGap | None) -> Opening[Subscription]:
         async def opening(connection: Connection) -> Subscription:
             return Subscription(stream, await wait(connection.parts.client.subscribe(stream, options), None), connection, on_gap)
+
+        return Opening(opening(self._connected()))
+
+    def _open_member(self, stream: str, options: dict[str, object], on_gap: OnGap | None) -> Opening[Member]:
+        async def opening(connection: Connection) -> Member:
+            return Member(stream, await wait(connection.parts.client.member(stream, options), None), connection, on_gap)
+
+        return Opening(opening(self._connected()))
+
+    def _open_requester(self, stream: str, timeout: float) -> Opening[Requester]:
+        async def opening(connection: Connection) -> Requester:
+            return Requester(stream, await wait(connection.parts.client.requester(stream, timeout), None), connection)
 
         return Opening(opening(self._connected()))
 

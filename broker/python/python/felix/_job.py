@@ -1,0 +1,80 @@
+"""Jobs, which are the same in both interfaces, because settling one never waits."""
+
+from contextlib import suppress
+
+from . import _arguments as check
+from . import _native
+from ._arguments import Data, Seconds
+from ._connection import Lease, log
+from ._errors import FinalError, ForkError
+from ._records import Record
+
+
+class Job:
+    """A record that this member has to process. Any thread or task may settle it, once.
+
+    `with job:` acks it at the end of the block, or nacks it if the block raises, unless the block has settled it. A job is also
+    nacked when it exceeds its ack timeout, or when nothing refers to it any more.
+    """
+
+    __slots__ = ("_lease", "_native", "attempt", "is_request", "record")
+
+    def __init__(self, native: _native.Job, record: Record, attempt: int, is_request: bool, lease: Lease) -> None:
+        self._native = native
+        self._lease = lease
+        self.record = record
+        self.attempt = attempt
+        """1 plus the number of times that the record has failed."""
+        self.is_request = is_request
+        """Whether a requester waits for a `reply`."""
+
+    def ack(self) -> None:
+        """Acknowledges the record, so that it is not delivered again. Closing the member waits until that is stored."""
+        _require_first(self._native.ack())
+
+    def nack(self, delay: Seconds | None = None) -> None:
+        """Reports a failure. The record is redelivered after `delay`, or after one that grows from 1 s to 1 min."""
+        _require_first(self._native.nack(None if delay is None else check.seconds("delay", delay)))
+
+    def release(self) -> None:
+        """Returns the record to the group at once. That does not count as a failure."""
+        _require_first(self._native.release())
+
+    def reply(self, value: Data) -> None:
+        """Sends `value` to the requester, and acknowledges the request. If this raises, the job is not settled."""
+        _require_first(self._native.reply(check.data("value", value)))
+
+    def extend(self, time: Seconds) -> None:
+        """Gives the job at least `time` from now before it times out. It has no effect once the job is settled or timed out."""
+        self._native.extend(check.seconds("time", time))
+
+    def __enter__(self) -> "Job":
+        return self
+
+    def __exit__(self, raised: object, *_: object) -> None:
+        # The child of a fork leaves the job to its parent.
+        with suppress(ForkError):
+            if raised is None:
+                self._native.ack()
+            else:
+                self._native.nack(None)
+
+    async def __aenter__(self) -> "Job":
+        return self
+
+    async def __aexit__(self, raised: object, *_: object) -> None:
+        self.__exit__(raised)
+
+    def __del__(self) -> None:
+        # This runs before the lease is dropped, which may close the client and would wait for this job.
+        with suppress(ForkError):
+            if self._native.nack(None):
+                log.warning("%s was dropped and is redelivered; use `with job:`, or call ack() or nack()", repr(self))
+
+    def __repr__(self) -> str:
+        return f"<felix.Job of shard {self.record.shard}, offset {self.record.offset}, attempt {self.attempt}>"
+
+
+def _require_first(has_settled: bool) -> None:
+    if not has_settled:
+        raise FinalError("the job is already settled; call only one of ack(), nack(), release() and reply()")

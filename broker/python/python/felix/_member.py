@@ -1,0 +1,73 @@
+"""Members of consumer groups. Responders are members too."""
+
+from typing import Any
+
+from . import _arguments as check
+from . import _native
+from ._arguments import Seconds
+from ._connection import ClosesOnExit, Connection, Lease
+from ._errors import ClosedError
+from ._job import Job
+from ._records import Gap, Record
+from ._subscription import OnGap, report_gap
+from ._waiting import Deadline, blocking, run
+
+
+class BaseMember:
+    def __init__(self, stream: str, native: _native.Member, connection: Connection, on_gap: OnGap | None) -> None:
+        self.stream = stream
+        self._native = native
+        self._lease = Lease(self, native, connection)
+        self._on_gap = on_gap
+
+    def stop(self) -> None:
+        """Ends the loops over this member, and returns prefetched records to the group. Jobs in progress can still be settled.
+
+        It does not wait, so a signal handler or the handler of a job may call it.
+        """
+        self._lease.connection.parts.begin_close(self._native)
+
+    def _take(self, is_gap: bool, fields: tuple[Any, ...]) -> Job | None:
+        """Returns a job, or reports a gap. Callers do not catch what `on_gap` raises."""
+        if is_gap:
+            report_gap(Gap(*fields), self._on_gap)
+            return None
+        native, record, attempt, is_request = fields
+        return Job(native, Record(*record), attempt, is_request, self._lease)
+
+
+class Member(BaseMember, ClosesOnExit):
+    """Yields jobs until it is stopped or closed. `Client.member` and `Client.responder` open it, and threads may share it.
+
+    The client's own thread sends the heartbeats, also while Python is busy.
+    """
+
+    def receive(self, timeout: Seconds | None = None) -> Job:
+        """Waits for the next job. Its ack timeout begins now."""
+        left = check.timeout(timeout)
+        deadline = Deadline(left)
+        while (job := self._take(*self._native.receive().wait(left))) is None:
+            left = deadline.left()
+        return job
+
+    def close(self, timeout: Seconds | None = None) -> None:
+        """Stops the member, and waits until its jobs are settled and their acks are stored. The caller must not hold a job."""
+        run(self._lease.connection.parts.close_part(self._native, blocking, check.timeout(timeout)))
+
+    def __iter__(self) -> "Member":
+        return self
+
+    def __next__(self) -> Job:
+        while True:
+            try:
+                event = self._native.receive().wait(None)
+            except ClosedError:
+                raise StopIteration from None
+            if (job := self._take(*event)) is not None:
+                return job
+
+    def __enter__(self) -> "Member":
+        return self
+
+    def __repr__(self) -> str:
+        return f"<felix.Member of {self.stream}>"

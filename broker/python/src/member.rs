@@ -1,0 +1,109 @@
+//! A member of a consumer group. It gets a job from the Rust client only while the program waits for one.
+
+use std::sync::Arc;
+
+use felix_client::{GroupBuilder, GroupEvent};
+use pyo3::prelude::*;
+use pyo3::types::PyTuple;
+
+use crate::delivery::{gap_fields, record_fields};
+use crate::engine::{Engine, Local, duration};
+use crate::errors::{self, ClosedError};
+use crate::job::Job;
+use crate::operation::Operation;
+use crate::subscription;
+
+/// The arguments of `Client.member` and `Client.responder`.
+#[derive(FromPyObject)]
+#[pyo3(from_item_all)]
+pub(crate) struct Options {
+    /// The name, and the settings for a new group. A responder has neither.
+    group: Option<(String, subscription::Options)>,
+    ordered: bool,
+    max_in_flight: usize,
+    ack_timeout: f64,
+    session_timeout: f64,
+    dead_letters: Option<(String, u64)>,
+}
+
+impl Options {
+    pub(crate) fn builder(self, client: &felix_client::Client, stream: &str) -> PyResult<GroupBuilder> {
+        let builder = match self.group {
+            Some((name, options)) => options.apply(client.subscribe(stream))?.group(&name),
+            None => client.responder(stream),
+        };
+        let mut builder = builder
+            .max_in_flight(self.max_in_flight)
+            .ack_timeout(duration(self.ack_timeout))
+            .session_timeout(duration(self.session_timeout));
+        if self.ordered {
+            builder = builder.ordered();
+        }
+        if let Some((stream, max_attempts)) = self.dead_letters {
+            builder = builder.dead_letters(&stream, max_attempts.try_into().unwrap_or(u32::MAX));
+        }
+        Ok(builder)
+    }
+}
+
+#[pyclass(frozen, module = "felix._native")]
+pub(crate) struct Member(Local<felix_client::Member>);
+
+impl Member {
+    pub(crate) fn new(member: felix_client::Member, engine: &Arc<Engine>) -> Self {
+        Self(Local::new(member, engine))
+    }
+}
+
+#[pymethods]
+impl Member {
+    fn receive(&self) -> PyResult<Operation> {
+        let (member, engine) = self.0.get()?;
+        let (member, owner) = (member.clone(), engine.clone());
+        Ok(Operation::new(engine, async move {
+            match member.next().await.map_err(errors::of_subscribe)? {
+                Some(event) => Ok(Event { event, engine: owner }),
+                None => Err(ClosedError::new_err(
+                    "the member is stopped, or its client is closed",
+                )),
+            }
+        }))
+    }
+
+    fn begin_close(&self) -> PyResult<()> {
+        let (member, engine) = self.0.get()?;
+        engine.enter(|| member.begin_close());
+        Ok(())
+    }
+
+    fn close(&self) -> PyResult<Operation> {
+        let (member, engine) = self.0.get()?;
+        let member = member.clone();
+        Ok(Operation::new(engine, async move {
+            member.close().await.map_err(errors::of_subscribe)
+        }))
+    }
+}
+
+/// Python gets whether it is a gap, and then the gap's fields, or else the job, its record's fields, its attempt and `is_request`.
+struct Event {
+    event: GroupEvent,
+    engine: Arc<Engine>,
+}
+
+impl<'py> IntoPyObject<'py> for Event {
+    type Target = PyTuple;
+    type Output = Bound<'py, PyTuple>;
+    type Error = PyErr;
+
+    fn into_pyobject(self, py: Python<'py>) -> PyResult<Self::Output> {
+        match self.event {
+            GroupEvent::Job(job) => {
+                let (record, attempt, is_request) =
+                    (record_fields(py, job.record())?, job.attempt(), job.is_request());
+                (false, (Job::new(job, &self.engine), record, attempt, is_request)).into_pyobject(py)
+            }
+            GroupEvent::Gap(gap) => (true, gap_fields(py, &gap)?).into_pyobject(py),
+        }
+    }
+}
