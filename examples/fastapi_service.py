@@ -1,0 +1,68 @@
+"""A web service that takes orders, with a worker that bills them. Run several copies, and each order is billed by one of them.
+
+felix streams create orders --class durable --shards 4
+felix streams create invoices --class durable
+pip install ./broker/python fastapi uvicorn
+uvicorn --app-dir examples fastapi_service:app
+curl localhost:8000/orders --json '{"table": 4, "item": "two beers"}'
+felix tail invoices --from earliest
+"""
+
+import asyncio
+import logging
+import os
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import felix
+import felix.aio
+from fastapi import FastAPI, HTTPException, Request
+from pydantic import BaseModel
+
+log = logging.getLogger("billing")
+
+
+class Order(BaseModel):
+    table: int
+    item: str
+
+
+async def bill(member: felix.aio.Member, invoices: felix.aio.Publisher) -> None:
+    async for job in member:
+        try:
+            with job:  # acks at the end of the block, and nacks if it raises
+                order = Order.model_validate_json(job.record.value)
+                await invoices.publish(f"{order.item} for table {order.table}")
+        except Exception:
+            log.exception("attempt %d has failed; the order is redelivered", job.attempt)
+
+
+@asynccontextmanager
+async def lifespan(app: FastAPI) -> AsyncIterator[None]:
+    address = os.environ.get("FELIX_ADDRESS", "localhost:5000")
+    async with felix.aio.Client(address, ca_file=os.environ.get("FELIX_CA", "felix-data/tls/ca.crt")) as client:
+        app.state.orders = await client.publisher("orders")
+        member = await client.member("orders", "billing", start="earliest", on_gap=log.warning)
+        app.state.worker = asyncio.create_task(bill(member, await client.publisher("invoices")))
+        yield
+        member.stop()  # ends the worker's loop after the job in progress
+        await app.state.worker
+
+
+app = FastAPI(lifespan=lifespan)
+
+
+@app.post("/orders", status_code=202)
+async def take_order(order: Order, request: Request) -> felix.Receipt:
+    orders: felix.aio.Publisher = request.app.state.orders
+    try:
+        return await orders.publish(order.model_dump_json(), key=str(order.table))
+    except felix.RetryError as error:
+        raise HTTPException(503, str(error)) from error
+
+
+@app.get("/health")
+async def health(request: Request) -> None:
+    """Fails once the worker has ended, for example because its group was deleted."""
+    if request.app.state.worker.done():
+        raise HTTPException(503, "the worker has ended")
