@@ -3,28 +3,16 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use felix_broker::{
-    EmbeddedBroker, EmbeddedConfig, FullStreamSpec, RetentionSpec, SlowSubscriberPolicy, SlowSubscriberSpec,
-    StreamClass, embedded,
-};
+use felix_broker::{EmbeddedBroker, EmbeddedConfig, embedded};
 use felix_client::Client;
-use felix_latency::{Target, WINDOW_BYTES};
+use felix_latency::Target;
 use tempfile::TempDir;
 
-use crate::case::cluster::Cluster;
-use crate::case::processes::broker_program;
 use crate::cli::{Class, LatencyArgs};
 use crate::disk;
-
-/// Bytes of recent batches that the embedded broker keeps: enough that subscribers are served from memory, small enough
-/// that most of a run is not in it.
-const RING_BYTES: u64 = 64 << 20;
-
-/// Bytes that a durable shard keeps, so that a long run does not fill the disk.
-pub(crate) const RETAINED_BYTES: u64 = 2 << 30;
-
-/// The same for each of the three replicas of a quorum shard, which share one disk here.
-pub(crate) const RETAINED_BYTES_PER_REPLICA: u64 = 1 << 30;
+use crate::servers::cluster::Cluster;
+use crate::servers::process::broker_program;
+use crate::stream::stream_spec;
 
 /// How results name the brokers that were started for a quorum stream.
 pub(crate) const OWN_CLUSTER: &str = "three brokers";
@@ -153,33 +141,5 @@ pub(crate) fn folder_for(class: Class, data_dir: &Path) -> anyhow::Result<TempDi
     match class {
         Class::Memory => Ok(tempfile::tempdir()?),
         Class::Durable | Class::Quorum => disk::folder_in(data_dir),
-    }
-}
-
-/// The stream of a broker that is started for a measurement. Nothing is dropped: subscribers pace the publisher, or read the log.
-pub(crate) fn stream_spec(class: Class) -> FullStreamSpec {
-    let usual = FullStreamSpec {
-        ring_bytes: RING_BYTES,
-        ..FullStreamSpec::default()
-    };
-    let on_disk = |class, bytes| FullStreamSpec {
-        class,
-        retention: Some(RetentionSpec {
-            age_seconds: None,
-            bytes: Some(bytes),
-        }),
-        ..usual.clone()
-    };
-    match class {
-        Class::Memory => FullStreamSpec {
-            slow_subscriber: SlowSubscriberSpec {
-                policy: SlowSubscriberPolicy::Block,
-                window_bytes: WINDOW_BYTES,
-                allow_block: true,
-            },
-            ..usual
-        },
-        Class::Durable => on_disk(StreamClass::Durable, RETAINED_BYTES),
-        Class::Quorum => on_disk(StreamClass::Quorum, RETAINED_BYTES_PER_REPLICA),
     }
 }

@@ -5,22 +5,11 @@
 //! run fails. In layout 1 everything runs in this process, on one runtime with two workers. In layout 2 the target, the publisher and
 //! the subscribers are three processes.
 
-pub(crate) mod cluster;
-pub(crate) mod ends;
-pub(crate) mod felix;
+pub(crate) mod child;
+mod ends;
 mod forwarder;
 mod in_process;
-#[cfg(feature = "nats")]
-pub(crate) mod nats;
-#[cfg(not(feature = "nats"))]
-#[path = "case/without_nats.rs"]
-pub(crate) mod nats;
-pub(crate) mod nats_cluster;
-pub(crate) mod plan;
-pub(crate) mod processes;
-mod raw;
-pub(crate) mod role;
-pub(crate) mod servers;
+pub(crate) mod roles;
 
 use std::path::{self, PathBuf};
 use std::sync::Arc;
@@ -33,14 +22,18 @@ use felix_latency::engine::meter::Window;
 use felix_latency::engine::pace::{Pace, Report, STALL};
 use felix_lossy_proxy::{Counts, Path};
 
+use crate::access::Access;
 use crate::broker::folder_for;
 use crate::cli::{CaseArgs, Class};
-use cluster::Cluster;
-use ends::{Access, Delivered, Publisher};
-use nats_cluster::NatsCluster;
-use plan::{Case, Target};
-use processes::{Role, Server};
-use role::{RoleRequest, RoleResponse};
+use crate::plan::{Case, Target};
+use crate::servers;
+use crate::servers::cluster::Cluster;
+use crate::servers::nats_cluster::NatsCluster;
+use crate::servers::process::{Server, broker_program};
+use crate::systems::nats;
+use child::Role;
+use ends::{Delivered, Publisher};
+use roles::{RoleRequest, RoleResponse};
 
 /// Measures a case and prints one JSON object. Fails, after printing, where something was lost or damaged.
 pub(crate) async fn run(args: &CaseArgs) -> anyhow::Result<()> {
@@ -257,24 +250,25 @@ impl TargetProcess {
                 return Self::start_role(case, args.workers, directory).await;
             }
             Target::Felix => {
-                let program = processes::broker_program(args.broker.as_deref())?;
+                let program = broker_program(args.broker.as_deref())?;
                 if args.cluster.is_some() || case.class == Class::Quorum {
                     let cluster = Cluster::start(&program, &args.broker_arg, directory).await?;
                     let access = cluster.prepare_case(case.class, args.cluster).await?;
                     return Ok((Self::Cluster(Box::new(cluster)), access));
                 }
-                servers::felix(&program, args.server_ip, &args.broker_arg, case.class, directory).await?
+                servers::felix::start(&program, args.server_ip, &args.broker_arg, case.class, directory)
+                    .await?
             }
             Target::Nats | Target::NatsPlain | Target::JetStream => {
                 if !nats::AVAILABLE {
                     bail!("this felix-bench was built without NATS: build it with --features nats");
                 }
-                let program = servers::nats_program(args.nats_server.as_deref())?;
+                let program = servers::nats::nats_program(args.nats_server.as_deref())?;
                 if case.class == Class::Quorum {
                     let (cluster, access) = NatsCluster::start(program, directory).await?;
                     return Ok((Self::NatsCluster(cluster), access));
                 }
-                servers::nats(program, args.server_ip, case, directory).await?
+                servers::nats::start(program, args.server_ip, case, directory).await?
             }
         };
         Ok((Self::Server(server), access))

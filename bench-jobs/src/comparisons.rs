@@ -5,9 +5,11 @@ mod baseline;
 mod cases;
 mod cluster;
 mod durable;
+mod figure;
 mod lines;
 mod quorum;
 mod rounds;
+mod row;
 mod sides;
 
 use std::fs::OpenOptions;
@@ -20,16 +22,17 @@ use felix_logging::{eprint, eprintln};
 use rand::{SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
 
-use crate::case::plan::Target;
-use crate::case::processes::beside;
 use crate::cli::TableArgs;
 use crate::disk;
 use crate::loopback;
 use crate::pairs;
-use cases::{Comparison, Figure, Selection, flag, in_rounds};
-use durable::Row;
-use lines::{HEAD, Lines, Runs};
+use crate::plan::Target;
+use crate::servers::process::beside;
+use cases::{Comparison, Selection, flag, in_rounds};
+use figure::Figure;
+use lines::{HEAD, Lines, Names, Runs};
 use rounds::{Contender, Round, Rounds};
+use row::Row;
 use sides::Sides;
 
 /// Minimum rate of this program's relay, as a share of the reference relay's.
@@ -156,14 +159,6 @@ struct Table<'a> {
     random: StdRng,
     text: String,
     lines: Lines,
-}
-
-/// How a comparison is called, in `table.jsonl` and in the table.
-struct Names {
-    name: String,
-    title: String,
-    layout: String,
-    against: String,
 }
 
 /// A command that Felix is compared with.

@@ -13,9 +13,9 @@ use felix_latency::engine::felix;
 use felix_latency::engine::load::{Load, Span, Until};
 use felix_latency::engine::pace::{Pace, STALL};
 
-use crate::case::processes::broker_program;
 use crate::cli::{DurableArgs, Measurement};
 use crate::disk;
+use crate::servers::process::broker_program;
 
 /// What logs are filled with.
 const FILLING: Load = Load {

@@ -1,5 +1,6 @@
 //! The Felix benchmark: the latency matrix, on loopback or in a Job.
 
+mod access;
 mod broker;
 mod case;
 pub mod cli;
@@ -10,8 +11,12 @@ mod latency;
 mod limits;
 mod loopback;
 mod pairs;
+mod plan;
 mod quorum;
 mod report;
+mod servers;
+mod stream;
+mod systems;
 
 use std::process::ExitCode;
 
@@ -81,7 +86,7 @@ pub async fn run(command: Command) -> ExitCode {
         Command::Durable(args) => until_stopped(durable::run(&args)).await,
         Command::Quorum(args) => until_stopped(quorum::run(&args)).await,
         Command::Table(args) => until_stopped(comparisons::run(&args)).await,
-        Command::Role(_) => case::role::run().await.map_err(|error| (error, latency::FAILED)),
+        Command::Role(_) => case::roles::run().await.map_err(|error| (error, latency::FAILED)),
         Command::Report(args) => report::run(&args).map_err(|error| (error, latency::BAD_INPUT)),
     };
     match done {

@@ -53,7 +53,7 @@ pub(crate) async fn run(args: &QuorumArgs) -> anyhow::Result<()> {
         #[cfg(feature = "nats")]
         QuorumTarget::JetStream => jetstream::run(args, folder.path()).await?,
         #[cfg(not(feature = "nats"))]
-        QuorumTarget::JetStream => return Err(crate::case::nats::missing()),
+        QuorumTarget::JetStream => return Err(crate::systems::nats::missing()),
     };
     println!("{object}");
     Ok(())

@@ -2,6 +2,7 @@
 //!
 //! [`run_latency`] is what `felix bench` and `felix-bench latency` run. The other commands of `felix-bench` use the [`engine`].
 
+mod class;
 pub mod clock;
 pub mod cpu;
 pub mod engine;
@@ -14,7 +15,8 @@ mod session;
 mod table;
 pub mod units;
 
-pub use options::{Class, Options, PolicyChoice, Target};
+pub use class::Class;
+pub use options::{Options, PolicyChoice, Target};
 pub use session::{Results, open_json_file, run_latency};
 
 /// Bytes by which a subscriber may lag before the publisher is paced.

@@ -6,25 +6,12 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use felix_client::{Builder, SlowPolicy};
-use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
+use crate::class::Class;
 use crate::engine::progress::Progress;
 use crate::outcome::RowSummary;
 use crate::row::{self, Preset, Row};
-
-/// What an acknowledgement of the measured stream means.
-#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize, ValueEnum)]
-#[serde(rename_all = "camelCase")]
-pub enum Class {
-    /// The record is in the broker's memory.
-    #[default]
-    Memory,
-    /// The record is synced to the disk.
-    Durable,
-    /// The record is synced to the disks of two brokers out of three.
-    Quorum,
-}
 
 /// What a subscriber asks the broker to do when it cannot keep up.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]

@@ -8,10 +8,11 @@ use anyhow::Context;
 // These macros do not panic when the output is closed, so a run still writes its result files.
 use felix_logging::{eprintln, println};
 
+use crate::class::Class;
 use crate::engine::progress::{self, Shown};
 use crate::environment::{Environment, LONG_VERSION, Tool};
 use crate::measure::{self, Bench};
-use crate::options::{Class, Options};
+use crate::options::Options;
 use crate::outcome::{self, Measured, ResultLine, RowSummary, SCHEMA, Summary, Workload};
 use crate::row::Row;
 use crate::table;

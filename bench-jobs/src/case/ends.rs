@@ -1,7 +1,5 @@
 //! One interface for the publishers and subscribers (the ends) of all targets.
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
@@ -18,32 +16,12 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::plan::{Case, Target};
-use super::{felix, nats, raw};
+use crate::access::Access;
+use crate::plan::{Case, Target};
+use crate::systems::{felix, nats, relay};
 
 /// Maximum number of subscribers that connect at the same time, because handshakes are expensive.
 const CONCURRENT_CONNECTS_MAX: usize = 16;
-
-/// How the ends reach the target.
-#[derive(Clone, Debug, Deserialize, Serialize)]
-pub(crate) struct Access {
-    pub(crate) address: SocketAddr,
-    /// PEM file with the certificate that they trust.
-    pub(crate) ca: PathBuf,
-}
-
-impl Access {
-    /// Builds a Felix client for this address and certificate.
-    pub(crate) fn client(&self) -> felix_client::Builder {
-        felix_client::Client::builder(&self.address.to_string())
-            .ca_file(&self.ca)
-            .server_name("localhost")
-    }
-
-    pub(crate) fn ca_pem(&self) -> anyhow::Result<Vec<u8>> {
-        std::fs::read(&self.ca).with_context(|| format!("reading {}", self.ca.display()))
-    }
-}
 
 /// A publisher that is connected.
 pub(super) struct Publisher {
@@ -53,7 +31,7 @@ pub(super) struct Publisher {
 
 enum End {
     Felix(felix_client::Publisher),
-    Raw(raw::Publisher),
+    Raw(relay::Publisher),
     Nats(nats::Publisher),
 }
 
@@ -61,7 +39,7 @@ impl Publisher {
     pub(super) async fn open(case: &Case, access: &Access) -> anyhow::Result<Self> {
         let end = match case.target {
             Target::Felix | Target::RelayEnds => End::Felix(felix::open(case, access).await?),
-            Target::Relay => End::Raw(raw::open(access).await?),
+            Target::Relay => End::Raw(relay::open(access).await?),
             Target::Nats | Target::NatsPlain | Target::JetStream => {
                 End::Nats(nats::open(case, access).await?)
             }
@@ -89,7 +67,7 @@ impl Publisher {
                 felix_latency::engine::felix::publish(publisher, pattern, &load, span, pace).await
             }
             End::Raw(publisher) => {
-                let sent = raw::publish(publisher, &load, span, pace).await;
+                let sent = relay::publish(publisher, &load, span, pace).await;
                 sent.map(|sent| vec![sent])
             }
             End::Nats(publisher) => nats::publish(publisher, pattern, case, span, pace).await,
@@ -101,7 +79,7 @@ impl Publisher {
 /// A subscriber that is connected.
 pub(super) enum Subscriber {
     Felix(felix_client::Subscription),
-    Raw(raw::Subscriber),
+    Raw(relay::Subscriber),
     Nats(nats::Subscriber),
 }
 
@@ -109,7 +87,7 @@ impl Subscriber {
     async fn open(case: &Case, access: &Access) -> anyhow::Result<Self> {
         Ok(match case.target {
             Target::Felix | Target::RelayEnds => Self::Felix(felix::subscribe(case, access).await?),
-            Target::Relay => Self::Raw(raw::subscribe(case, access).await?),
+            Target::Relay => Self::Raw(relay::subscribe(case, access).await?),
             Target::Nats | Target::NatsPlain | Target::JetStream => {
                 Self::Nats(nats::subscribe(case, access).await?)
             }

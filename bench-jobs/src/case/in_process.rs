@@ -5,13 +5,13 @@ use std::path::Path;
 use anyhow::{Context, bail};
 use tokio::task::JoinHandle;
 
-use super::ends::Access;
-use super::felix::STREAM;
 use super::forwarder;
-use super::plan::{Case, Target};
+use crate::access::Access;
 use crate::broker::Broker;
 use crate::limits::quic::{Listening, listen};
 use crate::limits::relay;
+use crate::plan::{Case, Target};
+use crate::stream::STREAM;
 
 /// It runs until this is dropped or stopped.
 pub(super) enum Running {

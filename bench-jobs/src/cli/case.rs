@@ -7,9 +7,8 @@ use clap::Args;
 use felix_lossy_proxy::Faults;
 
 use super::{Class, bounded, packet, seconds};
-use crate::case::cluster::Way;
-use crate::case::plan::{Case, Target};
 use crate::disk;
+use crate::plan::{Case, Target, Way};
 
 /// The fastest of 0, 64, 256 and 1,024 in three rounds at 256 B over TLS, although the differences were within the noise.
 const FLUSH_EVERY: u64 = 1024;

@@ -8,8 +8,8 @@ use super::cases::{Comparison, flag};
 use super::rounds::Contender;
 use super::sides::Sides;
 use super::{Compared, Names, Table, pairs_of};
-use crate::case::plan::Target;
 use crate::pairs;
+use crate::plan::Target;
 
 impl Table<'_> {
     /// Compares the broker with that of the build in `folder`, in one case. So it does with the relay, if that is among the

@@ -3,81 +3,13 @@
 use std::slice;
 
 use clap::ValueEnum;
-use felix_latency::units::{grouped, time};
+use felix_latency::units::grouped;
 
-use super::durable::Row;
+use super::figure::Figure;
+use super::row::Row;
 use super::{cluster, durable, quorum};
-use crate::case::plan::Target;
 use crate::loopback::{ETHERNET_MTU, USUAL_MTU};
-
-/// A figure of a run.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Figure {
-    /// Bytes of values delivered a second.
-    Bytes,
-    /// Records delivered a second.
-    Deliveries,
-    /// Publish to delivery, median.
-    P50,
-    /// Publish to delivery, 99th percentile.
-    P99,
-    /// Records acknowledged a second.
-    Acks,
-    /// Bytes of values acknowledged a second.
-    AckedBytes,
-    /// Publish to ack, median.
-    AckP50,
-    /// Publish to ack, 99th percentile.
-    AckP99,
-    /// From the start of a broker to its first ack.
-    Start,
-}
-
-impl Figure {
-    /// The path of this figure in the JSON that a run prints.
-    pub(super) fn path(self) -> &'static str {
-        match self {
-            Self::Bytes => "deliveredBytesPerSecond",
-            Self::Deliveries => "deliveriesPerSecond",
-            Self::P50 => "p50Nanoseconds",
-            Self::P99 => "p99Nanoseconds",
-            Self::Acks => "acksPerSecond",
-            Self::AckedBytes => "ackedBytesPerSecond",
-            Self::AckP50 => "ackP50Nanoseconds",
-            Self::AckP99 => "ackP99Nanoseconds",
-            Self::Start => "startNanoseconds",
-        }
-    }
-
-    /// Its name in the table.
-    pub(super) fn describe(self, value: f64) -> String {
-        match self {
-            Self::Bytes | Self::AckedBytes => format!("{:.0} MB/s", value / 1e6),
-            Self::Deliveries | Self::Acks => format!("{value:.0}/s"),
-            Self::P50 => format!("p50 {}", time(value as u64)),
-            Self::P99 => format!("p99 {}", time(value as u64)),
-            Self::AckP50 => format!("ack p50 {}", time(value as u64)),
-            Self::AckP99 => format!("ack p99 {}", time(value as u64)),
-            Self::Start => time(value as u64),
-        }
-    }
-
-    /// Whether a ratio keeps a bound.
-    pub(super) fn keeps(self, ratio: f64, bound: f64) -> bool {
-        match self {
-            Self::Bytes | Self::Deliveries | Self::Acks | Self::AckedBytes => ratio >= bound,
-            Self::P50 | Self::P99 | Self::AckP50 | Self::AckP99 | Self::Start => ratio <= bound,
-        }
-    }
-
-    /// The bound for people.
-    pub(super) fn describe_bound(self, bound: f64) -> String {
-        match self {
-            Self::Bytes | Self::Deliveries | Self::Acks | Self::AckedBytes => format!("≥ {bound:.2}"),
-            Self::P50 | Self::P99 | Self::AckP50 | Self::AckP99 | Self::Start => format!("≤ {bound:.2}"),
-        }
-    }
-}
+use crate::plan::Target;
 
 /// A case of the table.
 pub(super) struct TableCase {
@@ -402,6 +334,24 @@ mod tests {
                 panic!("not a case: {line}")
             };
             assert_eq!(args.check(), Ok(()), "{line}");
+        }
+    }
+
+    #[test]
+    fn every_row_has_the_commands_that_its_lines_need() {
+        for row in durable::ROWS.iter().chain(cluster::ROWS).chain(quorum::ROWS) {
+            for command in row.commands {
+                let line = format!("felix-bench {command} --seconds 1 --data-dir data");
+                let command = Cli::try_parse_from(line.split(' ')).unwrap().command;
+                if let Command::Quorum(args) = &command {
+                    assert_eq!(args.check(), Ok(()), "{line}");
+                }
+                if let Command::Case(args) = &command {
+                    assert_eq!(args.check(), Ok(()), "{line}");
+                }
+            }
+            let last = row.lines.iter().flat_map(|(_, sides, ..)| sides.indices()).max();
+            assert_eq!(last, Some(row.commands.len() - 1), "{}", row.name);
         }
     }
 

@@ -1,7 +1,7 @@
 //! What a shard in a cluster of three brokers is compared with. Pure.
 
-use super::cases::Figure::{Bytes, P50};
-use super::durable::Row;
+use super::figure::Figure::{Bytes, P50};
+use super::row::Row;
 use super::sides::Sides::Runs;
 
 pub(super) const ROWS: &[Row] = &[

@@ -1,18 +1,9 @@
 //! What durable streams are compared with, and the bound that each ratio must keep. Pure.
 
-use super::cases::Figure::{self, AckP50, AckP99, Acks, Bytes, Deliveries, P50, Start};
+use super::figure::Figure::{AckP50, AckP99, Acks, Bytes, Deliveries, P50, Start};
+use super::row::Row;
 use super::sides::MEMORY;
-use super::sides::Sides::{self, AddedToAck, Appending, Lower, Probe, Runs};
-
-/// Commands that run alternately, and the lines of the table that follow from them.
-pub(super) struct Row {
-    pub(super) name: &'static str,
-    pub(super) title: &'static str,
-    /// Arguments of `felix-bench`.
-    pub(super) commands: &'static [&'static str],
-    /// Against what, how, which figure, and the bound of the ratio if it has one.
-    pub(super) lines: &'static [(&'static str, Sides, Figure, Option<f64>)],
-}
+use super::sides::Sides::{AddedToAck, Appending, Lower, Probe, Runs};
 
 const ONE_RECORD: &str = "case --target felix --class durable --payload 256 --acked --near-shard";
 const MANY_PUBLISHERS: &str = "case --target felix --class durable --payload 256 --publishers 64";
@@ -135,30 +126,3 @@ pub(super) const ROWS: &[Row] = &[
         lines: &[("50 MiB", Runs(0, 1), Start, Some(1.5))],
     },
 ];
-
-#[cfg(test)]
-mod tests {
-    use clap::Parser;
-
-    use super::*;
-    use crate::cli::{Cli, Command};
-    use crate::comparisons::{cluster, quorum};
-
-    #[test]
-    fn every_row_has_the_commands_that_its_lines_need() {
-        for row in ROWS.iter().chain(cluster::ROWS).chain(quorum::ROWS) {
-            for command in row.commands {
-                let line = format!("felix-bench {command} --seconds 1 --data-dir data");
-                let command = Cli::try_parse_from(line.split(' ')).unwrap().command;
-                if let Command::Quorum(args) = &command {
-                    assert_eq!(args.check(), Ok(()), "{line}");
-                }
-                if let Command::Case(args) = &command {
-                    assert_eq!(args.check(), Ok(()), "{line}");
-                }
-            }
-            let last = row.lines.iter().flat_map(|(_, sides, ..)| sides.indices()).max();
-            assert_eq!(last, Some(row.commands.len() - 1), "{}", row.name);
-        }
-    }
-}

@@ -6,8 +6,7 @@ use felix_logging::eprintln;
 use rand::{SeedableRng, rngs::StdRng};
 use serde_json::Value;
 
-use super::Names;
-use super::cases::Figure;
+use super::figure::Figure;
 use crate::pairs::{self, Estimate};
 
 /// The path of the processor time in the JSON that a run prints.
@@ -17,6 +16,14 @@ pub(super) const HEAD: &str = "\
 | case | layout | against | Felix | the other | ratio | 95 % interval | processor time a GB, ratio | must be | reached |
 |---|---|---|---|---|---|---|---|---|---|
 ";
+
+/// How a comparison is called, in `table.jsonl` and in the table.
+pub(super) struct Names {
+    pub(super) name: String,
+    pub(super) title: String,
+    pub(super) layout: String,
+    pub(super) against: String,
+}
 
 /// What both sides of a comparison printed, pair by pair.
 #[derive(Default)]

@@ -1,7 +1,7 @@
 //! What quorum streams are compared with, and the bound that each ratio must keep. Pure.
 
-use super::cases::Figure::{AckP50, AckP99, AckedBytes, Acks};
-use super::durable::Row;
+use super::figure::Figure::{AckP50, AckP99, AckedBytes, Acks};
+use super::row::Row;
 use super::sides::Sides::Runs;
 
 const BATCHES: &str = "quorum --target felix --payload 4096 --batch 64 --batches-in-flight 32";

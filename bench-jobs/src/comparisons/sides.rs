@@ -3,7 +3,7 @@
 use anyhow::Context;
 use serde_json::{Value, json};
 
-use super::cases::Figure;
+use super::figure::Figure;
 use crate::pairs;
 
 /// Index of the memory stream in a round with the disk probe. The command under test always has index 0.

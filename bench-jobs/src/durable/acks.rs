@@ -14,11 +14,11 @@ use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use crate::broker::stream_spec;
-use crate::case::cluster::Cluster;
-use crate::case::ends::Access;
-use crate::case::servers::BrokerProcess;
+use crate::access::Access;
 use crate::cli::Class;
+use crate::servers::cluster::Cluster;
+use crate::servers::felix::BrokerProcess;
+use crate::stream::stream_spec;
 
 /// Maximum number of shards of a stream.
 const SHARDS_OF_A_STREAM: u16 = 64;

@@ -16,11 +16,11 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::acks::Sender;
 use super::{FILLING, RECORDS_PER_MIB, fill};
-use crate::broker::stream_spec;
-use crate::case::felix::STREAM;
-use crate::case::servers::BrokerProcess;
 use crate::cli::{Class, Source};
 use crate::disk;
+use crate::servers::felix::BrokerProcess;
+use crate::stream::STREAM;
+use crate::stream::stream_spec;
 
 /// Holds the largest log that can be asked for, and what is published while it is read.
 const RING_BYTES: u64 = 1 << 30;

@@ -9,11 +9,11 @@ use felix_latency::clock::now_ns;
 use serde_json::{Value, json};
 
 use super::{FILLING, RECORDS_PER_MIB, fill};
-use crate::broker::stream_spec;
-use crate::case::felix::STREAM;
-use crate::case::servers::BrokerProcess;
 use crate::cli::Class;
 use crate::disk;
+use crate::servers::felix::BrokerProcess;
+use crate::stream::STREAM;
+use crate::stream::stream_spec;
 
 /// `data` may hold the log of an earlier run, which is then filled up.
 pub(super) async fn measure(program: &Path, data: &Path, log_mib: u64) -> anyhow::Result<Value> {

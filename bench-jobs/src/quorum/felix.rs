@@ -7,11 +7,11 @@ use felix_client::{Ack, Publisher, Record};
 use serde_json::Value;
 
 use super::{Sender, measure};
-use crate::broker::stream_spec;
-use crate::case::cluster::Cluster;
-use crate::case::felix::STREAM;
-use crate::case::processes::broker_program;
 use crate::cli::{Class, QuorumArgs};
+use crate::servers::cluster::Cluster;
+use crate::servers::process::broker_program;
+use crate::stream::STREAM;
+use crate::stream::stream_spec;
 
 pub(super) async fn run(args: &QuorumArgs, directory: &Path) -> anyhow::Result<Value> {
     let program = broker_program(args.broker.as_deref())?;

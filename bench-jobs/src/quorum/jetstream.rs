@@ -8,10 +8,10 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use super::{ACK_TIMEOUT, Sender, measure};
-use crate::case::nats::{SUBJECT, connect_with_tls};
-use crate::case::nats_cluster::NatsCluster;
-use crate::case::servers::nats_program;
 use crate::cli::QuorumArgs;
+use crate::servers::nats::nats_program;
+use crate::servers::nats_cluster::NatsCluster;
+use crate::systems::nats::{SUBJECT, connect_with_tls};
 
 pub(super) async fn run(args: &QuorumArgs, directory: &Path) -> anyhow::Result<Value> {
     let (cluster, leader) = NatsCluster::start(nats_program(args.nats_server.as_deref())?, directory).await?;

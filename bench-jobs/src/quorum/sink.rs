@@ -12,9 +12,9 @@ use felix_quic::{RecvStream, SendStream};
 use serde_json::Value;
 
 use super::{Sender, measure};
-use crate::case::ends::Access;
-use crate::case::processes::Role;
-use crate::case::role::{RoleRequest, RoleResponse};
+use crate::access::Access;
+use crate::case::child::Role;
+use crate::case::roles::{RoleRequest, RoleResponse};
 use crate::cli::QuorumArgs;
 use crate::limits::quic::Dialer;
 use node::Node;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-use crate::broker::RETAINED_BYTES_PER_REPLICA;
+use crate::stream::RETAINED_BYTES_PER_REPLICA;
 
 const SMALL_COMMIT_BYTES: u64 = 64 << 10;
 const JOURNAL_BYTES: u64 = 16 << 20;

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use super::files::Files;
 use super::{dial, read_answer, read_exactly};
-use crate::case::ends::Access;
+use crate::access::Access;
 use crate::limits::quic::{accept_connection, listen};
 
 /// Maximum lag of the slowest replica in bytes: twice what a publisher has in flight. This bounds every queue here, and keeps the sink

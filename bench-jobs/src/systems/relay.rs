@@ -9,16 +9,16 @@ use felix_latency::engine::pace::Pace;
 use felix_latency::engine::subscribers::Consume;
 use felix_quic::{Connection, RecvStream, SendStream};
 
-use super::ends::Access;
-use super::plan::Case;
+use crate::access::Access;
 use crate::limits::quic::{Dialer, skip};
 use crate::limits::relay;
+use crate::plan::Case;
 
 /// A message of the latency case begins with its send time.
 const STAMP_BYTES: usize = 8;
 
 /// A subscriber's connection and stream.
-pub(super) struct Subscriber {
+pub(crate) struct Subscriber {
     connection: Connection,
     stream: RecvStream,
     /// Whether messages come one at a time, each with its send time.
@@ -26,13 +26,13 @@ pub(super) struct Subscriber {
 }
 
 /// A publisher's connection and streams.
-pub(super) struct Publisher {
+pub(crate) struct Publisher {
     connection: Connection,
     send: SendStream,
     acks: RecvStream,
 }
 
-pub(super) async fn subscribe(case: &Case, access: &Access) -> anyhow::Result<Subscriber> {
+pub(crate) async fn subscribe(case: &Case, access: &Access) -> anyhow::Result<Subscriber> {
     let dialer = Dialer::new(&access.ca_pem()?)?;
     let (connection, stream) = relay::subscriber(&dialer, access.address).await?;
     Ok(Subscriber {
@@ -42,7 +42,7 @@ pub(super) async fn subscribe(case: &Case, access: &Access) -> anyhow::Result<Su
     })
 }
 
-pub(super) async fn open(access: &Access) -> anyhow::Result<Publisher> {
+pub(crate) async fn open(access: &Access) -> anyhow::Result<Publisher> {
     let connection = Dialer::new(&access.ca_pem()?)?.connect(access.address).await?;
     let (send, acks) = connection.open_bi().await?;
     Ok(Publisher {
@@ -90,7 +90,7 @@ impl Subscriber {
 }
 
 /// Writes a span. Returns the number of records that its bytes correspond to.
-pub(super) async fn publish(
+pub(crate) async fn publish(
     publisher: &mut Publisher,
     load: &Load,
     span: Span,

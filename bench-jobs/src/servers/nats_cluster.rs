@@ -3,11 +3,12 @@
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
 
-use super::ends::Access;
-use super::nats;
-use super::processes::Server;
-use super::servers::{nats_certificate, nats_config, start_nats};
-use crate::cli::Class;
+use felix_latency::Class;
+
+use super::nats::{nats_certificate, nats_config, start_nats};
+use super::process::Server;
+use crate::access::Access;
+use crate::systems::nats;
 
 /// The servers. They are killed when this is dropped.
 pub(crate) struct NatsCluster(Vec<Server>);

@@ -1,4 +1,4 @@
-//! The servers of layout 2 that are programs of their own: `felix-broker` and `nats-server`.
+//! `felix-broker` as a child process.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -9,6 +9,7 @@ use bytes::Bytes;
 use felix_admin::PutStream;
 use felix_broker::FullStreamSpec;
 use felix_client::Builder;
+use felix_latency::Class;
 use felix_latency::cpu;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::Request;
@@ -16,12 +17,10 @@ use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use tokio::net::TcpStream;
 
-use super::ends::Access;
-use super::felix::STREAM;
-use super::plan::{Case, Target};
-use super::processes::Server;
-use crate::broker::stream_spec;
-use crate::cli::Class;
+use super::process::Server;
+use crate::access::Access;
+use crate::stream::STREAM;
+use crate::stream::stream_spec;
 
 /// Maximum size of a broker's response, in bytes.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
@@ -76,7 +75,7 @@ impl BrokerProcess {
     }
 
     /// A new client of its admin API. No idle connection outlives it and disturbs a measurement.
-    pub(super) fn admin(&self) -> anyhow::Result<felix_admin::Client> {
+    pub(crate) fn admin(&self) -> anyhow::Result<felix_admin::Client> {
         let token = self.data.join("admin/token");
         let token =
             std::fs::read_to_string(&token).with_context(|| format!("reading {}", token.display()))?;
@@ -134,7 +133,7 @@ impl BrokerProcess {
 }
 
 /// Starts a broker with its data in `directory`, and makes the stream.
-pub(super) async fn felix(
+pub(crate) async fn start(
     program: &Path,
     ip: IpAddr,
     more: &[String],
@@ -180,89 +179,6 @@ async fn exchange(socket: TcpStream, request: Request<Full<Bytes>>) -> anyhow::R
     Ok(text.into_owned())
 }
 
-/// Starts a NATS server for one of the targets that have one.
-pub(super) async fn nats(
-    program: &Path,
-    ip: IpAddr,
-    case: &Case,
-    directory: &Path,
-) -> anyhow::Result<(Server, Access)> {
-    let (certificate, key) = nats_certificate(ip, directory)?;
-    let tls = (case.target != Target::NatsPlain).then_some((&certificate, &key));
-    let store = (case.target == Target::JetStream).then_some(directory);
-    let (server, address) = start_nats(program, &nats_config(ip, tls, store, case.class), directory).await?;
-    let access = Access {
-        address,
-        ca: certificate,
-    };
-    Ok((server, access))
-}
-
-/// The NATS server's program, which the user must have named.
-pub(crate) fn nats_program(named: Option<&Path>) -> anyhow::Result<&Path> {
-    named.context("--nats-server names no program; dev/nats/build builds one")
-}
-
-/// Makes a certificate, and returns its file and that of its key.
-pub(super) fn nats_certificate(ip: IpAddr, directory: &Path) -> anyhow::Result<(PathBuf, PathBuf)> {
-    let made = rcgen::generate_simple_self_signed(vec!["localhost".into(), ip.to_string()])?;
-    let (certificate, key) = (directory.join("nats.crt"), directory.join("nats.key"));
-    std::fs::write(&certificate, made.cert.pem())?;
-    std::fs::write(&key, made.signing_key.serialize_pem())?;
-    Ok((certificate, key))
-}
-
-/// Starts a NATS server, and returns it with its address for clients.
-pub(super) async fn start_nats(
-    program: &Path,
-    config: &str,
-    directory: &Path,
-) -> anyhow::Result<(Server, SocketAddr)> {
-    let file = directory.join("nats.conf");
-    std::fs::write(&file, config)?;
-    Server::start(
-        program,
-        vec!["--config".into(), file.display().to_string()],
-        nats_address,
-    )
-    .await
-}
-
-/// All else is NATS's default: a measurement against a server that was tuned down would say nothing.
-pub(super) fn nats_config(
-    ip: IpAddr,
-    tls: Option<(&PathBuf, &PathBuf)>,
-    store: Option<&Path>,
-    class: Class,
-) -> String {
-    let mut config = format!("host: \"{ip}\"\nport: -1\n");
-    if let Some((certificate, key)) = tls {
-        config.push_str(&format!(
-            "tls {{\n  cert_file: {:?}\n  key_file: {:?}\n}}\n",
-            certificate.display().to_string(),
-            key.display().to_string()
-        ));
-    }
-    if let Some(directory) = store {
-        // By default JetStream acknowledges at once and syncs later.
-        let sync = match class {
-            Class::Memory => "",
-            Class::Durable | Class::Quorum => "  sync_interval: always\n",
-        };
-        config.push_str(&format!(
-            "jetstream {{\n  store_dir: {:?}\n{sync}}}\n",
-            directory.display().to_string()
-        ));
-    }
-    config
-}
-
-/// Reads the line in which a NATS server says where it serves.
-fn nats_address(line: &str) -> Option<SocketAddr> {
-    let (_, address) = line.split_once("Listening for client connections on ")?;
-    address.trim().parse().ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -292,22 +208,5 @@ mod tests {
                 .count(),
             3
         );
-    }
-
-    #[test]
-    fn a_nats_server_has_tls_where_asked_for_and_a_port_of_the_systems_choice() {
-        let (certificate, key) = (PathBuf::from("/d/a.crt"), PathBuf::from("/d/a.key"));
-        let with = nats_config(HERE, Some((&certificate, &key)), None, Class::Memory);
-        assert_eq!(
-            with,
-            "host: \"127.0.0.1\"\nport: -1\ntls {\n  cert_file: \"/d/a.crt\"\n  key_file: \"/d/a.key\"\n}\n"
-        );
-        let synced = nats_config(HERE, None, Some(Path::new("/d")), Class::Durable);
-        assert!(synced.ends_with("  sync_interval: always\n}\n"));
-        let stored = nats_config(HERE, None, Some(Path::new("/d")), Class::Memory);
-        assert!(!stored.contains("tls") && stored.ends_with("jetstream {\n  store_dir: \"/d\"\n}\n"));
-        let line = "[1] 2026/11/30 17:00:00.000000 [INF] Listening for client connections on 127.0.0.1:4222";
-        assert_eq!(nats_address(line), "127.0.0.1:4222".parse().ok());
-        assert_eq!(nats_address("[INF] Server is ready"), None);
     }
 }

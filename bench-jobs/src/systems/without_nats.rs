@@ -8,23 +8,23 @@ use felix_latency::engine::pace::Pace;
 use felix_latency::engine::payload::Pattern;
 use felix_latency::engine::subscribers::Consume;
 
-use super::ends::Access;
-use super::plan::Case;
+use crate::access::Access;
+use crate::plan::Case;
 
 /// Whether this program can measure NATS.
-pub(super) const AVAILABLE: bool = false;
+pub(crate) const AVAILABLE: bool = false;
 
 /// Never constructed: this build has no NATS client.
-pub(super) enum Publisher {}
+pub(crate) enum Publisher {}
 
 /// Never constructed: this build has no NATS client.
-pub(super) enum Subscriber {}
+pub(crate) enum Subscriber {}
 
-pub(super) async fn open(_: &Case, _: &Access) -> anyhow::Result<Publisher> {
+pub(crate) async fn open(_: &Case, _: &Access) -> anyhow::Result<Publisher> {
     Err(missing())
 }
 
-pub(super) async fn subscribe(_: &Case, _: &Access) -> anyhow::Result<Subscriber> {
+pub(crate) async fn subscribe(_: &Case, _: &Access) -> anyhow::Result<Subscriber> {
     Err(missing())
 }
 
@@ -34,7 +34,7 @@ impl Consume for Subscriber {
     }
 }
 
-pub(super) async fn publish(
+pub(crate) async fn publish(
     publisher: &mut Publisher,
     _: &Arc<Pattern>,
     _: &Case,
@@ -44,7 +44,7 @@ pub(super) async fn publish(
     match *publisher {}
 }
 
-pub(super) async fn create_replicated_stream(_: &[Access]) -> anyhow::Result<Access> {
+pub(crate) async fn create_replicated_stream(_: &[Access]) -> anyhow::Result<Access> {
     Err(missing())
 }
 

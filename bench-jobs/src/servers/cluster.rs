@@ -4,31 +4,22 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use clap::ValueEnum;
 use felix_admin::{ClusterStatus, MemberState, Shard, ShardList, paths};
 use felix_broker::FullStreamSpec;
+use felix_latency::Class;
 use serde::de::DeserializeOwned;
 
-use super::ends::Access;
-use super::felix::STREAM;
-use super::servers::BrokerProcess;
-use crate::broker::stream_spec;
-use crate::cli::Class;
+use super::felix::BrokerProcess;
+use crate::access::Access;
+use crate::plan::Way;
+use crate::stream::STREAM;
+use crate::stream::stream_spec;
 
 /// Timeout for a broker to join, and for a shard to get a leader.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Interval at which a broker is polled meanwhile.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// How clients reach the shard.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum Way {
-    /// They find its leader and connect to it.
-    Direct,
-    /// They cannot connect to its leader, so another broker forwards everything.
-    PassedOn,
-}
 
 /// The brokers. They are killed when this is dropped.
 pub(crate) struct Cluster {
@@ -100,7 +91,7 @@ impl Cluster {
     }
 
     /// Creates the stream of a case. Clients begin at another broker than its leader if they are to take a `way`.
-    pub(super) async fn prepare_case(&self, class: Class, way: Option<Way>) -> anyhow::Result<Access> {
+    pub(crate) async fn prepare_case(&self, class: Class, way: Option<Way>) -> anyhow::Result<Access> {
         let leader = self.create_stream(STREAM, &stream_spec(class)).await?;
         let [first, second, _] = &self.brokers;
         let other = if leader.pid() == first.pid() {
@@ -128,7 +119,7 @@ impl Cluster {
     }
 
     /// Fails if the clients, which must still be connected, were forwarded although they should not be, or the reverse.
-    pub(super) async fn check_way(&self, way: Way) -> anyhow::Result<()> {
+    pub(crate) async fn check_way(&self, way: Way) -> anyhow::Result<()> {
         let mut forwarded = 0;
         for broker in &self.brokers {
             forwarded += broker.counter("felix_forwarded_streams_open").await?;

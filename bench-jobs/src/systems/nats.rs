@@ -19,6 +19,7 @@ use async_nats::jetstream::context::{ContextBuilder, PublishAckFuture};
 use async_nats::jetstream::stream::{Config, DiscardPolicy, StorageType};
 use async_nats::jetstream::{self, Context as JetStream};
 use bytes::{Bytes, BytesMut};
+use felix_latency::Class;
 use felix_latency::clock::now_ns;
 use felix_latency::engine::felix::UNANSWERED_BATCHES;
 use felix_latency::engine::load::Span;
@@ -29,11 +30,10 @@ use felix_latency::engine::subscribers::{Consume, RECORDS_PER_CLOCK, counts};
 use futures::{FutureExt, Stream, StreamExt};
 use tokio::task::JoinSet;
 
-use super::ends::Access;
-use super::felix::STREAM;
-use super::plan::{Case, Target};
-use crate::broker::{RETAINED_BYTES, RETAINED_BYTES_PER_REPLICA, stream_spec};
-use crate::cli::Class;
+use crate::access::Access;
+use crate::plan::{Case, Target};
+use crate::stream::STREAM;
+use crate::stream::{RETAINED_BYTES, RETAINED_BYTES_PER_REPLICA, stream_spec};
 
 /// The subject that is measured.
 pub(crate) const SUBJECT: &str = "felix.bench";
@@ -55,18 +55,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Whether this program can measure NATS.
-pub(super) const AVAILABLE: bool = true;
+pub(crate) const AVAILABLE: bool = true;
 
 /// A publisher's connection.
 #[derive(Clone)]
-pub(super) struct Publisher {
+pub(crate) struct Publisher {
     client: async_nats::Client,
     /// The JetStream context, if the server acknowledges.
     acks: Option<Box<JetStream>>,
 }
 
 /// A subscriber's connection and subscription.
-pub(super) struct Subscriber {
+pub(crate) struct Subscriber {
     _client: async_nats::Client,
     subscription: Subscription,
 }
@@ -105,7 +105,7 @@ async fn connect(case: &Case, access: &Access) -> anyhow::Result<async_nats::Cli
     connected.context("connecting to NATS")
 }
 
-pub(super) async fn open(case: &Case, access: &Access) -> anyhow::Result<Publisher> {
+pub(crate) async fn open(case: &Case, access: &Access) -> anyhow::Result<Publisher> {
     let client = connect(case, access).await?;
     let acks = (case.target == Target::JetStream).then(|| {
         let context = ContextBuilder::new().max_ack_inflight(2 * UNANSWERED);
@@ -115,7 +115,7 @@ pub(super) async fn open(case: &Case, access: &Access) -> anyhow::Result<Publish
 }
 
 /// Subscribes, and returns once the server has registered the subscription.
-pub(super) async fn subscribe(case: &Case, access: &Access) -> anyhow::Result<Subscriber> {
+pub(crate) async fn subscribe(case: &Case, access: &Access) -> anyhow::Result<Subscriber> {
     let client = connect(case, access).await?;
     let subscription = if case.target == Target::JetStream {
         Subscription::Ordered(Box::new(consume(&client, case.class).await?))
@@ -147,7 +147,7 @@ fn stream_config(class: Class) -> anyhow::Result<Config> {
 }
 
 /// Creates the stream on three servers that are named by their numbers, and returns the one that leads it.
-pub(super) async fn create_replicated_stream(servers: &[Access]) -> anyhow::Result<Access> {
+pub(crate) async fn create_replicated_stream(servers: &[Access]) -> anyhow::Result<Access> {
     let client = connect_with_tls(ConnectOptions::new(), &servers[0]).await?;
     let (context, began) = (
         ContextBuilder::new().timeout(REQUEST_TIMEOUT).build(client),
@@ -271,7 +271,7 @@ impl Publisher {
 }
 
 /// Publishes a span. Returns how many messages each publisher has sent.
-pub(super) async fn publish(
+pub(crate) async fn publish(
     publisher: &mut Publisher,
     pattern: &Arc<Pattern>,
     case: &Case,

@@ -1,12 +1,11 @@
 //! The parameters of one measurement, and the limits that follow from them. Pure.
 
 use clap::ValueEnum;
+use felix_latency::Class;
 use felix_latency::engine::load::Load;
 use felix_latency::engine::pace;
 use felix_latency::engine::payload::HEADER_BYTES;
 use serde::{Deserialize, Serialize};
-
-use crate::cli::Class;
 
 /// Bytes of values that the publisher may be ahead of the slowest subscriber. One figure for every target, large enough
 /// that none of them waits for it on loopback, small enough that nothing is dropped and a run ends soon.
@@ -40,6 +39,15 @@ impl Target {
     pub(crate) const fn is_nats(self) -> bool {
         matches!(self, Self::Nats | Self::NatsPlain | Self::JetStream)
     }
+}
+
+/// How clients reach the shard.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
+pub enum Way {
+    /// They find its leader and connect to it.
+    Direct,
+    /// They cannot connect to its leader, so another broker forwards everything.
+    PassedOn,
 }
 
 /// One measurement.

@@ -2,13 +2,11 @@
 
 use anyhow::Context;
 use felix_client::{Client, Publisher, SlowPolicy, Subscription};
+use felix_latency::Class;
 
-use super::ends::Access;
-use super::plan::Case;
-use crate::cli::Class;
-
-/// The stream that is measured.
-pub(crate) const STREAM: &str = "felix-bench";
+use crate::access::Access;
+use crate::plan::Case;
+use crate::stream::STREAM;
 
 async fn connect(case: &Case, access: &Access) -> anyhow::Result<Client> {
     let mut client = access
@@ -21,7 +19,7 @@ async fn connect(case: &Case, access: &Access) -> anyhow::Result<Client> {
 }
 
 /// A subscription on a connection of its own.
-pub(super) async fn subscribe(case: &Case, access: &Access) -> anyhow::Result<Subscription> {
+pub(crate) async fn subscribe(case: &Case, access: &Access) -> anyhow::Result<Subscription> {
     let builder = connect(case, access).await?.subscribe(STREAM);
     let builder = match case.class {
         Class::Memory => builder.policy(SlowPolicy::Block),
@@ -31,7 +29,7 @@ pub(super) async fn subscribe(case: &Case, access: &Access) -> anyhow::Result<Su
 }
 
 /// A publisher on a connection of its own.
-pub(super) async fn open(case: &Case, access: &Access) -> anyhow::Result<Publisher> {
+pub(crate) async fn open(case: &Case, access: &Access) -> anyhow::Result<Publisher> {
     let builder = connect(case, access).await?.publisher(STREAM);
     builder.open().await.context("opening the publisher")
 }

@@ -12,9 +12,10 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines, Stdin};
 use tokio::net::UdpSocket;
 
-use super::ends::{self, Access, Delivered, Publisher};
+use super::ends::{self, Delivered, Publisher};
 use super::in_process;
-use super::plan::Case;
+use crate::access::Access;
+use crate::plan::Case;
 use crate::quorum::sink::node::Node;
 
 /// A request to a role, on one line.

@@ -1,0 +1,82 @@
+//! A server as a child process, and where its program is found.
+
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::process::{Child, Command};
+
+/// Timeout for a process to start, connect or respond, in addition to the time that is measured.
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A server process that announces on standard error when it serves. It is killed when this is dropped.
+pub(crate) struct Server {
+    child: Child,
+}
+
+impl Server {
+    /// Starts a program without this one's environment and returns what `serving` finds in its lines.
+    pub(crate) async fn start<T>(
+        program: &Path,
+        arguments: Vec<String>,
+        mut serving: impl FnMut(&str) -> Option<T>,
+    ) -> anyhow::Result<(Self, T)> {
+        let mut child = Command::new(program)
+            .args(arguments)
+            .env_clear()
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()
+            .with_context(|| format!("starting {}", program.display()))?;
+        let mut lines = BufReader::new(child.stderr.take().context("no pipe")?).lines();
+        let mut last = String::new();
+        let found = tokio::time::timeout(RESPONSE_TIMEOUT, async {
+            while let Some(line) = lines.next_line().await? {
+                if let Some(found) = serving(&line) {
+                    return Ok(Some(found));
+                }
+                last = line;
+            }
+            anyhow::Ok(None)
+        });
+        let found = found
+            .await
+            .with_context(|| format!("{} did not say that it serves", program.display()))??
+            .with_context(|| format!("{} ended; its last line: {last}", program.display()))?;
+        // Keeps reading, because a full pipe would block the server.
+        tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
+        Ok((Self { child }, found))
+    }
+
+    /// Sends it SIGKILL and waits until it is gone.
+    pub(crate) async fn kill(mut self) -> anyhow::Result<()> {
+        self.child.kill().await.context("killing a server")
+    }
+
+    pub(crate) fn pid(&self) -> Option<u32> {
+        self.child.id()
+    }
+}
+
+/// The broker's program: the one that the user has named, or else the one beside this program.
+pub(crate) fn broker_program(named: Option<&Path>) -> anyhow::Result<PathBuf> {
+    named.map_or_else(|| beside("felix-broker"), |program| Ok(program.into()))
+}
+
+/// The program of this name beside this one.
+pub(crate) fn beside(name: &str) -> anyhow::Result<PathBuf> {
+    let own = std::env::current_exe().context("finding this program")?;
+    let path = own.with_file_name(name);
+    if path.is_file() {
+        Ok(path)
+    } else {
+        bail!(
+            "{} does not exist: build it, or name it with --broker",
+            path.display()
+        )
+    }
+}
