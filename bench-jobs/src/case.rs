@@ -5,15 +5,15 @@
 //! run fails. In layout 1 everything runs in this process, on one runtime with two workers. In layout 2 the target, the publisher and
 //! the subscribers are three processes.
 
-pub(crate) mod child;
 mod ends;
 mod forwarder;
 mod in_process;
 pub(crate) mod roles;
 
-use std::path::{self, PathBuf};
+use std::net::SocketAddr;
+use std::path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, bail};
 use felix_latency::clock::now_ns;
@@ -26,14 +26,11 @@ use crate::access::Access;
 use crate::broker::folder_for;
 use crate::cli::{CaseArgs, Class};
 use crate::plan::{Case, Target};
-use crate::servers;
+use crate::role::{Name, Role};
 use crate::servers::cluster::Cluster;
-use crate::servers::nats_cluster::NatsCluster;
 use crate::servers::process::{Server, broker_program};
-use crate::systems::nats;
-use child::Role;
-use ends::{Delivered, Publisher};
-use roles::{RoleRequest, RoleResponse};
+use crate::{servers, systems};
+use ends::{Delivered, Sent};
 
 /// Measures a case and prints one JSON object. Fails, after printing, where something was lost or damaged.
 pub(crate) async fn run(args: &CaseArgs) -> anyhow::Result<()> {
@@ -64,9 +61,7 @@ pub(crate) async fn run(args: &CaseArgs) -> anyhow::Result<()> {
 struct Outcome {
     window: Window,
     delivered: Delivered,
-    published: u64,
-    /// From the first record of the warm-up to the last ack.
-    publishing: Duration,
+    sent: Sent,
     /// Counters of the lossy proxy between clients and target, if there is one.
     path: Option<Counts>,
     /// Processor time of all processes that took part, for the window.
@@ -78,11 +73,11 @@ impl Outcome {
         let Self {
             window,
             delivered,
-            published,
-            publishing,
+            sent,
             path,
             cpu,
         } = self;
+        let published: u64 = sent.counts.iter().sum();
         let rate = delivered.window_bytes as f64 / window.seconds();
         let mut object = serde_json::json!({
             "target": case.target,
@@ -104,7 +99,7 @@ impl Outcome {
             "faults": delivered.faults,
         });
         if case.class != Class::Memory {
-            object["acksPerSecond"] = (*published as f64 / publishing.as_secs_f64()).into();
+            object["acksPerSecond"] = (published as f64 / sent.time.as_secs_f64()).into();
         }
         if case.acked {
             object["p50Nanoseconds"] = delivered.p50_ns.into();
@@ -148,25 +143,22 @@ fn window(args: &CaseArgs) -> Window {
 async fn run_in_process(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::Result<Outcome> {
     let (mut access, running) = in_process::start(case, directory).await?;
     let path = path_before(&mut access, case, args)?;
-    let subscribers = ends::subscribe(case, &access).await?;
-    let mut publisher = Publisher::open(case, &access).await?;
+    let subscribers = systems::subscribers(case, &access).await?;
+    let mut publishers = systems::publishers(case, &access).await?;
     let pace = Arc::new(Pace::new(case.in_flight(), STALL));
     let window = window(args);
     let consumers = ends::begin(subscribers, case, window, Report::Here(pace.clone()));
     let cpu = tokio::spawn(used(window, || Ok(cpu::time())));
-    let began = Instant::now();
-    let published = tokio::select! {
-        published = publisher.publish(case, window, &pace) => published?,
+    let sent = tokio::select! {
+        sent = ends::publish(&mut publishers, window, pace) => sent?,
         why = consumers.shared().arrivals.until_failed() => bail!("{why}"),
     };
-    let publishing = began.elapsed();
-    let delivered = ends::finish(consumers, case, &published).await?;
+    let delivered = ends::finish(consumers, case, &sent.counts).await?;
     running.stop().await;
     Ok(Outcome {
         window,
         delivered,
-        published: published.iter().sum(),
-        publishing,
+        sent,
         path: path.map(|path| path.counts()),
         cpu: cpu.await??,
     })
@@ -176,60 +168,30 @@ async fn run_in_process(case: &Case, args: &CaseArgs, directory: &path::Path) ->
 async fn run_in_processes(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::Result<Outcome> {
     let (target, mut access) = TargetProcess::start(case, args, directory).await?;
     let path = path_before(&mut access, case, args)?;
-    let mut subscribers = Role::start(args.workers, args.clients_network.as_deref())?;
-    let mut publisher = Role::start(args.workers, args.clients_network.as_deref())?;
-    let connect = |access: &Access| (case.clone(), access.clone());
-    let (role_case, role_access) = connect(&access);
-    subscribers
-        .ask(&RoleRequest::Subscribe {
-            case: role_case,
-            access: role_access,
-        })
-        .await?;
-    let RoleResponse::Ready { .. } = subscribers.answer().await? else {
-        bail!("subscribers answered out of turn");
-    };
-    let (role_case, role_access) = connect(&access);
-    publisher
-        .ask(&RoleRequest::Publish {
-            case: role_case,
-            access: role_access,
-        })
-        .await?;
-    let RoleResponse::Ready { report_to } = publisher.answer().await? else {
-        bail!("the publisher answered out of turn");
-    };
+    let start = |name| Role::start(name, args.workers, args.clients_network.as_deref());
+    let (mut subscribers, mut publisher) = (start(Name::Subscribers).await?, start(Name::Publishers).await?);
+    subscribers.ask::<()>(&(case, &access), Duration::ZERO).await?;
+    let report_to: SocketAddr = publisher.ask(&(case, &access), Duration::ZERO).await?;
     let pids = [subscribers.pid(), publisher.pid()];
     let pids: Vec<u32> = pids.into_iter().flatten().chain(target.pids()).collect();
     let window = window(args);
-    subscribers.ask(&RoleRequest::Begin { window, report_to }).await?;
-    let RoleResponse::Begun = subscribers.answer().await? else {
-        bail!("subscribers answered out of turn");
-    };
-    let cpu = tokio::spawn(used(window, move || pids.iter().map(|pid| cpu::of(*pid)).sum()));
-    let (report_to, began) = (None, Instant::now());
-    publisher.ask(&RoleRequest::Begin { window, report_to }).await?;
+    subscribers
+        .ask::<()>(&(window, report_to), Duration::ZERO)
+        .await?;
+    let cpu = tokio::spawn(used(window, move || cpu::of_all(&pids)));
     let work = Duration::from_secs_f64(args.warmup + args.seconds);
-    let RoleResponse::Published(published) = publisher.answer_after(work).await? else {
-        bail!("the publisher answered out of turn");
-    };
-    let publishing = began.elapsed();
+    let sent: Sent = publisher.ask(&window, work).await?;
     if let (TargetProcess::Cluster(cluster), Some(way)) = (&target, args.cluster) {
         cluster.check_way(way).await?;
     }
-    let total = published.iter().sum();
-    subscribers.ask(&RoleRequest::Finish { published }).await?;
-    let RoleResponse::Delivered(delivered) = subscribers.answer().await? else {
-        bail!("subscribers answered out of turn");
-    };
+    let delivered = subscribers.ask(&sent.counts, Duration::ZERO).await?;
     let cpu = cpu.await??;
     drop((publisher, subscribers));
     target.kill().await?;
     Ok(Outcome {
         window,
         delivered,
-        published: total,
-        publishing,
+        sent,
         path: path.map(|path| path.counts()),
         cpu,
     })
@@ -238,16 +200,17 @@ async fn run_in_processes(case: &Case, args: &CaseArgs, directory: &path::Path) 
 /// The target as a process.
 enum TargetProcess {
     Role(Role),
-    Server(Server),
+    Servers(Vec<Server>),
     Cluster(Box<Cluster>),
-    NatsCluster(NatsCluster),
 }
 
 impl TargetProcess {
     async fn start(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::Result<(Self, Access)> {
-        let (server, access) = match case.target {
+        match case.target {
             Target::Relay | Target::RelayEnds => {
-                return Self::start_role(case, args.workers, directory).await;
+                let mut role = Role::start(Name::Relay, args.workers, None).await?;
+                let access = role.ask(&(case, directory), Duration::ZERO).await?;
+                Ok((Self::Role(role), access))
             }
             Target::Felix => {
                 let program = broker_program(args.broker.as_deref())?;
@@ -256,53 +219,33 @@ impl TargetProcess {
                     let access = cluster.prepare_case(case.class, args.cluster).await?;
                     return Ok((Self::Cluster(Box::new(cluster)), access));
                 }
-                servers::felix::start(&program, args.server_ip, &args.broker_arg, case.class, directory)
-                    .await?
+                let (server, access) =
+                    servers::felix::start(&program, args.server_ip, &args.broker_arg, case.class, directory)
+                        .await?;
+                Ok((Self::Servers(vec![server]), access))
             }
             Target::Nats | Target::NatsPlain | Target::JetStream => {
-                if !nats::AVAILABLE {
-                    bail!("this felix-bench was built without NATS: build it with --features nats");
-                }
                 let program = servers::nats::nats_program(args.nats_server.as_deref())?;
-                if case.class == Class::Quorum {
-                    let (cluster, access) = NatsCluster::start(program, directory).await?;
-                    return Ok((Self::NatsCluster(cluster), access));
-                }
-                servers::nats::start(program, args.server_ip, case, directory).await?
+                let (servers, access) =
+                    servers::nats::start(program, args.server_ip, case, directory).await?;
+                Ok((Self::Servers(servers), access))
             }
-        };
-        Ok((Self::Server(server), access))
-    }
-
-    async fn start_role(
-        case: &Case,
-        workers: usize,
-        directory: &path::Path,
-    ) -> anyhow::Result<(Self, Access)> {
-        let mut role = Role::start(workers, None)?;
-        let (case, directory) = (case.clone(), PathBuf::from(directory));
-        role.ask(&RoleRequest::Serve { case, directory }).await?;
-        let RoleResponse::Serving(access) = role.answer().await? else {
-            bail!("the relay answered out of turn");
-        };
-        Ok((Self::Role(role), access))
+        }
     }
 
     fn pids(&self) -> Vec<u32> {
         match self {
             Self::Role(role) => Vec::from_iter(role.pid()),
-            Self::Server(server) => Vec::from_iter(server.pid()),
+            Self::Servers(servers) => servers.iter().filter_map(Server::pid).collect(),
             Self::Cluster(cluster) => cluster.pids(),
-            Self::NatsCluster(cluster) => cluster.pids(),
         }
     }
 
     async fn kill(self) -> anyhow::Result<()> {
         match self {
             Self::Role(role) => role.kill().await,
-            Self::Server(server) => server.kill().await,
+            Self::Servers(servers) => Server::kill_all(servers).await,
             Self::Cluster(cluster) => cluster.kill().await,
-            Self::NatsCluster(cluster) => cluster.kill().await,
         }
     }
 }

@@ -2,33 +2,15 @@
 //! time of a restart. The broker is a process of its own, and the clients are in this one.
 
 mod acks;
+mod filling;
 mod read;
 mod start;
 
-use std::sync::Arc;
 use std::time::Duration;
-
-use felix_client::Publisher;
-use felix_latency::engine::felix;
-use felix_latency::engine::load::{Load, Span, Until};
-use felix_latency::engine::pace::{Pace, STALL};
 
 use crate::cli::{DurableArgs, Measurement};
 use crate::disk;
 use crate::servers::process::broker_program;
-
-/// What logs are filled with.
-const FILLING: Load = Load {
-    run: 1,
-    value_bytes: 4096,
-    batch: 64,
-    publishers: 1,
-    unanswered: 0,
-    acked: false,
-};
-
-/// Records of the filling in one MiB.
-const RECORDS_PER_MIB: u64 = (1 << 20) / FILLING.value_bytes as u64;
 
 /// Measures, and prints one JSON object.
 pub(crate) async fn run(args: &DurableArgs) -> anyhow::Result<()> {
@@ -48,16 +30,5 @@ pub(crate) async fn run(args: &DurableArgs) -> anyhow::Result<()> {
         }
     };
     println!("{object}");
-    Ok(())
-}
-
-/// Publishes a number of filler records and waits for their acks.
-async fn fill(publisher: &Publisher, records: u64) -> anyhow::Result<()> {
-    let span = Span {
-        from: 0,
-        until: Until::Sequence(records),
-    };
-    let unpaced = Arc::new(Pace::new(u64::MAX, STALL));
-    felix::publish(publisher, &FILLING.pattern(), &FILLING, span, &unpaced).await?;
     Ok(())
 }

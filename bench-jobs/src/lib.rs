@@ -1,6 +1,7 @@
 //! The Felix benchmark: the latency matrix, on loopback or in a Job.
 
 mod access;
+mod acks;
 mod broker;
 mod case;
 pub mod cli;
@@ -14,6 +15,7 @@ mod pairs;
 mod plan;
 mod quorum;
 mod report;
+mod role;
 mod servers;
 mod stream;
 mod systems;
@@ -23,6 +25,7 @@ use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
 
 use cli::Command;
+use role::{Name, Parent};
 
 /// Moves this process into the network namespace that the command needs. Call it before any thread has started.
 ///
@@ -76,6 +79,21 @@ async fn until_stopped(work: impl Future<Output = anyhow::Result<()>>) -> Result
     done.map_err(|error| (error, latency::FAILED))
 }
 
+/// Runs the role that the parent process names, and tells the parent if it fails.
+async fn run_role() -> anyhow::Result<()> {
+    let mut parent = Parent::on_standard_input();
+    let done = match parent.request().await? {
+        Name::Relay => case::roles::relay(&mut parent).await,
+        Name::Publishers => case::roles::publishers(&mut parent).await,
+        Name::Subscribers => case::roles::subscribers(&mut parent).await,
+        Name::Sink => quorum::sink::serve(&mut parent).await,
+    };
+    if let Err(error) = &done {
+        parent.respond(Err::<(), _>(format!("{error:#}")))?;
+    }
+    done
+}
+
 /// Runs a command. 0: all passed; 1: a row failed or results could not be written; 2: the flags do not describe a run.
 pub async fn run(command: Command) -> ExitCode {
     let done = match command {
@@ -86,7 +104,7 @@ pub async fn run(command: Command) -> ExitCode {
         Command::Durable(args) => until_stopped(durable::run(&args)).await,
         Command::Quorum(args) => until_stopped(quorum::run(&args)).await,
         Command::Table(args) => until_stopped(comparisons::run(&args)).await,
-        Command::Role(_) => case::roles::run().await.map_err(|error| (error, latency::FAILED)),
+        Command::Role(_) => run_role().await.map_err(|error| (error, latency::FAILED)),
         Command::Report(args) => report::run(&args).map_err(|error| (error, latency::BAD_INPUT)),
     };
     match done {

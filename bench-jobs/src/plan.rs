@@ -2,7 +2,7 @@
 
 use clap::ValueEnum;
 use felix_latency::Class;
-use felix_latency::engine::load::Load;
+use felix_latency::engine::load::{Load, UNANSWERED_BATCHES};
 use felix_latency::engine::pace;
 use felix_latency::engine::payload::HEADER_BYTES;
 use serde::{Deserialize, Serialize};
@@ -13,6 +13,10 @@ const IN_FLIGHT_BYTES: u64 = 8 << 20;
 
 /// The same for the deliveries of all subscribers together.
 const IN_FLIGHT_DELIVERED_BYTES: u64 = 64 << 20;
+
+/// The error of a build that has no NATS client.
+pub(crate) const WITHOUT_NATS: &str =
+    "this felix-bench was built without NATS: build it with --features nats";
 
 /// The system under test, between publisher and subscribers.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize, ValueEnum)]
@@ -85,13 +89,16 @@ impl Case {
 
     /// What publishers send.
     pub(crate) fn load(&self) -> Load {
+        let at_full_speed = self.publishers == 1 && !self.acked;
         Load {
-            run: self.run,
-            value_bytes: self.value_bytes(),
             batch: self.batch,
             publishers: self.publishers,
-            unanswered: self.unanswered,
-            acked: self.acked,
+            unanswered: if at_full_speed {
+                UNANSWERED_BATCHES
+            } else {
+                self.unanswered as usize
+            },
+            ..Load::new(self.run, self.payload)
         }
     }
 

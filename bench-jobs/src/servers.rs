@@ -3,5 +3,4 @@
 pub(crate) mod cluster;
 pub(crate) mod felix;
 pub(crate) mod nats;
-pub(crate) mod nats_cluster;
 pub(crate) mod process;

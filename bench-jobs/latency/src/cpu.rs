@@ -26,6 +26,11 @@ pub fn of(pid: u32) -> anyhow::Result<Duration> {
     ))
 }
 
+/// Processor time used so far by several processes together.
+pub fn of_all(pids: &[u32]) -> anyhow::Result<Duration> {
+    pids.iter().copied().map(of).sum()
+}
+
 /// Reads user and system time, the 14th and 15th field of `/proc/PID/stat`. The second field, in brackets, may contain spaces.
 fn ticks(stat: &str) -> Option<u64> {
     let (_, rest) = stat.rsplit_once(')')?;

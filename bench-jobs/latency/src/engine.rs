@@ -1,5 +1,5 @@
-//! The load generator behind `latency` and `case`. Publishers send verifiable values; subscribers verify, count and time each delivery.
-//! The caller chooses the system under test (the target) and the period that is measured.
+//! The load generator of all commands. Publishers send verifiable values; subscribers verify, count and time each delivery.
+//! A system under test implements [`Sender`](publishers::Sender) and [`Consume`](subscribers::Consume), as [`felix`] does.
 
 pub mod arrivals;
 pub mod felix;
@@ -8,5 +8,9 @@ pub mod meter;
 pub mod pace;
 pub mod payload;
 pub mod progress;
+pub mod publishers;
 pub mod subscribers;
 pub mod verify;
+
+/// The loop of a publisher or subscriber of any system.
+type BoxFuture<'a> = std::pin::Pin<Box<dyn Future<Output = anyhow::Result<()>> + Send + 'a>>;

@@ -5,9 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use felix_client::{
-    Client, ErrorCode, MetadataError, Publisher, SlowPolicy, StreamClass, SubscribeError, Subscription,
-};
+use felix_client::{Client, ErrorCode, MetadataError, SlowPolicy, StreamClass, SubscribeError, Subscription};
 use tokio_util::sync::CancellationToken;
 
 use crate::Class;
@@ -15,13 +13,13 @@ use crate::WINDOW_BYTES;
 use crate::clock::now_ns;
 use crate::cpu;
 use crate::engine::arrivals::Arrivals;
-use crate::engine::felix;
-use crate::engine::load::{Load, Span, Until};
+use crate::engine::felix::FelixSender;
+use crate::engine::load::Until;
 use crate::engine::meter::{Counted, Shared, Totals};
 use crate::engine::pace::{self, Marks, Pace, Report};
-use crate::engine::payload::Pattern;
 use crate::engine::progress::Progress;
-use crate::engine::subscribers::{Consumers, DUPLICATE_GRACE};
+use crate::engine::publishers::{Publishers, Span};
+use crate::engine::subscribers::{Consumers, DUPLICATE_GRACE, Subscriber};
 use crate::outcome::Measured;
 use crate::row::Row;
 
@@ -43,16 +41,6 @@ pub(crate) struct Bench {
     pub(crate) stall: Duration,
     /// Counts every delivery.
     pub(crate) progress: Arc<Progress>,
-}
-
-/// The publishing side of a row.
-struct Run<'a> {
-    row: &'a Row,
-    publisher: &'a Publisher,
-    load: Load,
-    pattern: Arc<Pattern>,
-    pace: Arc<Pace>,
-    stall: Duration,
 }
 
 /// When publishing of the measured records began and ended, in nanoseconds of [`now_ns`].
@@ -95,20 +83,27 @@ impl Bench {
         let builder = self.publisher.publisher(&self.stream);
         let publisher = builder.open().await.context("opening the publisher")?;
         let load = row.load(rand::random());
-        let in_flight = self.in_flight(&load);
-        let run = Run {
-            row,
-            publisher: &publisher,
+        let mut publishers = Publishers::new([FelixSender::new(publisher, false)], load);
+        let in_flight = self.in_flight(row);
+        let pace = Arc::new(Pace::new(in_flight, self.stall));
+        let shared = Shared {
+            counted: Counted::From(row.warmup),
+            marks: Marks::new(
+                row.fanout as usize,
+                pace::step(in_flight),
+                Report::Here(pace.clone()),
+            ),
+            arrivals: Arrivals::new(self.progress.clone()),
+            pattern: Some(load.pattern()),
             load,
-            pattern: load.pattern(),
-            pace: Arc::new(Pace::new(in_flight, self.stall)),
-            stall: self.stall,
+            timed: true,
+            stop: CancellationToken::new(),
         };
-        let consumers = Consumers::begin(subscriptions, run.shared(in_flight, self.progress.clone()));
+        let consumers = Consumers::begin(subscriptions, shared);
         let lost_before = self.lost_packets();
         let arrivals = &consumers.shared().arrivals;
         let published = tokio::select! {
-            published = run.publish_all(arrivals) => published,
+            published = self.publish_all(row, &mut publishers, &pace, arrivals) => published,
             why = arrivals.until_failed() => Err(why),
             () = cancel.cancelled() => Err("stopped before it was finished".into()),
         };
@@ -119,8 +114,7 @@ impl Bench {
             Some(why) => published.and_then(|_| Err(why.clone())),
             None => published,
         };
-        let meters = consumers.stop().await?;
-        let got = Totals::of(&meters, &[row.records()]);
+        let got = consumers.stop(&[row.records()]).await?;
         if got.foreign > 0 {
             warnings.push(format!(
                 "{} records of other publishers were on the stream: use a stream that nobody else publishes to",
@@ -134,16 +128,46 @@ impl Bench {
         })
     }
 
+    /// Publishes the warm-up and waits for its delivery, then does the same with the measured records.
+    async fn publish_all(
+        &self,
+        row: &Row,
+        publishers: &mut Publishers,
+        pace: &Arc<Pace>,
+        arrivals: &Arrivals,
+    ) -> Result<Published, String> {
+        let span = |end| Span {
+            until: Until::Sequence(end),
+            pace: pace.clone(),
+            times_acks: false,
+        };
+        let delivered = |records| arrivals.wait_for(records * u64::from(row.fanout), self.stall);
+        let failed = |error: anyhow::Error| error.to_string();
+        publishers.publish(span(row.warmup)).await.map_err(failed)?;
+        delivered(row.warmup).await?;
+        let (cpu_before, first_ns) = (cpu::time(), now_ns());
+        publishers.publish(span(row.records())).await.map_err(failed)?;
+        let last_ns = now_ns();
+        delivered(row.records()).await?;
+        Ok(Published {
+            first_ns,
+            last_ns,
+            cpu: cpu::time() - cpu_before,
+        })
+    }
+
     /// The maximum number of records by which the publisher may be ahead of the slowest subscriber.
-    fn in_flight(&self, load: &Load) -> u64 {
-        if self.await_delivery && load.acked {
+    fn in_flight(&self, row: &Row) -> u64 {
+        if self.await_delivery && row.is_latency() {
             return 1;
         }
         match self.class {
             // Subscribers that ask for `block` pace the publisher by themselves.
             Class::Memory => u64::MAX,
             // Slow subscribers cause no back-pressure here, so retention could delete records before they are read.
-            Class::Durable | Class::Quorum => (WINDOW_BYTES / load.value_bytes as u64).max(2 * load.batch),
+            Class::Durable | Class::Quorum => {
+                (WINDOW_BYTES / row.value_bytes() as u64).max(2 * u64::from(row.batch))
+            }
         }
     }
 
@@ -159,8 +183,8 @@ impl Bench {
         stats.map_or(0, |stats| stats.lost_packets)
     }
 
-    async fn subscribe(&self, row: &Row, warnings: &mut Vec<String>) -> anyhow::Result<Vec<Subscription>> {
-        let mut subscriptions = Vec::with_capacity(row.fanout as usize);
+    async fn subscribe(&self, row: &Row, warnings: &mut Vec<String>) -> anyhow::Result<Vec<Subscriber>> {
+        let mut subscriptions: Vec<Subscriber> = Vec::with_capacity(row.fanout as usize);
         let mut policy = self.policy;
         for client in self.subscribers.iter().cycle().take(row.fanout as usize) {
             let one = match self.subscribe_one(client, policy).await {
@@ -178,7 +202,8 @@ impl Bench {
                 }
                 other => other,
             };
-            subscriptions.push(one.with_context(|| format!("subscribing to stream {:?}", self.stream))?);
+            let one = one.with_context(|| format!("subscribing to stream {:?}", self.stream))?;
+            subscriptions.push(Box::new(one));
         }
         Ok(subscriptions)
     }
@@ -193,47 +218,6 @@ impl Bench {
             Some(policy) => builder.policy(policy).open().await,
             None => builder.open().await,
         }
-    }
-}
-
-impl Run<'_> {
-    fn shared(&self, in_flight: u64, progress: Arc<Progress>) -> Shared {
-        let report = Report::Here(self.pace.clone());
-        Shared {
-            counted: Counted::From(self.row.warmup),
-            marks: Marks::new(self.row.fanout as usize, pace::step(in_flight), report),
-            arrivals: Arrivals::new(progress),
-            pattern: Some(self.pattern.clone()),
-            load: self.load,
-            timed: true,
-            stop: CancellationToken::new(),
-        }
-    }
-
-    /// Publishes the warm-up and waits for its delivery, then does the same with the measured records.
-    async fn publish_all(&self, arrivals: &Arrivals) -> Result<Published, String> {
-        let (warmup, records) = (self.row.warmup, self.row.records());
-        let deliveries = |records: u64| records * u64::from(self.row.fanout);
-        self.publish(0, warmup).await?;
-        arrivals.wait_for(deliveries(warmup), self.stall).await?;
-        let (cpu_before, first_ns) = (cpu::time(), now_ns());
-        self.publish(warmup, records).await?;
-        let last_ns = now_ns();
-        arrivals.wait_for(deliveries(records), self.stall).await?;
-        Ok(Published {
-            first_ns,
-            last_ns,
-            cpu: cpu::time() - cpu_before,
-        })
-    }
-
-    async fn publish(&self, from: u64, end: u64) -> Result<(), String> {
-        let span = Span {
-            from,
-            until: Until::Sequence(end),
-        };
-        let published = felix::publish(self.publisher, &self.pattern, &self.load, span, &self.pace);
-        published.await.map(drop).map_err(|error| error.to_string())
     }
 }
 

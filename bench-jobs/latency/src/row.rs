@@ -3,7 +3,7 @@
 use clap::ValueEnum;
 use thiserror::Error;
 
-use crate::engine::load::Load;
+use crate::engine::load::{Load, UNANSWERED_BATCHES};
 use crate::engine::payload::HEADER_BYTES;
 use crate::units::memory;
 
@@ -140,12 +140,9 @@ impl Row {
     /// The publisher's workload; `run` distinguishes its records from all others.
     pub fn load(&self, run: u32) -> Load {
         Load {
-            run,
-            value_bytes: self.value_bytes(),
             batch: self.batch.into(),
-            publishers: 1,
-            unanswered: 0,
-            acked: self.is_latency(),
+            unanswered: if self.is_latency() { 0 } else { UNANSWERED_BATCHES },
+            ..Load::new(run, self.payload as usize)
         }
     }
 

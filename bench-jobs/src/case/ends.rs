@@ -1,150 +1,67 @@
-//! One interface for the publishers and subscribers (the ends) of all targets.
+//! What the publishers and the subscribers (the ends) of a case do and report, in either layout.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use felix_latency::engine::arrivals::Arrivals;
-use felix_latency::engine::load::{Span, Until};
-use felix_latency::engine::meter::{Counted, Meter, Shared, Totals, Window};
+use felix_latency::engine::load::Until;
+use felix_latency::engine::meter::{Counted, Shared, Window};
 use felix_latency::engine::pace::{Marks, Pace, Report, STALL};
-use felix_latency::engine::payload::Pattern;
 use felix_latency::engine::progress::Progress;
-use felix_latency::engine::subscribers::{Consume, Consumers, DUPLICATE_GRACE};
+use felix_latency::engine::publishers::{Publishers, Span};
+use felix_latency::engine::subscribers::{Consumers, DUPLICATE_GRACE, Subscriber};
 use felix_latency::engine::verify::Faults;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::access::Access;
 use crate::plan::{Case, Target};
-use crate::systems::{felix, nats, relay};
 
-/// Maximum number of subscribers that connect at the same time, because handshakes are expensive.
-const CONCURRENT_CONNECTS_MAX: usize = 16;
-
-/// A publisher that is connected.
-pub(super) struct Publisher {
-    pattern: Arc<Pattern>,
-    end: End,
+/// What the publishers of a run did.
+#[derive(Debug, Deserialize, Serialize)]
+pub(super) struct Sent {
+    /// The records of each publisher.
+    pub(super) counts: Vec<u64>,
+    /// From the first record of the warm-up to the last ack.
+    pub(super) time: Duration,
 }
 
-enum End {
-    Felix(felix_client::Publisher),
-    Raw(relay::Publisher),
-    Nats(nats::Publisher),
-}
-
-impl Publisher {
-    pub(super) async fn open(case: &Case, access: &Access) -> anyhow::Result<Self> {
-        let end = match case.target {
-            Target::Felix | Target::RelayEnds => End::Felix(felix::open(case, access).await?),
-            Target::Relay => End::Raw(relay::open(access).await?),
-            Target::Nats | Target::NatsPlain | Target::JetStream => {
-                End::Nats(nats::open(case, access).await?)
-            }
-        };
-        Ok(Self {
-            pattern: case.load().pattern(),
-            end,
-        })
-    }
-
-    /// Publishes until the window ends. Returns how many records each publisher sent.
-    pub(super) async fn publish(
-        &mut self,
-        case: &Case,
-        window: Window,
-        pace: &Arc<Pace>,
-    ) -> anyhow::Result<Vec<u64>> {
-        let (pattern, load) = (&self.pattern, case.load());
-        let span = Span {
-            from: 0,
-            until: Until::Time(window.end_ns),
-        };
-        let published = match &mut self.end {
-            End::Felix(publisher) => {
-                felix_latency::engine::felix::publish(publisher, pattern, &load, span, pace).await
-            }
-            End::Raw(publisher) => {
-                let sent = relay::publish(publisher, &load, span, pace).await;
-                sent.map(|sent| vec![sent])
-            }
-            End::Nats(publisher) => nats::publish(publisher, pattern, case, span, pace).await,
-        };
-        published.context("publishing")
-    }
-}
-
-/// A subscriber that is connected.
-pub(super) enum Subscriber {
-    Felix(felix_client::Subscription),
-    Raw(relay::Subscriber),
-    Nats(nats::Subscriber),
-}
-
-impl Subscriber {
-    async fn open(case: &Case, access: &Access) -> anyhow::Result<Self> {
-        Ok(match case.target {
-            Target::Felix | Target::RelayEnds => Self::Felix(felix::subscribe(case, access).await?),
-            Target::Relay => Self::Raw(relay::subscribe(case, access).await?),
-            Target::Nats | Target::NatsPlain | Target::JetStream => {
-                Self::Nats(nats::subscribe(case, access).await?)
-            }
-        })
-    }
-}
-
-impl Consume for Subscriber {
-    async fn consume_all(&mut self, meter: &mut Meter) -> anyhow::Result<()> {
-        match self {
-            Self::Felix(subscription) => subscription.consume_all(meter).await,
-            Self::Raw(subscriber) => subscriber.consume_all(meter).await,
-            Self::Nats(subscriber) => subscriber.consume_all(meter).await,
-        }
-    }
-}
-
-/// Connects all subscribers. Once this returns, the target knows of every one.
-pub(super) async fn subscribe(case: &Case, access: &Access) -> anyhow::Result<Vec<Subscriber>> {
-    let permits = Arc::new(Semaphore::new(CONCURRENT_CONNECTS_MAX));
-    let mut opening = JoinSet::new();
-    for _ in 0..case.fanout {
-        let (case, access, permits) = (case.clone(), access.clone(), permits.clone());
-        opening.spawn(async move {
-            let _permit = permits.acquire().await?;
-            Subscriber::open(&case, &access).await
-        });
-    }
-    let mut subscribers = Vec::with_capacity(case.fanout);
-    while let Some(opened) = opening.join_next().await {
-        subscribers.push(opened??);
-    }
-    Ok(subscribers)
+/// Publishes until the window ends.
+pub(super) async fn publish(
+    publishers: &mut Publishers,
+    window: Window,
+    pace: Arc<Pace>,
+) -> anyhow::Result<Sent> {
+    let span = Span {
+        until: Until::Time(window.end_ns),
+        pace,
+        times_acks: false,
+    };
+    let began = Instant::now();
+    let published = publishers.publish(span).await.context("publishing")?;
+    Ok(Sent {
+        counts: published.counts,
+        time: began.elapsed(),
+    })
 }
 
 /// What all subscribers of a run got, for the process that started them.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub(crate) struct Delivered {
+pub(super) struct Delivered {
     /// Bytes of values that arrived in the window.
-    pub(crate) window_bytes: u64,
+    pub(super) window_bytes: u64,
     /// Records that arrived in all.
-    pub(crate) records: u64,
-    pub(crate) faults: Faults,
+    pub(super) records: u64,
+    pub(super) faults: Faults,
     /// Publish to delivery, in ns; 0 where it was not measured.
-    pub(crate) p50_ns: u64,
-    pub(crate) p99_ns: u64,
+    pub(super) p50_ns: u64,
+    pub(super) p99_ns: u64,
     /// Number of deliveries in these percentiles.
-    pub(crate) latencies: u64,
+    pub(super) latencies: u64,
 }
 
 /// Subscribers begin to count.
-pub(super) fn begin(
-    subscribers: Vec<Subscriber>,
-    case: &Case,
-    window: Window,
-    report: Report,
-) -> Consumers<Subscriber> {
+pub(super) fn begin(subscribers: Vec<Subscriber>, case: &Case, window: Window, report: Report) -> Consumers {
     let load = case.load();
     let shared = Shared {
         counted: Counted::In(window),
@@ -161,7 +78,7 @@ pub(super) fn begin(
 /// Waits for the records of each publisher, and verifies them. Fails if a subscriber failed; missing records are reported as faults
 /// instead.
 pub(super) async fn finish(
-    consumers: Consumers<Subscriber>,
+    consumers: Consumers,
     case: &Case,
     published: &[u64],
 ) -> anyhow::Result<Delivered> {
@@ -175,8 +92,7 @@ pub(super) async fn finish(
         Ok(()) => tokio::time::sleep(DUPLICATE_GRACE).await,
         Err(why) => tracing::warn!(why, "not everything arrived"),
     }
-    let meters = consumers.stop().await?;
-    let got = Totals::of(&meters, published);
+    let got = consumers.stop(published).await?;
     Ok(Delivered {
         window_bytes: got.counted_bytes,
         records: got.records,

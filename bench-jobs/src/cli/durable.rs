@@ -32,7 +32,7 @@ pub enum Measurement {
         /// Number of shards. Each 64 of them share a stream and a connection.
         #[arg(long, value_name = "SHARDS", default_value_t = 1, value_parser = value_parser!(u16).range(1..=2000))]
         shards: u16,
-        /// Bytes of each record's value.
+        /// Bytes of each record's value. Fewer than the 32 of the verification header count as 32.
         #[arg(long, value_name = "BYTES", default_value_t = 256, value_parser = super::parse_size)]
         payload: usize,
         /// Class of the streams. For `quorum`, three brokers are started.

@@ -30,7 +30,7 @@ pub struct QuorumArgs {
     /// What is measured.
     #[arg(long, value_enum)]
     pub target: QuorumTarget,
-    /// Bytes of a record's value.
+    /// Bytes of a record's value. Fewer than the 32 of the verification header count as 32.
     #[arg(long, value_name = "BYTES", default_value_t = 256, value_parser = |text: &str| bounded(text, 1, 512 << 10))]
     pub payload: usize,
     /// Records per batch.
@@ -61,7 +61,7 @@ pub struct QuorumArgs {
 
 impl QuorumArgs {
     /// Maximum number of unacknowledged records of all publishers together.
-    pub(crate) fn records_in_flight(&self) -> usize {
+    fn records_in_flight(&self) -> usize {
         self.batch * self.batches_in_flight * self.publishers
     }
 

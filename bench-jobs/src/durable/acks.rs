@@ -1,20 +1,17 @@
 //! Publishers that each have a shard of their own and one record in flight, and the time that their acks take.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use felix_broker::FullStreamSpec;
-use felix_client::{Publisher, Record};
-use felix_latency::clock::now_ns;
-use felix_latency::cpu;
-use felix_latency::engine::meter::latency_histogram;
+use felix_latency::engine::felix::FelixSender;
+use felix_latency::engine::load::Load;
 use felix_wire::{ShardId, shard_of_key};
-use hdrhistogram::Histogram;
-use serde_json::{Value, json};
-use tokio::task::JoinSet;
+use serde_json::Value;
 
 use crate::access::Access;
+use crate::acks;
 use crate::cli::Class;
 use crate::servers::cluster::Cluster;
 use crate::servers::felix::BrokerProcess;
@@ -22,66 +19,6 @@ use crate::stream::stream_spec;
 
 /// Maximum number of shards of a stream.
 const SHARDS_OF_A_STREAM: u16 = 64;
-
-/// Duration of the warm-up, in which each shard gets at least one record.
-const WARMUP: Duration = Duration::from_millis(250);
-
-/// The only publisher of a shard.
-pub(super) struct Sender {
-    publisher: Publisher,
-    /// A key that maps to the shard.
-    key: [u8; 4],
-    value: Vec<u8>,
-    next_offset: u64,
-    /// Whether offsets may be skipped: each new leader of a quorum shard takes one.
-    may_skip: bool,
-    /// Publish to ack, in ns.
-    pub(super) latency: Histogram<u64>,
-}
-
-impl Sender {
-    /// A sender to one of a stream's `shards`, whose next record will have `next_offset`.
-    pub(super) fn new(
-        publisher: Publisher,
-        shard: u32,
-        shards: u32,
-        next_offset: u64,
-        value_bytes: usize,
-    ) -> anyhow::Result<Self> {
-        let key = (0..u32::MAX)
-            .map(u32::to_le_bytes)
-            .find(|key| shard_of_key(key, shards) == ShardId(shard));
-        Ok(Self {
-            publisher,
-            key: key.context("no key leads to the shard")?,
-            value: rand::random_iter().take(value_bytes).collect(),
-            next_offset,
-            may_skip: false,
-            latency: latency_histogram(),
-        })
-    }
-
-    /// Publishes one record after the other, and at least one. Fails if one is not stored directly after the previous one.
-    pub(super) async fn send_until(&mut self, done: impl Fn() -> bool) -> anyhow::Result<()> {
-        loop {
-            let before = now_ns();
-            let record = Record::new(&self.value).key(&self.key);
-            let receipt = self.publisher.send(record).await?.await?;
-            self.latency.saturating_record(now_ns() - before);
-            ensure!(
-                receipt.offset == self.next_offset || (self.may_skip && receipt.offset > self.next_offset),
-                "shard {} stored a record at offset {} instead of {}",
-                receipt.shard,
-                receipt.offset,
-                self.next_offset
-            );
-            self.next_offset = receipt.offset + 1;
-            if done() {
-                return Ok(());
-            }
-        }
-    }
-}
 
 /// As many brokers as the class needs.
 enum Brokers {
@@ -106,10 +43,10 @@ impl Brokers {
         }
     }
 
-    fn cpu(&self) -> anyhow::Result<Duration> {
+    fn pids(&self) -> Vec<u32> {
         match self {
-            Self::One(broker) => broker.cpu(),
-            Self::Three(cluster) => cluster.pids().into_iter().map(cpu::of).sum(),
+            Self::One(broker) => Vec::from_iter(broker.pid()),
+            Self::Three(cluster) => cluster.pids(),
         }
     }
 
@@ -130,30 +67,22 @@ pub(super) async fn measure(
     time: Duration,
 ) -> anyhow::Result<Value> {
     let brokers = Brokers::start(program, data, class).await?;
-    let mut senders = send_for(open(&brokers, class, shards, value_bytes).await?, WARMUP).await?;
-    senders.iter_mut().for_each(|sender| sender.latency.reset());
-    let (cpu_before, began) = (brokers.cpu()? + cpu::time(), Instant::now());
-    let senders = send_for(senders, time).await?;
-    let seconds = began.elapsed().as_secs_f64();
-    let used = brokers.cpu()? + cpu::time() - cpu_before;
+    let load = Load {
+        publishers: shards.into(),
+        ..Load::new(rand::random(), value_bytes)
+    };
+    let senders = open(&brokers, class, shards).await?;
+    // Each new leader of a quorum shard skips an offset.
+    let consecutive = class != Class::Quorum;
+    let mut object = acks::measure(senders, consecutive, load, &brokers.pids(), time).await?;
     brokers.kill().await?;
-    let mut latency = latency_histogram();
-    for sender in &senders {
-        latency.add(&sender.latency)?;
-    }
-    Ok(json!({
-        "class": class,
-        "shards": senders.len(),
-        "seconds": seconds,
-        "acksPerSecond": latency.len() as f64 / seconds,
-        "ackP50Nanoseconds": latency.value_at_quantile(0.5),
-        "ackP99Nanoseconds": latency.value_at_quantile(0.99),
-        "cpuSecondsPerGigabyte": cpu::seconds_per_gigabyte(used, latency.len() * value_bytes as u64),
-    }))
+    object["class"] = serde_json::to_value(class)?;
+    object["shards"] = shards.into();
+    Ok(object)
 }
 
 /// Creates streams with the given total number of shards, and a sender for each shard.
-async fn open(brokers: &Brokers, class: Class, all: u16, value_bytes: usize) -> anyhow::Result<Vec<Sender>> {
+async fn open(brokers: &Brokers, class: Class, all: u16) -> anyhow::Result<Vec<FelixSender>> {
     let mut senders = Vec::with_capacity(all.into());
     for first in (0..all).step_by(SHARDS_OF_A_STREAM.into()) {
         let stream = format!("felix-bench-{first}");
@@ -166,23 +95,14 @@ async fn open(brokers: &Brokers, class: Class, all: u16, value_bytes: usize) -> 
         let client = access.client().near_shard(&stream, 0).connect().await?;
         let publisher = client.publisher(&stream).open().await?;
         for shard in 0..shards {
-            let sender = Sender::new(publisher.clone(), shard.into(), shards.into(), 0, value_bytes)?;
-            senders.push(Sender {
-                may_skip: class == Class::Quorum,
-                ..sender
+            let key = (0..u32::MAX)
+                .map(u32::to_le_bytes)
+                .find(|key| shard_of_key(key, shards.into()) == ShardId(shard.into()));
+            senders.push(FelixSender {
+                keys: vec![key.context("no key leads to the shard")?.into()],
+                ..FelixSender::new(publisher.clone(), false)
             });
         }
     }
     Ok(senders)
-}
-
-async fn send_for(senders: Vec<Sender>, time: Duration) -> anyhow::Result<Vec<Sender>> {
-    let (mut tasks, end) = (JoinSet::new(), Instant::now() + time);
-    for mut sender in senders {
-        tasks.spawn(async move {
-            sender.send_until(|| Instant::now() >= end).await?;
-            Ok(sender)
-        });
-    }
-    tasks.join_all().await.into_iter().collect()
 }

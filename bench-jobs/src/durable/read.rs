@@ -8,14 +8,18 @@ use anyhow::{Context, bail, ensure};
 use felix_broker::FullStreamSpec;
 use felix_client::{BatchDelivery, Client, Start};
 use felix_latency::cpu;
+use felix_latency::engine::felix::FelixSender;
+use felix_latency::engine::load::{Load, Until};
+use felix_latency::engine::meter::latency_histogram;
 use felix_latency::engine::pace::STALL;
+use felix_latency::engine::publishers::{Publishers, Span};
 use felix_latency::engine::verify::Verifier;
 use serde_json::{Value, json};
 use tokio::runtime::{self, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::acks::Sender;
-use super::{FILLING, RECORDS_PER_MIB, fill};
+use super::filling::{FILLING, RECORDS_PER_MIB, fill};
+use crate::acks::InOrder;
 use crate::cli::{Class, Source};
 use crate::disk;
 use crate::servers::felix::BrokerProcess;
@@ -44,7 +48,13 @@ pub(super) async fn measure(
     let client = broker.client(STREAM);
     let opening =
         thread.spawn(async move { anyhow::Ok(client.connect().await?.publisher(STREAM).open().await?) });
-    let mut sender = Sender::new(opening.await??, 0, 1, records, 256)?;
+    let sender = InOrder {
+        sender: FelixSender::new(opening.await??, false),
+        next: records,
+        consecutive: true,
+    };
+    let mut publishers = Publishers::new([sender], Load::new(rand::random(), 256));
+    let mut latency = latency_histogram();
     let (mut bytes, mut spent, mut used) = (0, Duration::ZERO, Duration::ZERO);
     while spent < time {
         if from == Source::Disk {
@@ -54,15 +64,17 @@ pub(super) async fn measure(
         let done = CancellationToken::new();
         let reading = done.clone().drop_guard();
         let sending = thread.spawn(async move {
-            sender.send_until(|| done.is_cancelled()).await?;
-            anyhow::Ok(sender)
+            let published = publishers.publish(Span::unpaced(Until::Cancelled(done))).await?;
+            anyhow::Ok((publishers, published))
         });
         read(&subscriber, records).await?;
         spent += began.elapsed();
         drop(reading);
         used += broker.cpu()? + cpu::time() - cpu_before;
         bytes += log_mib << 20;
-        sender = sending.await??;
+        let published;
+        (publishers, published) = sending.await??;
+        latency.add(published.ack_latency)?;
     }
     let from_log = broker.counter("felix_log_read_bytes_total").await?;
     broker.kill().await?;
@@ -78,9 +90,9 @@ pub(super) async fn measure(
         "seconds": spent.as_secs_f64(),
         "deliveredBytesPerSecond": bytes as f64 / spent.as_secs_f64(),
         "bytesReadFromLog": from_log,
-        "acks": sender.latency.len(),
-        "ackP50Nanoseconds": sender.latency.value_at_quantile(0.5),
-        "ackP99Nanoseconds": sender.latency.value_at_quantile(0.99),
+        "acks": latency.len(),
+        "ackP50Nanoseconds": latency.value_at_quantile(0.5),
+        "ackP99Nanoseconds": latency.value_at_quantile(0.99),
         "cpuSecondsPerGigabyte": cpu::seconds_per_gigabyte(used, bytes),
     }))
 }
@@ -95,7 +107,7 @@ async fn filled(program: &Path, data: &Path, from: Source, records: u64) -> anyh
     };
     broker.create_stream(STREAM, &spec).await?;
     let client = broker.client(STREAM).connect().await?;
-    fill(&client.publisher(STREAM).open().await?, records).await?;
+    fill(client.publisher(STREAM).open().await?, records).await?;
     client.close().await;
     if from == Source::Ring {
         return Ok(broker);

@@ -8,7 +8,7 @@ use felix_client::{Publisher, Record};
 use felix_latency::clock::now_ns;
 use serde_json::{Value, json};
 
-use super::{FILLING, RECORDS_PER_MIB, fill};
+use super::filling::{FILLING, RECORDS_PER_MIB, fill};
 use crate::cli::Class;
 use crate::disk;
 use crate::servers::felix::BrokerProcess;
@@ -29,8 +29,7 @@ pub(super) async fn measure(program: &Path, data: &Path, log_mib: u64) -> anyhow
         .saturating_sub(found)
         .max(FILLING.batch);
     disk::check_space(data, added * FILLING.value_bytes as u64)?;
-    fill(&publisher, added).await?;
-    drop(publisher);
+    fill(publisher, added).await?;
     broker.kill().await?;
 
     let began = now_ns();

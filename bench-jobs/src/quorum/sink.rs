@@ -2,27 +2,27 @@
 //! elections. All batches have one size, and an ack is the number of synced batches. This file starts it and publishes to it.
 
 mod files;
-pub(crate) mod node;
+mod node;
 
 use std::path::Path;
+use std::time::Duration;
 
-use anyhow::{Context, bail};
 use bytes::Bytes;
+use felix_latency::engine::load::Load;
+use felix_latency::engine::publishers::{Outgoing, Sender};
 use felix_quic::{RecvStream, SendStream};
 use serde_json::Value;
 
-use super::{Sender, measure};
 use crate::access::Access;
-use crate::case::child::Role;
-use crate::case::roles::{RoleRequest, RoleResponse};
-use crate::cli::QuorumArgs;
-use crate::limits::quic::Dialer;
-use node::Node;
+use crate::acks;
+use crate::role::{Name, Parent, Role};
+use node::{Node, dial, read_answer};
 
-pub(super) async fn run(args: &QuorumArgs, directory: &Path) -> anyhow::Result<Value> {
+pub(super) async fn measure(load: Load, time: Duration, directory: &Path) -> anyhow::Result<Value> {
+    let batch_bytes = load.value_bytes * load.batch as usize;
     let node = |name, followers| Node {
         directory: directory.join(name),
-        batch_bytes: args.payload * args.batch,
+        batch_bytes,
         followers,
     };
     let (second, at_second) = start(node("second", Vec::new())).await?;
@@ -34,10 +34,12 @@ pub(super) async fn run(args: &QuorumArgs, directory: &Path) -> anyhow::Result<V
     let publisher = Publisher {
         batches,
         answers,
+        // Some devices take zeros faster than data.
+        values: rand::random_iter::<u8>().take(batch_bytes).collect(),
         sent: 0,
         safe: 0,
     };
-    let object = measure(vec![publisher], &pids, args).await?;
+    let object = acks::measure(vec![publisher], false, load, &pids, time).await?;
     for process in processes {
         process.kill().await?;
     }
@@ -45,52 +47,37 @@ pub(super) async fn run(args: &QuorumArgs, directory: &Path) -> anyhow::Result<V
 }
 
 async fn start(node: Node) -> anyhow::Result<(Role, Access)> {
-    let mut role = Role::start(1, None)?;
-    role.ask(&RoleRequest::Sink(node)).await?;
-    let RoleResponse::Serving(access) = role.answer().await? else {
-        bail!("the sink answered out of turn");
-    };
+    let mut role = Role::start(Name::Sink, 1, None).await?;
+    let access = role.ask(&node, Duration::ZERO).await?;
     Ok((role, access))
 }
 
-async fn dial(access: &Access) -> anyhow::Result<(SendStream, RecvStream)> {
-    let connection = Dialer::new(&access.ca_pem()?)?.connect(access.address).await?;
-    Ok(connection.open_bi().await?)
-}
-
-async fn read_exactly(stream: &mut RecvStream, mut rest: &mut [u8]) -> anyhow::Result<()> {
-    while !rest.is_empty() {
-        stream
-            .read(&mut rest)
-            .await?
-            .context("a stream of the sink has ended")?;
-    }
-    Ok(())
-}
-
-async fn read_answer(answers: &mut RecvStream) -> anyhow::Result<u64> {
-    let mut number = [0; 8];
-    read_exactly(answers, &mut number).await?;
-    Ok(u64::from_le_bytes(number))
+/// Runs one process of the sink, until its parent ends.
+pub(crate) async fn serve(parent: &mut Parent) -> anyhow::Result<()> {
+    let (access, _tasks) = parent.request::<Node>().await?.start().await?;
+    parent.respond(Ok(access))?;
+    parent.until_closed().await
 }
 
 struct Publisher {
     batches: SendStream,
     answers: RecvStream,
+    /// What each batch consists of.
+    values: Bytes,
     sent: u64,
     safe: u64,
 }
 
 impl Sender for Publisher {
-    type Sent = u64;
+    type Pending = u64;
 
-    async fn send(&mut self, values: &Bytes, _: usize) -> anyhow::Result<u64> {
-        self.batches.write_chunk(values.clone()).await?;
+    async fn send(&mut self, _: Outgoing<'_>) -> anyhow::Result<u64> {
+        self.batches.write_chunk(self.values.clone()).await?;
         self.sent += 1;
         Ok(self.sent)
     }
 
-    async fn wait_for(&mut self, number: u64) -> anyhow::Result<u64> {
+    async fn wait(&mut self, number: u64) -> anyhow::Result<u64> {
         while self.safe < number {
             self.safe = read_answer(&mut self.answers).await?;
         }

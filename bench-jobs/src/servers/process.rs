@@ -52,6 +52,14 @@ impl Server {
         Ok((Self { child }, found))
     }
 
+    /// Kills several and waits until they are gone, so that their folders can be removed.
+    pub(crate) async fn kill_all(servers: Vec<Self>) -> anyhow::Result<()> {
+        for server in servers {
+            server.kill().await?;
+        }
+        Ok(())
+    }
+
     /// Sends it SIGKILL and waits until it is gone.
     pub(crate) async fn kill(mut self) -> anyhow::Result<()> {
         self.child.kill().await.context("killing a server")

@@ -1,8 +1,11 @@
 //! Connecting Felix clients to a broker, or to the forwarder that stands in for one.
 
 use anyhow::Context;
-use felix_client::{Client, Publisher, SlowPolicy, Subscription};
+use felix_client::{Client, SlowPolicy};
 use felix_latency::Class;
+use felix_latency::engine::felix::FelixSender;
+use felix_latency::engine::publishers::Publishers;
+use felix_latency::engine::subscribers::Subscriber;
 
 use crate::access::Access;
 use crate::plan::Case;
@@ -18,18 +21,18 @@ async fn connect(case: &Case, access: &Access) -> anyhow::Result<Client> {
     client.connect().await.context("connecting")
 }
 
-/// A subscription on a connection of its own.
-pub(crate) async fn subscribe(case: &Case, access: &Access) -> anyhow::Result<Subscription> {
+pub(super) async fn subscriber(case: &Case, access: &Access) -> anyhow::Result<Subscriber> {
     let builder = connect(case, access).await?.subscribe(STREAM);
     let builder = match case.class {
         Class::Memory => builder.policy(SlowPolicy::Block),
         Class::Durable | Class::Quorum => builder,
     };
-    builder.open().await.context("subscribing")
+    Ok(Box::new(builder.open().await.context("subscribing")?))
 }
 
-/// A publisher on a connection of its own.
-pub(crate) async fn open(case: &Case, access: &Access) -> anyhow::Result<Publisher> {
+pub(super) async fn publishers(case: &Case, access: &Access) -> anyhow::Result<Publishers> {
     let builder = connect(case, access).await?.publisher(STREAM);
-    builder.open().await.context("opening the publisher")
+    let publisher = builder.open().await.context("opening the publisher")?;
+    let sender = FelixSender::new(publisher, case.publishers == 1 && !case.acked);
+    Ok(Publishers::new(vec![sender; case.publishers], case.load()))
 }

@@ -3,10 +3,9 @@
 use anyhow::Context;
 use bytes::Bytes;
 use felix_latency::clock::now_ns;
-use felix_latency::engine::load::{Load, Span};
 use felix_latency::engine::meter::Meter;
-use felix_latency::engine::pace::Pace;
-use felix_latency::engine::subscribers::Consume;
+use felix_latency::engine::publishers::{Outgoing, Publishers, Sender};
+use felix_latency::engine::subscribers::{Consume, Subscriber};
 use felix_quic::{Connection, RecvStream, SendStream};
 
 use crate::access::Access;
@@ -18,7 +17,7 @@ use crate::plan::Case;
 const STAMP_BYTES: usize = 8;
 
 /// A subscriber's connection and stream.
-pub(crate) struct Subscriber {
+struct Reader {
     connection: Connection,
     stream: RecvStream,
     /// Whether messages come one at a time, each with its send time.
@@ -26,33 +25,40 @@ pub(crate) struct Subscriber {
 }
 
 /// A publisher's connection and streams.
-pub(crate) struct Publisher {
+struct Writer {
     connection: Connection,
     send: SendStream,
     acks: RecvStream,
+    /// What each batch consists of.
+    chunk: Bytes,
+    /// Whether each batch is one message that begins with its send time, and is acknowledged.
+    messages: bool,
 }
 
-pub(crate) async fn subscribe(case: &Case, access: &Access) -> anyhow::Result<Subscriber> {
+pub(super) async fn subscriber(case: &Case, access: &Access) -> anyhow::Result<Subscriber> {
     let dialer = Dialer::new(&access.ca_pem()?)?;
     let (connection, stream) = relay::subscriber(&dialer, access.address).await?;
-    Ok(Subscriber {
+    Ok(Box::new(Reader {
         connection,
         stream,
         messages: case.acked,
-    })
+    }))
 }
 
-pub(crate) async fn open(access: &Access) -> anyhow::Result<Publisher> {
+pub(super) async fn publishers(case: &Case, access: &Access) -> anyhow::Result<Publishers> {
     let connection = Dialer::new(&access.ca_pem()?)?.connect(access.address).await?;
     let (send, acks) = connection.open_bi().await?;
-    Ok(Publisher {
+    let writer = Writer {
         connection,
         send,
         acks,
-    })
+        chunk: vec![7; case.value_bytes() * case.batch as usize].into(),
+        messages: case.acked,
+    };
+    Ok(Publishers::new([writer], case.load()))
 }
 
-impl Consume for Subscriber {
+impl Consume for Reader {
     async fn consume_all(&mut self, meter: &mut Meter) -> anyhow::Result<()> {
         if self.messages {
             return self.consume_messages(meter).await;
@@ -65,7 +71,7 @@ impl Consume for Subscriber {
     }
 }
 
-impl Subscriber {
+impl Reader {
     async fn consume_messages(&mut self, meter: &mut Meter) -> anyhow::Result<()> {
         let length = meter.value_bytes();
         let (mut waiting, mut sent) = (length, 0);
@@ -89,66 +95,33 @@ impl Subscriber {
     }
 }
 
-/// Writes a span. Returns the number of records that its bytes correspond to.
-pub(crate) async fn publish(
-    publisher: &mut Publisher,
-    load: &Load,
-    span: Span,
-    pace: &Pace,
-) -> anyhow::Result<u64> {
-    let sent = if load.acked {
-        publish_messages(publisher, load, span, pace).await?
-    } else {
-        publish_chunks(publisher, load, span, pace).await?
-    };
-    publisher.send.finish();
-    Ok(sent)
-}
+impl Sender for Writer {
+    type Pending = ();
 
-async fn publish_chunks(
-    publisher: &mut Publisher,
-    load: &Load,
-    span: Span,
-    pace: &Pace,
-) -> anyhow::Result<u64> {
-    let chunk = Bytes::from(vec![7; load.value_bytes * load.batch as usize]);
-    let mut sent = span.from;
-    while let Some(end) = span.end_of_batch(sent, load.batch) {
-        pace.wait_until_allowed(end).await?;
-        publisher.send.write_chunk(chunk.clone()).await?;
-        sent = end;
+    async fn send(&mut self, batch: Outgoing<'_>) -> anyhow::Result<()> {
+        let chunk = if self.messages {
+            [&batch.intended_ns.to_le_bytes(), &self.chunk[STAMP_BYTES..]]
+                .concat()
+                .into()
+        } else {
+            self.chunk.clone()
+        };
+        Ok(self.send.write_chunk(chunk).await?)
     }
-    Ok(sent)
-}
 
-async fn publish_messages(
-    publisher: &mut Publisher,
-    load: &Load,
-    span: Span,
-    pace: &Pace,
-) -> anyhow::Result<u64> {
-    let mut message = vec![7; load.value_bytes];
-    let mut sent = span.from;
-    while let Some(end) = span.end_of_batch(sent, 1) {
-        message[..STAMP_BYTES].copy_from_slice(&now_ns().to_le_bytes());
-        publisher
-            .send
-            .write_chunk(Bytes::copy_from_slice(&message))
-            .await?;
-        skip(&mut publisher.acks, 1).await?;
-        sent = end;
-        pace.wait_until_allowed(sent + 1).await?;
+    async fn wait(&mut self, (): ()) -> anyhow::Result<u64> {
+        skip(&mut self.acks, self.messages.into()).await?;
+        Ok(0)
     }
-    Ok(sent)
 }
 
-impl Drop for Subscriber {
+impl Drop for Reader {
     fn drop(&mut self) {
         self.connection.close(0_u32.into(), b"done");
     }
 }
 
-impl Drop for Publisher {
+impl Drop for Writer {
     fn drop(&mut self) {
         self.connection.close(0_u32.into(), b"done");
     }

@@ -1,21 +1,11 @@
 //! Publishing and subscribing with the Felix client, to a broker or to the forwarder that stands in for one.
 
-use std::collections::VecDeque;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-
 use felix_client::{Ack, BatchDelivery, Publisher, Record, SubscribeError, Subscription};
-use tokio::task::JoinSet;
 
-use super::load::{Load, Span};
-use super::meter::Meter;
-use super::pace::Pace;
-use super::payload::Pattern;
-use super::subscribers::{Consume, RECORDS_PER_CLOCK, counts};
+use super::meter::{Meter, RECORDS_PER_CLOCK};
+use super::publishers::{Outgoing, Sender};
+use super::subscribers::Consume;
 use crate::clock::now_ns;
-
-/// Maximum number of unacknowledged batches before the publisher awaits the oldest ack.
-pub const UNANSWERED_BATCHES: usize = 512;
 
 impl Consume for Subscription {
     async fn consume_all(&mut self, meter: &mut Meter) -> anyhow::Result<()> {
@@ -52,112 +42,61 @@ fn failed(error: SubscribeError) -> anyhow::Error {
     anyhow::anyhow!("a subscription failed: {error}")
 }
 
-/// Publishes a span and waits for all acks. Returns how many records each publisher has sent, including those before the span.
-pub async fn publish(
-    publisher: &Publisher,
-    pattern: &Arc<Pattern>,
-    load: &Load,
-    span: Span,
-    pace: &Arc<Pace>,
-) -> anyhow::Result<Vec<u64>> {
-    if load.publishers > 1 {
-        return publish_concurrently(publisher, pattern, load, span, pace).await;
-    }
-    let sent = if load.acked {
-        publish_singly(publisher, pattern, span, pace).await?
-    } else {
-        publish_batches(publisher, pattern, load.batch, span, pace).await?
-    };
-    Ok(vec![sent])
+/// A publisher, and how it sends its records.
+#[derive(Clone)]
+pub struct FelixSender {
+    /// The publisher.
+    pub publisher: Publisher,
+    /// Whether even a single record is sent as an explicit batch. If not, the client joins single records into batches.
+    pub explicit_batches: bool,
+    /// The keys that the records get in turn, by their sequence numbers. Without any, records have no key.
+    pub keys: Vec<Vec<u8>>,
 }
 
-/// Sends batches as fast as the client accepts them.
-async fn publish_batches(
-    publisher: &Publisher,
-    pattern: &Pattern,
-    batch_records: u64,
-    span: Span,
-    pace: &Pace,
-) -> anyhow::Result<u64> {
-    let mut values = pattern.values(0);
-    let mut unanswered: VecDeque<Ack> = VecDeque::with_capacity(UNANSWERED_BATCHES);
-    let mut sent = span.from;
-    while let Some(end) = span.end_of_batch(sent, batch_records) {
-        pace.wait_until_allowed(end).await?;
-        let mut batch = publisher.batch();
-        let now = now_ns();
-        for sequence in sent..end {
-            let record = Record::new(values.write(sequence, now));
-            // Where the records of a batch are too large for one, the client makes several.
-            if let Some(ack) = publisher.fill(&mut batch, &record).await? {
-                await_all_but(UNANSWERED_BATCHES - 1, &mut unanswered).await?;
-                unanswered.push_back(ack);
+impl FelixSender {
+    /// A sender of records without keys.
+    pub const fn new(publisher: Publisher, explicit_batches: bool) -> Self {
+        Self {
+            publisher,
+            explicit_batches,
+            keys: Vec::new(),
+        }
+    }
+
+    #[inline]
+    fn record<'a>(&'a self, batch: &'a mut Outgoing<'_>, sequence: u64) -> Record<'a> {
+        let record = Record::new(batch.value(sequence));
+        match sequence.checked_rem(self.keys.len() as u64) {
+            Some(turn) => record.key(&self.keys[turn as usize]),
+            None => record,
+        }
+    }
+}
+
+impl Sender for FelixSender {
+    /// The acks of the first parts, if the client had to split the batch, and that of the last.
+    type Pending = (Vec<Ack>, Ack);
+
+    async fn send(&mut self, mut outgoing: Outgoing<'_>) -> anyhow::Result<Self::Pending> {
+        let (mut parts, sequences) = (Vec::new(), outgoing.sequences.clone());
+        if !self.explicit_batches && outgoing.records() == 1 {
+            let record = self.record(&mut outgoing, sequences.start);
+            return Ok((parts, self.publisher.send(record).await?));
+        }
+        let mut batch = self.publisher.batch();
+        for sequence in sequences {
+            let record = self.record(&mut outgoing, sequence);
+            if let Some(part) = self.publisher.fill(&mut batch, &record).await? {
+                parts.push(part);
             }
         }
-        sent = end;
-        await_all_but(UNANSWERED_BATCHES - 1, &mut unanswered).await?;
-        unanswered.push_back(publisher.send_batch(batch).await?);
+        Ok((parts, self.publisher.send_batch(batch).await?))
     }
-    await_all_but(0, &mut unanswered).await?;
-    Ok(sent)
-}
 
-/// Awaits the oldest acks until at most the given number are outstanding.
-async fn await_all_but(left: usize, unanswered: &mut VecDeque<Ack>) -> anyhow::Result<()> {
-    while unanswered.len() > left
-        && let Some(oldest) = unanswered.pop_front()
-    {
-        oldest.await?;
+    async fn wait(&mut self, (parts, last): Self::Pending) -> anyhow::Result<u64> {
+        for part in parts {
+            part.await?;
+        }
+        Ok(last.await?.offset)
     }
-    Ok(())
-}
-
-/// Keeps one record in flight: the next is sent when the last is acknowledged and `pace` allows it.
-async fn publish_singly(
-    publisher: &Publisher,
-    pattern: &Pattern,
-    span: Span,
-    pace: &Pace,
-) -> anyhow::Result<u64> {
-    let mut values = pattern.values(0);
-    let mut sent = span.from;
-    while let Some(end) = span.end_of_batch(sent, 1) {
-        let value = values.write(sent, now_ns());
-        publisher.send(Record::new(value)).await?.await?;
-        sent = end;
-        pace.wait_until_allowed(sent + 1).await?;
-    }
-    Ok(sent)
-}
-
-async fn publish_concurrently(
-    publisher: &Publisher,
-    pattern: &Arc<Pattern>,
-    load: &Load,
-    span: Span,
-    pace: &Arc<Pace>,
-) -> anyhow::Result<Vec<u64>> {
-    let total = Arc::new(AtomicU64::new(0));
-    let mut tasks = JoinSet::new();
-    for number in 0..load.publishers {
-        let (publisher, mut values) = (publisher.clone(), pattern.values(number as u32));
-        let (total, pace) = (total.clone(), pace.clone());
-        let most_unanswered = load.unanswered as usize;
-        tasks.spawn(async move {
-            let mut sent = span.from;
-            let mut unanswered = VecDeque::with_capacity(most_unanswered + 1);
-            while let Some(end) = span.end_of_batch(sent, 1) {
-                // Relaxed is enough: no other memory depends on this count, and a stale value only delays the pacing.
-                pace.wait_until_allowed(total.fetch_add(1, Ordering::Relaxed) + 1)
-                    .await?;
-                let value = values.write(sent, now_ns());
-                unanswered.push_back(publisher.send(Record::new(value)).await?);
-                sent = end;
-                await_all_but(most_unanswered, &mut unanswered).await?;
-            }
-            await_all_but(0, &mut unanswered).await?;
-            anyhow::Ok((number, sent))
-        });
-    }
-    counts(tasks, load.publishers).await
 }

@@ -1,9 +1,14 @@
-//! What publishers send, and for how long. Pure, except that it reads the clock.
+//! What publishers send, and for how long.
 
 use std::sync::Arc;
 
-use super::payload::Pattern;
+use tokio_util::sync::CancellationToken;
+
+use super::payload::{HEADER_BYTES, Pattern};
 use crate::clock::now_ns;
+
+/// The batches that a publisher at full speed leaves unacknowledged while it sends the next.
+pub const UNANSWERED_BATCHES: usize = 511;
 
 /// The workload of a run.
 #[derive(Clone, Copy, Debug)]
@@ -14,45 +19,52 @@ pub struct Load {
     pub value_bytes: usize,
     /// Records per batch.
     pub batch: u64,
-    /// Number of publishing tasks, which share one connection.
+    /// Number of publishing tasks.
     pub publishers: usize,
-    /// Maximum number of unacknowledged records of each concurrent publisher.
-    pub unanswered: u64,
-    /// Whether the next record is sent only when the last one is acknowledged.
-    pub acked: bool,
+    /// The batches that each publisher leaves unacknowledged while it sends the next. With 0 it waits for each ack.
+    pub unanswered: usize,
 }
 
 impl Load {
+    /// One publisher that waits for the ack of each record. A value is never shorter than its verification header.
+    pub const fn new(run: u32, payload: usize) -> Self {
+        Self {
+            run,
+            value_bytes: if payload < HEADER_BYTES {
+                HEADER_BYTES
+            } else {
+                payload
+            },
+            batch: 1,
+            publishers: 1,
+            unanswered: 0,
+        }
+    }
+
     /// Generates the pattern of the values. That takes time, so call it before measuring.
     pub fn pattern(&self) -> Arc<Pattern> {
         Pattern::new(self.run, self.value_bytes, self.publishers)
     }
 }
 
-/// A range of a publisher's sequence numbers that is to be sent.
-#[derive(Clone, Copy, Debug)]
-pub struct Span {
-    /// The first sequence number.
-    pub from: u64,
-    /// Where the range ends.
-    pub until: Until,
-}
-
 /// When a publisher stops.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub enum Until {
-    /// Before this sequence.
+    /// Before this sequence number.
     Sequence(u64),
-    /// At this time of the monotonic clock, in ns.
+    /// At this time of the monotonic clock in ns, after at least one batch.
     Time(u64),
+    /// When this token is cancelled, after at least one batch.
+    Cancelled(CancellationToken),
 }
 
-impl Span {
-    /// One more than the last sequence of the batch that begins at `sent`; `None` where nothing more is to be sent.
-    pub fn end_of_batch(&self, sent: u64, batch: u64) -> Option<u64> {
-        match self.until {
-            Until::Sequence(end) => (sent < end).then(|| end.min(sent + batch)),
-            Until::Time(end) => (now_ns() < end).then(|| sent + batch),
+impl Until {
+    /// One more than the last sequence number of the batch that begins at `sent`; `None` if nothing more is to be sent.
+    pub(super) fn end_of_batch(&self, sent: u64, batch: u64, is_first: bool) -> Option<u64> {
+        match self {
+            Self::Sequence(end) => (sent < *end).then(|| (sent + batch).min(*end)),
+            Self::Time(end) => (is_first || now_ns() < *end).then(|| sent + batch),
+            Self::Cancelled(token) => (is_first || !token.is_cancelled()).then(|| sent + batch),
         }
     }
 }
@@ -63,17 +75,10 @@ mod tests {
 
     #[test]
     fn the_last_batch_is_cut_where_records_are_counted_and_whole_where_time_ends() {
-        let counted = Span {
-            from: 0,
-            until: Until::Sequence(100),
-        };
-        let ends = [0, 64, 100].map(|sent| counted.end_of_batch(sent, 64));
+        let ends = [0, 64, 100].map(|sent| Until::Sequence(100).end_of_batch(sent, 64, true));
         assert_eq!(ends, [Some(64), Some(100), None]);
-        let timed = |until| Span {
-            from: 0,
-            until: Until::Time(until),
-        };
-        assert_eq!(timed(u64::MAX).end_of_batch(64, 64), Some(128));
-        assert_eq!(timed(0).end_of_batch(64, 64), None);
+        assert_eq!(Until::Time(u64::MAX).end_of_batch(64, 64, false), Some(128));
+        assert_eq!(Until::Time(0).end_of_batch(64, 64, false), None);
+        assert_eq!(Until::Time(0).end_of_batch(64, 64, true), Some(128));
     }
 }

@@ -1,5 +1,7 @@
 //! Verifies, counts and times the deliveries of subscribers.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 
 use hdrhistogram::Histogram;
@@ -11,6 +13,10 @@ use super::load::Load;
 use super::pace::Marks;
 use super::payload::Pattern;
 use super::verify::{Faults, Verifier};
+use crate::clock::now_ns;
+
+/// The clock is read once for this many records that arrive together, rounded up to the end of a batch.
+pub(super) const RECORDS_PER_CLOCK: u32 = 64;
 
 /// Largest latency that the histogram records, in ns: ten minutes. Longer ones are clamped to it.
 const LATENCY_MAX_NS: u64 = 600_000_000_000;
@@ -80,6 +86,8 @@ pub struct Meter {
     last_ns: u64,
     /// Records that have been reported to the shared counters.
     reported: u64,
+    /// The last reading of the clock in [`Self::next`], and the deliveries that may still use it.
+    clock: (u64, u32),
 }
 
 /// The totals of all subscribers of a run.
@@ -111,7 +119,28 @@ impl Meter {
             counted_bytes: 0,
             last_ns: 0,
             reported: 0,
+            clock: (0, 0),
         }
+    }
+
+    /// Awaits a delivery of a client that hands out single records, and returns it with the time of its arrival. It reports
+    /// progress, and reads the clock once for the records that arrive together.
+    pub async fn next<T>(&mut self, delivery: impl Future<Output = T>) -> (T, u64) {
+        let mut delivery = pin!(delivery);
+        let waiting = poll_fn(|context| {
+            let polled = delivery.as_mut().poll(context);
+            if polled.is_pending() || self.clock.1 == 0 {
+                self.report_progress();
+                self.clock.1 = 0;
+            }
+            polled
+        });
+        let delivered = waiting.await;
+        if self.clock.1 == 0 {
+            self.clock = (now_ns(), RECORDS_PER_CLOCK);
+        }
+        self.clock.1 -= 1;
+        (delivered, self.clock.0)
     }
 
     /// A record arrived.
@@ -180,6 +209,9 @@ impl Meter {
             Some(verifier) => verifier.accounted(),
             None => self.received(),
         };
+        if accounted == self.reported {
+            return;
+        }
         self.shared.arrivals.add(accounted - self.reported);
         self.shared.marks.moved(self.reported, accounted);
         self.reported = accounted;
@@ -253,14 +285,7 @@ mod tests {
     use super::super::progress::Progress;
     use super::*;
 
-    const LOAD: Load = Load {
-        run: 7,
-        value_bytes: 256,
-        batch: 1,
-        publishers: 1,
-        unanswered: 0,
-        acked: true,
-    };
+    const LOAD: Load = Load::new(7, 256);
 
     fn meter(counted: Counted, records: bool) -> Meter {
         let report = Report::Here(Arc::new(Pace::new(1, STALL)));

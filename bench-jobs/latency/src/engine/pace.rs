@@ -32,6 +32,7 @@ pub fn step(in_flight: u64) -> u64 {
 
 /// The publisher's side.
 pub struct Pace {
+    admitted: AtomicU64,
     delivered: AtomicU64,
     moved: Notify,
     in_flight: u64,
@@ -42,6 +43,7 @@ impl Pace {
     /// Lets publishers be a limited number of records ahead of the slowest subscriber. They fail if nothing arrives for `stall`.
     pub fn new(in_flight: u64, stall: Duration) -> Self {
         Self {
+            admitted: AtomicU64::new(0),
             delivered: AtomicU64::new(0),
             moved: Notify::new(),
             in_flight,
@@ -55,8 +57,10 @@ impl Pace {
         self.moved.notify_waiters();
     }
 
-    /// Waits until the limit allows a total of `sent` records.
-    pub async fn wait_until_allowed(&self, sent: u64) -> anyhow::Result<()> {
+    /// Waits until the limit allows this many more records.
+    pub(super) async fn admit(&self, records: u64) -> anyhow::Result<()> {
+        // Relaxed is enough: no other memory depends on this count.
+        let sent = self.admitted.fetch_add(records, Ordering::Relaxed) + records;
         while !self.allows(sent) {
             let mut moved = pin!(self.moved.notified());
             moved.as_mut().enable();
@@ -133,7 +137,7 @@ mod tests {
     async fn publishers_go_as_far_as_the_slowest_subscriber_allows() {
         let pace = Arc::new(Pace::new(10, STALL));
         let marks = Marks::new(2, 5, Report::Here(pace.clone()));
-        pace.wait_until_allowed(10).await.unwrap();
+        pace.admit(10).await.unwrap();
         marks.moved(0, 9);
         assert!(!pace.allows(11), "the other has nothing yet");
         marks.moved(0, 4);
@@ -141,7 +145,7 @@ mod tests {
         assert!(pace.allows(15) && !pace.allows(16));
         marks.moved(9, 11);
         marks.moved(5, 12);
-        pace.wait_until_allowed(20).await.unwrap();
+        pace.admit(10).await.unwrap();
     }
 
     #[test]
@@ -159,7 +163,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn silence_is_an_error() {
-        let failed = Pace::new(1, STALL).wait_until_allowed(2).await.unwrap_err();
+        let failed = Pace::new(1, STALL).admit(2).await.unwrap_err();
         assert!(failed.to_string().contains("nothing arrived"), "{failed}");
     }
 }

@@ -6,7 +6,7 @@
 //! | 0..4 | lower half of the XXH3 of the rest of the header |
 //! | 4..8 | run: tells this run's records from those of another publisher on the stream |
 //! | 8..12 | publisher number |
-//! | 12..16 | how late the record left, in ns after its intended time; 0 in a closed loop, where the two are one |
+//! | 12..16 | 0 |
 //! | 16..24 | sequence of the record for its publisher, from 0 |
 //! | 24..32 | intended send time, in ns of the clock that the ends share |
 //!
@@ -40,8 +40,6 @@ pub struct Stamp {
     pub sequence: u64,
     /// When the record was meant to leave, in ns of the process's clock.
     pub intended_ns: u64,
-    /// How much later than intended it left, in ns.
-    pub late_ns: u32,
 }
 
 /// Why a value is not one of ours.
@@ -113,7 +111,6 @@ impl Pattern {
         let stamp = Stamp {
             run: u32_at(header, 4),
             publisher: u32_at(header, 8),
-            late_ns: u32_at(header, 12),
             sequence: u64_at(header, 16),
             intended_ns: u64_at(header, 24),
         };
@@ -180,7 +177,6 @@ mod tests {
         publisher: 3,
         sequence: SEQUENCE,
         intended_ns: 123_456_789,
-        late_ns: 0,
     };
 
     #[test]

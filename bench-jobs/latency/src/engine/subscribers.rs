@@ -1,16 +1,13 @@
 //! Subscribers that read and count at the same time, each in a task of its own.
 
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
 use tokio::task::JoinSet;
 
-use super::meter::{Meter, Shared};
-
-/// The clock is read once for this many records, rounded up to the end of a batch, because they arrive together.
-pub const RECORDS_PER_CLOCK: u32 = 64;
+use super::BoxFuture;
+use super::meter::{Meter, Shared, Totals};
 
 /// Time to keep reading after the last expected record, to catch duplicates.
 pub const DUPLICATE_GRACE: Duration = Duration::from_millis(20);
@@ -21,15 +18,30 @@ pub trait Consume: Send + 'static {
     fn consume_all(&mut self, meter: &mut Meter) -> impl Future<Output = anyhow::Result<()>> + Send;
 }
 
-/// The running subscriber tasks.
-pub struct Consumers<S> {
-    shared: Arc<Shared>,
-    tasks: JoinSet<(Meter, S)>,
+/// A subscriber of any system.
+pub type Subscriber = Box<dyn AnyConsume>;
+
+/// [`Consume`] as a trait object.
+pub trait AnyConsume: Send {
+    /// Calls [`Consume::consume_all`].
+    fn consume_boxed<'a>(&'a mut self, meter: &'a mut Meter) -> BoxFuture<'a>;
 }
 
-impl<S: Consume> Consumers<S> {
+impl<C: Consume> AnyConsume for C {
+    fn consume_boxed<'a>(&'a mut self, meter: &'a mut Meter) -> BoxFuture<'a> {
+        Box::pin(self.consume_all(meter))
+    }
+}
+
+/// The running subscriber tasks.
+pub struct Consumers {
+    shared: Arc<Shared>,
+    tasks: JoinSet<(Meter, Subscriber)>,
+}
+
+impl Consumers {
     /// Begins to read.
-    pub fn begin(subscribers: Vec<S>, shared: Shared) -> Self {
+    pub fn begin(subscribers: Vec<Subscriber>, shared: Shared) -> Self {
         let shared = Arc::new(shared);
         let mut tasks = JoinSet::new();
         for subscriber in subscribers {
@@ -43,8 +55,9 @@ impl<S: Consume> Consumers<S> {
         &self.shared
     }
 
-    /// Stops the subscribers and returns their meters. Their connections are closed once all have stopped.
-    pub async fn stop(mut self) -> anyhow::Result<Vec<Meter>> {
+    /// Stops the subscribers, and checks them against the records that each publisher has sent. Their connections are closed once
+    /// all have stopped.
+    pub async fn stop(mut self, published: &[u64]) -> anyhow::Result<Totals> {
         self.shared.stop.cancel();
         let (mut meters, mut subscribers) = (Vec::new(), Vec::new());
         while let Some(ended) = self.tasks.join_next().await {
@@ -52,30 +65,17 @@ impl<S: Consume> Consumers<S> {
             meters.push(meter);
             subscribers.push(subscriber);
         }
-        Ok(meters)
+        Ok(Totals::of(&meters, published))
     }
 }
 
-async fn consume_all<S: Consume>(mut subscriber: S, mut meter: Meter) -> (Meter, S) {
+async fn consume_all(mut subscriber: Subscriber, mut meter: Meter) -> (Meter, Subscriber) {
     let shared = meter.shared();
     tokio::select! {
-        ended = subscriber.consume_all(&mut meter) => if let Err(error) = ended {
+        ended = subscriber.consume_boxed(&mut meter) => if let Err(error) = ended {
             shared.arrivals.fail(format!("{error:#}"));
         },
         () = shared.stop.cancelled() => {}
     }
     (meter, subscriber)
-}
-
-/// The number of records that each concurrent publisher has sent, ordered by publisher number.
-pub async fn counts(
-    mut tasks: JoinSet<anyhow::Result<(usize, u64)>>,
-    publishers: usize,
-) -> anyhow::Result<Vec<u64>> {
-    let mut counts = vec![0; publishers];
-    while let Some(done) = tasks.join_next().await {
-        let (number, sent) = done.context("a publisher's task died")??;
-        counts[number] = sent;
-    }
-    Ok(counts)
 }

@@ -124,7 +124,7 @@ mod tests {
         files.make_room(SMALL_COMMIT_BYTES + 1).unwrap();
         let began = std::time::Instant::now();
         while segment_path(folder.path(), 0).exists() {
-            assert!(began.elapsed() < crate::quorum::ACK_TIMEOUT);
+            assert!(began.elapsed() < crate::acks::ACK_TIMEOUT);
             std::thread::yield_now();
         }
     }

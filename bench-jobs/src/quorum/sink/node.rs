@@ -13,9 +13,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::files::Files;
-use super::{dial, read_answer, read_exactly};
 use crate::access::Access;
-use crate::limits::quic::{accept_connection, listen};
+use crate::limits::quic::{Dialer, accept_connection, listen};
 
 /// Maximum lag of the slowest replica in bytes: twice what a publisher has in flight. This bounds every queue here, and keeps the sink
 /// from being fast by writing only two replicas.
@@ -75,6 +74,27 @@ impl Node {
         });
         Ok((access, tasks))
     }
+}
+
+pub(super) async fn dial(access: &Access) -> anyhow::Result<(SendStream, RecvStream)> {
+    let connection = Dialer::new(&access.ca_pem()?)?.connect(access.address).await?;
+    Ok(connection.open_bi().await?)
+}
+
+async fn read_exactly(stream: &mut RecvStream, mut rest: &mut [u8]) -> anyhow::Result<()> {
+    while !rest.is_empty() {
+        stream
+            .read(&mut rest)
+            .await?
+            .context("a stream of the sink has ended")?;
+    }
+    Ok(())
+}
+
+pub(super) async fn read_answer(answers: &mut RecvStream) -> anyhow::Result<u64> {
+    let mut number = [0; 8];
+    read_exactly(answers, &mut number).await?;
+    Ok(u64::from_le_bytes(number))
 }
 
 async fn receive(
