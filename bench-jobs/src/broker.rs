@@ -113,6 +113,11 @@ impl Broker {
         Target { name, client }
     }
 
+    /// Whether it runs in this process.
+    pub(crate) const fn is_embedded(&self) -> bool {
+        self.embedded.is_some()
+    }
+
     /// Where it listens, `host:port`.
     pub(crate) fn address(&self) -> &str {
         &self.address

@@ -8,7 +8,9 @@
 mod ends;
 mod forwarder;
 mod in_process;
+mod outcome;
 pub(crate) mod roles;
+mod usage;
 
 use std::net::SocketAddr;
 use std::path;
@@ -17,10 +19,9 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use felix_latency::clock::now_ns;
-use felix_latency::cpu;
 use felix_latency::engine::meter::Window;
 use felix_latency::engine::pace::{Pace, Report, STALL};
-use felix_lossy_proxy::{Counts, Path};
+use felix_lossy_proxy::Path;
 
 use crate::access::Access;
 use crate::broker::folder_for;
@@ -30,7 +31,9 @@ use crate::role::{Name, Role};
 use crate::servers::cluster::Cluster;
 use crate::servers::process::{Server, broker_program};
 use crate::{servers, systems};
-use ends::{Delivered, Sent};
+use ends::Sent;
+use outcome::Outcome;
+use usage::Processes;
 
 /// Measures a case and prints one JSON object. Fails, after printing, where something was lost or damaged.
 pub(crate) async fn run(args: &CaseArgs) -> anyhow::Result<()> {
@@ -55,69 +58,6 @@ pub(crate) async fn run(args: &CaseArgs) -> anyhow::Result<()> {
         );
     }
     Ok(())
-}
-
-/// The results of a case.
-struct Outcome {
-    window: Window,
-    delivered: Delivered,
-    sent: Sent,
-    /// Counters of the lossy proxy between clients and target, if there is one.
-    path: Option<Counts>,
-    /// Processor time of all processes that took part, for the window.
-    cpu: Duration,
-}
-
-impl Outcome {
-    fn object(&self, case: &Case, layout: u8) -> serde_json::Value {
-        let Self {
-            window,
-            delivered,
-            sent,
-            path,
-            cpu,
-        } = self;
-        let published: u64 = sent.counts.iter().sum();
-        let rate = delivered.window_bytes as f64 / window.seconds();
-        let mut object = serde_json::json!({
-            "target": case.target,
-            "class": case.class,
-            "layout": layout,
-            "payloadBytes": case.payload,
-            "batch": case.batch,
-            "fanout": case.fanout,
-            "publishers": case.publishers,
-            "nearShard": case.near_shard,
-            "seconds": window.seconds(),
-            "deliveredBytesPerSecond": rate,
-            "deliveriesPerSecond": rate / case.value_bytes() as f64,
-            "cpuSecondsPerGigabyte": cpu::seconds_per_gigabyte(*cpu, delivered.window_bytes),
-            "published": published,
-            "delivered": delivered.records,
-            "verified": delivered.faults.none(),
-            "dropped": delivered.faults.dropped,
-            "faults": delivered.faults,
-        });
-        if case.class != Class::Memory {
-            object["acksPerSecond"] = (published as f64 / sent.time.as_secs_f64()).into();
-        }
-        if case.acked {
-            object["p50Nanoseconds"] = delivered.p50_ns.into();
-            object["p99Nanoseconds"] = delivered.p99_ns.into();
-            object["latencies"] = delivered.latencies.into();
-        }
-        if let Some(Counts {
-            taken,
-            lost,
-            late,
-            twice,
-        }) = path
-        {
-            object["path"] =
-                serde_json::json!({"datagrams": taken, "lost": lost, "late": late, "twice": twice});
-        }
-        object
-    }
 }
 
 /// Starts the lossy proxy in front of the target, if it was requested. It runs in this process.
@@ -148,7 +88,7 @@ async fn run_in_process(case: &Case, args: &CaseArgs, directory: &path::Path) ->
     let pace = Arc::new(Pace::new(case.in_flight(), STALL));
     let window = window(args);
     let consumers = ends::begin(subscribers, case, window, Report::Here(pace.clone()));
-    let cpu = tokio::spawn(used(window, || Ok(cpu::time())));
+    let usage = tokio::spawn(Processes::default().usage(window));
     let sent = tokio::select! {
         sent = ends::publish(&mut publishers, window, pace) => sent?,
         why = consumers.shared().arrivals.until_failed() => bail!("{why}"),
@@ -160,7 +100,7 @@ async fn run_in_process(case: &Case, args: &CaseArgs, directory: &path::Path) ->
         delivered,
         sent,
         path: path.map(|path| path.counts()),
-        cpu: cpu.await??,
+        usage: usage.await??,
     })
 }
 
@@ -172,20 +112,22 @@ async fn run_in_processes(case: &Case, args: &CaseArgs, directory: &path::Path) 
     let (mut subscribers, mut publisher) = (start(Name::Subscribers).await?, start(Name::Publishers).await?);
     subscribers.ask::<()>(&(case, &access), Duration::ZERO).await?;
     let report_to: SocketAddr = publisher.ask(&(case, &access), Duration::ZERO).await?;
-    let pids = [subscribers.pid(), publisher.pid()];
-    let pids: Vec<u32> = pids.into_iter().flatten().chain(target.pids()).collect();
+    let processes = Processes {
+        clients: subscribers.pid().into_iter().chain(publisher.pid()).collect(),
+        target: target.pids(),
+    };
     let window = window(args);
     subscribers
         .ask::<()>(&(window, report_to), Duration::ZERO)
         .await?;
-    let cpu = tokio::spawn(used(window, move || cpu::of_all(&pids)));
+    let usage = tokio::spawn(processes.usage(window));
     let work = Duration::from_secs_f64(args.warmup + args.seconds);
     let sent: Sent = publisher.ask(&window, work).await?;
     if let (TargetProcess::Cluster(cluster), Some(way)) = (&target, args.cluster) {
         cluster.check_way(way).await?;
     }
     let delivered = subscribers.ask(&sent.counts, Duration::ZERO).await?;
-    let cpu = cpu.await??;
+    let usage = usage.await??;
     drop((publisher, subscribers));
     target.kill().await?;
     Ok(Outcome {
@@ -193,7 +135,7 @@ async fn run_in_processes(case: &Case, args: &CaseArgs, directory: &path::Path) 
         delivered,
         sent,
         path: path.map(|path| path.counts()),
-        cpu,
+        usage,
     })
 }
 
@@ -248,19 +190,4 @@ impl TargetProcess {
             Self::Cluster(cluster) => cluster.kill().await,
         }
     }
-}
-
-/// Processor time used during the window: the difference of `read` at its end and at its start.
-async fn used(window: Window, read: impl Fn() -> anyhow::Result<Duration>) -> anyhow::Result<Duration> {
-    sleep_until(window.begin_ns).await;
-    let (begin, before) = (now_ns(), read()?);
-    sleep_until(window.end_ns).await;
-    let (end, after) = (now_ns(), read()?);
-    // Sleeping is not exact, so the time used between the two readings is scaled to the length of the window.
-    let share = window.seconds() * 1e9 / end.saturating_sub(begin).max(1) as f64;
-    Ok(after.saturating_sub(before).mul_f64(share))
-}
-
-async fn sleep_until(ns: u64) {
-    tokio::time::sleep(Duration::from_nanos(ns.saturating_sub(now_ns()))).await;
 }

@@ -384,8 +384,7 @@ impl<'a> Table<'a> {
         let path = &self.args.json;
         let mut file = OpenOptions::new().create(true).append(true).open(path)?;
         writeln!(file, "{line}").with_context(|| format!("writing {}", path.display()))?;
-        runs.a.push(a);
-        runs.b.push(b);
+        runs.add(a, b);
         Ok(())
     }
 

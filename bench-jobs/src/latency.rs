@@ -83,6 +83,7 @@ impl Plan {
                 let args = self.args;
                 let options = Options {
                     target: broker.target(),
+                    broker_is_embedded: broker.is_embedded(),
                     stream: args.stream,
                     class: args.class,
                     rows: self.rows,

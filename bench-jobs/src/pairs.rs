@@ -29,6 +29,8 @@ struct Run {
     figure: f64,
     #[serde(skip_serializing_if = "Option::is_none")]
     cost: Option<f64>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    invalid: bool,
 }
 
 /// Two runs that belong together.
@@ -69,6 +71,17 @@ pub(crate) async fn run(args: &PairsArgs) -> anyhow::Result<()> {
         }
         pairs.push(pair);
     }
+    pairs.retain(|pair| !pair.a.invalid && !pair.b.invalid);
+    if pairs.is_empty() {
+        bail!("every pair has an invalid run: give the benchmark more processor time, or lower --rate");
+    }
+    if pairs.len() < args.pairs {
+        println!(
+            "{} of {} pairs have an invalid run and are left out",
+            args.pairs - pairs.len(),
+            args.pairs
+        );
+    }
     let ratios: Vec<_> = pairs.iter().map(ratio).collect();
     println!(
         "{} over {}: {}",
@@ -85,7 +98,7 @@ pub(crate) async fn run(args: &PairsArgs) -> anyhow::Result<()> {
     }
     println!(
         "{} pairs, {} ({}), seed {seed}",
-        args.pairs,
+        pairs.len(),
         args.field,
         if args.json.is_some() {
             "runs kept"
@@ -154,7 +167,13 @@ fn read(output: &str, field: &str, cost: Option<&str>) -> anyhow::Result<Run> {
     Ok(Run {
         figure: figure(&object, field)?,
         cost: cost.map(|path| figure(&object, path)).transpose()?,
+        invalid: is_invalid(&object),
     })
+}
+
+/// Whether the object of a `case`, or a result line of `latency`, says that its run is invalid.
+pub(crate) fn is_invalid(object: &Value) -> bool {
+    object["invalid"].is_string() || object["detail"]["invalid"].is_string()
 }
 
 /// The last line of an output that is a JSON object.
@@ -252,7 +271,8 @@ mod tests {
             read(output, "result.rate", Some("cpu")).unwrap(),
             Run {
                 figure: 5.0,
-                cost: Some(2.0)
+                cost: Some(2.0),
+                invalid: false
             }
         );
         assert!(read(output, "result.none", None).is_err());

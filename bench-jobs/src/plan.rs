@@ -71,6 +71,8 @@ pub(crate) struct Case {
     pub(crate) unanswered: u64,
     /// One record in flight: the next leaves when all subscribers have the last and it is acknowledged.
     pub(crate) acked: bool,
+    /// Records a second; `None` for full speed.
+    pub(crate) rate: Option<u64>,
     /// Whether Felix clients ask to be served by the shard's own lane of the broker.
     pub(crate) near_shard: bool,
     /// NATS: records after which the client's buffer is flushed; 0 leaves it to the client.
@@ -89,17 +91,23 @@ impl Case {
 
     /// What publishers send.
     pub(crate) fn load(&self) -> Load {
-        let at_full_speed = self.publishers == 1 && !self.acked;
+        let is_pipelined = self.publishers == 1 && !self.acked;
         Load {
             batch: self.batch,
             publishers: self.publishers,
-            unanswered: if at_full_speed {
+            unanswered: if is_pipelined {
                 UNANSWERED_BATCHES
             } else {
                 self.unanswered as usize
             },
+            rate: self.rate,
             ..Load::new(self.run, self.payload)
         }
+    }
+
+    /// Whether latencies are reported. At full speed they would only show how full the buffers are.
+    pub(crate) const fn is_timed(&self) -> bool {
+        self.acked || self.rate.is_some()
     }
 
     /// Records that the publisher may be ahead of the slowest subscriber.
@@ -139,6 +147,9 @@ impl Case {
         if self.acked && self.batch > 1 {
             return Err("--acked measures single records: leave out --batch".into());
         }
+        if self.target == Target::Relay && self.rate.is_some() && !self.acked {
+            return Err("the raw relay has send times only with --acked: add it, or leave out --rate".into());
+        }
         if self.target == Target::Relay && self.publishers > 1 {
             return Err("the raw relay has no records that many publishers could share a stream with".into());
         }
@@ -160,6 +171,7 @@ mod tests {
             publishers: 1,
             unanswered: 0,
             acked: false,
+            rate: None,
             near_shard: false,
             flush_every: 0,
             in_flight_bytes: None,

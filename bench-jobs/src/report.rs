@@ -103,6 +103,7 @@ mod tests {
                 value_bytes: 256,
                 subscriber_connections: 1,
                 pacing: "ack".into(),
+                rate: None,
                 policy: "block".into(),
                 class: crate::cli::Class::Memory,
             },

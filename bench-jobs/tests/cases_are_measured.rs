@@ -25,6 +25,25 @@ fn felix_in_three_processes() {
 }
 
 #[test]
+fn a_rate_decides_how_many_records_are_published() {
+    let found = measured(&format!(
+        "--target felix --rate 200 --publishers 2 --broker {}",
+        broker()
+    ));
+    // The warm-up is 0.1 s.
+    let due = 200.0 * (0.1 + found["seconds"].as_f64().unwrap());
+    assert!(found["published"].as_f64().unwrap() <= due + 1.0, "{found}");
+    assert!(
+        found["backlog"].is_boolean() && found["p999Nanoseconds"].as_u64() > Some(0),
+        "{found}"
+    );
+    assert_eq!(
+        found["warnings"].to_string().contains("debug build"),
+        cfg!(debug_assertions)
+    );
+}
+
+#[test]
 fn felix_with_a_durable_stream() {
     let durable = format!(
         "--target felix --class durable --data-dir {}",
@@ -110,6 +129,7 @@ fn a_case_that_makes_no_sense_is_refused() {
         ("--target relay --class durable", "leave out --class"),
         ("--target felix --class quorum --layout 1", "--layout 2"),
         ("--target felix --class quorum --lost 1", "plain loopback"),
+        ("--target relay --rate 10", "--acked"),
         ("--target relay --late 34", "between 0 and 33"),
     ] {
         let output = case(flags, SECONDS);

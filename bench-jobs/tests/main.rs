@@ -3,5 +3,6 @@
 
 mod cases_are_measured;
 mod durable_streams_are_measured;
+mod intended_send_times;
 mod released;
 mod support;

@@ -21,9 +21,7 @@ pub fn of(pid: u32) -> anyhow::Result<Duration> {
     let stat =
         std::fs::read_to_string(&path).with_context(|| format!("reading {path}: has a process ended?"))?;
     let ticks = ticks(&stat).with_context(|| format!("{path} reads {stat:?}"))?;
-    Ok(Duration::from_secs_f64(
-        ticks as f64 / rustix::param::clock_ticks_per_second() as f64,
-    ))
+    Ok(of_ticks(ticks))
 }
 
 /// Processor time used so far by several processes together.
@@ -38,6 +36,40 @@ fn ticks(stat: &str) -> Option<u64> {
     let user: u64 = fields.next()?.parse().ok()?;
     let system: u64 = fields.next()?.parse().ok()?;
     Some(user + system)
+}
+
+/// The processor time of the whole machine.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Machine {
+    /// In programs, and in the kernel on their behalf.
+    busy: Duration,
+    /// Of all processors together, idle or not.
+    all: Duration,
+}
+
+impl Machine {
+    /// Reads the time since the machine was started. It is 0 where the system does not tell it.
+    pub fn read() -> Self {
+        let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();
+        let ticks = stat.split_ascii_whitespace().skip(1).take(8);
+        let ticks: Vec<u64> = ticks.map_while(|field| field.parse().ok()).collect();
+        Self {
+            busy: of_ticks(ticks.iter().take(3).sum()),
+            all: of_ticks(ticks.iter().sum()),
+        }
+    }
+
+    /// A warning if other programs took more than a quarter of the processors since `before`. `own` is what the measurement took.
+    pub fn warning_since(self, before: Self, own: Duration) -> Option<String> {
+        let others = self.busy.saturating_sub(before.busy + own);
+        // The kernel counts in hundredths of a second, so less than a tenth says nothing.
+        let tolerated = (self.all.saturating_sub(before.all) / 4).max(Duration::from_millis(100));
+        (others > tolerated).then(|| "other programs used more than a quarter of the processors".into())
+    }
+}
+
+fn of_ticks(ticks: u64) -> Duration {
+    Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64)
 }
 
 /// Processor seconds per gigabyte; `None` if no bytes were delivered.
@@ -60,6 +92,17 @@ mod tests {
             Some(2.0)
         );
         assert_eq!(seconds_per_gigabyte(Duration::from_secs(2), 0), None);
+    }
+
+    #[test]
+    fn only_the_work_of_other_programs_is_a_warning() {
+        let seconds = Duration::from_secs;
+        let after = Machine {
+            busy: seconds(7),
+            all: seconds(8),
+        };
+        assert_eq!(after.warning_since(Machine::default(), seconds(5)), None);
+        assert!(after.warning_since(Machine::default(), seconds(4)).is_some());
     }
 
     #[test]

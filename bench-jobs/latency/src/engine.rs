@@ -9,7 +9,9 @@ pub mod pace;
 pub mod payload;
 pub mod progress;
 pub mod publishers;
+pub mod schedule;
 pub mod subscribers;
+mod timer;
 pub mod verify;
 
 /// The loop of a publisher or subscriber of any system.

@@ -19,6 +19,7 @@ use crate::engine::meter::{Counted, Shared, Totals};
 use crate::engine::pace::{self, Marks, Pace, Report};
 use crate::engine::progress::Progress;
 use crate::engine::publishers::{Publishers, Span};
+use crate::engine::schedule::Timeliness;
 use crate::engine::subscribers::{Consumers, DUPLICATE_GRACE, Subscriber};
 use crate::outcome::Measured;
 use crate::row::Row;
@@ -37,6 +38,8 @@ pub(crate) struct Bench {
     pub(crate) policy: Option<SlowPolicy>,
     /// With a batch size of 1, the publisher waits for the deliveries of each record, and not only for its ack.
     pub(crate) await_delivery: bool,
+    /// Whether this process is all that takes part, so that other busy programs deserve a warning.
+    pub(crate) broker_is_embedded: bool,
     /// A row fails if nothing arrives for this long.
     pub(crate) stall: Duration,
     /// Counts every delivery.
@@ -50,6 +53,10 @@ struct Published {
     last_ns: u64,
     /// Processor time of the process from the first publish to the last delivery.
     cpu: Duration,
+    /// The warning if other programs were busy meanwhile.
+    busy: Option<String>,
+    /// The 99th percentiles of the delays.
+    delays: (u64, u64),
 }
 
 /// Asks the broker for the class of a stream. A class that this version does not know is measured as durable.
@@ -121,6 +128,9 @@ impl Bench {
                 got.foreign
             ));
         }
+        if self.broker_is_embedded {
+            warnings.extend(published.iter().filter_map(|published| published.busy.clone()));
+        }
         Ok(Measured {
             lost_packets: self.lost_packets().saturating_sub(lost_before),
             warnings,
@@ -140,25 +150,29 @@ impl Bench {
             until: Until::Sequence(end),
             pace: pace.clone(),
             times_acks: false,
+            measured_from_ns: 0,
         };
         let delivered = |records| arrivals.wait_for(records * u64::from(row.fanout), self.stall);
         let failed = |error: anyhow::Error| error.to_string();
         publishers.publish(span(row.warmup)).await.map_err(failed)?;
         delivered(row.warmup).await?;
-        let (cpu_before, first_ns) = (cpu::time(), now_ns());
-        publishers.publish(span(row.records())).await.map_err(failed)?;
+        let (machine, cpu_before, first_ns) = (cpu::Machine::read(), cpu::time(), now_ns());
+        let published = publishers.publish(span(row.records())).await.map_err(failed)?;
         let last_ns = now_ns();
         delivered(row.records()).await?;
+        let cpu = cpu::time() - cpu_before;
         Ok(Published {
             first_ns,
             last_ns,
-            cpu: cpu::time() - cpu_before,
+            cpu,
+            busy: cpu::Machine::read().warning_since(machine, cpu),
+            delays: published.delays.p99(),
         })
     }
 
     /// The maximum number of records by which the publisher may be ahead of the slowest subscriber.
     fn in_flight(&self, row: &Row) -> u64 {
-        if self.await_delivery && row.is_latency() {
+        if self.await_delivery && row.waits_for_each_ack() {
             return 1;
         }
         match self.class {
@@ -225,7 +239,9 @@ impl Bench {
 fn measured(row: &Row, got: Totals, published: Result<Published, String>) -> Measured {
     let failure = published.as_ref().err().cloned();
     let published = published.unwrap_or_default();
+    let p99 = got.latency.value_at_quantile(0.99);
     Measured {
+        timeliness: row.rate.map(|_| Timeliness::of(published.delays, p99)),
         latency: got.latency,
         faults: got.faults,
         delivered: got.counted_bytes / row.value_bytes() as u64,

@@ -44,6 +44,8 @@ pub struct Target {
 pub struct Options {
     /// The broker.
     pub target: Target,
+    /// Whether the broker runs in this process.
+    pub broker_is_embedded: bool,
     /// The stream, which must exist.
     pub stream: String,
     /// The class that results name until the broker has reported that of the stream.
@@ -80,6 +82,7 @@ impl Options {
     pub fn quick(target: Target, stream: &str) -> Self {
         Self {
             target,
+            broker_is_embedded: false,
             stream: stream.to_owned(),
             class: Class::Memory,
             rows: row::preset(Preset::Quick),

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::Class;
 use crate::cpu;
 use crate::engine::meter::latency_histogram;
+use crate::engine::schedule::Timeliness;
 use crate::engine::verify::Faults;
 use crate::environment::{Environment, Tool};
 use crate::row::Row;
@@ -41,6 +42,18 @@ pub struct ResultLine {
     pub detail: Detail,
 }
 
+impl ResultLine {
+    /// Whether the row measured latency rather than sustained rate.
+    pub fn is_latency(&self) -> bool {
+        self.result.batch == 1 || self.workload.rate.is_some()
+    }
+
+    /// Whether its figures may be drawn and compared: it has passed, and is not invalid.
+    pub fn is_usable(&self) -> bool {
+        self.result.passed && self.detail.invalid().is_none()
+    }
+}
+
 /// What a row did.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -51,8 +64,11 @@ pub struct Workload {
     pub value_bytes: u64,
     /// Connections that the subscribers shared.
     pub subscriber_connections: u32,
-    /// What paced the publisher: `ack`, `ack-and-delivery` or `saturation`.
+    /// What paced the publisher: `ack`, `ack-and-delivery`, `rate` or `saturation`.
     pub pacing: String,
+    /// The intended records a second, if the pacing is `rate`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rate: Option<u64>,
     /// The slow-subscriber policy the subscriptions had.
     pub policy: String,
     /// The class of the stream. Results of version 0.1.0 name none.
@@ -126,6 +142,23 @@ pub struct Detail {
     pub warnings: Vec<String>,
     /// Why the row failed, where it did.
     pub failure: Option<String>,
+    /// Whether a row with a rate has kept its schedule.
+    #[serde(flatten)]
+    pub timeliness: Option<Timeliness>,
+}
+
+impl Detail {
+    /// Why the row is invalid, if it is.
+    pub fn invalid(&self) -> Option<&String> {
+        self.timeliness.as_ref()?.invalid.as_ref()
+    }
+
+    /// Whether the broker held the publisher back from its rate.
+    pub fn has_backlog(&self) -> bool {
+        self.timeliness
+            .as_ref()
+            .is_some_and(|timeliness| timeliness.backlog)
+    }
 }
 
 /// `summary.json`: what the operator copies into the status.
@@ -160,6 +193,8 @@ pub struct Measured {
     pub cpu_ns: u64,
     /// Packets that the publisher's connection lost.
     pub lost_packets: u64,
+    /// Whether a row with a rate has kept its schedule.
+    pub timeliness: Option<Timeliness>,
     /// Warnings for the reader.
     pub warnings: Vec<String>,
     /// Why the row failed although nothing above shows it: an error, a stall, a deadline.
@@ -215,6 +250,7 @@ impl Measured {
             lost_packets: self.lost_packets,
             warnings: self.warnings.clone(),
             failure: self.failure.clone(),
+            timeliness: self.timeliness.clone(),
         }
     }
 
@@ -253,6 +289,7 @@ pub fn failed(row: &Row, why: String) -> Measured {
         lost_packets: 0,
         warnings: Vec::new(),
         failure: Some(why),
+        timeliness: None,
     }
 }
 
@@ -286,6 +323,7 @@ mod tests {
             lost_packets: 0,
             warnings: Vec::new(),
             failure: None,
+            timeliness: None,
         }
     }
 

@@ -3,7 +3,7 @@
 use clap::ValueEnum;
 use thiserror::Error;
 
-use crate::engine::load::{Load, UNANSWERED_BATCHES};
+use crate::engine::load::{Load, RATE_MAX, UNANSWERED_BATCHES};
 use crate::engine::payload::HEADER_BYTES;
 use crate::units::memory;
 
@@ -45,6 +45,19 @@ pub struct Row {
     pub total: u64,
     /// Records published before the measurement.
     pub warmup: u64,
+    /// Records a second. Without it, each is sent as soon as it may be.
+    pub rate: Option<u64>,
+}
+
+/// How many records a row has, and at what rate. See [`Row::sized`] for the defaults.
+#[derive(Clone, Copy, Debug)]
+pub struct Amount {
+    /// Records measured.
+    pub total: Option<u64>,
+    /// Records published before the measurement.
+    pub warmup: Option<u64>,
+    /// Records a second.
+    pub rate: Option<u64>,
 }
 
 /// Why a row was refused.
@@ -59,7 +72,7 @@ pub enum RowError {
         part: String,
     },
     /// The key is not known.
-    #[error("row {row:?}: unknown key {key:?}; known are payload, fanout, batch, total, warmup")]
+    #[error("row {row:?}: unknown key {key:?}; known are payload, fanout, batch, total, warmup, rate")]
     UnknownKey {
         /// The whole row.
         row: String,
@@ -108,20 +121,18 @@ pub enum Preset {
 }
 
 impl Row {
-    /// A checked row. A missing total is 10,000 at batch 1, and past the send window otherwise.
-    pub fn sized(
-        payload: u32,
-        fanout: u32,
-        batch: u32,
-        total: Option<u64>,
-        warmup: Option<u64>,
-    ) -> Result<Self, RowError> {
+    /// A checked row. A missing total is 10,000 at batch 1, and past the send window otherwise. With a rate, the defaults are five
+    /// seconds of records after one of warm-up.
+    pub fn sized(payload: u32, fanout: u32, batch: u32, amount: Amount) -> Result<Self, RowError> {
+        let Amount { total, warmup, rate } = amount;
+        let (total, warmup) = (total.or_else(|| Some(rate?.saturating_mul(5))), warmup.or(rate));
         let row = Self {
             payload,
             fanout,
             batch,
             total: total.unwrap_or_else(|| sized_total(payload, batch, AIM_BYTES)),
             warmup: warmup.unwrap_or_else(|| default_warmup(batch)),
+            rate,
         };
         row.check()?;
         Ok(row)
@@ -141,7 +152,12 @@ impl Row {
     pub fn load(&self, run: u32) -> Load {
         Load {
             batch: self.batch.into(),
-            unanswered: if self.is_latency() { 0 } else { UNANSWERED_BATCHES },
+            unanswered: if self.waits_for_each_ack() {
+                0
+            } else {
+                UNANSWERED_BATCHES
+            },
+            rate: self.rate,
             ..Load::new(run, self.payload as usize)
         }
     }
@@ -151,9 +167,14 @@ impl Row {
         self.total.saturating_mul(self.value_bytes() as u64)
     }
 
-    /// Whether the row measures latency (one record in flight) rather than sustained rate.
+    /// Whether the row measures latency rather than sustained rate.
     pub fn is_latency(&self) -> bool {
-        self.batch == 1
+        self.batch == 1 || self.rate.is_some()
+    }
+
+    /// Whether one record is in flight.
+    pub fn waits_for_each_ack(&self) -> bool {
+        self.batch == 1 && self.rate.is_none()
     }
 
     /// A warning where a batched row is so small that it may measure buffers instead of throughput.
@@ -174,6 +195,7 @@ impl Row {
         within("payload", self.payload.into(), 0, PAYLOAD_MAX.into())?;
         within("fanout", self.fanout.into(), 1, FANOUT_MAX.into())?;
         within("batch", self.batch.into(), 1, BATCH_MAX.into())?;
+        within("rate", self.rate.unwrap_or(1), 1, RATE_MAX)?;
         within("total", self.total, 1, RECORDS_MAX)?;
         within("warmup", self.warmup, 0, RECORDS_MAX)
     }
@@ -181,8 +203,8 @@ impl Row {
 
 /// Reads `payload=0,fanout=1,batch=1,total=10000,warmup=500`; keys left out take the defaults of [`Row::sized`].
 pub fn parse(text: &str) -> Result<Row, RowError> {
-    const KEYS: [&str; 5] = ["payload", "fanout", "batch", "total", "warmup"];
-    let mut values: [Option<u64>; 5] = [None; 5];
+    const KEYS: [&str; 6] = ["payload", "fanout", "batch", "total", "warmup", "rate"];
+    let mut values: [Option<u64>; 6] = [None; 6];
     for part in text.split(',') {
         let Some((key, value)) = part.split_once('=') else {
             return Err(RowError::NotKeyValue {
@@ -209,13 +231,12 @@ pub fn parse(text: &str) -> Result<Row, RowError> {
             });
         }
     }
-    let [payload, fanout, batch, total, warmup] = values;
+    let [payload, fanout, batch, total, warmup, rate] = values;
     Row::sized(
         narrow("payload", payload.unwrap_or(0), PAYLOAD_MAX)?,
         narrow("fanout", fanout.unwrap_or(1), FANOUT_MAX)?,
         narrow("batch", batch.unwrap_or(1), BATCH_MAX)?,
-        total,
-        warmup,
+        Amount { total, warmup, rate },
     )
 }
 
@@ -240,6 +261,7 @@ pub fn preset(preset: Preset) -> Vec<Row> {
                     batch,
                     total,
                     warmup: default_warmup(batch),
+                    rate: None,
                 });
             }
         }
@@ -300,7 +322,7 @@ mod tests {
 
     #[test]
     fn a_row_reads_all_keys_in_any_order() {
-        let row = parse("warmup=5,total=7,batch=3, fanout=2,payload=100").unwrap();
+        let row = parse("warmup=5,total=7,rate=9,batch=3, fanout=2,payload=100").unwrap();
         assert_eq!(
             row,
             Row {
@@ -308,7 +330,8 @@ mod tests {
                 fanout: 2,
                 batch: 3,
                 total: 7,
-                warmup: 5
+                warmup: 5,
+                rate: Some(9)
             }
         );
     }
@@ -322,6 +345,7 @@ mod tests {
         assert!(message("payload=-1").contains("whole number"));
         assert!(message("fanout=0").contains("fanout must be between 1 and 10000"));
         assert!(message("payload=99999999").contains("payload must be between"));
+        assert!(message("rate=0").contains("rate must be between"));
         assert!(message("total=0").contains("total must be between"));
     }
 

@@ -162,6 +162,7 @@ impl<'a> Session<'a> {
             class,
             policy: options.policy.for_class(class),
             await_delivery: options.await_delivery,
+            broker_is_embedded: options.broker_is_embedded,
             stall: options.stall_timeout,
             progress: options.progress.clone(),
         })
@@ -215,6 +216,7 @@ impl<'a> Session<'a> {
     fn workload(&self, row: &Row, connections: u32) -> Workload {
         let options = self.options;
         let pacing = match (row.is_latency(), options.await_delivery) {
+            _ if row.rate.is_some() => "rate",
             (true, true) => "ack-and-delivery",
             (true, false) => "ack",
             (false, _) => "saturation",
@@ -229,6 +231,7 @@ impl<'a> Session<'a> {
             value_bytes: row.value_bytes() as u64,
             subscriber_connections: connections,
             pacing: pacing.into(),
+            rate: row.rate,
             policy: policy.into(),
             class: self.class,
         }

@@ -33,7 +33,7 @@ pub(crate) fn heading() -> String {
 
 /// One row.
 pub(crate) fn line(row: &RowSummary, detail: &Detail) -> String {
-    let queueing = row.batch > 1;
+    let queueing = row.batch > 1 && detail.timeliness.is_none();
     let cells = [
         size(row.payload_bytes),
         row.fanout.to_string(),
@@ -69,7 +69,11 @@ pub(crate) fn legend() -> &'static str {
 
 fn verdict(row: &RowSummary, detail: &Detail) -> String {
     if row.passed {
-        return "ok".into();
+        return match detail.invalid() {
+            Some(why) => format!("INVALID: {why}"),
+            None if detail.has_backlog() => "ok, backlog".into(),
+            None => "ok".into(),
+        };
     }
     let counts = [
         ("dropped", row.dropped),

@@ -12,10 +12,33 @@ use felix_latency::engine::progress::Progress;
 use felix_latency::engine::publishers::{Publishers, Span};
 use felix_latency::engine::subscribers::{Consumers, DUPLICATE_GRACE, Subscriber};
 use felix_latency::engine::verify::Faults;
+use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
 use crate::plan::{Case, Target};
+
+/// Percentiles of latencies in ns, as a case prints them.
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Latencies {
+    p50_nanoseconds: u64,
+    pub(super) p99_nanoseconds: u64,
+    p999_nanoseconds: u64,
+    /// How many there were.
+    pub(super) latencies: u64,
+}
+
+impl Latencies {
+    fn of(histogram: &Histogram<u64>) -> Self {
+        Self {
+            p50_nanoseconds: histogram.value_at_quantile(0.5),
+            p99_nanoseconds: histogram.value_at_quantile(0.99),
+            p999_nanoseconds: histogram.value_at_quantile(0.999),
+            latencies: histogram.len(),
+        }
+    }
+}
 
 /// What the publishers of a run did.
 #[derive(Debug, Deserialize, Serialize)]
@@ -24,6 +47,8 @@ pub(super) struct Sent {
     pub(super) counts: Vec<u64>,
     /// From the first record of the warm-up to the last ack.
     pub(super) time: Duration,
+    /// The 99th percentiles of the delays behind the schedule.
+    pub(super) delays: (u64, u64),
 }
 
 /// Publishes until the window ends.
@@ -36,12 +61,14 @@ pub(super) async fn publish(
         until: Until::Time(window.end_ns),
         pace,
         times_acks: false,
+        measured_from_ns: window.begin_ns,
     };
     let began = Instant::now();
     let published = publishers.publish(span).await.context("publishing")?;
     Ok(Sent {
         counts: published.counts,
         time: began.elapsed(),
+        delays: published.delays.p99(),
     })
 }
 
@@ -53,11 +80,8 @@ pub(super) struct Delivered {
     /// Records that arrived in all.
     pub(super) records: u64,
     pub(super) faults: Faults,
-    /// Publish to delivery, in ns; 0 where it was not measured.
-    pub(super) p50_ns: u64,
-    pub(super) p99_ns: u64,
-    /// Number of deliveries in these percentiles.
-    pub(super) latencies: u64,
+    /// Publish to delivery.
+    pub(super) latencies: Latencies,
 }
 
 /// Subscribers begin to count.
@@ -69,7 +93,7 @@ pub(super) fn begin(subscribers: Vec<Subscriber>, case: &Case, window: Window, r
         arrivals: Arrivals::new(Arc::new(Progress::new())),
         pattern: (case.target != Target::Relay).then(|| load.pattern()),
         load,
-        timed: case.acked,
+        timed: case.is_timed(),
         stop: CancellationToken::new(),
     };
     Consumers::begin(subscribers, shared)
@@ -101,8 +125,6 @@ pub(super) async fn finish(
             corrupt: got.faults.corrupt + got.foreign,
             ..got.faults
         },
-        p50_ns: got.latency.value_at_quantile(0.5),
-        p99_ns: got.latency.value_at_quantile(0.99),
-        latencies: got.latency.len(),
+        latencies: Latencies::of(&got.latency),
     })
 }

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::Args;
+use felix_latency::engine::load::RATE_MAX;
 use felix_lossy_proxy::Faults;
 
 use super::{Class, bounded, packet, seconds};
@@ -55,6 +56,9 @@ pub struct CaseArgs {
     /// One record in flight: the next is sent when all subscribers have the last and it is acknowledged. Reports latencies.
     #[arg(long)]
     pub acked: bool,
+    /// Records a second, of all publishers together. Each gets an intended send time, and its latency counts from there.
+    #[arg(long, value_name = "RECORDS", value_parser = clap::value_parser!(u64).range(1..=RATE_MAX))]
+    pub rate: Option<u64>,
     /// Percent of datagrams that are lost between clients and target, in both directions. Not for NATS.
     #[arg(long, value_name = "PERCENT", default_value_t = 0.0, value_parser = percent)]
     pub lost: f64,
@@ -133,6 +137,7 @@ impl CaseArgs {
             publishers: self.publishers,
             unanswered: self.unanswered,
             acked: self.acked,
+            rate: self.rate,
             near_shard: self.near_shard,
             flush_every: self.flush_every,
             in_flight_bytes: self.in_flight,

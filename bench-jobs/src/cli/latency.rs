@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use felix_latency::Options;
-use felix_latency::row::{self, Preset, Row, RowError};
+use felix_latency::row::{self, Amount, Preset, Row, RowError};
 
 use super::{Class, PolicyChoice};
 use crate::disk;
@@ -32,6 +32,10 @@ pub struct LatencyArgs {
     /// Records in a batch. 1 measures latency, one record in flight; more measures sustained rate.
     #[arg(long, value_name = "RECORDS", conflicts_with_all = ROWS_OF_THEIR_OWN)]
     pub batch: Option<u32>,
+    /// Records a second. Each gets an intended send time, and its latency counts from there. The publisher does not wait for acks.
+    /// Unless set, five seconds are measured after one of warm-up.
+    #[arg(long, value_name = "RECORDS", conflicts_with_all = ROWS_OF_THEIR_OWN, conflicts_with = "await_delivery")]
+    pub rate: Option<u64>,
     /// Has no effect: Felix has one encoding, and it is binary.
     #[arg(long)]
     pub binary: bool,
@@ -41,7 +45,7 @@ pub struct LatencyArgs {
     /// A named set of rows. `quick` is the default where no row is described.
     #[arg(long, value_enum, conflicts_with = "row")]
     pub preset: Option<Preset>,
-    /// One row, for example `payload=1024,fanout=10,batch=64,total=200000,warmup=1000`. May be repeated.
+    /// One row, for example `payload=1024,fanout=10,batch=64,total=200000,warmup=1000`, or with `rate=5000`. May be repeated.
     #[arg(long, value_name = "K=V,...")]
     pub row: Vec<String>,
     /// Broker to measure, `host:port`.
@@ -116,8 +120,11 @@ impl LatencyArgs {
         if let Some(preset) = self.preset {
             return self.overridden(row::preset(preset));
         }
-        let described =
-            self.payload.is_some() || self.fanout.is_some() || self.batch.is_some() || self.total.is_some();
+        let described = self.payload.is_some()
+            || self.fanout.is_some()
+            || self.batch.is_some()
+            || self.total.is_some()
+            || self.rate.is_some();
         if !described {
             return self.overridden(row::preset(Preset::Quick));
         }
@@ -125,8 +132,11 @@ impl LatencyArgs {
             self.payload.unwrap_or(0),
             self.fanout.unwrap_or(1),
             self.batch.unwrap_or(1),
-            self.total,
-            self.warmup,
+            Amount {
+                total: self.total,
+                warmup: self.warmup,
+                rate: self.rate,
+            },
         )?;
         Ok(vec![row])
     }
@@ -215,6 +225,8 @@ mod tests {
             "--preset quick --fanout 2",
             "--row payload=1 --batch 2",
             "--row payload=1 --total 9",
+            "--all --rate 9",
+            "--rate 9 --await-delivery",
             "--row payload=1 --warmup 9",
         ];
         for flags in all {

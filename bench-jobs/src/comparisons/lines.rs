@@ -1,5 +1,6 @@
 //! The lines of the table: ratios with their intervals, beside what they must be.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use felix_logging::eprintln;
@@ -28,8 +29,32 @@ pub(super) struct Names {
 /// What both sides of a comparison printed, pair by pair.
 #[derive(Default)]
 pub(super) struct Runs {
-    pub(super) a: Vec<Value>,
-    pub(super) b: Vec<Value>,
+    a: Vec<Value>,
+    b: Vec<Value>,
+    /// Pairs that are left out, because one of their runs is invalid.
+    invalid: usize,
+}
+
+impl Runs {
+    pub(super) fn add(&mut self, a: Value, b: Value) {
+        if pairs::is_invalid(&a) || pairs::is_invalid(&b) {
+            self.invalid += 1;
+        } else {
+            self.a.push(a);
+            self.b.push(b);
+        }
+    }
+
+    /// What a reader should know about these runs, as a text to append to their title.
+    fn remarks(&self) -> String {
+        let all = || self.a.iter().chain(&self.b);
+        let warnings = all().filter_map(|run| run["warnings"].as_array()).flatten();
+        let mut remarks: BTreeSet<_> = warnings.filter_map(Value::as_str).collect();
+        remarks.extend(all().any(|run| run["backlog"] == true).then_some("backlog"));
+        let left_out = format!("invalid pairs left out: {}", self.invalid);
+        remarks.extend((self.invalid > 0).then_some(left_out.as_str()));
+        remarks.iter().map(|remark| format!(" ({remark})")).collect()
+    }
 }
 
 /// Writes the table's lines, and counts the bounds that are met.
@@ -84,6 +109,11 @@ impl Lines {
         figures: &[(Figure, Option<f64>)],
         runs: &Runs,
     ) -> anyhow::Result<String> {
+        anyhow::ensure!(
+            !runs.a.is_empty(),
+            "every pair has an invalid run: the benchmark had too little processor time"
+        );
+        let title = names.title.clone() + &runs.remarks();
         let cost = self
             .ratio(runs, COST)
             .map_or_else(|_| "unknown".into(), |cost| describe(&cost));
@@ -96,8 +126,8 @@ impl Lines {
                 bound.map_or_else(|| "– | –".into(), |bound| self.judge(figure, ratio.median, bound));
             writeln!(
                 lines,
-                "| {} | {} | {} | {own} | {other} | {:.3} | {:.3} to {:.3} | {cost} | {verdict} |",
-                names.title, names.layout, names.against, ratio.median, ratio.low, ratio.high,
+                "| {title} | {} | {} | {own} | {other} | {:.3} | {:.3} to {:.3} | {cost} | {verdict} |",
+                names.layout, names.against, ratio.median, ratio.low, ratio.high,
             )?;
         }
         Ok(lines)

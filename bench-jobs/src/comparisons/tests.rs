@@ -63,6 +63,22 @@ async fn comparisons_become_lines_with_their_bounds_and_keep_their_runs() {
     assert!(verdict.contains("not measured: y"), "{verdict}");
 }
 
+#[test]
+fn invalid_pairs_are_left_out_and_warnings_are_shown() {
+    let run = |rate: u32, invalid: Value| json!({"deliveredBytesPerSecond": rate, "invalid": invalid, "warnings": ["busy"]});
+    let line = |runs: &Runs| Lines::new(1).of(&other("x", "").names, &[(Figure::Bytes, None)], Ok(runs));
+    let mut runs = Runs::default();
+    runs.add(run(1, Value::Null), run(1, "late".into()));
+    assert!(line(&runs).contains("not measured: every pair has an invalid run"));
+    runs.add(run(3, Value::Null), run(1, Value::Null));
+    let line = line(&runs);
+    assert!(
+        line.starts_with("| case x (busy) (invalid pairs left out: 1) |"),
+        "{line}"
+    );
+    assert!(line.contains("| 3.000 | 3.000 to 3.000 |"), "{line}");
+}
+
 #[tokio::test]
 async fn a_typing_error_in_only_is_no_table_without_lines() {
     let directory = tempfile::tempdir().unwrap();

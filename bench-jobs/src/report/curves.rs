@@ -108,7 +108,7 @@ fn curves(tests: &[&ResultLine], name: impl Fn(&ResultLine) -> String) -> Vec<Cu
     };
     let size = distinct(|test| test.workload.value_bytes);
     let subscribers = distinct(|test| test.result.fanout);
-    let drawn = tests.iter().filter(|test| test.result.passed).map(|test| {
+    let drawn = tests.iter().filter(|test| test.is_usable()).map(|test| {
         let deliveries = (test.result.records * test.result.fanout) as f64;
         let has_enough_samples =
             |quantile: f64| quantile >= 0.5 && (deliveries * (1.0 - quantile)).round() >= SLOWER_DELIVERIES;

@@ -38,8 +38,8 @@ pub(super) fn page(lines: &[ResultLine], note: Option<&str>) -> String {
 
 /// One run.
 fn section(run: &[ResultLine], number: usize) -> String {
-    let latency: Vec<_> = run.iter().filter(|test| test.result.batch == 1).collect();
-    let throughput: Vec<_> = run.iter().filter(|test| test.result.batch > 1).collect();
+    let latency: Vec<_> = run.iter().filter(|test| test.is_latency()).collect();
+    let throughput: Vec<_> = run.iter().filter(|test| !test.is_latency()).collect();
     let parts = [
         about(run),
         verdict(run),
@@ -108,7 +108,14 @@ fn verdict(run: &[ResultLine]) -> String {
     };
     let debug = run.iter().any(|test| test.environment.profile == "debug");
     let warning = r#"<p class="verdict bad">This was a debug build, which is many times slower than a release build.</p>"#;
-    format!("{verdict}{}", if debug { warning } else { "" })
+    let invalid = match run.iter().filter(|test| test.detail.invalid().is_some()).count() {
+        0 => String::new(),
+        invalid => format!(
+            r#"<p class="verdict bad">Invalid, and left out of figures and charts: {invalid} of {}. The tables say why.</p>"#,
+            run.len()
+        ),
+    };
+    format!("{verdict}{invalid}{}", if debug { warning } else { "" })
 }
 
 /// The best figures, and what they are about.
@@ -160,7 +167,7 @@ fn highlights(latency: &[&ResultLine], throughput: &[&ResultLine]) -> String {
 }
 
 fn passed<'a>(tests: &[&'a ResultLine]) -> Vec<&'a ResultLine> {
-    tests.iter().copied().filter(|test| test.result.passed).collect()
+    tests.iter().copied().filter(|test| test.is_usable()).collect()
 }
 
 /// Describes the conditions under which a figure was measured.
@@ -181,7 +188,10 @@ fn latency_part(tests: &[&ResultLine], number: usize) -> String {
     if tests.is_empty() {
         return String::new();
     }
-    let note = if tests
+    let note = if tests.iter().any(|test| test.workload.rate.is_some()) {
+        "Time from publishing a record to its delivery. In tests with a rate it counts from the record's intended send time. In others, \
+         the next record is published when the last one is acknowledged."
+    } else if tests
         .iter()
         .any(|test| test.workload.pacing == "ack-and-delivery")
     {

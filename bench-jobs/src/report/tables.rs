@@ -79,7 +79,15 @@ pub(super) fn name(test: &ResultLine) -> String {
         1 => "1 subscriber".to_owned(),
         many => format!("{} subscribers", grouped(many)),
     };
-    format!("{} to {subscribers}", size(test.workload.value_bytes))
+    let rate = test
+        .workload
+        .rate
+        .map(|rate| format!(", {} a second", grouped(rate)));
+    format!(
+        "{} to {subscribers}{}",
+        size(test.workload.value_bytes),
+        rate.unwrap_or_default()
+    )
 }
 
 /// The size of the batches, where all tests have the same.
@@ -99,7 +107,7 @@ pub(super) fn table(tests: &[&ResultLine], columns: &[Column]) -> String {
         .chain(headings)
         .chain([heading("Result")])
         .collect();
-    let passed = || tests.iter().filter(|test| test.result.passed);
+    let passed = || tests.iter().filter(|test| test.is_usable());
     let highest: Vec<u64> = columns
         .iter()
         .map(|column| {
@@ -129,10 +137,10 @@ pub(super) fn table(tests: &[&ResultLine], columns: &[Column]) -> String {
     )
 }
 
-/// A figure with its bar. A test that failed has none that is worth a comparison.
+/// A figure with its bar. A test that failed or is invalid has none that is worth a comparison.
 fn cell(test: &ResultLine, column: &Column, highest: u64) -> String {
     let heading = column.heading;
-    if !test.result.passed {
+    if !test.is_usable() {
         return format!(r#"<td role="cell" data-name="{heading}" class="none">–</td>"#);
     }
     let text = (column.text)(test);
@@ -164,10 +172,18 @@ fn result_cell(test: &ResultLine) -> String {
         .iter()
         .cloned()
         .chain(faults)
+        .chain(detail.invalid().cloned())
+        .chain(
+            detail
+                .has_backlog()
+                .then(|| "backlog: the broker did not keep up with the rate".into()),
+        )
         .chain(detail.warnings.iter().cloned());
     let notes: Vec<String> = notes.map(|note| escape(&note)).collect();
-    let (class, verdict) = if row.passed {
+    let (class, verdict) = if test.is_usable() {
         ("ok", "passed")
+    } else if row.passed {
+        ("bad", "invalid")
     } else {
         ("bad", "failed")
     };

@@ -10,6 +10,13 @@ use crate::clock::now_ns;
 /// The batches that a publisher at full speed leaves unacknowledged while it sends the next.
 pub const UNANSWERED_BATCHES: usize = 511;
 
+/// The highest rate that can be asked for, in records a second.
+pub const RATE_MAX: u64 = 100_000_000;
+
+/// How long a publisher that is behind its schedule goes on after the end, in ns. Records that are never sent have no latency, so
+/// stopping at once would hide a pause at the end.
+const CATCH_UP_NS: u64 = 5_000_000_000;
+
 /// The workload of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Load {
@@ -23,6 +30,8 @@ pub struct Load {
     pub publishers: usize,
     /// The batches that each publisher leaves unacknowledged while it sends the next. With 0 it waits for each ack.
     pub unanswered: usize,
+    /// Records a second, of all publishers together. Without it, each sends as soon as it may.
+    pub rate: Option<u64>,
 }
 
 impl Load {
@@ -38,6 +47,7 @@ impl Load {
             batch: 1,
             publishers: 1,
             unanswered: 0,
+            rate: None,
         }
     }
 
@@ -52,7 +62,7 @@ impl Load {
 pub enum Until {
     /// Before this sequence number.
     Sequence(u64),
-    /// At this time of the monotonic clock in ns, after at least one batch.
+    /// At this time of the monotonic clock in ns, after at least one batch. With a rate, after the batches that are due before it.
     Time(u64),
     /// When this token is cancelled, after at least one batch.
     Cancelled(CancellationToken),
@@ -60,10 +70,21 @@ pub enum Until {
 
 impl Until {
     /// One more than the last sequence number of the batch that begins at `sent`; `None` if nothing more is to be sent.
-    pub(super) fn end_of_batch(&self, sent: u64, batch: u64, is_first: bool) -> Option<u64> {
+    /// `due_ns` is its intended time, if it has one.
+    pub(super) fn end_of_batch(
+        &self,
+        sent: u64,
+        batch: u64,
+        is_first: bool,
+        due_ns: Option<u64>,
+    ) -> Option<u64> {
         match self {
             Self::Sequence(end) => (sent < *end).then(|| (sent + batch).min(*end)),
-            Self::Time(end) => (is_first || now_ns() < *end).then(|| sent + batch),
+            Self::Time(end) => match due_ns {
+                None => is_first || now_ns() < *end,
+                Some(due_ns) => due_ns < *end && now_ns().saturating_sub(*end) < CATCH_UP_NS,
+            }
+            .then(|| sent + batch),
             Self::Cancelled(token) => (is_first || !token.is_cancelled()).then(|| sent + batch),
         }
     }
@@ -75,10 +96,10 @@ mod tests {
 
     #[test]
     fn the_last_batch_is_cut_where_records_are_counted_and_whole_where_time_ends() {
-        let ends = [0, 64, 100].map(|sent| Until::Sequence(100).end_of_batch(sent, 64, true));
+        let ends = [0, 64, 100].map(|sent| Until::Sequence(100).end_of_batch(sent, 64, true, None));
         assert_eq!(ends, [Some(64), Some(100), None]);
-        assert_eq!(Until::Time(u64::MAX).end_of_batch(64, 64, false), Some(128));
-        assert_eq!(Until::Time(0).end_of_batch(64, 64, false), None);
-        assert_eq!(Until::Time(0).end_of_batch(64, 64, true), Some(128));
+        assert_eq!(Until::Time(u64::MAX).end_of_batch(64, 64, false, None), Some(128));
+        assert_eq!(Until::Time(0).end_of_batch(64, 64, false, None), None);
+        assert_eq!(Until::Time(0).end_of_batch(64, 64, true, None), Some(128));
     }
 }

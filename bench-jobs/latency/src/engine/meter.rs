@@ -150,12 +150,13 @@ impl Meter {
         let Some(stamp) = verifier.and_then(|verifier| verifier.take(shard, value)) else {
             return;
         };
-        let counts = match self.shared.counted {
-            Counted::In(window) => window.contains(now_ns),
-            Counted::From(first) => stamp.sequence >= first,
+        // A record that a pause has delayed until after the window still has its latency counted.
+        let (counts, was_due) = match self.shared.counted {
+            Counted::In(window) => (window.contains(now_ns), window.contains(stamp.intended_ns)),
+            Counted::From(first) => (stamp.sequence >= first, false),
         };
         self.count(value.len() as u64, counts, now_ns);
-        if counts {
+        if counts || was_due {
             self.time(stamp.intended_ns, now_ns);
         }
     }
@@ -321,6 +322,14 @@ mod tests {
             );
             assert!(got.faults.none());
         }
+    }
+
+    #[test]
+    fn a_record_that_was_due_in_the_window_is_timed_however_late_it_comes() {
+        let mut meter = meter(Counted::In(WINDOW), true);
+        meter.record(0, LOAD.pattern().values(0).write(0, 150), 650);
+        let got = Totals::of(&[meter], &[1]);
+        assert_eq!((got.counted_bytes, got.latency.max()), (0, 500));
     }
 
     #[test]

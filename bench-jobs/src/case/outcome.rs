@@ -1,0 +1,92 @@
+//! The results of a case, and the JSON object in which they are printed. Pure.
+
+use felix_latency::engine::meter::Window;
+use felix_latency::engine::schedule::Timeliness;
+use felix_latency::{Class, cpu};
+use felix_lossy_proxy::Counts;
+use serde_json::{Value, json};
+
+use super::ends::{Delivered, Sent};
+use super::usage::Usage;
+use crate::plan::Case;
+
+/// The results of a case.
+pub(super) struct Outcome {
+    pub(super) window: Window,
+    pub(super) sent: Sent,
+    pub(super) delivered: Delivered,
+    /// Counters of the lossy proxy between clients and target, if there is one.
+    pub(super) path: Option<Counts>,
+    pub(super) usage: Usage,
+}
+
+impl Outcome {
+    pub(super) fn object(&self, case: &Case, layout: u8) -> Value {
+        let (sent, delivered) = (&self.sent, &self.delivered);
+        let published: u64 = sent.counts.iter().sum();
+        let rate = delivered.window_bytes as f64 / self.window.seconds();
+        let mut object = json!({
+            "target": case.target,
+            "class": case.class,
+            "layout": layout,
+            "payloadBytes": case.payload,
+            "batch": case.batch,
+            "fanout": case.fanout,
+            "publishers": case.publishers,
+            "nearShard": case.near_shard,
+            "seconds": self.window.seconds(),
+            "deliveredBytesPerSecond": rate,
+            "deliveriesPerSecond": rate / case.value_bytes() as f64,
+            "cpuSecondsPerGigabyte": cpu::seconds_per_gigabyte(self.usage.all, delivered.window_bytes),
+            "published": published,
+            "delivered": delivered.records,
+            "verified": delivered.faults.none(),
+            "dropped": delivered.faults.dropped,
+            "faults": delivered.faults,
+            "warnings": self.warnings(case, published),
+        });
+        if let Some(used) = self.usage.target {
+            object["brokerCpuSecondsPerGigabyte"] =
+                cpu::seconds_per_gigabyte(used, delivered.window_bytes).into();
+        }
+        if case.class != Class::Memory {
+            object["acksPerSecond"] = (published as f64 / sent.time.as_secs_f64()).into();
+        }
+        let latencies = delivered.latencies;
+        if case.is_timed() {
+            extend(&mut object, json!(latencies));
+        }
+        if let Some(rate) = case.rate {
+            object["rate"] = rate.into();
+            extend(
+                &mut object,
+                json!(Timeliness::of(sent.delays, latencies.p99_nanoseconds)),
+            );
+        }
+        if let Some(path) = &self.path {
+            object["path"] =
+                json!({"datagrams": path.taken, "lost": path.lost, "late": path.late, "twice": path.twice});
+        }
+        object
+    }
+
+    /// What a reader should know before trusting the figures.
+    fn warnings(&self, case: &Case, published: u64) -> Vec<String> {
+        let mut warnings = Vec::from_iter(self.usage.busy.clone());
+        if cfg!(debug_assertions) {
+            warnings.push("a debug build".into());
+        }
+        // Publishers that wait for each ack fill no buffer.
+        if !case.is_timed() && case.load().unanswered > 0 && published < case.in_flight() {
+            warnings.push("the whole run fits into the buffers".into());
+        }
+        warnings
+    }
+}
+
+/// Adds the fields of one object to another.
+fn extend(object: &mut Value, more: Value) {
+    if let (Value::Object(object), Value::Object(more)) = (object, more) {
+        object.extend(more);
+    }
+}

@@ -1,0 +1,54 @@
+//! The processor time that a case uses during its window.
+
+use std::time::Duration;
+
+use felix_latency::clock::now_ns;
+use felix_latency::cpu::{self, Machine};
+use felix_latency::engine::meter::Window;
+
+/// The child processes of a case. Without any, everything runs in this process.
+#[derive(Default)]
+pub(super) struct Processes {
+    pub(super) clients: Vec<u32>,
+    pub(super) target: Vec<u32>,
+}
+
+/// The processor time of a window.
+pub(super) struct Usage {
+    /// Of target, publishers and subscribers together.
+    pub(super) all: Duration,
+    /// Of the target alone, if it is a process of its own.
+    pub(super) target: Option<Duration>,
+    /// The warning if other programs were busy.
+    pub(super) busy: Option<String>,
+}
+
+impl Processes {
+    /// Reads the processor times at the beginning of the window and at its end.
+    pub(super) async fn usage(self, window: Window) -> anyhow::Result<Usage> {
+        let read = || {
+            anyhow::Ok([
+                cpu::time(),
+                cpu::of_all(&self.clients)?,
+                cpu::of_all(&self.target)?,
+            ])
+        };
+        sleep_until(window.begin_ns).await;
+        let (begin, before, machine) = (now_ns(), read()?, Machine::read());
+        sleep_until(window.end_ns).await;
+        let (end, after) = (now_ns(), read()?);
+        let [own, clients, target] = std::array::from_fn(|index| after[index].saturating_sub(before[index]));
+        // Sleeping is not exact, so the time used between the two readings is scaled to the length of the window.
+        let share = window.seconds() * 1e9 / end.saturating_sub(begin).max(1) as f64;
+        let has_children = !self.target.is_empty();
+        Ok(Usage {
+            all: if has_children { clients + target } else { own }.mul_f64(share),
+            target: has_children.then(|| target.mul_f64(share)),
+            busy: Machine::read().warning_since(machine, own + clients + target),
+        })
+    }
+}
+
+async fn sleep_until(ns: u64) {
+    tokio::time::sleep(Duration::from_nanos(ns.saturating_sub(now_ns()))).await;
+}
