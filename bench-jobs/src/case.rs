@@ -1,9 +1,9 @@
 //! `felix-bench case`: one short measurement of a target (Felix, NATS or a relay) between a publisher and subscribers.
 //!
 //! Subscribers connect first, then the publisher, which publishes until the measured window ends. Only deliveries inside the window
-//! count, so ramp-up and drain are left out. Afterwards every published record must have arrived once, in order and unchanged, or the
-//! run fails. In layout 1 everything runs in this process, on one runtime with two workers. In layout 2 the target, the publisher and
-//! the subscribers are three processes.
+//! count, so ramp-up and drain are left out. Afterwards every record must have arrived where its pattern sends it: once, unchanged
+//! and, except among workers, in order. Otherwise the run fails. In layout 1 everything runs in this process, on one runtime with two
+//! workers. In layout 2 the target, the publisher and the subscribers are three processes.
 
 mod ends;
 mod forwarder;
@@ -26,7 +26,7 @@ use felix_lossy_proxy::Path;
 use crate::access::Access;
 use crate::broker::folder_for;
 use crate::cli::{CaseArgs, Class};
-use crate::plan::{Case, Target};
+use crate::plan::{Case, Pattern, Target};
 use crate::role::{Name, Role};
 use crate::servers::cluster::Cluster;
 use crate::servers::process::{Server, broker_program};
@@ -48,7 +48,8 @@ pub(crate) async fn run(args: &CaseArgs) -> anyhow::Result<()> {
     println!("{}", outcome.object(&case, args.layout));
     // JetStream delivers nothing while messages wait for their syncs, so its rate is taken from its acks.
     let delivers_late = case.target == Target::JetStream && case.class != Class::Memory;
-    if outcome.delivered.window_bytes == 0 && !delivers_late {
+    let has_no_reply = case.pattern == Pattern::Requests && outcome.sent.round_trips.latencies == 0;
+    if (outcome.delivered.window_bytes == 0 && !delivers_late) || has_no_reply {
         bail!("nothing arrived in the window: measure for longer");
     }
     if !outcome.delivered.faults.none() {
@@ -90,7 +91,7 @@ async fn run_in_process(case: &Case, args: &CaseArgs, directory: &path::Path) ->
     let consumers = ends::begin(subscribers, case, window, Report::Here(pace.clone()));
     let usage = tokio::spawn(Processes::default().usage(window));
     let sent = tokio::select! {
-        sent = ends::publish(&mut publishers, window, pace) => sent?,
+        sent = ends::publish(&mut publishers, case, window, pace) => sent?,
         why = consumers.shared().arrivals.until_failed() => bail!("{why}"),
     };
     let delivered = ends::finish(consumers, case, &sent.counts).await?;

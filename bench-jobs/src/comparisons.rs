@@ -7,6 +7,7 @@ mod cluster;
 mod durable;
 mod figure;
 mod lines;
+mod patterns;
 mod quorum;
 mod rounds;
 mod row;
@@ -144,7 +145,7 @@ fn durable_pairs_of(args: &TableArgs) -> usize {
 /// Where and how it was measured: a figure without these cannot be compared with another.
 fn describe_run(args: &TableArgs, seed: u64) -> String {
     format!(
-        "felix-bench {LONG_VERSION}; {}; {} pairs of {} s, {} for durable streams and clusters; seed {seed}",
+        "felix-bench {LONG_VERSION}; {}; {} pairs of {} s, {} for durable streams, clusters and patterns; seed {seed}",
         Environment::read().line(),
         pairs_of(args),
         args.seconds,
@@ -270,7 +271,7 @@ impl<'a> Table<'a> {
             + &option("--nats-server", self.args.nats_server.as_deref())
     }
 
-    /// Measures a row of durable streams in a folder that is removed afterwards, with all that its commands have kept there.
+    /// Measures a row in a folder that is removed afterwards, with all that its commands have kept there.
     async fn compare_row(&mut self, row: &Row) -> anyhow::Result<()> {
         let args = self.args;
         let folder = disk::folder_in(&args.data_dir)?;

@@ -2,6 +2,7 @@
 
 use clap::ValueEnum;
 use felix_latency::Class;
+use felix_latency::engine::audience::{Audience, Routing};
 use felix_latency::engine::load::{Load, UNANSWERED_BATCHES};
 use felix_latency::engine::pace;
 use felix_latency::engine::payload::HEADER_BYTES;
@@ -13,6 +14,9 @@ const IN_FLIGHT_BYTES: u64 = 8 << 20;
 
 /// The same for the deliveries of all subscribers together.
 const IN_FLIGHT_DELIVERED_BYTES: u64 = 64 << 20;
+
+/// The records that all workers together may hold unacknowledged: the limit of a Felix group on one shard.
+pub(crate) const UNACKNOWLEDGED_JOBS: usize = 10_000;
 
 /// The error of a build that has no NATS client.
 pub(crate) const WITHOUT_NATS: &str =
@@ -45,6 +49,20 @@ impl Target {
     }
 }
 
+/// The messaging pattern of a case.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum Pattern {
+    /// Each subscriber gets every record.
+    Broadcast,
+    /// Each record goes to one of --fanout workers, which acknowledges it: a consumer group, or a JetStream work queue.
+    Work,
+    /// Each subscriber gets the records of one of --topics keys, or subjects of core NATS.
+    Topics,
+    /// Each of --publishers clients waits for its reply before it sends the next request. One of --fanout responders echoes it.
+    Requests,
+}
+
 /// How clients reach the shard.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub enum Way {
@@ -59,11 +77,16 @@ pub enum Way {
 pub(crate) struct Case {
     pub(crate) target: Target,
     pub(crate) class: Class,
+    pub(crate) pattern: Pattern,
+    /// The number of topics that get records.
+    pub(crate) topics: u64,
+    /// Further subscriptions, each to a topic that gets none.
+    pub(crate) idle: usize,
     /// Requested size of a value in bytes.
     pub(crate) payload: usize,
     /// Records per batch.
     pub(crate) batch: u64,
-    /// Subscribers, on a connection each.
+    /// Subscribers, workers or responders, on a connection each.
     pub(crate) fanout: usize,
     /// Tasks that publish, on one connection.
     pub(crate) publishers: usize,
@@ -91,7 +114,7 @@ impl Case {
 
     /// What publishers send.
     pub(crate) fn load(&self) -> Load {
-        let is_pipelined = self.publishers == 1 && !self.acked;
+        let is_pipelined = self.publishers == 1 && !self.acked && self.pattern != Pattern::Requests;
         Load {
             batch: self.batch,
             publishers: self.publishers,
@@ -106,8 +129,26 @@ impl Case {
     }
 
     /// Whether latencies are reported. At full speed they would only show how full the buffers are.
-    pub(crate) const fn is_timed(&self) -> bool {
-        self.acked || self.rate.is_some()
+    pub(crate) fn is_timed(&self) -> bool {
+        self.acked || self.rate.is_some() || self.pattern == Pattern::Requests
+    }
+
+    /// Which subscriber gets which record.
+    pub(crate) const fn audience(&self) -> Audience {
+        let routing = match self.pattern {
+            Pattern::Broadcast => Routing::Broadcast,
+            Pattern::Work | Pattern::Requests => Routing::Group,
+            Pattern::Topics => Routing::Topics(self.topics),
+        };
+        Audience {
+            routing,
+            subscribers: self.fanout,
+        }
+    }
+
+    /// The records that each worker may hold unacknowledged.
+    pub(crate) const fn jobs_per_worker(&self) -> usize {
+        UNACKNOWLEDGED_JOBS / self.fanout
     }
 
     /// Records that the publisher may be ahead of the slowest subscriber.
@@ -115,9 +156,12 @@ impl Case {
         if self.acked {
             return 1;
         }
-        let usual = IN_FLIGHT_BYTES.min(IN_FLIGHT_DELIVERED_BYTES / (self.fanout as u64).max(1));
+        let usual = IN_FLIGHT_BYTES
+            .min(IN_FLIGHT_DELIVERED_BYTES / (self.audience().independent_readers() as u64).max(1));
         let bytes = self.in_flight_bytes.unwrap_or(usual);
-        (bytes / self.value_bytes() as u64).max(2 * self.batch)
+        // A subscriber of a topic notices progress only when a record of its own comes.
+        let unnoticed = (self.topics - 1) * self.publishers as u64;
+        (bytes / self.value_bytes() as u64).max(2 * (self.batch + unnoticed))
     }
 
     /// Number of records between two progress reports of the subscribers.
@@ -153,7 +197,35 @@ impl Case {
         if self.target == Target::Relay && self.publishers > 1 {
             return Err("the raw relay has no records that many publishers could share a stream with".into());
         }
-        Ok(())
+        self.check_pattern().map_err(String::from)
+    }
+
+    fn check_pattern(&self) -> Result<(), &'static str> {
+        let has_subjects = matches!(self.target, Target::Felix | Target::Nats | Target::NatsPlain);
+        if self.pattern != Pattern::Topics && (self.topics > 1 || self.idle > 0) {
+            return Err("--topics and --idle are for subscribers with keys: add --pattern topics");
+        }
+        match self.pattern {
+            Pattern::Work if !matches!(self.target, Target::Felix | Target::JetStream) => {
+                Err("workers acknowledge their records: use --target felix or jetstream")
+            }
+            Pattern::Work if (self.target, self.class) == (Target::JetStream, Class::Quorum) => {
+                Err("JetStream's work queue is measured on one server: use --class memory or durable")
+            }
+            Pattern::Topics | Pattern::Requests if !has_subjects => {
+                Err("topics and requests are compared with core NATS: use --target felix, nats or nats-plain")
+            }
+            Pattern::Topics if self.acked && self.topics > 1 => Err(
+                "--acked waits until every subscriber has the record: use --rate for the latency of topics",
+            ),
+            Pattern::Requests if self.class != Class::Memory => {
+                Err("requests need a memory stream: leave out --class")
+            }
+            Pattern::Requests if self.acked || self.batch > 1 || self.unanswered > 0 => {
+                Err("each client waits for its reply: leave out --acked, --batch and --unanswered")
+            }
+            Pattern::Broadcast | Pattern::Work | Pattern::Topics | Pattern::Requests => Ok(()),
+        }
     }
 }
 
@@ -165,6 +237,9 @@ mod tests {
         Case {
             target,
             class: Class::Memory,
+            pattern: Pattern::Broadcast,
+            topics: 1,
+            idle: 0,
             payload: 256,
             batch: 64,
             fanout: 1,
@@ -191,6 +266,17 @@ mod tests {
             // Less than one step of the arrivals can be unreported.
             assert!(case.step() - 1 + batch <= case.in_flight(), "{case:?}");
         }
+    }
+
+    #[test]
+    fn the_publisher_can_reach_every_topic_however_little_may_be_in_flight() {
+        let case = Case {
+            pattern: Pattern::Topics,
+            topics: 1000,
+            in_flight_bytes: Some(1),
+            ..case(Target::Felix)
+        };
+        assert!(case.step() + case.topics + case.batch <= case.in_flight());
     }
 
     #[test]

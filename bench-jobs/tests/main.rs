@@ -4,5 +4,6 @@
 mod cases_are_measured;
 mod durable_streams_are_measured;
 mod intended_send_times;
+mod patterns_are_measured;
 mod released;
 mod support;

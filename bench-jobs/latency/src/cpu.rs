@@ -15,13 +15,26 @@ pub fn time() -> Duration {
     )
 }
 
-/// Processor time used so far by all threads of a process, to the hundredth of a second.
+/// Processor time used so far by all threads of a process.
 pub fn of(pid: u32) -> anyhow::Result<Duration> {
     let path = format!("/proc/{pid}/stat");
     let stat =
         std::fs::read_to_string(&path).with_context(|| format!("reading {path}: has a process ended?"))?;
     let ticks = ticks(&stat).with_context(|| format!("{path} reads {stat:?}"))?;
-    Ok(of_ticks(ticks))
+    // Both are lower bounds: the ticks are rounded down to hundredths of a second, and the other leaves out threads that have ended.
+    Ok(of_ticks(ticks).max(of_living_threads(pid)))
+}
+
+/// The time that the scheduler has counted for the present threads of a process, to the nanosecond; 0 where it does not tell.
+fn of_living_threads(pid: u32) -> Duration {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task"))
+        .into_iter()
+        .flatten();
+    let times = threads.filter_map(|thread| {
+        let stat = std::fs::read_to_string(thread.ok()?.path().join("schedstat")).ok()?;
+        stat.split(' ').next()?.parse::<u64>().ok()
+    });
+    Duration::from_nanos(times.sum())
 }
 
 /// Processor time used so far by several processes together.

@@ -2,6 +2,7 @@
 //! A system under test implements [`Sender`](publishers::Sender) and [`Consume`](subscribers::Consume), as [`felix`] does.
 
 pub mod arrivals;
+pub mod audience;
 pub mod felix;
 pub mod load;
 pub mod meter;

@@ -13,6 +13,7 @@ use crate::WINDOW_BYTES;
 use crate::clock::now_ns;
 use crate::cpu;
 use crate::engine::arrivals::Arrivals;
+use crate::engine::audience::Audience;
 use crate::engine::felix::FelixSender;
 use crate::engine::load::Until;
 use crate::engine::meter::{Counted, Shared, Totals};
@@ -94,6 +95,7 @@ impl Bench {
         let in_flight = self.in_flight(row);
         let pace = Arc::new(Pace::new(in_flight, self.stall));
         let shared = Shared {
+            audience: Audience::broadcast(row.fanout as usize),
             counted: Counted::From(row.warmup),
             marks: Marks::new(
                 row.fanout as usize,

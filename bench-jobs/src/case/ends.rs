@@ -16,7 +16,7 @@ use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
-use crate::plan::{Case, Target};
+use crate::plan::{Case, Pattern, Target};
 
 /// Percentiles of latencies in ns, as a case prints them.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
@@ -49,18 +49,21 @@ pub(super) struct Sent {
     pub(super) time: Duration,
     /// The 99th percentiles of the delays behind the schedule.
     pub(super) delays: (u64, u64),
+    /// From request to reply, for the requests of the window.
+    pub(super) round_trips: Latencies,
 }
 
 /// Publishes until the window ends.
 pub(super) async fn publish(
     publishers: &mut Publishers,
+    case: &Case,
     window: Window,
     pace: Arc<Pace>,
 ) -> anyhow::Result<Sent> {
     let span = Span {
         until: Until::Time(window.end_ns),
         pace,
-        times_acks: false,
+        times_acks: case.pattern == Pattern::Requests,
         measured_from_ns: window.begin_ns,
     };
     let began = Instant::now();
@@ -68,6 +71,7 @@ pub(super) async fn publish(
     Ok(Sent {
         counts: published.counts,
         time: began.elapsed(),
+        round_trips: Latencies::of(&published.ack_latency),
         delays: published.delays.p99(),
     })
 }
@@ -77,6 +81,8 @@ pub(super) async fn publish(
 pub(super) struct Delivered {
     /// Bytes of values that arrived in the window.
     pub(super) window_bytes: u64,
+    /// The same in records, for each subscriber.
+    pub(super) window_records_of_each: Vec<u64>,
     /// Records that arrived in all.
     pub(super) records: u64,
     pub(super) faults: Faults,
@@ -88,12 +94,13 @@ pub(super) struct Delivered {
 pub(super) fn begin(subscribers: Vec<Subscriber>, case: &Case, window: Window, report: Report) -> Consumers {
     let load = case.load();
     let shared = Shared {
+        audience: case.audience(),
         counted: Counted::In(window),
-        marks: Marks::new(case.fanout, case.step(), report),
+        marks: Marks::new(case.audience().independent_readers(), case.step(), report),
         arrivals: Arrivals::new(Arc::new(Progress::new())),
         pattern: (case.target != Target::Relay).then(|| load.pattern()),
         load,
-        timed: case.is_timed(),
+        timed: case.is_timed() && case.pattern != Pattern::Requests,
         stop: CancellationToken::new(),
     };
     Consumers::begin(subscribers, shared)
@@ -106,7 +113,7 @@ pub(super) async fn finish(
     case: &Case,
     published: &[u64],
 ) -> anyhow::Result<Delivered> {
-    let expected = published.iter().sum::<u64>() * case.fanout as u64;
+    let expected = case.audience().deliveries(published);
     let arrivals = &consumers.shared().arrivals;
     let waited = arrivals.wait_for(expected, STALL).await;
     if let Some(why) = arrivals.failure() {
@@ -117,11 +124,13 @@ pub(super) async fn finish(
         Err(why) => tracing::warn!(why, "not everything arrived"),
     }
     let got = consumers.stop(published).await?;
+    let records = |bytes| bytes / case.value_bytes() as u64;
     Ok(Delivered {
+        window_records_of_each: got.counted_bytes_of_each.into_iter().map(records).collect(),
         window_bytes: got.counted_bytes,
         records: got.records,
         faults: Faults {
-            // Nobody else publishes to a target that was started for this run.
+            // Nobody else publishes to a target that was started for this run, so these went to the wrong topic or were changed.
             corrupt: got.faults.corrupt + got.foreign,
             ..got.faults
         },

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::ends::{Delivered, Sent};
 use super::usage::Usage;
-use crate::plan::Case;
+use crate::plan::{Case, Pattern};
 
 /// The results of a case.
 pub(super) struct Outcome {
@@ -28,6 +28,7 @@ impl Outcome {
         let mut object = json!({
             "target": case.target,
             "class": case.class,
+            "pattern": case.pattern,
             "layout": layout,
             "payloadBytes": case.payload,
             "batch": case.batch,
@@ -48,11 +49,20 @@ impl Outcome {
         if let Some(used) = self.usage.target {
             object["brokerCpuSecondsPerGigabyte"] =
                 cpu::seconds_per_gigabyte(used, delivered.window_bytes).into();
+            let per_delivered =
+                used.as_nanos() as f64 / (delivered.window_bytes as f64 / case.value_bytes() as f64);
+            object["brokerCpuNanosecondsPerDelivered"] = per_delivered.into();
+            object["brokerCpuNanosecondsPerPublished"] =
+                (per_delivered * delivered.records as f64 / published as f64).into();
         }
         if case.class != Class::Memory {
             object["acksPerSecond"] = (published as f64 / sent.time.as_secs_f64()).into();
         }
-        let latencies = delivered.latencies;
+        extend(&mut object, self.pattern_figures(case));
+        let latencies = match case.pattern {
+            Pattern::Requests => sent.round_trips,
+            Pattern::Broadcast | Pattern::Work | Pattern::Topics => delivered.latencies,
+        };
         if case.is_timed() {
             extend(&mut object, json!(latencies));
         }
@@ -70,6 +80,25 @@ impl Outcome {
         object
     }
 
+    /// The fields that only the pattern of this case has.
+    fn pattern_figures(&self, case: &Case) -> Value {
+        match case.pattern {
+            Pattern::Broadcast => json!({}),
+            Pattern::Work => {
+                let (mean, deviation) = mean_and_deviation(&self.delivered.window_records_of_each);
+                json!({
+                    "workerRecordsMean": mean,
+                    "workerRecordsDeviation": deviation,
+                    "workerDeviationOverMean": deviation / mean,
+                })
+            }
+            Pattern::Topics => json!({"topics": case.topics, "idle": case.idle}),
+            Pattern::Requests => {
+                json!({"repliesPerSecond": self.sent.round_trips.latencies as f64 / self.window.seconds()})
+            }
+        }
+    }
+
     /// What a reader should know before trusting the figures.
     fn warnings(&self, case: &Case, published: u64) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.usage.busy.clone());
@@ -84,9 +113,27 @@ impl Outcome {
     }
 }
 
+/// The mean and the standard deviation of a whole population.
+fn mean_and_deviation(counts: &[u64]) -> (f64, f64) {
+    let mean = counts.iter().sum::<u64>() as f64 / counts.len() as f64;
+    let squares: f64 = counts.iter().map(|count| (*count as f64 - mean).powi(2)).sum();
+    (mean, (squares / counts.len() as f64).sqrt())
+}
+
 /// Adds the fields of one object to another.
 fn extend(object: &mut Value, more: Value) {
     if let (Value::Object(object), Value::Object(more)) = (object, more) {
         object.extend(more);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_worker_without_records_counts_for_the_deviation() {
+        assert_eq!(mean_and_deviation(&[7, 7, 7]), (7.0, 0.0));
+        assert_eq!(mean_and_deviation(&[10, 0]), (5.0, 5.0));
     }
 }

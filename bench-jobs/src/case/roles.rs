@@ -33,7 +33,7 @@ pub(crate) async fn publishers(parent: &mut Parent) -> anyhow::Result<()> {
     let window = parent.request().await?;
     let pace = Arc::new(Pace::new(case.in_flight(), STALL));
     let listening = tokio::spawn(listen(socket, pace.clone()));
-    let sent = ends::publish(&mut publishers, window, pace).await?;
+    let sent = ends::publish(&mut publishers, &case, window, pace).await?;
     parent.respond(Ok(sent))?;
     // The publishers stay connected until the subscribers have read what is in flight.
     parent.until_closed().await?;

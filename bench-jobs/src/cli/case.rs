@@ -9,7 +9,7 @@ use felix_lossy_proxy::Faults;
 
 use super::{Class, bounded, packet, seconds};
 use crate::disk;
-use crate::plan::{Case, Target, Way};
+use crate::plan::{Case, Pattern, Target, Way};
 
 /// The fastest of 0, 64, 256 and 1,024 in three rounds at 256 B over TLS, although the differences were within the noise.
 const FLUSH_EVERY: u64 = 1024;
@@ -28,6 +28,16 @@ pub struct CaseArgs {
     /// The system under test, between publisher and subscribers.
     #[arg(long, value_enum)]
     pub target: Target,
+    /// The messaging pattern.
+    #[arg(long, value_enum, default_value = "broadcast", ignore_case = true)]
+    pub pattern: Pattern,
+    /// With `--pattern topics`: the keys that records get in turn. The subscribers are spread over them.
+    #[arg(long, value_name = "TOPICS", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1000))]
+    pub topics: u64,
+    /// With `--pattern topics`: further subscriptions, each to a key that no record has. For 10,000, a Felix broker needs
+    /// `--broker-arg=--memory-budget=4GiB`.
+    #[arg(long, value_name = "SUBSCRIPTIONS", default_value_t = 0, value_parser = |text: &str| bounded(text, 0, 100_000))]
+    pub idle: usize,
     /// Felix and JetStream: the class of the stream. A durable JetStream stream is kept in files, with `sync_interval: always`.
     /// For `quorum`, three servers are started, and clients go to the leader.
     #[arg(long, value_enum, default_value = "memory")]
@@ -44,7 +54,7 @@ pub struct CaseArgs {
     /// Records per batch.
     #[arg(long, value_name = "RECORDS", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=65536))]
     pub batch: u64,
-    /// Subscribers, on a connection each; each gets every record.
+    /// Subscribers, workers or responders, on a connection each.
     #[arg(long, value_name = "SUBSCRIBERS", default_value_t = 1, value_parser = many)]
     pub fanout: usize,
     /// Tasks that share one connection; each publishes a record, waits for its ack, and publishes the next.
@@ -92,7 +102,7 @@ pub struct CaseArgs {
     /// all subscribers together.
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..=1 << 30))]
     pub in_flight: Option<u64>,
-    /// Layout 2: threads of the publisher, of the subscribers, and of a relay.
+    /// Layout 2: threads of the publisher, of the subscribers, and of a relay. The workers of `--pattern work` are set by --fanout.
     #[arg(long, value_name = "THREADS", default_value_t = 1, value_parser = threads)]
     pub workers: usize,
     /// Felix in layout 2: the broker's program. Without it, `felix-broker` beside this one.
@@ -131,6 +141,9 @@ impl CaseArgs {
         Case {
             target: self.target,
             class: self.class,
+            pattern: self.pattern,
+            topics: self.topics,
+            idle: self.idle,
             payload: self.payload,
             batch: self.batch,
             fanout: self.fanout,

@@ -28,7 +28,7 @@ pub struct TableArgs {
     #[arg(long, value_name = "BYTES", value_parser = packet)]
     pub mtu: Vec<u32>,
     /// Number of pairs for each comparison; fewer than 21 say little. Without it 21, 12 with --short, and 7 for durable
-    /// streams and clusters.
+    /// streams, clusters and patterns.
     #[arg(long, value_name = "PAIRS", value_parser = pairs)]
     pub pairs: Option<usize>,
     /// How long each run measures, in seconds.

@@ -5,11 +5,15 @@ use std::path::Path;
 use anyhow::ensure;
 
 use super::cases::{Comparison, flag};
+use super::figure::Figure;
 use super::rounds::Contender;
 use super::sides::Sides;
 use super::{Compared, Names, Table, pairs_of};
 use crate::pairs;
 use crate::plan::Target;
+
+/// The most processor time for a delivered GB that a change may cost the broker and its clients, as a share of the baseline's.
+const COST_BOUND: f64 = 1.03;
 
 impl Table<'_> {
     /// Compares the broker with that of the build in `folder`, in one case. So it does with the relay, if that is among the
@@ -44,6 +48,7 @@ impl Table<'_> {
                     .figures
                     .iter()
                     .map(|&(figure, _)| (figure, Some(1.0)))
+                    .chain((target == Target::Felix).then_some((Figure::Cost, Some(COST_BOUND))))
                     .collect(),
                 sides: Sides::Runs(0, 1),
             };

@@ -7,7 +7,7 @@ use felix_latency::units::grouped;
 
 use super::figure::Figure;
 use super::row::Row;
-use super::{cluster, durable, quorum};
+use super::{cluster, durable, patterns, quorum};
 use crate::loopback::{ETHERNET_MTU, USUAL_MTU};
 use crate::plan::Target;
 
@@ -227,13 +227,14 @@ impl Selection<'_> {
         comparisons
     }
 
-    /// The rows of durable streams and clusters. They are measured on the machine's own loopback alone.
+    /// The rows of durable streams, clusters and patterns. They are measured on the machine's own loopback alone.
     pub(super) fn rows(&self) -> Vec<&'static Row> {
         let wanted = !self.short && self.packets.contains(&USUAL_MTU);
         durable::ROWS
             .iter()
             .chain(cluster::ROWS)
             .chain(quorum::ROWS)
+            .chain(patterns::ROWS)
             .filter(|row| wanted && is_asked_for(row.name, self.only))
             .collect()
     }
@@ -339,7 +340,12 @@ mod tests {
 
     #[test]
     fn every_row_has_the_commands_that_its_lines_need() {
-        for row in durable::ROWS.iter().chain(cluster::ROWS).chain(quorum::ROWS) {
+        for row in durable::ROWS
+            .iter()
+            .chain(cluster::ROWS)
+            .chain(quorum::ROWS)
+            .chain(patterns::ROWS)
+        {
             for command in row.commands {
                 let line = format!("felix-bench {command} --seconds 1 --data-dir data");
                 let command = Cli::try_parse_from(line.split(' ')).unwrap().command;

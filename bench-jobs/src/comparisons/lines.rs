@@ -10,9 +10,6 @@ use serde_json::Value;
 use super::figure::Figure;
 use crate::pairs::{self, Estimate};
 
-/// The path of the processor time in the JSON that a run prints.
-const COST: &str = "cpuSecondsPerGigabyte";
-
 pub(super) const HEAD: &str = "\
 | case | layout | against | Felix | the other | ratio | 95 % interval | processor time a GB, ratio | must be | reached |
 |---|---|---|---|---|---|---|---|---|---|
@@ -31,18 +28,21 @@ pub(super) struct Names {
 pub(super) struct Runs {
     a: Vec<Value>,
     b: Vec<Value>,
-    /// Pairs that are left out, because one of their runs is invalid.
-    invalid: usize,
 }
 
 impl Runs {
     pub(super) fn add(&mut self, a: Value, b: Value) {
-        if pairs::is_invalid(&a) || pairs::is_invalid(&b) {
-            self.invalid += 1;
-        } else {
-            self.a.push(a);
-            self.b.push(b);
-        }
+        self.a.push(a);
+        self.b.push(b);
+    }
+
+    /// The pairs without an invalid run.
+    fn valid(&self) -> Self {
+        let pairs = self.a.iter().cloned().zip(self.b.iter().cloned());
+        let (a, b) = pairs
+            .filter(|(a, b)| !pairs::is_invalid(a) && !pairs::is_invalid(b))
+            .unzip();
+        Self { a, b }
     }
 
     /// What a reader should know about these runs, as a text to append to their title.
@@ -51,8 +51,6 @@ impl Runs {
         let warnings = all().filter_map(|run| run["warnings"].as_array()).flatten();
         let mut remarks: BTreeSet<_> = warnings.filter_map(Value::as_str).collect();
         remarks.extend(all().any(|run| run["backlog"] == true).then_some("backlog"));
-        let left_out = format!("invalid pairs left out: {}", self.invalid);
-        remarks.extend((self.invalid > 0).then_some(left_out.as_str()));
         remarks.iter().map(|remark| format!(" ({remark})")).collect()
     }
 }
@@ -109,13 +107,25 @@ impl Lines {
         figures: &[(Figure, Option<f64>)],
         runs: &Runs,
     ) -> anyhow::Result<String> {
+        let valid = runs.valid();
+        let invalid = runs.a.len() - valid.a.len();
+        // The benchmark's own lateness falsifies latencies and rates, but is no part of the broker's processor time.
+        let keeps_invalid = figures.iter().all(|(figure, _)| figure.is_cost_of_broker());
+        let (runs, fate) = if keeps_invalid {
+            (runs, "with invalid latencies")
+        } else {
+            (&valid, "left out as invalid")
+        };
         anyhow::ensure!(
             !runs.a.is_empty(),
             "every pair has an invalid run: the benchmark had too little processor time"
         );
-        let title = names.title.clone() + &runs.remarks();
+        let mut title = names.title.clone() + &runs.remarks();
+        if invalid > 0 {
+            write!(title, " (pairs {fate}: {invalid})")?;
+        }
         let cost = self
-            .ratio(runs, COST)
+            .ratio(runs, Figure::Cost.path())
             .map_or_else(|_| "unknown".into(), |cost| describe(&cost));
         let mut lines = String::new();
         for &(figure, bound) in figures {

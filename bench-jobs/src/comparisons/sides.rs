@@ -28,6 +28,8 @@ pub(super) enum Sides {
     Appending,
     /// The time that the log adds to the median ack of a memory stream, divided by the probe's median.
     AddedToAck,
+    /// The standard deviation of the workers' counts divided by their mean, in the command at this index.
+    Spread(usize),
 }
 
 impl Sides {
@@ -35,6 +37,7 @@ impl Sides {
     pub(super) fn indices(self) -> Vec<usize> {
         match self {
             Self::Runs(a, b) => vec![a, b],
+            Self::Spread(index) => vec![index, index],
             Self::Probe(..) => vec![0, PROBE],
             Self::Appending => vec![0, APPENDING],
             Self::Lower(..) | Self::AddedToAck => vec![0, MEMORY, PROBE],
@@ -58,6 +61,17 @@ impl Sides {
                 run(0)?,
                 object(Figure::Bytes, number(APPENDING, "syncedBytesPerSecond")?),
             ),
+            Self::Spread(index) => {
+                // Equal counts have no deviation, and a ratio needs a figure above 0.
+                let deviation = run(index)?[Figure::Deviation.path()]
+                    .as_f64()
+                    .context("no deviation of workers")?;
+                let mean = number(index, "workerRecordsMean")?;
+                (
+                    object(Figure::Deviation, deviation.max(f64::MIN_POSITIVE)),
+                    object(Figure::Deviation, mean),
+                )
+            }
             Self::AddedToAck => {
                 let added = number(0, Figure::AckP50.path())? - number(MEMORY, Figure::AckP50.path())?;
                 // Noise can make it negative, and a ratio needs a figure above 0.
@@ -74,7 +88,7 @@ mod tests {
     #[test]
     fn the_probe_and_the_memory_stream_are_combined_within_a_round() {
         let round = [
-            json!({"acksPerSecond": 600, "ackP50Nanoseconds": 350}),
+            json!({"acksPerSecond": 600, "ackP50Nanoseconds": 350, "workerRecordsDeviation": 5, "workerRecordsMean": 20}),
             json!({"acksPerSecond": 1000, "ackP50Nanoseconds": 50}),
             json!({"syncsPerSecond": 100, "p50Nanoseconds": 200}),
         ]
@@ -86,6 +100,7 @@ mod tests {
         assert_eq!(ratio(Sides::Lower(Figure::Acks, 8.0), Figure::Acks), 0.75);
         assert_eq!(ratio(Sides::Lower(Figure::Acks, 12.0), Figure::Acks), 0.6);
         assert_eq!(ratio(Sides::Probe(Figure::Acks, 12.0), Figure::Acks), 0.5);
+        assert_eq!(ratio(Sides::Spread(0), Figure::Deviation), 0.25);
         assert_eq!(ratio(Sides::AddedToAck, Figure::P50), 1.5);
     }
 }

@@ -73,10 +73,26 @@ fn invalid_pairs_are_left_out_and_warnings_are_shown() {
     runs.add(run(3, Value::Null), run(1, Value::Null));
     let line = line(&runs);
     assert!(
-        line.starts_with("| case x (busy) (invalid pairs left out: 1) |"),
+        line.starts_with("| case x (busy) (pairs left out as invalid: 1) |"),
         "{line}"
     );
     assert!(line.contains("| 3.000 | 3.000 to 3.000 |"), "{line}");
+}
+
+#[test]
+fn invalid_latencies_do_not_spoil_the_processor_time_of_the_broker() {
+    let run = |cost: u32| json!({Figure::CostOfPublished.path(): cost, "invalid": "late"});
+    let mut runs = Runs::default();
+    runs.add(run(1), run(4));
+    let line = Lines::new(1).of(
+        &other("x", "").names,
+        &[(Figure::CostOfPublished, None)],
+        Ok(&runs),
+    );
+    assert!(
+        line.contains("(pairs with invalid latencies: 1)") && line.contains("| 0.250 |"),
+        "{line}"
+    );
 }
 
 #[tokio::test]

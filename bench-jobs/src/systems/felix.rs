@@ -1,15 +1,22 @@
-//! Connecting Felix clients to a broker, or to the forwarder that stands in for one.
+//! Felix clients of a broker, or of the forwarder that stands in for one. Plain publishing and subscribing are part of the engine.
 
-use anyhow::Context;
-use felix_client::{Client, SlowPolicy};
+use std::ops::Range;
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use felix_client::{Client, GroupEvent, Member, Record, Requester, SlowPolicy};
 use felix_latency::Class;
 use felix_latency::engine::felix::FelixSender;
-use felix_latency::engine::publishers::Publishers;
-use felix_latency::engine::subscribers::Subscriber;
+use felix_latency::engine::meter::Meter;
+use felix_latency::engine::publishers::{Outgoing, Publishers, Sender};
+use felix_latency::engine::subscribers::{Consume, Subscriber};
 
 use crate::access::Access;
-use crate::plan::Case;
+use crate::plan::{Case, Pattern};
 use crate::stream::STREAM;
+
+/// The session timeout of members. On a machine that the run itself keeps busy, the default could cause redeliveries.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn connect(case: &Case, access: &Access) -> anyhow::Result<Client> {
     let mut client = access
@@ -21,18 +28,105 @@ async fn connect(case: &Case, access: &Access) -> anyhow::Result<Client> {
     client.connect().await.context("connecting")
 }
 
-pub(super) async fn subscriber(case: &Case, access: &Access) -> anyhow::Result<Subscriber> {
-    let builder = connect(case, access).await?.subscribe(STREAM);
-    let builder = match case.class {
-        Class::Memory => builder.policy(SlowPolicy::Block),
-        Class::Durable | Class::Quorum => builder,
-    };
-    Ok(Box::new(builder.open().await.context("subscribing")?))
+fn key_of(topic: u64) -> Vec<u8> {
+    format!("topic.{topic}").into_bytes()
 }
 
 pub(super) async fn publishers(case: &Case, access: &Access) -> anyhow::Result<Publishers> {
-    let builder = connect(case, access).await?.publisher(STREAM);
-    let publisher = builder.open().await.context("opening the publisher")?;
-    let sender = FelixSender::new(publisher, case.publishers == 1 && !case.acked);
+    let client = connect(case, access).await?;
+    if case.pattern == Pattern::Requests {
+        let requester = client
+            .requester(STREAM)
+            .open()
+            .await
+            .context("opening the requester")?;
+        return Ok(Publishers::new(
+            vec![Requests(requester); case.publishers],
+            case.load(),
+        ));
+    }
+    let publisher = client
+        .publisher(STREAM)
+        .open()
+        .await
+        .context("opening the publisher")?;
+    let mut sender = FelixSender::new(publisher, case.publishers == 1 && !case.acked);
+    if case.pattern == Pattern::Topics {
+        sender.keys = (0..case.topics).map(key_of).collect();
+    }
     Ok(Publishers::new(vec![sender; case.publishers], case.load()))
+}
+
+#[derive(Clone)]
+struct Requests(Requester);
+
+impl Sender for Requests {
+    type Pending = ();
+
+    async fn send(&mut self, mut batch: Outgoing<'_>) -> anyhow::Result<()> {
+        let request = batch.value(batch.sequences.start);
+        let reply = self.0.request(Record::new(request)).await?;
+        ensure!(reply == request, "a reply is not the echo of its request");
+        Ok(())
+    }
+
+    async fn wait(&mut self, (): ()) -> anyhow::Result<u64> {
+        Ok(0)
+    }
+}
+
+pub(super) async fn subscribers(
+    case: &Case,
+    access: &Access,
+    numbers: Range<usize>,
+) -> anyhow::Result<Vec<Subscriber>> {
+    let client = connect(case, access).await?;
+    let mut subscribers = Vec::with_capacity(numbers.len());
+    for number in numbers {
+        subscribers.push(subscriber(case, &client, number).await.context("subscribing")?);
+    }
+    Ok(subscribers)
+}
+
+async fn subscriber(case: &Case, client: &Client, number: usize) -> anyhow::Result<Subscriber> {
+    let mut builder = client.subscribe(STREAM);
+    if case.class == Class::Memory {
+        builder = builder.policy(SlowPolicy::Block);
+    }
+    if let Some(topic) = case.audience().topic_of(number) {
+        builder = builder.key(key_of(topic.number));
+    }
+    let member = match case.pattern {
+        Pattern::Broadcast | Pattern::Topics => return Ok(Box::new(builder.open().await?)),
+        Pattern::Work => builder.group("workers"),
+        Pattern::Requests => client.responder(STREAM),
+    };
+    let member = member
+        .max_in_flight(case.jobs_per_worker())
+        .session_timeout(SESSION_TIMEOUT);
+    Ok(Box::new(Worker(member.open().await?)))
+}
+
+/// Acknowledges each job, or echoes it if it is a request.
+struct Worker(Member);
+
+impl Consume for Worker {
+    async fn consume_all(&mut self, meter: &mut Meter) -> anyhow::Result<()> {
+        loop {
+            let (event, now) = meter.next(self.0.next()).await;
+            match event.context("a member failed")? {
+                Some(GroupEvent::Job(job)) => {
+                    meter.record(job.shard(), &job.record().value, now);
+                    if job.is_request() {
+                        let echo = job.record().value.clone();
+                        job.reply(echo)?;
+                    } else {
+                        job.ack();
+                    }
+                }
+                Some(GroupEvent::Gap(gap)) => meter.gap(gap.records().unwrap_or(0)),
+                None => bail!("a member was closed"),
+            }
+        }
+    }
 }

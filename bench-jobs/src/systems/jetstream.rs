@@ -1,14 +1,15 @@
 //! Publishing and subscribing with JetStream, over TLS.
 //!
 //! A stream in memory acknowledges each message once the server has it, and a durable one once the message is synced. A batch is as
-//! many messages, sent without waiting between them. An ordered consumer asks again for what it missed.
+//! many messages, sent without waiting between them. An ordered consumer asks again for what it missed. Workers share the pull
+//! consumer of a work queue, and acknowledge each message without waiting for the server, as members of a Felix group do.
 
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use async_nats::jetstream::consumer::{DeliverPolicy, push};
+use async_nats::jetstream::consumer::{AckPolicy, DeliverPolicy, pull, push};
 use async_nats::jetstream::context::{ContextBuilder, PublishAckFuture};
-use async_nats::jetstream::stream::{Config, DiscardPolicy, StorageType};
+use async_nats::jetstream::stream::{Config, DiscardPolicy, RetentionPolicy, StorageType};
 use async_nats::jetstream::{self, Context as JetStream};
 use async_nats::{Client, ConnectOptions};
 use felix_latency::Class;
@@ -20,11 +21,14 @@ use futures::StreamExt;
 
 use super::nats::{SUBJECT, connect, connect_to, messages};
 use crate::access::Access;
-use crate::plan::Case;
+use crate::plan::{Case, Pattern, UNACKNOWLEDGED_JOBS};
 use crate::stream::{RETAINED_BYTES, RETAINED_BYTES_PER_REPLICA, STREAM, stream_spec};
 
 /// Timeout for an ack. The client's default is too short for a disk that syncs each message by itself.
 const ACK_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The time after which a job is redelivered: the default of a Felix member.
+const ACK_WAIT: Duration = Duration::from_secs(5 * 60);
 
 /// Timeout for three servers to elect their leaders.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
@@ -82,6 +86,9 @@ impl Sender for Publisher {
 
 pub(super) async fn subscriber(case: &Case, access: &Access) -> anyhow::Result<Subscriber> {
     let client = connect(case, access).await?;
+    if case.pattern == Pattern::Work {
+        return Ok(Box::new(worker(case, client).await?));
+    }
     let consumer = push::OrderedConfig {
         deliver_subject: client.new_inbox(),
         deliver_policy: DeliverPolicy::New,
@@ -102,6 +109,39 @@ impl Consume for Ordered {
     async fn consume_all(&mut self, meter: &mut Meter) -> anyhow::Result<()> {
         while let (Some(message), now) = meter.next(self.0.next()).await {
             meter.record(0, &message?.payload, now);
+        }
+        anyhow::bail!("the NATS server closed a subscription")
+    }
+}
+
+async fn worker(case: &Case, client: Client) -> anyhow::Result<Worker> {
+    let work_queue = Config {
+        retention: RetentionPolicy::WorkQueue,
+        ..stream_config(case.class)?
+    };
+    let stream = jetstream::new(client).get_or_create_stream(work_queue).await?;
+    let consumer = pull::Config {
+        durable_name: Some("workers".into()),
+        ack_policy: AckPolicy::Explicit,
+        ack_wait: ACK_WAIT,
+        max_ack_pending: UNACKNOWLEDGED_JOBS.try_into()?,
+        // The default of 512 waiting pull requests is too few for the most workers that can be asked for.
+        max_waiting: UNACKNOWLEDGED_JOBS.try_into()?,
+        ..pull::Config::default()
+    };
+    let consumer = stream.create_consumer(consumer).await?;
+    let pulls = consumer.stream().max_messages_per_batch(case.jobs_per_worker());
+    Ok(Worker(pulls.messages().await?))
+}
+
+struct Worker(pull::Stream);
+
+impl Consume for Worker {
+    async fn consume_all(&mut self, meter: &mut Meter) -> anyhow::Result<()> {
+        while let (Some(message), now) = meter.next(self.0.next()).await {
+            let message = message?;
+            meter.record(0, &message.payload, now);
+            message.ack().await.map_err(anyhow::Error::from_boxed)?;
         }
         anyhow::bail!("the NATS server closed a subscription")
     }

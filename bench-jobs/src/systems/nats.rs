@@ -2,10 +2,13 @@
 //!
 //! Core NATS acknowledges nothing, and drops messages for a slow subscriber. These are the same as for other targets: TLS, the
 //! verification of every value, and the limit by which publishers may be ahead of the slowest subscriber, so that nothing is dropped.
-//! Where Felix waits for an acknowledgement, core NATS waits until its client has flushed.
+//! Where Felix waits for an acknowledgement, core NATS waits until its client has flushed. A topic is a subject, and responders are a
+//! queue group.
 
-use anyhow::Context;
-use async_nats::{Client, ConnectOptions};
+use std::ops::Range;
+
+use anyhow::{Context, bail, ensure};
+use async_nats::{Client, ConnectOptions, Subject};
 use bytes::{Bytes, BytesMut};
 use felix_latency::engine::meter::Meter;
 use felix_latency::engine::publishers::{Outgoing, Publishers, Sender};
@@ -13,7 +16,7 @@ use felix_latency::engine::subscribers::{Consume, Subscriber};
 use futures::StreamExt;
 
 use crate::access::Access;
-use crate::plan::{Case, Target};
+use crate::plan::{Case, Pattern, Target};
 
 /// The subject that is measured.
 pub(super) const SUBJECT: &str = "felix.bench";
@@ -59,9 +62,18 @@ pub(super) fn messages(mut batch: Outgoing<'_>, value_bytes: usize) -> impl Iter
     batch.sequences.map(move |_| buffer.split_to(value_bytes))
 }
 
+fn subject_of(topic: Option<u64>) -> Subject {
+    topic.map_or_else(
+        || Subject::from_static(SUBJECT),
+        |topic| format!("{SUBJECT}.{topic}").into(),
+    )
+}
+
 #[derive(Clone)]
 struct Publisher {
     client: Client,
+    /// The subjects that messages get in turn.
+    subjects: Vec<Subject>,
     value_bytes: usize,
     /// Messages after which the client's buffer is flushed; 0 leaves it to the client.
     flush_every: u64,
@@ -69,9 +81,20 @@ struct Publisher {
 }
 
 pub(super) async fn publishers(case: &Case, access: &Access) -> anyhow::Result<Publishers> {
+    let client = connect(case, access).await?;
+    if case.pattern == Pattern::Requests {
+        return Ok(Publishers::new(
+            vec![Requests(client); case.publishers],
+            case.load(),
+        ));
+    }
+    let has_topics = case.pattern == Pattern::Topics;
     let waits_for_acks = case.acked || case.publishers > 1;
     let publisher = Publisher {
-        client: connect(case, access).await?,
+        client,
+        subjects: (0..case.topics)
+            .map(|topic| subject_of(has_topics.then_some(topic)))
+            .collect(),
         value_bytes: case.value_bytes(),
         flush_every: if waits_for_acks {
             case.unanswered + 1
@@ -88,8 +111,9 @@ impl Sender for Publisher {
 
     async fn send(&mut self, batch: Outgoing<'_>) -> anyhow::Result<()> {
         self.unflushed += batch.records();
-        for message in messages(batch, self.value_bytes) {
-            self.client.publish(SUBJECT, message).await?;
+        for (sequence, message) in batch.sequences.clone().zip(messages(batch, self.value_bytes)) {
+            let subject = &self.subjects[sequence as usize % self.subjects.len()];
+            self.client.publish(subject.clone(), message).await?;
         }
         if self.flush_every > 0 && self.unflushed >= self.flush_every {
             self.client.flush().await?;
@@ -103,11 +127,44 @@ impl Sender for Publisher {
     }
 }
 
-pub(super) async fn subscriber(case: &Case, access: &Access) -> anyhow::Result<Subscriber> {
+#[derive(Clone)]
+struct Requests(Client);
+
+impl Sender for Requests {
+    type Pending = ();
+
+    async fn send(&mut self, mut batch: Outgoing<'_>) -> anyhow::Result<()> {
+        let request = batch.value(batch.sequences.start);
+        let reply = self.0.request(SUBJECT, Bytes::copy_from_slice(request)).await?;
+        ensure!(reply.payload == request, "a reply is not the echo of its request");
+        Ok(())
+    }
+
+    async fn wait(&mut self, (): ()) -> anyhow::Result<u64> {
+        Ok(0)
+    }
+}
+
+pub(super) async fn subscribers(
+    case: &Case,
+    access: &Access,
+    numbers: Range<usize>,
+) -> anyhow::Result<Vec<Subscriber>> {
     let client = connect(case, access).await?;
-    let messages = client.subscribe(SUBJECT).await?;
+    let mut subscribers: Vec<Subscriber> = Vec::with_capacity(numbers.len());
+    for number in numbers {
+        let subject = subject_of(case.audience().topic_of(number).map(|topic| topic.number));
+        // A single responder needs no queue group, and the server then has less to do.
+        let messages = if case.pattern == Pattern::Requests && case.fanout > 1 {
+            client.queue_subscribe(subject, "responders".into()).await?
+        } else {
+            client.subscribe(subject).await?
+        };
+        let client = client.clone();
+        subscribers.push(Box::new(Subscription { client, messages }));
+    }
     await_subscriptions(&client).await?;
-    Ok(Box::new(Subscription(messages)))
+    Ok(subscribers)
 }
 
 /// The server handles a connection's commands in order, so a message to ourselves proves that it has registered all subscriptions.
@@ -122,14 +179,20 @@ async fn await_subscriptions(client: &Client) -> anyhow::Result<()> {
     Ok(client.flush().await?)
 }
 
-/// It keeps its connection open.
-struct Subscription(async_nats::Subscriber);
+/// Echoes the messages that are requests.
+struct Subscription {
+    client: Client,
+    messages: async_nats::Subscriber,
+}
 
 impl Consume for Subscription {
     async fn consume_all(&mut self, meter: &mut Meter) -> anyhow::Result<()> {
-        while let (Some(message), now) = meter.next(self.0.next()).await {
+        while let (Some(message), now) = meter.next(self.messages.next()).await {
             meter.record(0, &message.payload, now);
+            if let Some(inbox) = message.reply {
+                self.client.publish(inbox, message.payload).await?;
+            }
         }
-        anyhow::bail!("the NATS server closed a subscription")
+        bail!("the NATS server closed a subscription")
     }
 }

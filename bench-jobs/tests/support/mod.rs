@@ -42,8 +42,17 @@ pub(crate) fn measured(flags: &str) -> Value {
         (&true.into(), &0.into()),
         "{object}"
     );
-    let deliveries = object["published"].as_u64().unwrap() * object["fanout"].as_u64().unwrap();
-    assert_eq!(object["delivered"].as_u64(), Some(deliveries), "{object}");
+    let number = |name| object[name].as_u64().unwrap();
+    let subscribers_of_a_record = match object["pattern"].as_str().unwrap() {
+        "broadcast" => number("fanout"),
+        "topics" => number("fanout") / number("topics"),
+        _ => 1,
+    };
+    assert_eq!(
+        number("delivered"),
+        number("published") * subscribers_of_a_record,
+        "{object}"
+    );
     for figure in ["deliveredBytesPerSecond", "deliveriesPerSecond"] {
         assert!(object[figure].as_f64().unwrap() > 0.0, "{figure} in {object}");
     }

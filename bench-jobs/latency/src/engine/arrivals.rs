@@ -32,14 +32,15 @@ impl Arrivals {
         }
     }
 
-    /// A subscriber has accounted for `records` more.
-    pub fn add(&self, records: u64) {
+    /// A subscriber has accounted for `records` more. Returns the total of all subscribers, these included.
+    pub fn add(&self, records: u64) -> u64 {
         self.progress.counter().fetch_add(records, Ordering::Relaxed);
         // SeqCst, so that either this call sees a target count that is being set, or its setter sees these records.
         let accounted = self.accounted.fetch_add(records, Ordering::SeqCst) + records;
         if accounted >= self.target.load(Ordering::SeqCst) {
             self.reached.notify_one();
         }
+        accounted
     }
 
     /// Records that a subscriber has failed, and wakes the waiter. The first reason is kept.

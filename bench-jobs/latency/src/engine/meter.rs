@@ -2,13 +2,14 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
 use super::arrivals::Arrivals;
+use super::audience::{Audience, Routing};
 use super::load::Load;
 use super::pace::Marks;
 use super::payload::Pattern;
@@ -60,6 +61,8 @@ pub enum Counted {
 
 /// What the subscribers of a process share.
 pub struct Shared {
+    /// Which subscriber is to get which record.
+    pub audience: Audience,
     /// Which deliveries count for the figures.
     pub counted: Counted,
     /// Reports the progress of the slowest subscriber to the publishers.
@@ -76,12 +79,36 @@ pub struct Shared {
     pub stop: CancellationToken,
 }
 
+/// How the deliveries of a subscriber are verified.
+enum Check {
+    /// They are only bytes.
+    Bytes,
+    Alone(Verifier),
+    /// Together with those of the other members, so that a record which two of them get is found.
+    InGroup(Arc<Mutex<Verifier>>),
+}
+
+impl Check {
+    #[inline]
+    fn with<T>(&mut self, use_it: impl FnOnce(&mut Verifier) -> T) -> Option<T> {
+        match self {
+            Self::Bytes => None,
+            Self::Alone(verifier) => Some(use_it(verifier)),
+            Self::InGroup(verifier) => Some(use_it(
+                &mut verifier.lock().unwrap_or_else(PoisonError::into_inner),
+            )),
+        }
+    }
+}
+
 /// Counts what one subscriber gets.
 pub struct Meter {
     shared: Arc<Shared>,
-    verifier: Option<Verifier>,
+    check: Check,
     latency: Option<Histogram<u64>>,
     received_bytes: u64,
+    /// Records that gaps have reported.
+    dropped: u64,
     counted_bytes: u64,
     last_ns: u64,
     /// Records that have been reported to the shared counters.
@@ -94,33 +121,42 @@ pub struct Meter {
 pub struct Totals {
     /// Value bytes of the deliveries that count.
     pub counted_bytes: u64,
+    /// The same for each subscriber.
+    pub counted_bytes_of_each: Vec<u64>,
     /// When the last of those deliveries arrived.
     pub last_ns: u64,
     /// Their latency from publish to delivery, in ns; empty if latencies are not recorded.
     pub latency: Histogram<u64>,
     /// Records that arrived in all.
     pub records: u64,
-    /// Records of other runs.
+    /// Records of other runs or topics.
     pub foreign: u64,
     /// What the verification of the deliveries has found.
     pub faults: Faults,
 }
 
 impl Meter {
-    /// The meter of one subscriber.
-    pub fn new(shared: Arc<Shared>) -> Self {
-        let publishers = shared.load.publishers;
-        let verifier = shared.pattern.as_ref();
-        Self {
-            verifier: verifier.map(|pattern| Verifier::new(pattern.clone(), publishers)),
-            latency: shared.timed.then(latency_histogram),
-            shared,
+    /// The meters of this many subscribers, idle ones included.
+    pub(super) fn for_each(subscribers: usize, shared: &Arc<Shared>) -> Vec<Self> {
+        let verifier = || Some(Verifier::new(shared.pattern.clone()?, shared.load.publishers));
+        let group = verifier().filter(|_| shared.audience.routing == Routing::Group);
+        let group = group.map(|verifier| Arc::new(Mutex::new(verifier.in_any_order())));
+        let meter = |number| Self {
+            shared: shared.clone(),
+            check: match (&group, verifier()) {
+                (Some(group), _) => Check::InGroup(group.clone()),
+                (None, Some(verifier)) => Check::Alone(verifier.of_topic(shared.audience.topic_of(number))),
+                (None, None) => Check::Bytes,
+            },
+            latency: (shared.timed && number < shared.audience.subscribers).then(latency_histogram),
             received_bytes: 0,
+            dropped: 0,
             counted_bytes: 0,
             last_ns: 0,
             reported: 0,
             clock: (0, 0),
-        }
+        };
+        (0..subscribers).map(meter).collect()
     }
 
     /// Awaits a delivery of a client that hands out single records, and returns it with the time of its arrival. It reports
@@ -146,8 +182,7 @@ impl Meter {
     /// A record arrived.
     #[inline]
     pub fn record(&mut self, shard: u32, value: &[u8], now_ns: u64) {
-        let verifier = self.verifier.as_mut();
-        let Some(stamp) = verifier.and_then(|verifier| verifier.take(shard, value)) else {
+        let Some(Some(stamp)) = self.check.with(|verifier| verifier.take(shard, value)) else {
             return;
         };
         // A record that a pause has delayed until after the window still has its latency counted.
@@ -199,22 +234,25 @@ impl Meter {
 
     /// Records a gap, by which the broker reports dropped records.
     pub fn gap(&mut self, records: u64) {
-        if let Some(verifier) = &mut self.verifier {
-            verifier.gap(records);
-        }
+        self.dropped += records;
+        self.check.with(|verifier| verifier.gap(records));
     }
 
     /// Reports the arrivals since the last call to the shared counters and the publishers.
     pub fn report_progress(&mut self) {
-        let accounted = match &self.verifier {
-            Some(verifier) => verifier.accounted(),
-            None => self.received(),
-        };
-        if accounted == self.reported {
+        let accounted = self.received() + self.dropped;
+        let more = accounted - self.reported;
+        if more == 0 {
             return;
         }
-        self.shared.arrivals.add(accounted - self.reported);
-        self.shared.marks.moved(self.reported, accounted);
+        let of_all = self.shared.arrivals.add(more);
+        // The marks count published records.
+        let (before, now) = match self.shared.audience.routing {
+            Routing::Broadcast => (self.reported, accounted),
+            Routing::Topics(topics) => (self.reported * topics, accounted * topics),
+            Routing::Group => (of_all - more, of_all),
+        };
+        self.shared.marks.moved(before, now);
         self.reported = accounted;
     }
 
@@ -229,15 +267,12 @@ impl Meter {
     }
 
     fn received(&self) -> u64 {
-        match &self.verifier {
-            Some(verifier) => verifier.received(),
-            None => self.received_bytes / self.value_bytes() as u64,
-        }
+        self.received_bytes / self.value_bytes() as u64
     }
 
-    fn faults(&self, published: &[u64]) -> Faults {
-        if let Some(verifier) = &self.verifier {
-            return verifier.finish(published);
+    fn faults(&mut self, published: &[u64]) -> Faults {
+        if let Some(faults) = self.check.with(|verifier| verifier.finish(published)) {
+            return faults;
         }
         let value_bytes = self.value_bytes() as u64;
         let published = published.iter().sum::<u64>() * value_bytes;
@@ -255,16 +290,17 @@ impl Meter {
 
 impl Totals {
     /// Sums up the subscribers, and checks them against the number of records that each publisher has sent.
-    pub fn of(meters: &[Meter], published: &[u64]) -> Self {
+    pub fn of(meters: &mut [Meter], published: &[u64]) -> Self {
         let mut got = Self {
             counted_bytes: 0,
+            counted_bytes_of_each: meters.iter().map(|meter| meter.counted_bytes).collect(),
             last_ns: 0,
             latency: latency_histogram(),
             records: 0,
             foreign: 0,
             faults: Faults::default(),
         };
-        for meter in meters {
+        for (number, meter) in meters.iter_mut().enumerate() {
             got.counted_bytes += meter.counted_bytes;
             got.last_ns = got.last_ns.max(meter.last_ns);
             // All have the same bounds, so adding cannot fail.
@@ -273,8 +309,10 @@ impl Totals {
                 .iter()
                 .for_each(|one| got.latency.add(one).unwrap_or_default());
             got.records += meter.received();
-            got.foreign += meter.verifier.as_ref().map_or(0, Verifier::foreign);
-            got.faults = got.faults.plus(meter.faults(published));
+            if number == 0 || !matches!(meter.check, Check::InGroup(_)) {
+                got.foreign += meter.check.with(|verifier| verifier.foreign()).unwrap_or(0);
+                got.faults = got.faults.plus(meter.faults(published));
+            }
         }
         got
     }
@@ -289,16 +327,24 @@ mod tests {
     const LOAD: Load = Load::new(7, 256);
 
     fn meter(counted: Counted, records: bool) -> Meter {
+        meters(Audience::broadcast(1), counted, records).remove(0)
+    }
+
+    fn meters(audience: Audience, counted: Counted, records: bool) -> Vec<Meter> {
         let report = Report::Here(Arc::new(Pace::new(1, STALL)));
-        Meter::new(Arc::new(Shared {
-            counted,
-            marks: Marks::new(1, 1, report),
-            arrivals: Arrivals::new(Arc::new(Progress::new())),
-            pattern: records.then(|| LOAD.pattern()),
-            load: LOAD,
-            timed: true,
-            stop: CancellationToken::new(),
-        }))
+        Meter::for_each(
+            audience.subscribers,
+            &Arc::new(Shared {
+                audience,
+                counted,
+                marks: Marks::new(1, 1, report),
+                arrivals: Arrivals::new(Arc::new(Progress::new())),
+                pattern: records.then(|| LOAD.pattern()),
+                load: LOAD,
+                timed: true,
+                stop: CancellationToken::new(),
+            }),
+        )
     }
 
     const WINDOW: Window = Window {
@@ -314,7 +360,7 @@ mod tests {
             for (sequence, now) in [(0, 90), (1, 110), (2, 190), (3, 250)] {
                 meter.record(0, values.write(sequence, now - 5), now);
             }
-            let got = Totals::of(&[meter], &[4]);
+            let got = Totals::of(&mut [meter], &[4]);
             assert_eq!((got.counted_bytes, got.records), (2 * 256, 4));
             assert_eq!(
                 (got.latency.len(), got.latency.max(), got.last_ns),
@@ -328,8 +374,31 @@ mod tests {
     fn a_record_that_was_due_in_the_window_is_timed_however_late_it_comes() {
         let mut meter = meter(Counted::In(WINDOW), true);
         meter.record(0, LOAD.pattern().values(0).write(0, 150), 650);
-        let got = Totals::of(&[meter], &[1]);
+        let got = Totals::of(&mut [meter], &[1]);
         assert_eq!((got.counted_bytes, got.latency.max()), (0, 500));
+    }
+
+    #[test]
+    fn the_members_of_a_group_are_verified_together() {
+        let group = Audience {
+            routing: Routing::Group,
+            subscribers: 2,
+        };
+        let mut members = meters(group, Counted::From(0), true);
+        let mut values = LOAD.pattern().values(0);
+        for (member, sequence) in [(0, 3), (1, 1), (0, 0), (1, 3)] {
+            members[member].record(0, values.write(sequence, 0), 1);
+        }
+        let got = Totals::of(&mut members, &[4]);
+        assert_eq!(
+            got.faults,
+            Faults {
+                lost: 1,
+                duplicates: 1,
+                ..Faults::default()
+            }
+        );
+        assert_eq!((got.records, got.counted_bytes_of_each), (3, vec![2 * 256, 256]));
     }
 
     #[test]

@@ -40,12 +40,13 @@ pub struct Consumers {
 }
 
 impl Consumers {
-    /// Begins to read.
+    /// Begins to read. The subscribers are in the order of their numbers in the [`Audience`](super::audience::Audience).
     pub fn begin(subscribers: Vec<Subscriber>, shared: Shared) -> Self {
         let shared = Arc::new(shared);
         let mut tasks = JoinSet::new();
-        for subscriber in subscribers {
-            tasks.spawn(consume_all(subscriber, Meter::new(shared.clone())));
+        let meters = Meter::for_each(subscribers.len(), &shared);
+        for (subscriber, meter) in subscribers.into_iter().zip(meters) {
+            tasks.spawn(consume_all(subscriber, meter));
         }
         Self { shared, tasks }
     }
@@ -65,7 +66,7 @@ impl Consumers {
             meters.push(meter);
             subscribers.push(subscriber);
         }
-        Ok(Totals::of(&meters, published))
+        Ok(Totals::of(&mut meters, published))
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::audience::Topic;
 use super::payload::{BadPayload, Pattern, Stamp};
 
 /// What was wrong with the deliveries, summed over subscribers.
@@ -42,11 +43,14 @@ impl Faults {
     }
 }
 
-/// Checks the deliveries of one subscriber. It need not know beforehand how many records there will be.
+/// Checks the deliveries of one subscriber, or of all members of a group. It need not know beforehand how many records there will be.
 pub struct Verifier {
     pattern: Arc<Pattern>,
     publishers: Vec<Sequences>,
-    received: u64,
+    /// The only topic whose records are due, if there are topics.
+    topic: Option<Topic>,
+    /// Whether the records of a shard must come in order.
+    is_ordered: bool,
     foreign: u64,
     faults: Faults,
 }
@@ -57,9 +61,25 @@ impl Verifier {
         Self {
             pattern,
             publishers: vec![Sequences::default(); publishers],
-            received: 0,
+            topic: None,
+            is_ordered: true,
             foreign: 0,
             faults: Faults::default(),
+        }
+    }
+
+    /// Expects only the records of a topic, if one is given. Others are foreign.
+    #[must_use]
+    pub fn of_topic(self, topic: Option<Topic>) -> Self {
+        Self { topic, ..self }
+    }
+
+    /// Takes the records in any order.
+    #[must_use]
+    pub fn in_any_order(self) -> Self {
+        Self {
+            is_ordered: false,
+            ..self
         }
     }
 
@@ -81,12 +101,18 @@ impl Verifier {
             self.faults.corrupt += 1;
             return None;
         };
-        if !publisher.mark(stamp.sequence) {
+        let Some(index) = self
+            .topic
+            .map_or(Some(stamp.sequence), |topic| topic.index_of(stamp.sequence))
+        else {
+            self.foreign += 1;
+            return None;
+        };
+        if !publisher.mark(index) {
             self.faults.duplicates += 1;
             return None;
         }
-        self.faults.reordered += u64::from(!publisher.follows(shard as usize, stamp.sequence));
-        self.received += 1;
+        self.faults.reordered += u64::from(self.is_ordered && !publisher.follows(shard as usize, index));
         Some(stamp)
     }
 
@@ -96,17 +122,7 @@ impl Verifier {
         self.faults.dropped += records;
     }
 
-    /// Distinct records of this run received so far.
-    pub fn received(&self) -> u64 {
-        self.received
-    }
-
-    /// Records accounted for: received, or reported as dropped.
-    pub fn accounted(&self) -> u64 {
-        self.received + self.faults.dropped
-    }
-
-    /// Records of other runs seen on the stream; they are not counted anywhere else.
+    /// Records of other runs or topics; they are not counted anywhere else.
     pub fn foreign(&self) -> u64 {
         self.foreign
     }
@@ -115,6 +131,7 @@ impl Verifier {
     pub fn finish(&self, published: &[u64]) -> Faults {
         let (mut missing, mut never_sent) = (0, 0);
         for (publisher, &published) in self.publishers.iter().zip(published) {
+            let published = self.topic.map_or(published, |topic| topic.records_of(published));
             missing += publisher.missing_below(published);
             never_sent += publisher.received_from(published);
         }
@@ -131,8 +148,9 @@ impl Verifier {
 struct Sequences {
     /// One more than the highest that has come.
     next: u64,
-    /// Ranges below it that have not come, from their first sequence to the one after their last. There are as many as
-    /// batches on their way through other shards, and one for each loss.
+    /// Ranges below it that have not come, as the sequence after their last and their first: a record that fills a range
+    /// from its beginning then changes no key. There are as many as batches on their way through other shards or to other members,
+    /// and one for each loss.
     missing: BTreeMap<u64, u64>,
     /// For each shard, one more than the highest that has come through it.
     shards: Vec<u64>,
@@ -143,22 +161,21 @@ impl Sequences {
     fn mark(&mut self, sequence: u64) -> bool {
         if sequence >= self.next {
             if sequence > self.next {
-                self.missing.insert(self.next, sequence);
+                self.missing.insert(sequence, self.next);
             }
             self.next = sequence + 1;
             return true;
         }
-        let range = self.missing.range(..=sequence).next_back();
-        let Some((&first, &end)) = range.filter(|(_, end)| **end > sequence) else {
+        let range = self.missing.range_mut(sequence + 1..).next();
+        let Some((&end, first)) = range.filter(|(_, first)| **first <= sequence) else {
             return false;
         };
-        if first == sequence {
-            self.missing.remove(&first);
-        } else {
-            self.missing.insert(first, sequence);
+        let before = std::mem::replace(first, sequence + 1);
+        if sequence + 1 == end {
+            self.missing.remove(&end);
         }
-        if sequence + 1 < end {
-            self.missing.insert(sequence + 1, end);
+        if before < sequence {
+            self.missing.insert(sequence, before);
         }
         true
     }
@@ -177,8 +194,10 @@ impl Sequences {
 
     /// Number of missing records below a sequence number.
     fn missing_below(&self, end: u64) -> u64 {
-        let ranges = self.missing.range(..end);
-        let missing: u64 = ranges.map(|(first, last)| last.min(&end) - first).sum();
+        let ranges = self.missing.iter();
+        let missing: u64 = ranges
+            .map(|(after, first)| end.min(*after).saturating_sub(*first))
+            .sum();
         missing + end.saturating_sub(self.next)
     }
 
@@ -193,6 +212,7 @@ impl Sequences {
 mod tests {
     use proptest::prelude::*;
 
+    use super::super::audience::{Audience, Routing};
     use super::super::payload::HEADER_BYTES;
     use super::*;
 
@@ -259,7 +279,6 @@ mod tests {
         verifier.take(0, &value(9, 0, 0));
         verifier.gap(8);
         verifier.take(0, &value(9, 0, 9));
-        assert_eq!(verifier.accounted(), 10);
         let dropped = Faults {
             dropped: 8,
             ..Faults::default()
@@ -275,13 +294,31 @@ mod tests {
         changed[HEADER_BYTES] ^= 0x80;
         assert_eq!(verifier.take(0, &changed), None);
         assert_eq!(verifier.take(0, b"short"), None);
-        assert_eq!((verifier.foreign(), verifier.received()), (1, 0));
+        assert_eq!(verifier.foreign(), 1);
         let faults = Faults {
             lost: 2,
             corrupt: 2,
             ..Faults::default()
         };
         assert_eq!(verifier.finish(&[2]), faults);
+    }
+
+    #[test]
+    fn a_subscriber_of_a_topic_is_due_its_records_alone() {
+        let audience = Audience {
+            routing: Routing::Topics(3),
+            subscribers: 3,
+        };
+        let mut verifier = Verifier::new(pattern(9), 1).of_topic(audience.topic_of(1));
+        let taken = [1, 2, 7].map(|sequence| verifier.take(0, &value(9, 0, sequence)).is_some());
+        assert_eq!((taken, verifier.foreign()), ([true, false, true], 1));
+        assert_eq!(
+            verifier.finish(&[10]),
+            Faults {
+                lost: 1,
+                ..Faults::default()
+            }
+        );
     }
 
     proptest! {
