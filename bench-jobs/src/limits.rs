@@ -4,6 +4,7 @@
 //! fan-out, with the transport settings that the broker uses between loopback peers, and synced writes to a file.
 
 mod disk;
+mod probe;
 pub(crate) mod quic;
 pub(crate) mod relay;
 mod udp;
@@ -11,41 +12,9 @@ mod udp;
 use std::time::Duration;
 
 use felix_latency::cpu;
-use hdrhistogram::Histogram;
 
 use crate::cli::{LimitsArgs, Probe};
-
-/// Round trips that are not counted: handshake, allocations, the congestion ramp.
-const WARMUP_ROUNDS: u64 = 500;
-
-/// The workload of a probe.
-#[derive(Clone, Copy)]
-struct Load {
-    time: Duration,
-    /// Bytes of a message of the latency probes.
-    message: usize,
-    /// Bytes of a write of the bulk probes.
-    chunk: usize,
-    fanout: usize,
-}
-
-/// What a probe found.
-enum ProbeResult {
-    /// Round trips, or publish to delivery, in ns.
-    Latency(Histogram<u64>),
-    /// Bytes delivered, with the elapsed time and the processor time.
-    Rate {
-        bytes: u64,
-        time: Duration,
-        cpu: Duration,
-    },
-    /// The size of the writes, and the time that each took with its sync, in ns.
-    Syncs {
-        latency: Histogram<u64>,
-        per_second: f64,
-        bytes: usize,
-    },
-}
+use probe::{Load, ProbeResult};
 
 /// What runs unless one probe is named. Appending needs too much space for that.
 const USUAL: [Probe; 7] = [

@@ -1,6 +1,7 @@
 //! `felix-bench report`: result lines to one self-contained HTML page.
 
 mod curves;
+mod html;
 mod page;
 mod tables;
 

@@ -9,7 +9,7 @@ use felix_latency::clock::now_ns;
 use felix_latency::engine::meter::latency_histogram;
 use rand::Rng;
 
-use super::ProbeResult;
+use super::probe::ProbeResult;
 use crate::disk::folder_in;
 
 /// Writes after which the file is used again from its beginning, unless it reaches its largest size before.

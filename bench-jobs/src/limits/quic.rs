@@ -15,7 +15,7 @@ use felix_quic::{
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-use super::{Load, ProbeResult, WARMUP_ROUNDS};
+use super::probe::{Load, ProbeResult, WARMUP_ROUNDS};
 
 /// Bytes of the largest datagrams that the broker and its clients send.
 const LARGEST_DATAGRAM: u16 = 6500;

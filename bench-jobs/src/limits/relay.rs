@@ -12,8 +12,8 @@ use felix_quic::{Connection, Endpoint, RecvStream, SendStream};
 use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, JoinSet};
 
+use super::probe::{Load, ProbeResult, WARMUP_ROUNDS};
 use super::quic::{Dialer, Listening, accept_connection, listen, skip};
-use super::{Load, ProbeResult, WARMUP_ROUNDS};
 
 /// Maximum number of chunks queued for one subscriber. Beyond it, the relay stops reading from the publisher.
 const QUEUE: usize = 16;

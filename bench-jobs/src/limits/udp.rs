@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use felix_latency::engine::meter::latency_histogram;
 
-use super::{Load, ProbeResult, WARMUP_ROUNDS};
+use super::probe::{Load, ProbeResult, WARMUP_ROUNDS};
 
 /// Timeout for a datagram. Loopback loses nothing at this rate, but a loss should end the probe instead of hanging it.
 const ECHO_TIMEOUT: Duration = Duration::from_secs(2);

@@ -6,6 +6,7 @@ use felix_latency::outcome::ResultLine;
 use felix_latency::units::{count, grouped, memory, size, time, volume};
 
 use super::curves;
+use super::html::escape;
 use super::tables::{LATENCY, THROUGHPUT, common_batch, name, table};
 use crate::cli::Class;
 
@@ -276,22 +277,6 @@ fn environment(run: &[ResultLine], number: usize) -> String {
         "<section aria-labelledby=\"machine-{number}\">\n<h2 id=\"machine-{number}\">Where it was measured</h2>\n\
          <dl class=\"facts\">{facts}</dl>\n</section>"
     )
-}
-
-/// Escapes text for HTML, including attributes.
-pub(super) fn escape(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for letter in text.chars() {
-        match letter {
-            '&' => out.push_str("&amp;"),
-            '<' => out.push_str("&lt;"),
-            '>' => out.push_str("&gt;"),
-            '"' => out.push_str("&quot;"),
-            '\'' => out.push_str("&#39;"),
-            other => out.push(other),
-        }
-    }
-    out
 }
 
 #[cfg(test)]

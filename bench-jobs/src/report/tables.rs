@@ -3,7 +3,7 @@
 use felix_latency::outcome::ResultLine;
 use felix_latency::units::{grouped, size, time, volume};
 
-use super::page::escape;
+use super::html::escape;
 
 /// A column of a table: its heading, the text of a cell, and the figure that its bar shows.
 pub(super) struct Column {
