@@ -163,6 +163,7 @@ impl Group {
         };
         for number in 0..self.members.len() {
             if self.has_faults && self.dice.one_in(300) {
+                self.members[number].abandon_stream(leader.now);
                 self.members[number] = Member::new(&mut self.dice);
             }
             let member = &mut self.members[number];
@@ -313,8 +314,19 @@ impl Member {
         })
     }
 
-    /// The broker of the former stream is not told, as if the connection were cut.
+    /// The broker is not told, as if the connection were cut. Only a task that is still joining ends, because the session timeout does
+    /// not run until it has.
+    fn abandon_stream(&mut self, now: Duration) {
+        if let Some(stream) = self.stream.take()
+            && !matches!(stream.phase, Phase::Open)
+            && let Some(replica) = stream.replica.upgrade()
+        {
+            replica.drive(|driver| driver.client_access().groups(now).disconnect(&stream.consumer));
+        }
+    }
+
     fn join(&mut self, leader: &Leader<'_>, kind: GroupKind, dice: &mut Dice) {
+        self.abandon_stream(leader.now);
         let config = GroupConfig {
             generation: Generation(1),
             kind,
