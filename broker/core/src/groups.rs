@@ -46,6 +46,8 @@ pub const MAX_PENDING_REQUESTS: usize = 10_000;
 /// Bytes of memory that a group counts without its members and records, and that each member counts.
 pub const GROUP_ENTRY_BYTES: u64 = 1024;
 
+/// While memory is short, this replaces a group's limits for unacknowledged records, for runs and for batches of requests.
+const THROTTLED_LIMIT: usize = 256;
 /// For this time after its creation on shard 0, a group begins at its start on the other shards too.
 const NEW_FOR: Duration = Duration::from_secs(10);
 /// A group of a memory stream is deleted after this time without members.
@@ -197,6 +199,13 @@ impl Groups {
             group,
             deleted: Generation(self.deleted),
         }
+    }
+
+    /// Whether a group has this member, connected or not.
+    pub fn has_member(&self, name: &SubscriptionName, member: MemberId) -> bool {
+        self.groups
+            .get(name)
+            .is_some_and(|group| group.members.contains_key(&member))
     }
 
     /// The state of each group, sorted by name. `tail` is the shard's.

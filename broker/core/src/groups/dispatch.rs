@@ -5,18 +5,16 @@ use core::ops::Range;
 
 use felix_wire::{Batch, Gap, GroupStatus, Lost, MemberId, Offset};
 
-use super::MAX_UNACKNOWLEDGED;
 use super::group::{Context, Group};
 use super::output::Dispatched;
 use super::runs::{Run, State};
+use super::{MAX_UNACKNOWLEDGED, THROTTLED_LIMIT};
 use crate::cursor::Delivery;
 
 /// Records are not split into smaller shares than this for evenness alone, because each share costs a wake-up and a frame.
 const MIN_SHARE: u64 = 32;
 /// A member that had no credit when it was its turn may catch up on this many records later.
 const MAX_CATCH_UP: u64 = 1024;
-/// While memory for control state is short, a group with this many runs gets no new records.
-const THROTTLED_RUNS: usize = 64;
 
 impl Group {
     /// Dispatches all that can be, and wakes the members whose status has changed.
@@ -108,11 +106,14 @@ impl Group {
     }
 
     fn takes_no_new_records(&self) -> bool {
-        self.is_throttled && self.runs.len() >= THROTTLED_RUNS
+        self.is_throttled && self.runs.records() >= THROTTLED_LIMIT as u64
     }
 
     /// The most records that a member gets in one turn.
     fn share(&self, tail: Offset) -> u64 {
+        if self.is_throttled {
+            return MIN_SHARE;
+        }
         if self.is_ordered() {
             return MAX_UNACKNOWLEDGED;
         }

@@ -13,7 +13,7 @@ use super::requests::Requests;
 use super::runs::{ALL_OFFSETS, Runs, State};
 use super::stored::Storage;
 use super::unconfirmed_gap::UnconfirmedGap;
-use super::{GROUP_ENTRY_BYTES, GroupConfig, GroupRefusal, GroupReport};
+use super::{GROUP_ENTRY_BYTES, GroupConfig, GroupRefusal, GroupReport, MAX_UNACKNOWLEDGED};
 use crate::cursors::Cursors;
 use crate::effect::Effect;
 use crate::history::History;
@@ -62,7 +62,7 @@ pub(crate) struct Group {
     /// Ordered groups on shard 0: the number of shards of the stream. Otherwise 0.
     pub(super) shards_to_assign: u32,
     pub(super) assignment_generation: u64,
-    /// The broker's memory for control state is used up, so the group keeps few runs.
+    /// The broker's memory for control state is short, so the group has lower limits.
     pub(super) is_throttled: bool,
     pub(super) redeliveries: u64,
     /// The time of the latest operation. `None` for a group that was read from the log and not used since: its delays count from 0.
@@ -201,9 +201,14 @@ impl Group {
         self.records.detach(context);
     }
 
-    /// Bytes of memory, without those of kept batches.
+    /// Bytes of memory, without those of kept batches. Each unacknowledged record counts as a run, because a settlement may make it
+    /// one and cannot be refused.
     pub(super) fn bytes(&self) -> u64 {
-        let ranges = self.runs.len() + self.requests.len();
+        let runs = self
+            .runs
+            .len()
+            .max(self.runs.records().min(MAX_UNACKNOWLEDGED) as usize);
+        let ranges = runs + self.requests.len();
         (1 + self.members.len() as u64) * GROUP_ENTRY_BYTES + ranges as u64 * RANGE_BYTES
     }
 

@@ -32,7 +32,7 @@ impl Dispatched {
 pub struct MemberProgress {
     /// The bytes of the batches in all `jobs` frames that it has written, without isolated records.
     pub sent_bytes: u64,
-    /// Whether control state has used up its share of the broker's memory.
+    /// Whether the broker is short of memory for control state. The group then takes few new records at a time.
     pub is_memory_short: bool,
 }
 

@@ -10,7 +10,7 @@ use felix_wire::{ErrorCode, GroupKind, Offset, Outcome, Settlement};
 
 use super::group::Group;
 use super::member::{Claims, Consumer, Member};
-use super::{GroupRefusal, MAX_PENDING_REQUESTS};
+use super::{GroupRefusal, MAX_PENDING_REQUESTS, THROTTLED_LIMIT};
 use crate::effect::PublisherId;
 
 /// A batch of requests.
@@ -74,7 +74,12 @@ impl Group {
         if self.config.kind != GroupKind::Responders || !self.members.values().any(Member::is_present) {
             return Err(ErrorCode::NoResponders);
         }
-        if self.requests.len() >= MAX_PENDING_REQUESTS {
+        let limit = if self.is_throttled {
+            THROTTLED_LIMIT
+        } else {
+            MAX_PENDING_REQUESTS
+        };
+        if self.requests.len() >= limit {
             return Err(ErrorCode::Overloaded);
         }
         Ok(())

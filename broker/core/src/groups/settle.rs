@@ -8,7 +8,7 @@ use felix_wire::{MemberId, Offset, Outcome, Settlement};
 use super::group::Group;
 use super::member::{Claims, Consumer};
 use super::runs::{Run, State};
-use super::{GroupRefusal, MAX_UNACKNOWLEDGED};
+use super::{GroupRefusal, MAX_UNACKNOWLEDGED, THROTTLED_LIMIT};
 
 /// The delay after a record's first failure. It doubles with each further one.
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
@@ -74,7 +74,12 @@ impl Group {
             return Err(GroupRefusal::NotDispatched(range.start.max(end)));
         }
         let is_own = |(_, run): (Range<Offset>, Run)| run.hold_of(member).is_some();
-        if self.runs.len() >= MAX_RUNS && !self.runs.within(range.clone()).any(is_own) {
+        let max_runs = if self.is_throttled {
+            THROTTLED_LIMIT
+        } else {
+            MAX_RUNS
+        };
+        if self.runs.len() >= max_runs && !self.runs.within(range.clone()).any(is_own) {
             return Ok(());
         }
         if range.end > self.next {

@@ -138,6 +138,12 @@ impl MemoryAccount {
         self.0.in_control_state.load(Relaxed) + bytes <= self.0.budget / CONTROL_STATE_PART
     }
 
+    /// Whether control state takes more than half of its part. Groups then take few records at a time, so that the other half is left
+    /// for new members and names.
+    pub(crate) fn is_short_for_groups(&self) -> bool {
+        !self.fits_control_state(self.0.budget / CONTROL_STATE_PART / 2)
+    }
+
     /// Whether any shard has a named subscription or a group.
     pub(crate) fn has_control_state(&self) -> bool {
         self.0.in_control_state.load(Relaxed) > 0

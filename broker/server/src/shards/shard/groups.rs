@@ -134,8 +134,8 @@ impl ShardHandle {
         clock: &'a SessionClock,
     ) -> Result<Membership<'a>, GroupError> {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
-        // A member that resumes usually has its entry, and may hold records whose acks free memory.
-        if !request.resumes && !self.slot.memory.fits_control_state(GROUP_ENTRY_BYTES) {
+        let is_known = self.read_core(|core| core.groups().has_member(&request.group, request.member));
+        if !is_known && !self.slot.memory.fits_control_state(GROUP_ENTRY_BYTES) {
             return Err(GroupError::NoMemoryForMember);
         }
         let id = ConsumerId(NEXT_ID.fetch_add(1, Relaxed));
@@ -223,7 +223,7 @@ impl Membership<'_> {
     pub(crate) fn poll(&self, sent_bytes: u64) -> Result<MemberOutput, GroupError> {
         let progress = MemberProgress {
             sent_bytes,
-            is_memory_short: !self.shard.slot.memory.fits_control_state(0),
+            is_memory_short: self.shard.slot.memory.is_short_for_groups(),
         };
         self.apply(|groups, consumer| groups.poll(consumer, progress))
     }
