@@ -18,7 +18,7 @@ use crate::{
     app::broker::Broker,
     base::{
         fatal::essential_blocking, metrics::WatchedFile, request_error::close_code, session_clock,
-        tls::RELOAD_INTERVAL,
+        shutdown::Phase, tls::RELOAD_INTERVAL,
     },
     clients::connections::POLLS_PER_ROUND,
     net::udp::BufferHandle,
@@ -132,8 +132,9 @@ pub(super) async fn groups(broker: Arc<Broker>, stop: CancellationToken) {
     let clock = &broker.clients.subscription_context.session_clock;
     loop {
         clock.tick(Instant::now());
-        // A broker without groups locks no shard.
-        if broker.clients.memory.has_control_state() {
+        // A broker without groups locks no shard. One that drains has sent its members away, and their sessions have to last until
+        // the next process waits for their claims.
+        if broker.clients.memory.has_control_state() && !broker.stopping.has_reached(Phase::Draining) {
             groups::tick(broker.catalogue.streams(), clock.now());
         }
         if stop
