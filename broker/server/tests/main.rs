@@ -4,6 +4,7 @@
 mod addresses_change_in_mid_stream;
 mod admin_api;
 mod authentication;
+mod bad_members;
 mod bad_settings_are_refused;
 mod budgets_hold;
 mod certificates_and_tokens_are_reloaded;
@@ -23,6 +24,7 @@ mod reference_pages_agree;
 mod restarts_are_survived;
 mod several_brokers;
 mod slow_subscriptions;
+mod stored_groups;
 mod stored_logs_open;
 mod support;
 mod syncs_hang_or_fail;

@@ -8,6 +8,7 @@
 )]
 
 pub(crate) mod http;
+pub(crate) mod member;
 pub(crate) mod process;
 pub(crate) mod raw;
 pub(crate) mod syncs;

@@ -1,0 +1,129 @@
+//! The state of a durable stream's group in its log: what survives a crash, a stop and retention.
+
+use std::{fs, time::Duration};
+
+use felix_wire::{Frame, GapReason, Offset, Outcome};
+use hyper::Method;
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::support::{
+    STREAM,
+    member::{RawMember, join_request},
+    process::{self, Process},
+    publish,
+    wire::greeted,
+    within,
+};
+
+async fn start() -> (TempDir, Process) {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = process::start(dir.path(), None).await;
+    let spec = json!({ "class": "durable", "retention": { "bytes": 1 << 20 } });
+    let body = Some(json!({ "owner": "test", "spec": spec }));
+    let (status, response) = broker
+        .api()
+        .call(Method::PUT, &format!("/api/v1/streams/{STREAM}"), body)
+        .await;
+    assert_eq!(status, 201, "{response}");
+    (dir, broker)
+}
+
+/// Kills the broker, and starts another that has nothing but the batches of the logs.
+async fn crash(dir: &TempDir, broker: Process) -> Process {
+    broker.kill().await;
+    for folder in fs::read_dir(dir.path().join("logs")).unwrap() {
+        fs::remove_file(folder.unwrap().path().join("state")).ok();
+    }
+    process::start(dir.path(), None).await
+}
+
+/// Waits until retention has removed the first records, and returns the first offset that is left.
+async fn until_removed(broker: &Process) -> u64 {
+    within(async {
+        loop {
+            let path = format!("/api/v1/streams/{STREAM}/shards");
+            let (_, response) = broker.api().call(Method::GET, &path, None).await;
+            match response["shards"][0]["firstOffset"].as_u64() {
+                Some(first @ 3..) => return first,
+                Some(_) | None => tokio::time::sleep(Duration::from_millis(20)).await,
+            }
+        }
+    })
+    .await
+}
+
+#[tokio::test]
+async fn acks_and_attempts_survive_a_crash_and_a_stop_and_claims_prevent_repeats() {
+    let (dir, mut broker) = start().await;
+    let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
+    // The join takes offset 0.
+    let mut first = RawMember::join(&connection, join_request("billing", 1))
+        .await
+        .unwrap();
+    publish(&broker.client().await, 0..6, 8).await;
+    first.credit(5).await;
+    first.jobs(5).await;
+    first.settle(Outcome::Ack, 1..2).await;
+    first.settle(Outcome::Nack, 2..3).await;
+    first.settle(Outcome::Ack, 3..4).await;
+    first.until_stored().await;
+    broker = crash(&dir, broker).await;
+
+    for is_last in [false, true] {
+        let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
+        // This member comes first, and gets nothing until the other has claimed offset 4.
+        let mut second = RawMember::join(&connection, join_request("billing", 2))
+            .await
+            .unwrap();
+        second.credit(10).await;
+        let mut first = RawMember::join(&connection, first.resumption()).await.unwrap();
+        first.settle(Outcome::Claim, 4..5).await;
+        first.credit(0).await;
+        assert_eq!(second.jobs(3).await, [(2, 2), (5, 1), (6, 1)]);
+        if !is_last {
+            assert!(broker.terminate().await.success());
+            broker = process::start(dir.path(), None).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_group_outlives_retention_and_its_unacknowledged_records_become_a_gap() {
+    let (dir, broker) = start().await;
+    let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
+    let mut member = RawMember::join(&connection, join_request("billing", 1))
+        .await
+        .unwrap();
+    let client = broker.client().await;
+    publish(&client, 0..2, 8).await;
+    member.credit(2).await;
+    member.jobs(2).await;
+    member.settle(Outcome::Ack, 1..2).await;
+    member.until_stored().await;
+    publish(&client, 0..64, 64 << 10).await;
+    until_removed(&broker).await;
+    let broker = crash(&dir, broker).await;
+    // The first offset may move before the file is gone, so the log could begin at 0 again.
+    let first = until_removed(&broker).await;
+
+    let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
+    // Had the group been lost, this join would create it at the end of the log.
+    let mut member = RawMember::join(&connection, join_request("billing", 1))
+        .await
+        .unwrap();
+    member.credit(1).await;
+    let mut gaps = Vec::new();
+    while let Frame::Gap(gap) = member.next().await {
+        assert_eq!(gap.reason, GapReason::NotKept);
+        gaps.push(gap.from..gap.to.unwrap());
+    }
+    // Offset 1 was acknowledged, and 3 is the control batch that stored that.
+    assert_eq!(gaps[0], Offset(2)..Offset(3));
+    assert_eq!(gaps[1].start, Offset(4));
+    let next = gaps.last().unwrap().end;
+    assert!(
+        next.0 >= first,
+        "the gaps end at {next}, and the log begins at {first}"
+    );
+}
