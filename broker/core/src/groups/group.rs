@@ -10,7 +10,7 @@ use felix_wire::{GroupKind, MemberId, Offset, SlowPolicy, SubscriptionName};
 use super::member::Member;
 use super::records::Records;
 use super::requests::Requests;
-use super::runs::{ALL_OFFSETS, Runs, State};
+use super::runs::{ALL_OFFSETS, Run, Runs, State};
 use super::stored::Storage;
 use super::unconfirmed_gap::UnconfirmedGap;
 use super::{GROUP_ENTRY_BYTES, GroupConfig, GroupRefusal, GroupReport, MAX_UNACKNOWLEDGED};
@@ -221,8 +221,15 @@ impl Group {
             .members
             .values()
             .filter_map(|member| member.connection.as_ref());
-        let outboxes = connections.flat_map(|connection| &connection.outbox.jobs);
+        let outboxes = connections.clone().flat_map(|connection| &connection.outbox.jobs);
         let mut unsent = Vec::from_iter(outboxes.map(|jobs| jobs.range.start));
+        // Otherwise the task that has read this record from the log would read it again and again.
+        let is_fetched = connections.clone().any(|connection| connection.fetches > 0);
+        unsent.extend(
+            self.fetchable()
+                .filter(|_| is_fetched)
+                .map(|(range, _)| range.start),
+        );
         unsent.sort_unstable();
         let is_unsent = |range: &Range<Offset>| {
             let first = unsent.get(unsent.partition_point(|offset| *offset < range.start));
@@ -230,11 +237,11 @@ impl Group {
         };
         let policy = self.config.window.map(|(policy, _)| policy);
         self.records.release(bytes, |range| {
-            let is_held = || self.runs.within(range.clone()).any(|(_, run)| run.is_held());
+            let has_not_failed = |(_, run): (_, Run)| run.is_held() || run.failures == 0;
             // The rest of a batch that has left the window exists nowhere else. Under `block`, only failed records may be lost.
             is_unsent(&range)
                 || (policy.is_some() && range.end > self.next)
-                || (policy == Some(SlowPolicy::Block) && is_held())
+                || (policy == Some(SlowPolicy::Block) && self.runs.within(range).any(has_not_failed))
         })
     }
 

@@ -6,6 +6,7 @@ mod assignments_are_even_and_sticky;
 mod gaps;
 mod leader;
 mod limits_hold;
+mod memory_is_short;
 mod model;
 mod state_survives_crashes;
 mod world;
