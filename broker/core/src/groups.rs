@@ -21,6 +21,7 @@ mod records;
 mod requests;
 mod runs;
 mod settle;
+mod stall;
 mod stored;
 mod unconfirmed_gap;
 
@@ -33,6 +34,7 @@ use felix_wire::{ErrorCode, Generation, GroupKind, MemberId, Offset, SlowPolicy,
 pub(crate) use group::{Context, Group};
 pub use member::{Consumer, ConsumerId};
 pub use output::{MemberOutput, MemberProgress};
+pub use stall::StallLimit;
 pub use stored::GROUPS_SPLIT_BYTES;
 
 /// Maximum number of groups of a stream.
@@ -283,6 +285,24 @@ impl Groups {
             group.records.compact(&group.runs, group.next);
             group.has_log() || !group.members.is_empty() || now < group.idle_since + MAX_IDLE
         });
+    }
+
+    /// Makes the groups whose stall timeout has expired drop their cursors and batches, and returns their names.
+    pub(crate) fn detach_stalled(
+        &mut self,
+        limit: Option<StallLimit>,
+        now: Duration,
+        context: &mut Context<'_>,
+    ) -> Vec<SubscriptionName> {
+        let mut stalled = Vec::new();
+        for (name, group) in &mut self.groups {
+            let blocks = matches!(group.config.window, Some((SlowPolicy::Block, _)));
+            if blocks && group.records.has_stalled(limit, now, context) {
+                group.records.detach(context);
+                stalled.push(name.clone());
+            }
+        }
+        stalled
     }
 
     /// The tail has advanced: there are new records, or a control batch is synced.

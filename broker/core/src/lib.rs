@@ -75,7 +75,7 @@ pub use filters::{FilterId, FilterStatus};
 pub use groups::{
     Consumer, ConsumerId, GROUP_ENTRY_BYTES, GROUPS_SPLIT_BYTES, GroupConfig, GroupLookup, GroupRefusal,
     GroupReport, Groups, MAX_GROUPS, MAX_MEMBERS, MAX_PENDING_REQUESTS, MAX_UNACKNOWLEDGED, MemberOutput,
-    MemberProgress,
+    MemberProgress, StallLimit,
 };
 pub use limits::{BATCH_OVERHEAD, Limits, MAX_BATCHES_PER_POLL, filter_bytes};
 pub use named_subscriptions::{

@@ -25,23 +25,24 @@ const FORMER_INCARNATION: Gap = Gap {
 };
 
 impl Group {
-    /// Fails unless the member may join. Otherwise returns the policy, window and start of the cursor that has to be attached first,
-    /// if the group is on a memory stream and has none.
-    pub(crate) fn check_join(
-        &self,
-        join: &JoinGroup,
-    ) -> Result<Option<(SlowPolicy, u64, Offset)>, GroupRefusal> {
+    /// Fails unless the member may join.
+    pub(crate) fn check_join(&self, join: &JoinGroup) -> Result<(), GroupRefusal> {
         if join.kind != self.config.kind {
             return Err(GroupRefusal::KindMismatch(self.config.kind));
         }
         if self.members.len() >= MAX_MEMBERS && !self.members.contains_key(&join.member) {
             return Err(GroupRefusal::TooManyMembers);
         }
-        let window = self.config.window.filter(|_| !self.records.is_attached());
-        Ok(window.map(|(policy, bytes)| (policy, bytes, self.next)))
+        Ok(())
     }
 
-    /// Takes the cursor that [`Self::check_join`] has asked for.
+    /// The policy, window and start of the cursor that has to be attached, if the group is on a memory stream and has none.
+    pub(crate) fn missing_cursor(&self) -> Option<(SlowPolicy, u64, Offset)> {
+        let window = self.config.window.filter(|_| !self.records.is_attached());
+        window.map(|(policy, bytes)| (policy, bytes, self.next))
+    }
+
+    /// Takes the cursor that [`Self::missing_cursor`] has asked for.
     pub(crate) const fn attach(&mut self, cursor: CursorId) {
         self.records.attach(cursor, self.next);
     }

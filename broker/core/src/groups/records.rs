@@ -6,12 +6,14 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::Range;
+use core::time::Duration;
 
 use felix_wire::{Cutter, Offset};
 
 use super::group::Context;
 use super::member::ConsumerId;
 use super::runs::Runs;
+use super::stall::{Stall, StallLimit};
 use crate::attach::not_kept;
 use crate::cursor::{CursorId, Delivery};
 use crate::history::History;
@@ -31,6 +33,7 @@ pub(super) struct Records {
     pub(super) wanted: Option<Offset>,
     /// The member's task that is reading it.
     reader: Option<ConsumerId>,
+    stall: Stall,
 }
 
 impl Records {
@@ -51,6 +54,20 @@ impl Records {
         if let Some((cursor, _)) = core::mem::take(self).cursor {
             context.has_unblocked |= context.cursors.detach(cursor, context.history);
         }
+    }
+
+    /// Whether a group with the policy `block` has held memory for too long. `limit` is `None` unless publishers wait for memory.
+    pub(super) fn has_stalled(
+        &mut self,
+        limit: Option<StallLimit>,
+        now: Duration,
+        context: &Context<'_>,
+    ) -> bool {
+        let pins = self
+            .cursor
+            .is_some_and(|(cursor, _)| context.cursors.pins_for_publishers(cursor));
+        let limit = limit.filter(|limit| pins || self.bytes > limit.min_bytes());
+        self.stall.has_expired(limit, now)
     }
 
     /// The batch or gap that covers `offset`, which lies below the tail. `None` if it has to be read from the log.
@@ -225,6 +242,7 @@ impl Records {
     fn remove(&mut self, from: Offset) {
         if let Some((_, delivery)) = self.kept.remove(&from) {
             self.bytes -= bytes_of(&delivery);
+            self.stall.count(bytes_of(&delivery));
         }
     }
 }

@@ -15,6 +15,7 @@ use crate::cursor::Delivery;
 use crate::effect::{Effect, PublisherId};
 use crate::groups::{
     Consumer, ConsumerId, Context, Group, GroupConfig, GroupRefusal, Groups, MemberOutput, MemberProgress,
+    StallLimit,
 };
 
 /// The publisher of requests.
@@ -74,27 +75,36 @@ impl GroupAccess<'_> {
             .with_groups(self.effects, |groups, context| groups.tick(now, context));
     }
 
+    /// Runs the stall timeout of groups with the policy `block`, and returns those that have lost records by it. The caller does this
+    /// with each tick; `limit` is `None` unless publishers wait for memory.
+    pub fn drop_stalled_records(&mut self, limit: Option<StallLimit>) -> Vec<SubscriptionName> {
+        let now = self.now;
+        let stalled = self.shard.with_groups(self.effects, |groups, context| {
+            groups.detach_stalled(limit, now, context)
+        });
+        for name in &stalled {
+            let attached = self.attach_cursor(name).and_then(|()| {
+                self.with_group(name, |group, context| {
+                    group.dispatch(context);
+                    Ok(())
+                })
+            });
+            // The new cursor takes the place of the former one, so it is within the limit.
+            attached.ok();
+        }
+        stalled
+    }
+
     /// Adds a member to an existing group, or resumes it on a new QUIC stream. The caller has checked the generation; `shards` is the
     /// stream's number of shards.
     ///
     /// On a stream with a log, the caller has to store the group before the first poll. A later leader waits only for the claims of
     /// the members that it knows.
     pub fn join(&mut self, id: ConsumerId, join: &JoinGroup, shards: u32) -> Result<Consumer, GroupRefusal> {
-        let missing_cursor = self.with_group(&join.group, |group, _| group.check_join(join))?;
-        let attached = missing_cursor.map(|(policy, window, next)| {
-            self.shard.attach(Attach {
-                start: Start::Offset(next),
-                incarnation: Incarnation(0),
-                policy,
-                window,
-            })
-        });
-        let attached = attached.transpose().map_err(|_| GroupRefusal::TooManyMembers)?;
+        self.with_group(&join.group, |group, _| group.check_join(join))?;
+        self.attach_cursor(&join.group)?;
         let config = self.shard.config;
         self.with_group(&join.group, |group, context| {
-            if let Some((cursor, _)) = attached {
-                group.attach(cursor);
-            }
             let consumer = group.join((id, join), (&config, shards), context);
             group.dispatch(context);
             Ok(consumer)
@@ -179,6 +189,25 @@ impl GroupAccess<'_> {
         });
         // Without the group there are no requests.
         closed.ok();
+    }
+
+    /// Gives a group of a memory stream its cursor, unless it has one.
+    fn attach_cursor(&mut self, name: &SubscriptionName) -> Result<(), GroupRefusal> {
+        let Some((policy, window, next)) = self.with_group(name, |group, _| Ok(group.missing_cursor()))?
+        else {
+            return Ok(());
+        };
+        let attached = self.shard.attach(Attach {
+            start: Start::Offset(next),
+            incarnation: Incarnation(0),
+            policy,
+            window,
+        });
+        let (cursor, _) = attached.map_err(|_| GroupRefusal::TooManyMembers)?;
+        self.with_group(name, |group, _| {
+            group.attach(cursor);
+            Ok(())
+        })
     }
 
     fn on_frame<T>(

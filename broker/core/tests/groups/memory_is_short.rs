@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use felix_wire::{GroupKind, Outcome, SlowPolicy};
+use felix_core::StallLimit;
+use felix_wire::{Frame, GroupKind, Offset, Outcome, SlowPolicy};
 
-use super::leader::{Leader, SESSION_TIMEOUT, jobs_in, join_frame, settlement};
+use super::leader::{Leader, SESSION_TIMEOUT, jobs_in, join_frame, name, settlement};
 
 #[test]
 fn a_blocking_group_keeps_released_records() {
@@ -37,4 +38,36 @@ fn an_isolated_record_is_read_from_the_log_once() {
         jobs_in(&leader.poll(&mut task).unwrap())
     });
     assert_eq!(jobs, [vec![], vec![(offset, 1)]]);
+}
+
+#[test]
+fn a_blocking_group_that_stalls_while_publishers_wait_for_memory_gets_a_gap() {
+    let limit = StallLimit {
+        timeout: Duration::from_secs(1),
+        min_throughput: 1000,
+    };
+    let mut leader = Leader::with_group(Some(SlowPolicy::Block), GroupKind::Shared);
+    let mut task = leader.open(&join_frame(1, GroupKind::Shared), 150);
+    (0..10).for_each(|_| drop(leader.store_records(100)));
+    assert_eq!(jobs_in(&leader.run(&mut task)).len(), 150);
+    leader.shard.release_memory(u64::MAX);
+    let after_timeout = |leader: &mut Leader, limit| {
+        leader.credit(&task, 150).unwrap();
+        leader.pass(Duration::from_secs(1));
+        leader.groups(|groups| groups.drop_stalled_records(limit))
+    };
+    for limit in [Some(limit), None, None, Some(limit)] {
+        assert_eq!(after_timeout(&mut leader, limit), []);
+    }
+    leader.settle(&task, &[settlement(Outcome::Ack, 0, 100)]).unwrap();
+    assert_eq!(after_timeout(&mut leader, Some(limit)), [], "it is fast enough");
+    assert_eq!(after_timeout(&mut leader, Some(limit)), [name(0)]);
+    assert_eq!(leader.kept_bytes(), 0);
+
+    leader.store_records(1);
+    leader.credit(&task, 151).unwrap();
+    let frames = leader.run(&mut task);
+    let is_gap = |frame: &Frame| matches!(frame, Frame::Gap(gap) if (gap.from, gap.to) == (Offset(150), Some(Offset(1000))));
+    assert!(frames.iter().any(is_gap), "{frames:?}");
+    assert_eq!(jobs_in(&frames), [(1000, 1)]);
 }

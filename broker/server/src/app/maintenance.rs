@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use felix_core::StallLimit;
 use felix_wire::ErrorCode;
 use tokio::{
     task::spawn_blocking,
@@ -20,7 +21,7 @@ use crate::{
         fatal::essential_blocking, metrics::WatchedFile, request_error::close_code, session_clock,
         shutdown::Phase, tls::RELOAD_INTERVAL,
     },
-    clients::connections::POLLS_PER_ROUND,
+    clients::{connections::POLLS_PER_ROUND, subscribe::MIN_BLOCKING_THROUGHPUT},
     net::udp::BufferHandle,
     subscriptions::{committed_offsets, groups},
 };
@@ -130,12 +131,16 @@ pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
 /// Ticks the session clock, and runs the timers of groups.
 pub(super) async fn groups(broker: Arc<Broker>, stop: CancellationToken) {
     let clock = &broker.clients.subscription_context.session_clock;
+    let stall_limit = StallLimit {
+        timeout: broker.clients.block_timeout,
+        min_throughput: MIN_BLOCKING_THROUGHPUT,
+    };
     loop {
         clock.tick(Instant::now());
         // A broker without groups locks no shard. One that drains has sent its members away, and their sessions have to last until
         // the next process waits for their claims.
         if broker.clients.memory.has_control_state() && !broker.stopping.has_reached(Phase::Draining) {
-            groups::tick(broker.catalogue.streams(), clock.now());
+            groups::tick(broker.catalogue.streams(), clock.now(), stall_limit);
         }
         if stop
             .run_until_cancelled(time::sleep(session_clock::TICK))

@@ -54,7 +54,7 @@ const MAX_SHORT_WRITE_BYTES: u64 = 16 << 10;
 const COUNTED_AFTER: Duration = Duration::from_millis(50);
 /// Minimum throughput, in bytes a second, of a subscription that makes publishers wait, by its policy or by the memory that it
 /// holds.
-pub(super) const MIN_BLOCKING_THROUGHPUT: u64 = 16 << 10;
+pub(crate) const MIN_BLOCKING_THROUGHPUT: u64 = 16 << 10;
 
 /// Serves a subscription until its QUIC stream ends.
 pub(crate) async fn serve(

@@ -7,7 +7,7 @@ pub(crate) mod lookup;
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use felix_core::{Delivery, GroupConfig, GroupRefusal};
+use felix_core::{Delivery, GroupConfig, GroupRefusal, StallLimit};
 use felix_log::Reader;
 use felix_wire::{
     Batch, ErrorCode, Generation, GroupKind, Incarnation, JoinGroup, Offset, RESPONDERS_GROUP, ShardId,
@@ -215,10 +215,17 @@ pub(crate) async fn read_log(
 }
 
 /// Runs the timers of the groups in all shards of this broker.
-pub(crate) fn tick(streams: &LiveStreams, now: Duration) {
+pub(crate) fn tick(streams: &LiveStreams, now: Duration, limit: StallLimit) {
     for stream in streams.all() {
-        for (_, shard) in stream.shards() {
-            shard.tick_groups(now);
+        for (number, shard) in stream.shards() {
+            for group in shard.tick_groups(now, limit) {
+                tracing::warn!(
+                    stream = %stream.name(),
+                    shard = %number,
+                    %group,
+                    "a group has lost its waiting records, because it acknowledged too slowly while memory was used up"
+                );
+            }
         }
     }
 }

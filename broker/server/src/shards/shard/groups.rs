@@ -10,7 +10,7 @@ use std::{
 
 use felix_core::{
     Consumer, ConsumerId, GROUP_ENTRY_BYTES, GroupAccess, GroupConfig, GroupLookup, GroupRefusal,
-    GroupReport, MemberOutput, MemberProgress, Requester,
+    GroupReport, MemberOutput, MemberProgress, Requester, StallLimit,
 };
 use felix_log::Reader;
 use felix_wire::{ErrorCode, Generation, JoinGroup, Nanos, Offset, Reply, SubscriptionName};
@@ -115,15 +115,20 @@ impl ShardHandle {
         self.store_groups(now).await
     }
 
-    /// See [`GroupAccess::tick`].
-    pub(crate) fn tick_groups(&self, now: Duration) {
+    /// See [`GroupAccess::tick`]. Returns the groups that have lost records by [`GroupAccess::drop_stalled_records`].
+    pub(crate) fn tick_groups(&self, now: Duration, limit: StallLimit) -> Vec<SubscriptionName> {
+        let limit = self.slot.memory.keeps_publishers_out().then_some(limit);
         // Groups must not be touched while recovery still replays them.
         if self.read_core(|core| !core.groups().is_empty())
             && self.check_group_log().is_ok()
             && let Ok(locked) = self.lock_served()
         {
-            locked.update(|backend| backend.client_access().groups(now).tick());
+            return locked.update(|backend| {
+                backend.client_access().groups(now).tick();
+                backend.client_access().groups(now).drop_stalled_records(limit)
+            });
         }
+        Vec::new()
     }
 
     /// See [`GroupAccess::join`].
