@@ -20,7 +20,7 @@ use crate::history::History;
 
 /// Bytes of memory for a run or a batch of requests: its entries in trees whose nodes may be half empty.
 const RANGE_BYTES: u64 = 192;
-/// The timers of a group run at most once in this time, because each time they visit all its runs.
+/// The timers of a group run at most once in this time, because each time they visit all its members and requests.
 const TIMER_RESOLUTION: Duration = Duration::from_millis(10);
 /// After a restart or failover, members get this long to find the leader before their session timeouts count.
 const RECONNECT_GRACE: Duration = Duration::from_secs(30);
@@ -142,15 +142,8 @@ impl Group {
         self.expire_sessions(context);
         self.abandon_requests(|request| request.expires_at <= now);
         let sessions = self.members.values().map(|member| member.expires_at);
-        let mut earliest = sessions.fold(self.requests.next_expiry(), Duration::min);
-        self.runs.update(ALL_OFFSETS, |run| match run.state {
-            State::Delayed(until) if until <= now => Some(run.with(State::Ready)),
-            State::Delayed(until) => {
-                earliest = earliest.min(until);
-                Some(run)
-            }
-            State::Ready | State::Held(_) => Some(run),
-        });
+        let others = self.runs.end_delays(now).min(self.requests.next_expiry());
+        let earliest = sessions.fold(others, Duration::min);
         self.timer = earliest.max(now + TIMER_RESOLUTION);
     }
 

@@ -85,6 +85,8 @@ pub(super) struct Runs {
     runs: BTreeMap<Offset, (Offset, Run)>,
     ready: Index,
     isolated: Index,
+    /// The first offsets of the delayed runs, by the end of their delay.
+    delayed: BTreeSet<(Duration, Offset)>,
     records: u64,
     held: u64,
 }
@@ -166,6 +168,9 @@ impl Runs {
             index.starts.insert(range.start);
             index.records += records;
         }
+        if let State::Delayed(until) = run.state {
+            self.delayed.insert((until, range.start));
+        }
     }
 
     /// Changes the runs in `range`, and splits them at its ends. `None` removes a run. Returns whether anything has changed.
@@ -196,6 +201,19 @@ impl Runs {
         has_changed
     }
 
+    /// Makes the runs ready whose delay has passed. Returns when the next delay ends.
+    pub(super) fn end_delays(&mut self, now: Duration) -> Duration {
+        while let Some(&(until, from)) = self.delayed.first()
+            && let Some((range, _)) = self.first_from(from)
+        {
+            if until > now {
+                return until;
+            }
+            self.update(range, |run| Some(run.with(State::Ready)));
+        }
+        Duration::MAX
+    }
+
     fn remove(&mut self, from: Offset) {
         let Some((to, run)) = self.runs.remove(&from) else {
             return;
@@ -206,6 +224,9 @@ impl Runs {
         if let Some(index) = self.index_of(run) {
             index.starts.remove(&from);
             index.records -= records;
+        }
+        if let State::Delayed(until) = run.state {
+            self.delayed.remove(&(until, from));
         }
     }
 
@@ -223,6 +244,21 @@ mod tests {
     use alloc::vec::Vec;
 
     use super::*;
+
+    #[test]
+    fn delays_end_in_their_order_also_after_a_split() {
+        let second = Duration::from_secs;
+        let mut runs = Runs::default();
+        runs.insert(Offset(0)..Offset(5), Run::NEW.with(State::Delayed(second(2))));
+        runs.insert(Offset(5)..Offset(10), Run::NEW.with(State::Delayed(second(1))));
+        runs.update(Offset(6)..Offset(7), |_| None);
+        for (now, next, ready) in [(0, second(1), 0), (1, second(2), 4), (2, Duration::MAX, 9)] {
+            assert_eq!(
+                (runs.end_delays(second(now)), runs.ready_records()),
+                (next, ready)
+            );
+        }
+    }
 
     #[test]
     fn runs_are_split_by_a_change_and_merged_when_it_is_undone() {
