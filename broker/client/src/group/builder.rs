@@ -126,7 +126,7 @@ impl GroupBuilder {
         self
     }
 
-    /// How long the brokers wait for a heartbeat before they give the member's records to others (3 s unless set).
+    /// How long the brokers wait for a heartbeat before they give the member's records to others (3 s unless set, at most 30 minutes).
     #[must_use]
     pub fn session_timeout(mut self, timeout: Duration) -> Self {
         self.session_timeout = timeout;

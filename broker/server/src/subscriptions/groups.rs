@@ -32,6 +32,8 @@ use crate::{
 
 /// Maximum bytes of one read for a group.
 const READ_BYTES: u64 = 1 << 20;
+/// The longest session timeout. A new leader may wait this long for a dead member, and delivers nothing meanwhile.
+const MAX_SESSION_TIMEOUT_MS: u32 = 30 * 60 * 1000;
 
 /// Adds a member to its group in one shard, and creates the group there if necessary. Returns once that is stored.
 pub(crate) async fn join<'a>(
@@ -80,6 +82,8 @@ fn check(context: &SubscriptionContext, stream: &Stream, request: &JoinGroup) ->
     context.upgrade_gate.check(Feature::Groups)?;
     let violation = if request.session_timeout_ms == 0 {
         "the session timeout is 0; set it to a few seconds"
+    } else if request.session_timeout_ms > MAX_SESSION_TIMEOUT_MS {
+        "the session timeout is above 30 minutes; set it to a few seconds, because heartbeats go on during long jobs"
     } else if request.generation == Generation::NEW && request.subscribe.shard != ShardId(0) {
         "generation 0 is only for shard 0; join that first, and send the generation that it gives"
     } else if is_responder && request.group.as_str() != RESPONDERS_GROUP {
