@@ -1,6 +1,10 @@
 //! Reads a member's frames and applies them to its group.
 
-use std::{future::pending, time::Duration};
+use std::{
+    future::pending,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::Duration,
+};
 
 use felix_wire::{ErrorCode, Frame, FrameHead, FrameKind, MAX_REQUEST_BYTES, Reply};
 use tokio::time;
@@ -18,6 +22,8 @@ use crate::{
 
 /// The interval at which a large reply that is still arriving counts as a heartbeat.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
+/// Stands for the bytes of a reply that have arrived, while the broker does not read it for lack of memory.
+const AWAITS_PERMIT: u64 = u64::MAX;
 
 pub(super) struct Reading<'a> {
     pub(super) broker: &'a ClientContext,
@@ -79,16 +85,23 @@ impl Reading<'_> {
 
     /// Reads a reply as a publisher's batch is read: with a memory permit, and within a time.
     async fn large_reply(&self, reader: &mut FrameReader, head: FrameHead) -> Result<Frame, RequestError> {
+        let (arrived, mut counted) = (AtomicU64::new(AWAITS_PERMIT), 0);
         let read = async {
             let _permit = self.connection.in_flight().take(head.length).await;
-            read_body(self.connection, reader, head.length as usize).await
+            let on_progress = |bytes| arrived.store(bytes, Relaxed);
+            on_progress(0);
+            read_body(self.connection, reader, head.length as usize, on_progress).await
         };
         tokio::pin!(read);
         loop {
-            match time::timeout(HEARTBEAT_INTERVAL, &mut read).await {
-                Ok(body) => return Ok(Frame::decode(head.kind, body?.freeze()).map_err(FrameError::from)?),
-                // The member's heartbeats wait behind the reply.
-                Err(_) => self.membership.apply(|groups, own| groups.heartbeat(own))?,
+            if let Ok(body) = time::timeout(HEARTBEAT_INTERVAL, &mut read).await {
+                return Ok(Frame::decode(head.kind, body?.freeze()).map_err(FrameError::from)?);
+            }
+            // The member's heartbeats wait behind the reply. A member that has died sends no more of it.
+            let bytes = arrived.load(Relaxed);
+            if bytes == AWAITS_PERMIT || bytes != counted {
+                counted = bytes;
+                self.membership.apply(|groups, own| groups.heartbeat(own))?;
             }
         }
     }

@@ -71,7 +71,7 @@ impl Publisher {
                 .skip_batch(reader, length, ErrorCode::Overloaded.into())
                 .await;
         };
-        let bytes = read_body(&self.connection, reader, length).await?;
+        let bytes = read_body(&self.connection, reader, length, |_| {}).await?;
         Ok(Some(Incoming::Batch {
             bytes,
             permit,
@@ -162,11 +162,13 @@ impl Publisher {
     }
 }
 
-/// Reads a batch or a reply whose memory permit the caller holds, if it comes in time.
+/// Reads a batch or a reply whose memory permit the caller holds, if it comes in time. While it is incomplete, `on_progress`
+/// is told now and then how many bytes have come.
 pub(crate) async fn read_body(
     connection: &ConnectionState,
     reader: &mut FrameReader,
     length: usize,
+    on_progress: impl Fn(u64),
 ) -> Result<BytesMut, RequestError> {
     let begun = time::Instant::now();
     let mut body = BytesMut::with_capacity(length);
@@ -180,6 +182,7 @@ pub(crate) async fn read_body(
             Err(_) if begun.elapsed() >= BATCH_TIMEOUT => return Err(late()),
             Err(_) => {
                 let (now, moved) = (time::Instant::now(), body.len() as u64);
+                on_progress(moved);
                 let in_flight = connection.in_flight();
                 let is_slow = in_flight.is_short() && is_too_slow(begun.elapsed(), body.len());
                 if is_slow || stall_timeout.record(now, (in_flight.own_is_short(), moved)) {
