@@ -163,7 +163,7 @@ impl State {
 
     /// The next event for the program, if there is one.
     pub(super) fn take(&mut self, now: Instant) -> Option<Next> {
-        if let Some(gap) = self.gaps.pop() {
+        if let Some(gap) = self.take_gap() {
             return Some(Next::Gap(gap));
         }
         if self.is_closing {
@@ -389,18 +389,30 @@ impl State {
         self.outcome.clone()
     }
 
-    /// Keeps a gap for the program, and confirms it to its shard.
+    /// Keeps a gap for the program.
     pub(super) fn gap(&mut self, gap: Gap) {
-        if gap.to.is_some() {
-            let shard = gap.shard as usize;
-            self.shards[shard].settlements.push(Outcome::Ack, gap.from, None);
-            self.wake(shard);
+        let epoch = self.shards[gap.shard as usize].epoch;
+        self.gaps.push(gap, epoch);
+    }
+
+    /// Takes the next gap for the program, and confirms it. Until then the shard would send it to another member if this one is lost.
+    fn take_gap(&mut self) -> Option<Gap> {
+        let (gap, confirmation) = self.gaps.pop()?;
+        let index = gap.shard as usize;
+        let shard = &mut self.shards[index];
+        // An ack for a shard that the member may have left would never be stored.
+        let can_send = !self.is_closing || shard.stream.is_open();
+        if let Some(confirmation) = confirmation.filter(|ack| can_send && ack.epoch == shard.epoch) {
+            shard.settlements.push(Outcome::Ack, confirmation.offset, None);
+            self.wake(index);
         }
-        self.gaps.push(gap);
+        Some(gap)
     }
 
     /// Takes the gaps that the program has not got yet.
     pub(super) fn take_gaps(&mut self) -> Vec<Gap> {
-        std::iter::from_fn(|| self.gaps.pop()).collect()
+        std::iter::from_fn(|| self.gaps.pop())
+            .map(|(gap, _)| gap)
+            .collect()
     }
 }

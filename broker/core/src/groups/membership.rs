@@ -265,10 +265,7 @@ impl Group {
         let Some(connection) = member.connection.take() else {
             return;
         };
-        // A member that leaves reads its QUIC stream to the end.
-        if !member.is_leaving {
-            self.orphaned_gap.append(connection.unconfirmed_gap);
-        }
+        self.orphaned_gap.append(connection.unconfirmed_gap);
         self.records.end_read(connection.id);
         if connection.opening_gap.is_some() {
             self.began_at = Some(Offset::ZERO);

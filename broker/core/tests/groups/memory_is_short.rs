@@ -71,3 +71,18 @@ fn a_blocking_group_that_stalls_while_publishers_wait_for_memory_gets_a_gap() {
     assert!(frames.iter().any(is_gap), "{frames:?}");
     assert_eq!(jobs_in(&frames), [(1000, 1)]);
 }
+
+#[test]
+fn a_gap_that_a_leaving_member_has_not_confirmed_goes_to_another() {
+    let mut leader = Leader::with_group(Some(SlowPolicy::DropOld), GroupKind::Shared);
+    let [mut leaving, mut staying] =
+        [1, 2].map(|member| leader.open(&join_frame(member, GroupKind::Shared), 0));
+    leader.store_records(5);
+    leader.shard.release_memory(u64::MAX);
+    leader.credit(&leaving, 1).unwrap();
+    let has_gap = |frames: Vec<Frame>| frames.iter().any(|frame| matches!(frame, Frame::Gap(_)));
+    assert!(has_gap(leader.run(&mut leaving)));
+    leader.groups(|groups| groups.leave(&leaving.consumer)).unwrap();
+    leader.groups(|groups| groups.disconnect(&leaving.consumer));
+    assert!(has_gap(leader.run(&mut staying)));
+}

@@ -328,3 +328,22 @@ fn unread_gaps_take_bounded_memory_and_keep_their_count() {
     assert!(gaps.len() < 2000);
     assert_eq!(gaps.iter().filter_map(Gap::records).sum::<u64>(), 9999);
 }
+
+#[test]
+fn a_gap_is_confirmed_when_the_program_takes_it_and_only_in_its_incarnation() {
+    for incarnation in [1, 2] {
+        let mut world = filled(SETTINGS, 1, 0);
+        world.state.gap(Gap {
+            shard: 0,
+            from: 3,
+            to: Some(5),
+            reason: GapReason::NotKept,
+            lost: Lost::Exactly(2),
+        });
+        assert!(!world.state.shards[0].settlements.has_unsent());
+        world.cut(0, false);
+        world.join(0, incarnation);
+        assert!(matches!(world.state.take(world.now), Some(Next::Gap(_))));
+        assert_eq!(world.state.shards[0].settlements.has_unsent(), incarnation == 1);
+    }
+}
