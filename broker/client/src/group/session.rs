@@ -72,6 +72,20 @@ impl Drop for Joined {
 
 type Opened = (Joined, Option<OpenRoute>);
 
+/// When the shard has last refused a settlement. A new leader may not know the record of a late ack, and accepts that ack with the
+/// claims. If it refuses again at once, the cause is another, and final.
+#[derive(Default)]
+struct LateAcks(Option<Instant>);
+
+impl LateAcks {
+    const REPEATED_WITHIN: Duration = Duration::from_secs(5);
+
+    fn explain_refusal(&mut self, now: Instant) -> bool {
+        let former = self.0.replace(now);
+        former.is_none_or(|former| now.saturating_duration_since(former) >= Self::REPEATED_WITHIN)
+    }
+}
+
 impl Session {
     pub(super) fn new(
         params: Arc<JoinParams>,
@@ -98,7 +112,7 @@ impl Session {
         let mut first = self.join_first().await?;
         answered.send(()).ok();
         let mut backoff = ReopenBackoff::new(Instant::now());
-        let (mut pause, mut was_not_dealt) = (Duration::ZERO, false);
+        let (mut pause, mut late_acks) = (Duration::ZERO, LateAcks::default());
         loop {
             let (mut joined, open_route) = match first.take() {
                 Some(opened) => opened,
@@ -112,7 +126,7 @@ impl Session {
             pause = match served {
                 Ok(()) => Duration::ZERO,
                 Err(failure) => {
-                    self.check_end(failure, &mut was_not_dealt)?;
+                    self.check_end(failure, &mut late_acks)?;
                     backoff.end(Instant::now(), rand::random())
                 }
             };
@@ -120,15 +134,13 @@ impl Session {
     }
 
     /// Returns the error if the reason for which the QUIC stream has ended is final.
-    fn check_end(&self, failure: OpenFailure, was_not_dealt: &mut bool) -> Result<(), SubscribeError> {
+    fn check_end(&self, failure: OpenFailure, late_acks: &mut LateAcks) -> Result<(), SubscribeError> {
         let (code, message) = match failure {
             OpenFailure::Transient => return Ok(()),
             OpenFailure::Final(error) => return Err(error),
             OpenFailure::Broker { code, message } => (code, message),
         };
-        // A new leader may not know the record of a late ack. It accepts that ack with the claims.
-        let is_late_ack = code == ErrorCode::NotDealt && !*was_not_dealt;
-        *was_not_dealt = code == ErrorCode::NotDealt;
+        let is_late_ack = code == ErrorCode::NotDealt && late_acks.explain_refusal(Instant::now());
         // An abandoned attempt to join may have replaced this QUIC stream. A missing right or stream may come back.
         let may_pass = is_late_ack || is_missing(code) || code == ErrorCode::Superseded;
         if code.kind() == ErrorKind::DoNotRetry && !may_pass {
@@ -363,5 +375,17 @@ fn failure_of(frame: Frame) -> OpenFailure {
     OpenFailure::Broker {
         code: error.code,
         message: error.message,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_refusal_soon_after_another_is_final() {
+        let (start, mut late_acks) = (Instant::now(), LateAcks::default());
+        let explained = [0, 3600, 3601].map(|at| late_acks.explain_refusal(start + Duration::from_secs(at)));
+        assert_eq!(explained, [true, true, false]);
     }
 }
