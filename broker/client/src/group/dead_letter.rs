@@ -1,6 +1,6 @@
 //! Dead letters: a record that has failed too often is published to another stream, and only then acknowledged.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use felix_wire::{DEAD_LETTER_HEADER, MAX_RECORD_HEADERS, StreamName, SubscriptionName};
@@ -9,7 +9,7 @@ use tokio::runtime::Handle;
 use super::job::Job;
 use crate::client::Client;
 use crate::error::{GroupError, PublishError};
-use crate::publisher::Publisher;
+use crate::publisher::{Publisher, PublisherBuilder};
 use crate::record::{Received, Record};
 
 /// The field of the header's JSON that gives the length of a displaced header's name.
@@ -17,9 +17,17 @@ const DISPLACED_NAME_BYTES: &str = "displaced_name_bytes";
 
 /// Publishes the dead letters of one member.
 pub(super) struct DeadLetters {
-    target: Arc<(Publisher, Source)>,
+    target: Arc<(Target, Source)>,
     /// Jobs may be taken outside of a runtime.
     runtime: Handle,
+}
+
+/// The dead-letter stream.
+struct Target {
+    builder: PublisherBuilder,
+    publisher: Mutex<Publisher>,
+    /// Held by the one task that opens a new publisher.
+    reopening: tokio::sync::Mutex<()>,
 }
 
 /// Where dead letters come from.
@@ -36,7 +44,8 @@ impl DeadLetters {
         stream: &StreamName,
         group: &SubscriptionName,
     ) -> Result<Self, GroupError> {
-        let opened = client.publisher(target).open_once().await;
+        let builder = client.publisher(target);
+        let opened = builder.open_once().await;
         let publisher = opened.map_err(|error| GroupError::DeadLetterStream {
             stream: target.to_owned(),
             error: Box::new(error),
@@ -45,8 +54,13 @@ impl DeadLetters {
             stream: stream.clone(),
             group: group.clone(),
         };
+        let target = Target {
+            builder,
+            publisher: Mutex::new(publisher),
+            reopening: tokio::sync::Mutex::default(),
+        };
         Ok(Self {
-            target: Arc::new((publisher, source)),
+            target: Arc::new((target, source)),
             runtime: Handle::current(),
         })
     }
@@ -57,15 +71,12 @@ impl DeadLetters {
         job.extend(Duration::MAX);
         let target = self.target.clone();
         self.runtime.spawn(async move {
-            let (publisher, source) = &*target;
-            let published = async {
-                let letter = source.letter(job.record(), job.attempt().saturating_sub(1));
-                publisher.send(letter).await?.await
-            };
-            let published: Result<_, PublishError> = published.await;
+            let (target, source) = &*target;
+            let letter = source.letter(job.record(), job.attempt().saturating_sub(1));
+            let published = target.publish(letter).await;
             let (shard, offset) = (job.shard(), job.offset());
             match published {
-                Ok(_) => {
+                Ok(()) => {
                     tracing::warn!(stream = %source.stream, group = %source.group, shard, offset, "a record became a dead letter");
                     job.ack();
                 }
@@ -75,6 +86,22 @@ impl DeadLetters {
                 }
             }
         });
+    }
+}
+
+impl Target {
+    /// If the stream was created again with other shards, this fails, and opens a new publisher for the next attempt.
+    async fn publish(&self, letter: Record<'_>) -> Result<(), PublishError> {
+        let current = || self.publisher.lock().unwrap_or_else(PoisonError::into_inner);
+        let publisher = current().clone();
+        let published = async { publisher.send(letter).await?.await }.await;
+        if matches!(published, Err(PublishError::ShardsChanged { .. }))
+            && let Ok(_reopening) = self.reopening.try_lock()
+        {
+            let reopened = self.builder.open_once().await?;
+            *current() = reopened;
+        }
+        published.map(drop)
     }
 }
 
