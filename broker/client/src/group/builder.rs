@@ -146,7 +146,8 @@ impl GroupBuilder {
     }
 
     /// Joins the group on every shard, within the delivery timeout. Shards other than 0 whose leader is unavailable are joined
-    /// later. See [`Builder::ready_timeout`](crate::Builder::ready_timeout) for a stream that does not exist yet.
+    /// later; with the start `Latest`, it first waits 10 s for them. See
+    /// [`Builder::ready_timeout`](crate::Builder::ready_timeout) for a stream that does not exist yet.
     pub async fn open(self) -> Result<Member, SubscribeError> {
         self.check()?;
         self.subscribe.client.when_ready(|| self.open_once()).await

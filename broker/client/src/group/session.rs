@@ -25,6 +25,9 @@ use crate::record::Gap;
 use crate::reopen::{OpenFailure, ReopenBackoff, check_shard_count};
 use crate::route::{OpenRoute, Route};
 
+/// For this time after its creation, a group begins at its start in a shard that does not have it yet.
+const NEW_FOR: Duration = Duration::from_secs(10);
+
 /// What a member says when it joins. It is the same for every shard and every reconnect.
 pub(super) struct JoinParams {
     pub(super) links: Arc<Links>,
@@ -162,6 +165,10 @@ impl Session {
             let mut generation = self.generation.subscribe();
             generation.wait_for(|known| *known != Generation::NEW).await.ok();
         }
+        // The shard of a new group finds its latest record only when it is joined. Records that are published there after `open` has
+        // returned must not lie before that. Once the group is no longer new, the shard begins at its oldest record.
+        let may_skip = self.params.start == Start::Latest && self.params.kind != GroupKind::Responders;
+        let optional_from = Instant::now() + if may_skip { NEW_FOR } else { Duration::ZERO };
         let (waited, mut refused) = (self.params.delivery_timeout, None);
         let attempts = async {
             let mut failures = Backoff::default();
@@ -177,7 +184,7 @@ impl Session {
                             ErrorCode::NotLeader | ErrorCode::ShuttingDown | ErrorCode::StreamEnded
                         ) {
                             return Err(error);
-                        } else if !is_first_shard {
+                        } else if !is_first_shard && Instant::now() >= optional_from {
                             return Ok(None);
                         }
                         refused = Some(error);
