@@ -1,7 +1,8 @@
 //! Access rules are checked when a publisher or subscription opens, and end it when its right is revoked.
 
 use felix_wire::{
-    Commit, ErrorCode, Frame, Generation, Incarnation, SlowPolicy, StreamName, SubscriptionName,
+    Commit, ErrorCode, Frame, Generation, Incarnation, KeyFilter, KeyPattern, SlowPolicy, StreamName,
+    SubscriptionName,
 };
 use quinn::{ReadError, RecvStream};
 use serde_json::json;
@@ -40,6 +41,27 @@ async fn acks_until_forbidden(recv: &mut RecvStream) -> u64 {
         };
         stored += acks.into_entries().into_iter().flatten().count() as u64;
     }
+}
+
+#[tokio::test]
+async fn a_subscription_with_a_filter_needs_the_right_and_loses_it_while_it_is_parked() {
+    let broker = closed_broker(json!({})).await;
+    let client = client_as(&broker, CHECKOUT).await;
+    let open = || within(client.subscribe(STREAM).key("quiet").open());
+    set_rules(&broker, &[rule(CHECKOUT, &["publish"])]).await;
+    let error = open().await.unwrap_err();
+    assert!(error.to_string().contains("Forbidden"), "{error}");
+    set_rules(&broker, &[rule(CHECKOUT, BOTH)]).await;
+    open().await.unwrap();
+
+    let Frame::Subscribe(mut request) = wire::subscribe(None, 0) else {
+        panic!()
+    };
+    request.filter = Some(KeyFilter::new([KeyPattern::Key("quiet".into())]).unwrap());
+    let peer = hello(&broker, token(CHECKOUT)).await.unwrap();
+    let (_send, mut recv) = peer.open(Frame::Subscribe(request)).await.unwrap();
+    set_rules(&broker, &[rule(CHECKOUT, &["publish"])]).await;
+    assert_eq!(code(response(&mut recv).await), FORBIDDEN);
 }
 
 #[tokio::test]
