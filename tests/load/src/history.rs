@@ -76,6 +76,11 @@ impl History {
         Ok(())
     }
 
+    /// The offsets of all acknowledged records.
+    pub(crate) fn acked_offsets(&self) -> impl Iterator<Item = u64> {
+        self.acked.iter().flatten().copied()
+    }
+
     /// The offset after the latest acks.
     pub(crate) fn acked_end(&self) -> u64 {
         self.acked

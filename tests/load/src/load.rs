@@ -14,6 +14,7 @@ use tokio::{task::JoinSet, time::sleep};
 
 use crate::{
     clients::{Pace, Shard, ShardState, read},
+    group_history::Place,
     record::key_of,
     times::Times,
 };
@@ -90,6 +91,21 @@ impl Load {
     /// Waits until each client has read all that was acknowledged before this call.
     pub async fn until_read(&self) -> Result<()> {
         self.until_read_by(0..self.clients.len()).await
+    }
+
+    /// The records of a stream that were acknowledged so far.
+    pub fn acked(&self, stream: &str) -> Vec<Place> {
+        let mut places = Vec::new();
+        for shard in self.shards().filter(|shard| shard.name.0 == stream) {
+            places.extend(
+                shard
+                    .state()
+                    .history
+                    .acked_offsets()
+                    .map(|offset| (shard.name.1, offset)),
+            );
+        }
+        places
     }
 
     /// Lets pauses begin now at the earliest, so that the idle time before a fault does not count as part of it.

@@ -13,6 +13,7 @@ pub(crate) mod process;
 pub(crate) mod raw;
 pub(crate) mod syncs;
 pub(crate) mod wire;
+pub(crate) mod worker;
 
 use std::{future::Future, time::Duration};
 
