@@ -1,11 +1,12 @@
 //! One broker grows to three, and a client that knows one address finds the leaders of 64 shards. Then, under a load whose
-//! history is checked, brokers are killed, evicted, upgraded and scaled, and one loses its volume. Needs `dev/kube` (FELIX_KUBE
-//! names it).
+//! history is checked, brokers are killed, evicted, upgraded and scaled, and one loses its volume. The workers of a consumer group
+//! are scaled and rolled before the upgrade, and work on through it. Needs `dev/kube` (FELIX_KUBE names it).
 //!
 //! `IMAGE_CHANGES=10` asks for the long form, which must run alone: it limits the pauses, drains a node, and scales a second time.
 
 mod members;
 mod restarts;
+mod workers;
 
 use std::time::Duration;
 
@@ -21,6 +22,7 @@ use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::json;
 
 pub(super) use self::restarts::eviction_is_refused;
+use self::workers::Workers;
 
 const CLUSTER: (Kind, &str) = (Kind::Cluster, "demo");
 const PODS: [&str; 3] = ["demo-broker-0", "demo-broker-1", "demo-broker-2"];
@@ -91,8 +93,11 @@ async fn maintain(
     } else {
         restarts::evict(space, &quorum).await?;
     }
+    let mut workers = Workers::new(space, "payments");
+    workers.scale_and_roll().await.context("workers")?;
     let procedures = async {
         restarts::change_image(space, &quorum, 0).await?;
+        workers.finish(&quorum).await.context("workers")?;
         members::to_five_and_back(space).await?;
         finish(durable, "spread").await?;
         members::delete_volume(space).await
