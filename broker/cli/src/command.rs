@@ -4,6 +4,7 @@
 //! default, and must be left out of the JSON while it has that.
 
 mod line;
+mod requests;
 mod settings;
 pub(crate) mod values;
 
@@ -16,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::exit::Failure;
 pub(crate) use line::{CommandLine, Line};
+pub(crate) use requests::{Reply, SendRequest};
 pub(crate) use settings::Settings;
 
 /// What the user asks for.
@@ -33,7 +35,7 @@ pub(crate) struct Options {
     /// Print one JSON object a line
     #[arg(long, short = 'J', global = true)]
     pub(crate) json: bool,
-    /// How long to wait for the broker, for example 30s [default: 5s to connect, 60s for a response]
+    /// How long to wait for the broker, for example 30s [default: 5s to connect, 60s for a response, 10s for a reply]
     #[arg(long, global = true, value_name = "DURATION", value_parser = values::duration)]
     pub(crate) timeout: Option<Duration>,
 }
@@ -43,6 +45,8 @@ pub(crate) struct Options {
 pub(crate) enum Command {
     Publish(Publish),
     Tail(Tail),
+    Request(SendRequest),
+    Reply(Reply),
     Streams,
     /// Shows the shards of this stream.
     Shards(String),
@@ -101,6 +105,34 @@ pub(crate) struct Tail {
     #[arg(long, value_name = "NUMBER", conflicts_with = "name")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) shard: Option<u32>,
+    /// Print only the records with this key; may be repeated
+    #[arg(long = "key", short, value_name = "KEY", conflicts_with_all = ["name", "group"])]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) keys: Vec<OsString>,
+    /// Print only the records whose key begins with this; may be repeated
+    #[arg(long = "prefix", value_name = "PREFIX", conflicts_with_all = ["name", "group"])]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) prefixes: Vec<OsString>,
+    /// Join this consumer group, and acknowledge what is printed; --from counts only if the group is new
+    #[arg(long, short, value_name = "NAME", value_parser = values::subscription, conflicts_with_all = ["name", "shard", "exit"])]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) group: Option<String>,
+    /// The group keeps the order of each key's records
+    #[arg(long, requires = "group")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) ordered: bool,
+    /// Publish the group's records that have failed too often to this stream, instead of printing them
+    #[arg(long, value_name = "STREAM", value_parser = values::stream, requires = "group")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) dead_letters: Option<String>,
+    /// How many failures make a record a dead letter [default: 5]
+    #[arg(long, value_name = "NUMBER", requires = "dead_letters", value_parser = clap::value_parser!(u32).range(1..))]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) max_attempts: Option<u32>,
+    /// After this long without a heartbeat, the member's records go to others [default: 3s]
+    #[arg(long, value_name = "DURATION", value_parser = values::duration, requires = "group")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) session_timeout: Option<Duration>,
     /// End after this many records
     #[arg(long, short, value_name = "RECORDS")]
     pub(crate) count: Option<u64>,
@@ -193,6 +225,14 @@ pub(crate) enum Origin {
     Time(Timestamp),
 }
 
+impl Command {
+    /// Whether it reads standard input.
+    pub(crate) fn reads_input(&self) -> bool {
+        matches!(self, Self::Publish(publish) if publish.values.is_empty())
+            || matches!(self, Self::Request(request) if request.value.is_none())
+    }
+}
+
 impl Origin {
     pub(crate) fn start(self) -> Start {
         match self {
@@ -240,10 +280,15 @@ fn mistake(command: &Command, options: Options, to_terminal: bool) -> Option<&'s
     {
         return Some("--to is in the future; write an earlier time, or latest");
     }
-    let Command::Tail(tail) = command else { return None };
-    if options.json && (tail.raw || tail.verbose || tail.key_delimiter.is_some()) {
+    let is_raw = matches!(
+        command,
+        Command::Tail(Tail { raw: true, .. }) | Command::Request(SendRequest { raw: true, .. })
+    );
+    let has_details = matches!(command, Command::Tail(tail) if tail.verbose || tail.key_delimiter.is_some())
+        || matches!(command, Command::Reply(reply) if reply.verbose);
+    if options.json && (is_raw || has_details) {
         return Some("--json prints the whole record; leave out --raw, --verbose and --key-delimiter");
     }
-    (tail.raw && to_terminal)
+    (is_raw && to_terminal)
         .then_some("--raw does not write to a terminal; redirect the output to a file or a program")
 }

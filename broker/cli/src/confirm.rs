@@ -57,6 +57,8 @@ fn unconfirmed_action(command: &Command) -> Option<String> {
         }),
         Command::Publish(_)
         | Command::Tail(_)
+        | Command::Request(_)
+        | Command::Reply(_)
         | Command::Streams
         | Command::Shards(_)
         | Command::CreateStream(_)

@@ -8,7 +8,7 @@ pub(crate) const HELP: &str = "Exit codes:
     1  failed, and would fail again
     2  wrong arguments
     3  failed, but may succeed later
-    4  unknown whether records were stored
+    4  unknown whether records were stored, or a request was carried out
   130  interrupted";
 
 /// An exit code. [`HELP`] has the meanings.
@@ -37,7 +37,7 @@ impl Exit {
     }
 }
 
-/// Never `Unknown`: that code is about records that were sent, which only `publish` knows of.
+/// Never `Unknown`: that code is about records that were sent, which only `publish` and `request` know of.
 impl From<ErrorKind> for Exit {
     fn from(kind: ErrorKind) -> Self {
         match kind {

@@ -6,6 +6,7 @@ use felix_client::{Nanos, Received, Record};
 use felix_text::BYTE_ORDER_MARK;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize, de::IgnoredAny};
+use serde_json::json;
 
 /// For input that is JSON, but not of this shape.
 const OTHER_JSON: &str =
@@ -117,6 +118,14 @@ impl JsonRecord {
             record = record.timestamp(Nanos(nanos));
         }
         Ok(record)
+    }
+}
+
+/// A reply, which has only a value.
+pub(crate) fn reply(value: &[u8]) -> serde_json::Value {
+    match encode(value) {
+        (Some(text), _) => json!({ "value": text }),
+        (None, base64) => json!({ "valueBase64": base64 }),
     }
 }
 

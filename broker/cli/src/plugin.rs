@@ -42,7 +42,7 @@ struct Flags {
     /// Name of the FelixCluster [default: the only one of the namespace]
     #[arg(long, global = true, value_name = "NAME")]
     cluster: Option<String>,
-    /// Publish, tail or reset as this ServiceAccount, to see what it may do [default: default]
+    /// Publish, tail, request, reply or reset as this ServiceAccount, to see what it may do [default: default]
     #[arg(long, global = true, value_name = "[NAMESPACE/]NAME", value_parser = Account::parse)]
     service_account: Option<Account>,
 }
@@ -76,6 +76,8 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
         }
         Command::Publish(_)
         | Command::Tail(_)
+        | Command::Request(_)
+        | Command::Reply(_)
         | Command::Streams
         | Command::Shards(_)
         | Command::Subscriptions(_)

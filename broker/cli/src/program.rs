@@ -17,7 +17,7 @@ use crate::{
     connection::Connection,
     exit::{self, Exit, Failure},
     input::Input,
-    publish, relay,
+    publish, relay, reply, request,
     stop::Stop,
     tail,
 };
@@ -97,6 +97,11 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
             publish::run(&publish, &connection, options, input, stop).await?;
         }
         Command::Tail(tail) => tail::run(&tail, &connection, options, relayed, stop).await?,
+        Command::Request(flags) => {
+            let input = || relayed.unwrap_or_else(Input::stdin);
+            request::run(&flags, &connection, options, input, stop).await?;
+        }
+        Command::Reply(flags) => reply::run(&flags, &connection, options, stop).await?,
         Command::Streams => stop.guard(streams::list(&connection, options)).await?,
         Command::Shards(stream) => stop.guard(streams::show(&stream, &connection, options)).await?,
         Command::CreateStream(flags) => {

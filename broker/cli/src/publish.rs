@@ -1,7 +1,7 @@
 //! `felix publish`: sends records without waiting for each, stops at the first failure, and always reports what was acknowledged.
 
 mod line_set;
-mod lines;
+pub(crate) mod lines;
 mod summary;
 
 use std::{collections::VecDeque, os::unix::ffi::OsStrExt, time::Duration};

@@ -4,8 +4,8 @@
 //! empty frame at its end. When standard input closes, the command stops: `kubectl exec` forwards no signals, and a broken
 //! connection must not look like the end of the input.
 //!
-//! For `tail --name`, each further frame holds the number of bytes that the plugin has printed so far (`u64`, big-endian). The pod
-//! commits only those: what is still on its way through `kubectl exec` may never be printed.
+//! For `tail --name` and `--group`, each further frame holds the number of bytes that the plugin has printed so far (`u64`, big-endian). The pod
+//! commits or acknowledges only those: what is still on its way through `kubectl exec` may never be printed.
 
 use std::io::{self, Read};
 

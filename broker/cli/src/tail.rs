@@ -1,8 +1,9 @@
-//! `felix tail`: subscribes, prints records, and reports each gap. It never makes publishers wait.
+//! `felix tail`: subscribes, prints records, and reports each gap. Without `--group` it never makes publishers wait.
 
-mod format;
+pub(crate) mod format;
+mod group;
 
-use std::{mem, time::Duration};
+use std::{mem, os::unix::ffi::OsStrExt, time::Duration};
 
 use felix_client::{Client, Delivery, ErrorCode, SlowPolicy, StreamClass, SubscribeError, Subscription};
 use jiff::Timestamp;
@@ -18,7 +19,7 @@ use crate::{
 };
 
 /// Records that have arrived together are written together, up to about this many bytes.
-const WRITE_BYTES: usize = 64 << 10;
+pub(crate) const WRITE_BYTES: usize = 64 << 10;
 
 /// How often an idle subscription is polled. It yields nothing when it loses its connection, or when its position moves past the
 /// broker's control batches.
@@ -36,23 +37,54 @@ pub(crate) async fn run(
     stop: &Stop,
 ) -> Result<(), Failure> {
     let client = stop.guard(connection.client(options)).await?;
+    if flags.group.is_some() {
+        return group::run(client, flags, options.json, plugin, stop).await;
+    }
     let read = async {
         let mut reader = stop
             .guard(Reader::open(&client, flags, options.json, plugin))
             .await?;
         reader.run(stop).await
     };
+    let ended = while_output_flows(read, stop).await;
+    client.close().await;
+    ended
+}
+
+/// Runs `print`, unless the output loses its reader, or is still blocked some time after Ctrl-C.
+pub(crate) async fn while_output_flows(
+    print: impl Future<Output = Result<(), Failure>>,
+    stop: &Stop,
+) -> Result<(), Failure> {
     let stuck = async {
         stop.requested().await;
         sleep(LAST_WRITE_TIMEOUT).await;
     };
-    let ended = tokio::select! {
-        ended = read => ended,
+    tokio::select! {
+        ended = print => ended,
         () = output::reader_left() => Ok(()),
         () = stuck => Err(Failure::interrupted()),
+    }
+}
+
+/// Where `tail` begins. If that is a time in the future, this waits for it.
+async fn until_origin(flags: &Tail) -> Origin {
+    let usual = if flags.exit {
+        Origin::Earliest
+    } else {
+        Origin::Latest
     };
-    client.close().await;
-    ended
+    // For a time in the future the broker would start at the next record, which would be older than that time.
+    if let Some(Origin::Time(time)) = flags.from
+        && let Ok(wait) = Duration::try_from(time.duration_since(Timestamp::now()))
+        && !flags.exit
+    {
+        if !flags.quiet {
+            output::note(&format!("waiting until {time:.0}"));
+        }
+        sleep(wait).await;
+    }
+    flags.from.unwrap_or(usual)
 }
 
 struct Reader<'a> {
@@ -86,22 +118,13 @@ impl<'a> Reader<'a> {
         if let Some(shard) = flags.shard {
             builder = builder.shard(shard);
         }
-        let usual = if flags.exit {
-            Origin::Earliest
-        } else {
-            Origin::Latest
-        };
-        // For a time in the future the broker would start at the next record, which would be older than that time.
-        if let Some(Origin::Time(time)) = flags.from
-            && let Ok(wait) = Duration::try_from(time.duration_since(Timestamp::now()))
-            && !flags.exit
-        {
-            if !flags.quiet {
-                output::note(&format!("waiting until {time:.0}"));
-            }
-            sleep(wait).await;
+        for key in &flags.keys {
+            builder = builder.key(key.as_bytes());
         }
-        let origin = flags.from.unwrap_or(usual);
+        for prefix in &flags.prefixes {
+            builder = builder.prefix(prefix.as_bytes());
+        }
+        let origin = until_origin(flags).await;
         let mut reading = builder.clone().start(origin.start());
         if let Some(name) = &flags.name {
             reading = reading.name(name);
@@ -185,7 +208,7 @@ impl<'a> Reader<'a> {
                         && self.is_past_end(record.shard as usize, record.offset) => {}
                 Delivery::Record(record) => {
                     self.unwritten
-                        .extend(format::record(&record, self.flags, self.json));
+                        .extend(format::record(&record, format::Style::of(self.flags, self.json)));
                     self.records_left -= 1;
                 }
                 Delivery::Gap(gap) => {

@@ -1,11 +1,12 @@
 //! The commands as the user types them, and their translation into a [`Command`].
 
-use std::env;
+use std::{env, ffi::OsStr};
 
 use clap::{Args, Subcommand};
 
 use super::{
-    Bench, Command, CreateStream, DeleteStream, DeleteSubscription, Publish, ResetSubscription, Tail, values,
+    Bench, Command, CreateStream, DeleteStream, DeleteSubscription, Publish, Reply, ResetSubscription,
+    SendRequest, Tail, values,
 };
 use crate::{completions::Shell, exit::Failure};
 
@@ -29,6 +30,11 @@ pub(crate) enum CommandLine {
     /// Print the records of a stream as they come
     #[command(visible_alias = "sub")]
     Tail(Tail),
+    /// Send a request, and print its reply
+    #[command(visible_alias = "req")]
+    Request(SendRequest),
+    /// Print the requests of a stream, and reply to each
+    Reply(Reply),
     /// List the streams, show the shards of one, or create or delete one
     Streams(Streams),
     /// List the named subscriptions of a stream with their lag, or reset or delete one
@@ -77,17 +83,26 @@ enum SubscriptionChange {
     Delete(DeleteSubscription),
 }
 
+/// A lone `-` stands for standard input, unless `--` makes it literal.
+fn is_standard_input(value: &OsStr) -> bool {
+    value == "-" && !env::args_os().any(|argument| argument == "--")
+}
+
 impl CommandLine {
     pub(super) fn into_command(self) -> Result<Command, Failure> {
         Ok(match self {
             Self::Publish(mut publish) => {
-                // A lone `-` stands for standard input, unless `--` makes it literal.
-                if publish.values == ["-"] && !env::args_os().any(|argument| argument == "--") {
+                if matches!(&publish.values[..], [value] if is_standard_input(value)) {
                     publish.values.clear();
                 }
                 Command::Publish(publish)
             }
             Self::Tail(tail) => Command::Tail(tail),
+            Self::Request(mut request) => {
+                request.value.take_if(|value| is_standard_input(value));
+                Command::Request(request)
+            }
+            Self::Reply(reply) => Command::Reply(reply),
             Self::Streams(Streams { name, change }) => match (name, change) {
                 (None, None) => Command::Streams,
                 (Some(name), None) => Command::Shards(name),

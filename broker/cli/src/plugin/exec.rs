@@ -105,6 +105,11 @@ fn cut_off(command: &Command) -> Failure {
             Exit::Unknown,
             "felix in the pod gave no result, so it is unknown which records were stored",
         )
+    } else if matches!(command, Command::Request(_)) {
+        Failure::new(
+            Exit::Unknown,
+            "felix in the pod gave no result, so it is unknown whether the request was carried out",
+        )
     } else if matches!(command, Command::ResetSubscription(_)) {
         Failure::retry(
             "felix in the pod gave no result, so the subscription may be missing or at wrong offsets; repeat the command with --create",
@@ -127,14 +132,14 @@ async fn send(
     let mut write = async |frame: Vec<u8>| stdin.write_all(&frame).await.map_err(|_| Failure::interrupted());
     write(relay::first_frame(request)).await?;
     stop.guard(async {
-        if matches!(&request.command, Command::Publish(publish) if publish.values.is_empty()) {
+        if request.command.reads_input() {
             let mut input = Input::stdin();
             while let Some(chunk) = input.next(stop).await? {
                 write(relay::frame(&chunk)).await?;
             }
             write(relay::frame(&[])).await?;
         }
-        if matches!(&request.command, Command::Tail(tail) if tail.name.is_some()) {
+        if matches!(&request.command, Command::Tail(tail) if tail.name.is_some() || tail.group.is_some()) {
             while printed.changed().await.is_ok() {
                 let bytes = *printed.borrow_and_update();
                 write(relay::frame(&bytes.to_be_bytes())).await?;

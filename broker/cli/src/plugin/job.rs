@@ -52,7 +52,7 @@ pub(super) enum Identity {
 impl Identity {
     pub(super) fn choose(command: &Command, account: Option<Account>) -> Result<Self, Failure> {
         match command {
-            Command::Publish(_) | Command::Tail(_) => Ok(Self::Client(account)),
+            Command::Publish(_) | Command::Tail(_) | Command::Request(_) | Command::Reply(_) => Ok(Self::Client(account)),
             // The admin token must not leave the cluster's namespace.
             Command::ResetSubscription(_)
                 if account
@@ -74,7 +74,7 @@ impl Identity {
             | Command::Clients
             | Command::Bench(_) => account.map_or(Ok(Self::Admin), |_| {
                 Err(Failure::usage(
-                    "--service-account is for publish, tail and subscriptions reset only; leave it out",
+                    "--service-account is for publish, tail, request, reply and subscriptions reset only; leave it out",
                 ))
             }),
         }

@@ -12,14 +12,14 @@ const JSON_GROWTH: usize = 6;
 
 /// How the input holds its records.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Format {
+pub(crate) enum Format {
     /// The whole input is one record, byte for byte.
     Raw,
     Lines,
     JsonLines,
 }
 
-pub(super) struct Lines {
+pub(crate) struct Lines {
     format: Format,
     /// The line that has begun and not ended yet.
     open: Vec<u8>,
@@ -27,7 +27,7 @@ pub(super) struct Lines {
 }
 
 impl Lines {
-    pub(super) fn new(format: Format) -> Self {
+    pub(crate) fn new(format: Format) -> Self {
         Self {
             format,
             open: Vec::new(),
@@ -36,7 +36,7 @@ impl Lines {
     }
 
     /// Returns the lines that this chunk completes. A failure is about the next line.
-    pub(super) fn push(&mut self, chunk: &[u8]) -> Result<Vec<Vec<u8>>, Failure> {
+    pub(crate) fn push(&mut self, chunk: &[u8]) -> Result<Vec<Vec<u8>>, Failure> {
         let growth = if self.format == Format::JsonLines {
             JSON_GROWTH
         } else {
@@ -60,7 +60,7 @@ impl Lines {
     }
 
     /// The record that the end of the input completes.
-    pub(super) fn finish(mut self) -> Result<Option<Vec<u8>>, Failure> {
+    pub(crate) fn finish(mut self) -> Result<Option<Vec<u8>>, Failure> {
         if self.format == Format::Raw {
             return Ok(Some(self.open));
         }

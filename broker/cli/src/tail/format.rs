@@ -10,10 +10,33 @@ use crate::{
     json_record::JsonRecord,
 };
 
+/// How a record is printed.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Style<'a> {
+    pub(crate) json: bool,
+    pub(crate) raw: bool,
+    pub(crate) verbose: bool,
+    pub(crate) key_delimiter: Option<&'a str>,
+}
+
+impl<'a> Style<'a> {
+    pub(super) fn of(flags: &'a Tail, json: bool) -> Self {
+        Self {
+            json,
+            raw: flags.raw,
+            verbose: flags.verbose,
+            key_delimiter: flags.key_delimiter.as_deref(),
+        }
+    }
+}
+
 /// The opening message of `tail`: which stream or shard it reads, and where it starts.
 pub(super) fn start(flags: &Tail, origin: Origin) -> String {
     let shard = flags.shard.map(|shard| format!("shard {shard} of "));
     let what = shard.unwrap_or_default() + &flags.stream;
+    if let Some(group) = &flags.group {
+        return format!("reading {what} as a member of {group}; a new group begins at {origin}");
+    }
     match (&flags.name, origin) {
         (Some(name), _) => {
             format!("reading {what} from where {name} has committed; a new name begins at {origin}")
@@ -25,16 +48,16 @@ pub(super) fn start(flags: &Tail, origin: Origin) -> String {
     }
 }
 
-pub(super) fn record(record: &Received, flags: &Tail, json: bool) -> Vec<u8> {
-    if json {
+pub(crate) fn record(record: &Received, style: Style) -> Vec<u8> {
+    if style.json {
         return escape::json_line(&JsonRecord::new(record)).into_bytes();
     }
-    if flags.raw {
+    if style.raw {
         return record.value.to_vec();
     }
-    let before = match &flags.key_delimiter {
+    let before = match style.key_delimiter {
         Some(delimiter) => escape::text(record.key.as_deref().unwrap_or_default()) + delimiter,
-        None if flags.verbose => details(record),
+        None if style.verbose => details(record),
         None => String::new(),
     };
     (before + &escape::value(&record.value) + "\n").into_bytes()
@@ -55,7 +78,7 @@ fn details(record: &Received) -> String {
     line
 }
 
-pub(super) fn gap(gap: &Gap) -> String {
+pub(crate) fn gap(gap: &Gap) -> String {
     let lost = match gap.lost {
         Lost::Exactly(1) => "1 record".to_owned(),
         Lost::Exactly(records) => format!("{records} records"),
@@ -69,7 +92,7 @@ pub(super) fn gap(gap: &Gap) -> String {
     )
 }
 
-pub(super) fn gap_json(gap: &Gap) -> String {
+pub(crate) fn gap_json(gap: &Gap) -> String {
     let (reason, _) = reason(gap.reason);
     escape::json_line(&json!({ "gap": {
         "shard": gap.shard, "from": gap.from, "to": gap.to, "reason": reason,

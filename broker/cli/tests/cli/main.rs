@@ -4,6 +4,7 @@
 
 mod admin;
 mod completions;
+mod patterns;
 mod plugin;
 mod publish;
 mod released;

@@ -1,0 +1,76 @@
+//! `felix request`: sends one request, and prints its reply.
+
+use std::os::unix::ffi::OsStrExt;
+
+use felix_client::{Client, ErrorKind, Record};
+
+use crate::{
+    command::{Options, SendRequest},
+    connection::Connection,
+    escape,
+    exit::{Exit, Failure},
+    input::Input,
+    json_record, output,
+    publish::lines::{Format, Lines},
+    stop::Stop,
+};
+
+pub(crate) async fn run(
+    flags: &SendRequest,
+    connection: &Connection,
+    options: Options,
+    input: impl FnOnce() -> Input,
+    stop: &Stop,
+) -> Result<(), Failure> {
+    let value = match &flags.value {
+        Some(value) => value.as_bytes().to_vec(),
+        None => stop.guard(read_all(input(), stop)).await?,
+    };
+    let mut record = Record::new(value);
+    if let Some(key) = &flags.key {
+        record = record.key(key.as_bytes());
+    }
+    for (name, value) in &flags.headers {
+        record = record.header(name, value);
+    }
+    let client = stop.guard(connection.client(options)).await?;
+    let reply = stop.guard(request(&client, &flags.stream, record, options)).await;
+    client.close().await;
+    let printed = match reply? {
+        reply if options.json => escape::json_line(&json_record::reply(&reply)).into_bytes(),
+        reply if flags.raw => reply,
+        reply => (escape::value(&reply) + "\n").into_bytes(),
+    };
+    stop.guard(output::write(printed)).await.map(drop)
+}
+
+async fn read_all(mut input: Input, stop: &Stop) -> Result<Vec<u8>, Failure> {
+    let mut whole = Lines::new(Format::Raw);
+    while let Some(chunk) = input.next(stop).await? {
+        whole
+            .push(&chunk)
+            .map_err(|failure| failure.context("the request was not sent"))?;
+    }
+    Ok(whole.finish()?.unwrap_or_default())
+}
+
+async fn request(
+    client: &Client,
+    stream: &str,
+    record: Record<'_>,
+    options: Options,
+) -> Result<Vec<u8>, Failure> {
+    // Asking for the metadata first gives the broker's own explanation if the stream is missing or forbidden.
+    client.metadata(stream).await?;
+    let mut builder = client.requester(stream);
+    if let Some(timeout) = options.timeout {
+        builder = builder.timeout(timeout);
+    }
+    match builder.open().await?.request(record).await {
+        Ok(reply) => Ok(reply.into()),
+        Err(error) if error.kind() == ErrorKind::Unknown => {
+            Err(Failure::new(Exit::Unknown, error.to_string()))
+        }
+        Err(error) => Err(error.into()),
+    }
+}
