@@ -1,4 +1,4 @@
-//! Compiles the programs on the manual's page Clients, and checks that the page has the same text. The program that saves its
+//! Compiles the programs on the manual's pages about the client, and checks that these have the same text. The program that saves its
 //! position is killed many times while it does so, and must miss nothing.
 
 use std::error::Error;
@@ -7,9 +7,17 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use crate::support::{Broker, STREAM};
-use felix_client::{Client, Delivery, ErrorKind, Position, Received, Record, Start, Subscription};
+use felix_client::{
+    Client, Delivery, ErrorKind, GroupEvent, Member, Position, Received, Record, Start, Subscription,
+};
+use tokio::signal::unix::{SignalKind, signal};
 
-const PAGE: &str = include_str!("../../../docs/src/clients.md");
+const PAGES: [&str; 4] = [
+    include_str!("../../../docs/src/clients.md"),
+    include_str!("../../../docs/src/groups.md"),
+    include_str!("../../../docs/src/keys.md"),
+    include_str!("../../../docs/src/requests.md"),
+];
 const HERE: &str = include_str!("the_manual_compiles.rs");
 
 /// How often the program is killed.
@@ -98,14 +106,79 @@ async fn consume(client: Client, handle: fn(Delivery) -> Done) -> Done {
     Ok(())
 }
 
+#[allow(dead_code, reason = "it is only compiled")]
+#[rustfmt::skip]
+async fn share(client: Client, bill: impl AsyncFn(&Received) -> Done) -> Done {
+    let member = client.subscribe("orders").group("billing").open().await?;
+    while let Some(event) = member.next().await? {
+        match event {
+            GroupEvent::Job(job) => match bill(job.record()).await { // your own function
+                Ok(()) => job.ack(),
+                Err(_) => job.nack(), // it comes again, to any member
+            },
+            GroupEvent::Gap(gap) => eprintln!("{gap}"), // one member is told
+        }
+    }
+    Ok(())
+}
+
+#[allow(dead_code, reason = "it is only compiled")]
+async fn stop_a_member<F>(client: Client, member: Member, work: fn(Member) -> F) -> Done
+where
+    F: Future<Output = std::io::Result<()>> + Send + 'static,
+{
+    let worker = tokio::spawn(work(member.clone())); // the loop above
+    signal(SignalKind::terminate())?.recv().await;
+    member.close().await?;
+    worker.await??;
+    client.close().await;
+    Ok(())
+}
+
+#[allow(dead_code, unused_variables, unused_mut, reason = "it is only compiled")]
+#[rustfmt::skip]
+async fn open_with_settings(client: Client) -> Done {
+    let billing = client.subscribe("orders").group("billing");
+    let member = billing.dead_letters("orders-dead", 5).open().await?;
+    let member = client.subscribe("payments").group("ledger").ordered().open().await?;
+    let chat = client.subscribe("chat").key("lobby").prefix("room.7.");
+    let mut chat = chat.open().await?;
+    Ok(())
+}
+
+#[allow(dead_code, reason = "it is only compiled")]
+#[rustfmt::skip]
+async fn request(client: Client) -> Done {
+    let prices = client.requester("prices").open().await?;
+    match prices.request(Record::new("beer")).await {
+        Ok(reply) => println!("{reply:?}"),
+        Err(error) if error.kind() == ErrorKind::Retry => eprintln!("not carried out, ask again: {error}"),
+        Err(error) => return Err(error.into()),
+    }
+    Ok(())
+}
+
+#[allow(dead_code, reason = "it is only compiled")]
+async fn respond(client: Client) -> Done {
+    let responder = client.responder("prices").open().await?;
+    while let Some(event) = responder.next().await? {
+        match event {
+            GroupEvent::Job(job) if job.is_request() => job.reply("4.20")?, // this also acknowledges it
+            GroupEvent::Job(job) => job.ack(), // an ordinary publisher has sent it
+            GroupEvent::Gap(gap) => eprintln!("{gap}"),
+        }
+    }
+    Ok(())
+}
+
 #[test]
 fn the_programs_are_those_of_the_manual() {
     let words = |text: &str| text.split_whitespace().collect::<String>();
-    let blocks = PAGE.split("```rust").skip(1);
+    let blocks = PAGES.iter().flat_map(|page| page.split("```rust").skip(1));
     let programs: Vec<_> = blocks
         .map(|block| block.split_once('\n').unwrap().1.split("```").next().unwrap())
         .collect();
-    assert_eq!(programs.len(), 6);
+    assert_eq!(programs.len(), 13);
     for program in programs {
         assert!(
             words(HERE).contains(&words(program)),
