@@ -1,8 +1,8 @@
-//! The state of a durable stream's group in its log: what survives a crash, a stop and retention.
+//! The state of a durable stream's group in its log: what survives a crash, a stop, retention and damage.
 
 use std::{fs, time::Duration};
 
-use felix_wire::{Frame, GapReason, Offset, Outcome};
+use felix_wire::{Frame, GapReason, Offset, Outcome, ShardId};
 use hyper::Method;
 use serde_json::json;
 use tempfile::TempDir;
@@ -12,14 +12,14 @@ use crate::support::{
     member::{RawMember, join_request},
     process::{self, Process},
     publish,
-    wire::greeted,
+    wire::{batch, greeted, publisher, publisher_of, responses},
     within,
 };
 
-async fn start() -> (TempDir, Process) {
+async fn start(shards: u32) -> (TempDir, Process) {
     let dir = tempfile::tempdir().unwrap();
     let broker = process::start(dir.path(), None).await;
-    let spec = json!({ "class": "durable", "retention": { "bytes": 1 << 20 } });
+    let spec = json!({ "class": "durable", "shards": shards, "retention": { "bytes": 1 << 20 } });
     let body = Some(json!({ "owner": "test", "spec": spec }));
     let (status, response) = broker
         .api()
@@ -55,7 +55,7 @@ async fn until_removed(broker: &Process) -> u64 {
 
 #[tokio::test]
 async fn acks_and_attempts_survive_a_crash_and_a_stop_and_claims_prevent_repeats() {
-    let (dir, mut broker) = start().await;
+    let (dir, mut broker) = start(1).await;
     let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
     // The join takes offset 0.
     let mut first = RawMember::join(&connection, join_request("billing", 1))
@@ -90,7 +90,7 @@ async fn acks_and_attempts_survive_a_crash_and_a_stop_and_claims_prevent_repeats
 
 #[tokio::test]
 async fn a_group_outlives_retention_and_its_unacknowledged_records_become_a_gap() {
-    let (dir, broker) = start().await;
+    let (dir, broker) = start(1).await;
     let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
     let mut member = RawMember::join(&connection, join_request("billing", 1))
         .await
@@ -126,4 +126,54 @@ async fn a_group_outlives_retention_and_its_unacknowledged_records_become_a_gap(
         next.0 >= first,
         "the gaps end at {next}, and the log begins at {first}"
     );
+}
+
+#[tokio::test]
+async fn a_group_that_shard_0_has_lost_skips_nothing_and_a_new_one_begins_at_its_start() {
+    let (dir, broker) = start(2).await;
+    let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
+    let member = RawMember::join(&connection, join_request("billing", 1))
+        .await
+        .unwrap();
+    let mut request = join_request("billing", 1);
+    (request.generation, request.subscribe.shard) = (member.joined.generation, ShardId(1));
+    RawMember::join(&connection, request).await.unwrap();
+    let (mut send, mut recv) = publisher(&connection).await;
+    within(send.write_all(&batch(7, 0, b"old"))).await.unwrap();
+    assert_eq!(responses(&mut recv, 1).await, [Ok(1)]);
+    assert!(broker.terminate().await.success());
+
+    let mut folders = fs::read_dir(dir.path().join("logs"))
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let first = folders
+        .find(|path| path.is_dir() && path.to_str().unwrap().ends_with("-0"))
+        .unwrap();
+    fs::remove_file(first.join("state")).unwrap();
+    let segment = first.join("00000000000000000000.log");
+    let mut bytes = fs::read(&segment).unwrap();
+    let name = bytes.windows(7).position(|window| window == b"billing").unwrap();
+    bytes[name] ^= 1;
+    fs::write(segment, bytes).unwrap();
+
+    let broker = process::start(dir.path(), None).await;
+    let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
+    let mut lost = RawMember::join(&connection, join_request("billing", 2))
+        .await
+        .unwrap();
+    lost.credit(1).await;
+    let Frame::Gap(gap) = lost.next().await else {
+        panic!("no gap is reported")
+    };
+    assert_eq!((gap.from, gap.reason), (Offset(0), GapReason::Damaged));
+    assert_eq!(lost.jobs(1).await, [(1, 1)]);
+
+    let mut new = RawMember::join(&connection, join_request("audit", 3))
+        .await
+        .unwrap();
+    new.credit(1).await;
+    let (mut send, mut recv) = publisher_of(&connection, 8).await;
+    within(send.write_all(&batch(8, 0, b"new"))).await.unwrap();
+    let offset = responses(&mut recv, 1).await[0].unwrap();
+    assert_eq!(new.jobs(1).await, [(offset, 1)]);
 }
