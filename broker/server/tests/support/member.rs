@@ -1,5 +1,7 @@
 //! A member of a group that sends and reads raw frames, and does only what its test says.
 
+#![allow(clippy::wildcard_enum_match_arm, reason = "any other frame fails the test")]
+
 use std::ops::Range;
 
 use felix_wire::{

@@ -36,28 +36,30 @@ impl Reading<'_> {
     /// Returns when the member ends its QUIC stream without leaving, or breaks the protocol.
     pub(super) async fn run(&self, reader: &mut FrameReader) -> Result<(), RequestError> {
         let membership = self.membership;
-        while let Some(frame) = self.next(reader).await? {
-            match frame {
-                Frame::Settle(settle) => {
+        loop {
+            match self.next(reader).await? {
+                None => return Ok(()),
+                Some(Frame::Settle(settle)) => {
                     membership.apply(|groups, own| groups.settle(own, &settle.settlements))?
                 }
-                Frame::MemberCredit(credit) => membership.apply(|groups, own| groups.credit(own, credit))?,
-                Frame::Reply(reply) => membership.reply(reply)?,
-                Frame::FetchIsolated => membership.apply(|groups, own| groups.fetch_isolated(own))?,
-                Frame::LeaveGroup => {
+                Some(Frame::MemberCredit(credit)) => {
+                    membership.apply(|groups, own| groups.credit(own, credit))?
+                }
+                Some(Frame::Reply(reply)) => membership.reply(reply)?,
+                Some(Frame::FetchIsolated) => membership.apply(|groups, own| groups.fetch_isolated(own))?,
+                Some(Frame::LeaveGroup) => {
                     membership.apply(|groups, own| groups.leave(own))?;
                     membership.shard.store_groups(self.broker.clock.now()).await?;
                     // The other half ends the QUIC stream after the last status.
                     return pending().await;
                 }
-                other => {
+                Some(other) => {
                     let message = format!("a {:?} frame has no place on a member's stream", other.kind());
                     return Err(RequestError::new(ErrorCode::ProtocolViolation, message));
                 }
             }
             tokio::task::consume_budget().await;
         }
-        Ok(())
     }
 
     /// The next frame; `None` once the QUIC stream has ended.
