@@ -161,6 +161,12 @@ pub struct ClientInfo {
     pub publishes: BTreeSet<String>,
     /// Up to 16 streams that it subscribes to.
     pub subscribes: BTreeSet<String>,
+    /// Up to 16 groups that it is a member of, as `STREAM/GROUP`.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub groups: BTreeSet<String>,
+    /// Up to 16 streams that it sends requests to.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub requests: BTreeSet<String>,
     /// The sum of the lags of its subscriptions.
     pub lag_records: u64,
     /// Why the mode `token` would reject it.

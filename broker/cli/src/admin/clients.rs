@@ -14,6 +14,13 @@ use crate::{
     table::{self, cell},
 };
 
+/// The heading and the field of each column that is shown only if a client has a value for it.
+const OPTIONAL_COLUMNS: [(&str, &str); 3] = [
+    ("GROUPS", "groups"),
+    ("REQUESTS", "requests"),
+    ("WOULD BE REFUSED", "wouldBeRefused"),
+];
+
 pub(crate) async fn list(connection: &Connection, options: Options) -> Result<(), Failure> {
     let response = get(&connection.admin(options)?, paths::CLIENTS).await?;
     let response =
@@ -39,11 +46,11 @@ pub(crate) async fn list(connection: &Connection, options: Options) -> Result<()
 
 fn render(clients: &[Value]) -> String {
     let mut headings = vec!["WHO", "ADDRESS", "AGENT", "AGE", "PUBLISHES", "SUBSCRIBES", "LAG"];
-    if clients.iter().any(|client| !client["wouldBeRefused"].is_null()) {
-        headings.push("WOULD BE REFUSED");
-    }
+    let mut optional = OPTIONAL_COLUMNS.to_vec();
+    optional.retain(|(_, field)| clients.iter().any(|client| !client[field].is_null()));
+    headings.extend(optional.iter().map(|(heading, _)| heading));
     let rows = clients.iter().map(|client| {
-        vec![
+        let mut row = vec![
             cell(&client["who"]),
             cell(&client["address"]),
             cell(&client["agent"]),
@@ -51,8 +58,9 @@ fn render(clients: &[Value]) -> String {
             cell(&client["publishes"]),
             cell(&client["subscribes"]),
             cell(&client["lagRecords"]),
-            cell(&client["wouldBeRefused"]),
-        ]
+        ];
+        row.extend(optional.iter().map(|(_, field)| cell(&client[field])));
+        row
     });
     table::render(&headings, rows)
 }

@@ -2,6 +2,7 @@
 
 use std::{
     cmp::Reverse,
+    collections::BTreeSet,
     sync::{
         Arc, Weak,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -10,14 +11,22 @@ use std::{
 };
 
 use felix_admin::{ClientInfo, ClientList};
-use felix_wire::{Offset, StreamName};
+use felix_wire::{Offset, StreamName, SubscriptionName};
 
 use super::{audit::Subject, policy::Action};
 use crate::{auth::sessions::Sessions, cluster::Cluster, shards::shard::ShardHandle};
 
 const MAX_CLIENTS: usize = 100;
-/// Maximum number of streams in each of a client's two lists.
+/// Maximum number of entries in each of a client's lists.
 const MAX_STREAMS: usize = 16;
+
+/// What the list shows of a publisher or subscription, beside its stream.
+pub(crate) enum Detail {
+    Subscription(Arc<Progress>),
+    /// It is a member of this group.
+    Member(SubscriptionName),
+    Requester,
+}
 
 /// The offset up to which a subscription has been sent its shard, from which its lag is computed.
 pub(crate) struct Progress {
@@ -97,16 +106,25 @@ pub(super) fn add_stream(
     client: &mut ClientInfo,
     stream: &StreamName,
     action: Action,
-    progress: Option<&Progress>,
+    detail: Option<&Detail>,
 ) {
     let streams = match action {
         Action::Publish => &mut client.publishes,
         Action::Subscribe => &mut client.subscribes,
         Action::Metadata => return,
     };
-    streams.insert(stream.to_string());
-    if streams.len() > MAX_STREAMS {
-        streams.pop_last();
+    insert_bounded(streams, stream.to_string());
+    match detail {
+        Some(Detail::Subscription(progress)) => client.lag_records += progress.lag(),
+        Some(Detail::Member(group)) => insert_bounded(&mut client.groups, format!("{stream}/{group}")),
+        Some(Detail::Requester) => insert_bounded(&mut client.requests, stream.to_string()),
+        None => {}
     }
-    client.lag_records += progress.map_or(0, Progress::lag);
+}
+
+fn insert_bounded(list: &mut BTreeSet<String>, entry: String) {
+    list.insert(entry);
+    if list.len() > MAX_STREAMS {
+        list.pop_last();
+    }
 }

@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 use super::{
     audit::Subject,
     policy::{Action, Policy},
-    report::{self, Progress},
+    report::{self, Detail},
     sessions::Sessions,
 };
 use crate::base::{limiter::Permit, memory::STREAM_BYTES, request_error::RequestError};
@@ -59,7 +59,7 @@ struct Open {
     revoke: oneshot::Sender<RequestError>,
     /// Whether no rule allows it, which audit mode has logged and tolerates.
     is_tolerated: bool,
-    progress: Option<Arc<Progress>>,
+    detail: Option<Detail>,
 }
 
 /// The permission of a publisher or subscription to continue. Its session lists it until this is dropped.
@@ -198,7 +198,7 @@ impl Session {
                 action,
                 revoke,
                 is_tolerated,
-                progress: None,
+                detail: None,
             },
         );
         Ok(Grant {
@@ -219,7 +219,7 @@ impl Session {
         let (state, policy) = self.lock_with_policy();
         let mut report = report::describe(self.subject(&state.token), self.since.elapsed());
         for open in state.open.values() {
-            report::add_stream(&mut report, &open.stream, open.action, open.progress.as_deref());
+            report::add_stream(&mut report, &open.stream, open.action, open.detail.as_ref());
         }
         if policy.mode() == Mode::Audit {
             report.would_be_refused = match state.token.checked.at(policy.now) {
@@ -370,10 +370,10 @@ impl Grant {
             .unwrap_or_else(|_| RequestError::new(ErrorCode::Forbidden, "the right was taken away"))
     }
 
-    /// Lets the list of clients show how far behind a subscription is.
-    pub(crate) fn show(&self, progress: Arc<Progress>) {
+    /// Lets the list of clients show more than the stream.
+    pub(crate) fn show(&self, detail: Detail) {
         if let Some(open) = self.session.lock().open.get_mut(&self.id) {
-            open.progress = Some(progress);
+            open.detail = Some(detail);
         }
     }
 }

@@ -10,6 +10,7 @@ use felix_quic::SendStream;
 use felix_wire::{Frame, GroupJoined, GroupKind, JoinGroup, Reply};
 
 use crate::{
+    auth::report::Detail,
     base::request_error::RequestError,
     clients::{
         connections::Role,
@@ -57,6 +58,7 @@ async fn join_and_serve(
         Role::Subscribe,
     )
     .await?;
+    grant.show(Detail::Member(request.group.clone()));
     let membership = tokio::select! {
         biased;
         refused = grant.revoked() => return Err(refused),

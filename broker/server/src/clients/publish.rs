@@ -28,7 +28,7 @@ pub(super) use reading::read_body;
 use replies::Requests;
 
 use crate::{
-    auth::session::Grant,
+    auth::{report::Detail, session::Grant},
     base::{
         metrics::Limit,
         request_error::{RequestError, close_code},
@@ -147,6 +147,7 @@ async fn open_publisher(
     let mut publisher = Publisher::new(broker, caller.connection, (stream, shard), open);
     if let Some(timeout) = reply_timeout {
         publisher.expect_replies(timeout);
+        grant.show(Detail::Requester);
     }
     Ok((publisher, role_guard, grant))
 }

@@ -18,7 +18,7 @@ use felix_wire::{ErrorCode, Frame, MAX_REQUEST_BYTES, Subscribe, Subscribed, Sub
 use tokio::time;
 
 use crate::{
-    auth::report::Progress,
+    auth::report::{Detail, Progress},
     base::{
         metrics::Limit,
         request_error::{RequestError, close_code},
@@ -177,7 +177,7 @@ async fn open_and_serve(
         writing: false,
         deliveries: Vec::new(),
     };
-    grant.show(Arc::clone(&subscription.progress));
+    grant.show(Detail::Subscription(Arc::clone(&subscription.progress)));
     let stall_timeout = subscription.stall_timeout();
     let served = tokio::select! {
         refused = grant.revoked() => Err(refused),
