@@ -14,6 +14,7 @@ mod broker;
 mod client;
 mod cluster;
 mod error;
+mod group;
 pub mod paths;
 mod routes;
 mod shard;
@@ -32,6 +33,7 @@ pub use self::{
     client::{Client, Config},
     cluster::{ClusterStatus, MayStop, Member, MemberState},
     error::{Error, ErrorBody, Setting},
+    group::{Group, GroupKind, GroupList, GroupShard, ResetGroup},
     shard::{OffsetRange, Placement, Shard, ShardList, ShardOffset, Subscription, SubscriptionList},
     stream::{
         CatalogueVersion, Overload, PutStream, Retention, SlowSubscriber, SlowSubscriberPolicy, Stream,

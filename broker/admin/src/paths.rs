@@ -39,6 +39,11 @@ pub fn subscriptions(name: &str) -> String {
     stream(name) + "/subscriptions"
 }
 
+/// The consumer groups of a stream.
+pub fn groups(name: &str) -> String {
+    stream(name) + "/groups"
+}
+
 /// One member of the cluster.
 pub(crate) fn member(id: &str) -> String {
     format!("{CLUSTER}/brokers/{}", encode(id))

@@ -6,8 +6,9 @@ use hyper::Method;
 use serde::{Serialize, de::IgnoredAny};
 
 use crate::{
-    AuthenticationResponse, BrokerInfo, CatalogueVersion, Client, ClientList, ClusterStatus, Error, MayStop,
-    PutAuthentication, PutStream, ShardList, StreamList, StreamResponse, SubscriptionList,
+    AuthenticationResponse, BrokerInfo, CatalogueVersion, Client, ClientList, ClusterStatus, Error,
+    GroupList, MayStop, PutAuthentication, PutStream, ResetGroup, ShardList, StreamList, StreamResponse,
+    SubscriptionList,
     paths::{self, encode},
 };
 
@@ -74,6 +75,25 @@ impl Client {
     /// Deletes a named subscription with its committed offsets. The broker responds with 404 if there is none.
     pub async fn delete_subscription(&self, stream: &str, name: &str) -> Result<(), Error> {
         let path = format!("{}/{}", paths::subscriptions(stream), encode(name));
+        self.call_without_result(Method::DELETE, &path).await
+    }
+
+    /// The consumer groups of a stream. A broker before 0.3.0 responds with 404.
+    pub async fn groups(&self, stream: &str) -> Result<GroupList, Error> {
+        self.get(&paths::groups(stream)).await
+    }
+
+    /// Moves a group without members to another start. The broker responds with 404 if there is no such group.
+    pub async fn reset_group(&self, stream: &str, name: &str, request: &ResetGroup) -> Result<(), Error> {
+        let path = format!("{}/{}/reset", paths::groups(stream), encode(name));
+        self.call_with(Method::POST, &path, request)
+            .await
+            .map(|IgnoredAny| ())
+    }
+
+    /// Deletes a group, which ends its members. The broker responds with 404 if there is no such group.
+    pub async fn delete_group(&self, stream: &str, name: &str) -> Result<(), Error> {
+        let path = format!("{}/{}", paths::groups(stream), encode(name));
         self.call_without_result(Method::DELETE, &path).await
     }
 

@@ -5,6 +5,7 @@ pub(crate) mod committed_offsets;
 pub(crate) mod context;
 pub(crate) mod cursor;
 pub(crate) mod filter;
+pub(crate) mod group_admin;
 pub(crate) mod groups;
 mod log_cursor;
 pub(crate) mod name_recovery;

@@ -11,6 +11,7 @@ mod certificates_and_tokens_are_reloaded;
 mod connections_are_shared_evenly;
 mod connections_stay_on_their_lane;
 mod durable_streams;
+mod groups_are_administered;
 mod hostile_clients;
 mod key_filters;
 mod limits_hold;

@@ -9,6 +9,7 @@ mod direct_routes;
 mod durable_moves;
 mod failures;
 mod forwarding;
+mod group_admin;
 mod growing;
 mod key_filters;
 mod leaders;

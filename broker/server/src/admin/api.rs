@@ -7,6 +7,7 @@ mod body;
 mod broker;
 mod cluster;
 mod error;
+mod groups;
 pub(crate) mod log_health;
 mod peers;
 mod shards;
@@ -71,6 +72,9 @@ pub(crate) fn router(broker: Arc<AdminContext>, token: Arc<AdminToken>) -> Route
             "/api/v1/streams/{name}/subscriptions/{subscription}",
             delete(subscriptions::delete),
         )
+        .route("/api/v1/streams/{name}/groups", get(groups::list))
+        .route("/api/v1/streams/{name}/groups/{group}", delete(groups::delete))
+        .route("/api/v1/streams/{name}/groups/{group}/reset", post(groups::reset))
         .route("/api/v1/cluster/brokers/{id}", delete(cluster::remove_broker))
         .route(
             "/api/v1/cluster/brokers/{id}/drain",

@@ -10,6 +10,7 @@ use crate::{
     cluster::Cluster,
     net::udp::Buffers,
     shards::{catalogue::CatalogueService, disk_reads::DiskReads},
+    subscriptions::context::SubscriptionContext,
 };
 
 pub(crate) struct AdminContext {
@@ -18,6 +19,7 @@ pub(crate) struct AdminContext {
     /// `None` for a broker without peers.
     pub(crate) cluster: Option<Arc<Cluster>>,
     pub(crate) sessions: Arc<Sessions>,
+    pub(crate) subscription_context: Arc<SubscriptionContext>,
     pub(crate) disk_reads: Arc<DiskReads>,
     pub(crate) clock: Clock,
     /// The sizes of the UDP buffers that the kernel has granted.

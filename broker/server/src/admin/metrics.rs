@@ -1,6 +1,7 @@
 //! Renders the text of `/metrics` from the broker's counters and from a snapshot of its state.
 
 mod cluster;
+mod groups;
 mod source;
 mod storage;
 
@@ -17,6 +18,7 @@ use prometheus_client::{
     registry::{Metric, Registry},
 };
 
+pub(crate) use groups::GroupMetrics;
 pub(crate) use source::MetricsSource;
 
 use crate::{
@@ -55,6 +57,7 @@ pub(crate) struct Snapshot {
     pub(crate) cluster: ClusterGauges,
     pub(crate) access: AccessMetrics,
     pub(crate) lags: Vec<Lag>,
+    pub(crate) groups: Vec<groups::GroupSeries>,
     /// The name of each identity provider, and the seconds since its keys were fetched.
     pub(crate) key_ages: Vec<(String, u64)>,
 }
@@ -122,6 +125,7 @@ impl Metrics {
         register_lanes(&mut registry, &snapshot.lanes);
         register_dropped(&mut registry, &snapshot.dropped);
         register_lags(&mut registry, &snapshot.lags);
+        groups::register_groups(&mut registry, &snapshot.groups);
         register_access(&mut registry, &snapshot.access, &snapshot.key_ages);
         cluster::register_cluster(&mut registry, &self.cluster, &snapshot.cluster);
         storage::register_storage(&mut registry, &self.log, &snapshot.storage);
@@ -355,6 +359,7 @@ mod tests {
                 name: "billing".into(),
                 records: 3,
             }],
+            groups: vec![groups::GroupSeries::new("orders", "billing")],
             cluster_id: "c".into(),
             broker_id: "b".into(),
             uptime_seconds: 1,

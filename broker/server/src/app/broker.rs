@@ -8,7 +8,11 @@ use tokio::{runtime::Handle, sync::watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    admin::{context::AdminContext, metrics::MetricsSource, readiness::Readiness},
+    admin::{
+        context::AdminContext,
+        metrics::{GroupMetrics, MetricsSource},
+        readiness::Readiness,
+    },
     app::{
         prepare::{Prepared, StoredCatalogue},
         start_error::StartError,
@@ -207,7 +211,7 @@ impl Broker {
             CatalogueService::start(basis.store, streams, clock, basis.applied, basis.member).await?;
         let catalogue = Arc::new(catalogue);
 
-        let subscription_context = SubscriptionContext {
+        let subscription_context = Arc::new(SubscriptionContext {
             catalogue: Arc::clone(&catalogue),
             cluster: cluster.clone(),
             upgrade_gate: UpgradeGate {
@@ -220,7 +224,7 @@ impl Broker {
             clock,
             session_clock: SessionClock::start(),
             stopping,
-        };
+        });
 
         let (open_streams, access) = (Limiter::new(budget.max_streams()), AccessMetrics::default());
         let sessions = Sessions::new(newest, open_streams.clone(), access.clone());
@@ -229,13 +233,14 @@ impl Broker {
             identity,
             (budget, memory),
             (&sessions, open_streams),
-            subscription_context,
+            Arc::clone(&subscription_context),
         ));
         let admin = Arc::new(AdminContext {
             identity: identity.clone(),
             catalogue,
             cluster,
             sessions,
+            subscription_context,
             disk_reads,
             clock,
             buffers,
@@ -272,6 +277,7 @@ impl Broker {
                 connections: Arc::clone(&connections),
                 readiness: Arc::clone(&readiness),
                 access,
+                groups: GroupMetrics::default(),
                 lanes: lanes.to_vec(),
                 certificate: Arc::clone(&prepared.certificate),
                 in_flight,
@@ -307,7 +313,7 @@ fn client_context(
     identity: &Identity,
     (budget, memory): (Budget, MemoryAccount),
     (sessions, open_streams): (&Arc<Sessions>, Limiter),
-    shared: SubscriptionContext,
+    shared: Arc<SubscriptionContext>,
 ) -> ClientContext {
     ClientContext {
         identity: identity.clone(),

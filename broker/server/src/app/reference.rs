@@ -68,6 +68,9 @@ pub fn metrics_page() -> String {
     page.push_str(
         "\n`felix_subscribe_dropped_total` has a series, at 0, as soon as there is a subscription with its policy. It has series\n\
          for at most 1,000 streams; what the others drop is counted under the stream `_others`.\n\n\
+         A group has its series from its creation on, at each broker that leads a shard of its stream. Take the `max` of members and\n\
+         attempts over the brokers, and the `sum` of the rest. Only the 1,000 groups that lag most have their own series; the gauges of\n\
+         the others are combined as `_others`.\n\n\
          | `share` | memory for |\n|---|---|\n\
          | `rings` | records that streams keep, also for slow subscribers |\n\
          | `in_flight` | batches that are being received from publishers |\n\

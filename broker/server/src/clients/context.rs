@@ -25,7 +25,7 @@ pub(crate) struct ClientContext {
     /// `None` for a broker without peers.
     pub(crate) cluster: Option<Arc<Cluster>>,
     pub(crate) sessions: Arc<Sessions>,
-    pub(crate) subscription_context: SubscriptionContext,
+    pub(crate) subscription_context: Arc<SubscriptionContext>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) clock: Clock,
     pub(crate) stopping: Stopping,

@@ -123,7 +123,7 @@ pub(crate) struct GroupQuery {
 }
 
 /// What the admin API asks of another broker.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum AdminRequest {
     Clients,
     /// What is wrong with the logs of one stream, or of all.
@@ -136,6 +136,27 @@ pub(crate) enum AdminRequest {
         name: String,
         up_to: u64,
     },
+    Groups(String),
+    ResetGroup {
+        stream: String,
+        name: String,
+        to: ResetTo,
+    },
+    /// Deletes a group whose generation is at most `up_to`.
+    DeleteGroup {
+        stream: String,
+        name: String,
+        up_to: u64,
+    },
+}
+
+/// Where a group resumes after a reset.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) enum ResetTo {
+    Earliest,
+    Latest,
+    /// In nanoseconds since 1970.
+    Time(u64),
 }
 
 /// The first frame of a transfer.

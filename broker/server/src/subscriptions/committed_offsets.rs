@@ -42,6 +42,12 @@ pub(crate) fn list(stream: &Stream) -> Vec<Subscription> {
 
 /// Like [`list`], but fails while the list would be incomplete because a log is not open.
 pub(crate) fn list_when_open(stream: &Stream) -> Result<Vec<Subscription>, NamedSubscriptionError> {
+    check_logs_are_open(stream)?;
+    Ok(list(stream))
+}
+
+/// Fails while a shard has yet to recover its state from its log.
+pub(super) fn check_logs_are_open(stream: &Stream) -> Result<(), NamedSubscriptionError> {
     for (_, shard) in stream.shards() {
         match shard.status().state {
             ShardState::Opening => return Err(NamedSubscriptionError::Opening),
@@ -49,7 +55,7 @@ pub(crate) fn list_when_open(stream: &Stream) -> Result<Vec<Subscription>, Named
             ShardState::Open | ShardState::Full | ShardState::Failed => {}
         }
     }
-    Ok(list(stream))
+    Ok(())
 }
 
 /// Merges the lists of several brokers.

@@ -7,7 +7,7 @@ use axum::{
 };
 use felix_admin::ErrorBody;
 use felix_catalogue::{ChangeError, SwapError};
-use felix_wire::ErrorKind;
+use felix_wire::{ErrorCode, ErrorKind};
 
 use crate::{
     base::request_error::RequestError,
@@ -64,6 +64,16 @@ impl ApiError {
     pub(super) fn no_such_subscription() -> Self {
         let message = "the stream has no subscription of this name".to_owned();
         Self::new(StatusCode::NOT_FOUND, "NotFound", ErrorKind::DoNotRetry, message)
+    }
+
+    pub(super) fn no_such_group() -> Self {
+        let message = "the stream has no group of this name".to_owned();
+        Self::new(StatusCode::NOT_FOUND, "NotFound", ErrorKind::DoNotRetry, message)
+    }
+
+    pub(super) fn group_has_members() -> Self {
+        let message = "the group has members; stop them, and repeat the reset".to_owned();
+        Self::conflict("HasMembers", message)
     }
 
     pub(super) fn no_peers() -> Self {
@@ -126,10 +136,20 @@ impl From<NamedSubscriptionError> for ApiError {
     }
 }
 
-/// An error about named subscriptions, from this broker or from a peer.
+/// An error about named subscriptions or groups, from this broker or from a peer.
 impl From<RequestError> for ApiError {
     fn from(error: RequestError) -> Self {
         let code = error.refusal.code;
+        if code == ErrorCode::UpgradeInProgress {
+            return Self::conflict(code.name(), error.message);
+        }
+        // A shard refuses the reset of a group with this code.
+        if code == ErrorCode::TooManyMembers {
+            return Self::group_has_members();
+        }
+        if code == ErrorCode::UnknownGroup {
+            return Self::no_such_group();
+        }
         if code.kind() == ErrorKind::DoNotRetry {
             return Self::no_such_subscription();
         }

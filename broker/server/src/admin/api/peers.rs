@@ -12,7 +12,8 @@ use crate::{
     auth::report,
     base::request_error::RequestError,
     peers::protocol::{AdminRequest, Request},
-    subscriptions::committed_offsets,
+    shards::streams::Stream,
+    subscriptions::{committed_offsets, group_admin},
 };
 
 /// Timeout for a peer whose part may be left out. It is short, so that a dead peer does not make the HTTP client time out.
@@ -32,6 +33,11 @@ pub(crate) async fn handle_peer_request(
             )
         })
     };
+    let parse = |name: &str| {
+        SubscriptionName::new(name)
+            .map_err(|error| RequestError::new(ErrorCode::UnknownName, error.to_string()))
+    };
+    let context = &broker.subscription_context;
     Ok(match request {
         AdminRequest::Clients => {
             json!(report::list_clients(&broker.sessions, broker.cluster.as_deref()).await)
@@ -40,9 +46,16 @@ pub(crate) async fn handle_peer_request(
         AdminRequest::Shards(stream) => json!(shards::local(broker, &*find(stream)?).await),
         AdminRequest::Names(stream) => json!(committed_offsets::list_when_open(&*find(stream)?)?),
         AdminRequest::DeleteName { stream, name, up_to } => {
-            let name = SubscriptionName::new(name)
-                .map_err(|error| RequestError::new(ErrorCode::UnknownName, error.to_string()))?;
-            json!(committed_offsets::delete(&*find(stream)?, &name, *up_to, broker.clock.now()).await?)
+            json!(
+                committed_offsets::delete(&*find(stream)?, &parse(name)?, *up_to, broker.clock.now()).await?
+            )
+        }
+        AdminRequest::Groups(stream) => json!(group_admin::list_when_open(&*find(stream)?)?),
+        AdminRequest::ResetGroup { stream, name, to } => {
+            json!(group_admin::reset(context, &*find(stream)?, &parse(name)?, *to).await?)
+        }
+        AdminRequest::DeleteGroup { stream, name, up_to } => {
+            json!(group_admin::delete(context, &*find(stream)?, &parse(name)?, *up_to).await?)
         }
     })
 }
@@ -64,21 +77,48 @@ pub(super) async fn request_all_peers<T: DeserializeOwned>(
         .collect()
 }
 
-/// The part of a broker that leads shards of the stream. `None` if that is this broker.
-pub(super) async fn request_leader<T: DeserializeOwned>(
+/// The parts of all brokers that lead shards of a stream. Each of them has to respond.
+pub(super) async fn request_leaders<T: DeserializeOwned>(
+    broker: &AdminContext,
+    stream: &Stream,
+    request: &AdminRequest,
+) -> Result<Vec<T>, RequestError> {
+    let mut parts = Vec::new();
+    for leader in stream.leaders() {
+        parts.push(request_leader(broker, leader, request.clone()).await?);
+    }
+    Ok(parts)
+}
+
+/// Deletes a named subscription or a group, and returns whether any shard had it. The leader of shard 0 is first. It responds with the
+/// highest generation that the others may delete, so that a successor of the same name stays.
+pub(super) async fn delete_at_leaders(
+    broker: &AdminContext,
+    stream: &Stream,
+    request: impl Fn(u64) -> AdminRequest,
+) -> Result<bool, RequestError> {
+    let (mut was_known, mut up_to) = (false, u64::MAX);
+    for leader in stream.leaders() {
+        let (knew, bound) = request_leader(broker, leader, request(up_to)).await?;
+        (was_known, up_to) = (was_known || knew, bound);
+    }
+    Ok(was_known)
+}
+
+/// The part of a broker that leads shards of the stream, which may be this one.
+async fn request_leader<T: DeserializeOwned>(
     broker: &AdminContext,
     leader: u64,
     request: AdminRequest,
-) -> Result<Option<T>, RequestError> {
+) -> Result<T, RequestError> {
     let Some(cluster) = broker
         .cluster
         .as_ref()
         .filter(|cluster| cluster.node_id != leader)
     else {
-        return Ok(None);
+        let part = handle_peer_request(broker, &request).await?;
+        return Ok(serde_json::from_value(part).expect("a broker reads its own response"));
     };
     let response = cluster.peers.request(leader, &Request::Admin(request)).await;
-    response
-        .ok_or_else(|| cluster.unreachable_error(leader, "a shard of the stream"))?
-        .map(Some)
+    response.ok_or_else(|| cluster.unreachable_error(leader, "a shard of the stream"))?
 }

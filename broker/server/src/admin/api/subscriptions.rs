@@ -5,10 +5,14 @@ use axum::{
     extract::{Path, State},
     http::StatusCode,
 };
-use felix_admin::SubscriptionList;
+use felix_admin::{Subscription, SubscriptionList};
 use felix_wire::SubscriptionName;
 
-use super::{Api, error::ApiError, peers::request_leader};
+use super::{
+    Api,
+    error::ApiError,
+    peers::{delete_at_leaders, request_leaders},
+};
 use crate::{peers::protocol::AdminRequest, subscriptions::committed_offsets};
 
 pub(super) async fn list(
@@ -16,17 +20,9 @@ pub(super) async fn list(
     Path(stream): Path<String>,
 ) -> Result<Json<SubscriptionList>, ApiError> {
     let stream = api.live_stream(&stream)?;
-    let mut parts = committed_offsets::list_when_open(&stream)?;
-    for leader in stream.leaders() {
-        let part = request_leader(
-            &api.broker,
-            leader,
-            AdminRequest::Names(stream.name().to_string()),
-        )
-        .await?;
-        parts.append(&mut part.unwrap_or_default());
-    }
-    let subscriptions = committed_offsets::merge(parts);
+    let request = AdminRequest::Names(stream.name().to_string());
+    let parts: Vec<Vec<Subscription>> = request_leaders(&api.broker, &stream, &request).await?;
+    let subscriptions = committed_offsets::merge(parts.concat());
     Ok(Json(SubscriptionList { subscriptions }))
 }
 
@@ -37,20 +33,12 @@ pub(super) async fn delete(
     let stream = api.live_stream(&stream)?;
     let name =
         SubscriptionName::new(&name).map_err(|error| ApiError::invalid("subscription", error.to_string()))?;
-    let (mut was_known, mut up_to) = (false, u64::MAX);
-    for leader in stream.leaders() {
-        let request = AdminRequest::DeleteName {
-            stream: stream.name().to_string(),
-            name: name.to_string(),
-            up_to,
-        };
-        let (knew, bound) = match request_leader(&api.broker, leader, request).await? {
-            Some(response) => response,
-            None => committed_offsets::delete(&stream, &name, up_to, api.broker.clock.now()).await?,
-        };
-        (was_known, up_to) = (was_known || knew, bound);
-    }
-    if was_known {
+    let request = |up_to| AdminRequest::DeleteName {
+        stream: stream.name().to_string(),
+        name: name.to_string(),
+        up_to,
+    };
+    if delete_at_leaders(&api.broker, &stream, request).await? {
         Ok(StatusCode::NO_CONTENT)
     } else {
         Err(ApiError::no_such_subscription())

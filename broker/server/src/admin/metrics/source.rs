@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use tokio::runtime::Handle;
 
-use super::{MemoryShare, Snapshot};
+use super::{GroupMetrics, MemoryShare, Snapshot};
 use crate::{
     admin::readiness::Readiness,
     auth::{metrics::AccessMetrics, providers},
@@ -19,7 +19,7 @@ use crate::{
     cluster::report::ClusterGauges,
     net::{mtu::DatagramSizes, udp::Buffers},
     shards::storage_report::StorageReport,
-    subscriptions::committed_offsets,
+    subscriptions::{committed_offsets, group_admin},
 };
 
 /// The parts of the broker whose state the metrics show.
@@ -28,6 +28,7 @@ pub(crate) struct MetricsSource {
     pub(crate) connections: Arc<Connections>,
     pub(crate) readiness: Arc<Readiness>,
     pub(crate) access: AccessMetrics,
+    pub(crate) groups: GroupMetrics,
     pub(crate) lanes: Vec<Handle>,
     pub(crate) certificate: Arc<Certificate>,
     pub(crate) in_flight: InFlight,
@@ -45,6 +46,8 @@ impl MetricsSource {
         let held = clients.memory.used();
         let beside_rings = clients.catalogue.streams().bytes_beside_rings() + clients.memory.held_by_writes();
         let now_seconds = i64::try_from(clients.clock.now().0 / 1_000_000_000).unwrap_or(i64::MAX);
+        let streams = clients.catalogue.streams().all().into_iter();
+        let groups = streams.map(|stream| (stream.name().to_string(), group_admin::list(&stream)));
         clients.metrics.render(&Snapshot {
             cluster_id: clients.identity.cluster_id.clone(),
             broker_id: clients.identity.broker_id.clone(),
@@ -71,6 +74,7 @@ impl MetricsSource {
             },
             access: self.access.clone(),
             lags: committed_offsets::lags(clients.catalogue.streams()),
+            groups: self.groups.series(groups),
             storage: StorageReport::of(clients.catalogue.streams()),
         })
     }

@@ -51,6 +51,15 @@ metrics! {
     SUBSCRIPTIONS = "gauge" "felix_subscriptions" [""] "Subscriptions, one for each subscriber and shard";
     LAG = "gauge" "felix_subscription_lag_records" ["stream, name"]
         "Upper limit of the records after a named subscription's committed offsets; all but the 1,000 largest lags are summed as _others";
+    GROUP_LAG = "gauge" "felix_group_lag_records" ["stream, group"]
+        "Upper limit of the records that a group has yet to acknowledge, delivered or not";
+    GROUP_UNACKNOWLEDGED = "gauge" "felix_group_unacknowledged_records" ["stream, group"]
+        "Records that were delivered to a group and are not acknowledged";
+    GROUP_ATTEMPT = "gauge" "felix_group_highest_attempt" ["stream, group"]
+        "Highest attempt of these records; it keeps rising while one of them fails each time";
+    GROUP_REDELIVERIES = "counter" "felix_group_redeliveries_total" ["stream, group"]
+        "Records that were delivered again after a nack or the loss of a member";
+    GROUP_MEMBERS = "gauge" "felix_group_members" ["stream, group"] "Members of a group";
     PUBLISHERS = "gauge" "felix_publishers" [""] "Publishers, one for each publisher and shard";
     STREAMS = "gauge" "felix_streams" [""] "Streams in the catalogue";
     CATALOGUE_VERSION = "gauge" "felix_catalogue_version" [""] "Version of the catalogue";

@@ -1,0 +1,73 @@
+//! The consumer groups of a stream, and the request that resets one.
+//!
+//! Brokers also send these types to each other, so that any broker can respond for the whole cluster.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+/// The response of `GET /api/v1/streams/{name}/groups`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupList {
+    /// Ordered by name.
+    pub groups: Vec<Group>,
+}
+
+/// A consumer group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Group {
+    /// Its name.
+    pub name: String,
+    /// How its members share the records.
+    pub kind: GroupKind,
+    /// The ids of its members.
+    pub members: BTreeSet<String>,
+    /// The sum of the lags in all shards, in records.
+    pub lag: u64,
+    /// The sum of the unacknowledged records in all shards.
+    pub unacknowledged: u64,
+    /// The highest attempt of these records; 0 if there are none.
+    pub highest_attempt: u32,
+    /// Ordered by shard number.
+    pub shards: Vec<GroupShard>,
+}
+
+/// How the members of a group share its records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum GroupKind {
+    /// Any member may get any record.
+    Shared,
+    /// Each shard is assigned to one member at a time.
+    Ordered,
+    /// The members reply to requests.
+    Responders,
+    /// A kind of a newer broker.
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+/// How far a group has come in one shard.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct GroupShard {
+    /// The number of the shard.
+    pub shard: usize,
+    /// The offset below which all records are acknowledged.
+    pub position: u64,
+    /// Number of records that the group has yet to acknowledge, whether they were delivered or not. It is an upper limit.
+    pub lag: u64,
+    /// Number of records that were delivered and are not acknowledged.
+    pub unacknowledged: u64,
+    /// Number of redeliveries since the shard got its leader.
+    pub redeliveries: u64,
+}
+
+/// The body of `POST /api/v1/streams/{name}/groups/{group}/reset`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct ResetGroup {
+    /// `earliest`, `latest`, or a time in RFC 3339.
+    pub to: String,
+}

@@ -1,0 +1,122 @@
+//! The routes that list, reset and delete the consumer groups of a stream.
+
+use std::sync::Arc;
+
+use axum::{
+    Json,
+    extract::{Path, State},
+    http::StatusCode,
+};
+use felix_admin::{Group, GroupList};
+use felix_wire::{ErrorCode, SubscriptionName};
+use jiff::Timestamp;
+use serde::Deserialize;
+
+use super::{
+    Api,
+    body::JsonBody,
+    error::ApiError,
+    peers::{delete_at_leaders, request_leaders},
+};
+use crate::{
+    base::request_error::RequestError,
+    cluster::upgrade_gate::Feature,
+    peers::protocol::{AdminRequest, ResetTo},
+    shards::streams::Stream,
+    subscriptions::group_admin,
+};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ResetBody {
+    to: String,
+}
+
+pub(super) async fn list(
+    State(api): State<Api>,
+    Path(stream): Path<String>,
+) -> Result<Json<GroupList>, ApiError> {
+    let groups = groups_of(&api, &*find_stream(&api, &stream)?).await?;
+    Ok(Json(GroupList { groups }))
+}
+
+pub(super) async fn reset(
+    State(api): State<Api>,
+    Path((stream, name)): Path<(String, String)>,
+    JsonBody(body): JsonBody<ResetBody>,
+) -> Result<StatusCode, ApiError> {
+    let (stream, name) = (find_stream(&api, &stream)?, parse_name(&name)?);
+    let to = parse_start(&body.to, api.broker.clock.now().0)
+        .map_err(|message| ApiError::invalid("to", message.to_owned()))?;
+    // All shards are checked first, so that a refused reset usually changes none.
+    let groups = groups_of(&api, &stream).await?;
+    let group = groups.iter().find(|group| group.name == name.as_str());
+    if !group.ok_or_else(ApiError::no_such_group)?.members.is_empty() {
+        return Err(ApiError::group_has_members());
+    }
+    let request = AdminRequest::ResetGroup {
+        stream: stream.name().to_string(),
+        name: name.to_string(),
+        to,
+    };
+    let shards: Vec<u32> = request_leaders(&api.broker, &stream, &request).await?;
+    if shards.iter().sum::<u32>() < stream.shard_count() {
+        let message = "a shard is getting another leader, so the reset is incomplete; repeat it";
+        return Err(RequestError::new(ErrorCode::NotLeader, message).into());
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub(super) async fn delete(
+    State(api): State<Api>,
+    Path((stream, name)): Path<(String, String)>,
+) -> Result<StatusCode, ApiError> {
+    let (stream, name) = (find_stream(&api, &stream)?, parse_name(&name)?);
+    let request = |up_to| AdminRequest::DeleteGroup {
+        stream: stream.name().to_string(),
+        name: name.to_string(),
+        up_to,
+    };
+    let was_known = delete_at_leaders(&api.broker, &stream, request).await?;
+    was_known
+        .then_some(StatusCode::NO_CONTENT)
+        .ok_or_else(ApiError::no_such_group)
+}
+
+/// An older peer would not understand a request about groups, and would seem to be down.
+fn find_stream(api: &Api, name: &str) -> Result<Arc<Stream>, ApiError> {
+    let stream = api.live_stream(name)?;
+    api.broker
+        .subscription_context
+        .upgrade_gate
+        .check(Feature::Groups)?;
+    Ok(stream)
+}
+
+async fn groups_of(api: &Api, stream: &Stream) -> Result<Vec<Group>, ApiError> {
+    let request = AdminRequest::Groups(stream.name().to_string());
+    let parts: Vec<Vec<Group>> = request_leaders(&api.broker, stream, &request).await?;
+    Ok(group_admin::merge(parts.concat()))
+}
+
+fn parse_name(name: &str) -> Result<SubscriptionName, ApiError> {
+    SubscriptionName::new(name).map_err(|error| ApiError::invalid("group", error.to_string()))
+}
+
+/// `now` is in nanoseconds since 1970.
+fn parse_start(text: &str, now: u64) -> Result<ResetTo, &'static str> {
+    let text = text.trim();
+    match text.to_lowercase().as_str() {
+        "earliest" => Ok(ResetTo::Earliest),
+        "latest" => Ok(ResetTo::Latest),
+        _ => {
+            let time: Timestamp = text.parse().map_err(
+                |_| "must be earliest, latest, or a time with its zone such as 2026-05-04T12:00:00Z",
+            )?;
+            let nanoseconds = u64::try_from(time.as_nanosecond().max(0)).ok();
+            let past = nanoseconds.filter(|time| *time <= now);
+            past.map(ResetTo::Time)
+                .ok_or("is in the future; send an earlier time, or latest")
+        }
+    }
+}

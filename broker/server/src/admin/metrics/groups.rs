@@ -1,0 +1,175 @@
+//! The metrics of consumer groups: one series for each group that this broker's shards know, up to a limit.
+
+use std::{
+    cmp::Reverse,
+    collections::HashMap,
+    sync::{Mutex, PoisonError},
+};
+
+use felix_admin::Group;
+use prometheus_client::{
+    metrics::{counter::Counter, family::Family},
+    registry::Registry,
+};
+
+use super::{gauges, register};
+use crate::{
+    base::metrics::table::{
+        GROUP_ATTEMPT, GROUP_LAG, GROUP_MEMBERS, GROUP_REDELIVERIES, GROUP_UNACKNOWLEDGED,
+    },
+    shards::streams::{MAX_SERIES, OTHERS},
+};
+
+/// The values of one group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct GroupSeries {
+    stream: String,
+    group: String,
+    lag: u64,
+    unacknowledged: u64,
+    members: u64,
+    highest_attempt: u64,
+    redeliveries: u64,
+}
+
+/// Turns the groups of each scrape into series. A shard counts redeliveries only while this broker leads it, so their plain sum would
+/// fall when one shard leaves. Prometheus would take that for a restart, and count the others again.
+#[derive(Default)]
+pub(crate) struct GroupMetrics {
+    /// By stream and group, for the series of the last scrape.
+    redeliveries: Mutex<HashMap<(String, String), Redeliveries>>,
+}
+
+#[derive(Default)]
+struct Redeliveries {
+    total: u64,
+    /// The number and the count of each shard at the last scrape.
+    shards: Vec<(usize, u64)>,
+}
+
+impl Redeliveries {
+    fn update(&mut self, group: &Group) {
+        let shards = Vec::from_iter(group.shards.iter().map(|shard| (shard.shard, shard.redeliveries)));
+        for (number, count) in &shards {
+            let former = self.shards.iter().find(|(former, _)| former == number);
+            // A count that has fallen began again at 0.
+            self.total += former
+                .and_then(|(_, former)| count.checked_sub(*former))
+                .unwrap_or(*count);
+        }
+        self.shards = shards;
+    }
+}
+
+impl GroupMetrics {
+    /// The series of the groups that lag most, and one for all others. Each item is the name of a stream with its groups.
+    pub(super) fn series(&self, streams: impl Iterator<Item = (String, Vec<Group>)>) -> Vec<GroupSeries> {
+        let (mut largest, mut others) = (Vec::new(), None);
+        for (stream, groups) in streams {
+            largest.extend(groups.into_iter().map(|group| (stream.clone(), group)));
+            if largest.len() > MAX_SERIES {
+                largest.sort_by_key(|(_, group)| Reverse(group.lag));
+                let others = others.get_or_insert_with(|| GroupSeries::new(OTHERS, OTHERS));
+                largest
+                    .drain(MAX_SERIES..)
+                    .for_each(|(_, group)| others.add(&group));
+            }
+        }
+        let mut counted = self.redeliveries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut former = std::mem::take(&mut *counted);
+        let own = largest.into_iter().map(|(stream, group)| {
+            let mut series = GroupSeries::new(&stream, &group.name);
+            series.add(&group);
+            let key = (stream, group.name.clone());
+            let mut redeliveries = former.remove(&key).unwrap_or_default();
+            redeliveries.update(&group);
+            series.redeliveries = redeliveries.total;
+            counted.insert(key, redeliveries);
+            series
+        });
+        own.chain(others).collect()
+    }
+}
+
+impl GroupSeries {
+    pub(super) fn new(stream: &str, group: &str) -> Self {
+        Self {
+            stream: stream.to_owned(),
+            group: group.to_owned(),
+            ..Self::default()
+        }
+    }
+
+    fn add(&mut self, group: &Group) {
+        self.lag += group.lag;
+        self.unacknowledged += group.unacknowledged;
+        self.members += group.members.len() as u64;
+        self.highest_attempt = self.highest_attempt.max(group.highest_attempt.into());
+    }
+
+    fn labels(&self) -> [(&'static str, String); 2] {
+        [("stream", self.stream.clone()), ("group", self.group.clone())]
+    }
+}
+
+pub(super) fn register_groups(registry: &mut Registry, groups: &[GroupSeries]) {
+    let of =
+        |value: fn(&GroupSeries) -> u64| gauges(groups.iter().map(|group| (group.labels(), value(group))));
+    register(registry, &GROUP_LAG, of(|group| group.lag));
+    register(registry, &GROUP_UNACKNOWLEDGED, of(|group| group.unacknowledged));
+    register(registry, &GROUP_MEMBERS, of(|group| group.members));
+    register(registry, &GROUP_ATTEMPT, of(|group| group.highest_attempt));
+    let redeliveries = Family::<_, Counter>::default();
+    for group in groups.iter().filter(|group| group.stream != OTHERS) {
+        redeliveries
+            .get_or_create(&group.labels())
+            .inc_by(group.redeliveries);
+    }
+    register(registry, &GROUP_REDELIVERIES, redeliveries);
+}
+
+#[cfg(test)]
+mod tests {
+    use felix_admin::GroupShard;
+
+    use super::*;
+
+    #[test]
+    fn redeliveries_never_fall_when_shards_come_and_go() {
+        let metrics = GroupMetrics::default();
+        let scrape = |counts: &[(usize, u64)]| {
+            let shard = |&(shard, redeliveries)| GroupShard {
+                shard,
+                redeliveries,
+                ..GroupShard::default()
+            };
+            let group = Group {
+                shards: counts.iter().map(shard).collect(),
+                ..Group::default()
+            };
+            metrics.series([("orders".to_owned(), vec![group])].into_iter())[0].redeliveries
+        };
+        assert_eq!(scrape(&[(0, 5), (1, 7)]), 12);
+        assert_eq!(scrape(&[(0, 6)]), 13);
+        assert_eq!(scrape(&[(0, 2), (1, 8)]), 23);
+    }
+
+    #[test]
+    fn the_groups_that_lag_least_share_one_series() {
+        let stream = |lag: u64| {
+            let group = Group {
+                lag,
+                highest_attempt: 9,
+                ..Group::default()
+            };
+            (lag.to_string(), vec![group])
+        };
+        let series = GroupMetrics::default().series((1..=MAX_SERIES as u64 + 3).map(stream));
+        let others = GroupSeries {
+            lag: 1 + 2 + 3,
+            highest_attempt: 9,
+            ..GroupSeries::new(OTHERS, OTHERS)
+        };
+        assert_eq!(series[MAX_SERIES..], [others]);
+    }
+}

@@ -1,0 +1,132 @@
+//! Consumer groups across the shards that this broker leads: lists, resets and deletes them for the admin API and the metrics.
+
+use felix_admin::{Group, GroupKind, GroupShard};
+use felix_core::{GroupRefusal, GroupReport};
+use felix_log::start_of_offset_epoch;
+use felix_wire::{Generation, Incarnation, Nanos, Offset, ShardId, Start, Subscribe, SubscriptionName};
+
+use super::{committed_offsets::check_logs_are_open, context::SubscriptionContext, cursor::Cursor};
+use crate::{
+    base::request_error::RequestError,
+    peers::protocol::ResetTo,
+    shards::{shard::GroupError, streams::Stream},
+};
+
+/// The groups that this broker's shards of a stream know, sorted by name.
+pub(crate) fn list(stream: &Stream) -> Vec<Group> {
+    let mut parts = Vec::new();
+    for (number, shard) in stream.shards() {
+        let reports = shard.group_reports().into_iter();
+        parts.extend(reports.map(|report| describe(number, &report, shard.tail())));
+    }
+    merge(parts)
+}
+
+/// Like [`list`], but fails while the list would be incomplete because a log is not open.
+pub(crate) fn list_when_open(stream: &Stream) -> Result<Vec<Group>, RequestError> {
+    check_logs_are_open(stream)?;
+    Ok(list(stream))
+}
+
+fn describe(shard: usize, report: &GroupReport, tail: Offset) -> Group {
+    // Offsets that an offset jump has skipped are no records.
+    let records_since_jump = tail.0 - start_of_offset_epoch(tail).0;
+    let lag = report.lag.min(records_since_jump + report.unacknowledged);
+    Group {
+        name: report.name.to_string(),
+        kind: match report.kind {
+            felix_wire::GroupKind::Shared => GroupKind::Shared,
+            felix_wire::GroupKind::Ordered => GroupKind::Ordered,
+            felix_wire::GroupKind::Responders => GroupKind::Responders,
+        },
+        members: report
+            .members
+            .iter()
+            .map(|member| format!("{:032x}", member.0))
+            .collect(),
+        lag,
+        unacknowledged: report.unacknowledged,
+        highest_attempt: report.highest_attempt,
+        shards: vec![GroupShard {
+            shard,
+            position: report.position.0,
+            lag,
+            unacknowledged: report.unacknowledged,
+            redeliveries: report.redeliveries,
+        }],
+    }
+}
+
+/// Merges the lists of several shards or brokers.
+pub(crate) fn merge(mut parts: Vec<Group>) -> Vec<Group> {
+    parts.sort_by(|one, other| one.name.cmp(&other.name));
+    parts.dedup_by(|part, whole| {
+        let is_same = part.name == whole.name;
+        if is_same {
+            whole.members.append(&mut part.members);
+            whole.lag += part.lag;
+            whole.unacknowledged += part.unacknowledged;
+            whole.highest_attempt = whole.highest_attempt.max(part.highest_attempt);
+            whole.shards.append(&mut part.shards);
+            whole.shards.sort_by_key(|part| part.shard);
+        }
+        is_same
+    });
+    parts
+}
+
+/// Moves a group without members to where a new subscription would begin. Returns the number of shards that this broker leads.
+pub(crate) async fn reset(
+    context: &SubscriptionContext,
+    stream: &Stream,
+    name: &SubscriptionName,
+    to: ResetTo,
+) -> Result<usize, RequestError> {
+    let shards = stream.shards();
+    for (number, shard) in &shards {
+        let request = Subscribe {
+            stream: stream.name().clone(),
+            shard: ShardId(*number as u32),
+            start: match to {
+                ResetTo::Earliest => Start::Earliest,
+                ResetTo::Latest => Start::Latest,
+                ResetTo::Time(time) => Start::Time(Nanos(time)),
+            },
+            incarnation: Incarnation(0),
+            policy: None,
+            window: 0,
+            credit: 0,
+            filter: None,
+        };
+        let (_, terms) = Cursor::open(context, stream, shard, &request, None).await?;
+        match shard.reset_group(name, terms.from, context.clock.now()).await {
+            // A shard that has lost the group begins at its oldest record with the next member.
+            Ok(()) | Err(GroupError::Refused(GroupRefusal::Unknown)) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(shards.len())
+}
+
+/// Deletes a group whose generation is at most `up_to`. Returns whether any shard had it, and the bound for the other brokers, which is
+/// the generation that shard 0 had.
+pub(crate) async fn delete(
+    context: &SubscriptionContext,
+    stream: &Stream,
+    name: &SubscriptionName,
+    mut up_to: u64,
+) -> Result<(bool, u64), RequestError> {
+    let mut was_known = false;
+    for (number, shard) in stream.shards() {
+        if let Some(deleted) = shard
+            .delete_group(name, Generation(up_to), context.clock.now())
+            .await?
+        {
+            was_known = true;
+            if number == 0 {
+                up_to = deleted.0;
+            }
+        }
+    }
+    Ok((was_known, up_to))
+}

@@ -1,0 +1,70 @@
+//! Any broker lists, resets and deletes a group whose shards are spread over the cluster.
+
+use std::collections::BTreeSet;
+
+use hyper::Method;
+use serde_json::{Value, json};
+
+use super::{
+    records::{publisher, send},
+    site::{Site, until},
+};
+use crate::{
+    groups_are_administered::next_job,
+    support::{number_of, within},
+};
+
+const RECORDS: u64 = 30;
+
+async fn until_listed(site: &Site, broker: u8, stream: &str, holds: impl Fn(&Value) -> bool) -> Value {
+    let path = format!("streams/{stream}/groups");
+    until(async || site.get(broker, &path).await["groups"].clone(), holds).await
+}
+
+#[tokio::test]
+async fn a_group_is_listed_reset_and_deleted_at_any_broker() {
+    let site = Site::new().with_three_brokers().await;
+    let client = site[0].client().await;
+    for class in ["memory", "quorum"] {
+        site.put_stream(0, class, json!({"class": class, "shards": 3}))
+            .await;
+        send(&publisher(&client, class).await, 0..RECORDS, 8).await;
+        let join = async || {
+            within(client.subscribe(class).group("billing").open())
+                .await
+                .unwrap()
+        };
+        let members = [join().await, join().await];
+        let count = |list: &Value| list.as_array().map(Vec::len);
+        let listed = until_listed(&site, 1, class, |groups| {
+            (count(&groups[0]["members"]), count(&groups[0]["shards"])) == (Some(2), Some(3))
+        });
+        assert_eq!(listed.await[0]["kind"], "shared");
+        for member in members {
+            within(member.close()).await.unwrap();
+        }
+        until_listed(&site, 2, class, |groups| {
+            groups[0]["members"] == json!([]) && groups[0]["lag"] == 0
+        })
+        .await;
+
+        let path = format!("streams/{class}/groups/billing");
+        let to = Some(json!({"to": "earliest"}));
+        let reset = site.change(2, Method::POST, &format!("{path}/reset"), to).await;
+        assert_eq!(reset.0, 204, "{reset:?}");
+        until_listed(&site, 1, class, |groups| {
+            groups[0]["lag"].as_u64() >= Some(RECORDS)
+        })
+        .await;
+        let (member, mut numbers) = (join().await, BTreeSet::new());
+        while numbers != BTreeSet::from_iter(0..RECORDS) {
+            let job = next_job(&member).await;
+            numbers.insert(number_of(&job.record().value));
+            job.ack();
+        }
+        within(member.close()).await.unwrap();
+
+        site.change(1, Method::DELETE, &path, None).await;
+        until_listed(&site, 2, class, |groups| *groups == json!([])).await;
+    }
+}
