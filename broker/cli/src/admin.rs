@@ -4,6 +4,7 @@
 
 pub(crate) mod brokers;
 pub(crate) mod clients;
+pub(crate) mod groups;
 pub(crate) mod reset;
 pub(crate) mod stream_changes;
 pub(crate) mod streams;
@@ -14,8 +15,13 @@ use std::time::Duration;
 use felix_admin::{Client, Error, Setting};
 use serde::Deserialize;
 use serde_json::Value;
+use tokio::time::{Instant, sleep};
 
-use crate::exit::{Exit, Failure};
+use crate::{
+    command::Options,
+    connection::CONNECT_TIMEOUT,
+    exit::{Exit, Failure},
+};
 
 /// Pause between requests to a broker that is not ready yet.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -26,6 +32,28 @@ async fn get(api: &Client, path: &str) -> Result<Option<Value>, Failure> {
         Err(error) if error.is_not_found() => Ok(None),
         response => Ok(Some(response?)),
     }
+}
+
+/// Fetches the list of `what` that a stream has at `path`. Retries while the broker is opening the stream's logs, as it is right
+/// after `streams create`.
+async fn get_of_stream(
+    api: &Client,
+    stream: &str,
+    (path, what): (&str, &str),
+    options: Options,
+) -> Result<Value, Failure> {
+    let deadline = Instant::now() + options.timeout.unwrap_or(CONNECT_TIMEOUT);
+    let response = loop {
+        match api.get(path).await {
+            Err(Error::Rejected { status: 503, .. }) if Instant::now() < deadline => sleep(RETRY_PAUSE).await,
+            response => break response,
+        }
+    };
+    response.map_err(|error| match error.code() {
+        Some("NoSuchPath") => Failure::permanent(format!("this broker has no {what}; upgrade it")),
+        Some(_) if error.is_not_found() => no_such_stream(stream),
+        Some(_) | None => error.into(),
+    })
 }
 
 /// Reads a part of a response as one of the API's types.

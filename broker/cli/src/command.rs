@@ -56,6 +56,10 @@ pub(crate) enum Command {
     Subscriptions(String),
     ResetSubscription(ResetSubscription),
     DeleteSubscription(DeleteSubscription),
+    /// Lists the consumer groups of this stream.
+    Groups(String),
+    ResetGroup(ResetGroup),
+    DeleteGroup(DeleteGroup),
     Brokers,
     Clients,
     Bench(Bench),
@@ -216,7 +220,38 @@ pub(crate) struct DeleteSubscription {
     pub(crate) yes: bool,
 }
 
-/// Where `tail` begins, or where a reset moves a subscription.
+#[derive(Args, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ResetGroup {
+    /// Name of the stream
+    #[arg(value_parser = values::stream)]
+    pub(crate) stream: String,
+    /// Name of the group
+    #[arg(value_parser = values::subscription)]
+    pub(crate) name: String,
+    /// Where it resumes: earliest, latest, an age such as 10m, or a time such as 2026-05-04T12:00Z
+    #[arg(long, value_name = "START", value_parser = values::group_origin, allow_negative_numbers = true)]
+    pub(crate) to: Origin,
+    /// Do not ask for confirmation
+    #[arg(long, short)]
+    pub(crate) yes: bool,
+}
+
+#[derive(Args, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DeleteGroup {
+    /// Name of the stream
+    #[arg(value_parser = values::stream)]
+    pub(crate) stream: String,
+    /// Name of the group
+    #[arg(value_parser = values::subscription)]
+    pub(crate) name: String,
+    /// Do not ask for confirmation
+    #[arg(long, short)]
+    pub(crate) yes: bool,
+}
+
+/// Where `tail` begins, or where a reset moves a subscription or a group.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
 pub(crate) enum Origin {
     Latest,
@@ -276,7 +311,9 @@ fn mistake(command: &Command, options: Options, to_terminal: bool) -> Option<&'s
         return Some("--raw publishes standard input; leave out the values");
     }
     // The broker would take it for the next record, which is older than that time.
-    if matches!(command, Command::ResetSubscription(ResetSubscription { to: Origin::Time(time), .. }) if *time > Timestamp::now())
+    if let Command::ResetSubscription(ResetSubscription { to, .. })
+    | Command::ResetGroup(ResetGroup { to, .. }) = command
+        && matches!(to, Origin::Time(time) if *time > Timestamp::now())
     {
         return Some("--to is in the future; write an earlier time, or latest");
     }

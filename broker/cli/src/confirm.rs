@@ -55,6 +55,18 @@ fn unconfirmed_action(command: &Command) -> Option<String> {
                 flags.name, flags.stream, flags.to
             )
         }),
+        Command::DeleteGroup(flags) => (!flags.yes).then(|| {
+            format!(
+                "end the members of the group {} of {} and delete it",
+                flags.name, flags.stream
+            )
+        }),
+        Command::ResetGroup(flags) => (!flags.yes).then(|| {
+            format!(
+                "move the group {} of {} to {}",
+                flags.name, flags.stream, flags.to
+            )
+        }),
         Command::Publish(_)
         | Command::Tail(_)
         | Command::Request(_)
@@ -63,6 +75,7 @@ fn unconfirmed_action(command: &Command) -> Option<String> {
         | Command::Shards(_)
         | Command::CreateStream(_)
         | Command::Subscriptions(_)
+        | Command::Groups(_)
         | Command::Brokers
         | Command::Clients
         | Command::Bench(_) => None,

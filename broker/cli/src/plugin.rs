@@ -83,6 +83,9 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
         | Command::Subscriptions(_)
         | Command::ResetSubscription(_)
         | Command::DeleteSubscription(_)
+        | Command::Groups(_)
+        | Command::ResetGroup(_)
+        | Command::DeleteGroup(_)
         | Command::Brokers
         | Command::Clients => return run_in_pod(kubectl, &cluster, &identity, &request, stop).await,
     }

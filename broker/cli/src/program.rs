@@ -10,7 +10,7 @@ use std::{
 use clap::{Parser, Subcommand};
 
 use crate::{
-    admin::{brokers, clients, reset, stream_changes, streams, subscriptions},
+    admin::{brokers, clients, groups, reset, stream_changes, streams, subscriptions},
     bench,
     command::{Command, CommandLine, Line, Options, Request},
     completions, confirm,
@@ -75,6 +75,8 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
                     | Command::DeleteStream(_)
                     | Command::ResetSubscription(_)
                     | Command::DeleteSubscription(_)
+                    | Command::ResetGroup(_)
+                    | Command::DeleteGroup(_)
             ) {
                 connection.check_admin_is_known()?;
             }
@@ -121,6 +123,9 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
             stop.guard(subscriptions::delete(&flags, &connection, options))
                 .await?
         }
+        Command::Groups(stream) => stop.guard(groups::list(&stream, &connection, options)).await?,
+        Command::ResetGroup(flags) => stop.guard(groups::reset(&flags, &connection, options)).await?,
+        Command::DeleteGroup(flags) => stop.guard(groups::delete(&flags, &connection, options)).await?,
         Command::Brokers => stop.guard(brokers::list(&connection, options)).await?,
         Command::Clients => stop.guard(clients::list(&connection, options)).await?,
         Command::Bench(bench) => bench::run(&bench, &connection, options, stop).await?,

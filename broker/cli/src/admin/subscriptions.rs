@@ -1,13 +1,12 @@
 //! `felix subscriptions` and `felix subscriptions delete`: the named subscriptions of a stream.
 
-use felix_admin::{Client, Error, Subscription, SubscriptionList, paths};
+use felix_admin::{Client, Subscription, SubscriptionList, paths};
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
 
-use super::{RETRY_PAUSE, no_such_stream, typed};
+use super::{get_of_stream, typed};
 use crate::{
     command::{DeleteSubscription, Options},
-    connection::{CONNECT_TIMEOUT, Connection},
+    connection::Connection,
     escape,
     exit::Failure,
     json::items,
@@ -86,19 +85,12 @@ pub(super) async fn exists(
         .any(|subscription| subscription.name == name))
 }
 
-/// Fetches the named subscriptions of a stream. Retries while the broker is opening the stream's logs, as it is right after
-/// `streams create`.
 async fn fetch(api: &Client, stream: &str, options: Options) -> Result<Value, Failure> {
-    let deadline = Instant::now() + options.timeout.unwrap_or(CONNECT_TIMEOUT);
-    let response = loop {
-        match api.get(&paths::subscriptions(stream)).await {
-            Err(Error::Rejected { status: 503, .. }) if Instant::now() < deadline => sleep(RETRY_PAUSE).await,
-            response => break response,
-        }
-    };
-    response.map_err(|error| match error.code() {
-        Some("NoSuchPath") => Failure::permanent("this broker has no named subscriptions; upgrade it"),
-        Some(_) if error.is_not_found() => no_such_stream(stream),
-        Some(_) | None => error.into(),
-    })
+    get_of_stream(
+        api,
+        stream,
+        (&paths::subscriptions(stream), "named subscriptions"),
+        options,
+    )
+    .await
 }

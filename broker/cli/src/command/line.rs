@@ -5,8 +5,8 @@ use std::{env, ffi::OsStr};
 use clap::{Args, Subcommand};
 
 use super::{
-    Bench, Command, CreateStream, DeleteStream, DeleteSubscription, Publish, Reply, ResetSubscription,
-    SendRequest, Tail, values,
+    Bench, Command, CreateStream, DeleteGroup, DeleteStream, DeleteSubscription, Publish, Reply, ResetGroup,
+    ResetSubscription, SendRequest, Tail, values,
 };
 use crate::{completions::Shell, exit::Failure};
 
@@ -39,6 +39,8 @@ pub(crate) enum CommandLine {
     Streams(Streams),
     /// List the named subscriptions of a stream with their lag, or reset or delete one
     Subscriptions(Subscriptions),
+    /// List the consumer groups of a stream with their members and lag, or reset or delete one
+    Groups(Groups),
     /// List the brokers, and how many shards each leads
     Brokers,
     /// List who is connected, from where, and how far behind: the slowest 100
@@ -83,6 +85,24 @@ enum SubscriptionChange {
     Delete(DeleteSubscription),
 }
 
+#[derive(Args)]
+#[command(disable_help_subcommand = true, subcommand_negates_reqs = true)]
+pub(crate) struct Groups {
+    /// List the groups of this stream. If it is named like a command, write -- before it
+    #[arg(required = true, value_parser = values::stream)]
+    stream: Option<String>,
+    #[command(subcommand)]
+    change: Option<GroupChange>,
+}
+
+#[derive(Subcommand)]
+enum GroupChange {
+    /// Move a group to another start; stop its members first
+    Reset(ResetGroup),
+    /// Delete a group with its position; this ends its members
+    Delete(DeleteGroup),
+}
+
 /// A lone `-` stands for standard input, unless `--` makes it literal.
 fn is_standard_input(value: &OsStr) -> bool {
     value == "-" && !env::args_os().any(|argument| argument == "--")
@@ -121,6 +141,16 @@ impl CommandLine {
                 (None, None) | (Some(_), Some(_)) => {
                     return Err(Failure::usage(
                         "write subscriptions reset STREAM NAME, or subscriptions delete STREAM NAME",
+                    ));
+                }
+            },
+            Self::Groups(Groups { stream, change }) => match (stream, change) {
+                (Some(stream), None) => Command::Groups(stream),
+                (None, Some(GroupChange::Reset(flags))) => Command::ResetGroup(flags),
+                (None, Some(GroupChange::Delete(flags))) => Command::DeleteGroup(flags),
+                (None, None) | (Some(_), Some(_)) => {
+                    return Err(Failure::usage(
+                        "write groups reset STREAM NAME, or groups delete STREAM NAME",
                     ));
                 }
             },

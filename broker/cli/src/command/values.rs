@@ -69,6 +69,16 @@ pub(super) fn origin(text: &str) -> Result<Origin, &'static str> {
     }
 }
 
+/// A group reads all shards, and one offset would mean another record in each.
+pub(super) fn group_origin(text: &str) -> Result<Origin, &'static str> {
+    let start = origin(text)
+        .ok()
+        .filter(|start| !matches!(start, Origin::Offset(_)));
+    start.ok_or(
+        "write latest, earliest, an age such as 10m, or a time with its zone such as 2026-05-04T12:00Z",
+    )
+}
+
 pub(super) fn delimiter(text: &str) -> Result<String, &'static str> {
     (!text.is_empty())
         .then(|| text.replace(r"\t", "\t"))

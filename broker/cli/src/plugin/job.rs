@@ -70,6 +70,9 @@ impl Identity {
             | Command::DeleteStream(_)
             | Command::Subscriptions(_)
             | Command::DeleteSubscription(_)
+            | Command::Groups(_)
+            | Command::ResetGroup(_)
+            | Command::DeleteGroup(_)
             | Command::Brokers
             | Command::Clients
             | Command::Bench(_) => account.map_or(Ok(Self::Admin), |_| {

@@ -4,6 +4,7 @@
 
 mod admin;
 mod completions;
+mod groups;
 mod patterns;
 mod plugin;
 mod publish;

@@ -1,0 +1,100 @@
+//! `felix groups`, with its `reset` and `delete`: the consumer groups of a stream.
+
+use felix_admin::{Client, Error, paths};
+use serde_json::{Value, json};
+
+use super::get_of_stream;
+use crate::{
+    command::{DeleteGroup, Options, Origin, ResetGroup},
+    connection::Connection,
+    escape,
+    exit::Failure,
+    json::items,
+    output,
+    table::{self, cell},
+};
+
+pub(crate) async fn list(stream: &str, connection: &Connection, options: Options) -> Result<(), Failure> {
+    let response = fetch(&connection.admin(options)?, stream, options).await?;
+    let groups = items(&response["groups"]);
+    let printed = if options.json {
+        groups.iter().map(escape::json_line).collect()
+    } else {
+        let headings = [
+            "NAME",
+            "KIND",
+            "MEMBERS",
+            "LAG",
+            "UNACKNOWLEDGED",
+            "HIGHEST ATTEMPT",
+        ];
+        table::render(&headings, groups.iter().map(row))
+    };
+    output::write(printed).await.map(drop)
+}
+
+fn row(group: &Value) -> Vec<String> {
+    vec![
+        cell(&group["name"]),
+        cell(&group["kind"]),
+        items(&group["members"]).len().to_string(),
+        cell(&group["lag"]),
+        cell(&group["unacknowledged"]),
+        cell(&group["highestAttempt"]),
+    ]
+}
+
+pub(crate) async fn reset(
+    flags: &ResetGroup,
+    connection: &Connection,
+    options: Options,
+) -> Result<(), Failure> {
+    let ResetGroup { stream, name, to, .. } = flags;
+    let request = felix_admin::ResetGroup {
+        to: match to {
+            Origin::Latest => "latest".to_owned(),
+            Origin::Earliest => "earliest".to_owned(),
+            Origin::Time(time) => time.to_string(),
+            Origin::Offset(offset) => offset.to_string(),
+        },
+    };
+    let api = connection.admin(options)?;
+    fetch(&api, stream, options).await?;
+    let reset = api.reset_group(stream, name, &request).await;
+    reset.map_err(|error| explain(error, stream, name))?;
+    let json = json!({ "stream": stream, "name": name, "to": request.to });
+    output::result(
+        &format!("group {name} of {stream} reset to {to}"),
+        &json,
+        options.json,
+    )
+    .await
+}
+
+pub(crate) async fn delete(
+    flags: &DeleteGroup,
+    connection: &Connection,
+    options: Options,
+) -> Result<(), Failure> {
+    let DeleteGroup { stream, name, .. } = flags;
+    let api = connection.admin(options)?;
+    fetch(&api, stream, options).await?;
+    let deleted = api.delete_group(stream, name).await;
+    deleted.map_err(|error| explain(error, stream, name))?;
+    let json = json!({ "stream": stream, "name": name, "deleted": true });
+    output::result(&format!("group {name} of {stream} deleted"), &json, options.json).await
+}
+
+/// A change calls this first, to wait for the stream's shards and to tell a missing stream from a missing group.
+async fn fetch(api: &Client, stream: &str, options: Options) -> Result<Value, Failure> {
+    get_of_stream(api, stream, (&paths::groups(stream), "groups"), options).await
+}
+
+fn explain(error: Error, stream: &str, name: &str) -> Failure {
+    if error.is_not_found() {
+        return Failure::permanent(format!(
+            "{stream} has no group {name}; the command groups {stream} lists them"
+        ));
+    }
+    error.into()
+}

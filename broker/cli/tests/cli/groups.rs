@@ -1,0 +1,86 @@
+//! `groups`, with its `reset` and `delete`, and members and requesters in `clients`.
+
+use crate::support::{BOTH, Broker, in_time};
+
+#[tokio::test]
+async fn a_group_is_listed_reset_and_deleted() {
+    let broker = Broker::start().await;
+    let client = in_time(broker.client().connect()).await.unwrap();
+    broker.felix("publish orders a b c").ends(0).await;
+    for run in BOTH {
+        let member = in_time(client.subscribe("orders").group("billing").open())
+            .await
+            .unwrap();
+        let rows = async || run(&broker, "groups orders").ends(0).await.rows(5);
+        assert_eq!(
+            rows().await,
+            ["NAME KIND MEMBERS LAG UNACKNOWLEDGED", "billing shared 1 0 0"]
+        );
+        run(&broker, "groups reset orders billing -y --to latest")
+            .ends(1)
+            .await
+            .noted("has members; stop them");
+        in_time(member.close()).await.unwrap();
+        for (to, lag) in [("Earliest", 3), ("latest", 0), ("1h", 3)] {
+            run(&broker, &format!("groups reset orders billing -y --to {to}"))
+                .ends(0)
+                .await;
+            let json = run(&broker, "groups orders --json").ends(0).await.json();
+            assert_eq!(json[0]["lag"], lag, "{to}");
+        }
+        run(&broker, "groups delete orders billing")
+            .ends(2)
+            .await
+            .noted("add --yes");
+        run(&broker, "groups delete orders billing --yes").ends(0).await;
+        assert_eq!(rows().await.len(), 1);
+    }
+}
+
+#[tokio::test]
+async fn mistakes_name_the_remedy() {
+    let broker = Broker::start().await;
+    for (line, code, words) in [
+        ("groups nowhere", 1, "there is no stream nowhere"),
+        (
+            "groups delete nowhere billing -y",
+            1,
+            "there is no stream nowhere",
+        ),
+        (
+            "groups delete orders billing -y",
+            1,
+            "orders has no group billing",
+        ),
+        (
+            "groups reset payments billing -y --to latest",
+            1,
+            "payments has no group billing",
+        ),
+        (
+            "groups reset orders billing -y --to 17",
+            2,
+            "write latest, earliest",
+        ),
+        (
+            "groups reset orders billing -y --to 2999-01-01T00:00Z",
+            2,
+            "in the future",
+        ),
+    ] {
+        broker.felix(line).ends(code).await.noted(words);
+    }
+}
+
+#[tokio::test]
+async fn clients_shows_members_and_requesters() {
+    let broker = Broker::start().await;
+    let client = in_time(broker.client().connect()).await.unwrap();
+    let _member = in_time(client.subscribe("payments").group("billing").open())
+        .await
+        .unwrap();
+    let _requester = in_time(client.requester("orders").open()).await.unwrap();
+    let rows = broker.felix("clients").ends(0).await.rows(usize::MAX);
+    assert!(rows[0].ends_with("LAG GROUPS REQUESTS"), "{rows:?}");
+    assert!(rows[1].ends_with("payments/billing orders"), "{rows:?}");
+}
