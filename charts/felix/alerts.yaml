@@ -79,6 +79,16 @@ groups:
           description: >-
             They read more slowly than others publish, or vanished within the last 30 s without closing their connections. Let them read
             faster, enlarge the window, or choose the policy block.
+      # Each broker reports its own shards. The series _others sums groups, so it says nothing about one of them.
+      - alert: FelixGroupWithoutMembers
+        expr: sum by (namespace, felix_cluster, stream, group) (label_replace(felix_group_lag_records{stream!="_others"}, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0 and max by (namespace, felix_cluster, stream, group) (label_replace(felix_group_members, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) == 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: docs/src/alerts.md#felixgroupwithoutmembers
+          summary: Group {{ $labels.group }} of stream {{ $labels.stream }} in {{ $labels.namespace }} lags by {{ $value }} records and has no member
+          description: Start its workers before the stream stops keeping these records, or delete the group if nobody needs it.
       # Only with durable streams: the volume of another broker does not fill up, and may be a disk that its node shares.
       - alert: FelixVolumeNearlyFull
         expr: felix_volume_free_bytes / felix_volume_size_bytes < 0.15 and on (namespace, pod) felix_log_bytes

@@ -48,6 +48,7 @@ fn a_benchmark_in_a_restricted_namespace_says_the_same_everywhere() -> Result<()
         check_alert_for_old_keys(&prometheus).await?;
 
         let client = space.connect_with_token("felix").await?;
+        check_alert_for_abandoned_group(&prometheus, &client).await?;
         let traffic = tokio::spawn(traffic(client));
         let asked = check_dashboards(&prometheus, &chart_dir().join("dashboards")).await;
         ensure!(
@@ -69,6 +70,19 @@ async fn check_alert_for_old_keys(prometheus: &Prometheus<'_>) -> Result<()> {
     let sample = poll(&later, QUICK, async || Ok(prometheus.query(&later).await?.pop())).await?;
     ensure!(sample.labels["issuer"] == "away", "{sample:?}");
     await_alert(prometheus, ALERT, false).await
+}
+
+/// The alert is silent while a group that lags has a member, and active without one. The group stays, for the dashboard's panels.
+async fn check_alert_for_abandoned_group(prometheus: &Prometheus<'_>, client: &Client) -> Result<()> {
+    const ALERT: &str = "FelixGroupWithoutMembers";
+    const LAGS: &str = "felix_group_lag_records > 0";
+    let member = client.subscribe("ledger").group("billing").open().await?;
+    let publisher = client.publisher("ledger").open().await?;
+    publisher.send(Record::new("unpaid")).await?.await?;
+    poll(LAGS, QUICK, async || Ok(prometheus.query(LAGS).await?.pop())).await?;
+    await_alert(prometheus, ALERT, false).await?;
+    member.close().await?;
+    await_alert(prometheus, ALERT, true).await
 }
 
 /// Returns the status of a run that has passed.
