@@ -23,6 +23,8 @@ mod replicas;
 mod restores;
 mod scaling;
 mod site;
+mod stored_groups;
 mod stored_replicas;
+mod upgrade_gate;
 mod versions;
 mod volumes;

@@ -118,6 +118,15 @@ fn damage_and_a_later_format_are_told_apart() {
         FileStore::open(directory.path(), "c1"),
         Err(OpenError::Damaged { .. })
     ));
+    fs::write(
+        &file,
+        r#"{"format":6,"clusterId":"c1","version":2,"streams":{},"storesGroups":true}"#,
+    )
+    .unwrap();
+    assert!(matches!(
+        FileStore::read(file.parent().unwrap()),
+        Err(OpenError::Damaged { .. })
+    ));
     fs::write(&file, b"{\"format\":7,\"anything\":true}").unwrap();
     assert!(matches!(
         FileStore::open(directory.path(), "c1"),

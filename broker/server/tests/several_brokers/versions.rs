@@ -17,14 +17,14 @@ use super::{
 use crate::support::{STREAM, next_number, within};
 
 /// The commit of 0.2.0. `dev/unit` names it too, and builds its broker before the tests run.
-const RELEASED: &str = "bc39284";
+pub(super) const RELEASED: &str = "bc39284";
 /// The last commit whose broker has level 1.
 const LEVEL_1: &str = "fd9451e";
 /// Unlike the flag, this variable is ignored by 0.2.0.
 const HOLD: &str = "HOLD_FELIX_FORMATS_AT";
 
 /// The broker of a commit, or `None` in a checkout without that commit.
-fn broker_of(commit: &str) -> Option<PathBuf> {
+pub(super) fn broker_of(commit: &str) -> Option<PathBuf> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../dev/older-broker");
     // The script says why a test is skipped, and its standard error is not captured.
     let output = Command::new(script)

@@ -1,0 +1,64 @@
+//! Every version opens the volumes in `tests/released/catalogue-5` (one broker, durable) and `cluster-3` (three brokers, quorum).
+//!
+//! Their stream has the records 0 to 4 in one shard. The group `billing` has acked 0, 1 and 3, and has nacked 2 once.
+
+use std::{fs, path::Path};
+
+use felix_client::Client;
+
+use super::site::{Site, copy_volume};
+use crate::{
+    groups_are_administered::next_job,
+    support::{STREAM, number_of, process, within},
+};
+
+/// The stored journals lack the zeros between their entries and their trailers.
+const JOURNAL_BYTES: usize = 16 << 20;
+const TRAILER_BYTES: usize = 24;
+
+fn copy_sample(name: &str, to: &Path) {
+    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released");
+    copy_volume(&released.join(name), to);
+    for journal in ["logs/journal-0", "logs/journal-1"] {
+        let mut bytes = fs::read(to.join(journal)).unwrap();
+        let trailer = bytes.split_off(bytes.len() - TRAILER_BYTES);
+        bytes.resize(JOURNAL_BYTES - TRAILER_BYTES, 0);
+        fs::write(to.join(journal), [bytes, trailer].concat()).unwrap();
+    }
+    assert!(felix_broker::check(to, &mut Vec::new()).unwrap());
+}
+
+async fn group_resumes(client: &Client) {
+    let member = within(client.subscribe(STREAM).group("billing").open())
+        .await
+        .unwrap();
+    let mut attempts = Vec::new();
+    for _ in 0..2 {
+        let job = next_job(&member).await;
+        attempts.push((number_of(&job.record().value), job.attempt()));
+        job.ack();
+    }
+    attempts.sort_unstable();
+    assert_eq!(attempts, [(2, 2), (4, 1)]);
+}
+
+#[tokio::test]
+async fn the_first_format_of_a_single_broker_opens() {
+    let directory = tempfile::tempdir().unwrap();
+    let volume = directory.path().join("volume");
+    copy_sample("catalogue-5", &volume);
+    let broker = process::start(&volume, None).await;
+    group_resumes(&broker.client().await).await;
+}
+
+#[tokio::test]
+async fn the_first_format_of_a_cluster_opens() {
+    let mut site = Site::new();
+    for broker in 0..3 {
+        copy_sample(&format!("cluster-3/{broker}"), &site.volume(broker));
+        site.start(broker).await;
+    }
+    site.until_healthy().await;
+    assert_eq!(site.get(0, "cluster").await["level"], 3);
+    group_resumes(&site[0].client().await).await;
+}

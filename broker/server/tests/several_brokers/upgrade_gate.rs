@@ -1,0 +1,148 @@
+//! Filters, groups and requests wait for the end of an upgrade, and a rollback to 0.2.0 works until a log stores a group.
+
+use std::{fmt::Display, path::Path};
+
+use felix_client::Client;
+use hyper::Method;
+use serde_json::json;
+
+use super::{
+    site::Site,
+    versions::{RELEASED, broker_of},
+};
+use crate::support::{
+    STREAM,
+    process::{self, Process},
+    within,
+};
+
+const MEMORY: &str = "prices";
+
+/// The errors of a filter, a group on each of the two streams, and a requester.
+async fn refusals(client: &Client) -> [Option<String>; 4] {
+    fn refusal<T>(opened: Result<T, impl Display>) -> Option<String> {
+        opened.err().map(|error| error.to_string())
+    }
+    [
+        refusal(within(client.subscribe(MEMORY).prefix("a").open()).await),
+        refusal(within(client.subscribe(MEMORY).group("billing").open()).await),
+        refusal(within(client.subscribe(STREAM).group("billing").open()).await),
+        refusal(within(client.requester(MEMORY).open()).await),
+    ]
+}
+
+async fn expect_refusals(client: &Client) -> [String; 4] {
+    refusals(client).await.map(|refusal| {
+        let message = refusal.unwrap();
+        assert!(message.contains("UpgradeInProgress"), "{message}");
+        message
+    })
+}
+
+/// Uses all that is new and leaves nothing on a disk.
+async fn use_features_of_memory_streams(client: &Client) {
+    within(client.subscribe(STREAM).prefix("a").open()).await.unwrap();
+    within(client.requester(MEMORY).open()).await.unwrap();
+    join_and_leave(client, MEMORY).await;
+}
+
+async fn join_and_leave(client: &Client, stream: &str) {
+    let member = within(client.subscribe(stream).group("billing").open()).await;
+    within(member.unwrap().close()).await.unwrap();
+}
+
+async fn start_alone(program: &Path, directory: &Path, flags: &[&str]) -> Process {
+    let any = ([127, 0, 0, 1], 0).into();
+    process::start_by(process::command_of(program), directory, [any; 3], flags).await
+}
+
+/// What a broker prints when it refuses to start.
+async fn start_error(program: &Path, directory: &Path, flags: &[String]) -> String {
+    let mut command = process::command_of(program);
+    command.arg("--data-dir").arg(directory).args(flags);
+    command.args(["quic", "metrics", "admin"].map(|port| format!("--{port}-bind=127.0.0.1:0")));
+    let (status, printed) = process::run_to_end(command).await;
+    assert!(!status.success());
+    printed
+}
+
+#[tokio::test]
+async fn a_single_broker_rolls_back_until_a_log_stores_a_group() {
+    let Some(released) = broker_of(RELEASED) else {
+        return;
+    };
+    let (current, volume) = (process::program(), tempfile::tempdir().unwrap());
+    let held = ["--hold-formats-at=0.2"];
+    let broker = start_alone(&current, volume.path(), &held).await;
+    for (stream, class) in [(STREAM, "durable"), (MEMORY, "memory")] {
+        let (path, body) = (
+            format!("/api/v1/streams/{stream}"),
+            json!({"owner": "test", "spec": {"class": class}}),
+        );
+        assert_eq!(broker.api().call(Method::PUT, &path, Some(body)).await.0, 201);
+    }
+    let [_, _, stored_group, _] = expect_refusals(&broker.client().await).await;
+    assert!(stored_group.contains("remove hold_formats_at"), "{stored_group}");
+    broker.kill().await;
+
+    let broker = start_alone(&current, volume.path(), &[]).await;
+    use_features_of_memory_streams(&broker.client().await).await;
+    broker.kill().await;
+    start_alone(&released, volume.path(), &[]).await.kill().await;
+
+    let broker = start_alone(&current, volume.path(), &[]).await;
+    join_and_leave(&broker.client().await, STREAM).await;
+    broker.kill().await;
+    let printed = start_error(&released, volume.path(), &[]).await;
+    assert!(printed.contains("has format 5"), "{printed}");
+
+    // The setting comes too late, and must not stop the groups that exist.
+    let broker = start_alone(&current, volume.path(), &held).await;
+    assert_eq!(refusals(&broker.client().await).await, [None, None, None, None]);
+}
+
+async fn restart(site: &mut Site, broker: u8, program: &Path) {
+    site.kill(broker).await;
+    site.program = program.to_owned();
+    site.start(broker).await;
+    site.until_healthy().await;
+}
+
+#[tokio::test]
+async fn a_cluster_rolls_back_until_a_log_stores_a_group() {
+    let Some(released) = broker_of(RELEASED) else {
+        return;
+    };
+    let mut site = Site::new().with_three_brokers().await;
+    let current = site.program.clone();
+    site.put_stream(0, STREAM, json!({"class": "quorum"})).await;
+    site.put_stream(0, MEMORY, json!({"shards": 3})).await;
+    use_features_of_memory_streams(&site[0].client().await).await;
+
+    restart(&mut site, 2, &released).await;
+    expect_refusals(&site[0].client().await).await;
+    let listed = site.get(0, &format!("streams/{MEMORY}/groups")).await;
+    assert_eq!(listed["code"], "UpgradeInProgress", "{listed}");
+    assert!(
+        listed.to_string().contains("broker b2 is older than 0.3.0"),
+        "{listed}"
+    );
+    restart(&mut site, 2, &current).await;
+    assert_eq!(site.get(0, "cluster").await["level"], 2);
+
+    // Broker 2 misses the change of the format.
+    site.kill(2).await;
+    join_and_leave(&site[0].client().await, STREAM).await;
+    site.until_view(0, |view| view["level"] == 3).await;
+    site.program.clone_from(&released);
+    site.start(2).await;
+    site.until_problem(2, "refused", "does not understand").await;
+    site.start(3).await;
+    site.until_problem(3, "waiting", "older than the cluster").await;
+    site.kill(3).await;
+    restart(&mut site, 2, &current).await;
+
+    site.kill(2).await;
+    let printed = start_error(&released, &site.volume(2), &site.arguments(2)).await;
+    assert!(printed.contains("cluster/group"), "{printed}");
+}
