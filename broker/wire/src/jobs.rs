@@ -217,7 +217,7 @@ impl Settle {
 pub struct MemberCredit {
     /// The limit in records.
     pub records: u64,
-    /// The limit in bytes of batches. While any of it is left, one record may exceed it.
+    /// The limit in bytes of batches. Records of uneven size may exceed it by a part of one batch.
     pub bytes: u64,
 }
 

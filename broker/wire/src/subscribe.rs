@@ -360,7 +360,8 @@ pub enum GapReason {
 }
 
 impl GapReason {
-    const fn to_wire(self) -> u8 {
+    /// The reason's number.
+    pub const fn to_wire(self) -> u8 {
         match self {
             Self::DropNew => 1,
             Self::DropOld => 2,
@@ -371,7 +372,8 @@ impl GapReason {
         }
     }
 
-    const fn from_wire(number: u8) -> Self {
+    /// The reason of a number.
+    pub const fn from_wire(number: u8) -> Self {
         match number {
             1 => Self::DropNew,
             2 => Self::DropOld,

@@ -51,10 +51,9 @@ impl Group {
                     (claims == Some(Claims::Valid)).then_some(tail),
                 )?;
                 if settlement.outcome == Outcome::Ack {
-                    self.orphaned_gap.confirm(&settlement.range());
-                    self.connection(consumer)?
-                        .unconfirmed_gap
-                        .confirm(&settlement.range());
+                    let acked = settlement.range();
+                    let is_own_confirmed = self.connection(consumer)?.unconfirmed_gap.confirm(&acked);
+                    self.storage.is_due |= self.orphaned_gap.confirm(&acked) || is_own_confirmed;
                 }
             }
         }

@@ -8,11 +8,12 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::{Buf, BufMut};
-use felix_wire::{Batch, Generation, GroupKind, MemberId, Offset, SubscriptionName};
+use felix_wire::{Batch, Gap, GapReason, Generation, GroupKind, MemberId, Offset, SubscriptionName};
 
 use super::group::{Context, Group};
 use super::member::Member;
 use super::runs::{ALL_OFFSETS, Run, State};
+use super::unconfirmed_gap::UnconfirmedGap;
 use super::{GroupConfig, Groups};
 use crate::control::ControlState;
 use crate::summary::GROUPS;
@@ -21,6 +22,8 @@ use crate::summary::GROUPS;
 const KEY: &[u8] = b"groups";
 /// A control batch takes no further group once it has this many bytes. The others stay due for the next one.
 pub const GROUPS_SPLIT_BYTES: usize = 256 << 10;
+/// The last byte of a run, if the run stands for a gap that no member has confirmed.
+const GAP_RUN: u8 = 2;
 
 /// Where the log has a group.
 #[derive(Clone, Copy, Debug, Default)]
@@ -123,6 +126,26 @@ impl Group {
             });
             out.put_u8(run.is_isolated.into());
         }
+        if let Some(gap) = self.unconfirmed_gap() {
+            out.put_u64_le(gap.from.0);
+            out.put_u64_le(gap.to.unwrap_or(gap.from).0);
+            out.put_u32_le(gap.reason.to_wire().into());
+            out.put_u32_le(0);
+            out.put_u8(GAP_RUN);
+        }
+    }
+
+    /// The unconfirmed gaps of all members, joined into one.
+    fn unconfirmed_gap(&self) -> Option<Gap> {
+        let mut joined = self.orphaned_gap;
+        for connection in self
+            .members
+            .values()
+            .filter_map(|member| member.connection.as_ref())
+        {
+            joined.append(connection.unconfirmed_gap);
+        }
+        joined.take()
     }
 
     /// Reads what [`Self::encode`] wrote.
@@ -148,7 +171,14 @@ impl Group {
                 0 => State::Ready,
                 delay => State::Delayed(Duration::from_millis(delay.into())),
             };
-            let is_isolated = bytes.try_get_u8().ok()? != 0;
+            let is_isolated = match bytes.try_get_u8().ok()? {
+                GAP_RUN if !range.is_empty() => {
+                    let reason = GapReason::from_wire(u8::try_from(failures).ok()?);
+                    group.orphaned_gap = UnconfirmedGap::recovered(range, reason);
+                    continue;
+                }
+                kind => kind != 0,
+            };
             if range.start < end || range.is_empty() || range.end > group.next {
                 return None;
             }

@@ -1,9 +1,9 @@
 //! Gaps that were sent to a member and may not have arrived. The member confirms a gap with an ack of its first offset. If its QUIC
-//! stream ends before that, the gap is sent again. Dispatch does not wait for the confirmation.
+//! stream ends before that, or the shard gets another leader, the gap is sent again. Dispatch does not wait for the confirmation.
 
 use core::ops::Range;
 
-use felix_wire::{Gap, Lost, Offset};
+use felix_wire::{Gap, GapReason, Lost, Offset};
 
 /// The unconfirmed gaps, joined into one so that their memory is bounded.
 #[derive(Clone, Copy, Debug, Default)]
@@ -14,6 +14,19 @@ pub(super) struct UnconfirmedGap {
 }
 
 impl UnconfirmedGap {
+    /// A gap that was read from the log. It may join several, so no ack confirms it before it is sent again.
+    pub(super) const fn recovered(range: Range<Offset>, reason: GapReason) -> Self {
+        Self {
+            gap: Some(Gap {
+                from: range.start,
+                to: Some(range.end),
+                reason,
+                lost: Lost::AtMost(range.start.distance_to(range.end)),
+            }),
+            latest: Offset(u64::MAX),
+        }
+    }
+
     pub(super) fn add(&mut self, gap: Gap) {
         self.latest = gap.from;
         self.gap = Some(self.gap.map_or(gap, |before| Gap {
@@ -42,8 +55,9 @@ impl UnconfirmedGap {
         }
     }
 
-    pub(super) fn confirm(&mut self, acked: &Range<Offset>) {
-        self.gap.take_if(|_| acked.contains(&self.latest));
+    /// Returns whether the ack has confirmed the gap.
+    pub(super) fn confirm(&mut self, acked: &Range<Offset>) -> bool {
+        self.gap.take_if(|_| acked.contains(&self.latest)).is_some()
     }
 
     pub(super) const fn take(&mut self) -> Option<Gap> {

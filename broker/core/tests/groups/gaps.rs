@@ -13,6 +13,8 @@ pub(super) struct Gaps {
     /// The records of gaps that were written and have not arrived.
     pub(super) untold: BTreeSet<u64>,
     starts: BTreeSet<Offset>,
+    /// The starts of former leaders' gaps. The log may have them as unconfirmed gaps, or as records that wait.
+    former_starts: BTreeSet<Offset>,
 }
 
 impl Gaps {
@@ -21,7 +23,13 @@ impl Gaps {
             may_have_dropped,
             untold: BTreeSet::new(),
             starts: BTreeSet::new(),
+            former_starts: BTreeSet::new(),
         }
+    }
+
+    pub(super) fn crash(&mut self) {
+        self.untold.clear();
+        self.former_starts.append(&mut self.starts);
     }
 
     /// `first` is the first offset of the log.
@@ -46,7 +54,12 @@ impl Gaps {
             Lost::Unknown => {}
         }
         self.untold.extend(offsets.clone());
-        model.gap(offsets);
+        let may_repeat = self.former_starts.contains(&gap.from);
+        if may_repeat {
+            // A joined gap spans records that still wait, and that get a gap of their own.
+            self.former_starts.extend(offsets.clone().map(Offset));
+        }
+        model.gap(offsets, may_repeat);
     }
 
     pub(super) fn receive(&mut self, gap: Gap) {

@@ -228,9 +228,12 @@ impl Model {
         }
     }
 
-    /// Checks the records of a new gap.
-    pub(super) fn gap(&mut self, offsets: Range<u64>) {
+    /// Checks the records of a new gap. One that may repeat a former leader's can span records in any state.
+    pub(super) fn gap(&mut self, offsets: Range<u64>, may_repeat: bool) {
         for (offset, record) in self.records.range_mut(offsets) {
+            if may_repeat && !record.is_ready(self.now) {
+                continue;
+            }
             let is_abandoned = record.request.is_some() && record.state == State::Acknowledged;
             assert!(
                 record.is_ready(self.now) || is_abandoned,

@@ -171,3 +171,31 @@ fn every_join_is_written_so_that_a_deposed_leader_cannot_complete_it() {
         .unwrap();
     assert!(leader.write_due());
 }
+
+#[test]
+fn a_gap_is_sent_again_after_a_crash_until_a_member_has_confirmed_it() {
+    let mut leader = Leader::with_group(None, GroupKind::Shared);
+    let removed = leader.store_records(10);
+    leader.store_groups();
+    assert!(leader.remove_below(Offset(removed.end)));
+    let crash_after_gap = |leader: &mut Leader, confirms: bool| {
+        let mut task = leader.open(&join_frame(1, GroupKind::Shared), 100);
+        let gaps = Vec::from_iter(leader.run(&mut task).into_iter().filter_map(|frame| {
+            let Frame::Gap(gap) = frame else { return None };
+            Some((gap.from.0..gap.to?.0, gap.reason))
+        }));
+        leader.store_groups();
+        if confirms {
+            leader
+                .settle(&task, &[settlement(Outcome::Ack, removed.start, 1)])
+                .unwrap();
+            leader.store_groups();
+        }
+        leader.crash(leader.shard.end(), false);
+        gaps
+    };
+    let told = [(removed.clone(), GapReason::NotKept)];
+    assert_eq!(crash_after_gap(&mut leader, false), told);
+    assert_eq!(crash_after_gap(&mut leader, true), told);
+    assert_eq!(crash_after_gap(&mut leader, false), []);
+}

@@ -129,7 +129,7 @@ impl World {
 
     pub(super) fn crash(&mut self, end: Offset, uses_summary: bool) {
         let covered = self.leader.crash(end, uses_summary);
-        self.gaps = Gaps::new(false);
+        self.gaps.crash();
         self.written.retain(|written_to, _| *written_to <= end);
         let (written_to, written) = self.written.last_key_value().unwrap();
         let is_summary_later = covered.is_some_and(|covered| covered >= *written_to);
