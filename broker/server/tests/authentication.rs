@@ -2,6 +2,7 @@
 
 mod admin_api;
 mod audit_log;
+mod groups;
 mod mode_changes;
 mod provider;
 mod providers;

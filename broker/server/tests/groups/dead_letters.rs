@@ -1,0 +1,127 @@
+//! Records that fail too often go to a dead-letter stream.
+
+use std::time::Duration;
+
+use felix_broker::{StreamClass, StreamSpec};
+use felix_client::{Client, DEAD_LETTER_HEADER, Delivery, Nanos, Received, Record, Start, Subscription};
+use serde_json::{Value, json};
+
+use super::{
+    CLASSES, start,
+    workers::{member_of, next_job, number_and_attempt, open},
+};
+use crate::support::{STREAM, next, number_of, publish, within};
+
+const DEAD: &str = "orders-dead";
+
+async fn from_the_start(client: &Client, stream: &str) -> Subscription {
+    let builder = client.subscribe(stream).start(Start::Earliest);
+    within(builder.open()).await.unwrap()
+}
+
+/// The next dead letter, the JSON of its header, and what follows that.
+async fn next_letter(letters: &mut Subscription) -> (Received, Value, Vec<u8>) {
+    let Delivery::Record(letter) = next(letters).await else {
+        panic!("a gap")
+    };
+    let header = letter.headers.get(DEAD_LETTER_HEADER).unwrap().to_vec();
+    let mut parts = header.splitn(2, |byte| *byte == b'\n');
+    let origin = serde_json::from_slice(parts.next().unwrap()).unwrap();
+    (letter, origin, parts.next().unwrap_or_default().to_vec())
+}
+
+#[tokio::test]
+async fn a_dead_letter_says_where_it_came_from_and_frees_its_ordered_shard() {
+    for class in CLASSES {
+        let (broker, client) = start(class, 1).await;
+        broker.create_stream(DEAD, StreamSpec::default()).await.unwrap();
+        let member = open(member_of(&client, "billing").ordered().dead_letters(DEAD, 2)).await;
+        let publisher = within(client.publisher(STREAM).open()).await.unwrap();
+        let record = Record::new("bad")
+            .key("k")
+            .header("trace", "7")
+            .timestamp(Nanos(5));
+        let offset = within(publisher.send(record).await.unwrap())
+            .await
+            .unwrap()
+            .offset;
+        publish(&client, 1..2, 8).await;
+        for attempt in [1, 2] {
+            let job = next_job(&member).await;
+            assert_eq!((job.offset(), job.attempt()), (offset, attempt));
+            job.nack_after(Duration::ZERO);
+        }
+        assert_eq!(number_and_attempt(&next_job(&member).await), (1, 1));
+
+        let (letter, origin, _) = next_letter(&mut from_the_start(&client, DEAD).await).await;
+        let expected =
+            json!({"stream": STREAM, "shard": 0, "offset": offset, "group": "billing", "attempts": 2});
+        assert_eq!(origin, expected);
+        assert_eq!(
+            (&letter.value[..], letter.key.as_deref()),
+            (&b"bad"[..], Some(&b"k"[..]))
+        );
+        assert_eq!(
+            (letter.headers.get("trace"), letter.timestamp),
+            (Some(&b"7"[..]), Nanos(5))
+        );
+    }
+}
+
+#[tokio::test]
+async fn the_largest_record_with_all_headers_becomes_a_dead_letter_twice() {
+    let (broker, client) = start(StreamClass::Memory, 1).await;
+    let names: Vec<_> = (0..64).map(|number| format!("name-{number:02}")).collect();
+    let value = vec![7; (1 << 20) - 64 * (7 + 2000)];
+    let record = names.iter().fold(Record::new(&value), |record, name| {
+        record.header(name, vec![b'\n'; 2000])
+    });
+    let publisher = within(client.publisher(STREAM).open()).await.unwrap();
+    within(publisher.send(record).await.unwrap()).await.unwrap();
+    for (from, to) in [(STREAM, DEAD), (DEAD, "dead-again")] {
+        broker.create_stream(to, StreamSpec::default()).await.unwrap();
+        let builder = client.subscribe(from).group("billing").start(Start::Earliest);
+        let member = open(builder.dead_letters(to, 1)).await;
+        next_job(&member).await.nack();
+        let mut letters = from_the_start(&client, to).await;
+        let (letter, origin, displaced) = tokio::select! {
+            event = member.next() => panic!("{event:?}"),
+            letter = next_letter(&mut letters) => letter,
+        };
+        assert_eq!((letter.headers.len(), &letter.value[..]), (64, &value[..]));
+        assert_eq!(
+            (&origin["stream"], &origin["displaced_name_bytes"]),
+            (&json!(from), &json!(7))
+        );
+        assert_eq!(displaced, [&b"name-63"[..], &[b'\n'; 2000]].concat());
+        within(member.close()).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_record_stays_in_its_group_until_its_dead_letter_is_stored() {
+    let (broker, client) = start(StreamClass::Memory, 1).await;
+    broker.create_stream(DEAD, StreamSpec::default()).await.unwrap();
+    let member = open(member_of(&client, "billing").dead_letters(DEAD, 1)).await;
+    broker.delete_stream(DEAD).await.unwrap();
+    publish(&client, 0..1, 8).await;
+    next_job(&member).await.nack();
+    let take = async {
+        // A member without the setting sees the attempt that the failed publishing adds. It pauses, so that the first gets a turn.
+        let mut attempt = 0;
+        while attempt <= 2 {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            let other = open(member_of(&client, "billing")).await;
+            let job = next_job(&other).await;
+            attempt = job.attempt();
+            job.release();
+            other.close().await.unwrap();
+        }
+        broker.create_stream(DEAD, StreamSpec::default()).await.unwrap();
+        next_letter(&mut from_the_start(&client, DEAD).await).await.0
+    };
+    tokio::select! {
+        event = member.next() => panic!("{event:?}"),
+        letter = within(take) => assert_eq!(number_of(&letter.value), 0),
+    }
+}

@@ -1,0 +1,132 @@
+//! Consumer groups and requests in a cluster: through forwarding, and while shards get other leaders.
+
+use std::time::Duration;
+
+use felix_client::{GapReason, GroupEvent};
+use serde_json::json;
+
+use super::{
+    records::shards_of,
+    site::{Site, until},
+};
+use crate::{
+    groups::{
+        scenarios,
+        workers::{Workers, assert_ordered, member_of, next_job, open},
+    },
+    requests::{assert_echoed, echo, requester, responder},
+    support::{STREAM, TIMEOUT, publish, within},
+};
+
+#[tokio::test]
+async fn jobs_of_a_quorum_stream_are_settled_through_forwarding() {
+    let site = Site::new().without_direct_routes().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"class": "quorum", "shards": 3}))
+        .await;
+    let near = (site.stable_leaders(STREAM).await[0] + 1) % 3;
+    scenarios::all(&site[near].client().await).await;
+    assert!(site.metric(near, "felix_forwarded_bytes_total").await > 0);
+}
+
+#[tokio::test]
+async fn requests_and_replies_are_forwarded() {
+    let site = Site::new().without_direct_routes().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"shards": 3})).await;
+    site.leaders(0, STREAM).await;
+    echo(&open(responder(&site[0].client().await)).await);
+    let requester = requester(&site[1].client().await, TIMEOUT).await;
+    assert_echoed(&requester, 0..300, 64).await;
+    assert_echoed(&requester, 0..3, 1 << 20).await;
+}
+
+#[tokio::test]
+async fn members_and_requesters_move_to_the_leaders_without_a_loss_or_a_repeat() {
+    let mut site = Site::new().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"shards": 6})).await;
+    site.leaders(0, STREAM).await;
+    let mut workers = Workers::default();
+    workers
+        .add(
+            member_of(&site[0].client().await, "billing"),
+            Duration::from_millis(1),
+        )
+        .await;
+    echo(&open(responder(&site[0].client().await)).await);
+    let (requester, mut sent) = (requester(&site[0].client().await, TIMEOUT).await, 0);
+    let round = async || {
+        sent += 60;
+        assert_echoed(&requester, sent - 60..sent, 8).await;
+        site.metric(0, "felix_forwarded_streams_open").await
+    };
+    until(round, |forwarded| *forwarded == 0).await;
+    assert!(site.metric(0, "felix_forwarded_bytes_total").await > 0);
+    workers.finish_once_each(sent).await;
+
+    // The memory shards of a broker that stops begin again at the others, and the group is told so for each of them.
+    let client = site[0].client().await;
+    let member = open(member_of(&client, "billing")).await;
+    let leaders = site.current_leaders(0, STREAM).await;
+    let stopped = leaders[0].max(1);
+    site.stop(stopped).await;
+    let mut untold = shards_of(&leaders, stopped);
+    while !untold.is_empty() {
+        let GroupEvent::Gap(gap) = within(member.next()).await.unwrap().unwrap() else {
+            panic!("a job is repeated")
+        };
+        assert!(
+            gap.reason == GapReason::FormerIncarnation && untold.contains(&gap.shard),
+            "{gap}"
+        );
+        untold.retain(|shard| *shard != gap.shard);
+    }
+    let mut workers = Workers::default();
+    workers.add(member_of(&client, "billing"), Duration::ZERO).await;
+    within(member.close()).await.unwrap();
+    publish(&client, 0..60, 8).await;
+    workers.finish_once_each(60).await;
+}
+
+/// Restarts this number of brokers in turn while two groups work, one of them in order. One job is in progress all the time.
+async fn roll_under_load(class: &str, restarts: u8) {
+    let mut site = Site::new().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"class": class, "shards": 3}))
+        .await;
+    site.until_fully_replicated().await;
+    let (mut shared, mut ordered) = (Workers::default(), Workers::default());
+    let client = site[0].client().await;
+    let holder = open(member_of(&client, "shared")).await;
+    publish(&client, 1 << 30..(1 << 30) + 1, 8).await;
+    let held = next_job(&holder).await;
+    let duration = Duration::from_millis(5);
+    for broker in [1, 2] {
+        let client = site[broker].client().await;
+        shared.add(member_of(&client, "shared"), duration).await;
+        ordered
+            .add(member_of(&client, "ordered").ordered(), duration)
+            .await;
+    }
+    for broker in 0..restarts {
+        let first = u64::from(broker) * 200;
+        publish(&client, first..first + 200, 8).await;
+        shared.until_begun(first as usize + 20).await;
+        site.stop(broker).await;
+        site.start(broker).await;
+        site.until_fully_replicated().await;
+    }
+    let records = u64::from(restarts) * 200 + 60;
+    publish(&client, records - 60..records, 8).await;
+    shared.finish_once_each(records).await;
+    assert_ordered(&ordered.finish_once_each(records).await, |_| true);
+    held.ack();
+    within(holder.close()).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_roll_of_the_brokers_repeats_no_record_of_a_quorum_stream() {
+    roll_under_load("quorum", 3).await;
+}
+
+#[tokio::test]
+async fn a_restart_of_a_leader_repeats_no_record_of_a_durable_stream() {
+    roll_under_load("durable", 1).await;
+}
