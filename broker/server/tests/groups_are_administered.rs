@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::support::{
-    STREAM, broker_with, client_of, metric, number_of,
+    STREAM, TIMEOUT, broker_with, client_of, metric, number_of,
     process::{self, Process},
     publish, until_metric, within,
 };
@@ -22,9 +22,15 @@ pub(crate) async fn next_job(member: &Member) -> Job {
 
 async fn join(broker: &Process) -> Member {
     let client = broker.client().await;
-    within(client.subscribe(STREAM).group("billing").open())
-        .await
-        .unwrap()
+    within(
+        client
+            .subscribe(STREAM)
+            .group("billing")
+            .session_timeout(TIMEOUT)
+            .open(),
+    )
+    .await
+    .unwrap()
 }
 
 async fn call(broker: &Process, method: Method, path: &str, body: Option<Value>) -> (u16, Value) {
@@ -46,9 +52,15 @@ async fn reset(broker: &Process, group: &str, to: &str) -> (u16, Value) {
 async fn metrics_begin_with_the_group_and_show_a_record_that_keeps_failing() {
     let broker = broker_with(|_| {}).await;
     let client = client_of(&broker).await;
-    let member = within(client.subscribe(STREAM).group("billing").open())
-        .await
-        .unwrap();
+    let member = within(
+        client
+            .subscribe(STREAM)
+            .group("billing")
+            .session_timeout(TIMEOUT)
+            .open(),
+    )
+    .await
+    .unwrap();
     let series = |name: &str| format!(r#"felix_group_{name}{{stream="{STREAM}",group="billing"}}"#);
     let values = || {
         let text = broker.metrics_text();

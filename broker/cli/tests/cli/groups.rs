@@ -1,6 +1,11 @@
 //! `groups`, with its `reset` and `delete`, and members and requesters in `clients`.
 
+use std::time::Duration;
+
 use crate::support::{BOTH, Broker, in_time};
+
+/// Long enough that no session expires on a busy machine.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[tokio::test]
 async fn a_group_is_listed_reset_and_deleted() {
@@ -8,9 +13,15 @@ async fn a_group_is_listed_reset_and_deleted() {
     let client = in_time(broker.client().connect()).await.unwrap();
     broker.felix("publish orders a b c").ends(0).await;
     for run in BOTH {
-        let member = in_time(client.subscribe("orders").group("billing").open())
-            .await
-            .unwrap();
+        let member = in_time(
+            client
+                .subscribe("orders")
+                .group("billing")
+                .session_timeout(SESSION_TIMEOUT)
+                .open(),
+        )
+        .await
+        .unwrap();
         let rows = async || run(&broker, "groups orders").ends(0).await.rows(5);
         assert_eq!(
             rows().await,
@@ -76,9 +87,15 @@ async fn mistakes_name_the_remedy() {
 async fn clients_shows_members_and_requesters() {
     let broker = Broker::start().await;
     let client = in_time(broker.client().connect()).await.unwrap();
-    let _member = in_time(client.subscribe("payments").group("billing").open())
-        .await
-        .unwrap();
+    let _member = in_time(
+        client
+            .subscribe("payments")
+            .group("billing")
+            .session_timeout(SESSION_TIMEOUT)
+            .open(),
+    )
+    .await
+    .unwrap();
     let _requester = in_time(client.requester("orders").open()).await.unwrap();
     let rows = broker.felix("clients").ends(0).await.rows(usize::MAX);
     assert!(rows[0].ends_with("LAG GROUPS REQUESTS"), "{rows:?}");
