@@ -1,6 +1,8 @@
 //! Members and requesters that send bad input, exceed limits, or do not read. They get errors that name the remedy, and cannot make the
 //! broker exceed its memory budget.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use felix_broker::{EmbeddedBroker, StreamClass, settings};
 use felix_wire::{
@@ -89,7 +91,12 @@ async fn bad_joins_are_refused_with_a_remedy() {
         .await
         .unwrap();
     type Change = fn(&mut JoinGroup);
-    let cases: [(Change, ErrorCode, &str); 5] = [
+    let cases: [(Change, ErrorCode, &str); 6] = [
+        (
+            |join| join.session_timeout_ms = u32::MAX,
+            ErrorCode::ProtocolViolation,
+            "above 30 minutes",
+        ),
         (
             |join| join.session_timeout_ms = 0,
             ErrorCode::ProtocolViolation,
@@ -323,4 +330,43 @@ async fn a_requester_that_reads_no_replies_loses_its_stream_and_the_responder_go
     until_metric(&broker, RINGS, |used| used < 64 << 10).await;
     publish(&client_of(&broker).await, 0..1, 8).await;
     assert_eq!(member.jobs(1).await, [(REQUESTS, 1)]);
+}
+
+#[tokio::test]
+async fn the_session_of_a_responder_expires_in_the_middle_of_a_reply() {
+    let broker = broker_with(|_| {}).await;
+    let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
+    let mut request = responder(1);
+    request.session_timeout_ms = 1000;
+    let mut member = RawMember::join(&connection, request).await.unwrap();
+    member.send_bytes(&encoded(&reply(0, 64 << 10))[..1000]).await;
+    assert_eq!(member.error().await.code, ErrorCode::SessionExpired);
+}
+
+#[tokio::test]
+async fn a_blocking_group_whose_member_hangs_does_not_keep_the_memory_full() {
+    let broker = broker_of(
+        |settings| {
+            settings.memory_budget = Some(settings::Bytes(32 << 20));
+            settings.block_timeout_ms = settings::Millis(Duration::from_millis(100));
+        },
+        |spec| {
+            (spec.ring_bytes, spec.slow_subscriber.window_bytes) = (2 << 20, 2 << 20);
+            spec.slow_subscriber.allow_block = true;
+        },
+    )
+    .await;
+    let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
+    let mut request = join_request("billing", 1);
+    request.subscribe.policy = Some(SlowPolicy::Block);
+    let mut member = RawMember::join(&connection, request).await.unwrap();
+    member.credit(u64::MAX).await;
+    let client = client_of(&broker).await;
+    // They take 16 MiB in all, and none is acknowledged.
+    for number in 0..32 {
+        publish(&client, number..number + 1, 512 << 10).await;
+        member.next().await;
+    }
+    member.settle(Outcome::Release, 0..1).await;
+    assert!(matches!(member.next().await, Frame::Gap(gap) if gap.from == Offset(0)));
 }

@@ -117,7 +117,10 @@ async fn a_record_stays_in_its_group_until_its_dead_letter_is_stored() {
             job.release();
             other.close().await.unwrap();
         }
-        broker.create_stream(DEAD, StreamSpec::default()).await.unwrap();
+        // With other shards, the member needs a new publisher too.
+        let mut spec = StreamSpec::default();
+        spec.shards += 1;
+        broker.create_stream(DEAD, spec).await.unwrap();
         next_letter(&mut from_the_start(&client, DEAD).await).await.0
     };
     tokio::select! {

@@ -130,3 +130,22 @@ async fn a_roll_of_the_brokers_repeats_no_record_of_a_quorum_stream() {
 async fn a_restart_of_a_leader_repeats_no_record_of_a_durable_stream() {
     roll_under_load("durable", 1).await;
 }
+
+#[tokio::test]
+async fn a_new_group_is_open_only_when_a_shard_that_was_unavailable_has_its_start() {
+    let mut site = Site::new().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"class": "durable", "shards": 3}))
+        .await;
+    let leaders = site.leaders(0, STREAM).await;
+    let down = *leaders.iter().find(|leader| **leader != leaders[0]).unwrap();
+    let client = site[leaders[0]].client().await;
+    site.stop(down).await;
+    let mut opening = Box::pin(open(member_of(&client, "billing")));
+    let early = tokio::time::timeout(Duration::from_secs(3), &mut opening).await;
+    assert!(early.is_err(), "records that are published now could be skipped");
+    let (member, ()) = tokio::join!(opening, site.start(down));
+    publish(&client, 0..30, 8).await;
+    for _ in 0..30 {
+        next_job(&member).await.ack();
+    }
+}

@@ -79,7 +79,11 @@ impl RawMember {
 
     /// A failed write is ignored, because the broker may have refused the frame from its first bytes.
     pub(crate) async fn send(&mut self, frame: &Frame) {
-        within(self.send.write_all(&encoded(frame))).await.ok();
+        self.send_bytes(&encoded(frame)).await;
+    }
+
+    pub(crate) async fn send_bytes(&mut self, bytes: &[u8]) {
+        within(self.send.write_all(bytes)).await.ok();
     }
 
     /// Gives credit for this many more records.
