@@ -29,7 +29,9 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use felix_wire::{ErrorCode, Generation, GroupKind, MemberId, Offset, SlowPolicy, Start, SubscriptionName};
+use felix_wire::{
+    ErrorCode, GROUP_IS_NEW_FOR, Generation, GroupKind, MemberId, Offset, SlowPolicy, Start, SubscriptionName,
+};
 
 pub(crate) use group::{Context, Group};
 pub use member::{Consumer, ConsumerId};
@@ -50,8 +52,6 @@ pub const GROUP_ENTRY_BYTES: u64 = 1024;
 
 /// While memory is short, this replaces a group's limits for unacknowledged records, for runs and for batches of requests.
 const THROTTLED_LIMIT: usize = 256;
-/// For this time after its creation on shard 0, a group begins at its start on the other shards too.
-const NEW_FOR: Duration = Duration::from_secs(10);
 /// A group of a memory stream is deleted after this time without members.
 const MAX_IDLE: Duration = Duration::from_secs(24 * 3600);
 
@@ -194,7 +194,10 @@ impl Groups {
     /// What the shard knows about a name.
     pub fn lookup(&self, name: &SubscriptionName, now: Duration) -> GroupLookup {
         let group = self.groups.get(name).map(|group| GroupConfig {
-            start: group.config.start.filter(|_| now < group.created_at + NEW_FOR),
+            start: group
+                .config
+                .start
+                .filter(|_| now < group.created_at + GROUP_IS_NEW_FOR),
             ..group.config
         });
         GroupLookup {

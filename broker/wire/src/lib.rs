@@ -62,7 +62,9 @@ pub use cut::{Cut, Cutter};
 pub use error::{ErrorCode, ErrorKind};
 pub use filter::{FEATURE_FILTERS, FilterError, KeyFilter, KeyPattern};
 pub use frame::{DecodeError, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, take_frame};
-pub use group::{Assignment, FEATURE_GROUPS, FEATURE_ORDERED_GROUPS, GroupJoined, GroupKind, JoinGroup};
+pub use group::{
+    Assignment, FEATURE_GROUPS, FEATURE_ORDERED_GROUPS, GROUP_IS_NEW_FOR, GroupJoined, GroupKind, JoinGroup,
+};
 pub use hash::{KEY_HASH_SEED, shard_of_key};
 pub use header::{BatchHeader, Codec, HEADER_LEN, Origin, Stamp};
 pub use ids::{

@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use felix_quic::{SendStream, VarInt};
 use felix_wire::{
-    Batch, ErrorCode, ErrorKind, Frame, Generation, GroupJoined, GroupKind, Incarnation, Jobs, JoinGroup,
-    MAX_FRAME_BYTES, MemberId, Owner, ShardId, SlowPolicy, Start, StreamName, Subscribe, SubscriptionName,
+    Batch, ErrorCode, ErrorKind, Frame, GROUP_IS_NEW_FOR, Generation, GroupJoined, GroupKind, Incarnation,
+    Jobs, JoinGroup, MAX_FRAME_BYTES, MemberId, Owner, ShardId, SlowPolicy, Start, StreamName, Subscribe,
+    SubscriptionName,
 };
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
@@ -24,9 +25,6 @@ use crate::received::ReceivedBatch;
 use crate::record::Gap;
 use crate::reopen::{OpenFailure, ReopenBackoff, check_shard_count};
 use crate::route::{OpenRoute, Route};
-
-/// For this time after its creation, a group begins at its start in a shard that does not have it yet.
-const NEW_FOR: Duration = Duration::from_secs(10);
 
 /// What a member says when it joins. It is the same for every shard and every reconnect.
 pub(super) struct JoinParams {
@@ -168,7 +166,12 @@ impl Session {
         // The shard of a new group finds its latest record only when it is joined. Records that are published there after `open` has
         // returned must not lie before that. Once the group is no longer new, the shard begins at its oldest record.
         let may_skip = self.params.start == Start::Latest && self.params.kind != GroupKind::Responders;
-        let optional_from = Instant::now() + if may_skip { NEW_FOR } else { Duration::ZERO };
+        let optional_from = Instant::now()
+            + if may_skip {
+                GROUP_IS_NEW_FOR
+            } else {
+                Duration::ZERO
+            };
         let (waited, mut refused) = (self.params.delivery_timeout, None);
         let attempts = async {
             let mut failures = Backoff::default();
