@@ -147,7 +147,7 @@ pub enum GroupRefusal {
     SessionExpired,
     /// A settlement names this offset, which was never dispatched.
     #[error("offset {0} was never delivered to this group; settle only the jobs that the member has got")]
-    NotDispatched(Offset),
+    NotDelivered(Offset),
     /// A reply names this offset, which is no request.
     #[error("the record at offset {0} is not a request; ack it instead of replying")]
     NotARequest(Offset),
@@ -165,7 +165,7 @@ impl GroupRefusal {
             Self::TooManyMembers | Self::HasMembers => ErrorCode::TooManyMembers,
             Self::KindMismatch(_) => ErrorCode::GroupKindMismatch,
             Self::SessionExpired => ErrorCode::SessionExpired,
-            Self::NotDispatched(_) => ErrorCode::NotDealt,
+            Self::NotDelivered(_) => ErrorCode::NotDelivered,
             Self::NotARequest(_) => ErrorCode::NotARequest,
         }
     }

@@ -165,7 +165,7 @@ async fn bad_frames_end_the_stream_and_leave_the_record_unacknowledged() {
     member.settle(Outcome::Ack, 0..2).await;
     assert_error(
         &member.error().await,
-        ErrorCode::NotDealt,
+        ErrorCode::NotDelivered,
         "offset 1 was never delivered",
     );
     let too_large = member.joined.max_reply_bytes as usize + 1;

@@ -161,7 +161,7 @@ errors! {
     /// The group exists with another kind; join it with that kind, or use another name.
     GroupKindMismatch = 0x0237;
     /// The member settled a record that was never dispatched; settle only the offsets of jobs.
-    NotDealt = 0x0238;
+    NotDelivered = 0x0238;
     /// The member replied to a record that is not a request; acknowledge it instead.
     NotARequest = 0x0239;
     /// The stream is durable or quorum; requests need a memory stream.

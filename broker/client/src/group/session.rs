@@ -141,7 +141,7 @@ impl Session {
             OpenFailure::Final(error) => return Err(error),
             OpenFailure::Broker { code, message } => (code, message),
         };
-        let is_late_ack = code == ErrorCode::NotDealt && late_acks.explain_refusal(Instant::now());
+        let is_late_ack = code == ErrorCode::NotDelivered && late_acks.explain_refusal(Instant::now());
         // An abandoned attempt to join may have replaced this QUIC stream. A missing right or stream may come back.
         let may_pass = is_late_ack || is_missing(code) || code == ErrorCode::Superseded;
         if code.kind() == ErrorKind::DoNotRetry && !may_pass {

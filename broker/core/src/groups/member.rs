@@ -45,7 +45,7 @@ pub(super) struct Member {
     pub(super) session_timeout: Duration,
     /// When the session expires. It does not while the member waits for its join or its leave to be stored.
     pub(super) expires_at: Duration,
-    /// It was a member under a former leader, and has not finished its claims here. Nothing is dispatched meanwhile.
+    /// It was a member under a former leader, and has not ended its claims here. Nothing is dispatched meanwhile.
     pub(super) is_awaited: bool,
     /// It has left, and waits until that is stored.
     pub(super) is_leaving: bool,

@@ -70,7 +70,7 @@ impl Group {
     ) -> Result<(), GroupRefusal> {
         let (range, end) = (settlement.range(), claimable.unwrap_or(self.next));
         if range.end > end {
-            return Err(GroupRefusal::NotDispatched(range.start.max(end)));
+            return Err(GroupRefusal::NotDelivered(range.start.max(end)));
         }
         let is_own = |(_, run): (Range<Offset>, Run)| run.hold_of(member).is_some();
         let max_runs = if self.is_throttled {

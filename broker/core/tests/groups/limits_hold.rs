@@ -64,7 +64,7 @@ fn a_wrong_kind_and_records_that_were_never_dispatched_are_refused() {
     assert_eq!(jobs_in(&leader.run(&mut task)), [(0, 1), (1, 1)]);
     for (from, count, first_wrong) in [(0, 3, 2), (4, 1, 4), (u64::MAX - 1, 9, u64::MAX - 1)] {
         let refused = leader.settle(&task, &[settlement(Outcome::Ack, from, count)]);
-        assert_eq!(refused, Err(GroupRefusal::NotDispatched(Offset(first_wrong))));
+        assert_eq!(refused, Err(GroupRefusal::NotDelivered(Offset(first_wrong))));
     }
     assert_eq!(leader.report(0).unwrap().lag, 5);
 }

@@ -47,7 +47,7 @@ pub(crate) async fn confirmed<T>(
         ErrorCode::UnknownName,
         ErrorCode::UnknownGroup,
         ErrorCode::GroupKindMismatch,
-        ErrorCode::NotDealt,
+        ErrorCode::NotDelivered,
         ErrorCode::ProtocolViolation,
     ]
     .contains(&refused.refusal.code);
