@@ -2,23 +2,19 @@
 
 use std::time::Duration;
 
-use felix_client::{ErrorCode, GroupEvent, Job, Member, SubscribeError};
+use felix_client::{ErrorCode, Member, SubscribeError};
 use hyper::Method;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::support::{
-    STREAM, TIMEOUT, broker_with, client_of, metric, number_of,
-    process::{self, Process},
-    publish, until_metric, within,
+use crate::{
+    groups::workers::next_job,
+    support::{
+        STREAM, TIMEOUT, broker_with, client_of, metric, number_of,
+        process::{self, Process},
+        publish, until_metric, within,
+    },
 };
-
-pub(crate) async fn next_job(member: &Member) -> Job {
-    match within(member.next()).await.unwrap().unwrap() {
-        GroupEvent::Job(job) => job,
-        GroupEvent::Gap(gap) => panic!("a gap where a job is expected: {gap:?}"),
-    }
-}
 
 async fn join(broker: &Process) -> Member {
     let client = broker.client().await;

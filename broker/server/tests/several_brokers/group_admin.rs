@@ -10,7 +10,7 @@ use super::{
     site::{Site, until},
 };
 use crate::{
-    groups_are_administered::next_job,
+    groups::workers::next_job,
     support::{number_of, within},
 };
 

@@ -8,7 +8,7 @@ use felix_client::Client;
 
 use super::site::{Site, copy_volume};
 use crate::{
-    groups_are_administered::next_job,
+    groups::workers::next_job,
     support::{STREAM, number_of, process, within},
 };
 
