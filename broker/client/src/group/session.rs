@@ -19,7 +19,7 @@ use super::shared::Shared;
 use super::state::{Arrival, Prefetched, Settings};
 use crate::backoff::Backoff;
 use crate::error::{GroupError, SubscribeError, is_missing};
-use crate::frames::FrameReader;
+use crate::frames::{FrameReader, ReadEnd};
 use crate::link::{Link, Links};
 use crate::received::ReceivedBatch;
 use crate::record::Gap;
@@ -60,6 +60,8 @@ struct Joined {
     reader: FrameReader,
     /// The rest of the frames that are being written.
     unwritten: Bytes,
+    /// The broker has finished the stream without an error. After `leave group`, that means that the leave is stored.
+    is_finished: bool,
 }
 
 impl Drop for Joined {
@@ -121,7 +123,8 @@ impl Session {
             };
             backoff.begin(Instant::now());
             let served = self.serve(&mut joined, open_route).await;
-            if self.shared.update(|state| state.disconnected(self.index())) {
+            // A leave that meets a change of the leader is repeated, or the next leader would wait for this member.
+            if self.shared.update(|state| state.disconnected(self.index())) && joined.is_finished {
                 return Ok(());
             }
             pause = match served {
@@ -272,6 +275,7 @@ impl Session {
             send,
             reader,
             unwritten: Bytes::new(),
+            is_finished: false,
         };
         let leader = answer.owner.take();
         Ok(((joined, answer), leader))
@@ -330,6 +334,7 @@ impl Session {
                 }
                 _ = &mut change, if may_move => return Ok(()),
                 frame = joined.reader.next() => {
+                    joined.is_finished = matches!(frame, Err(ReadEnd::Finished));
                     let frame = frame?;
                     may_move |= matches!(frame, Frame::GroupStatus(_));
                     self.handle(frame)?;

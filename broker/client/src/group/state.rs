@@ -34,8 +34,9 @@ const TICK: Duration = Duration::from_millis(50);
 /// A record that the program has not begun within this time goes back to the group, because another member may be idle.
 const MAX_PREFETCHED_TIME: Duration = Duration::from_millis(200);
 
-/// How long a closing member whose acks are all stored tries to tell the shards that it leaves. Otherwise its sessions expire.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a closing member whose acks are all stored tries to tell the shards that it leaves, unless its session timeout is
+/// shorter. It outlasts a failover. A shard that is not told waits until the session expires.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The settings of a member.
 #[derive(Clone, Copy, Debug)]
@@ -365,7 +366,7 @@ impl State {
         }
         let waited = now.saturating_duration_since(*self.drained_since.get_or_insert(now));
         if self.shards.iter().all(|shard| shard.settlements.is_stored()) {
-            return (waited >= LEAVE_TIMEOUT).then_some(Ok(()));
+            return (waited >= LEAVE_TIMEOUT.min(self.settings.session_timeout)).then_some(Ok(()));
         }
         let timeout = self.settings.close_timeout;
         (waited >= timeout).then(|| Err(GroupError::AcksNotStored { waited: timeout }.into()))

@@ -101,7 +101,7 @@ impl State {
     }
 
     /// Records that the QUIC stream to a shard has ended. The prefetched records are dropped: the shard releases what the member
-    /// does not claim. Returns whether the member has left the shard for good.
+    /// does not claim. Returns whether the member had sent `leave group`, and all its settlements are stored.
     pub(in crate::group) fn disconnected(&mut self, index: usize) -> bool {
         self.buffer.remove_where(|delivery| delivery.shard == index);
         self.fetching.take_if(|fetching| *fetching == index);
