@@ -10,6 +10,7 @@ mod durable_moves;
 mod failures;
 mod forwarding;
 mod group_admin;
+mod group_faults;
 mod groups;
 mod growing;
 mod key_filters;
