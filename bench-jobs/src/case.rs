@@ -142,7 +142,7 @@ async fn run_in_processes(case: &Case, args: &CaseArgs, directory: &path::Path) 
 
 /// The target as a process.
 enum TargetProcess {
-    Role(Role),
+    Role(Box<Role>),
     Servers(Vec<Server>),
     Cluster(Box<Cluster>),
 }
@@ -153,7 +153,7 @@ impl TargetProcess {
             Target::Relay | Target::RelayEnds => {
                 let mut role = Role::start(Name::Relay, args.workers, None).await?;
                 let access = role.ask(&(case, directory), Duration::ZERO).await?;
-                Ok((Self::Role(role), access))
+                Ok((Self::Role(Box::new(role)), access))
             }
             Target::Felix => {
                 let program = broker_program(args.broker.as_deref())?;

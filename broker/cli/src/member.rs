@@ -69,13 +69,9 @@ impl Printer<'_> {
                         jobs_left -= 1;
                     }
                     GroupEvent::Gap(gap) => {
-                        text.extend(
-                            self.style
-                                .json
-                                .then(|| format::gap_json(&gap))
-                                .unwrap_or_default()
-                                .bytes(),
-                        );
+                        if self.style.json {
+                            text.extend(format::gap_json(&gap).bytes());
+                        }
                         output::note(&format::gap(&gap));
                     }
                 }

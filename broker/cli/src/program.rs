@@ -35,6 +35,7 @@ pub(crate) struct Arguments {
 }
 
 #[derive(Subcommand)]
+#[allow(clippy::large_enum_variant, reason = "a process has one")]
 enum Task {
     #[command(flatten)]
     Line(Line),
@@ -92,7 +93,16 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
             return Ok(Exit::Done);
         }
     };
-    let Request { command, options } = request;
+    execute(request, relayed, connection, stop).await
+}
+
+/// `relayed` is the input that the plugin has sent along.
+async fn execute(
+    Request { command, options }: Request,
+    relayed: Option<Input>,
+    connection: Connection,
+    stop: &Stop,
+) -> Result<Exit, Failure> {
     match command {
         Command::Publish(publish) => {
             let input = || relayed.unwrap_or_else(Input::stdin);

@@ -42,6 +42,10 @@ struct Filter {
 }
 
 #[derive(Debug)]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "a box would cost an allocation for each match"
+)]
 enum State {
     Parked(Option<Cursor>),
     /// With the offset of the batch that woke it; 0 if it was never parked.

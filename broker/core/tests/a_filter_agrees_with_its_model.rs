@@ -158,7 +158,7 @@ impl World {
                 let ends = self.log.iter().map(Batch::next_offset);
                 let ends: Vec<_> = ends.filter(|end| *end > self.shard.tail()).collect();
                 // Half of the syncs take all batches.
-                if let Some(end) = ends.get(at.index(2 * ends.len() + 1)).or(ends.last()) {
+                if let Some(end) = ends.get(at.index(2 * ends.len() + 1)).or_else(|| ends.last()) {
                     self.sync(*end);
                 }
             }

@@ -11,6 +11,7 @@ use super::{
 use crate::{completions::Shell, exit::Failure};
 
 #[derive(Subcommand)]
+#[allow(clippy::large_enum_variant, reason = "a process has one")]
 pub(crate) enum Line {
     #[command(flatten)]
     Command(CommandLine),

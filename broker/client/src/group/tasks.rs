@@ -27,7 +27,8 @@ pub(super) async fn start(shared: Arc<Shared>, params: JoinParams) -> Result<(),
     tokio::spawn(supervisor.run(sessions, params.settings.tick_interval()));
     for answer in answers {
         if answer.await.is_err() {
-            return shared.ended().await.and(Err(ConnectError::Closed.into()));
+            shared.ended().await?;
+            return Err(ConnectError::Closed.into());
         }
     }
     Ok(())

@@ -55,21 +55,18 @@ impl Replies {
 
     /// The broker refuses the batches behind a refused one for their sequence. Their callers get the actual cause.
     fn cause_of(&mut self, error: PublishError) -> PublishError {
-        match error {
-            PublishError::Refused {
-                code: ErrorCode::SequenceGap,
-                ..
-            } if self.lacks_responders => PublishError::Refused {
+        if let PublishError::TimedOut { waited } = error {
+            return PublishError::NoReply { waited };
+        }
+        let is_refused = |with| matches!(error, PublishError::Refused { code, .. } if code == with);
+        if self.lacks_responders && is_refused(ErrorCode::SequenceGap) {
+            return PublishError::Refused {
                 code: ErrorCode::NoResponders,
                 detail: 0,
-            },
-            PublishError::TimedOut { waited } => PublishError::NoReply { waited },
-            error => {
-                self.lacks_responders =
-                    matches!(error, PublishError::Refused { code, .. } if code == ErrorCode::NoResponders);
-                error
-            }
+            };
         }
+        self.lacks_responders = is_refused(ErrorCode::NoResponders);
+        error
     }
 
     /// Passes a reply to its caller, if that still waits.

@@ -204,7 +204,8 @@ impl Leader {
         }
         self.execute(effects);
         self.sequence += self.shard.end().0 - from;
-        self.refusal.take().map_or(Ok(from..self.shard.end().0), Err)
+        let offsets = from..self.shard.end().0;
+        self.refusal.take().map_or(Ok(offsets), Err)
     }
 
     /// Publishes one batch and syncs it.

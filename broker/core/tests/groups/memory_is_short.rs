@@ -48,7 +48,9 @@ fn a_blocking_group_that_stalls_while_publishers_wait_for_memory_gets_a_gap() {
     };
     let mut leader = Leader::with_group(Some(SlowPolicy::Block), GroupKind::Shared);
     let mut task = leader.open(&join_frame(1, GroupKind::Shared), 150);
-    (0..10).for_each(|_| drop(leader.store_records(100)));
+    for _ in 0..10 {
+        leader.store_records(100);
+    }
     assert_eq!(jobs_in(&leader.run(&mut task)).len(), 150);
     leader.shard.release_memory(u64::MAX);
     let after_timeout = |leader: &mut Leader, limit| {
