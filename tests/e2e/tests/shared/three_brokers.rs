@@ -14,7 +14,7 @@ use anyhow::{Context, Result, ensure};
 use felix_client::{Client, Record};
 use felix_e2e::{
     BrokerNode, Kind, Prometheus, ProxiedOperator, QUICK, SLOW, Space, USUAL, await_alert, await_object,
-    cluster, poll, run, scenario, stream,
+    cluster, poll, run, scenario_within, stream,
 };
 use felix_load::{Load, Pace};
 use k8s_openapi::api::core::v1::{Pod, ResourceQuota};
@@ -37,7 +37,7 @@ fn one_broker_grows_to_three_which_lose_no_ack_in_restarts_and_scaling() -> Resu
         .map(|rounds| rounds.parse())
         .transpose();
     let rounds = rounds.context("IMAGE_CHANGES must be a number")?;
-    scenario("three-brokers", async |space| {
+    scenario_within("three-brokers", Duration::from_secs(25 * 60), async |space| {
         let (prometheus, mut operator) =
             tokio::try_join!(Prometheus::install(space), ProxiedOperator::start(space))?;
         let whole = async {

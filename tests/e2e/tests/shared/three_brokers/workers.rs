@@ -63,7 +63,9 @@ impl<'a> Workers<'a> {
         self.deploy(0, "b").await?;
         let pods = self.logs.len();
         for (pod, log) in self.logs {
-            log.await?.with_context(|| format!("the log of {pod}"))?;
+            let ended = tokio::time::timeout(QUICK, log).await;
+            let ended = ended.with_context(|| format!("the log of {pod} does not end"))?;
+            ended?.with_context(|| format!("the log of {pod}"))?;
         }
         lock(&self.history).check(&published)?;
         let records = published.len();
