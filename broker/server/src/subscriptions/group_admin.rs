@@ -108,16 +108,17 @@ pub(crate) async fn reset(
     Ok(shards.len())
 }
 
-/// Deletes a group whose generation is at most `up_to`. Returns whether any shard had it, and the bound for the other brokers, which is
-/// the generation that shard 0 had.
+/// Deletes a group whose generation is at most `up_to`. Returns whether any shard had it, the bound for the other brokers, which is the
+/// generation that shard 0 had, and the number of shards that this broker leads.
 pub(crate) async fn delete(
     context: &SubscriptionContext,
     stream: &Stream,
     name: &SubscriptionName,
     mut up_to: u64,
-) -> Result<(bool, u64), RequestError> {
-    let mut was_known = false;
-    for (number, shard) in stream.shards() {
+) -> Result<(bool, u64, usize), RequestError> {
+    let shards = stream.shards();
+    let (mut was_known, count) = (false, shards.len());
+    for (number, shard) in shards {
         if let Some(deleted) = shard
             .delete_group(name, Generation(up_to), context.clock.now())
             .await?
@@ -128,5 +129,5 @@ pub(crate) async fn delete(
             }
         }
     }
-    Ok((was_known, up_to))
+    Ok((was_known, up_to, count))
 }

@@ -16,7 +16,7 @@ use super::{
     Api,
     body::JsonBody,
     error::ApiError,
-    peers::{delete_at_leaders, request_leaders},
+    peers::{request_leader, request_leaders},
 };
 use crate::{
     base::request_error::RequestError,
@@ -60,10 +60,7 @@ pub(super) async fn reset(
         to,
     };
     let shards: Vec<u32> = request_leaders(&api.broker, &stream, &request).await?;
-    if shards.iter().sum::<u32>() < stream.shard_count() {
-        let message = "a shard is getting another leader, so the reset is incomplete; repeat it";
-        return Err(RequestError::new(ErrorCode::NotLeader, message).into());
-    }
+    check_all_shards_reached(&stream, shards.iter().sum())?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -77,10 +74,31 @@ pub(super) async fn delete(
         name: name.to_string(),
         up_to,
     };
-    let was_known = delete_at_leaders(&api.broker, &stream, request).await?;
+    // The leader of shard 0 is first. Its bound spares a successor of the same name.
+    let (mut was_known, mut up_to, mut reached) = (false, u64::MAX, 0);
+    for leader in stream.leaders() {
+        let (knew, bound, shards): (bool, u64, u32) =
+            request_leader(&api.broker, leader, request(up_to)).await?;
+        (was_known, up_to, reached) = (was_known || knew, bound, reached + shards);
+    }
+    check_all_shards_reached(&stream, reached)?;
+    // If shard 0 once lost the group, other shards may have a generation above its bound.
+    let is_left_over =
+        |group: &Group| group.name == name.as_str() && group.shards.iter().all(|part| part.shard != 0);
+    if groups_of(&api, &stream).await?.iter().any(is_left_over) {
+        request_leaders::<(bool, u64, u32)>(&api.broker, &stream, &request(u64::MAX)).await?;
+    }
     was_known
         .then_some(StatusCode::NO_CONTENT)
         .ok_or_else(ApiError::no_such_group)
+}
+
+fn check_all_shards_reached(stream: &Stream, reached: u32) -> Result<(), RequestError> {
+    if reached >= stream.shard_count() {
+        return Ok(());
+    }
+    let message = "a shard is getting another leader, so the change is incomplete; repeat it";
+    Err(RequestError::new(ErrorCode::NotLeader, message))
 }
 
 /// An older peer would not understand a request about groups, and would seem to be down.

@@ -90,7 +90,7 @@ pub(super) async fn request_leaders<T: DeserializeOwned>(
     Ok(parts)
 }
 
-/// Deletes a named subscription or a group, and returns whether any shard had it. The leader of shard 0 is first. It responds with the
+/// Deletes a named subscription, and returns whether any shard had it. The leader of shard 0 is first. It responds with the
 /// highest generation that the others may delete, so that a successor of the same name stays.
 pub(super) async fn delete_at_leaders(
     broker: &AdminContext,
@@ -106,7 +106,7 @@ pub(super) async fn delete_at_leaders(
 }
 
 /// The part of a broker that leads shards of the stream, which may be this one.
-async fn request_leader<T: DeserializeOwned>(
+pub(super) async fn request_leader<T: DeserializeOwned>(
     broker: &AdminContext,
     leader: u64,
     request: AdminRequest,
