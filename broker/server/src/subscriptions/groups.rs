@@ -34,6 +34,8 @@ use crate::{
 const READ_BYTES: u64 = 1 << 20;
 /// The longest session timeout. A new leader may wait this long for a dead member, and delivers nothing meanwhile.
 const MAX_SESSION_TIMEOUT_MS: u32 = 30 * 60 * 1000;
+/// Maximum number of shards that shard 0 asks about a group which it may have lost: one for each other broker of the largest cluster.
+const MAX_WITNESSES: usize = 8;
 
 /// Adds a member to its group in one shard, and creates the group there if necessary. Returns once that is stored.
 pub(crate) async fn join<'a>(
@@ -163,14 +165,18 @@ async fn decide(
     if first.lookup.group.is_some() || request.generation != Generation::NEW || !first.has_losses {
         return Ok(first.lookup.resolve(wanted).map_err(GroupError::from)?);
     }
-    // Shard 0 has lost data, so the group may only look new. Shard 1 is asked as a witness.
-    let witness = match stream.shard_count() {
-        1 => None,
-        _ => match lookup::in_shard(context, stream, ShardId(1), &request.group).await {
+    // Shard 0 has lost data, so the group may only look new. Other shards are asked until one knows it or has lost nothing.
+    let mut witness = None;
+    for number in (1..stream.shard_count()).take(MAX_WITNESSES) {
+        match lookup::in_shard(context, stream, ShardId(number), &request.group).await {
+            Ok(found) => witness = Some(found),
             Err(refused) if has_log => return Err(refused),
-            witness => witness.ok(),
-        },
-    };
+            Err(_) => {}
+        }
+        if witness.is_some_and(|witness| witness.lookup.group.is_some() || !witness.has_losses) {
+            break;
+        }
+    }
     match witness.and_then(|witness| witness.lookup.group) {
         Some(known) if known.generation > first.lookup.deleted => wanted = known,
         _ if has_log && witness.is_none_or(|witness| witness.has_losses) => wanted.start = None,
