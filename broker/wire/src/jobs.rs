@@ -13,6 +13,9 @@ use crate::header::HEADER_LEN;
 use crate::ids::Offset;
 use crate::limits::MAX_SETTLEMENTS;
 
+/// The offset whose ack confirms the gap for a former incarnation, which has no offset in the current one.
+pub const FORMER_INCARNATION_ACK: Offset = Offset(u64::MAX - 1);
+
 /// Records that the shard has dispatched to this member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Jobs {

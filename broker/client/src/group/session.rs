@@ -313,8 +313,6 @@ impl Session {
             None => Box::pin(pending()),
         };
         let (mut frames, mut is_writable) = (Vec::new(), true);
-        // The gap of a former incarnation is sent only once, before the first status. So the member stays until then.
-        let mut may_move = false;
         loop {
             let is_written = joined.unwritten.is_empty();
             tokio::select! {
@@ -332,12 +330,10 @@ impl Session {
                     }
                     joined.unwritten = encoded.freeze();
                 }
-                _ = &mut change, if may_move => return Ok(()),
+                _ = &mut change => return Ok(()),
                 frame = joined.reader.next() => {
                     joined.is_finished = matches!(frame, Err(ReadEnd::Finished));
-                    let frame = frame?;
-                    may_move |= matches!(frame, Frame::GroupStatus(_));
-                    self.handle(frame)?;
+                    self.handle(frame?)?;
                 }
             }
         }

@@ -403,7 +403,7 @@ impl State {
         let shard = &mut self.shards[index];
         // An ack for a shard that the member may have left would never be stored.
         let can_send = !self.is_closing || shard.stream.is_open();
-        if let Some(confirmation) = confirmation.filter(|ack| can_send && ack.epoch == shard.epoch) {
+        if can_send && confirmation.epoch == shard.epoch {
             shard.settlements.push(Outcome::Ack, confirmation.offset, None);
             self.wake(index);
         }

@@ -12,7 +12,7 @@ use super::records::Records;
 use super::requests::Requests;
 use super::runs::{ALL_OFFSETS, Run, Runs, State};
 use super::stored::Storage;
-use super::unconfirmed_gap::UnconfirmedGap;
+use super::unconfirmed_gap::{FormerIncarnationGap, UnconfirmedGap};
 use super::{GROUP_ENTRY_BYTES, GroupConfig, GroupRefusal, GroupReport, MAX_UNACKNOWLEDGED};
 use crate::cursors::Cursors;
 use crate::effect::Effect;
@@ -53,6 +53,8 @@ pub(crate) struct Group {
     pub(super) storage: Storage,
     /// Where the group has begun in this incarnation of the shard. `None` once the loss of a former one was reported.
     pub(super) began_at: Option<Offset>,
+    /// Set until a member has confirmed that loss.
+    pub(super) former_gap: Option<FormerIncarnationGap>,
     /// The gaps of QUIC streams that have ended without confirming them. The next member that polls is told.
     pub(super) orphaned_gap: UnconfirmedGap,
     /// The turn of the member that has last got records; see [`Member::turn`].
@@ -97,6 +99,7 @@ impl Group {
             requests: Requests::default(),
             storage: Storage::default(),
             began_at: None,
+            former_gap: None,
             orphaned_gap: UnconfirmedGap::default(),
             turn: 0,
             announced: (false, false),
@@ -176,7 +179,7 @@ impl Group {
             return Err(GroupRefusal::HasMembers);
         }
         self.close(context);
-        (self.next, self.began_at) = (start, None);
+        (self.next, self.began_at, self.former_gap) = (start, None, None);
         self.runs = Runs::default();
         self.requests = Requests::default();
         self.orphaned_gap = UnconfirmedGap::default();

@@ -122,8 +122,6 @@ pub(super) struct Connection {
     /// The gap of the last poll. The next poll shows that it was written.
     pub(super) gap_in_write: Option<Range<Offset>>,
     pub(super) unconfirmed_gap: UnconfirmedGap,
-    /// The loss of a former incarnation, which this member has to be told.
-    pub(super) opening_gap: Option<Gap>,
     /// `fetch isolated` frames without a response.
     pub(super) fetches: u64,
     pub(super) is_assignment_due: bool,
@@ -150,7 +148,6 @@ impl Connection {
             outbox: Outbox::default(),
             gap_in_write: None,
             unconfirmed_gap: UnconfirmedGap::default(),
-            opening_gap: None,
             fetches: 0,
             is_assignment_due: false,
             settles: 0,

@@ -4,25 +4,16 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 
-use felix_wire::{
-    Gap, GapReason, GroupKind, Incarnation, JoinGroup, Lost, MemberCredit, MemberId, Offset, ShardId,
-    SlowPolicy,
-};
+use felix_wire::{GroupKind, Incarnation, JoinGroup, MemberCredit, MemberId, Offset, ShardId, SlowPolicy};
 
 use super::group::{Context, Group};
 use super::member::{Claims, Connection, Consumer, ConsumerId, Member};
 use super::runs::{ALL_OFFSETS, Hold, Run, State};
 use super::settle::fail;
+use super::unconfirmed_gap::FormerIncarnationGap;
 use super::{GroupRefusal, MAX_MEMBERS};
 use crate::cursor::CursorId;
 use crate::shard::ShardConfig;
-
-const FORMER_INCARNATION: Gap = Gap {
-    from: Offset::ZERO,
-    to: None,
-    reason: GapReason::FormerIncarnation,
-    lost: Lost::Unknown,
-};
 
 impl Group {
     /// Fails unless the member may join.
@@ -61,7 +52,7 @@ impl Group {
             (true, true) => Claims::Stale,
         };
         let mut connection = Connection::new(id, claims);
-        connection.opening_gap = self.report_former_incarnation(is_stale);
+        self.report_former_incarnation(is_stale);
         self.close_connection(join.member, context);
         self.runs.update(ALL_OFFSETS, |run| {
             let unclaimed = |hold| {
@@ -106,19 +97,21 @@ impl Group {
         }
     }
 
-    /// If this join is the first sign that the group had a former incarnation of the shard, returns the gap for that. The group then
-    /// also gets what lies before its start in the current one.
-    fn report_former_incarnation(&mut self, is_stale: bool) -> Option<Gap> {
+    /// If this join is the first sign that the group had a former incarnation of the shard, a gap for that becomes due. The group
+    /// then also gets what lies before its start in the current one.
+    fn report_former_incarnation(&mut self, is_stale: bool) {
         let was_lost = is_stale || (self.config.start.is_none() && !self.has_log());
-        let began_at = self.began_at.take_if(|_| was_lost)?;
+        let Some(began_at) = self.began_at.take_if(|_| was_lost) else {
+            return;
+        };
         // Requesters do not outlive an incarnation, so responders have missed nothing.
         if self.config.kind == GroupKind::Responders {
-            return None;
+            return;
         }
         self.runs
             .insert(Offset::ZERO..began_at.min(self.position()), Run::NEW);
         self.storage.is_due = true;
-        Some(FORMER_INCARNATION)
+        self.former_gap = Some(FormerIncarnationGap::Due);
     }
 
     /// One member has found this leader, so the others need no more than their session timeout.
@@ -267,8 +260,8 @@ impl Group {
         };
         self.orphaned_gap.append(connection.unconfirmed_gap);
         self.records.end_read(connection.id);
-        if connection.opening_gap.is_some() {
-            self.began_at = Some(Offset::ZERO);
+        if self.former_gap == Some(FormerIncarnationGap::SentTo(connection.id)) {
+            self.former_gap = Some(FormerIncarnationGap::Due);
         }
     }
 

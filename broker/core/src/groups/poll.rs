@@ -12,6 +12,7 @@ use super::group::{Context, Group};
 use super::member::Consumer;
 use super::output::{Dispatched, MemberOutput, MemberProgress};
 use super::runs::Run;
+use super::unconfirmed_gap::FormerIncarnationGap;
 use crate::cursor::Delivery;
 
 /// The outcome of a `fetch isolated`.
@@ -122,9 +123,13 @@ impl Group {
             .members
             .get(&consumer.member)
             .is_some_and(|member| member.is_leaving);
+        let former_gap = (!is_leaving && self.former_gap == Some(FormerIncarnationGap::Due)).then(|| {
+            self.former_gap = Some(FormerIncarnationGap::SentTo(consumer.id));
+            FormerIncarnationGap::GAP
+        });
         let connection = self.connection(consumer)?;
         // A member that resumes may still confirm the gap among its claims.
-        let takes_gap = !is_leaving && connection.claims.is_none() && connection.opening_gap.is_none();
+        let takes_gap = !is_leaving && connection.claims.is_none() && former_gap.is_none();
         let orphaned_gap = takes_gap.then(|| self.orphaned_gap.take()).flatten();
         let connection = self.connection(consumer)?;
         for gap in [orphaned_gap, outbox.gap].into_iter().flatten() {
@@ -133,7 +138,7 @@ impl Group {
         connection.used.records -= refund;
         connection.fetches -= u64::from(output.fetched.is_some());
         connection.gap_in_write = outbox.gap.and_then(|gap| Some(gap.from..gap.to?));
-        output.gaps = [connection.opening_gap.take().or(orphaned_gap), outbox.gap];
+        output.gaps = [former_gap.or(orphaned_gap), outbox.gap];
         output.jobs = outbox.jobs;
         // The refund is credit that dispatch has not seen.
         output.poll_at = if refund > 0 { Duration::ZERO } else { self.timer };

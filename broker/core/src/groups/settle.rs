@@ -3,7 +3,7 @@
 use core::ops::Range;
 use core::time::Duration;
 
-use felix_wire::{MemberId, Offset, Outcome, Settlement};
+use felix_wire::{FORMER_INCARNATION_ACK, MemberId, Offset, Outcome, Settlement};
 
 use super::group::Group;
 use super::member::{Claims, Consumer};
@@ -45,6 +45,10 @@ impl Group {
         let claims = self.connection(consumer)?.claims;
         if claims != Some(Claims::Stale) {
             for settlement in settlements {
+                if (settlement.outcome, settlement.from) == (Outcome::Ack, FORMER_INCARNATION_ACK) {
+                    self.former_gap = None;
+                    continue;
+                }
                 self.settle_one(
                     consumer.member,
                     settlement,

@@ -5,6 +5,24 @@ use core::ops::Range;
 
 use felix_wire::{Gap, GapReason, Lost, Offset};
 
+use super::member::ConsumerId;
+
+/// The gap for the records of a former incarnation of the shard. It cannot be joined with others, because it has no end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FormerIncarnationGap {
+    Due,
+    SentTo(ConsumerId),
+}
+
+impl FormerIncarnationGap {
+    pub(super) const GAP: Gap = Gap {
+        from: Offset::ZERO,
+        to: None,
+        reason: GapReason::FormerIncarnation,
+        lost: Lost::Unknown,
+    };
+}
+
 /// The unconfirmed gaps, joined into one so that their memory is bounded.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct UnconfirmedGap {

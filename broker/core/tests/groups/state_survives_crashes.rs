@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use felix_core::{GROUPS_SPLIT_BYTES, GroupRefusal, MAX_UNACKNOWLEDGED};
 use felix_wire::{
-    Frame, GapReason, Generation, GroupKind, Incarnation, JoinGroup, Offset, Outcome, SlowPolicy,
+    FORMER_INCARNATION_ACK, Frame, GapReason, Generation, GroupKind, Incarnation, JoinGroup, Offset, Outcome,
+    SlowPolicy,
 };
 
 use super::leader::{Leader, jobs_in, join_frame, name, settlement};
@@ -155,6 +156,30 @@ fn the_acks_of_a_former_incarnation_acknowledge_nothing() {
         "{frames:?}"
     );
     assert_eq!(jobs_in(&frames), [(0, 1), (1, 1)]);
+}
+
+#[test]
+fn the_gap_of_a_former_incarnation_is_sent_again_until_a_member_has_confirmed_it() {
+    let mut leader = Leader::with_group(Some(SlowPolicy::Block), GroupKind::Shared);
+    let mut stale = join_frame(1, GroupKind::Shared);
+    stale.subscribe.incarnation = Incarnation(99);
+    let current = join_frame(1, GroupKind::Shared);
+    for (join, gaps, confirms) in [(&stale, 1, false), (&current, 1, true), (&current, 0, false)] {
+        let mut task = leader.open(join, 10);
+        let frames = leader.run(&mut task);
+        assert_eq!(
+            frames
+                .iter()
+                .filter(|frame| matches!(frame, Frame::Gap(_)))
+                .count(),
+            gaps
+        );
+        if confirms {
+            leader
+                .settle(&task, &[settlement(Outcome::Ack, FORMER_INCARNATION_ACK.0, 1)])
+                .unwrap();
+        }
+    }
 }
 
 /// A deposed leader lacks the records that its successor has dispatched, and would refuse their claims as never dispatched.

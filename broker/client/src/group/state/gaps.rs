@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use felix_wire::Lost;
+use felix_wire::{FORMER_INCARNATION_ACK, Lost};
 
 use crate::record::Gap;
 
@@ -19,22 +19,22 @@ pub(super) struct Confirmation {
 
 /// The gaps that wait for the program.
 #[derive(Default)]
-pub(super) struct Gaps(VecDeque<(Gap, Option<Confirmation>)>);
+pub(super) struct Gaps(VecDeque<(Gap, Confirmation)>);
 
 impl Gaps {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(super) fn pop(&mut self) -> Option<(Gap, Option<Confirmation>)> {
+    pub(super) fn pop(&mut self) -> Option<(Gap, Confirmation)> {
         self.0.pop_front()
     }
 
     pub(super) fn push(&mut self, gap: Gap, epoch: u32) {
-        let confirmation = gap.to.map(|_| Confirmation {
+        let confirmation = Confirmation {
             epoch,
-            offset: gap.from,
-        });
+            offset: gap.to.map_or(FORMER_INCARNATION_ACK.0, |_| gap.from),
+        };
         if self.0.len() >= MAX_GAPS
             && let Some((last, confirms_last)) = self.0.iter_mut().rfind(|(last, _)| last.shard == gap.shard)
         {
