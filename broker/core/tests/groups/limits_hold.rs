@@ -62,7 +62,7 @@ fn a_wrong_kind_and_records_that_were_never_dispatched_are_refused() {
     let mut task = leader.open(&join_frame(1, GroupKind::Shared), 2);
     leader.store_records(5);
     assert_eq!(jobs_in(&leader.run(&mut task)), [(0, 1), (1, 1)]);
-    for (from, count, first_wrong) in [(0, 3, 2), (4, 1, 4), (u64::MAX - 1, 9, u64::MAX - 1)] {
+    for (from, count, first_wrong) in [(0, 3, 2), (4, 1, 4), (u64::MAX - 2, 9, u64::MAX - 2)] {
         let refused = leader.settle(&task, &[settlement(Outcome::Ack, from, count)]);
         assert_eq!(refused, Err(GroupRefusal::NotDelivered(Offset(first_wrong))));
     }
