@@ -148,7 +148,9 @@ impl Records {
     /// Keeps those deliveries of the log whose offsets are needed.
     pub(super) fn supply(&mut self, deliveries: Vec<Delivery>, is_needed: impl Fn(Range<Offset>) -> bool) {
         for delivery in deliveries {
-            if is_needed(offsets(&delivery)) {
+            // The end of a batch may be kept already. Then only its beginning counts.
+            let Range { start, end } = offsets(&delivery);
+            if is_needed(start..end.min(self.next_kept(start))) {
                 self.keep(delivery);
             }
         }
