@@ -133,7 +133,7 @@ impl Group {
         let orphaned_gap = takes_gap.then(|| self.orphaned_gap.take()).flatten();
         let connection = self.connection(consumer)?;
         for gap in [orphaned_gap, outbox.gap].into_iter().flatten() {
-            connection.unconfirmed_gap.add(gap);
+            connection.unconfirmed_gap.add(gap, Some(consumer.member));
         }
         connection.used.records -= refund;
         connection.fetches -= u64::from(output.fetched.is_some());

@@ -56,8 +56,12 @@ impl Group {
                 )?;
                 if settlement.outcome == Outcome::Ack {
                     let acked = settlement.range();
-                    let is_own_confirmed = self.connection(consumer)?.unconfirmed_gap.confirm(&acked);
-                    self.storage.is_due |= self.orphaned_gap.confirm(&acked) || is_own_confirmed;
+                    let is_own_confirmed = self
+                        .connection(consumer)?
+                        .unconfirmed_gap
+                        .confirm(consumer.member, &acked);
+                    self.storage.is_due |=
+                        self.orphaned_gap.confirm(consumer.member, &acked) || is_own_confirmed;
                 }
             }
         }

@@ -3,7 +3,7 @@
 
 use core::ops::Range;
 
-use felix_wire::{Gap, GapReason, Lost, Offset};
+use felix_wire::{Gap, GapReason, Lost, MemberId, Offset};
 
 use super::member::ConsumerId;
 
@@ -29,6 +29,8 @@ pub(super) struct UnconfirmedGap {
     gap: Option<Gap>,
     /// The first offset of the gap that was added last. Frames arrive in order, so its ack confirms the earlier ones too.
     latest: Offset,
+    /// The member that was sent that gap. Another one's ack of the same offset is the late ack of a job.
+    member: Option<MemberId>,
 }
 
 impl UnconfirmedGap {
@@ -41,12 +43,13 @@ impl UnconfirmedGap {
                 reason,
                 lost: Lost::AtMost(range.start.distance_to(range.end)),
             }),
-            latest: Offset(u64::MAX),
+            latest: range.start,
+            member: None,
         }
     }
 
-    pub(super) fn add(&mut self, gap: Gap) {
-        self.latest = gap.from;
+    pub(super) fn add(&mut self, gap: Gap, member: Option<MemberId>) {
+        (self.latest, self.member) = (gap.from, member);
         self.gap = Some(self.gap.map_or(gap, |before| Gap {
             from: before.from.min(gap.from),
             to: before.to.max(gap.to),
@@ -67,15 +70,15 @@ impl UnconfirmedGap {
         if self.gap.is_none() {
             *self = other;
         } else {
-            self.add(gap);
             // One member's ack says nothing about the gaps of another.
-            self.latest = Offset(u64::MAX);
+            self.add(gap, None);
         }
     }
 
     /// Returns whether the ack has confirmed the gap.
-    pub(super) fn confirm(&mut self, acked: &Range<Offset>) -> bool {
-        self.gap.take_if(|_| acked.contains(&self.latest)).is_some()
+    pub(super) fn confirm(&mut self, member: MemberId, acked: &Range<Offset>) -> bool {
+        let confirms = self.member == Some(member) && acked.contains(&self.latest);
+        self.gap.take_if(|_| confirms).is_some()
     }
 
     pub(super) const fn take(&mut self) -> Option<Gap> {
