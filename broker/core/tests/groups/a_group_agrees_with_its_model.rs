@@ -232,7 +232,7 @@ fn check(mut world: World, steps: Vec<Step>) {
     drain(&mut world);
     world.run_all();
     world.store();
-    for _ in 0..3 {
+    for second in 0..5 {
         take(
             &mut world,
             Step::Pass {
@@ -241,6 +241,10 @@ fn check(mut world: World, steps: Vec<Step>) {
             },
         );
         world.run_all();
+        // The model has only records. The group may still have a delayed gap for control batches that retention took.
+        if second < 2 {
+            world.store();
+        }
         assert!(!world.leader.write_due(), "an idle group writes");
     }
     assert!(
