@@ -20,7 +20,7 @@ use crate::engine::meter::{Counted, Shared, Totals};
 use crate::engine::pace::{self, Marks, Pace, Report};
 use crate::engine::progress::Progress;
 use crate::engine::publishers::{Publishers, Span};
-use crate::engine::schedule::Timeliness;
+use crate::engine::schedule::SendDelays;
 use crate::engine::subscribers::{Consumers, DUPLICATE_GRACE, Subscriber};
 use crate::outcome::Measured;
 use crate::row::Row;
@@ -243,7 +243,7 @@ fn measured(row: &Row, got: Totals, published: Result<Published, String>) -> Mea
     let published = published.unwrap_or_default();
     let p99 = got.latency.value_at_quantile(0.99);
     Measured {
-        timeliness: row.rate.map(|_| Timeliness::of(published.delays, p99)),
+        timeliness: row.rate.map(|_| SendDelays::of(published.delays, p99)),
         latency: got.latency,
         faults: got.faults,
         delivered: got.counted_bytes / row.value_bytes() as u64,

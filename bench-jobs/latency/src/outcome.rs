@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::Class;
 use crate::cpu;
 use crate::engine::meter::latency_histogram;
-use crate::engine::schedule::Timeliness;
+use crate::engine::schedule::SendDelays;
 use crate::engine::verify::Faults;
 use crate::environment::{Environment, Tool};
 use crate::row::Row;
@@ -144,7 +144,7 @@ pub struct Detail {
     pub failure: Option<String>,
     /// Whether a row with a rate has kept its schedule.
     #[serde(flatten)]
-    pub timeliness: Option<Timeliness>,
+    pub timeliness: Option<SendDelays>,
 }
 
 impl Detail {
@@ -194,7 +194,7 @@ pub struct Measured {
     /// Packets that the publisher's connection lost.
     pub lost_packets: u64,
     /// Whether a row with a rate has kept its schedule.
-    pub timeliness: Option<Timeliness>,
+    pub timeliness: Option<SendDelays>,
     /// Warnings for the reader.
     pub warnings: Vec<String>,
     /// Why the row failed although nothing above shows it: an error, a stall, a deadline.

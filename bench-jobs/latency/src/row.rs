@@ -51,7 +51,7 @@ pub struct Row {
 
 /// How many records a row has, and at what rate. See [`Row::sized`] for the defaults.
 #[derive(Clone, Copy, Debug)]
-pub struct Amount {
+pub struct RowSize {
     /// Records measured.
     pub total: Option<u64>,
     /// Records published before the measurement.
@@ -123,8 +123,8 @@ pub enum Preset {
 impl Row {
     /// A checked row. A missing total is 10,000 at batch 1, and past the send window otherwise. With a rate, the defaults are five
     /// seconds of records after one of warm-up.
-    pub fn sized(payload: u32, fanout: u32, batch: u32, amount: Amount) -> Result<Self, RowError> {
-        let Amount { total, warmup, rate } = amount;
+    pub fn sized(payload: u32, fanout: u32, batch: u32, amount: RowSize) -> Result<Self, RowError> {
+        let RowSize { total, warmup, rate } = amount;
         let (total, warmup) = (total.or_else(|| Some(rate?.saturating_mul(5))), warmup.or(rate));
         let row = Self {
             payload,
@@ -236,7 +236,7 @@ pub fn parse(text: &str) -> Result<Row, RowError> {
         narrow("payload", payload.unwrap_or(0), PAYLOAD_MAX)?,
         narrow("fanout", fanout.unwrap_or(1), FANOUT_MAX)?,
         narrow("batch", batch.unwrap_or(1), BATCH_MAX)?,
-        Amount { total, warmup, rate },
+        RowSize { total, warmup, rate },
     )
 }
 

@@ -1,7 +1,7 @@
 //! The results of a case, and the JSON object in which they are printed. Pure.
 
 use felix_latency::engine::meter::Window;
-use felix_latency::engine::schedule::Timeliness;
+use felix_latency::engine::schedule::SendDelays;
 use felix_latency::{Class, cpu};
 use felix_lossy_proxy::Counts;
 use serde_json::{Value, json};
@@ -70,7 +70,7 @@ impl Outcome {
             object["rate"] = rate.into();
             extend(
                 &mut object,
-                json!(Timeliness::of(sent.delays, latencies.p99_nanoseconds)),
+                json!(SendDelays::of(sent.delays, latencies.p99_nanoseconds)),
             );
         }
         if let Some(path) = &self.path {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use felix_latency::Options;
-use felix_latency::row::{self, Amount, Preset, Row, RowError};
+use felix_latency::row::{self, Preset, Row, RowError, RowSize};
 
 use super::{Class, PolicyChoice};
 use crate::disk;
@@ -132,7 +132,7 @@ impl LatencyArgs {
             self.payload.unwrap_or(0),
             self.fanout.unwrap_or(1),
             self.batch.unwrap_or(1),
-            Amount {
+            RowSize {
                 total: self.total,
                 warmup: self.warmup,
                 rate: self.rate,

@@ -35,7 +35,7 @@ pub struct Cut {
 }
 
 /// A chosen record.
-struct Piece {
+struct SelectedRecord {
     offset_delta: u32,
     /// Where it lies in the payload, with its offset delta if it has one.
     bytes: Range<usize>,
@@ -86,7 +86,7 @@ impl Cutter {
                 break;
             }
             if offset >= range.start && choose(&record) {
-                let piece = Piece {
+                let piece = SelectedRecord {
                     offset_delta: record.offset_delta,
                     bytes: self.cursor.position()..ahead.position(),
                 };
@@ -109,7 +109,7 @@ impl Cutter {
     }
 
     /// Copies the pieces into a batch of `len` bytes. Their timestamps stay relative to the header's first timestamp.
-    fn assemble(&self, whole: &BatchHeader, pieces: &[Piece], len: usize) -> Batch {
+    fn assemble(&self, whole: &BatchHeader, pieces: &[SelectedRecord], len: usize) -> Batch {
         let payload = self.batch.payload();
         let mut bytes = BytesMut::with_capacity(len);
         bytes.put_bytes(0, HEADER_LEN);
@@ -129,7 +129,7 @@ impl Cutter {
     }
 }
 
-impl Piece {
+impl SelectedRecord {
     /// A record of a dense batch grows by its offset delta.
     fn len_in_cut(&self, dense: bool) -> usize {
         let delta = if dense {

@@ -25,7 +25,7 @@ pub enum GroupFault {
 
 /// What happened to one record. Times are the numbers of events.
 #[derive(Debug, Default)]
-struct Handlings {
+struct RecordHistory {
     first_begun: Option<usize>,
     first_handled: Option<usize>,
     members: Vec<String>,
@@ -34,7 +34,7 @@ struct Handlings {
 /// The events of all members. [`Self::check_order`] needs them in the order in which they happened.
 #[derive(Debug, Default)]
 pub struct GroupHistory {
-    records: BTreeMap<Place, Handlings>,
+    records: BTreeMap<Place, RecordHistory>,
     events: usize,
     /// For each member that may have been lost, how many of its records may be handled again.
     allowed_repeats: BTreeMap<String, usize>,
@@ -88,7 +88,7 @@ impl GroupHistory {
             return Err(GroupFault::Skipped(place));
         }
         let mut repeats = BTreeMap::<&String, usize>::new();
-        for (place, Handlings { members, .. }) in &self.records {
+        for (place, RecordHistory { members, .. }) in &self.records {
             let (mut lost, kept): (Vec<_>, Vec<_>) = members
                 .iter()
                 .partition(|member| self.allowed_repeats.contains_key(*member));

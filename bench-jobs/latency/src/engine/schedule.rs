@@ -36,7 +36,7 @@ pub struct Delays {
 /// Whether a run has kept its schedule.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Timeliness {
+pub struct SendDelays {
     /// The generator's own lateness, 99th percentile.
     pub lateness_p99_nanoseconds: u64,
     /// The delay for which the system held the publisher back, 99th percentile.
@@ -112,7 +112,7 @@ impl Delays {
     }
 }
 
-impl Timeliness {
+impl SendDelays {
     /// Judges a run by [`Delays::p99`] and the 99th percentile of the latency that it reports.
     pub fn of((lateness_ns, held_ns): (u64, u64), reported_p99_ns: u64) -> Self {
         // A late generator sends a burst, for which any system holds it back a little. So the larger delay decides.
@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn only_lateness_that_matters_and_is_no_backlog_makes_a_run_invalid() {
         let judged = |lateness, held, p99| {
-            let found = Timeliness::of((lateness, held), p99);
+            let found = SendDelays::of((lateness, held), p99);
             (found.backlog, found.invalid.is_some())
         };
         assert_eq!(judged(MS, MS, MS), (false, false));

@@ -23,7 +23,7 @@ use crate::{
     subscriptions::groups,
 };
 use reading::Reading;
-use writing::Writing;
+use writing::MemberWriter;
 
 /// Serves a member until its QUIC stream ends.
 pub(crate) async fn serve(
@@ -87,7 +87,7 @@ async fn join_and_serve(
         membership: &membership,
         max_reply_bytes,
     };
-    let mut writing = Writing::new(broker, &caller.connection, &membership);
+    let mut writing = MemberWriter::new(broker, &caller.connection, &membership);
     let served = tokio::select! {
         refused = grant.revoked() => Err(refused),
         served = reading.run(reader) => served,

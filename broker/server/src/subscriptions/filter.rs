@@ -49,7 +49,7 @@ pub(crate) struct Filter<'a> {
 }
 
 /// The result of [`Filter::poll`].
-pub(crate) struct Polled {
+pub(crate) struct FilterPoll {
     /// What the subscriber has to be sent.
     pub(crate) items: Vec<Selected>,
     pub(crate) source: Source,
@@ -95,8 +95,8 @@ impl<'a> Filter<'a> {
         cursor: &mut Cursor<'_>,
         credit: ReadCredit,
         deliveries: &mut Vec<Delivery>,
-    ) -> Result<Polled, RequestError> {
-        let mut polled = Polled {
+    ) -> Result<FilterPoll, RequestError> {
+        let mut polled = FilterPoll {
             items: Vec::new(),
             source: Source::Ring,
             read_bytes: 0,

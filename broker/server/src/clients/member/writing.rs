@@ -28,7 +28,7 @@ use crate::{
 /// The delay before the log is read again if it had nothing, as while damage is being repaired.
 const READ_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-pub(super) struct Writing<'a> {
+pub(super) struct MemberWriter<'a> {
     broker: &'a ClientContext,
     connection: &'a ConnectionState,
     membership: &'a Membership<'a>,
@@ -38,7 +38,7 @@ pub(super) struct Writing<'a> {
     pub(super) is_mid_frame: bool,
 }
 
-impl<'a> Writing<'a> {
+impl<'a> MemberWriter<'a> {
     pub(super) const fn new(
         broker: &'a ClientContext,
         connection: &'a ConnectionState,
