@@ -15,6 +15,7 @@ mod pairs;
 mod plan;
 mod quorum;
 mod report;
+mod results;
 mod role;
 mod servers;
 mod stream;

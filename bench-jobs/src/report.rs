@@ -5,21 +5,17 @@ mod html;
 mod page;
 mod tables;
 
-use std::path::Path;
-
 use anyhow::{Context, bail};
-use felix_latency::outcome::{ResultLine, SCHEMA};
+use felix_latency::outcome::ResultLine;
 
 use crate::cli::ReportArgs;
-
-/// Largest results file that is read, in bytes: far above any run, and no surprise for the memory.
-const FILE_BYTES_MAX: u64 = 256 << 20;
+use crate::results::{self, Line};
 
 /// Reads the files, writes the page.
 pub(crate) fn run(args: &ReportArgs) -> anyhow::Result<()> {
     let mut lines = Vec::new();
     for path in &args.results {
-        lines.extend(read(path)?);
+        lines.extend(results::read(path)?.iter().filter_map(Line::latency).cloned());
     }
     let shown = if args.all_sessions {
         lines
@@ -35,44 +31,6 @@ pub(crate) fn run(args: &ReportArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The result lines of a file. A line that cannot be read is an error that names it: a report never leaves runs out.
-fn read(path: &Path) -> anyhow::Result<Vec<ResultLine>> {
-    let size = std::fs::metadata(path)
-        .with_context(|| format!("reading {}", path.display()))?
-        .len();
-    if size > FILE_BYTES_MAX {
-        bail!(
-            "{} has {size} bytes; results files above {FILE_BYTES_MAX} are not read",
-            path.display()
-        );
-    }
-    let text = felix_text::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
-    let numbered = text
-        .lines()
-        .enumerate()
-        .filter(|(_, line)| !line.trim().is_empty());
-    numbered
-        .map(|(number, line)| {
-            let line: ResultLine = serde_json::from_str(line).with_context(|| {
-                format!(
-                    "{} line {} is no result of felix-bench latency, as --json writes them",
-                    path.display(),
-                    number + 1
-                )
-            })?;
-            if line.schema != SCHEMA {
-                bail!(
-                    "{} line {} has schema {}, and this program reads schema {SCHEMA}: use the felix-bench that wrote it",
-                    path.display(),
-                    number + 1,
-                    line.schema
-                );
-            }
-            Ok(line)
-        })
-        .collect()
-}
-
 /// Files are appended to, so mixing sessions would draw different code states as one.
 fn latest_session(lines: Vec<ResultLine>) -> Vec<ResultLine> {
     let Some(latest) = lines.last().map(|line| line.session.clone()) else {
@@ -85,7 +43,7 @@ fn latest_session(lines: Vec<ResultLine>) -> Vec<ResultLine> {
 mod tests {
     use super::*;
     use felix_latency::environment::{Environment, Tool};
-    use felix_latency::outcome::{Detail, RowSummary, Workload};
+    use felix_latency::outcome::{Detail, RowSummary, SCHEMA, Workload};
 
     pub(super) fn result(session: &str, batch: u64, passed: bool) -> ResultLine {
         ResultLine {
@@ -125,6 +83,8 @@ mod tests {
                 percentiles: vec![(0.5, 20_000), (0.99, 40_000)],
                 ..Detail::default()
             },
+            trial: None,
+            run: None,
         }
     }
 
@@ -136,15 +96,5 @@ mod tests {
             result("new", 64, true),
         ]);
         assert_eq!(shown.len(), 2);
-    }
-
-    #[test]
-    fn a_line_that_cannot_be_read_is_named() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let good = serde_json::to_string(&result("a", 1, true)).unwrap();
-        std::fs::write(file.path(), format!("{good}\n\nnot json\n")).unwrap();
-        assert!(format!("{:#}", read(file.path()).unwrap_err()).contains("line 3"));
-        std::fs::write(file.path(), format!("{good}\n{good}\n")).unwrap();
-        assert_eq!(read(file.path()).unwrap().len(), 2);
     }
 }

@@ -10,6 +10,7 @@ pub mod environment;
 mod measure;
 mod options;
 pub mod outcome;
+pub mod result_file;
 pub mod row;
 mod session;
 mod table;
@@ -17,7 +18,8 @@ pub mod units;
 
 pub use class::Class;
 pub use options::{Options, PolicyChoice, Target};
-pub use session::{Results, open_json_file, run_latency};
+pub use result_file::open_json_file;
+pub use session::{Results, run_latency};
 
 /// Bytes by which a subscriber may lag before the publisher is paced.
 pub const WINDOW_BYTES: u64 = 8 << 20;

@@ -1,5 +1,6 @@
 //! What a run leaves behind: the result line of each row and the summary of all, as written to files and ConfigMaps.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
@@ -40,6 +41,22 @@ pub struct ResultLine {
     pub result: RowSummary,
     /// Its detailed results.
     pub detail: Detail,
+    /// Which trial of the row this is, from 1, in a run with `--trials`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trial: Option<u32>,
+    /// What `--resume` needs to continue that run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<RunIdentity>,
+}
+
+/// What must stay the same throughout a run with `--trials`.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RunIdentity {
+    /// A hash of the programs. The commit is not enough: it may be unknown, or the checkout may have had changes.
+    pub build: String,
+    /// The settings that influence the figures, by the name of their flag.
+    pub settings: BTreeMap<String, String>,
 }
 
 impl ResultLine {

@@ -1,9 +1,5 @@
 //! One run of the latency matrix: measures the rows one after the other, prints each, and collects the results.
 
-use std::fs::{File, OpenOptions};
-use std::io::Write;
-use std::path::Path;
-
 use anyhow::Context;
 // These macros do not panic when the output is closed, so a run still writes its result files.
 use felix_logging::{eprintln, println};
@@ -14,6 +10,7 @@ use crate::environment::{Environment, LONG_VERSION, Tool};
 use crate::measure::{self, Bench};
 use crate::options::Options;
 use crate::outcome::{self, Measured, ResultLine, RowSummary, SCHEMA, Summary, Workload};
+use crate::result_file;
 use crate::row::Row;
 use crate::table;
 
@@ -200,13 +197,15 @@ impl<'a> Session<'a> {
             workload: self.workload(row, connections),
             result: summary.clone(),
             detail,
+            trial: None,
+            run: None,
         };
         let line = serde_json::to_string(&line)?;
         if self.options.print_json {
             println!("{line}");
         }
         if let Some(path) = &self.options.json_file {
-            append(path, &line)?;
+            result_file::append(path, &line)?;
         }
         self.lines.push(line);
         self.rows.push(summary);
@@ -236,15 +235,4 @@ impl<'a> Session<'a> {
             class: self.class,
         }
     }
-}
-
-/// Adds a line to a file that other invocations may also have written to.
-fn append(path: &Path, line: &str) -> anyhow::Result<()> {
-    writeln!(open_json_file(path)?, "{line}").with_context(|| format!("writing --json {}", path.display()))
-}
-
-/// Opens the file of [`Options::json_file`] for appending, and creates it if it is missing.
-pub fn open_json_file(path: &Path) -> anyhow::Result<File> {
-    let file = OpenOptions::new().create(true).append(true).open(path);
-    file.with_context(|| format!("opening --json {}", path.display()))
 }
