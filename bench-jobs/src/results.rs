@@ -1,5 +1,7 @@
 //! Result files: JSON lines of several kinds, which the commands append to and `report` reads.
 
+pub(crate) mod comparison;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -53,6 +55,8 @@ impl Header {
 pub(crate) enum Line {
     /// A row of `latency`.
     Latency(Box<ResultLine>),
+    /// A line of `table`.
+    Comparison(Box<comparison::ComparisonLine>),
 }
 
 impl Line {
@@ -60,6 +64,7 @@ impl Line {
     fn parse(kind: &str, json: &[u8]) -> serde_json::Result<Option<Self>> {
         Ok(Some(match kind {
             "latency" => Self::Latency(serde_json::from_slice(json)?),
+            "comparison" => Self::Comparison(serde_json::from_slice(json)?),
             _ => return Ok(None),
         }))
     }
@@ -68,6 +73,7 @@ impl Line {
     pub(crate) fn session(&self) -> &str {
         match self {
             Self::Latency(line) => &line.session,
+            Self::Comparison(line) => &line.header.session,
         }
     }
 
