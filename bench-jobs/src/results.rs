@@ -1,6 +1,7 @@
 //! Result files: JSON lines of several kinds, which the commands append to and `report` reads.
 
 pub(crate) mod comparison;
+pub(crate) mod sweep;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -55,6 +56,8 @@ impl Header {
 pub(crate) enum Line {
     /// A row of `latency`.
     Latency(Box<ResultLine>),
+    /// A run of `sweep`.
+    Sweep(Box<sweep::SweepLine>),
     /// A line of `table`.
     Comparison(Box<comparison::ComparisonLine>),
 }
@@ -65,6 +68,7 @@ impl Line {
         Ok(Some(match kind {
             "latency" => Self::Latency(serde_json::from_slice(json)?),
             "comparison" => Self::Comparison(serde_json::from_slice(json)?),
+            sweep::KIND => Self::Sweep(serde_json::from_slice(json)?),
             _ => return Ok(None),
         }))
     }
@@ -73,6 +77,7 @@ impl Line {
     pub(crate) fn session(&self) -> &str {
         match self {
             Self::Latency(line) => &line.session,
+            Self::Sweep(line) => &line.header.session,
             Self::Comparison(line) => &line.header.session,
         }
     }
@@ -80,6 +85,12 @@ impl Line {
     /// The row, if it is one of `latency`.
     pub(crate) fn latency(&self) -> Option<&ResultLine> {
         let Self::Latency(line) = self else { return None };
+        Some(line)
+    }
+
+    /// The run, if it is one of `sweep`.
+    pub(crate) fn sweep(&self) -> Option<&sweep::SweepLine> {
+        let Self::Sweep(line) = self else { return None };
         Some(line)
     }
 }

@@ -1,0 +1,189 @@
+//! Combines the trials of a sweep into points with a median and a range, and finds the knee among them. Pure.
+
+use super::{Figure, Sweep, SweepLine, System};
+
+/// All trials of one system at one value of a sweep.
+#[derive(Clone, Debug)]
+pub(crate) struct Point<'a> {
+    pub(crate) sweep: Sweep,
+    pub(crate) series: &'a str,
+    pub(crate) system: System,
+    pub(crate) x: u64,
+    /// At least one, including those that failed or are invalid.
+    pub(crate) trials: Vec<&'a SweepLine>,
+}
+
+/// The median of some values, with the lowest and the highest.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Spread {
+    pub(crate) median: f64,
+    pub(crate) low: f64,
+    pub(crate) high: f64,
+}
+
+/// The two measured rates between which a system begins to hold the publisher back.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) struct Knee {
+    /// The highest rate that it sustained. `None` if it sustained none.
+    pub(crate) sustained: Option<u64>,
+    /// The next higher rate with a backlog. `None` if the knee is above all rates that were measured.
+    pub(crate) backlog: Option<u64>,
+}
+
+/// Groups lines into points, ordered by sweep, series (as they first occur), system and `x`.
+pub(crate) fn points<'a>(lines: impl IntoIterator<Item = &'a SweepLine>) -> Vec<Point<'a>> {
+    let mut lines: Vec<_> = lines.into_iter().collect();
+    let mut series = Vec::new();
+    for line in &lines {
+        if !series.contains(&(line.sweep, &line.series)) {
+            series.push((line.sweep, &line.series));
+        }
+    }
+    let key = |line: &SweepLine| {
+        let series = series.iter().position(|one| *one == (line.sweep, &line.series));
+        (line.sweep, series, line.system, line.x)
+    };
+    lines.sort_by_key(|line| key(line));
+    let point = |trials: &[&'a SweepLine]| Point {
+        sweep: trials[0].sweep,
+        series: &trials[0].series,
+        system: trials[0].system,
+        x: trials[0].x,
+        trials: trials.to_vec(),
+    };
+    lines.chunk_by(|a, b| key(a) == key(b)).map(point).collect()
+}
+
+impl Point<'_> {
+    /// A figure over the trials that are usable. `None` if none of them has it.
+    pub(crate) fn spread(&self, figure: Figure) -> Option<Spread> {
+        let usable = self.trials.iter().filter(|trial| trial.is_usable());
+        Spread::of(usable.filter_map(|trial| figure.of(&trial.figures)))
+    }
+
+    /// Whether more than half of the trials that did not fail had a backlog.
+    pub(crate) fn has_backlog(&self) -> bool {
+        2 * self.count(|trial| trial.failure.is_none() && trial.backlog) > self.trials.len() - self.failed()
+    }
+
+    /// The number of trials that failed.
+    pub(crate) fn failed(&self) -> usize {
+        self.count(|trial| trial.failure.is_some())
+    }
+
+    /// The number of other trials that are invalid.
+    pub(crate) fn invalid(&self) -> usize {
+        self.count(|trial| trial.failure.is_none() && trial.invalid.is_some())
+    }
+
+    /// The warnings of its trials, each once.
+    pub(crate) fn warnings(&self) -> Vec<&str> {
+        let all = self.trials.iter().flat_map(|trial| &trial.warnings);
+        let mut warnings: Vec<_> = all.map(String::as_str).collect();
+        warnings.sort_unstable();
+        warnings.dedup();
+        warnings
+    }
+
+    fn count(&self, holds: impl Fn(&SweepLine) -> bool) -> usize {
+        self.trials.iter().filter(|trial| holds(trial)).count()
+    }
+}
+
+impl Spread {
+    /// `None` if there are no values.
+    pub(crate) fn of(values: impl IntoIterator<Item = f64>) -> Option<Self> {
+        let mut values: Vec<_> = values.into_iter().collect();
+        values.sort_by(f64::total_cmp);
+        let (low, high) = (*values.first()?, *values.last()?);
+        let median = f64::midpoint(values[(values.len() - 1) / 2], values[values.len() / 2]);
+        Some(Self { median, low, high })
+    }
+}
+
+impl Knee {
+    /// The knee of a system in the sweep `rate`. Other points are ignored, and so are those without a usable trial.
+    pub(crate) fn of(system: System, points: &[Point<'_>]) -> Self {
+        let rates = |has_backlog| {
+            let own = points.iter().filter(move |point| {
+                (point.sweep, point.system, point.has_backlog()) == (Sweep::Rate, system, has_backlog)
+                    && point.trials.iter().any(|trial| trial.is_usable())
+            });
+            own.map(|point| point.x)
+        };
+        // A backlog below a rate that was sustained is a disturbance, not the limit of the system.
+        let sustained = rates(false).max();
+        Self {
+            sustained,
+            backlog: rates(true).filter(|rate| Some(*rate) > sustained).min(),
+        }
+    }
+
+    /// For example `between 2,000 and 3,000 records/s`.
+    pub(crate) fn words(self) -> String {
+        let show = |rate| Sweep::Rate.show_x(rate);
+        match (self.sustained, self.backlog) {
+            (Some(low), Some(high)) => format!("between {} and {} records/s", show(low), show(high)),
+            (Some(low), None) => format!("above {} records/s", show(low)),
+            (None, Some(high)) => format!("below {} records/s", show(high)),
+            (None, None) => "unknown".into(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn run(x: u64, p99: f64, backlog: bool) -> SweepLine {
+        let mut line = SweepLine::example(Sweep::Rate, System::Felix, x);
+        line.figures.p99_nanoseconds = Some(p99);
+        SweepLine { backlog, ..line }
+    }
+
+    #[test]
+    fn failed_and_invalid_trials_are_counted_and_left_out_of_the_figures() {
+        let mut lines = [4.0, 1.0, 90.0, 80.0].map(|p99| run(1000, p99, false));
+        lines[2].failure = Some("lost".into());
+        lines[3].invalid = Some("late".into());
+        let points = points(&lines);
+        let (median, low, high) = (2.5, 1.0, 4.0);
+        assert_eq!(points[0].spread(Figure::P99), Some(Spread { median, low, high }));
+        assert_eq!(points[0].spread(Figure::Bytes), None);
+        assert_eq!((points.len(), points[0].failed(), points[0].invalid()), (1, 1, 1));
+    }
+
+    #[test]
+    fn series_keep_their_order_and_values_are_sorted() {
+        let lines =
+            [("memory", 9), ("durable", 1), ("memory", 1), ("memory", 9)].map(|(series, x)| SweepLine {
+                series: series.into(),
+                ..SweepLine::example(Sweep::Outstanding, System::Felix, x)
+            });
+        let points = points(&lines);
+        let found = points
+            .iter()
+            .map(|point| (point.series, point.x, point.trials.len()));
+        assert!(found.eq([("memory", 1, 1), ("memory", 9, 2), ("durable", 1, 1)]));
+    }
+
+    #[test]
+    fn the_knee_lies_above_the_highest_rate_that_most_trials_sustained() {
+        let knee = |runs: &[(u64, bool)]| {
+            let lines: Vec<_> = runs.iter().map(|(x, backlog)| run(*x, 1.0, *backlog)).collect();
+            Knee::of(System::Felix, &points(&lines)).words()
+        };
+        let once_disturbed = [
+            (1, false),
+            (2, true),
+            (2, false),
+            (2, false),
+            (3, true),
+            (4, true),
+        ];
+        assert_eq!(knee(&once_disturbed), "between 2 and 3 records/s");
+        assert_eq!(knee(&[(1, true), (2, false)]), "above 2 records/s");
+        assert_eq!(knee(&[(1, true), (2, true)]), "below 1 records/s");
+        assert_eq!(knee(&[]), "unknown");
+    }
+}
