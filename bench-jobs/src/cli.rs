@@ -15,6 +15,7 @@ use crate::{disk, loopback};
 pub use case::{CaseArgs, RoleArgs};
 pub use durable::{DurableArgs, Measurement, Source};
 pub use latency::LatencyArgs;
+pub(crate) use latency::latency_settings;
 pub use quorum::{QuorumArgs, QuorumTarget};
 pub use table::{PairsArgs, TableArgs};
 

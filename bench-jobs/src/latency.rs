@@ -2,6 +2,7 @@
 
 mod metrics;
 mod results_configmap;
+mod trials;
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -9,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use felix_latency::engine::progress::Progress;
+use felix_latency::outcome::RowSummary;
 use felix_latency::row::Row;
 use felix_latency::{Options, Results, open_json_file, run_latency};
 // This macro does not panic when the output is closed, so a run still writes its results.
@@ -20,6 +22,7 @@ use crate::broker::Broker;
 use crate::cli::LatencyArgs;
 use metrics::Metrics;
 use results_configmap::ConfigMaps;
+use trials::Trials;
 
 /// Exit code where a row failed, or results could not be written.
 pub(crate) const FAILED: u8 = 1;
@@ -32,18 +35,22 @@ struct Plan {
     args: LatencyArgs,
     rows: Vec<Row>,
     results: Option<ConfigMaps>,
+    trials: Option<Trials>,
 }
 
 /// Runs everything; the exit code says how it went.
 pub(crate) async fn run(args: LatencyArgs) -> ExitCode {
-    let plan = match Plan::new(args) {
-        Ok(plan) => plan,
-        Err(error) => {
-            eprintln!("felix-bench: {error:#}");
-            return ExitCode::from(BAD_INPUT);
-        }
+    let passed = match args.trial_of_row {
+        Some(index) => run_trial(args, index).await,
+        None => match Plan::new(args) {
+            Ok(plan) => plan.run().await,
+            Err(error) => {
+                eprintln!("felix-bench: {error:#}");
+                return ExitCode::from(BAD_INPUT);
+            }
+        },
     };
-    match plan.run().await {
+    match passed {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(FAILED),
         Err(error) => {
@@ -64,7 +71,16 @@ impl Plan {
             open_json_file(path)?;
         }
         let results = ConfigMaps::new(&args.results_configmap)?;
-        Ok(Self { args, rows, results })
+        let trials = args
+            .trials
+            .map(|trials| Trials::new(&args, &rows, trials))
+            .transpose()?;
+        Ok(Self {
+            args,
+            rows,
+            results,
+            trials,
+        })
     }
 
     /// Whether all rows passed.
@@ -78,31 +94,10 @@ impl Plan {
                 .await
                 .with_context(|| format!("--metrics-bind {bind}"))?;
         }
-        let results = match Broker::from_args(&self.args).await {
-            Ok(broker) => {
-                let args = self.args;
-                let options = Options {
-                    target: broker.target(),
-                    broker_is_embedded: broker.is_embedded(),
-                    stream: args.stream,
-                    class: args.class,
-                    rows: self.rows,
-                    policy: args.policy,
-                    subscriber_connections: args.sub_conns,
-                    await_delivery: args.await_delivery,
-                    stall_timeout: Duration::from_secs(args.stall_seconds),
-                    print_table: !args.no_table,
-                    print_json: args.print_json,
-                    json_file: args.json,
-                    progress,
-                    on_row: Box::new(move |row| metrics.observe(row)),
-                    cancel,
-                };
-                let results = run_latency(options).await;
-                broker.stop().await;
-                results
-            }
-            Err(error) => Results::not_run(&self.rows, error),
+        let on_row = move |row: &RowSummary| metrics.observe(row);
+        let results = match self.trials {
+            Some(trials) => trials.run(&progress, on_row, &cancel).await,
+            None => measure(self.args, self.rows, progress, on_row, cancel).await,
         };
         // Rows that never ran are in the summary as failed, so it is written whatever happened.
         if let Some(configmaps) = &self.results {
@@ -112,6 +107,64 @@ impl Plan {
         watch.abort();
         results.error.map_or(Ok(results.summary.passed), Err)
     }
+}
+
+/// Measures each row once, in this process.
+async fn measure(
+    args: LatencyArgs,
+    rows: Vec<Row>,
+    progress: Arc<Progress>,
+    on_row: impl Fn(&RowSummary) + Send + Sync + 'static,
+    cancel: CancellationToken,
+) -> Results {
+    let broker = match Broker::from_args(&args).await {
+        Ok(broker) => broker,
+        Err(error) => return Results::not_run(&rows, error),
+    };
+    let options = Options {
+        target: broker.target(),
+        broker_is_embedded: broker.is_embedded(),
+        stream: args.stream,
+        class: args.class,
+        rows,
+        policy: args.policy,
+        subscriber_connections: args.sub_conns,
+        await_delivery: args.await_delivery,
+        stall_timeout: Duration::from_secs(args.stall_seconds),
+        print_table: !args.no_table,
+        print_json: args.print_json,
+        json_file: args.json,
+        progress,
+        on_row: Box::new(on_row),
+        cancel,
+    };
+    let results = run_latency(options).await;
+    broker.stop().await;
+    results
+}
+
+/// The process of one trial: measures a row and prints its line, unless it was stopped.
+async fn run_trial(args: LatencyArgs, index: usize) -> anyhow::Result<bool> {
+    let row = args
+        .rows()?
+        .into_iter()
+        .nth(index)
+        .context("--trial-of-row names no row")?;
+    let cancel = CancellationToken::new();
+    let watch = watch_for_the_end(cancel.clone(), None)?;
+    trials::cancel_with_parent(cancel.clone());
+    let args = LatencyArgs {
+        json: None,
+        print_json: false,
+        no_table: true,
+        ..args
+    };
+    let results = measure(args, vec![row], Arc::default(), |_| (), cancel.clone()).await;
+    watch.abort();
+    if let (Some(line), false) = (results.lines.first(), cancel.is_cancelled()) {
+        felix_logging::println!("{line}");
+    }
+    results.error.map_or(Ok(results.summary.passed), Err)
 }
 
 /// Cancels on SIGTERM, SIGINT and at the deadline.

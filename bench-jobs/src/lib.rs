@@ -18,8 +18,10 @@ mod report;
 mod results;
 mod role;
 mod servers;
+mod statistics;
 mod stream;
 mod systems;
+mod text_table;
 
 use std::process::ExitCode;
 

@@ -7,3 +7,4 @@ mod intended_send_times;
 mod patterns_are_measured;
 mod released;
 mod support;
+mod trials_are_resumed;

@@ -20,6 +20,7 @@ pub use class::Class;
 pub use options::{Options, PolicyChoice, Target};
 pub use result_file::open_json_file;
 pub use session::{Results, run_latency};
+pub use table::verdict;
 
 /// Bytes by which a subscriber may lag before the publisher is paced.
 pub const WINDOW_BYTES: u64 = 8 << 20;

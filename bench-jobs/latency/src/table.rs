@@ -67,7 +67,8 @@ pub(crate) fn legend() -> &'static str {
      what the publisher handed over: an upper bound, not a delivery claim. drops: delivery drops, must be 0."
 }
 
-fn verdict(row: &RowSummary, detail: &Detail) -> String {
+/// `ok`, or why the row has failed or is invalid.
+pub fn verdict(row: &RowSummary, detail: &Detail) -> String {
     if row.passed {
         return match detail.invalid() {
             Some(why) => format!("INVALID: {why}"),

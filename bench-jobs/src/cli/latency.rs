@@ -1,18 +1,37 @@
 //! The flags of `latency`, and the rows that they describe.
 
+use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Args;
+use anyhow::Context;
+use clap::parser::ValueSource;
+use clap::{Args, CommandFactory};
 use felix_latency::Options;
 use felix_latency::row::{self, Preset, Row, RowError, RowSize};
 
-use super::{Class, PolicyChoice};
+use super::{Class, Cli, PolicyChoice};
 use crate::disk;
 
 /// Flags that choose whole sets of rows. They conflict with the flags that describe a single row.
 const ROWS_OF_THEIR_OWN: [&str; 3] = ["all", "preset", "row"];
+
+/// Flags that do not influence the figures, and may change when a run is resumed.
+const NO_SETTINGS: [&str; 11] = [
+    "binary",
+    "ca",
+    "token-file",
+    "broker",
+    "json",
+    "print-json",
+    "no-table",
+    "results-configmap",
+    "metrics-bind",
+    "deadline-seconds",
+    "resume",
+];
 
 /// `felix-bench latency`.
 #[derive(Clone, Debug, Args)]
@@ -85,7 +104,16 @@ pub struct LatencyArgs {
     /// At batch 1, also wait for all deliveries (not the ack alone) before the next record leaves.
     #[arg(long)]
     pub await_delivery: bool,
-    /// Append one JSON line per row to this file.
+    /// Measure each row this many times, each trial in a fresh process. The table then has medians and ranges.
+    #[arg(long, value_name = "TRIALS", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub trials: Option<u32>,
+    /// Continue the latest run of the file of --json. It must have the same build, machine and settings.
+    #[arg(long, requires_all = ["trials", "json"])]
+    pub resume: bool,
+    /// This process is a trial of the row with this index: it prints that row's JSON line and writes nothing else.
+    #[arg(long, hide = true, value_name = "INDEX", requires = "trials")]
+    pub trial_of_row: Option<usize>,
+    /// Append one JSON line per row and trial to this file.
     #[arg(long, value_name = "FILE")]
     pub json: Option<PathBuf>,
     /// Print the JSON line of each row below it.
@@ -157,12 +185,36 @@ impl LatencyArgs {
     }
 }
 
+/// The flags of a command line of `latency` that influence its figures and differ from their defaults. A new flag is among them
+/// without further ado.
+pub(crate) fn latency_settings(
+    line: impl IntoIterator<Item = impl Into<OsString> + Clone>,
+) -> anyhow::Result<BTreeMap<String, String>> {
+    let cli = Cli::command();
+    let matches = cli.clone().try_get_matches_from(line)?;
+    let (name, matches) = matches.subcommand().context("no command")?;
+    let flags = cli.find_subcommand(name).context("no command")?.get_arguments();
+    let settings = flags.filter_map(|flag| {
+        let (id, long) = (flag.get_id().as_str(), flag.get_long()?);
+        let values: Vec<_> = matches.get_raw(id)?.collect();
+        let is_default = matches.value_source(id) == Some(ValueSource::DefaultValue)
+            || flag
+                .get_default_values()
+                .iter()
+                .map(|value| value.as_os_str())
+                .eq(values.iter().copied());
+        let values: Vec<_> = values.iter().map(|value| value.to_string_lossy()).collect();
+        (!is_default && !NO_SETTINGS.contains(&long)).then(|| (long.to_owned(), values.join(" ")))
+    });
+    Ok(settings.collect())
+}
+
 #[cfg(test)]
 mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::cli::{Cli, Command};
+    use crate::cli::Command;
 
     fn latency(args: &[&str]) -> Box<LatencyArgs> {
         let line = ["felix-bench", "latency"].iter().chain(args);
@@ -191,6 +243,19 @@ mod tests {
         assert_eq!(rows.len(), 1);
         assert_eq!((rows[0].payload, rows[0].fanout, rows[0].batch), (1024, 10, 64));
         assert_eq!((rows[0].total, rows[0].warmup), (20_000, 500));
+    }
+
+    #[test]
+    fn settings_are_the_flags_that_influence_the_figures() {
+        let line = "felix-bench latency --all --trials 5 --policy block --class durable --json a --resume --print-json";
+        let settings = latency_settings(line.split(' ')).unwrap();
+        let expected = [("all", "true"), ("class", "durable"), ("trials", "5")];
+        assert_eq!(
+            settings,
+            expected
+                .map(|(flag, value)| (flag.to_owned(), value.to_owned()))
+                .into()
+        );
     }
 
     #[test]

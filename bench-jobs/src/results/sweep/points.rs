@@ -1,6 +1,7 @@
 //! Combines the trials of a sweep into points with a median and a range, and finds the knee among them. Pure.
 
 use super::{Figure, Sweep, SweepLine, System};
+pub(crate) use crate::statistics::Spread;
 
 /// All trials of one system at one value of a sweep.
 #[derive(Clone, Debug)]
@@ -11,14 +12,6 @@ pub(crate) struct Point<'a> {
     pub(crate) x: u64,
     /// At least one, including those that failed or are invalid.
     pub(crate) trials: Vec<&'a SweepLine>,
-}
-
-/// The median of some values, with the lowest and the highest.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Spread {
-    pub(crate) median: f64,
-    pub(crate) low: f64,
-    pub(crate) high: f64,
 }
 
 /// The two measured rates between which a system begins to hold the publisher back.
@@ -87,17 +80,6 @@ impl Point<'_> {
 
     fn count(&self, holds: impl Fn(&SweepLine) -> bool) -> usize {
         self.trials.iter().filter(|trial| holds(trial)).count()
-    }
-}
-
-impl Spread {
-    /// `None` if there are no values.
-    pub(crate) fn of(values: impl IntoIterator<Item = f64>) -> Option<Self> {
-        let mut values: Vec<_> = values.into_iter().collect();
-        values.sort_by(f64::total_cmp);
-        let (low, high) = (*values.first()?, *values.last()?);
-        let median = f64::midpoint(values[(values.len() - 1) / 2], values[values.len() / 2]);
-        Some(Self { median, low, high })
     }
 }
 

@@ -1,0 +1,245 @@
+//! `latency --trials`: measures each row several times, each trial in a fresh process, and continues an interrupted run.
+//!
+//! A trial's process gets the flags of this one and `--trial-of-row`. It prints its result line, and only this process writes results.
+
+mod matrix;
+mod resume;
+mod table;
+
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::{Context, ensure};
+use felix_latency::engine::progress::Progress;
+use felix_latency::environment::{Environment, LONG_VERSION};
+use felix_latency::outcome::{ResultLine, RowSummary, RunIdentity, SCHEMA, Summary};
+use felix_latency::row::Row;
+use felix_latency::{Class, Results};
+use felix_logging::{eprintln, println};
+use tokio::process::Command;
+use tokio_util::sync::CancellationToken;
+
+use crate::cli::{self, LatencyArgs};
+use crate::results::{self, Header, Line};
+use crate::servers::process::broker_program;
+use matrix::{Matrix, Trial};
+
+/// How long a trial gets to clean up after it was stopped. Kubernetes kills a pod 30 s after SIGTERM, and results are still to be written.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A run with trials.
+pub(super) struct Trials {
+    args: LatencyArgs,
+    header: Header,
+    identity: RunIdentity,
+    /// This program and the broker that it starts, if any, with the time of their last change.
+    programs: Vec<(PathBuf, SystemTime)>,
+    matrix: Matrix,
+}
+
+impl Trials {
+    /// A new run, or with `--resume` the latest one of the result file. Fails if that has another build, machine or settings.
+    pub(super) fn new(args: &LatencyArgs, rows: &[Row], trials: u32) -> anyhow::Result<Self> {
+        let mut programs = vec![std::env::current_exe().context("finding this program")?];
+        if args.class == Class::Quorum {
+            programs.push(broker_program(args.broker.as_deref())?);
+        }
+        let identity = RunIdentity {
+            build: hash(&programs)?,
+            settings: cli::latency_settings(std::env::args_os())?,
+        };
+        let (mut header, mut done) = (Header::new("latency"), Vec::new());
+        if let (true, Some(path)) = (args.resume, &args.json) {
+            let lines = results::read(path)?;
+            done = resume::latest_run(lines.iter().filter_map(Line::latency));
+            match done.first() {
+                Some(first) => {
+                    resume::check(first, &header, &identity)?;
+                    header.session.clone_from(&first.session);
+                }
+                None => eprintln!(
+                    "felix-bench: {} has no run to resume; starting a new one",
+                    path.display()
+                ),
+            }
+        }
+        let matrix = Matrix::new(rows.to_vec(), trials, done);
+        ensure!(
+            matrix.is_in_order(),
+            "--resume cannot continue run {}: some of its lines were removed or doubled. Leave out --resume to start a new run",
+            header.session
+        );
+        let stamped = programs
+            .into_iter()
+            .map(|path| modified(&path).map(|time| (path, time)));
+        Ok(Self {
+            args: args.clone(),
+            header,
+            identity,
+            programs: stamped.collect::<anyhow::Result<_>>()?,
+            matrix,
+        })
+    }
+
+    /// Measures the trials that are missing. `on_row` gets the medians of each row that is complete.
+    pub(super) async fn run(
+        mut self,
+        progress: &Progress,
+        on_row: impl Fn(&RowSummary),
+        cancel: &CancellationToken,
+    ) -> Results {
+        let mut error = self.measure(progress, on_row, cancel).await.err();
+        if !self.args.no_table {
+            let machine = self.header.environment.line();
+            println!(
+                "felix-bench {LONG_VERSION}, run {}: {machine}",
+                self.header.session
+            );
+            println!("{}", table::table(&self.matrix));
+        }
+        if self.args.json.is_some() {
+            error = error
+                .map(|error| anyhow::anyhow!("{error:#}; the same command with --resume continues the run"));
+        }
+        let lines = self.matrix.lines();
+        let rows = self.matrix.summaries();
+        Results {
+            lines: lines
+                .iter()
+                .filter_map(|line| serde_json::to_string(line).ok())
+                .collect(),
+            summary: Summary {
+                schema: SCHEMA,
+                tool: self.header.tool,
+                environment: lines
+                    .last()
+                    .map_or_else(Environment::read, |line| line.environment.clone()),
+                passed: rows.iter().all(|row| row.passed),
+                rows,
+            },
+            error,
+        }
+    }
+
+    async fn measure(
+        &mut self,
+        progress: &Progress,
+        on_row: impl Fn(&RowSummary),
+        cancel: &CancellationToken,
+    ) -> anyhow::Result<()> {
+        let (all, class) = (self.matrix.size(), self.args.class);
+        let expected = self.matrix.expected_seconds(class);
+        eprintln!(
+            "felix-bench: run {}: {} of {all} trials to measure, about {}",
+            self.header.session,
+            all - self.matrix.lines().len(),
+            duration(expected)
+        );
+        let began = Instant::now();
+        while let Some(trial) = self.matrix.next() {
+            let row = self.matrix.row(trial.row);
+            let deliveries = row.records() * u64::from(row.fanout);
+            progress.begin("", deliveries);
+            let line = self.measure_one(trial, cancel).await?;
+            progress.counter().store(deliveries, Ordering::Relaxed);
+            if let Some(path) = &self.args.json {
+                results::append(path, &line)?;
+            }
+            if self.args.print_json {
+                println!("{}", serde_json::to_string(&line)?);
+            }
+            let outcome = table::outcome(&line);
+            self.matrix.add(line);
+            if trial.number == self.matrix.trials() {
+                on_row(&self.matrix.summary(trial.row));
+            }
+            // The estimate is corrected by how long the trials so far have really taken.
+            let left = self.matrix.expected_seconds(class);
+            let left = left * began.elapsed().as_secs_f64() / (expected - left);
+            eprintln!(
+                "[{}/{all}] {outcome}; {} left",
+                self.matrix.lines().len(),
+                duration(left)
+            );
+        }
+        Ok(())
+    }
+
+    /// A trial that is interrupted gives no line, so that `--resume` measures it again.
+    async fn measure_one(&self, trial: Trial, cancel: &CancellationToken) -> anyhow::Result<ResultLine> {
+        ensure!(!cancel.is_cancelled(), "stopped before all trials were measured");
+        for (path, time) in &self.programs {
+            ensure!(
+                modified(path)? == *time,
+                "{} has changed during the run",
+                path.display()
+            );
+        }
+        let mut child = Command::new(&self.programs[0].0)
+            .args(std::env::args_os().skip(1))
+            .arg(format!("--trial-of-row={}", trial.row))
+            // Ctrl-C reaches this process alone, which then stops the trial by closing its standard input.
+            .process_group(0)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .context("starting a trial")?;
+        let stdin = child.stdin.take();
+        let mut ended = std::pin::pin!(child.wait_with_output());
+        let Some(output) = cancel.run_until_cancelled(&mut ended).await else {
+            drop(stdin);
+            // The trial removes its folders, which may hold gigabytes.
+            let _ = tokio::time::timeout(STOP_TIMEOUT, ended).await;
+            anyhow::bail!("stopped before all trials were measured");
+        };
+        let output = output.context("waiting for a trial")?;
+        let line: ResultLine = serde_json::from_slice(&output.stdout)
+            .ok()
+            .with_context(|| format!("a trial ended with {} and no result", output.status))?;
+        Ok(ResultLine {
+            session: self.header.session.clone(),
+            trial: Some(trial.number),
+            run: Some(self.identity.clone()),
+            ..line
+        })
+    }
+}
+
+/// Cancels a trial when the process that started it closes its standard input, or is killed.
+pub(super) fn cancel_with_parent(cancel: CancellationToken) {
+    // Not a task: the runtime would wait for its blocking read at the end.
+    std::thread::spawn(move || {
+        let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
+        cancel.cancel();
+    });
+}
+
+fn hash(programs: &[PathBuf]) -> anyhow::Result<String> {
+    let mut hash = ring::digest::Context::new(&ring::digest::SHA256);
+    for path in programs {
+        let mut file = std::fs::File::open(path).with_context(|| format!("reading {}", path.display()))?;
+        let mut buffer = vec![0; 1 << 16];
+        while let read @ 1.. = std::io::Read::read(&mut file, &mut buffer)? {
+            hash.update(&buffer[..read]);
+        }
+    }
+    Ok(hash.finish().as_ref()[..8]
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect())
+}
+
+fn modified(path: &Path) -> anyhow::Result<SystemTime> {
+    let time = std::fs::metadata(path).and_then(|file| file.modified());
+    time.with_context(|| format!("reading {}", path.display()))
+}
+
+fn duration(seconds: f64) -> String {
+    if seconds < 100.0 {
+        format!("{:.0} s", seconds.abs().ceil())
+    } else {
+        format!("{:.0} min", seconds / 60.0)
+    }
+}
