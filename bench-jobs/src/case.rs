@@ -1,4 +1,4 @@
-//! `felix-bench case`: one short measurement of a target (Felix, NATS or a relay) between a publisher and subscribers.
+//! `felix-bench case`: one short measurement of a target (Felix, NATS, libzmq, channels or a relay) between a publisher and subscribers.
 //!
 //! Subscribers connect first, then the publisher, which publishes until the measured window ends. Only deliveries inside the window
 //! count, so ramp-up and drain are left out. Afterwards every record must have arrived where its pattern sends it: once, unchanged
@@ -14,14 +14,15 @@ mod usage;
 
 use std::net::SocketAddr;
 use std::path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
 use felix_latency::clock::now_ns;
 use felix_latency::engine::meter::Window;
-use felix_latency::engine::pace::{Pace, Report, STALL};
+use felix_latency::engine::publishers::Publishers;
 use felix_lossy_proxy::Path;
+use rustix::process::{Resource, getrlimit, setrlimit};
+use tokio::task::JoinSet;
 
 use crate::access::Access;
 use crate::broker::folder_for;
@@ -30,6 +31,7 @@ use crate::plan::{Case, Pattern, Target};
 use crate::role::{Name, Role};
 use crate::servers::cluster::Cluster;
 use crate::servers::process::{Server, broker_program};
+use crate::systems::Rendezvous;
 use crate::{servers, systems};
 use ends::Sent;
 use outcome::Outcome;
@@ -39,26 +41,37 @@ use usage::Processes;
 pub(crate) async fn run(args: &CaseArgs) -> anyhow::Result<()> {
     let case = args.case();
     args.check().map_err(anyhow::Error::msg)?;
+    raise_open_file_limit();
     let directory = folder_for(args.class, &args.data_dir)?;
-    let outcome = if args.layout == 1 {
+    let outcome = if args.layout() == 1 {
         run_in_process(&case, args, directory.path()).await?
     } else {
         run_in_processes(&case, args, directory.path()).await?
     };
-    println!("{}", outcome.object(&case, args.layout));
-    // JetStream delivers nothing while messages wait for their syncs, so its rate is taken from its acks.
-    let delivers_late = case.target == Target::JetStream && case.class != Class::Memory;
-    let has_no_reply = case.pattern == Pattern::Requests && outcome.sent.round_trips.latencies == 0;
-    if (outcome.delivered.window_bytes == 0 && !delivers_late) || has_no_reply {
-        bail!("nothing arrived in the window: measure for longer");
-    }
+    println!("{}", outcome.object(&case, args.layout()));
     if !outcome.delivered.faults.none() {
         bail!(
             "not everything arrived once, in order and unchanged: {:?}",
             outcome.delivered.faults
         );
     }
+    // JetStream delivers nothing while messages wait for their syncs, so its rate is taken from its acks.
+    let delivers_late = case.target == Target::JetStream && case.class != Class::Memory;
+    let has_no_reply = (case.pattern == Pattern::Requests || case.outstanding.is_some())
+        && outcome.sent.round_trips.latencies == 0;
+    if (outcome.delivered.window_bytes == 0 && !delivers_late) || has_no_reply {
+        bail!("nothing arrived in the window: measure for longer");
+    }
     Ok(())
+}
+
+/// Hundreds of clients need more than the usual soft limit of 1,024. Child processes inherit the limit.
+pub(crate) fn raise_open_file_limit() {
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    if let Err(error) = setrlimit(Resource::Nofile, limit) {
+        tracing::debug!(%error, "the limit on open files stays");
+    }
 }
 
 /// Starts the lossy proxy in front of the target, if it was requested. It runs in this process.
@@ -82,20 +95,32 @@ fn window(args: &CaseArgs) -> Window {
 
 /// Layout 1: everything in this process.
 async fn run_in_process(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::Result<Outcome> {
-    let (mut access, running) = in_process::start(case, directory).await?;
-    let path = path_before(&mut access, case, args)?;
-    let subscribers = systems::subscribers(case, &access).await?;
-    let mut publishers = systems::publishers(case, &access).await?;
-    let pace = Arc::new(Pace::new(case.in_flight(), STALL));
+    let (mut copies, mut running, mut path) = (Vec::new(), None, None);
+    if case.target == Target::Channels {
+        for case in case.each_copy() {
+            let (senders, subscribers) = systems::channels::connect(&case);
+            copies.push((Publishers::new(senders, case.load()), subscribers, case));
+        }
+    } else {
+        let (mut access, server) = in_process::start(case, directory).await?;
+        (running, path) = (Some(server), path_before(&mut access, case, args)?);
+        let subscribers = systems::subscribers(case, &access).await?;
+        copies.push((
+            systems::publishers(case, &access).await?,
+            subscribers,
+            case.clone(),
+        ));
+    }
     let window = window(args);
-    let consumers = ends::begin(subscribers, case, window, Report::Here(pace.clone()));
     let usage = tokio::spawn(Processes::default().usage(window));
-    let sent = tokio::select! {
-        sent = ends::publish(&mut publishers, case, window, pace) => sent?,
-        why = consumers.shared().arrivals.until_failed() => bail!("{why}"),
-    };
-    let delivered = ends::finish(consumers, case, &sent.counts).await?;
-    running.stop().await;
+    let exchange = |(publishers, subscribers, case)| ends::exchange(case, publishers, subscribers, window);
+    let copies = JoinSet::from_iter(copies.into_iter().map(exchange))
+        .join_all()
+        .await;
+    let (sent, delivered) = ends::total(copies.into_iter().collect::<Result<_, _>>()?)?;
+    if let Some(running) = running {
+        running.stop().await;
+    }
     Ok(Outcome {
         window,
         delivered,
@@ -107,29 +132,54 @@ async fn run_in_process(case: &Case, args: &CaseArgs, directory: &path::Path) ->
 
 /// Layout 2: a process each.
 async fn run_in_processes(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::Result<Outcome> {
-    let (target, mut access) = TargetProcess::start(case, args, directory).await?;
-    let path = path_before(&mut access, case, args)?;
-    let start = |name| Role::start(name, args.workers, args.clients_network.as_deref());
-    let (mut subscribers, mut publisher) = (start(Name::Subscribers).await?, start(Name::Publishers).await?);
-    subscribers.ask::<()>(&(case, &access), Duration::ZERO).await?;
-    let report_to: SocketAddr = publisher.ask(&(case, &access), Duration::ZERO).await?;
+    let (target, rendezvous, path) = if case.target.has_server() {
+        let (target, mut access) = TargetProcess::start(case, args, directory).await?;
+        let path = path_before(&mut access, case, args)?;
+        (target, Rendezvous::Server(access), path)
+    } else {
+        (
+            TargetProcess::Servers(Vec::new()),
+            Rendezvous::Folder(directory.into()),
+            None,
+        )
+    };
+    let mut copies = Vec::new();
+    for case in case.each_copy() {
+        copies.push(Clients::connect(&case, args, &rendezvous).await?);
+    }
+    let roles = copies
+        .iter()
+        .flat_map(|copy| [&copy.subscribers, &copy.publishers]);
     let processes = Processes {
-        clients: subscribers.pid().into_iter().chain(publisher.pid()).collect(),
+        clients: roles.filter_map(Role::pid).collect(),
         target: target.pids(),
     };
     let window = window(args);
-    subscribers
-        .ask::<()>(&(window, report_to), Duration::ZERO)
-        .await?;
+    for copy in &mut copies {
+        copy.subscribers
+            .ask::<()>(&(window, copy.report_to), Duration::ZERO)
+            .await?;
+    }
     let usage = tokio::spawn(processes.usage(window));
-    let work = Duration::from_secs_f64(args.warmup + args.seconds);
-    let sent: Sent = publisher.ask(&window, work).await?;
+    for copy in &mut copies {
+        copy.publishers.send(&window).await?;
+    }
+    let (mut sent, work) = (Vec::new(), Duration::from_secs_f64(args.warmup + args.seconds));
+    for copy in &mut copies {
+        sent.push(copy.publishers.response::<Sent>(work).await?);
+    }
     if let (TargetProcess::Cluster(cluster), Some(way)) = (&target, args.cluster) {
         cluster.check_way(way).await?;
     }
-    let delivered = subscribers.ask(&sent.counts, Duration::ZERO).await?;
+    // The subscribers' processes end once they have responded, so their processor time is read first.
     let usage = usage.await??;
-    drop((publisher, subscribers));
+    let mut results = Vec::new();
+    for (copy, sent) in copies.iter_mut().zip(sent) {
+        let delivered = copy.subscribers.ask(&sent.counts, Duration::ZERO).await?;
+        results.push((sent, delivered));
+    }
+    let (sent, delivered) = ends::total(results)?;
+    drop(copies);
     target.kill().await?;
     Ok(Outcome {
         window,
@@ -138,6 +188,29 @@ async fn run_in_processes(case: &Case, args: &CaseArgs, directory: &path::Path) 
         path: path.map(|path| path.counts()),
         usage,
     })
+}
+
+/// The two client processes of one copy of a case.
+struct Clients {
+    publishers: Role,
+    subscribers: Role,
+    /// Where the publishers hear of the subscribers' progress.
+    report_to: SocketAddr,
+}
+
+impl Clients {
+    async fn connect(case: &Case, args: &CaseArgs, rendezvous: &Rendezvous) -> anyhow::Result<Self> {
+        let start = |name| Role::start(name, args.workers, args.clients_network.as_deref());
+        let (mut subscribers, mut publishers) =
+            (start(Name::Subscribers).await?, start(Name::Publishers).await?);
+        subscribers.ask::<()>(&(case, rendezvous), Duration::ZERO).await?;
+        let report_to = publishers.ask(&(case, rendezvous), Duration::ZERO).await?;
+        Ok(Self {
+            publishers,
+            subscribers,
+            report_to,
+        })
+    }
 }
 
 /// The target as a process.
@@ -163,7 +236,7 @@ impl TargetProcess {
                     return Ok((Self::Cluster(Box::new(cluster)), access));
                 }
                 let (server, access) =
-                    servers::felix::start(&program, args.server_ip, &args.broker_arg, case.class, directory)
+                    servers::felix::start(&program, args.server_ip, &args.broker_arg, case, directory)
                         .await?;
                 Ok((Self::Servers(vec![server]), access))
             }
@@ -173,6 +246,7 @@ impl TargetProcess {
                     servers::nats::start(program, args.server_ip, case, directory).await?;
                 Ok((Self::Servers(servers), access))
             }
+            Target::ZmqIpc | Target::ZmqTcp | Target::Channels => bail!("this target has no server"),
         }
     }
 

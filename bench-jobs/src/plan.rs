@@ -22,6 +22,10 @@ pub(crate) const UNACKNOWLEDGED_JOBS: usize = 10_000;
 pub(crate) const WITHOUT_NATS: &str =
     "this felix-bench was built without NATS: build it with --features nats";
 
+/// The error of a build that has no libzmq.
+pub(crate) const WITHOUT_ZMQ: &str =
+    "this felix-bench was built without libzmq: install libzmq3-dev, and build it with --features zmq";
+
 /// The system under test, between publisher and subscribers.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
@@ -40,9 +44,20 @@ pub enum Target {
     #[serde(rename = "jetstream")]
     #[value(name = "jetstream")]
     JetStream,
+    /// libzmq over Unix sockets, without a broker.
+    ZmqIpc,
+    /// libzmq over TCP.
+    ZmqTcp,
+    /// Channels between the tasks of one process.
+    Channels,
 }
 
 impl Target {
+    /// Whether something stands between publishers and subscribers.
+    pub(crate) const fn has_server(self) -> bool {
+        !matches!(self, Self::ZmqIpc | Self::ZmqTcp | Self::Channels)
+    }
+
     /// Whether the target is a NATS server.
     pub(crate) const fn is_nats(self) -> bool {
         matches!(self, Self::Nats | Self::NatsPlain | Self::JetStream)
@@ -56,6 +71,7 @@ pub enum Pattern {
     /// Each subscriber gets every record.
     Broadcast,
     /// Each record goes to one of --fanout workers, which acknowledges it: a consumer group, or a JetStream work queue.
+    /// The workers of other targets acknowledge nothing.
     Work,
     /// Each subscriber gets the records of one of --topics keys, or subjects of core NATS.
     Topics,
@@ -88,8 +104,16 @@ pub(crate) struct Case {
     pub(crate) batch: u64,
     /// Subscribers, workers or responders, on a connection each.
     pub(crate) fanout: usize,
-    /// Tasks that publish, on one connection.
+    /// Tasks that publish.
     pub(crate) publishers: usize,
+    /// Whether each of them has a connection of its own. Otherwise they share one.
+    pub(crate) own_connections: bool,
+    /// Independent copies of the case that run at the same time.
+    pub(crate) copies: usize,
+    /// The number of this one.
+    pub(crate) copy: usize,
+    /// The records that the publisher keeps unacknowledged, if their acks are timed.
+    pub(crate) outstanding: Option<u64>,
     /// Maximum number of unacknowledged records of each concurrent publisher.
     pub(crate) unanswered: u64,
     /// One record in flight: the next leaves when all subscribers have the last and it is acknowledged.
@@ -112,16 +136,35 @@ impl Case {
         self.payload.max(HEADER_BYTES)
     }
 
+    /// All its copies. Each has a run id of its own, so that a record of another is found.
+    pub(crate) fn each_copy(&self) -> impl Iterator<Item = Self> {
+        (0..self.copies).map(|copy| Self {
+            copy,
+            run: self.run.wrapping_add(copy as u32),
+            ..self.clone()
+        })
+    }
+
+    /// The connections of all publishers together.
+    pub(crate) const fn publisher_connections(&self) -> usize {
+        if self.own_connections { self.publishers } else { 1 }
+    }
+
+    /// Whether publishers send batches of their own making, and go on without waiting for the acks.
+    pub(crate) fn is_pipelined(&self) -> bool {
+        let waits = self.acked || self.outstanding.is_some() || self.pattern == Pattern::Requests;
+        self.publisher_connections() == self.publishers && !waits
+    }
+
     /// What publishers send.
     pub(crate) fn load(&self) -> Load {
-        let is_pipelined = self.publishers == 1 && !self.acked && self.pattern != Pattern::Requests;
         Load {
             batch: self.batch,
             publishers: self.publishers,
-            unanswered: if is_pipelined {
+            unanswered: if self.is_pipelined() {
                 UNANSWERED_BATCHES
             } else {
-                self.unanswered as usize
+                self.outstanding.map_or(self.unanswered, |records| records - 1) as usize
             },
             rate: self.rate,
             ..Load::new(self.run, self.payload)
@@ -156,12 +199,12 @@ impl Case {
         if self.acked {
             return 1;
         }
-        let usual = IN_FLIGHT_BYTES
-            .min(IN_FLIGHT_DELIVERED_BYTES / (self.audience().independent_readers() as u64).max(1));
+        let readers = self.copies * self.audience().independent_readers();
+        let usual = IN_FLIGHT_BYTES.min(IN_FLIGHT_DELIVERED_BYTES / (readers as u64).max(1));
         let bytes = self.in_flight_bytes.unwrap_or(usual);
         // A subscriber of a topic notices progress only when a record of its own comes.
         let unnoticed = (self.topics - 1) * self.publishers as u64;
-        (bytes / self.value_bytes() as u64).max(2 * (self.batch + unnoticed))
+        (bytes / self.value_bytes() as u64).max(2 * (self.outstanding.unwrap_or(self.batch) + unnoticed))
     }
 
     /// Number of records between two progress reports of the subscribers.
@@ -174,13 +217,16 @@ impl Case {
         if self.target.is_nats() && layout == 1 {
             return Err("NATS is a process of its own: measure it with --layout 2".into());
         }
+        if matches!(self.target, Target::ZmqIpc | Target::ZmqTcp) && layout == 1 {
+            return Err("libzmq is measured between processes: use --layout 2".into());
+        }
         if self.class == Class::Quorum && layout == 1 {
             return Err("a quorum stream needs three processes: measure it with --layout 2".into());
         }
         if self.class != Class::Memory && !matches!(self.target, Target::Felix | Target::JetStream) {
             return Err("only felix and jetstream have streams on disk: leave out --class".into());
         }
-        if self.publishers > 1 && (self.batch > 1 || self.acked) {
+        if self.publishers > 1 && !self.own_connections && (self.batch > 1 || self.acked) {
             return Err(
                 "many publishers send single records, each by itself: leave out --batch and --acked".into(),
             );
@@ -197,17 +243,41 @@ impl Case {
         if self.target == Target::Relay && self.publishers > 1 {
             return Err("the raw relay has no records that many publishers could share a stream with".into());
         }
-        self.check_pattern().map_err(String::from)
+        Ok(self.check_clients(layout).and_then(|()| self.check_pattern())?)
+    }
+
+    fn check_clients(&self, layout: u8) -> Result<(), &'static str> {
+        let is_plain = !matches!(self.target, Target::Relay | Target::RelayEnds | Target::JetStream);
+        if (self.own_connections || self.copies > 1) && !is_plain {
+            return Err(
+                "the relays and JetStream have one publishing connection: leave out --own-connections and --copies",
+            );
+        }
+        let has_one_stream = self.class == Class::Quorum || (self.target, layout) == (Target::Felix, 1);
+        if self.copies > 1 && (has_one_stream || self.pattern != Pattern::Broadcast) {
+            return Err("--copies needs --pattern broadcast, and for Felix one broker in --layout 2");
+        }
+        let has_acks = matches!(self.target, Target::Felix | Target::JetStream);
+        if self.outstanding.is_some() && (!has_acks || self.pattern != Pattern::Broadcast) {
+            return Err("--outstanding times acks: use --target felix or jetstream, and --pattern broadcast");
+        }
+        if self.idle > 0 && !self.target.has_server() {
+            return Err(
+                "--idle measures what subscriptions cost a server: use --target felix, nats or nats-plain",
+            );
+        }
+        Ok(())
     }
 
     fn check_pattern(&self) -> Result<(), &'static str> {
-        let has_subjects = matches!(self.target, Target::Felix | Target::Nats | Target::NatsPlain);
+        let is_relay = matches!(self.target, Target::Relay | Target::RelayEnds);
+        let has_subjects = !is_relay && self.target != Target::JetStream;
         if self.pattern != Pattern::Topics && (self.topics > 1 || self.idle > 0) {
             return Err("--topics and --idle are for subscribers with keys: add --pattern topics");
         }
         match self.pattern {
-            Pattern::Work if !matches!(self.target, Target::Felix | Target::JetStream) => {
-                Err("workers acknowledge their records: use --target felix or jetstream")
+            Pattern::Work if is_relay => {
+                Err("the relays have no workers: use another --target, such as felix or jetstream")
             }
             Pattern::Work if (self.target, self.class) == (Target::JetStream, Class::Quorum) => {
                 Err("JetStream's work queue is measured on one server: use --class memory or durable")
@@ -244,6 +314,10 @@ mod tests {
             batch: 64,
             fanout: 1,
             publishers: 1,
+            own_connections: false,
+            copies: 1,
+            copy: 0,
+            outstanding: None,
             unanswered: 0,
             acked: false,
             rate: None,

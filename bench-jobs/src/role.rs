@@ -89,7 +89,8 @@ impl Role {
         })
     }
 
-    async fn send(&mut self, request: &impl Serialize) -> anyhow::Result<()> {
+    /// Sends a request whose response is read later.
+    pub(crate) async fn send(&mut self, request: &impl Serialize) -> anyhow::Result<()> {
         let line = serde_json::to_string(request)? + "\n";
         self.input
             .write_all(line.as_bytes())
@@ -104,6 +105,11 @@ impl Role {
         work: Duration,
     ) -> anyhow::Result<T> {
         self.send(request).await?;
+        self.response(work).await
+    }
+
+    /// Reads the response to the last request.
+    pub(crate) async fn response<T: DeserializeOwned>(&mut self, work: Duration) -> anyhow::Result<T> {
         let line = tokio::time::timeout(work + RESPONSE_TIMEOUT + STALL, self.output.next_line())
             .await
             .context("a role did not answer")??

@@ -6,6 +6,14 @@ use felix_latency::{Class, WINDOW_BYTES};
 /// The stream that is measured.
 pub(crate) const STREAM: &str = "felix-bench";
 
+/// The stream of one of the copies of a case.
+pub(crate) fn stream_of(copy: usize) -> String {
+    match copy {
+        0 => STREAM.into(),
+        _ => format!("{STREAM}-{copy}"),
+    }
+}
+
 /// Bytes of recent batches that the embedded broker keeps: enough that subscribers are served from memory, small enough
 /// that most of a run is not in it.
 const RING_BYTES: u64 = 64 << 20;

@@ -1,17 +1,22 @@
 //! The publishers and subscribers of a case, whatever the system. Each system has one file below.
 
+pub(crate) mod channels;
 mod felix;
 #[cfg(feature = "nats")]
 pub(crate) mod jetstream;
 #[cfg(feature = "nats")]
 pub(crate) mod nats;
 mod relay;
+#[cfg(feature = "zmq")]
+mod zmq;
 
 use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use felix_latency::engine::publishers::Publishers;
 use felix_latency::engine::subscribers::Subscriber;
+use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
 use crate::access::Access;
@@ -23,7 +28,39 @@ const CONCURRENT_CONNECTS_MAX: usize = 16;
 /// The idle subscriptions that share a connection.
 const IDLE_PER_CONNECTION: usize = 500;
 
-/// Connects the publishers, which share one connection.
+/// How the processes of publishers and subscribers find each other.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub(crate) enum Rendezvous {
+    /// They connect to a server.
+    Server(Access),
+    /// libzmq: the subscribers leave their endpoints in a folder.
+    Folder(PathBuf),
+}
+
+impl Rendezvous {
+    /// Returns once all subscribers are ready. Call it before [`Self::publishers`].
+    pub(crate) async fn subscribers(&self, case: &Case) -> anyhow::Result<Vec<Subscriber>> {
+        match self {
+            Self::Server(access) => subscribers(case, access).await,
+            #[cfg(feature = "zmq")]
+            Self::Folder(folder) => zmq::subscribers(case, folder),
+            #[cfg(not(feature = "zmq"))]
+            Self::Folder(_) => anyhow::bail!(crate::plan::WITHOUT_ZMQ),
+        }
+    }
+
+    pub(crate) async fn publishers(&self, case: &Case) -> anyhow::Result<Publishers> {
+        match self {
+            Self::Server(access) => publishers(case, access).await,
+            #[cfg(feature = "zmq")]
+            Self::Folder(folder) => zmq::publishers(case, folder).await,
+            #[cfg(not(feature = "zmq"))]
+            Self::Folder(_) => anyhow::bail!(crate::plan::WITHOUT_ZMQ),
+        }
+    }
+}
+
+/// Connects the publishers to a server.
 pub(crate) async fn publishers(case: &Case, access: &Access) -> anyhow::Result<Publishers> {
     match case.target {
         Target::Felix | Target::RelayEnds => felix::publishers(case, access).await,
@@ -34,6 +71,7 @@ pub(crate) async fn publishers(case: &Case, access: &Access) -> anyhow::Result<P
         Target::JetStream => jetstream::publishers(case, access).await,
         #[cfg(not(feature = "nats"))]
         Target::Nats | Target::NatsPlain | Target::JetStream => anyhow::bail!(crate::plan::WITHOUT_NATS),
+        Target::ZmqIpc | Target::ZmqTcp | Target::Channels => anyhow::bail!("this target has no server"),
     }
 }
 
@@ -75,5 +113,6 @@ async fn on_one_connection(
         Target::JetStream => Ok(vec![jetstream::subscriber(case, access).await?]),
         #[cfg(not(feature = "nats"))]
         Target::Nats | Target::NatsPlain | Target::JetStream => anyhow::bail!(crate::plan::WITHOUT_NATS),
+        Target::ZmqIpc | Target::ZmqTcp | Target::Channels => anyhow::bail!("this target has no server"),
     }
 }

@@ -59,6 +59,7 @@ fn felix_requests_get_their_replies() {
 #[test]
 fn nats_has_each_pattern() {
     workers_share_the_records("jetstream");
+    workers_share_the_records("nats");
     subscribers_get_their_topics("nats");
     requests_get_their_replies("nats");
 }
@@ -67,7 +68,7 @@ fn nats_has_each_pattern() {
 fn a_pattern_that_makes_no_sense_is_refused() {
     for (flags, remedy) in [
         ("--target felix --idle 5", "add --pattern topics"),
-        ("--target nats --pattern work", "felix or jetstream"),
+        ("--target relay --pattern work", "felix or jetstream"),
         ("--target jetstream --pattern work --class quorum", "one server"),
         ("--target relay --pattern topics", "felix, nats or nats-plain"),
         ("--target felix --pattern topics --topics 2 --acked", "use --rate"),

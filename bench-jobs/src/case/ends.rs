@@ -22,7 +22,7 @@ use crate::plan::{Case, Pattern, Target};
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Latencies {
-    p50_nanoseconds: u64,
+    pub(super) p50_nanoseconds: u64,
     pub(super) p99_nanoseconds: u64,
     p999_nanoseconds: u64,
     /// How many there were.
@@ -49,7 +49,7 @@ pub(super) struct Sent {
     pub(super) time: Duration,
     /// The 99th percentiles of the delays behind the schedule.
     pub(super) delays: (u64, u64),
-    /// From request to reply, for the requests of the window.
+    /// From request to reply, or from publish to ack, for the records of the window.
     pub(super) round_trips: Latencies,
 }
 
@@ -63,7 +63,7 @@ pub(super) async fn publish(
     let span = Span {
         until: Until::Time(window.end_ns),
         pace,
-        times_acks: case.pattern == Pattern::Requests,
+        times_acks: case.pattern == Pattern::Requests || case.outstanding.is_some(),
         measured_from_ns: window.begin_ns,
     };
     let began = Instant::now();
@@ -85,9 +85,46 @@ pub(super) struct Delivered {
     pub(super) window_records_of_each: Vec<u64>,
     /// Records that arrived in all.
     pub(super) records: u64,
+    /// The same for each subscriber.
+    pub(super) records_of_each: Vec<u64>,
     pub(super) faults: Faults,
     /// Publish to delivery.
     pub(super) latencies: Latencies,
+}
+
+/// Adds up the copies of a case. They are never timed, so they have no latencies to merge.
+pub(super) fn total(copies: Vec<(Sent, Delivered)>) -> anyhow::Result<(Sent, Delivered)> {
+    let mut copies = copies.into_iter();
+    let (mut sent, mut delivered) = copies.next().context("a case without a copy")?;
+    for (more_sent, more) in copies {
+        sent.counts.extend(more_sent.counts);
+        sent.time = sent.time.max(more_sent.time);
+        delivered.window_bytes += more.window_bytes;
+        delivered
+            .window_records_of_each
+            .extend(more.window_records_of_each);
+        delivered.records += more.records;
+        delivered.records_of_each.extend(more.records_of_each);
+        delivered.faults = delivered.faults.plus(more.faults);
+    }
+    Ok((sent, delivered))
+}
+
+/// Publishes and subscribes in this process.
+pub(super) async fn exchange(
+    case: Case,
+    mut publishers: Publishers,
+    subscribers: Vec<Subscriber>,
+    window: Window,
+) -> anyhow::Result<(Sent, Delivered)> {
+    let pace = Arc::new(Pace::new(case.in_flight(), STALL));
+    let consumers = begin(subscribers, &case, window, Report::Here(pace.clone()));
+    let sent = tokio::select! {
+        sent = publish(&mut publishers, &case, window, pace) => sent?,
+        why = consumers.shared().arrivals.until_failed() => bail!("{why}"),
+    };
+    let delivered = finish(consumers, &case, &sent.counts).await?;
+    Ok((sent, delivered))
 }
 
 /// Subscribers begin to count.
@@ -129,6 +166,7 @@ pub(super) async fn finish(
         window_records_of_each: got.counted_bytes_of_each.into_iter().map(records).collect(),
         window_bytes: got.counted_bytes,
         records: got.records,
+        records_of_each: got.records_of_each,
         faults: Faults {
             // Nobody else publishes to a target that was started for this run, so these went to the wrong topic or were changed.
             corrupt: got.faults.corrupt + got.foreign,
@@ -136,4 +174,55 @@ pub(super) async fn finish(
         },
         latencies: Latencies::of(&got.latency),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use felix_latency::clock::now_ns;
+    use felix_latency::engine::publishers::{Outgoing, Sender};
+
+    use super::*;
+    use crate::cli::CaseArgs;
+    use crate::systems::channels;
+
+    /// Loses its first batch.
+    struct Lossy(channels::Publisher);
+
+    impl Sender for Lossy {
+        type Pending = ();
+
+        async fn send(&mut self, batch: Outgoing<'_>) -> anyhow::Result<()> {
+            if batch.sequences.start > 0 {
+                self.0.send(batch).await?;
+            }
+            Ok(())
+        }
+
+        async fn wait(&mut self, (): ()) -> anyhow::Result<u64> {
+            Ok(0)
+        }
+    }
+
+    /// The test's clock is paused, so the wait for the lost records takes no time.
+    #[tokio::test(start_paused = true)]
+    async fn the_loss_of_a_system_is_counted_for_each_subscriber_of_each_copy() {
+        let args = CaseArgs::of_flags("--target channels --fanout 3 --batch 4 --copies 2").unwrap();
+        let mut copies = Vec::new();
+        for case in args.case().each_copy() {
+            let (senders, subscribers) = channels::connect(&case);
+            let publishers = Publishers::new(senders.into_iter().map(Lossy), case.load());
+            let begin_ns = now_ns();
+            let window = Window {
+                begin_ns,
+                end_ns: begin_ns + 5_000_000,
+            };
+            copies.push(exchange(case, publishers, subscribers, window).await.unwrap());
+        }
+        let (sent, delivered) = total(copies).unwrap();
+        assert_eq!(delivered.faults.lost, 2 * 3 * 4);
+        assert_eq!(
+            delivered.records + delivered.faults.lost,
+            3 * sent.counts.iter().sum::<u64>()
+        );
+    }
 }

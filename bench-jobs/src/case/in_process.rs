@@ -56,6 +56,7 @@ pub(super) async fn start(case: &Case, directory: &Path) -> anyhow::Result<(Acce
         Target::Nats | Target::NatsPlain | Target::JetStream => {
             bail!("NATS does not run inside this program")
         }
+        Target::ZmqIpc | Target::ZmqTcp | Target::Channels => bail!("this target has no server"),
     };
     Ok((Access { address, ca }, running))
 }

@@ -34,6 +34,7 @@ impl Outcome {
             "batch": case.batch,
             "fanout": case.fanout,
             "publishers": case.publishers,
+            "copies": case.copies,
             "nearShard": case.near_shard,
             "seconds": self.window.seconds(),
             "deliveredBytesPerSecond": rate,
@@ -57,6 +58,11 @@ impl Outcome {
         }
         if case.class != Class::Memory {
             object["acksPerSecond"] = (published as f64 / sent.time.as_secs_f64()).into();
+        }
+        if case.outstanding.is_some() {
+            object["acksPerSecond"] = (sent.round_trips.latencies as f64 / self.window.seconds()).into();
+            object["ackP50Nanoseconds"] = sent.round_trips.p50_nanoseconds.into();
+            object["ackP99Nanoseconds"] = sent.round_trips.p99_nanoseconds.into();
         }
         extend(&mut object, self.pattern_figures(case));
         let latencies = match case.pattern {
@@ -86,7 +92,12 @@ impl Outcome {
             Pattern::Broadcast => json!({}),
             Pattern::Work => {
                 let (mean, deviation) = mean_and_deviation(&self.delivered.window_records_of_each);
+                // The shares are those of the whole run, so they do not depend on which workers were ahead when the window ended.
+                let shares = &self.delivered.records_of_each;
+                let (mean_share, share_deviation) = mean_and_deviation(shares);
                 json!({
+                    "shares": shares,
+                    "shareDeviationOverMean": share_deviation / mean_share,
                     "workerRecordsMean": mean,
                     "workerRecordsDeviation": deviation,
                     "workerDeviationOverMean": deviation / mean,
@@ -106,7 +117,8 @@ impl Outcome {
             warnings.push("a debug build".into());
         }
         // Publishers that wait for each ack fill no buffer.
-        if !case.is_timed() && case.load().unanswered > 0 && published < case.in_flight() {
+        let fills_buffers = !case.is_timed() && case.outstanding.is_none() && case.load().unanswered > 0;
+        if fills_buffers && published < case.copies as u64 * case.in_flight() {
             warnings.push("the whole run fits into the buffers".into());
         }
         warnings

@@ -9,10 +9,9 @@ use felix_latency::engine::pace::{Pace, Report, STALL};
 use tokio::net::UdpSocket;
 
 use super::{ends, in_process};
-use crate::access::Access;
 use crate::plan::Case;
 use crate::role::Parent;
-use crate::systems;
+use crate::systems::Rendezvous;
 
 /// Serves as the target, and responds with its address.
 pub(crate) async fn relay(parent: &mut Parent) -> anyhow::Result<()> {
@@ -26,8 +25,8 @@ pub(crate) async fn relay(parent: &mut Parent) -> anyhow::Result<()> {
 
 /// Connects, and responds with the address for the subscribers' progress. Then publishes until the end of the window that it is given.
 pub(crate) async fn publishers(parent: &mut Parent) -> anyhow::Result<()> {
-    let (case, access): (Case, Access) = parent.request().await?;
-    let mut publishers = systems::publishers(&case, &access).await?;
+    let (case, rendezvous): (Case, Rendezvous) = parent.request().await?;
+    let mut publishers = rendezvous.publishers(&case).await?;
     let socket = UdpSocket::bind(("127.0.0.1", 0)).await?;
     parent.respond(Ok(socket.local_addr()?))?;
     let window = parent.request().await?;
@@ -53,8 +52,8 @@ async fn listen(socket: UdpSocket, pace: Arc<Pace>) {
 
 /// Connects, begins to count once it is given the window, and verifies the deliveries once it is told what was published.
 pub(crate) async fn subscribers(parent: &mut Parent) -> anyhow::Result<()> {
-    let (case, access): (Case, Access) = parent.request().await?;
-    let subscribers = systems::subscribers(&case, &access).await?;
+    let (case, rendezvous): (Case, Rendezvous) = parent.request().await?;
+    let subscribers = rendezvous.subscribers(&case).await?;
     parent.respond(Ok(()))?;
     let (window, report_to): (Window, SocketAddr) = parent.request().await?;
     let socket = std::net::UdpSocket::bind(("127.0.0.1", 0))?;

@@ -40,10 +40,10 @@ impl Processes {
         let [own, clients, target] = std::array::from_fn(|index| after[index].saturating_sub(before[index]));
         // Sleeping is not exact, so the time used between the two readings is scaled to the length of the window.
         let share = window.seconds() * 1e9 / end.saturating_sub(begin).max(1) as f64;
-        let has_children = !self.target.is_empty();
+        let has_children = !self.clients.is_empty();
         Ok(Usage {
             all: if has_children { clients + target } else { own }.mul_f64(share),
-            target: has_children.then(|| target.mul_f64(share)),
+            target: (!self.target.is_empty()).then(|| target.mul_f64(share)),
             busy: Machine::read().warning_since(machine, own + clients + target),
         })
     }

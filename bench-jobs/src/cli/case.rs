@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{Args, FromArgMatches};
 use felix_latency::engine::load::RATE_MAX;
 use felix_lossy_proxy::Faults;
 
@@ -46,6 +46,7 @@ pub struct CaseArgs {
     #[arg(long, value_name = "FOLDER", default_value = disk::USUAL_FOLDER)]
     pub data_dir: PathBuf,
     /// 1: all in this process, on a runtime of two workers. 2: target, publisher and subscribers are a process each.
+    /// Channels always have layout 1.
     #[arg(long, value_name = "NUMBER", default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=2))]
     pub layout: u8,
     /// Bytes of a record's value. The first 32 are the verification header.
@@ -63,6 +64,15 @@ pub struct CaseArgs {
     /// Records that each of these publishers may leave unacknowledged.
     #[arg(long, value_name = "RECORDS", default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=1024))]
     pub unanswered: u64,
+    /// Each of these publishers has a connection of its own, and does not wait for its acks. Clients still wait for their replies.
+    #[arg(long, conflicts_with_all = ["unanswered", "acked"])]
+    pub own_connections: bool,
+    /// Independent copies of the case that share the server. Each has its own stream, publisher and subscribers.
+    #[arg(long, value_name = "COPIES", default_value_t = 1, value_parser = |text: &str| bounded(text, 1, 64), conflicts_with_all = ["acked", "rate", "outstanding", "cluster"])]
+    pub copies: usize,
+    /// One publisher keeps this many records unacknowledged. Reports the latencies of their acks.
+    #[arg(long, value_name = "RECORDS", value_parser = clap::value_parser!(u64).range(1..=65536), conflicts_with_all = ["acked", "rate", "batch", "publishers", "unanswered"])]
+    pub outstanding: Option<u64>,
     /// One record in flight: the next is sent when all subscribers have the last and it is acknowledged. Reports latencies.
     #[arg(long)]
     pub acked: bool,
@@ -137,6 +147,20 @@ pub struct CaseArgs {
 }
 
 impl CaseArgs {
+    /// Parses flags that are separated by spaces.
+    pub(crate) fn of_flags(flags: &str) -> Result<Self, clap::Error> {
+        let command = Self::augment_args(clap::Command::new("case").no_binary_name(true));
+        Self::from_arg_matches(&command.try_get_matches_from(flags.split(' '))?)
+    }
+
+    pub(crate) fn layout(&self) -> u8 {
+        if self.target == Target::Channels {
+            1
+        } else {
+            self.layout
+        }
+    }
+
     pub(crate) fn case(&self) -> Case {
         Case {
             target: self.target,
@@ -149,6 +173,10 @@ impl CaseArgs {
             fanout: self.fanout,
             publishers: self.publishers,
             unanswered: self.unanswered,
+            own_connections: self.own_connections,
+            copies: self.copies,
+            copy: 0,
+            outstanding: self.outstanding,
             acked: self.acked,
             rate: self.rate,
             near_shard: self.near_shard,
@@ -175,6 +203,12 @@ impl CaseArgs {
                 "NATS sends no datagrams: leave out --lost, --late, --twice and --through-path".into(),
             );
         }
+        if !self.target.has_server() && self.faults().is_some() {
+            return Err(
+                "libzmq and channels send no datagrams: leave out --lost, --late, --twice and --through-path"
+                    .into(),
+            );
+        }
         let has_server = self.layout == 2 && (self.target == Target::Felix || self.target.is_nats());
         if self.clients_network.is_some()
             && (!has_server || self.server_ip.is_loopback() || self.faults().is_some())
@@ -187,7 +221,7 @@ impl CaseArgs {
         if self.class == Class::Quorum && (self.faults().is_some() || !self.server_ip.is_loopback()) {
             return Err("--class quorum runs on plain loopback: leave out --server-ip, --lost, --late, --twice and --through-path".into());
         }
-        self.case().check(self.layout)
+        self.case().check(self.layout())
     }
 }
 

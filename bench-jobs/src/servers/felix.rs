@@ -9,7 +9,6 @@ use bytes::Bytes;
 use felix_admin::PutStream;
 use felix_broker::FullStreamSpec;
 use felix_client::Builder;
-use felix_latency::Class;
 use felix_latency::cpu;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::Request;
@@ -19,8 +18,8 @@ use tokio::net::TcpStream;
 
 use super::process::Server;
 use crate::access::Access;
-use crate::stream::STREAM;
-use crate::stream::stream_spec;
+use crate::plan::Case;
+use crate::stream::{stream_of, stream_spec};
 
 /// Maximum size of a broker's response, in bytes.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
@@ -132,16 +131,20 @@ impl BrokerProcess {
     }
 }
 
-/// Starts a broker with its data in `directory`, and makes the stream.
+/// Starts a broker with its data in `directory`, and makes the streams of a case.
 pub(crate) async fn start(
     program: &Path,
     ip: IpAddr,
     more: &[String],
-    class: Class,
+    case: &Case,
     directory: &Path,
 ) -> anyhow::Result<(Server, Access)> {
     let broker = BrokerProcess::start_at(program, ip, more, &directory.join("data")).await?;
-    broker.create_stream(STREAM, &stream_spec(class)).await?;
+    for copy in 0..case.copies {
+        broker
+            .create_stream(&stream_of(copy), &stream_spec(case.class))
+            .await?;
+    }
     let access = broker.access();
     Ok((broker.server, access))
 }

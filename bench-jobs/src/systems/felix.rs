@@ -13,7 +13,7 @@ use felix_latency::engine::subscribers::{Consume, Subscriber};
 
 use crate::access::Access;
 use crate::plan::{Case, Pattern};
-use crate::stream::STREAM;
+use crate::stream::stream_of;
 
 /// The session timeout of members. On a machine that the run itself keeps busy, the default could cause redeliveries.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -23,7 +23,7 @@ async fn connect(case: &Case, access: &Access) -> anyhow::Result<Client> {
         .client()
         .agent(concat!("felix-bench/", env!("CARGO_PKG_VERSION")));
     if case.near_shard {
-        client = client.near_shard(STREAM, 0);
+        client = client.near_shard(&stream_of(case.copy), 0);
     }
     client.connect().await.context("connecting")
 }
@@ -33,28 +33,26 @@ fn key_of(topic: u64) -> Vec<u8> {
 }
 
 pub(super) async fn publishers(case: &Case, access: &Access) -> anyhow::Result<Publishers> {
-    let client = connect(case, access).await?;
-    if case.pattern == Pattern::Requests {
-        let requester = client
-            .requester(STREAM)
-            .open()
-            .await
-            .context("opening the requester")?;
-        return Ok(Publishers::new(
-            vec![Requests(requester); case.publishers],
-            case.load(),
-        ));
+    let (mut requesters, mut senders) = (Vec::new(), Vec::new());
+    for _ in 0..case.publisher_connections() {
+        let (client, stream) = (connect(case, access).await?, stream_of(case.copy));
+        if case.pattern == Pattern::Requests {
+            let requester = client.requester(&stream).open().await;
+            requesters.push(Requests(requester.context("opening the requester")?));
+            continue;
+        }
+        let publisher = client.publisher(&stream).open().await;
+        let mut sender = FelixSender::new(publisher.context("opening the publisher")?, case.is_pipelined());
+        if case.pattern == Pattern::Topics {
+            sender.keys = (0..case.topics).map(key_of).collect();
+        }
+        senders.push(sender);
     }
-    let publisher = client
-        .publisher(STREAM)
-        .open()
-        .await
-        .context("opening the publisher")?;
-    let mut sender = FelixSender::new(publisher, case.publishers == 1 && !case.acked);
-    if case.pattern == Pattern::Topics {
-        sender.keys = (0..case.topics).map(key_of).collect();
-    }
-    Ok(Publishers::new(vec![sender; case.publishers], case.load()))
+    Ok(if case.pattern == Pattern::Requests {
+        Publishers::new(requesters.into_iter().cycle().take(case.publishers), case.load())
+    } else {
+        Publishers::new(senders.into_iter().cycle().take(case.publishers), case.load())
+    })
 }
 
 #[derive(Clone)]
@@ -89,7 +87,8 @@ pub(super) async fn subscribers(
 }
 
 async fn subscriber(case: &Case, client: &Client, number: usize) -> anyhow::Result<Subscriber> {
-    let mut builder = client.subscribe(STREAM);
+    let stream = stream_of(case.copy);
+    let mut builder = client.subscribe(&stream);
     if case.class == Class::Memory {
         builder = builder.policy(SlowPolicy::Block);
     }
@@ -99,7 +98,7 @@ async fn subscriber(case: &Case, client: &Client, number: usize) -> anyhow::Resu
     let member = match case.pattern {
         Pattern::Broadcast | Pattern::Topics => return Ok(Box::new(builder.open().await?)),
         Pattern::Work => builder.group("workers"),
-        Pattern::Requests => client.responder(STREAM),
+        Pattern::Requests => client.responder(&stream),
     };
     let member = member
         .max_in_flight(case.jobs_per_worker())

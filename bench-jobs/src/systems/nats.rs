@@ -2,7 +2,7 @@
 //!
 //! Core NATS acknowledges nothing, and drops messages for a slow subscriber. These are the same as for other targets: TLS, the
 //! verification of every value, and the limit by which publishers may be ahead of the slowest subscriber, so that nothing is dropped.
-//! Where Felix waits for an acknowledgement, core NATS waits until its client has flushed. A topic is a subject, and responders are a
+//! Where Felix waits for an acknowledgement, core NATS waits until its client has flushed. A topic is a subject, and workers or responders are a
 //! queue group.
 
 use std::ops::Range;
@@ -62,11 +62,12 @@ pub(super) fn messages(mut batch: Outgoing<'_>, value_bytes: usize) -> impl Iter
     batch.sequences.map(move |_| buffer.split_to(value_bytes))
 }
 
-fn subject_of(topic: Option<u64>) -> Subject {
-    topic.map_or_else(
-        || Subject::from_static(SUBJECT),
-        |topic| format!("{SUBJECT}.{topic}").into(),
-    )
+/// A case has topics or copies, never both.
+fn subject_of(case: &Case, topic: Option<u64>) -> Subject {
+    match topic.or_else(|| (case.copy > 0).then_some(case.copy as u64)) {
+        Some(number) => format!("{SUBJECT}.{number}").into(),
+        None => Subject::from_static(SUBJECT),
+    }
 }
 
 #[derive(Clone)]
@@ -81,19 +82,20 @@ struct Publisher {
 }
 
 pub(super) async fn publishers(case: &Case, access: &Access) -> anyhow::Result<Publishers> {
-    let client = connect(case, access).await?;
+    let mut clients = Vec::new();
+    for _ in 0..case.publisher_connections() {
+        clients.push(connect(case, access).await?);
+    }
+    let clients = clients.into_iter().cycle().take(case.publishers);
     if case.pattern == Pattern::Requests {
-        return Ok(Publishers::new(
-            vec![Requests(client); case.publishers],
-            case.load(),
-        ));
+        return Ok(Publishers::new(clients.map(Requests), case.load()));
     }
     let has_topics = case.pattern == Pattern::Topics;
-    let waits_for_acks = case.acked || case.publishers > 1;
-    let publisher = Publisher {
+    let waits_for_acks = !case.is_pipelined();
+    let publisher = |client| Publisher {
         client,
         subjects: (0..case.topics)
-            .map(|topic| subject_of(has_topics.then_some(topic)))
+            .map(|topic| subject_of(case, has_topics.then_some(topic)))
             .collect(),
         value_bytes: case.value_bytes(),
         flush_every: if waits_for_acks {
@@ -103,7 +105,7 @@ pub(super) async fn publishers(case: &Case, access: &Access) -> anyhow::Result<P
         },
         unflushed: 0,
     };
-    Ok(Publishers::new(vec![publisher; case.publishers], case.load()))
+    Ok(Publishers::new(clients.map(publisher), case.load()))
 }
 
 impl Sender for Publisher {
@@ -153,10 +155,10 @@ pub(super) async fn subscribers(
     let client = connect(case, access).await?;
     let mut subscribers: Vec<Subscriber> = Vec::with_capacity(numbers.len());
     for number in numbers {
-        let subject = subject_of(case.audience().topic_of(number).map(|topic| topic.number));
-        // A single responder needs no queue group, and the server then has less to do.
-        let messages = if case.pattern == Pattern::Requests && case.fanout > 1 {
-            client.queue_subscribe(subject, "responders".into()).await?
+        let subject = subject_of(case, case.audience().topic_of(number).map(|topic| topic.number));
+        // A single member needs no queue group, and the server then has less to do.
+        let messages = if matches!(case.pattern, Pattern::Work | Pattern::Requests) && case.fanout > 1 {
+            client.queue_subscribe(subject, "members".into()).await?
         } else {
             client.subscribe(subject).await?
         };

@@ -129,6 +129,8 @@ pub struct Totals {
     pub latency: Histogram<u64>,
     /// Records that arrived in all.
     pub records: u64,
+    /// The same for each subscriber.
+    pub records_of_each: Vec<u64>,
     /// Records of other runs or topics.
     pub foreign: u64,
     /// What the verification of the deliveries has found.
@@ -297,6 +299,7 @@ impl Totals {
             last_ns: 0,
             latency: latency_histogram(),
             records: 0,
+            records_of_each: meters.iter().map(Meter::received).collect(),
             foreign: 0,
             faults: Faults::default(),
         };

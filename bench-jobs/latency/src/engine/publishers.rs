@@ -25,6 +25,10 @@ pub trait Sender: Send + 'static {
     /// What is needed to wait for the ack of a batch.
     type Pending: Send;
 
+    /// Whether [`Self::send`] does the system's work on the caller's thread, as a library without a broker does. Then all its time
+    /// counts as waiting for the system.
+    const BLOCKS: bool = false;
+
     /// Sends a batch without waiting for its ack.
     fn send(&mut self, batch: Outgoing<'_>) -> impl Future<Output = anyhow::Result<Self::Pending>> + Send;
 
@@ -213,7 +217,15 @@ impl<S: Sender> Publisher<S> {
                 intended_ns,
                 values: &mut self.values,
             };
-            let pending = held(&mut schedule, self.sender.send(batch)).await?;
+            let pending = if S::BLOCKS
+                && let Some(schedule) = &mut schedule
+            {
+                let pending = self.sender.send(batch).await?;
+                schedule.was_held(now_ns() - now);
+                pending
+            } else {
+                held(&mut schedule, self.sender.send(batch)).await?
+            };
             self.unanswered.push_back((intended_ns, pending));
             self.sent = end;
             held(&mut schedule, self.await_all_but(self.load.unanswered, &span)).await?;
