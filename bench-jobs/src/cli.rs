@@ -4,6 +4,7 @@ mod case;
 mod durable;
 mod latency;
 mod quorum;
+mod sweep;
 mod table;
 
 use std::path::PathBuf;
@@ -17,6 +18,7 @@ pub use durable::{DurableArgs, Measurement, Source};
 pub use latency::LatencyArgs;
 pub(crate) use latency::latency_settings;
 pub use quorum::{QuorumArgs, QuorumTarget};
+pub use sweep::SweepArgs;
 pub use table::{PairsArgs, TableArgs};
 
 /// Measures Felix: publish to delivery latency and sustained rates, every delivery verified.
@@ -33,6 +35,8 @@ pub struct Cli {
 pub enum Command {
     /// Run rows of the latency matrix against a broker.
     Latency(Box<LatencyArgs>),
+    /// Vary one parameter, and measure Felix, libzmq, channels and NATS in turns at each value.
+    Sweep(Box<SweepArgs>),
     /// Measure what this machine allows: UDP and QUIC echoes, a relay and a fan-out that do nothing else, synced writes.
     Limits(LimitsArgs),
     /// Compare two commands by many short pairs in random order.

@@ -20,6 +20,7 @@ mod role;
 mod servers;
 mod statistics;
 mod stream;
+mod sweep;
 mod systems;
 mod text_table;
 
@@ -57,6 +58,7 @@ pub fn runtime(command: &Command) -> std::io::Result<tokio::runtime::Runtime> {
         | Command::Latency(_)
         | Command::Limits(_)
         | Command::Pairs(_)
+        | Command::Sweep(_)
         | Command::Table(_)
         | Command::Report(_) => tokio::runtime::Builder::new_multi_thread(),
     };
@@ -107,6 +109,7 @@ pub async fn run(command: Command) -> ExitCode {
         Command::Durable(args) => until_stopped(durable::run(&args)).await,
         Command::Quorum(args) => until_stopped(quorum::run(&args)).await,
         Command::Table(args) => until_stopped(comparisons::run(&args)).await,
+        Command::Sweep(args) => sweep::run(&args).await,
         Command::Role(_) => run_role().await.map_err(|error| (error, latency::FAILED)),
         Command::Report(args) => report::run(&args).map_err(|error| (error, latency::BAD_INPUT)),
     };

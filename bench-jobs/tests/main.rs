@@ -7,4 +7,5 @@ mod intended_send_times;
 mod patterns_are_measured;
 mod released;
 mod support;
+mod sweeps_are_measured;
 mod trials_are_resumed;

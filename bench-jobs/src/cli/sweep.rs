@@ -1,0 +1,79 @@
+//! The flags of `sweep`.
+
+use std::path::PathBuf;
+
+use clap::{Args, ValueEnum, value_parser};
+
+use super::{bounded, seconds};
+use crate::disk;
+use crate::results::sweep::{Sweep, System};
+
+/// `felix-bench sweep`.
+#[derive(Clone, Debug, Args)]
+pub struct SweepArgs {
+    /// The sweeps to run.
+    #[arg(
+        value_name = "NAME",
+        value_enum,
+        ignore_case = true,
+        value_delimiter = ',',
+        required_unless_present = "all"
+    )]
+    pub names: Vec<Sweep>,
+    /// Run all nine, in about 10 minutes.
+    #[arg(long, conflicts_with = "names")]
+    pub all: bool,
+    /// The systems that take part, with commas between them. Without it, all that this build has.
+    #[arg(
+        long,
+        value_name = "SYSTEM,...",
+        value_enum,
+        ignore_case = true,
+        value_delimiter = ','
+    )]
+    pub systems: Vec<System>,
+    /// Runs of each system at each point.
+    #[arg(long, value_name = "TRIALS", default_value_t = 3, value_parser = value_parser!(u32).range(1..=100))]
+    pub trials: u32,
+    /// How long each run measures, in seconds; those of `rate` measure twice as long. Without it 0.5, and 2 with --long.
+    #[arg(long, value_name = "SECONDS", value_parser = window)]
+    pub seconds: Option<f64>,
+    /// Measure more points, for longer, and find the knee more closely.
+    #[arg(long)]
+    pub long: bool,
+    /// Append one JSON line per run to this file.
+    #[arg(long, value_name = "FILE")]
+    pub json: Option<PathBuf>,
+    /// Threads of each process with publishers or subscribers. On a machine with many cores, one thread may be the limit.
+    #[arg(long, value_name = "THREADS", default_value_t = 1, value_parser = |text: &str| bounded(text, 1, 64))]
+    pub workers: usize,
+    /// Folder on the disk that durable and quorum streams are measured on. It needs up to 5 GiB during a run.
+    #[arg(long, value_name = "FOLDER", default_value = disk::USUAL_FOLDER)]
+    pub data_dir: PathBuf,
+    /// The broker's program. Without it, `felix-broker` beside this one.
+    #[arg(long, value_name = "FILE")]
+    pub broker: Option<PathBuf>,
+    /// The NATS server's program; `dev/nats/build` builds one.
+    #[arg(long, value_name = "FILE", env = "FELIX_BENCH_NATS_SERVER")]
+    pub nats_server: Option<PathBuf>,
+}
+
+impl SweepArgs {
+    /// The sweeps that were asked for, each once.
+    pub(crate) fn sweeps(&self) -> Vec<Sweep> {
+        let all = Sweep::value_variants().iter().copied();
+        all.filter(|sweep| self.all || self.names.contains(sweep))
+            .collect()
+    }
+
+    /// The length of a usual window.
+    pub(crate) fn seconds(&self) -> f64 {
+        self.seconds.unwrap_or(if self.long { 2.0 } else { 0.5 })
+    }
+}
+
+/// Twice as much must still be a window that `case` takes.
+fn window(text: &str) -> Result<f64, String> {
+    let seconds = seconds(text).ok().filter(|seconds| *seconds <= 300.0);
+    seconds.ok_or_else(|| "must be a number of seconds between 0.05 and 300".into())
+}

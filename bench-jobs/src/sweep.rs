@@ -1,0 +1,137 @@
+//! `felix-bench sweep`: varies one parameter, and measures Felix and other systems in turns at each value.
+//!
+//! Each run is a fresh `felix-bench case`. A run that fails is kept as failed, and is never repeated.
+
+pub(crate) mod plan;
+mod progress;
+pub(crate) mod run;
+pub(crate) mod search;
+pub(crate) mod table;
+
+use anyhow::{Context, ensure};
+use clap::ValueEnum;
+use felix_latency::Class;
+use felix_logging::{eprintln, println};
+
+use crate::cli::SweepArgs;
+use crate::plan::WITHOUT_ZMQ;
+use crate::results::sweep::{KIND, Sweep, SweepLine, System};
+use crate::results::{self, Header};
+use crate::servers::nats::nats_program;
+use crate::servers::process::broker_program;
+use crate::{disk, latency};
+use plan::Run;
+use progress::Progress;
+
+/// Measures the sweeps and prints a table of each. The error comes with the exit code.
+pub(crate) async fn run(args: &SweepArgs) -> Result<(), (anyhow::Error, u8)> {
+    let session = Session::prepare(args).map_err(|error| (error, latency::BAD_INPUT))?;
+    session.run().await.map_err(|error| (error, latency::FAILED))
+}
+
+/// One invocation of the command.
+struct Session<'a> {
+    args: &'a SweepArgs,
+    systems: Vec<System>,
+    header: Header,
+    progress: Progress,
+}
+
+impl<'a> Session<'a> {
+    /// Finds what is wrong with the flags before anything is measured.
+    fn prepare(args: &'a SweepArgs) -> anyhow::Result<Self> {
+        let runs = |systems: &[System]| {
+            let of_sweep = |sweep| plan::runs(sweep, systems, args.trials, args.long);
+            Vec::from_iter(args.sweeps().into_iter().flat_map(of_sweep))
+        };
+        let mut systems = Vec::new();
+        for &system in System::value_variants() {
+            let is_named = args.systems.contains(&system);
+            if !(is_named || args.systems.is_empty()) || runs(&[system]).is_empty() {
+                continue;
+            }
+            match check_installed(system, args) {
+                Ok(()) => systems.push(system),
+                Err(error) if is_named || system == System::Felix => return Err(error),
+                Err(error) => eprintln!("{} is left out: {error:#}", system.label()),
+            }
+        }
+        for sweep in args.sweeps() {
+            if plan::runs(sweep, &systems, 1, args.long).is_empty() {
+                let why = format!("none of these systems takes part in {}", sweep.name());
+                ensure!(args.all, "{why}: add felix to --systems");
+                eprintln!("{why}");
+            }
+        }
+        let runs = runs(&systems);
+        if runs.iter().any(|run| run.workload.class != Class::Memory) {
+            disk::folder_in(&args.data_dir)?;
+        }
+        if let Some(path) = &args.json {
+            let file = std::fs::File::options().create(true).append(true).open(path);
+            file.with_context(|| format!("opening --json {}", path.display()))?;
+        }
+        Ok(Self {
+            args,
+            systems,
+            header: Header::new(KIND),
+            progress: Progress::new(&runs, args.seconds(), args.long),
+        })
+    }
+
+    async fn run(mut self) -> anyhow::Result<()> {
+        let (trials, long) = (self.args.trials, self.args.long);
+        eprintln!("{}", self.progress.announcement());
+        println!("{}; medians of {trials} trial(s)", self.header.environment.line());
+        let mut failed = 0;
+        for sweep in self.args.sweeps() {
+            let mut lines = self
+                .measure(plan::runs(sweep, &self.systems, trials, long))
+                .await?;
+            if sweep == Sweep::Rate {
+                for _ in 0..search::rounds(long) {
+                    let runs = search::next_runs(&lines, &self.systems, trials, long);
+                    lines.extend(self.measure(runs).await?);
+                }
+            }
+            self.progress.sweep_ended(sweep);
+            if !lines.is_empty() {
+                println!("\n{}", table::table(sweep, &lines).trim_end());
+            }
+            failed += lines.iter().filter(|line| line.failure.is_some()).count();
+        }
+        ensure!(failed == 0, "{failed} run(s) failed; the tables say why");
+        Ok(())
+    }
+
+    async fn measure(&mut self, runs: Vec<Run>) -> anyhow::Result<Vec<SweepLine>> {
+        let mut lines = Vec::with_capacity(runs.len());
+        for run in runs {
+            let line = run::measure(&run, self.args, &self.header).await?;
+            if let Some(path) = &self.args.json {
+                results::append(path, &line)?;
+            }
+            self.progress.run_ended(&run, &line);
+            lines.push(line);
+        }
+        Ok(lines)
+    }
+}
+
+/// Fails if this build or this machine lacks a system.
+fn check_installed(system: System, args: &SweepArgs) -> anyhow::Result<()> {
+    let program = match system {
+        System::Felix => broker_program(args.broker.as_deref())?,
+        System::Nats | System::JetStream => nats_program(args.nats_server.as_deref())?.into(),
+        System::ZmqIpc | System::ZmqTcp if !cfg!(feature = "zmq") => anyhow::bail!(WITHOUT_ZMQ),
+        System::ZmqIpc | System::ZmqTcp | System::Channels | System::Disk => return Ok(()),
+    };
+    // A bare name is looked up in PATH when the program is started.
+    let is_bare = program.components().count() == 1;
+    ensure!(
+        is_bare || program.is_file(),
+        "the program {} does not exist",
+        program.display()
+    );
+    Ok(())
+}

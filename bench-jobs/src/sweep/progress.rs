@@ -1,0 +1,86 @@
+//! Says on standard error how long the sweeps will take, and how far they are.
+
+use std::collections::BTreeMap;
+use std::io::IsTerminal;
+
+use felix_latency::Class;
+use felix_logging::{eprint, eprintln};
+
+use super::plan::{Run, Workload, workloads};
+use super::run::WARMUP_SHARE;
+use super::{search, table};
+use crate::results::sweep::{Sweep, SweepLine};
+
+/// What is still to do.
+pub(super) struct Progress {
+    /// The expected seconds of each sweep.
+    left: BTreeMap<Sweep, f64>,
+    planned: usize,
+    done: usize,
+    /// The length of a usual window.
+    seconds: f64,
+}
+
+impl Progress {
+    pub(super) fn new(runs: &[Run], seconds: f64, long: bool) -> Self {
+        let mut left = BTreeMap::new();
+        for Run { workload, .. } in runs {
+            *left.entry(workload.sweep).or_default() += expected_seconds(workload, seconds);
+        }
+        if let Some(left) = left.get_mut(&Sweep::Rate) {
+            // The search is expected to add half of the rates that it may.
+            *left *= 1.0 + 0.5 * search::rounds(long) as f64 / workloads(Sweep::Rate, long).len() as f64;
+        }
+        Self {
+            left,
+            planned: runs.len(),
+            done: 0,
+            seconds,
+        }
+    }
+
+    pub(super) fn announcement(&self) -> String {
+        let more = if self.left.contains_key(&Sweep::Rate) {
+            " and the search for the knee"
+        } else {
+            ""
+        };
+        format!("{} runs{more} take about {}.", self.planned, self.time_left())
+    }
+
+    pub(super) fn run_ended(&mut self, run: &Run, line: &SweepLine) {
+        if let Some(left) = self.left.get_mut(&line.sweep) {
+            *left = (*left - expected_seconds(&run.workload, self.seconds)).max(0.0);
+        }
+        self.done += 1;
+        let verdict = if line.failure.is_some() { " FAILED" } else { "" };
+        let (sweep, run, left) = (line.sweep.name(), table::describe(line), self.time_left());
+        let text = format!("run {}, {left} left: {sweep}, {run}{verdict}", self.done);
+        if std::io::stderr().is_terminal() {
+            eprint!("\r\x1b[2K{text}");
+        } else {
+            eprintln!("{text}");
+        }
+    }
+
+    /// Also clears the line of a terminal for the table.
+    pub(super) fn sweep_ended(&mut self, sweep: Sweep) {
+        self.left.remove(&sweep);
+        if std::io::stderr().is_terminal() {
+            eprint!("\r\x1b[2K");
+        }
+    }
+
+    fn time_left(&self) -> String {
+        match self.left.values().sum::<f64>() {
+            seconds if seconds < 90.0 => format!("{seconds:.0} s"),
+            seconds => format!("{:.0} min", seconds / 60.0),
+        }
+    }
+}
+
+/// Window and warm-up, and a rough time for starting servers, connecting and draining.
+fn expected_seconds(workload: &Workload, usual: f64) -> f64 {
+    let is_slow_to_start = workload.class == Class::Quorum || workload.sweep == Sweep::Rate;
+    workload.seconds(usual) * (1.0 + WARMUP_SHARE) + if is_slow_to_start { 0.7 } else { 0.15 }
+}

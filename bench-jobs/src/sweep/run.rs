@@ -1,0 +1,178 @@
+//! Measures one run of a sweep in a child process, and turns what that prints into a result line.
+
+use std::ffi::OsString;
+use std::process::Stdio;
+
+use anyhow::Context;
+use felix_latency::Class;
+use serde_json::Value;
+use tokio::process::Command;
+
+use super::plan::Run;
+use crate::cli::{CaseArgs, SweepArgs};
+use crate::pairs::last_object;
+use crate::results::Header;
+use crate::results::sweep::{Figures, Sweep, SweepLine, System};
+
+/// The warm-up before each window, as a share of its length.
+pub(super) const WARMUP_SHARE: f64 = 0.4;
+
+/// Measures once. Whatever goes wrong in the child is the line's failure.
+pub(super) async fn measure(run: &Run, args: &SweepArgs, header: &Header) -> anyhow::Result<SweepLine> {
+    let (header, seconds) = (header.now(), run.workload.seconds(args.seconds()));
+    // The child is never killed, because it would leave its servers running. It has timeouts of its own.
+    let output = Command::new(std::env::current_exe().context("finding this program")?)
+        .args(arguments(run, args, seconds)?)
+        .env_remove("FELIX_BENCH_SERVER_IP")
+        .env_remove("FELIX_BENCH_CLIENTS_NETWORK")
+        .stdin(Stdio::null())
+        .output()
+        .await
+        .context("starting this program again")?;
+    let object = last_object(&String::from_utf8_lossy(&output.stdout)).unwrap_or_default();
+    let mut line = line(run, header, seconds, &object);
+    let errors = String::from_utf8_lossy(&output.stderr);
+    let warnings = errors.lines().filter_map(|line| line.strip_prefix("warning: "));
+    line.warnings.extend(warnings.map(String::from));
+    if !output.status.success() {
+        let why = errors
+            .lines()
+            .rev()
+            .find_map(|line| line.strip_prefix("felix-bench: "));
+        line.failure =
+            Some(why.map_or_else(|| format!("{}: {}", output.status, errors.trim()), String::from));
+    }
+    Ok(line)
+}
+
+fn arguments(run: &Run, args: &SweepArgs, seconds: f64) -> anyhow::Result<Vec<OsString>> {
+    let flags = run.workload.case_flags(run.system);
+    let (command, programs) = if run.system == System::Disk {
+        // One sync can cover no more than the publisher may leave unacknowledged.
+        let case = CaseArgs::of_flags(&flags)?.case();
+        let records = case
+            .in_flight()
+            .min((case.load().unanswered as u64 + 1) * case.batch);
+        let bytes = records * case.value_bytes() as u64;
+        (
+            format!("limits --json --probe disk-append --write {bytes}"),
+            [None, None],
+        )
+    } else {
+        let (warmup, workers) = ((WARMUP_SHARE * seconds).clamp(0.05, 2.0), args.workers);
+        let broker = args.broker.as_ref().map(|path| ("--broker", path));
+        let nats = args.nats_server.as_ref().map(|path| ("--nats-server", path));
+        (
+            format!("case {flags} --warmup {warmup} --workers {workers}"),
+            [broker, nats],
+        )
+    };
+    let mut arguments: Vec<OsString> = command.split(' ').map(Into::into).collect();
+    arguments.extend(["--seconds".into(), seconds.to_string().into()]);
+    for (flag, path) in programs
+        .into_iter()
+        .flatten()
+        .chain([("--data-dir", &args.data_dir)])
+    {
+        arguments.extend([flag.into(), path.into()]);
+    }
+    Ok(arguments)
+}
+
+/// The result line of a run, from the object that `case` or `limits` has printed.
+pub(crate) fn line(run: &Run, header: Header, seconds: f64, object: &Value) -> SweepLine {
+    let workload = &run.workload;
+    let warnings = object["warnings"].as_array().into_iter().flatten();
+    SweepLine {
+        header,
+        sweep: workload.sweep,
+        series: workload.series.clone(),
+        x: workload.x,
+        x_label: workload.sweep.x_label().into(),
+        system: run.system,
+        promises: run.system.promises(),
+        class: workload.class,
+        brokers: match run.system {
+            System::Felix if workload.class == Class::Quorum => 3,
+            System::Felix | System::Nats | System::JetStream => 1,
+            System::ZmqIpc | System::ZmqTcp | System::Channels | System::Disk => 0,
+        },
+        trial: run.trial,
+        seconds,
+        figures: figures(run, object),
+        backlog: object["backlog"] == true,
+        invalid: object["invalid"].as_str().map(String::from),
+        failure: (object["verified"] == false).then(|| format!("faulty deliveries: {}", object["faults"])),
+        warnings: warnings
+            .filter_map(|warning| Some(warning.as_str()?.into()))
+            .collect(),
+    }
+}
+
+fn figures(run: &Run, object: &Value) -> Figures {
+    let number = |name: &str| object[name].as_f64();
+    let x = run.workload.x as f64;
+    if run.system == System::Disk {
+        return Figures {
+            bytes_per_second: number("syncedBytesPerSecond"),
+            records_per_second: number("syncedBytesPerSecond").map(|bytes| bytes / x),
+            ..Figures::default()
+        };
+    }
+    let acks = number("acksPerSecond").filter(|acks| run.workload.sweep == Sweep::Outstanding && *acks > 0.0);
+    let cpu = number("cpuSecondsPerGigabyte").zip(number("payloadBytes"));
+    Figures {
+        records_per_second: acks
+            .or_else(|| number("repliesPerSecond"))
+            .or_else(|| number("deliveriesPerSecond")),
+        bytes_per_second: number("deliveredBytesPerSecond"),
+        p50_nanoseconds: number("p50Nanoseconds"),
+        p99_nanoseconds: number("p99Nanoseconds"),
+        p999_nanoseconds: number("p999Nanoseconds"),
+        ack_p50_nanoseconds: number("ackP50Nanoseconds"),
+        ack_p99_nanoseconds: number("ackP99Nanoseconds"),
+        little_nanoseconds: acks.map(|acks| 1e9 * x / acks),
+        worker_deviation_over_mean: number("shareDeviationOverMean"),
+        // Seconds for a gigabyte are nanoseconds for a byte.
+        cpu_nanoseconds_per_record: cpu.map(|(per_byte, bytes)| per_byte * bytes),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::plan::Workload;
+    use super::*;
+
+    fn line_of(sweep: Sweep, x: u64, object: &Value) -> SweepLine {
+        let run = Run {
+            workload: Workload::at(sweep, x),
+            system: System::Felix,
+            trial: 1,
+        };
+        line(&run, Header::new("sweep"), 1.0, object)
+    }
+
+    #[test]
+    fn littles_law_divides_the_publishes_in_flight_by_the_rate_of_acks() {
+        let object = json!({"acksPerSecond": 8000.0, "deliveriesPerSecond": 7000.0});
+        let figures = line_of(Sweep::Outstanding, 16, &object).figures;
+        assert_eq!(
+            (figures.little_nanoseconds, figures.records_per_second),
+            (Some(2e6), Some(8000.0))
+        );
+        let figures = line_of(Sweep::Shapes, 256, &object).figures;
+        assert_eq!(
+            (figures.little_nanoseconds, figures.records_per_second),
+            (None, Some(7000.0))
+        );
+    }
+
+    #[test]
+    fn a_run_with_a_loss_has_failed_whatever_its_rate() {
+        let object = json!({"deliveriesPerSecond": 1e9, "verified": false, "faults": {"lost": 3}});
+        let line = line_of(Sweep::Payload, 64, &object);
+        assert!(!line.is_usable() && line.failure.unwrap().contains(r#""lost":3"#));
+    }
+}
