@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 pub use self::{
     authentication::{AuthenticationKind, AuthenticationSpec, AuthenticationStatus, IssuerSpec},
     broker_config::{BrokerConfigSpec, LogFormat, LogLevel},
-    external::{ExternalKind, ExternalSpec},
+    external::{ExternalKind, ExternalSpec, ExternalTransport},
     image::{ImageSpec, PullPolicy, SecretReference},
     network::{ClientServiceSpec, ManagedTls, TlsSpec, UdpBufferSpec},
     node_affinity::{

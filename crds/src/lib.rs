@@ -29,7 +29,7 @@ pub use benchmark::{
 };
 pub use cluster::{
     AuthenticationKind, AuthenticationSpec, AuthenticationStatus, BrokerConfigSpec, BrokerStatus,
-    BufferStatus, ClientServiceSpec, ExternalKind, ExternalSpec, FelixCluster, FelixClusterSpec,
+    BufferStatus, ClientServiceSpec, ExternalKind, ExternalSpec, ExternalTransport, FelixCluster, FelixClusterSpec,
     FelixClusterStatus, ImageSpec, IssuerSpec, LogFormat, LogLevel, MAX_CLUSTER_NAME, ManagedTls,
     NodeAffinitySpec, NodeOperator, NodeRequirementSpec, NodeSelectorSpec, NodeSelectorTermSpec,
     PreferredNodesSpec, PullPolicy, SchedulingSpec, SecretReference, StorageSpec, TaintEffect, TlsSpec,

@@ -177,7 +177,7 @@ spec:
                   type:
                     default: None
                     description: |-
-                      None: everybody who can reach UDP port 5000 may use every stream. Token: a client needs a token, and a rule that allows
+                      None: everybody who can reach port 5000 may use every stream. Token: a client needs a token, and a rule that allows
                       what it does. Audit: all clients are admitted, and the broker reports those that Token would refuse.
                     enum:
                     - None
@@ -345,7 +345,7 @@ spec:
                     - message: 'external.names: write DNS names or IP addresses without a port; wildcards belong in tls.extraNames'
                       rule: self.all(n, isIP(n) || n.matches('^([a-zA-Z0-9]([-a-zA-Z0-9]*[a-zA-Z0-9])?[.])*[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$'))
                   nodePort:
-                    description: The UDP port on each node, usually from 30000 to 32767. By default Kubernetes chooses one.
+                    description: The port on each node, usually from 30000 to 32767. By default Kubernetes chooses one.
                     format: int32
                     maximum: 65535.0
                     minimum: 1.0
@@ -361,6 +361,14 @@ spec:
                     x-kubernetes-validations:
                     - message: 'external.sourceRanges: write networks with the length of their prefix, such as 192.0.2.0/24'
                       rule: self.all(r, isCIDR(r))
+                  transport:
+                    default: udp
+                    description: The transports that the Service carries. Several clouds refuse a load balancer with both.
+                    enum:
+                    - udp
+                    - tcp
+                    - both
+                    type: string
                   type:
                     description: Type of the Service.
                     enum:
@@ -816,7 +824,7 @@ spec:
             description: Observed state of a cluster.
             properties:
               address:
-                description: Host and UDP port for clients in this Kubernetes cluster.
+                description: Host and port for clients in this Kubernetes cluster.
                 maxLength: 512
                 type: string
               authentication:
@@ -968,7 +976,7 @@ spec:
                 minLength: 1
                 type: string
               externalAddress:
-                description: Host and UDP port for clients outside of Kubernetes.
+                description: Host and port for clients outside of Kubernetes.
                 maxLength: 512
                 type: string
               image:

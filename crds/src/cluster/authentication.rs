@@ -16,7 +16,7 @@ use crate::access::AccessRule;
     "access[].group: the name before the colon is not in authentication.issuers; correct it, or add that issuer"
 ))]
 pub struct AuthenticationSpec {
-    /// None: everybody who can reach UDP port 5000 may use every stream. Token: a client needs a token, and a rule that allows
+    /// None: everybody who can reach port 5000 may use every stream. Token: a client needs a token, and a rule that allows
     /// what it does. Audit: all clients are admitted, and the broker reports those that Token would refuse.
     #[serde(rename = "type", default)]
     pub kind: AuthenticationKind,

@@ -21,6 +21,9 @@ pub struct ExternalSpec {
     /// Type of the Service.
     #[serde(rename = "type")]
     pub kind: ExternalKind,
+    /// The transports that the Service carries. Several clouds refuse a load balancer with both.
+    #[serde(default)]
+    pub transport: ExternalTransport,
     /// DNS names and IP addresses that clients connect to. The server certificate gets them, and what the load
     /// balancer reports. NodePort needs at least one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -44,7 +47,7 @@ pub struct ExternalSpec {
     #[x_kube(validation = Rule::new("self.all(r, isCIDR(r))")
         .message("external.sourceRanges: write networks with the length of their prefix, such as 192.0.2.0/24"))]
     pub source_ranges: Vec<String>,
-    /// The UDP port on each node, usually from 30000 to 32767. By default Kubernetes chooses one.
+    /// The port on each node, usually from 30000 to 32767. By default Kubernetes chooses one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub node_port: Option<i32>,
@@ -53,8 +56,21 @@ pub struct ExternalSpec {
 /// The types of Service that can be reached from outside.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ExternalKind {
-    /// A load balancer with UDP port 5000.
+    /// A load balancer with port 5000.
     LoadBalancer,
-    /// A UDP port on each node.
+    /// A port on each node.
     NodePort,
+}
+
+/// The transports that the Service for clients outside carries.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum ExternalTransport {
+    /// QUIC over UDP.
+    #[default]
+    Udp,
+    /// QUIC over TCP.
+    Tcp,
+    /// Both, at the same port.
+    Both,
 }

@@ -52,11 +52,11 @@ pub struct FelixClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub selector: Option<String>,
-    /// Host and UDP port for clients in this Kubernetes cluster.
+    /// Host and port for clients in this Kubernetes cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512))]
     pub address: Option<String>,
-    /// Host and UDP port for clients outside of Kubernetes.
+    /// Host and port for clients outside of Kubernetes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512))]
     pub external_address: Option<String>,

@@ -87,14 +87,18 @@ pub(super) async fn sync(
         }
         return pending(why);
     }
-    let desired = Desired::new(&build::external_service(cluster, spec))?;
+    let desired = Desired::new(&build::external_service(
+        cluster,
+        spec,
+        service.and_then(node_port),
+    ))?;
     if may_write && let Err(error) = apply(&context.client, &desired).await {
         return refused(error.into());
     }
     let Some((host, port)) = &target else {
         let advice = match spec.kind {
             ExternalKind::LoadBalancer => {
-                "; its events say why. Without a load balancer for UDP, use the type NodePort"
+                "; its events say why. Without a load balancer for UDP, set external.transport to tcp, or use the type NodePort"
             }
             ExternalKind::NodePort => "",
         };
@@ -155,11 +159,12 @@ fn target(spec: &ExternalSpec, service: &Service) -> Option<(String, i32)> {
             let reported = reported_names(service).next()?;
             Some((spec.names.first().unwrap_or(reported).clone(), QUIC_PORT.into()))
         }
-        ExternalKind::NodePort => {
-            let port = service.spec.as_ref()?.ports.as_ref()?.first()?.node_port?;
-            Some((spec.names.first()?.clone(), port))
-        }
+        ExternalKind::NodePort => Some((spec.names.first()?.clone(), node_port(service)?)),
     }
+}
+
+fn node_port(service: &Service) -> Option<i32> {
+    service.spec.as_ref()?.ports.as_ref()?.first()?.node_port
 }
 
 fn address(host: &str, port: i32) -> String {

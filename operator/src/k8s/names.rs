@@ -56,7 +56,7 @@ pub(crate) const CLAIM_TEMPLATE: &str = "data";
 /// The container of a broker in its pod.
 pub(crate) const BROKER_CONTAINER: &str = "broker";
 
-/// UDP port of QUIC.
+/// The port for clients, both UDP and TCP.
 pub(crate) const QUIC_PORT: u16 = 5000;
 /// UDP port for traffic between brokers.
 pub(crate) const PEER_PORT: u16 = 5001;

@@ -14,7 +14,7 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 
-/// Adds the labels and annotations that keep service meshes from injecting a proxy. A proxy does not carry QUIC, would refuse the
+/// Adds the labels and annotations that keep service meshes from injecting a proxy. A proxy does not carry UDP, would refuse the
 /// operator's requests to a broker, and would keep a finished Job alive.
 pub(crate) fn without_mesh_injection(
     mut labels: BTreeMap<String, String>,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use felix_crds::{ExternalKind, ExternalSpec};
+use felix_crds::{ExternalKind, ExternalSpec, ExternalTransport};
 use k8s_openapi::{
     api::core::v1::{Service, ServicePort, ServiceSpec},
     apimachinery::pkg::util::intstr::IntOrString,
@@ -25,7 +25,8 @@ pub(super) fn headless(cluster: &ValidatedCluster) -> Service {
             publish_not_ready_addresses: Some(true),
             selector: Some(cluster.names.selector()),
             ports: Some(vec![
-                port("quic", "UDP", QUIC_PORT),
+                quic_over_udp(),
+                quic_over_tcp(),
                 port("peer", "UDP", PEER_PORT),
                 port("metrics", "TCP", METRICS_PORT),
                 port("admin", "TCP", ADMIN_PORT),
@@ -50,15 +51,15 @@ pub(super) fn client(cluster: &ValidatedCluster) -> Service {
         spec: Some(ServiceSpec {
             type_: Some("ClusterIP".to_owned()),
             selector: Some(selector_with(cluster, INSTANCE_LABEL)),
-            ports: Some(vec![port("quic", "UDP", QUIC_PORT)]),
+            ports: Some(vec![quic_over_udp(), quic_over_tcp()]),
             ..ServiceSpec::default()
         }),
         status: None,
     }
 }
 
-/// Where clients outside of Kubernetes connect.
-pub(crate) fn external(cluster: &ValidatedCluster, spec: &ExternalSpec) -> Service {
+/// Where clients outside of Kubernetes connect. `allocated` is the node port that the Service has at present.
+pub(crate) fn external(cluster: &ValidatedCluster, spec: &ExternalSpec, allocated: Option<i32>) -> Service {
     let mut metadata = owned(cluster, cluster.names.external_service());
     let mut annotations = spec.annotations.clone();
     annotations.extend(
@@ -67,12 +68,19 @@ pub(crate) fn external(cluster: &ValidatedCluster, spec: &ExternalSpec) -> Servi
             .map(|class| (REQUESTED_CLASS.to_owned(), class)),
     );
     metadata.annotations = Some(annotations).filter(|annotations| !annotations.is_empty());
-    let (kind, traffic_policy) = match spec.kind {
+    let (kind, traffic_policy, node_port) = match spec.kind {
         // Clouds cannot probe UDP. With Local, each node has an HTTP port that says whether a broker is there.
-        ExternalKind::LoadBalancer => ("LoadBalancer", "Local"),
-        // Clients do not know which node has the broker.
-        ExternalKind::NodePort => ("NodePort", "Cluster"),
+        ExternalKind::LoadBalancer => ("LoadBalancer", "Local", spec.node_port),
+        // Clients do not know which node has the broker. They use one port for both transports, and Kubernetes would allocate
+        // another one for a transport that is added later.
+        ExternalKind::NodePort => ("NodePort", "Cluster", spec.node_port.or(allocated)),
     };
+    let ports = match spec.transport {
+        ExternalTransport::Udp => vec![quic_over_udp()],
+        ExternalTransport::Tcp => vec![quic_over_tcp()],
+        ExternalTransport::Both => vec![quic_over_udp(), quic_over_tcp()],
+    };
+    let ports = ports.into_iter().map(|port| ServicePort { node_port, ..port });
     Service {
         metadata,
         spec: Some(ServiceSpec {
@@ -81,10 +89,7 @@ pub(crate) fn external(cluster: &ValidatedCluster, spec: &ExternalSpec) -> Servi
             selector: Some(selector_with(cluster, MANAGED_BY_LABEL)),
             load_balancer_class: spec.class_name.clone(),
             load_balancer_source_ranges: Some(spec.source_ranges.clone()).filter(|ranges| !ranges.is_empty()),
-            ports: Some(vec![ServicePort {
-                node_port: spec.node_port,
-                ..port("quic", "UDP", QUIC_PORT)
-            }]),
+            ports: Some(ports.collect()),
             ..ServiceSpec::default()
         }),
         status: None,
@@ -97,6 +102,19 @@ fn selector_with(cluster: &ValidatedCluster, label: &str) -> BTreeMap<String, St
     let mut selector = cluster.names.selector();
     selector.extend(cluster.names.labels().remove_entry(label));
     selector
+}
+
+fn quic_over_udp() -> ServicePort {
+    port("quic", "UDP", QUIC_PORT)
+}
+
+/// The target is a number, because a named port in the pod template would restart the brokers. The name begins with `tcp`, which
+/// tells service meshes not to guess the protocol.
+fn quic_over_tcp() -> ServicePort {
+    ServicePort {
+        target_port: Some(IntOrString::Int(QUIC_PORT.into())),
+        ..port("tcp-quic", "TCP", QUIC_PORT)
+    }
 }
 
 fn port(name: &str, protocol: &str, port: u16) -> ServicePort {

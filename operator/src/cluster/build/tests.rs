@@ -148,7 +148,7 @@ fn each_service_has_a_selector_of_its_own_which_selects_released_pods() {
     let services = [
         services::headless(&cluster),
         services::client(&cluster),
-        services::external(&cluster, &external),
+        services::external(&cluster, &external, None),
     ];
     let selectors = BTreeSet::from(services.map(|service| service.spec.unwrap().selector.unwrap()));
     assert_eq!(selectors.len(), 3);

@@ -162,3 +162,29 @@ async fn nobody_who_uses_a_node_port_is_reported_to_use_one() {
     let message = served.lab.condition("ExternalReady").message;
     assert_eq!(message, "Service demo-outside has no address yet");
 }
+
+#[tokio::test]
+async fn a_change_of_transport_keeps_the_node_port() {
+    let served = served().await;
+    let lab = &served.lab;
+    let mut external = json!({ "type": "NodePort", "names": ["192.0.2.1"] });
+    expose(&served, external.clone()).await;
+    let mut service = lab.api.get(SERVICE).unwrap();
+    service["spec"]["ports"][0]["nodePort"] = json!(31234);
+    lab.api.put(SERVICE, service);
+    let udp =
+        json!({ "name": "quic", "protocol": "UDP", "port": 5000, "targetPort": "quic", "nodePort": 31234 });
+    let tcp =
+        json!({ "name": "tcp-quic", "protocol": "TCP", "port": 5000, "targetPort": 5000, "nodePort": 31234 });
+    assert_eq!(lab.api.get(SERVICE).unwrap()["spec"]["ports"], json!([udp]));
+    for (transport, ports) in [
+        ("both", json!([udp, tcp])),
+        ("tcp", json!([tcp])),
+        ("udp", json!([udp])),
+    ] {
+        external["transport"] = json!(transport);
+        expose(&served, external.clone()).await;
+        assert_eq!(lab.api.get(SERVICE).unwrap()["spec"]["ports"], ports);
+        assert_eq!(address(lab).unwrap(), "192.0.2.1:31234");
+    }
+}
