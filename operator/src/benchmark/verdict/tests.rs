@@ -1,0 +1,208 @@
+//! The phase and reason of each state of a Job, its pods and the brokers.
+
+use serde_json::{Value, json};
+
+use super::{super::summary::tests::document, *};
+
+fn job(value: Value) -> Job {
+    serde_json::from_value(value).unwrap()
+}
+
+fn pod(status: Value) -> Pod {
+    serde_json::from_value(json!({
+        "metadata": { "name": "p", "creationTimestamp": "2026-01-01T00:00:00Z" },
+        "status": status,
+    }))
+    .unwrap()
+}
+
+fn failed_job(reason: &str) -> Job {
+    job(json!({ "status": { "conditions": [
+        { "type": "Failed", "status": "True", "reason": reason, "message": "Job has reached the limit" },
+    ] } }))
+}
+
+fn terminated_pod(terminated: Value) -> Pod {
+    pod(json!({ "phase": "Failed", "containerStatuses": [
+        { "name": "bench", "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": { "terminated": terminated } },
+    ] }))
+}
+
+/// A pod that was created at 00:00 and scheduled at 00:05.
+fn waiting_pod(reason: &str) -> Pod {
+    let scheduled =
+        json!({ "type": "PodScheduled", "status": "True", "lastTransitionTime": "2026-01-01T00:05:00Z" });
+    let container = json!({
+        "name": "bench", "image": "", "imageID": "", "ready": false, "restartCount": 0,
+        "state": { "waiting": { "reason": reason, "message": "no such image" } },
+    });
+    pod(json!({ "phase": "Pending", "conditions": [scheduled], "containerStatuses": [container] }))
+}
+
+/// The phase and reason, 10 seconds after the pods were made.
+fn check(job: Option<&Job>, pods: &[Pod], summary: Option<&str>) -> (BenchmarkPhase, &'static str) {
+    check_at("2026-01-01T00:00:10Z", job, pods, summary)
+}
+
+fn check_at(
+    now: &str,
+    job: Option<&Job>,
+    pods: &[Pod],
+    summary: Option<&str>,
+) -> (BenchmarkPhase, &'static str) {
+    let summary = summary.map(Summary::parse);
+    let progress = progress(&Evidence {
+        job,
+        pods,
+        summary: summary.as_ref(),
+        now: now.parse().unwrap(),
+    });
+    assert!(!progress.message.is_empty());
+    (progress.phase, progress.reason)
+}
+
+#[test]
+fn a_job_that_ended_well_is_judged_by_its_summary() {
+    let done = job(json!({ "status": { "conditions": [{ "type": "Complete", "status": "True" }] } }));
+    assert_eq!(
+        check(Some(&done), &[], Some(&document(true))),
+        (BenchmarkPhase::Succeeded, "ChecksPassed")
+    );
+    assert_eq!(
+        check(Some(&done), &[], Some(&document(false))),
+        (BenchmarkPhase::Failed, "ChecksFailed")
+    );
+    assert_eq!(
+        check(Some(&done), &[], Some("{")),
+        (BenchmarkPhase::Failed, "ResultsUnreadable")
+    );
+    assert_eq!(
+        check(Some(&done), &[], None),
+        (BenchmarkPhase::Failed, "ResultsMissing")
+    );
+}
+
+#[test]
+fn a_row_that_dropped_is_named_with_the_remedy() {
+    let row = |batch: i32, dropped: i64| {
+        json!({
+            "payloadBytes": 1024, "fanout": 10, "batch": batch, "records": 1, "p50Nanoseconds": 1,
+            "p99Nanoseconds": 1, "p999Nanoseconds": 1, "deliveredPerSecond": 1, "deliveredBytesPerSecond": 1,
+            "publishedPerSecond": 1, "dropped": dropped, "lost": 0, "duplicates": 0, "reordered": 0,
+            "passed": dropped == 0,
+        })
+    };
+    let text = json!({
+        "schema": 1, "tool": { "version": "1", "commit": "c" }, "environment": {},
+        "rows": [row(1, 0), row(64, 7)], "passed": false,
+    });
+    let message = checks_failed(&Summary::parse(&text.to_string()).unwrap()).message;
+    for part in ["1 of 2 rows", "batch 64: 7 dropped", "allowBlock"] {
+        assert!(message.contains(part), "{message}");
+    }
+}
+
+#[test]
+fn each_way_to_fail_has_its_reason() {
+    let limit = failed_job("BackoffLimitExceeded");
+    let of = |pods: &[Pod], summary: Option<&str>| check(Some(&limit), pods, summary);
+    let killed = terminated_pod(json!({ "exitCode": 137, "reason": "OOMKilled" }));
+    let ended = terminated_pod(json!({ "exitCode": 1, "reason": "Error", "message": "3 records lost" }));
+    let evicted = pod(json!({ "phase": "Failed", "reason": "Evicted", "message": "disk pressure" }));
+    let drained = pod(json!({ "phase": "Failed", "conditions": [
+        { "type": "DisruptionTarget", "status": "True", "reason": "EvictionByEvictionAPI", "message": "drained" },
+    ] }));
+    assert_eq!(of(&[killed], None), (BenchmarkPhase::Failed, "OutOfMemory"));
+    assert_eq!(of(&[evicted], None), (BenchmarkPhase::Failed, "Evicted"));
+    assert_eq!(of(&[drained], None), (BenchmarkPhase::Failed, "Evicted"));
+    assert_eq!(
+        of(std::slice::from_ref(&ended), Some(&document(false))),
+        (BenchmarkPhase::Failed, "ChecksFailed")
+    );
+    assert_eq!(of(&[ended], None), (BenchmarkPhase::Failed, "ProcessFailed"));
+    assert_eq!(of(&[], None), (BenchmarkPhase::Failed, "PodLost"));
+    let taken = failed_job("PodFailurePolicy");
+    assert_eq!(
+        check(Some(&taken), &[], Some(&document(false))),
+        (BenchmarkPhase::Failed, "Evicted"),
+        "the pod is gone, and what it could still write is no result"
+    );
+    assert_eq!(
+        check(Some(&failed_job("DeadlineExceeded")), &[], None),
+        (BenchmarkPhase::Failed, "DeadlineExceeded")
+    );
+    assert_eq!(check(None, &[], None), (BenchmarkPhase::Failed, "JobDeleted"));
+}
+
+#[test]
+fn the_last_words_of_the_program_are_kept() {
+    let pods = [terminated_pod(
+        json!({ "exitCode": 1, "message": format!("{}the end", "x".repeat(5000)) }),
+    )];
+    let job = failed_job("BackoffLimitExceeded");
+    let now = "2026-01-01T00:00:10Z".parse().unwrap();
+    let progress = progress(&Evidence {
+        job: Some(&job),
+        pods: &pods,
+        summary: None,
+        now,
+    });
+    assert!(
+        progress.message.ends_with("the end") && progress.message.len() < 1000,
+        "{}",
+        progress.message
+    );
+}
+
+#[test]
+fn a_missing_image_ends_the_run_a_while_after_the_pod_got_its_node() {
+    let active =
+        job(json!({ "spec": { "template": { "spec": { "containers": [] } } }, "status": { "active": 1 } }));
+    let pods = [waiting_pod("ErrImagePull")];
+    assert_eq!(
+        check_at("2026-01-01T00:05:02Z", Some(&active), &pods, None),
+        (BenchmarkPhase::Pending, "Starting")
+    );
+    let later = "2026-01-01T00:05:30Z";
+    assert_eq!(
+        check_at(later, Some(&active), &pods, None),
+        (BenchmarkPhase::Failed, "ImageMissing")
+    );
+    let never = [waiting_pod("ErrImageNeverPull")];
+    assert_eq!(
+        check(Some(&active), &never, None),
+        (BenchmarkPhase::Failed, "ImageMissing")
+    );
+    let creating = [waiting_pod("ContainerCreating")];
+    assert_eq!(
+        check_at(later, Some(&active), &creating, None),
+        (BenchmarkPhase::Pending, "Starting")
+    );
+}
+
+#[test]
+fn a_run_under_way_says_where_it_is() {
+    let active =
+        job(json!({ "spec": { "template": { "spec": { "containers": [] } } }, "status": { "active": 1 } }));
+    let held = job(json!({ "spec": { "suspend": true, "template": { "spec": { "containers": [] } } } }));
+    let running = pod(json!({ "phase": "Running" }));
+    let full = pod(json!({ "phase": "Pending", "conditions": [
+        { "type": "PodScheduled", "status": "False", "message": "0/3 nodes are available" },
+    ] }));
+    assert_eq!(
+        check(Some(&active), &[running], None),
+        (BenchmarkPhase::Running, "Measuring")
+    );
+    assert_eq!(
+        check(Some(&active), &[full], None),
+        (BenchmarkPhase::Pending, "Unschedulable")
+    );
+    assert_eq!(
+        check(Some(&active), &[], None),
+        (BenchmarkPhase::Pending, "WaitingForPod")
+    );
+    assert_eq!(
+        check(Some(&held), &[], None),
+        (BenchmarkPhase::Suspended, "Suspended")
+    );
+}
