@@ -1,12 +1,16 @@
-//! FelixBenchmark: one run of the latency matrix against a FelixCluster, and its results.
+//! FelixBenchmark: one run of the latency matrix or of a sweep against a FelixCluster.
+
+mod status;
 
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub use self::status::{
+    BenchmarkEnvironment, BenchmarkPhase, FelixBenchmarkStatus, LatencyResult, ResultReference,
+};
 use crate::{
-    bounds,
-    condition::Condition,
+    cluster::SchedulingSpec,
     duration::DurationText,
     shared::{ClusterReference, ResourceSpec},
 };
@@ -49,6 +53,18 @@ use crate::{
     ),
 )]
 #[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("has(self.latency) != has(self.sweep)").message(
+    "spec.latency and spec.sweep: set exactly one of them"
+))]
+#[x_kube(validation = Rule::new(
+    "has(self.sweep) == has(oldSelf.sweep) && has(self.scheduling) == has(oldSelf.scheduling)"
+).message("sweep and scheduling cannot be added or removed: make another FelixBenchmark instead"))]
+#[x_kube(validation = Rule::new("self.pods == 1 || !has(self.sweep) || !(self.sweep.name in ['requests', 'work'])").message(
+    "spec.pods: set it to 1; in the sweeps requests and work, both ends of a record must be in one pod"
+))]
+#[x_kube(validation = Rule::new(
+    "!has(self.latency) || !has(self.latency.rows) || size(self.latency.rows) * self.trials <= 320"
+).message("spec.trials: use fewer trials or rows; the ConfigMap of the results holds 320 trials of all rows together"))]
 pub struct FelixBenchmarkSpec {
     /// The FelixCluster to measure, in the same namespace. It cannot change.
     #[x_kube(validation = Rule::new("self == oldSelf").message(
@@ -60,18 +76,52 @@ pub struct FelixBenchmarkSpec {
         "streamRef cannot change: make another FelixBenchmark instead"
     ))]
     pub stream_ref: StreamReference,
-    /// What to measure: a preset or rows of your own. It cannot change.
+    /// The rows of the latency matrix to measure: a preset or rows of your own. Set either latency or sweep. It cannot change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
         "latency cannot change: make another FelixBenchmark instead"
     ))]
-    pub latency: LatencySpec,
+    pub latency: Option<LatencySpec>,
+    /// A sweep to run in place of the latency matrix. It measures Felix alone, on the one stream. It cannot change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[x_kube(validation = Rule::new("self == oldSelf").message(
+        "sweep cannot change: make another FelixBenchmark instead"
+    ))]
+    pub sweep: Option<SweepSpec>,
+    /// How often each row or point is measured. The status has the medians. It cannot change.
+    #[serde(default = "one")]
+    #[schemars(range(min = 1, max = 10))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message(
+        "trials cannot change: make another FelixBenchmark instead"
+    ))]
+    pub trials: i32,
+    /// Number of load pods, which share the publishers and subscribers of each row. It cannot change.
+    #[serde(default = "one")]
+    #[schemars(range(min = 1, max = 64))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message(
+        "pods cannot change: make another FelixBenchmark instead"
+    ))]
+    pub pods: i32,
+    /// How the load pods connect. auto is UDP, and TCP if UDP does not answer. It cannot change.
+    #[serde(default)]
+    #[x_kube(validation = Rule::new("self == oldSelf").message(
+        "transport cannot change: make another FelixBenchmark instead"
+    ))]
+    pub transport: BenchmarkTransport,
+    /// Where the load pods may run. By default they have the brokers' node selector, tolerations and required node affinity. They
+    /// always prefer nodes without a broker and without another load pod. It cannot change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[x_kube(validation = Rule::new("self == oldSelf").message(
+        "scheduling cannot change: make another FelixBenchmark instead"
+    ))]
+    pub scheduling: Option<SchedulingSpec>,
     /// Timeout for the run, for example 1h30m. 30m by default. It cannot change.
     #[serde(default = "half_an_hour")]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
         "deadline cannot change: make another FelixBenchmark instead"
     ))]
     pub deadline: DurationText,
-    /// CPU and memory of the Job, with the defaults of a broker. It cannot change.
+    /// CPU and memory of each load pod, with the defaults of a broker. It cannot change.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
         "resources cannot change: make another FelixBenchmark instead"
@@ -149,181 +199,35 @@ pub struct LatencyRow {
     pub warmup_records: i32,
 }
 
-/// Observed state of a run.
-#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct FelixBenchmarkStatus {
-    /// metadata.generation of the spec that this status describes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
-    pub observed_generation: Option<i64>,
-    /// Complete and Failed, as in a Job.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 16))]
-    #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
-    pub conditions: Vec<Condition>,
-    /// Phase of the run. Succeeded and Failed are final.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub phase: Option<BenchmarkPhase>,
-    /// Reason for this phase in one word, for example DeadlineExceeded.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 64))]
-    pub reason: Option<String>,
-    /// Human-readable reason for this phase.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 2048))]
-    pub message: Option<String>,
-    /// Name of the Job.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 253))]
-    pub job_name: Option<String>,
-    /// When the Job began.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "bounds::time")]
-    pub start_time: Option<String>,
-    /// When the Job ended.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "bounds::time")]
-    pub completion_time: Option<String>,
-    /// Whether every record was delivered once, in order and unchanged.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub passed: Option<bool>,
-    /// Results of each row.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 64))]
-    pub rows: Vec<LatencyResult>,
-    /// Where the run took place.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub environment: Option<BenchmarkEnvironment>,
-    /// Objects that hold the detailed results.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 64))]
-    pub result_refs: Vec<ResultReference>,
-}
-
-/// Phase of the run. Succeeded and Failed are final.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum BenchmarkPhase {
-    /// The run waits for its cluster, its stream or a node.
-    Pending,
-    /// The Job is running.
-    Running,
-    /// spec.suspend is true.
-    Suspended,
-    /// Every row passed.
-    Succeeded,
-    /// A row did not pass, or the Job failed.
-    Failed,
-}
-
-impl BenchmarkPhase {
-    /// Whether the phase can no longer change.
-    pub fn is_final(self) -> bool {
-        matches!(self, Self::Succeeded | Self::Failed)
-    }
-}
-
-/// The figures of one row.
-#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct LatencyResult {
-    /// Size of a record in bytes.
-    #[schemars(range(min = 0, max = 1_099_511_627_776_i64))]
-    pub payload_bytes: i64,
-    /// Number of subscribers.
-    #[schemars(range(min = 0, max = 1_000_000))]
-    pub fanout: i32,
-    /// Records in a batch.
-    #[schemars(range(min = 0, max = 1_000_000))]
-    pub batch: i32,
-    /// Number of records that were measured.
-    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
-    pub records: i64,
-    /// Median time from publish to delivery, in nanoseconds.
-    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
-    pub p50_nanoseconds: i64,
-    /// 99th percentile of this time, in nanoseconds.
-    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
-    pub p99_nanoseconds: i64,
-    /// 99.9th percentile of this time, in nanoseconds.
-    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
-    pub p999_nanoseconds: i64,
-    /// Records delivered per second, to all subscribers together.
-    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
-    pub delivered_per_second: i64,
-    /// Payload bytes delivered per second, to all subscribers together.
-    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
-    pub delivered_bytes_per_second: i64,
-    /// Records published per second.
-    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
-    pub published_per_second: i64,
-    /// Records that subscribers missed, reported as gaps.
-    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
-    pub dropped: i64,
-    /// Records that subscribers missed without a gap being reported.
-    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
-    pub lost: i64,
-    /// Records that arrived more than once.
-    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
-    pub duplicates: i64,
-    /// Records that arrived out of order.
-    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
-    pub reordered: i64,
-    /// Whether the row passed all checks.
-    pub passed: bool,
-}
-
-/// Where a run took place.
-#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct BenchmarkEnvironment {
-    /// Version of the benchmark.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 64))]
-    pub tool_version: Option<String>,
-    /// Commit that the benchmark was built from.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 64))]
-    pub tool_commit: Option<String>,
-    /// Kernel release.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 128))]
-    pub kernel: Option<String>,
-    /// Number of processors.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 0, max = 65_536))]
-    pub cpus: Option<i32>,
-    /// Model of the processors.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 128))]
-    pub cpu_model: Option<String>,
-    /// Node that the Job ran on.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 253))]
-    pub node: Option<String>,
-    /// UDP receive buffer in bytes that the kernel granted the Job.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 0, max = 1_099_511_627_776_i64))]
-    pub udp_receive_granted_bytes: Option<i64>,
-    /// UDP send buffer in bytes that the kernel granted the Job.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 0, max = 1_099_511_627_776_i64))]
-    pub udp_send_granted_bytes: Option<i64>,
-    /// Size in bytes of the largest datagram that was used.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 0, max = 65_535))]
-    pub mtu_bytes: Option<i32>,
-}
-
-/// An object that holds raw results.
+/// A sweep, which varies one parameter of the load.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ResultReference {
-    /// Kind of the object, for example ConfigMap.
-    #[schemars(length(min = 1, max = 63))]
-    pub kind: String,
-    /// Name of the object, in the same namespace.
-    #[schemars(length(min = 1, max = 253))]
+pub struct SweepSpec {
+    /// One of payload, rate, requests, fan-in, topics and work. requests needs a memory stream; requests and work need pods: 1.
+    #[schemars(length(min = 1, max = 32))]
+    #[x_kube(validation = Rule::new(
+        "self in ['payload', 'rate', 'requests', 'fan-in', 'topics', 'work']"
+    ).message(
+        "sweep.name: choose payload, rate, requests, fan-in, topics or work; publishers, outstanding and shapes need more than \
+         one stream, so run those by hand with felix-bench sweep"
+    ))]
     pub name: String,
+}
+
+/// How the load pods connect to the brokers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum BenchmarkTransport {
+    /// UDP, and TCP if UDP does not answer.
+    #[default]
+    Auto,
+    /// QUIC over UDP.
+    Udp,
+    /// QUIC over TCP.
+    Tcp,
+}
+
+fn one() -> i32 {
+    1
 }
 
 fn half_an_hour() -> DurationText {

@@ -188,7 +188,7 @@ pub struct FelixClusterSpec {
     /// A second Service, NAME-outside, for clients outside of Kubernetes. It needs authentication.type Token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external: Option<ExternalSpec>,
-    /// Where the brokers and benchmarks of this cluster may run. A change restarts the brokers.
+    /// Where the brokers may run, and benchmarks that have no scheduling of their own. A change restarts the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduling: Option<SchedulingSpec>,
     /// Labels for everything that the operator creates for this cluster except volume claims, for example those that

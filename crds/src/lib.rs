@@ -24,14 +24,15 @@ mod stream;
 
 pub use access::{AccessRule, Right};
 pub use benchmark::{
-    BenchmarkEnvironment, BenchmarkPhase, FelixBenchmark, FelixBenchmarkSpec, FelixBenchmarkStatus,
-    LatencyPreset, LatencyResult, LatencyRow, LatencySpec, ResultReference, StreamReference,
+    BenchmarkEnvironment, BenchmarkPhase, BenchmarkTransport, FelixBenchmark, FelixBenchmarkSpec,
+    FelixBenchmarkStatus, LatencyPreset, LatencyResult, LatencyRow, LatencySpec, ResultReference,
+    StreamReference, SweepSpec,
 };
 pub use cluster::{
     AuthenticationKind, AuthenticationSpec, AuthenticationStatus, BrokerConfigSpec, BrokerStatus,
-    BufferStatus, ClientServiceSpec, ExternalKind, ExternalSpec, ExternalTransport, FelixCluster, FelixClusterSpec,
-    FelixClusterStatus, ImageSpec, IssuerSpec, LogFormat, LogLevel, MAX_CLUSTER_NAME, ManagedTls,
-    NodeAffinitySpec, NodeOperator, NodeRequirementSpec, NodeSelectorSpec, NodeSelectorTermSpec,
+    BufferStatus, ClientServiceSpec, ExternalKind, ExternalSpec, ExternalTransport, FelixCluster,
+    FelixClusterSpec, FelixClusterStatus, ImageSpec, IssuerSpec, LogFormat, LogLevel, MAX_CLUSTER_NAME,
+    ManagedTls, NodeAffinitySpec, NodeOperator, NodeRequirementSpec, NodeSelectorSpec, NodeSelectorTermSpec,
     PreferredNodesSpec, PullPolicy, SchedulingSpec, SecretReference, StorageSpec, TaintEffect, TlsSpec,
     TolerationOperator, TolerationSpec, UdpBufferSpec, UdpBufferStatus,
 };

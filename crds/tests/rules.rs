@@ -630,6 +630,36 @@ fn a_benchmark_takes_a_preset_or_rows() {
     refused(&long, "at most 63");
 }
 
+fn sweep(name: &str) -> Value {
+    let spec = with(small_benchmark(), "/latency", Value::Null);
+    with(spec, "/sweep", json!({ "name": name }))
+}
+
+#[test]
+fn a_benchmark_takes_either_latency_or_a_sweep_that_one_stream_can_serve() {
+    check(&benchmark(&with(sweep("fan-in"), "/pods", json!(3)))).unwrap();
+    check(&benchmark(&sweep("work"))).unwrap();
+    let rows = json!({ "rows": vec![json!({ "payloadBytes": 0, "fanout": 1, "batch": 1 }); 64] });
+    let many_rows = with(small_benchmark(), "/latency", rows);
+    check(&benchmark(&with(many_rows.clone(), "/trials", json!(5)))).unwrap();
+    for (spec, message) in [
+        (
+            with(sweep("rate"), "/latency", json!({ "preset": "quick" })),
+            "exactly one",
+        ),
+        (with(sweep("rate"), "/sweep", Value::Null), "exactly one"),
+        (sweep("Payload"), "choose payload"),
+        (sweep("shapes"), "more than one stream"),
+        (with(sweep("work"), "/pods", json!(2)), "spec.pods: set it to 1"),
+        (with(many_rows, "/trials", json!(6)), "fewer trials or rows"),
+    ] {
+        refused(&benchmark(&spec), message);
+    }
+    let old = benchmark(&sweep("rate"));
+    change_refused(&benchmark(&sweep("payload")), &old, "sweep cannot change");
+    change_refused(&benchmark(&small_benchmark()), &old, "added or removed");
+}
+
 #[test]
 fn of_a_benchmark_only_suspend_can_change() {
     let old = benchmark(&small_benchmark());
@@ -651,6 +681,10 @@ fn of_a_benchmark_only_suspend_can_change() {
         ),
         ("/latency", json!({ "preset": "full" }), "latency cannot change"),
         ("/deadline", json!("1m"), "deadline cannot change"),
+        ("/trials", json!(2), "trials cannot change"),
+        ("/pods", json!(2), "pods cannot change"),
+        ("/transport", json!("tcp"), "transport cannot change"),
+        ("/scheduling", json!({}), "added or removed"),
         (
             "/resources",
             json!({ "limits": { "memory": "2Gi" } }),

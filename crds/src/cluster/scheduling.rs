@@ -1,4 +1,4 @@
-//! Where broker pods may run.
+//! Where the pods of brokers and benchmarks may run.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::node_affinity::NodeAffinitySpec;
 use crate::bounds;
 
-/// Where broker pods may run. A change restarts the brokers, one at a time.
+/// Where pods may run.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SchedulingSpec {

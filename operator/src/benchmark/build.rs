@@ -9,10 +9,10 @@ use k8s_openapi::{
         },
         core::v1::{
             Affinity, Capabilities, ConfigMap, ConfigMapVolumeSource, Container, ContainerPort, EnvVar,
-            EnvVarSource, NodeAffinity, ObjectFieldSelector, PodAffinityTerm, PodAntiAffinity,
-            PodSecurityContext, PodSpec, PodTemplateSpec, Probe, ProjectedVolumeSource, SeccompProfile,
-            SecurityContext, ServiceAccount, ServiceAccountTokenProjection, TCPSocketAction, Volume,
-            VolumeMount, VolumeProjection, WeightedPodAffinityTerm,
+            EnvVarSource, ObjectFieldSelector, PodAffinityTerm, PodAntiAffinity, PodSecurityContext, PodSpec,
+            PodTemplateSpec, Probe, ProjectedVolumeSource, SeccompProfile, SecurityContext, ServiceAccount,
+            ServiceAccountTokenProjection, TCPSocketAction, Volume, VolumeMount, VolumeProjection,
+            WeightedPodAffinityTerm,
         },
         rbac::v1::{PolicyRule, Role, RoleBinding, RoleRef, Subject},
     },
@@ -22,7 +22,7 @@ use k8s_openapi::{
     },
 };
 
-use super::validate::ValidatedRun;
+use super::{pods::BENCH_CONTAINER, validate::ValidatedRun};
 use crate::k8s::{
     names::{CLUSTER_LABEL, ClusterNames, FIELD_MANAGER, MANAGED_BY_LABEL, string_map},
     pods::{scheduling, without_mesh_injection},
@@ -40,7 +40,7 @@ const METRICS_PORT: u16 = 8080;
 /// The objects of a run, in the order in which they are created.
 #[derive(Clone, Debug)]
 pub(crate) struct RunObjects {
-    /// The pod's ServiceAccount.
+    /// The pods' ServiceAccount.
     pub(crate) account: ServiceAccount,
     /// The permission to patch the results ConfigMap.
     pub(crate) role: Role,
@@ -120,14 +120,14 @@ fn patch_results(run: &ValidatedRun) -> PolicyRule {
     }
 }
 
-/// An Indexed Job with one index. It has one attempt, because a second one would mix its results with the first.
+/// An Indexed Job whose pods all run at once. It has one attempt, because a second one would mix its results with the first.
 fn job(run: &ValidatedRun) -> Job {
     Job {
         metadata: metadata(run),
         spec: Some(JobSpec {
             completion_mode: Some("Indexed".to_owned()),
-            completions: Some(1),
-            parallelism: Some(1),
+            completions: Some(run.pods),
+            parallelism: Some(run.pods),
             backoff_limit: Some(0),
             active_deadline_seconds: Some(run.deadline_seconds),
             pod_replacement_policy: Some("Failed".to_owned()),
@@ -159,15 +159,10 @@ fn record_disruptions() -> PodFailurePolicy {
 
 fn pod(run: &ValidatedRun) -> PodSpec {
     let mut scheduled = scheduling(&run.scheduling);
-    // The brokers' required node affinity applies to the Job, too. Their preferred affinity would draw it to their nodes.
     let on_nodes = scheduled
         .affinity
         .take()
         .and_then(|affinity| affinity.node_affinity);
-    let on_nodes = on_nodes.map(|affinity| NodeAffinity {
-        preferred_during_scheduling_ignored_during_execution: None,
-        ..affinity
-    });
     PodSpec {
         service_account_name: Some(run.name.clone()),
         automount_service_account_token: Some(true),
@@ -175,7 +170,7 @@ fn pod(run: &ValidatedRun) -> PodSpec {
         restart_policy: Some("Never".to_owned()),
         image_pull_secrets: (!run.pull_secrets.is_empty()).then(|| run.pull_secrets.clone()),
         affinity: Some(Affinity {
-            pod_anti_affinity: Some(away_from_brokers(run)),
+            pod_anti_affinity: Some(spread(run)),
             node_affinity: on_nodes,
             ..Affinity::default()
         }),
@@ -235,46 +230,50 @@ fn mount(volume: Volume) -> VolumeMount {
     }
 }
 
-/// Prefers a node without a broker, so that the two do not share CPUs.
-fn away_from_brokers(run: &ValidatedRun) -> PodAntiAffinity {
-    let term = PodAffinityTerm {
-        label_selector: Some(LabelSelector {
-            match_labels: Some(ClusterNames::new(&run.namespace, &run.cluster).selector()),
-            match_expressions: None,
-        }),
-        topology_key: "kubernetes.io/hostname".to_owned(),
-        ..PodAffinityTerm::default()
+/// Prefers a node without a broker, so that the two do not share CPUs, and then one without another load pod. Neither is required,
+/// so that a small Kubernetes cluster can run the benchmark, too.
+fn spread(run: &ValidatedRun) -> PodAntiAffinity {
+    let away_from = |labels, weight| WeightedPodAffinityTerm {
+        weight,
+        pod_affinity_term: PodAffinityTerm {
+            label_selector: Some(LabelSelector {
+                match_labels: Some(labels),
+                match_expressions: None,
+            }),
+            topology_key: "kubernetes.io/hostname".to_owned(),
+            ..PodAffinityTerm::default()
+        },
     };
+    let mut terms = vec![away_from(
+        ClusterNames::new(&run.namespace, &run.cluster).selector(),
+        100,
+    )];
+    if run.pods > 1 {
+        terms.push(away_from(
+            string_map([(BENCHMARK_LABEL, run.benchmark.as_str())]),
+            50,
+        ));
+    }
     PodAntiAffinity {
-        preferred_during_scheduling_ignored_during_execution: Some(vec![WeightedPodAffinityTerm {
-            weight: 100,
-            pod_affinity_term: term,
-        }]),
+        preferred_during_scheduling_ignored_during_execution: Some(terms),
         ..PodAntiAffinity::default()
     }
 }
 
 fn container(run: &ValidatedRun) -> Container {
     Container {
-        name: "bench".to_owned(),
+        name: BENCH_CONTAINER.to_owned(),
         image: Some(run.image.clone()),
         image_pull_policy: Some(run.pull_policy.as_str().to_owned()),
-        command: Some(vec![
-            "/usr/local/bin/felix-bench".to_owned(),
-            "latency".to_owned(),
-        ]),
+        command: Some(
+            [
+                vec!["/usr/local/bin/felix-bench".to_owned()],
+                run.subcommand.clone(),
+            ]
+            .concat(),
+        ),
         args: Some(arguments(run)),
-        env: Some(vec![EnvVar {
-            name: "NODE_NAME".to_owned(),
-            value_from: Some(EnvVarSource {
-                field_ref: Some(ObjectFieldSelector {
-                    field_path: "spec.nodeName".to_owned(),
-                    ..ObjectFieldSelector::default()
-                }),
-                ..EnvVarSource::default()
-            }),
-            value: None,
-        }]),
+        env: Some(variables(run)),
         ports: Some(vec![ContainerPort {
             name: Some("metrics".to_owned()),
             container_port: METRICS_PORT.into(),
@@ -298,6 +297,27 @@ fn container(run: &ValidatedRun) -> Container {
         volume_mounts: Some(volumes(run).into_iter().map(mount).collect()),
         ..Container::default()
     }
+}
+
+/// The nodes that the results name. These are variables, because an image of an older release refuses flags that it does not know.
+fn variables(run: &ValidatedRun) -> Vec<EnvVar> {
+    let own_node = EnvVar {
+        name: "NODE_NAME".to_owned(),
+        value_from: Some(EnvVarSource {
+            field_ref: Some(ObjectFieldSelector {
+                field_path: "spec.nodeName".to_owned(),
+                ..ObjectFieldSelector::default()
+            }),
+            ..EnvVarSource::default()
+        }),
+        value: None,
+    };
+    let broker_nodes = (!run.broker_nodes.is_empty()).then(|| EnvVar {
+        name: "FELIX_BENCH_BROKER_NODES".to_owned(),
+        value: Some(run.broker_nodes.join(",")),
+        value_from: None,
+    });
+    [own_node].into_iter().chain(broker_nodes).collect()
 }
 
 /// Some policies demand probes for every container. The kernel responds to a TCP probe, so it neither disturbs a run nor kills a
@@ -330,7 +350,7 @@ fn arguments(run: &ValidatedRun) -> Vec<String> {
     if run.audience.is_some() {
         arguments.push("--token-file=/etc/felix/identity/token".to_owned());
     }
-    arguments.extend(run.rows.iter().cloned());
+    arguments.extend(run.flags.iter().cloned());
     arguments
 }
 
@@ -397,7 +417,65 @@ mod tests {
         Found {
             cluster: Some(cluster()),
             stream: Some(stream()),
+            brokers: serde_json::from_value(json!([
+                { "spec": { "containers": [], "nodeName": "node-a" } },
+                { "spec": { "containers": [], "nodeName": "node-b" } },
+            ]))
+            .unwrap(),
         }
+    }
+
+    #[test]
+    fn several_pods_run_at_once_and_prefer_nodes_of_their_own() {
+        let mut wide = benchmark("nightly", json!({ "preset": "quick" }));
+        wide.spec.pods = 3;
+        let job = json!(job(&validate(&wide, &found(), &DEFAULTS).unwrap()));
+        assert_eq!([&job["spec"]["completions"], &job["spec"]["parallelism"]], [3, 3]);
+        let template = &job["spec"]["template"];
+        let apart = &template["spec"]["affinity"]["podAntiAffinity"];
+        assert!(apart["requiredDuringSchedulingIgnoredDuringExecution"].is_null());
+        let [brokers, load] =
+            [0, 1].map(|term| &apart["preferredDuringSchedulingIgnoredDuringExecution"][term]);
+        assert!(brokers["weight"].as_i64() > load["weight"].as_i64());
+        assert_eq!(
+            load["podAffinityTerm"]["labelSelector"]["matchLabels"],
+            json!({ BENCHMARK_LABEL: template["metadata"]["labels"][BENCHMARK_LABEL] })
+        );
+    }
+
+    #[test]
+    fn scheduling_of_its_own_replaces_that_of_the_brokers() {
+        let term = json!({ "matchExpressions": [{ "key": "pool", "operator": "Exists" }] });
+        let prefers = json!({ "preferredDuringSchedulingIgnoredDuringExecution": [{ "weight": 1, "preference": term }] });
+        let scheduling = |selector: &str| {
+            let spec = json!({ "nodeSelector": { selector: "yes" }, "nodeAffinity": prefers, "priorityClassName": "low" });
+            serde_json::from_value(spec).unwrap()
+        };
+        let (mut run, mut found) = (benchmark("nightly", json!({ "preset": "quick" })), found());
+        found.cluster.as_mut().unwrap().spec.scheduling = scheduling("brokers");
+        let inherited = json!(pod(&validate(&run, &found, &DEFAULTS).unwrap()));
+        assert_eq!(inherited["nodeSelector"]["brokers"], "yes");
+        assert_eq!(inherited["affinity"]["nodeAffinity"], json!({}));
+
+        run.spec.scheduling = scheduling("load");
+        let own = json!(pod(&validate(&run, &found, &DEFAULTS).unwrap()));
+        assert_eq!(
+            own["nodeSelector"],
+            json!({ "load": "yes", "kubernetes.io/os": "linux" })
+        );
+        assert_eq!(own["affinity"]["nodeAffinity"], prefers);
+        assert_eq!(own["priorityClassName"], "low");
+    }
+
+    #[test]
+    fn the_sweep_of_requests_needs_a_memory_stream() {
+        let mut requests = benchmark("nightly", json!(null));
+        requests.spec.sweep = serde_json::from_value(json!({ "name": "requests" })).unwrap();
+        let mut found = found();
+        validate(&requests, &found, &DEFAULTS).unwrap();
+        found.stream.as_mut().unwrap().spec.class = felix_crds::StreamClass::Durable;
+        let refusal = validate(&requests, &found, &DEFAULTS).unwrap_err();
+        assert!(refusal.message.starts_with("spec.streamRef"), "{refusal:?}");
     }
 
     #[test]
@@ -456,7 +534,7 @@ mod tests {
             assert!(format!("{}-0", run.name).len() <= 63, "{}", run.name);
             assert!(run.name.ends_with("-0b8b5b0e-7d5c-4c06-9c1a-0d6f3f5d4a11") && !run.name.contains("--"));
             assert!(!run.name.contains('.'), "{}", run.name);
-            assert_eq!(run.rows, ["--preset=quick"]);
+            assert_eq!(run.flags, ["--preset=quick"]);
         }
     }
 

@@ -17,6 +17,7 @@ use serde_json::json;
 use super::{
     build::build,
     observed::{self, Run},
+    pods,
     status::{Findings, status},
     validate::{Defaults, run_name, validate},
     verdict::{self, Evidence, Progress},
@@ -81,6 +82,7 @@ impl BenchmarkReconciler {
                 verdict::progress(&Evidence {
                     job: job.as_ref(),
                     pods: &run.pods,
+                    brokers: &run.brokers,
                     summary: run.summary.as_ref(),
                     now: Timestamp::now(),
                 })
@@ -132,7 +134,7 @@ impl BenchmarkReconciler {
         }))
     }
 
-    /// Creates the objects of a run. The Job comes last, so that its pod finds its ServiceAccount, Role and ConfigMap.
+    /// Creates the objects of a run. The Job comes last, so that its pods find their ServiceAccount, Role and ConfigMap.
     async fn begin(&self, benchmark: &FelixBenchmark) -> Result<Progress, ReconcileError> {
         let found = observed::found(&self.context, benchmark).await?;
         let defaults = Defaults {
@@ -186,10 +188,10 @@ impl BenchmarkReconciler {
         Ok(())
     }
 
-    /// Deletes the results of a suspended attempt, so that they are not taken for those of the next one. Returns false while its
-    /// pod exists, which may still write them.
+    /// Deletes the results of a suspended attempt, so that they are not taken for those of the next one. Returns false while one
+    /// of its pods runs, which may still write them.
     async fn forget_attempt(&self, benchmark: &FelixBenchmark, run: &Run) -> Result<bool, ReconcileError> {
-        if run.pods.iter().any(|pod| !verdict::is_over(pod)) {
+        if run.pods.iter().any(|pod| !pods::is_over(pod)) {
             return Ok(false);
         }
         if run.summary.is_some() {
@@ -207,7 +209,8 @@ impl BenchmarkReconciler {
         Ok(true)
     }
 
-    /// Deletes the Job of a finished run if it would never end by itself, for example because its image is missing.
+    /// Deletes the Job of a finished run if it would never end by itself, for example because its image is missing. That
+    /// also stops its load.
     async fn end_job(&self, benchmark: &FelixBenchmark, job: Option<Job>) -> Result<(), ReconcileError> {
         let Some(job) = job.filter(|job| !has_ended(job)) else {
             return Ok(());
@@ -233,6 +236,8 @@ impl BenchmarkReconciler {
             progress,
             run_name: begun.then_some(name.as_str()),
             job: run.job.as_ref(),
+            pods: &run.pods,
+            brokers: &run.brokers,
             summary: run.summary.as_ref().and_then(|summary| summary.as_ref().ok()),
             generation: benchmark.meta().generation.unwrap_or_default(),
             now: Timestamp::now(),

@@ -1,8 +1,10 @@
 //! The controller of FelixBenchmarks. It runs one Job, and copies the results into the status.
 
 mod build;
+mod command;
 mod controller;
 mod observed;
+mod pods;
 mod status;
 mod summary;
 mod validate;

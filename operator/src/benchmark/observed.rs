@@ -1,4 +1,4 @@
-//! Reads the cluster and the stream that a FelixBenchmark refers to, and the objects of its run.
+//! Reads the cluster, the brokers and the stream that a FelixBenchmark refers to, and the objects of its run.
 
 use felix_crds::{FelixBenchmark, FelixCluster, FelixStream};
 use k8s_openapi::api::{
@@ -8,18 +8,24 @@ use k8s_openapi::api::{
 use kube::{ResourceExt, api::ListParams};
 
 use super::{
+    pods,
     summary::{SUMMARY_KEY, Summary, SummaryError},
     validate::{Found, run_name},
 };
-use crate::runtime::context::Context;
+use crate::{
+    k8s::names::{ClusterNames, selector_text},
+    runtime::context::Context,
+};
 
 /// The live objects of a run.
 #[derive(Default)]
 pub(crate) struct Run {
     /// The Job.
     pub(crate) job: Option<Job>,
-    /// Its pods.
+    /// Its pods, in the order of their indexes.
     pub(crate) pods: Vec<Pod>,
+    /// The pods of the cluster's brokers.
+    pub(crate) brokers: Vec<Pod>,
     /// The summary that the Job left.
     pub(crate) summary: Option<Result<Summary, SummaryError>>,
 }
@@ -36,19 +42,40 @@ pub(crate) async fn found(context: &Context, benchmark: &FelixBenchmark) -> Resu
             .api::<FelixStream>(&namespace)
             .get_opt(&benchmark.spec.stream_ref.name)
             .await?,
+        brokers: brokers(context, benchmark).await?,
     })
 }
 
-/// Reads the Job of a benchmark, its pods and its results.
+/// Reads the Job of a benchmark, its pods, its results and the brokers that it measures.
 pub(crate) async fn run(context: &Context, benchmark: &FelixBenchmark) -> Result<Run, kube::Error> {
     let namespace = benchmark.namespace().unwrap_or_default();
     let name = run_name(benchmark);
     let job = context.api::<Job>(&namespace).get_opt(&name).await?;
     let of_the_job = ListParams::default().labels(&format!("batch.kubernetes.io/job-name={name}"));
-    let pods = context.api::<Pod>(&namespace).list(&of_the_job).await?.items;
+    let mut pods = context.api::<Pod>(&namespace).list(&of_the_job).await?.items;
+    pods.sort_by_key(pods::index);
     let results = context.api::<ConfigMap>(&namespace).get_opt(&name).await?;
     let summary = results
         .and_then(|map| map.data?.remove(SUMMARY_KEY))
         .map(|text| Summary::parse(&text));
-    Ok(Run { job, pods, summary })
+    let brokers = brokers(context, benchmark).await?;
+    Ok(Run {
+        job,
+        pods,
+        brokers,
+        summary,
+    })
+}
+
+async fn brokers(context: &Context, benchmark: &FelixBenchmark) -> Result<Vec<Pod>, kube::Error> {
+    let names = ClusterNames::new(
+        benchmark.namespace().unwrap_or_default(),
+        &benchmark.spec.cluster_ref.name,
+    );
+    let of_the_cluster = ListParams::default().labels(&selector_text(&names.selector()));
+    Ok(context
+        .api::<Pod>(names.namespace())
+        .list(&of_the_cluster)
+        .await?
+        .items)
 }

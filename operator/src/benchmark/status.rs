@@ -1,9 +1,15 @@
 //! Computes the status of a FelixBenchmark from the progress of its run. Pure.
 
 use felix_crds::{BenchmarkPhase, FelixBenchmarkStatus, Finding, ResultReference, merge};
-use k8s_openapi::{api::batch::v1::Job, jiff::Timestamp};
+use k8s_openapi::{
+    api::{batch::v1::Job, core::v1::Pod},
+    jiff::Timestamp,
+};
 
-use super::{summary::Summary, verdict::Progress};
+use super::{pods, summary::Summary, verdict::Progress};
+
+/// Maximum number of nodes in a status, which is that of load pods.
+const MAX_NODES: usize = 64;
 
 /// What a reconcile found out about a run.
 pub(crate) struct Findings<'a> {
@@ -13,6 +19,10 @@ pub(crate) struct Findings<'a> {
     pub(crate) run_name: Option<&'a str>,
     /// The Job, where it exists.
     pub(crate) job: Option<&'a Job>,
+    /// Its pods, in the order of their indexes.
+    pub(crate) pods: &'a [Pod],
+    /// The pods of the cluster's brokers.
+    pub(crate) brokers: &'a [Pod],
     /// The summary, where there is one.
     pub(crate) summary: Option<&'a Summary>,
     /// metadata.generation of the spec.
@@ -40,6 +50,18 @@ pub(crate) fn status(before: &FelixBenchmarkStatus, findings: &Findings<'_>) -> 
         .and_then(|job| job.status.as_ref()?.start_time.as_ref())
     {
         status.start_time = Some(rfc3339(started.0));
+    }
+    let nodes: Vec<String> = findings
+        .pods
+        .iter()
+        .filter_map(pods::node)
+        .take(MAX_NODES)
+        .collect();
+    // The nodes stay in the status when pods are deleted.
+    if nodes != status.nodes && nodes.len() >= status.nodes.len() {
+        let mut broker_nodes = findings.brokers.iter().filter_map(pods::node);
+        status.shared_node_with_broker = Some(broker_nodes.any(|node| nodes.contains(&node)));
+        status.nodes = nodes;
     }
     if progress.phase.is_final() && status.completion_time.is_none() {
         status.completion_time = Some(rfc3339(ended(findings.job).unwrap_or(findings.now)));
@@ -127,6 +149,8 @@ mod tests {
             progress,
             run_name: Some("run"),
             job,
+            pods: &[],
+            brokers: &[],
             summary,
             generation: 1,
             now: now.parse().unwrap(),
@@ -170,12 +194,44 @@ mod tests {
             progress: &progress,
             run_name: Some("run"),
             job: None,
+            pods: &[],
+            brokers: &[],
             summary: None,
             generation: 1,
             now: "2026-01-02T00:00:00Z".parse().unwrap(),
         };
         assert_eq!(status(&first, &findings), first);
         assert_eq!(first.passed, Some(false));
+    }
+
+    #[test]
+    fn the_nodes_are_named_and_outlast_their_pods() {
+        let on = |nodes: &[&str]| -> Vec<Pod> {
+            let pod = |node| json!({ "spec": { "containers": [], "nodeName": node } });
+            serde_json::from_value(nodes.iter().map(pod).collect()).unwrap()
+        };
+        let progress = Progress::new(BenchmarkPhase::Running, "Measuring", "");
+        let mut current = FelixBenchmarkStatus::default();
+        for (pods, nodes, shared) in [
+            (vec![], vec![], None),
+            (vec!["c"], vec!["c"], Some(false)),
+            (vec!["c", "a"], vec!["c", "a"], Some(true)),
+            (vec!["c"], vec!["c", "a"], Some(true)),
+        ] {
+            let findings = Findings {
+                progress: &progress,
+                run_name: Some("run"),
+                job: None,
+                pods: &on(&pods),
+                brokers: &on(&["a", "b"]),
+                summary: None,
+                generation: 1,
+                now: Timestamp::UNIX_EPOCH,
+            };
+            current = status(&current, &findings);
+            assert_eq!(current.nodes, nodes);
+            assert_eq!(current.shared_node_with_broker, shared);
+        }
     }
 
     #[test]

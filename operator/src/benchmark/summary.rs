@@ -31,6 +31,8 @@ pub(crate) enum SummaryError {
 pub(crate) struct Summary {
     /// Whether every row passed.
     pub(crate) passed: bool,
+    /// Why the run ended early, or why its first failed row failed.
+    pub(crate) failure: Option<String>,
     /// The figures, row by row.
     pub(crate) rows: Vec<LatencyResult>,
     /// Where the run took place.
@@ -39,8 +41,8 @@ pub(crate) struct Summary {
 
 impl Summary {
     /// Reads the document.
-    pub(crate) fn parse(text: &str) -> Result<Self, SummaryError> {
-        let document: Document = serde_json::from_str(text)?;
+    pub(crate) fn parse(json: &str) -> Result<Self, SummaryError> {
+        let document: Document = serde_json::from_str(json)?;
         if document.schema != SCHEMA {
             return Err(SummaryError::OtherSchema {
                 found: document.schema,
@@ -48,6 +50,7 @@ impl Summary {
         }
         Ok(Self {
             passed: document.passed && document.rows.iter().all(|row| row.passed),
+            failure: document.failure.and_then(|failure| text(failure, 400)),
             rows: document.rows.into_iter().take(MAX_ROWS).collect(),
             environment: environment(document.tool, document.environment),
         })
@@ -61,6 +64,7 @@ struct Document {
     environment: Environment,
     rows: Vec<LatencyResult>,
     passed: bool,
+    failure: Option<String>,
 }
 
 #[derive(Deserialize)]

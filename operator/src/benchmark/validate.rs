@@ -4,15 +4,15 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use felix_crds::{
     AuthenticationKind, BenchmarkPhase, Condition, ConditionStatus, FelixBenchmark, FelixCluster,
-    FelixStream, LatencySpec, PullPolicy, ResourceAmounts, ResourceSpec, Right, SchedulingSpec,
+    FelixStream, PullPolicy, ResourceAmounts, ResourceSpec, Right, SchedulingSpec, StreamClass,
 };
 use k8s_openapi::{
-    api::core::v1::{LocalObjectReference, ResourceRequirements},
+    api::core::v1::{LocalObjectReference, Pod, ResourceRequirements},
     apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::OwnerReference},
 };
 use kube::{Resource, ResourceExt};
 
-use super::verdict::Progress;
+use super::{command, pods, verdict::Progress};
 use crate::k8s::names::ClusterNames;
 
 /// Maximum number of characters of a benchmark's name in the names of its objects. The host name of an Indexed Job's pod (name,
@@ -33,6 +33,8 @@ pub(crate) struct Found {
     pub(crate) cluster: Option<FelixCluster>,
     /// The FelixStream, where it exists.
     pub(crate) stream: Option<FelixStream>,
+    /// The pods of the cluster's brokers.
+    pub(crate) brokers: Vec<Pod>,
 }
 
 /// A run that can start.
@@ -48,17 +50,23 @@ pub(crate) struct ValidatedRun {
     pub(crate) owner: OwnerReference,
     /// Name of the FelixCluster.
     pub(crate) cluster: String,
-    /// Host and UDP port to dial.
+    /// Host and port to dial.
     pub(crate) address: String,
     /// The audience of its token, if the cluster checks tokens.
     pub(crate) audience: Option<String>,
     /// The stream's name at the broker.
     pub(crate) stream: String,
-    /// Command-line arguments that say which rows to run.
-    pub(crate) rows: Vec<String>,
+    /// The subcommand of felix-bench.
+    pub(crate) subcommand: Vec<String>,
+    /// The flags that say what to measure, and how.
+    pub(crate) flags: Vec<String>,
+    /// Number of load pods.
+    pub(crate) pods: i32,
+    /// The nodes that the brokers run on.
+    pub(crate) broker_nodes: Vec<String>,
     /// The Job's deadline in seconds.
     pub(crate) deadline_seconds: i64,
-    /// The pod's requests and limits.
+    /// Each pod's requests and limits.
     pub(crate) resources: ResourceRequirements,
     /// The image.
     pub(crate) image: String,
@@ -68,7 +76,7 @@ pub(crate) struct ValidatedRun {
     pub(crate) pull_secrets: Vec<LocalObjectReference>,
     /// `spec.commonLabels` of the FelixCluster.
     pub(crate) common_labels: BTreeMap<String, String>,
-    /// The brokers' scheduling, without their priority class.
+    /// Where the load pods may run.
     pub(crate) scheduling: SchedulingSpec,
     /// The address on which the Job serves metrics.
     pub(crate) wildcard_address: IpAddr,
@@ -109,6 +117,7 @@ pub(crate) fn validate(
         return Err(invalid("spec.deadline: give the run at least 1s"));
     }
     if let Some(stream) = &found.stream {
+        check_class(benchmark, stream)?;
         check_rights(benchmark, cluster, stream)?;
     }
     let names = ClusterNames::new(&namespace, cluster.name_any());
@@ -121,7 +130,10 @@ pub(crate) fn validate(
         audience: (cluster.spec.authentication.kind != AuthenticationKind::None).then(|| names.audience()),
         namespace,
         stream,
-        rows: rows(&spec.latency)?,
+        subcommand: command::subcommand(spec),
+        flags: command::flags(spec, &benchmark.uid().unwrap_or_default()),
+        pods: spec.pods,
+        broker_nodes: found.brokers.iter().filter_map(pods::node).collect(),
         deadline_seconds: i64::try_from(deadline.as_secs()).unwrap_or(i64::MAX),
         resources: resources(&spec.resources)?,
         image: defaults.image.to_owned(),
@@ -134,12 +146,37 @@ pub(crate) fn validate(
             .unwrap_or_default(),
         pull_secrets: pull_secrets(cluster),
         common_labels: cluster.spec.common_labels.clone(),
-        scheduling: SchedulingSpec {
-            priority_class_name: None,
-            ..cluster.spec.scheduling.clone().unwrap_or_default()
-        },
+        scheduling: spec
+            .scheduling
+            .clone()
+            .unwrap_or_else(|| inherited_scheduling(cluster)),
         suspend: spec.suspend,
     })
+}
+
+/// What the brokers require applies to load pods, too. Their priority does not, and their preferred affinity would draw the load
+/// pods to their nodes.
+fn inherited_scheduling(cluster: &FelixCluster) -> SchedulingSpec {
+    let mut scheduling = cluster.spec.scheduling.clone().unwrap_or_default();
+    scheduling.priority_class_name = None;
+    if let Some(affinity) = &mut scheduling.node_affinity {
+        affinity
+            .preferred_during_scheduling_ignored_during_execution
+            .clear();
+    }
+    scheduling
+}
+
+/// Only memory streams carry requests.
+fn check_class(benchmark: &FelixBenchmark, stream: &FelixStream) -> Result<(), Progress> {
+    let sweep = benchmark.spec.sweep.as_ref();
+    if sweep.is_some_and(|sweep| sweep.name == "requests") && stream.spec.class != StreamClass::Memory {
+        return Err(invalid(format!(
+            "spec.streamRef: the sweep requests needs a stream of class memory, and FelixStream {} is none",
+            stream.name_any()
+        )));
+    }
+    Ok(())
 }
 
 /// A run waits until an access rule allows it. The operator adds none, because then anybody who may create a benchmark could
@@ -224,24 +261,6 @@ fn holds_ready(object: &impl Resource, conditions: &[Condition]) -> bool {
             && c.status == ConditionStatus::True
             && Some(c.observed_generation) == object.meta().generation
     })
-}
-
-fn rows(latency: &LatencySpec) -> Result<Vec<String>, Progress> {
-    match (&latency.preset, &latency.rows) {
-        (Some(preset), None) => Ok(vec![format!("--preset={}", preset.as_str())]),
-        (None, Some(rows)) if !rows.is_empty() => Ok(rows
-            .iter()
-            .map(|row| {
-                format!(
-                    "--row=payload={},fanout={},batch={},total={},warmup={}",
-                    row.payload_bytes, row.fanout, row.batch, row.records, row.warmup_records
-                )
-            })
-            .collect()),
-        (Some(_), Some(_)) | (None, Some(_) | None) => {
-            Err(invalid("spec.latency: set either preset or rows"))
-        }
-    }
 }
 
 fn resources(spec: &ResourceSpec) -> Result<ResourceRequirements, Progress> {

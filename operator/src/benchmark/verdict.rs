@@ -1,4 +1,4 @@
-//! Decides the phase of a benchmark run from its Job, its pods and its summary. Pure.
+//! Decides the phase of a benchmark run from its Job, its pods, its summary and the brokers. Pure.
 
 use felix_crds::BenchmarkPhase;
 use k8s_openapi::{
@@ -8,11 +8,25 @@ use k8s_openapi::{
     },
     jiff::{SignedDuration, Timestamp},
 };
+use kube::ResourceExt;
 
-use super::summary::{Summary, SummaryError};
+use super::{
+    pods::{self, BENCH_CONTAINER},
+    summary::{Summary, SummaryError},
+};
+use crate::k8s::names::BROKER_CONTAINER;
 
 /// Timeout for pulling the image. It allows for a short outage of the registry.
 const IMAGE_PULL_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
+
+/// The condition of a Job that has failed and stops its pods. It gets the condition Failed only when all have ended.
+const FAILURE_TARGET: &str = "FailureTarget";
+
+/// Timeout for those pods to end, twice their grace period. A pod on a dead node never does.
+const STOP_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
+
+/// A process that a signal has killed has this exit code plus the number of the signal.
+const SIGNAL_EXIT_CODES: i32 = 128;
 
 /// The inputs of the decision.
 pub(crate) struct Evidence<'a> {
@@ -20,10 +34,21 @@ pub(crate) struct Evidence<'a> {
     pub(crate) job: Option<&'a Job>,
     /// The pods of the Job.
     pub(crate) pods: &'a [Pod],
+    /// The pods of the cluster's brokers.
+    pub(crate) brokers: &'a [Pod],
     /// The summary, where the Job left one.
     pub(crate) summary: Option<&'a Result<Summary, SummaryError>>,
     /// The time of this reconcile.
     pub(crate) now: Timestamp,
+}
+
+impl Evidence<'_> {
+    /// The pods that are not being deleted. When one pod fails, the Job deletes the others, and their exit codes explain nothing.
+    fn remaining_pods(&self) -> impl Iterator<Item = &Pod> {
+        self.pods
+            .iter()
+            .filter(|pod| pod.metadata.deletion_timestamp.is_none())
+    }
 }
 
 /// The phase of a run, and its reason.
@@ -60,13 +85,31 @@ pub(crate) fn progress(evidence: &Evidence<'_>) -> Progress {
             "the Job was deleted before its results were in; make another FelixBenchmark to run again",
         );
     };
-    if condition(job, "Complete").is_some() {
-        return completed(evidence.summary);
+    let complete = condition(job, "Complete");
+    let failure = condition(job, "Failed").or_else(|| {
+        let target = condition(job, FAILURE_TARGET)?;
+        (evidence.now.duration_since(since(target)?) >= STOP_TIMEOUT).then_some(target)
+    });
+    let end = complete.or(failure);
+    if end.is_none() && job.spec.as_ref().and_then(|spec| spec.suspend) == Some(true) {
+        return Progress::new(
+            BenchmarkPhase::Suspended,
+            "Suspended",
+            "set spec.suspend to false to run",
+        );
     }
-    if let Some(failure) = condition(job, "Failed") {
-        return failed(failure, evidence);
+    if let Some(progress) = broker_restarted(evidence, end.and_then(since).unwrap_or(Timestamp::MAX)) {
+        return progress;
     }
-    under_way(job, evidence)
+    match (complete, failure) {
+        (Some(_), Some(_) | None) => completed(evidence.summary),
+        (None, Some(failure)) => failed(failure, evidence),
+        (None, None) => under_way(job, evidence),
+    }
+}
+
+fn since(condition: &JobCondition) -> Option<Timestamp> {
+    condition.last_transition_time.as_ref().map(|time| time.0)
 }
 
 /// The condition of this type, if it is True.
@@ -97,7 +140,10 @@ fn completed(summary: Option<&Result<Summary, SummaryError>>) -> Progress {
 fn checks_failed(summary: &Summary) -> Progress {
     let mut failed = summary.rows.iter().filter(|row| !row.passed);
     let Some(first) = failed.next() else {
-        return Progress::failed("ChecksFailed", "not every row ran");
+        return Progress::failed(
+            "ChecksFailed",
+            summary.failure.as_deref().unwrap_or("not every row ran"),
+        );
     };
     let mut message = format!(
         "{} of {} rows did not pass, the first with payload {}, fanout {}, batch {}: {} dropped, {} lost, {} twice, {} out \
@@ -112,6 +158,9 @@ fn checks_failed(summary: &Summary) -> Progress {
         first.duplicates,
         first.reordered,
     );
+    if let Some(failure) = &summary.failure {
+        message = format!("{message}. The benchmark says: {failure}");
+    }
     if first.dropped > 0 {
         message.push_str(
             ". Nothing is dropped where readers keep up, a memory stream has slowSubscriber.allowBlock, or the retention of a \
@@ -121,149 +170,146 @@ fn checks_failed(summary: &Summary) -> Progress {
     Progress::failed("ChecksFailed", message)
 }
 
+/// Names the cause of a failed Job. One pod's failure makes the others fail too, so the order matters.
 fn failed(failure: &JobCondition, evidence: &Evidence<'_>) -> Progress {
+    let message = failure.message.as_deref().unwrap_or("no reason given");
     if failure.reason.as_deref() == Some("DeadlineExceeded") {
         return Progress::failed("DeadlineExceeded", "the run took longer than spec.deadline");
     }
-    if let Some(message) = evidence.pods.iter().find_map(evicted) {
-        return Progress::failed("Evicted", format!("the pod was evicted: {message}"));
+    let by_policy = (failure.reason.as_deref() == Some("PodFailurePolicy")).then(|| message.to_owned());
+    if let Some(message) = evidence.pods.iter().find_map(pods::evicted).or(by_policy) {
+        return Progress::failed("Evicted", format!("a pod was evicted: {message}"));
     }
-    if failure.reason.as_deref() == Some("PodFailurePolicy") {
-        let message = failure.message.as_deref().unwrap_or_default();
-        return Progress::failed("Evicted", format!("the pod was evicted: {message}"));
-    }
-    let ends = || evidence.pods.iter().filter_map(terminated);
-    if ends().any(|end| end.reason.as_deref() == Some("OOMKilled")) {
-        return Progress::failed(
-            "OutOfMemory",
-            "the benchmark used more than spec.resources.limits.memory: raise it",
-        );
-    }
-    if let Some(Ok(summary)) = evidence.summary
-        && !summary.passed
-    {
-        return checks_failed(summary);
-    }
-    match ends().find(|end| end.exit_code != 0) {
-        Some(end) => Progress::failed("ProcessFailed", exit_message(end)),
-        None => Progress::failed(
-            "PodLost",
-            format!(
-                "the pod is gone, perhaps with its node: {}",
-                failure.message.as_deref().unwrap_or("no reason given")
-            ),
-        ),
-    }
-}
-
-/// Why a pod was evicted, if the kubelet, the scheduler or a drain did that.
-fn evicted(pod: &Pod) -> Option<String> {
-    let status = pod.status.as_ref()?;
-    if status.reason.as_deref() == Some("Evicted") {
-        return Some(status.message.clone().unwrap_or_default());
-    }
-    let mut conditions = status.conditions.iter().flatten();
-    let disrupted = conditions.find(|c| c.type_ == "DisruptionTarget" && c.status == "True")?;
-    Some(disrupted.message.clone().unwrap_or_default())
-}
-
-/// Whether a pod has reached a final phase.
-pub(crate) fn is_over(pod: &Pod) -> bool {
-    let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
-    matches!(phase, Some("Succeeded" | "Failed"))
-}
-
-fn terminated(pod: &Pod) -> Option<&ContainerStateTerminated> {
-    let status = pod.status.as_ref()?.container_statuses.as_ref()?.first()?;
-    status.state.as_ref()?.terminated.as_ref()
-}
-
-/// The exit code with the last lines that the kubelet kept of the output.
-fn exit_message(end: &ContainerStateTerminated) -> String {
-    let last = end.message.as_deref().unwrap_or("").trim();
-    let tail: String = last
-        .chars()
-        .rev()
-        .take(600)
-        .collect::<Vec<_>>()
-        .into_iter()
-        .rev()
+    let mut ends: Vec<_> = evidence
+        .remaining_pods()
+        .filter_map(|pod| Some((pod, pods::terminated(pods::container(pod, BENCH_CONTAINER)?)?)))
+        .filter(|(_, end)| end.exit_code != 0)
         .collect();
-    format!("the benchmark ended with exit code {}: {tail}", end.exit_code)
-}
-
-fn under_way(job: &Job, evidence: &Evidence<'_>) -> Progress {
-    if job.spec.as_ref().and_then(|spec| spec.suspend) == Some(true) {
-        return Progress::new(
-            BenchmarkPhase::Suspended,
-            "Suspended",
-            "set spec.suspend to false to run",
-        );
-    }
-    match evidence
-        .pods
+    ends.sort_by_key(|(_, end)| end.finished_at.clone());
+    if let Some((pod, _)) = ends
         .iter()
-        .find(|pod| pod.metadata.deletion_timestamp.is_none())
+        .find(|(_, end)| end.reason.as_deref() == Some("OOMKilled"))
     {
-        Some(pod) => pod_under_way(pod, evidence.now),
-        None => Progress::new(
-            BenchmarkPhase::Pending,
-            "WaitingForPod",
-            "the Job has no pod yet; if that lasts, its events say why (a quota, for example)",
+        let message = format!(
+            "pod {} used more than spec.resources.limits.memory: raise it",
+            pod.name_any()
+        );
+        return Progress::failed("OutOfMemory", message);
+    }
+    if let Some((pod, end)) = ends.iter().find(|(_, end)| end.exit_code > SIGNAL_EXIT_CODES) {
+        return process_failed(pod, end);
+    }
+    let summary = evidence.summary.and_then(|summary| summary.as_ref().ok());
+    // The first pod writes the summary. If another pod has ended before it, its rows failed only because they were cut short.
+    let has_failed_rows = |pod, summary: &Summary| {
+        pods::index(pod).unwrap_or(0) == 0 && summary.rows.iter().any(|row| !row.passed)
+    };
+    match (ends.first(), summary) {
+        (Some((pod, _)), Some(summary)) if has_failed_rows(pod, summary) => checks_failed(summary),
+        (Some((pod, end)), Some(_) | None) => process_failed(pod, end),
+        (None, Some(_) | None) => Progress::failed(
+            "PodLost",
+            format!("a pod was deleted, perhaps with its node: {message}"),
         ),
     }
 }
 
-fn pod_under_way(pod: &Pod, now: Timestamp) -> Progress {
-    let status = pod.status.clone().unwrap_or_default();
-    let waiting = status
-        .container_statuses
-        .iter()
-        .flatten()
-        .find_map(|container| container.state.as_ref()?.waiting.as_ref());
-    if let Some(waiting) = waiting {
+/// Gives the exit code with the last lines that the kubelet kept of the output.
+fn process_failed(pod: &Pod, end: &ContainerStateTerminated) -> Progress {
+    let output = end.message.as_deref().unwrap_or("").trim();
+    let skipped = output.chars().count().saturating_sub(600);
+    let tail: String = output.chars().skip(skipped).collect();
+    let message = format!(
+        "pod {} ended with exit code {}: {tail}",
+        pod.name_any(),
+        end.exit_code
+    );
+    Progress::failed("ProcessFailed", message)
+}
+
+/// A broker that stops or starts between the scheduling of the last load pod and `until` spoils the figures, even if the clients
+/// recover and lose nothing.
+fn broker_restarted(evidence: &Evidence<'_>, until: Timestamp) -> Option<Progress> {
+    let scheduled: Option<Vec<_>> = evidence.remaining_pods().map(pods::scheduled_at).collect();
+    let since = scheduled?.into_iter().max()?;
+    let is_during_run = |time: Option<Timestamp>| time.is_some_and(|time| since < time && time < until);
+    evidence.brokers.iter().find_map(|broker| {
+        let container = pods::container(broker, BROKER_CONTAINER);
+        let former_end = container.and_then(|container| container.last_state.as_ref()?.terminated.as_ref());
+        let mut ends = container.and_then(pods::terminated).into_iter().chain(former_end);
+        let what = if is_during_run(pods::deleted_at(broker)) {
+            "was deleted".to_owned()
+        } else if is_during_run(broker.creation_timestamp().map(|time| time.0)) {
+            "was replaced or added".to_owned()
+        } else {
+            let end = ends.find(|end| is_during_run(end.finished_at.as_ref().map(|time| time.0)))?;
+            let reason = end.reason.as_deref().unwrap_or("no reason given");
+            format!("ended with exit code {} ({reason})", end.exit_code)
+        };
+        let message = format!(
+            "broker {} {what} during the run; measure again with another FelixBenchmark",
+            broker.name_any()
+        );
+        Some(Progress::failed("BrokerRestarted", message))
+    })
+}
+
+/// The run is as far as its slowest pod.
+fn under_way(job: &Job, evidence: &Evidence<'_>) -> Progress {
+    if condition(job, FAILURE_TARGET).is_some() || evidence.remaining_pods().any(pods::is_over) {
+        return Progress::new(
+            BenchmarkPhase::Running,
+            "Ending",
+            "the pods end, and then their Job",
+        );
+    }
+    let waiting = evidence
+        .remaining_pods()
+        .filter_map(|pod| not_running(pod, evidence.now));
+    if let Some(progress) = waiting.min_by_key(|progress| progress.phase != BenchmarkPhase::Failed) {
+        return progress;
+    }
+    let running = evidence.remaining_pods().count();
+    let wanted = job.spec.as_ref().and_then(|spec| spec.parallelism).unwrap_or(1);
+    if i32::try_from(running).is_ok_and(|running| running < wanted) {
+        let message = format!(
+            "the Job has {running} of {wanted} pods; if that lasts, its events say why (a quota, for example)"
+        );
+        return Progress::new(BenchmarkPhase::Pending, "WaitingForPod", message);
+    }
+    Progress::new(BenchmarkPhase::Running, "Measuring", "all pods run")
+}
+
+/// Why a pod does not run yet, or never will.
+fn not_running(pod: &Pod, now: Timestamp) -> Option<Progress> {
+    let pending = |reason, message| Some(Progress::new(BenchmarkPhase::Pending, reason, message));
+    let container = pods::container(pod, BENCH_CONTAINER);
+    if let Some(waiting) = container.and_then(|container| container.state.as_ref()?.waiting.as_ref()) {
         let reason = waiting.reason.as_deref().unwrap_or("");
         let message = waiting.message.as_deref().unwrap_or(reason);
         let never = matches!(reason, "InvalidImageName" | "ErrImageNeverPull");
         let not_yet = matches!(reason, "ErrImagePull" | "ImagePullBackOff");
-        if never || (not_yet && time_on_node(pod, now) >= IMAGE_PULL_TIMEOUT) {
-            return Progress::failed(
-                "ImageMissing",
-                format!("the benchmark's image cannot be had: {message}"),
-            );
+        // The pod may have waited long for a node, and no image is pulled before that.
+        let timed_out =
+            pods::scheduled_at(pod).is_some_and(|since| now.duration_since(since) >= IMAGE_PULL_TIMEOUT);
+        if never || (not_yet && timed_out) {
+            let message = format!("the benchmark's image cannot be had: {message}");
+            return Some(Progress::failed("ImageMissing", message));
         }
-        return Progress::new(BenchmarkPhase::Pending, "Starting", message);
+        return pending("Starting", message);
     }
-    if status.phase.as_deref() == Some("Running") {
-        return Progress::new(BenchmarkPhase::Running, "Measuring", "the pod measures");
+    let status = pod.status.as_ref();
+    if status.and_then(|status| status.phase.as_deref()) == Some("Running") {
+        return None;
     }
-    let unschedulable = status
-        .conditions
-        .iter()
-        .flatten()
-        .find(|c| c.type_ == "PodScheduled" && c.status == "False")
-        .and_then(|c| c.message.clone());
-    match unschedulable {
-        Some(message) => Progress::new(BenchmarkPhase::Pending, "Unschedulable", message),
-        None if is_over(pod) => Progress::new(
-            BenchmarkPhase::Running,
-            "Ending",
-            "the pod has ended, its Job not yet",
-        ),
-        None => Progress::new(BenchmarkPhase::Pending, "Starting", "the pod starts"),
-    }
-}
-
-/// The time since a pod was scheduled. It may have waited long for a node, and no image is pulled before that.
-fn time_on_node(pod: &Pod, now: Timestamp) -> SignedDuration {
-    let conditions = pod.status.as_ref().and_then(|status| status.conditions.as_ref());
-    let scheduled = conditions
+    let mut conditions = status
         .into_iter()
-        .flatten()
-        .find(|c| c.type_ == "PodScheduled" && c.status == "True");
-    scheduled
-        .and_then(|c| c.last_transition_time.as_ref())
-        .map_or(SignedDuration::ZERO, |since| now.duration_since(since.0))
+        .flat_map(|status| status.conditions.iter().flatten());
+    let unscheduled = conditions.find(|c| c.type_ == "PodScheduled" && c.status == "False");
+    match unscheduled.and_then(|c| c.message.as_deref()) {
+        Some(message) => pending("Unschedulable", message),
+        None => pending("Starting", "a pod starts"),
+    }
 }
 
 #[cfg(test)]

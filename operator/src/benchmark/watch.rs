@@ -1,4 +1,4 @@
-//! The watches that trigger the reconcile of a FelixBenchmark: itself, its Job and pod, and its cluster and stream.
+//! The watches that trigger the reconcile of a FelixBenchmark: itself, its Job and pods, and its cluster and stream.
 
 use std::sync::Arc;
 

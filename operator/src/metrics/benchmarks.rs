@@ -1,7 +1,7 @@
 //! Exports the results of finished benchmarks as metrics. A Job's own endpoint is gone by then, so the operator exports them for
 //! as long as the FelixBenchmark exists.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use felix_crds::{FelixBenchmark, LatencyResult};
 use kube::ResourceExt;
@@ -26,17 +26,19 @@ impl Results {
         results
     }
 
-    /// All benchmarks that have results, sorted by name.
+    /// All runs of the latency matrix that have results, in the order in which they ended. The points of a sweep would not have
+    /// labels of their own.
     fn benchmarks(&self) -> Vec<FelixBenchmark> {
         let objects = self.0.objects().into_iter();
         let mut found: Vec<FelixBenchmark> = objects.filter_map(|object| object.0.clone().ok()).collect();
-        found.retain(|benchmark| {
-            benchmark
+        found.retain(|benchmark| benchmark.spec.sweep.is_none() && rows_of(benchmark).next().is_some());
+        found.sort_by_cached_key(|benchmark| {
+            let ended = benchmark
                 .status
                 .as_ref()
-                .is_some_and(|status| !status.rows.is_empty())
+                .and_then(|status| status.completion_time.clone());
+            (benchmark.namespace(), ended, benchmark.name_any())
         });
-        found.sort_by_key(|benchmark| (benchmark.namespace(), benchmark.name_any()));
         found
     }
 }
@@ -104,6 +106,39 @@ fn encode(benchmarks: &[FelixBenchmark], mut encoder: DescriptorEncoder<'_>) -> 
             family
                 .encode_family(&labels(benchmark, row))?
                 .encode_gauge(&(metric.value)(row))?;
+        }
+    }
+    encode_previous(benchmarks, &mut encoder)
+}
+
+/// Names for each row the last earlier run on the same cluster in which it passed, because PromQL cannot order runs. A run on the
+/// same stream comes first; `kubectl felix bench` has a new stream each time.
+fn encode_previous(
+    benchmarks: &[FelixBenchmark],
+    encoder: &mut DescriptorEncoder<'_>,
+) -> Result<(), fmt::Error> {
+    let help = "The run before this one that measured the same row";
+    let mut family =
+        encoder.encode_descriptor("felix_benchmark_previous_run", help, None, MetricType::Gauge)?;
+    let mut last = BTreeMap::<_, String>::new();
+    for benchmark in benchmarks {
+        let keys = |row: &LatencyResult| {
+            let (cluster, row) = (
+                &benchmark.spec.cluster_ref.name,
+                (row.payload_bytes, row.fanout, row.batch),
+            );
+            [Some(&benchmark.spec.stream_ref.name), None]
+                .map(|stream| (benchmark.namespace(), cluster, stream, row))
+        };
+        for (_, row) in rows_of(benchmark) {
+            if let Some(previous) = keys(row).iter().find_map(|key| last.get(key)) {
+                let mut labels = labels(benchmark, row);
+                labels.push(("previous", previous.clone()));
+                family.encode_family(&labels)?.encode_gauge(&1_i64)?;
+            }
+        }
+        for (_, row) in rows_of(benchmark).filter(|(_, row)| row.passed) {
+            last.extend(keys(row).map(|key| (key, benchmark.name_any())));
         }
     }
     Ok(())
@@ -193,6 +228,48 @@ mod tests {
         ] {
             assert!(text.lines().any(|l| l == line), "{line} is not in\n{text}");
         }
+    }
+
+    #[test]
+    fn each_run_names_the_last_one_before_it_that_passed_and_prefers_its_own_stream() {
+        let runs = [
+            ("e", "orders", true),
+            ("d", "other", true),
+            ("c", "orders", false),
+            ("b", "orders", true),
+            ("a", "new", true),
+        ];
+        let runs = runs.into_iter().zip(0..).map(|((name, stream, passed), minute)| {
+            let mut guarded = benchmark(
+                name,
+                vec![LatencyResult {
+                    passed,
+                    ..LatencyResult::default()
+                }],
+            );
+            let run = guarded.0.as_mut().unwrap();
+            run.spec.stream_ref.name = stream.to_owned();
+            run.status.as_mut().unwrap().completion_time = Some(format!("2026-01-01T00:0{minute}:00Z"));
+            guarded
+        });
+        let text = scrape(runs.collect());
+        let found = text
+            .lines()
+            .filter(|line| line.starts_with("felix_benchmark_previous_run"));
+        let expected = [("d", "e"), ("c", "e"), ("b", "e"), ("a", "b")].map(|(run, previous)| {
+            let row = r#"payload="0",fanout="0",batch="0""#;
+            format!(r#"felix_benchmark_previous_run{{namespace="team-a",benchmark="{run}",{row},previous="{previous}"}} 1"#)
+        });
+        assert_eq!(Vec::from_iter(found), expected);
+    }
+
+    #[test]
+    fn a_sweep_is_not_shown() {
+        let mut sweep = benchmark("sweep", vec![LatencyResult::default(); 2]);
+        sweep.0.as_mut().unwrap().spec.sweep = Some(felix_crds::SweepSpec {
+            name: "rate".to_owned(),
+        });
+        assert!(!scrape(vec![sweep]).contains("felix_benchmark"));
     }
 
     #[test]

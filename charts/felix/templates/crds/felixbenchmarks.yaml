@@ -72,7 +72,7 @@ spec:
                 - message: 'deadline cannot change: make another FelixBenchmark instead'
                   rule: self == oldSelf
               latency:
-                description: 'What to measure: a preset or rows of your own. It cannot change.'
+                description: 'The rows of the latency matrix to measure: a preset or rows of your own. Set either latency or sweep. It cannot change.'
                 properties:
                   preset:
                     description: 'Rows that come with the benchmark: quick takes about a minute, full measures everything.'
@@ -131,6 +131,16 @@ spec:
                   rule: has(self.preset) != has(self.rows)
                 - message: 'latency cannot change: make another FelixBenchmark instead'
                   rule: self == oldSelf
+              pods:
+                default: 1
+                description: Number of load pods, which share the publishers and subscribers of each row. It cannot change.
+                format: int32
+                maximum: 64.0
+                minimum: 1.0
+                type: integer
+                x-kubernetes-validations:
+                - message: 'pods cannot change: make another FelixBenchmark instead'
+                  rule: self == oldSelf
               resources:
                 default:
                   limits:
@@ -139,7 +149,7 @@ spec:
                   requests:
                     cpu: 250m
                     memory: 512Mi
-                description: CPU and memory of the Job, with the defaults of a broker. It cannot change.
+                description: CPU and memory of each load pod, with the defaults of a broker. It cannot change.
                 properties:
                   limits:
                     description: The most that may be used. Requests must not be higher.
@@ -189,6 +199,205 @@ spec:
                   rule: '!has(self.requests) || !has(self.limits) || !has(self.requests.cpu) || !has(self.limits.cpu) || !(self.requests.cpu != string(self.requests.cpu) || isQuantity(self.requests.cpu)) || !(self.limits.cpu != string(self.limits.cpu) || isQuantity(self.limits.cpu)) || (self.requests.cpu == string(self.requests.cpu) ? quantity(self.requests.cpu) : quantity(''0'').add(self.requests.cpu)).compareTo((self.limits.cpu == string(self.limits.cpu) ? quantity(self.limits.cpu) : quantity(''0'').add(self.limits.cpu))) <= 0'
                 - message: 'resources cannot change: make another FelixBenchmark instead'
                   rule: self == oldSelf
+              scheduling:
+                description: |-
+                  Where the load pods may run. By default they have the brokers' node selector, tolerations and required node affinity. They
+                  always prefer nodes without a broker and without another load pod. It cannot change.
+                properties:
+                  nodeAffinity:
+                    description: Nodes that the pods need or prefer, as in a pod but only with matchExpressions.
+                    properties:
+                      preferredDuringSchedulingIgnoredDuringExecution:
+                        description: 'The pods prefer these nodes: those with the highest sum of weights come first.'
+                        items:
+                          description: Nodes that pods prefer.
+                          properties:
+                            preference:
+                              description: The preferred nodes.
+                              properties:
+                                matchExpressions:
+                                  description: A node must match all of these expressions.
+                                  items:
+                                    description: A requirement on a label of a node.
+                                    properties:
+                                      key:
+                                        description: Key of the label, for example topology.kubernetes.io/zone.
+                                        maxLength: 317
+                                        minLength: 1
+                                        type: string
+                                        x-kubernetes-validations:
+                                        - message: 'key: write the key of a label, for example topology.kubernetes.io/zone'
+                                          rule: self.matches(r'^([a-z0-9]([a-z0-9.-]*[a-z0-9])?/)?[A-Za-z0-9]([A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?$')
+                                      operator:
+                                        description: How the label is compared with the values.
+                                        enum:
+                                        - In
+                                        - NotIn
+                                        - Exists
+                                        - DoesNotExist
+                                        - Gt
+                                        - Lt
+                                        type: string
+                                      values:
+                                        description: |-
+                                          Values of the label: one or more for In and NotIn, one whole number for Gt and Lt, none for Exists and
+                                          DoesNotExist.
+                                        items:
+                                          maxLength: 63
+                                          type: string
+                                        maxItems: 32
+                                        type: array
+                                        x-kubernetes-validations:
+                                        - message: 'values: write values of labels: letters, digits, ''-'', ''_'' and ''.'', with a letter or digit at both ends'
+                                          rule: self.all(v, v.matches(r'^([A-Za-z0-9]([A-Za-z0-9_.-]*[A-Za-z0-9])?)?$'))
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                    x-kubernetes-validations:
+                                    - message: 'values: give In and NotIn at least one value, Gt and Lt one whole number, Exists and DoesNotExist none'
+                                      rule: 'self.operator in [''In'', ''NotIn''] ? has(self.values) && size(self.values) > 0 : self.operator in [''Gt'', ''Lt''] ? has(self.values) && size(self.values) == 1 && self.values[0].matches(''^[0-9]+$'') : !has(self.values) || size(self.values) == 0'
+                                  maxItems: 8
+                                  minItems: 1
+                                  type: array
+                              required:
+                              - matchExpressions
+                              type: object
+                            weight:
+                              description: Weight of this preference.
+                              format: int32
+                              maximum: 100.0
+                              minimum: 1.0
+                              type: integer
+                          required:
+                          - preference
+                          - weight
+                          type: object
+                        maxItems: 8
+                        type: array
+                      requiredDuringSchedulingIgnoredDuringExecution:
+                        description: The pods run only on these nodes.
+                        properties:
+                          nodeSelectorTerms:
+                            description: A node must match one of these terms.
+                            items:
+                              description: Nodes by their labels.
+                              properties:
+                                matchExpressions:
+                                  description: A node must match all of these expressions.
+                                  items:
+                                    description: A requirement on a label of a node.
+                                    properties:
+                                      key:
+                                        description: Key of the label, for example topology.kubernetes.io/zone.
+                                        maxLength: 317
+                                        minLength: 1
+                                        type: string
+                                        x-kubernetes-validations:
+                                        - message: 'key: write the key of a label, for example topology.kubernetes.io/zone'
+                                          rule: self.matches(r'^([a-z0-9]([a-z0-9.-]*[a-z0-9])?/)?[A-Za-z0-9]([A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?$')
+                                      operator:
+                                        description: How the label is compared with the values.
+                                        enum:
+                                        - In
+                                        - NotIn
+                                        - Exists
+                                        - DoesNotExist
+                                        - Gt
+                                        - Lt
+                                        type: string
+                                      values:
+                                        description: |-
+                                          Values of the label: one or more for In and NotIn, one whole number for Gt and Lt, none for Exists and
+                                          DoesNotExist.
+                                        items:
+                                          maxLength: 63
+                                          type: string
+                                        maxItems: 32
+                                        type: array
+                                        x-kubernetes-validations:
+                                        - message: 'values: write values of labels: letters, digits, ''-'', ''_'' and ''.'', with a letter or digit at both ends'
+                                          rule: self.all(v, v.matches(r'^([A-Za-z0-9]([A-Za-z0-9_.-]*[A-Za-z0-9])?)?$'))
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                    x-kubernetes-validations:
+                                    - message: 'values: give In and NotIn at least one value, Gt and Lt one whole number, Exists and DoesNotExist none'
+                                      rule: 'self.operator in [''In'', ''NotIn''] ? has(self.values) && size(self.values) > 0 : self.operator in [''Gt'', ''Lt''] ? has(self.values) && size(self.values) == 1 && self.values[0].matches(''^[0-9]+$'') : !has(self.values) || size(self.values) == 0'
+                                  maxItems: 8
+                                  minItems: 1
+                                  type: array
+                              required:
+                              - matchExpressions
+                              type: object
+                            maxItems: 8
+                            minItems: 1
+                            type: array
+                        required:
+                        - nodeSelectorTerms
+                        type: object
+                    type: object
+                  nodeSelector:
+                    additionalProperties:
+                      maxLength: 63
+                      type: string
+                    description: Labels that a node must have.
+                    maxProperties: 32
+                    type: object
+                  priorityClassName:
+                    description: PriorityClass of the pods.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  tolerations:
+                    description: Taints that the pods tolerate, as in a pod.
+                    items:
+                      description: A toleration, as in a pod.
+                      properties:
+                        effect:
+                          description: Effect of the tolerated taint. By default every effect is tolerated.
+                          enum:
+                          - NoSchedule
+                          - PreferNoSchedule
+                          - NoExecute
+                          type: string
+                        key:
+                          description: Key of the taint. Without a key, operator Exists tolerates every taint.
+                          maxLength: 317
+                          minLength: 1
+                          type: string
+                        operator:
+                          default: Equal
+                          description: Whether the taint must have this value (Equal) or only this key (Exists).
+                          enum:
+                          - Equal
+                          - Exists
+                          type: string
+                        tolerationSeconds:
+                          description: Time in seconds that a pod stays after a NoExecute taint was added. By default it stays forever.
+                          format: int64
+                          maximum: 31536000.0
+                          minimum: 0.0
+                          type: integer
+                        value:
+                          description: Value of the taint, for operator Equal.
+                          maxLength: 63
+                          type: string
+                      type: object
+                      x-kubernetes-validations:
+                      - message: 'tolerations: name the key of the taint, or set operator: Exists without a key to accept every taint'
+                        rule: self.operator == 'Exists' || (has(self.key) && self.key != '')
+                      - message: 'tolerations: leave out value with operator Exists, which accepts every value'
+                        rule: self.operator == 'Equal' || !has(self.value) || self.value == ''
+                      - message: 'tolerations: set effect: NoExecute together with tolerationSeconds, or leave out both'
+                        rule: '!has(self.tolerationSeconds) || (has(self.effect) && self.effect == ''NoExecute'')'
+                    maxItems: 16
+                    type: array
+                type: object
+                x-kubernetes-validations:
+                - message: 'scheduling cannot change: make another FelixBenchmark instead'
+                  rule: self == oldSelf
               streamRef:
                 description: The FelixStream to use, in the same namespace. Its class is the one that is measured. It cannot change.
                 properties:
@@ -207,11 +416,57 @@ spec:
                 default: false
                 description: While this is true, the Job is stopped. A run that had begun starts over.
                 type: boolean
+              sweep:
+                description: A sweep to run in place of the latency matrix. It measures Felix alone, on the one stream. It cannot change.
+                properties:
+                  name:
+                    description: 'One of payload, rate, requests, fan-in, topics and work. requests needs a memory stream; requests and work need pods: 1.'
+                    maxLength: 32
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'sweep.name: choose payload, rate, requests, fan-in, topics or work; publishers, outstanding and shapes need more than one stream, so run those by hand with felix-bench sweep'
+                      rule: self in ['payload', 'rate', 'requests', 'fan-in', 'topics', 'work']
+                required:
+                - name
+                type: object
+                x-kubernetes-validations:
+                - message: 'sweep cannot change: make another FelixBenchmark instead'
+                  rule: self == oldSelf
+              transport:
+                default: auto
+                description: How the load pods connect. auto is UDP, and TCP if UDP does not answer. It cannot change.
+                enum:
+                - auto
+                - udp
+                - tcp
+                type: string
+                x-kubernetes-validations:
+                - message: 'transport cannot change: make another FelixBenchmark instead'
+                  rule: self == oldSelf
+              trials:
+                default: 1
+                description: How often each row or point is measured. The status has the medians. It cannot change.
+                format: int32
+                maximum: 10.0
+                minimum: 1.0
+                type: integer
+                x-kubernetes-validations:
+                - message: 'trials cannot change: make another FelixBenchmark instead'
+                  rule: self == oldSelf
             required:
             - clusterRef
-            - latency
             - streamRef
             type: object
+            x-kubernetes-validations:
+            - message: 'spec.latency and spec.sweep: set exactly one of them'
+              rule: has(self.latency) != has(self.sweep)
+            - message: 'sweep and scheduling cannot be added or removed: make another FelixBenchmark instead'
+              rule: has(self.sweep) == has(oldSelf.sweep) && has(self.scheduling) == has(oldSelf.scheduling)
+            - message: 'spec.pods: set it to 1; in the sweeps requests and work, both ends of a record must be in one pod'
+              rule: self.pods == 1 || !has(self.sweep) || !(self.sweep.name in ['requests', 'work'])
+            - message: 'spec.trials: use fewer trials or rows; the ConfigMap of the results holds 320 trials of all rows together'
+              rule: '!has(self.latency) || !has(self.latency.rows) || size(self.latency.rows) * self.trials <= 320'
           status:
             description: Observed state of a run.
             properties:
@@ -294,7 +549,7 @@ spec:
                     minimum: 0.0
                     type: integer
                   node:
-                    description: Node that the Job ran on.
+                    description: Node that the first load pod ran on.
                     maxLength: 253
                     type: string
                   toolCommit:
@@ -326,6 +581,13 @@ spec:
                 description: Human-readable reason for this phase.
                 maxLength: 2048
                 type: string
+              nodes:
+                description: The node of each load pod, in the order of their indexes.
+                items:
+                  maxLength: 253
+                  type: string
+                maxItems: 64
+                type: array
               observedGeneration:
                 description: metadata.generation of the spec that this status describes.
                 format: int64
@@ -370,10 +632,13 @@ spec:
                 maxItems: 64
                 type: array
               rows:
-                description: Results of each row.
+                description: Results of each row, or of each point of a sweep. Latencies and rates are medians of the trials, and faults are sums.
                 items:
                   description: The figures of one row.
                   properties:
+                    backlog:
+                      description: In a sweep, whether the brokers held the publishers back from their intended rate.
+                      type: boolean
                     batch:
                       description: Records in a batch.
                       format: int32
@@ -410,6 +675,9 @@ spec:
                       maximum: 1000000.0
                       minimum: 0.0
                       type: integer
+                    invalid:
+                      description: In a sweep, whether the load pods themselves were too late for the latencies to count.
+                      type: boolean
                     lost:
                       description: Records that subscribers missed without a gap being reported.
                       format: int64
@@ -461,6 +729,16 @@ spec:
                       maximum: 9007199254740991.0
                       minimum: 0.0
                       type: integer
+                    series:
+                      description: In a sweep with several series, the one that this point belongs to.
+                      maxLength: 64
+                      type: string
+                    x:
+                      description: In a sweep, the value of the parameter that it varies.
+                      format: int64
+                      maximum: 9007199254740991.0
+                      minimum: 0.0
+                      type: integer
                   required:
                   - batch
                   - deliveredBytesPerSecond
@@ -480,6 +758,9 @@ spec:
                   type: object
                 maxItems: 64
                 type: array
+              sharedNodeWithBroker:
+                description: Whether a load pod shared its node, and so its processors, with a broker of the cluster.
+                type: boolean
               startTime:
                 description: When the Job began.
                 format: date-time

@@ -538,7 +538,7 @@ spec:
                 - message: 'resources: lower requests.cpu to at most limits.cpu'
                   rule: '!has(self.requests) || !has(self.limits) || !has(self.requests.cpu) || !has(self.limits.cpu) || !(self.requests.cpu != string(self.requests.cpu) || isQuantity(self.requests.cpu)) || !(self.limits.cpu != string(self.limits.cpu) || isQuantity(self.limits.cpu)) || (self.requests.cpu == string(self.requests.cpu) ? quantity(self.requests.cpu) : quantity(''0'').add(self.requests.cpu)).compareTo((self.limits.cpu == string(self.limits.cpu) ? quantity(self.limits.cpu) : quantity(''0'').add(self.limits.cpu))) <= 0'
               scheduling:
-                description: Where the brokers and benchmarks of this cluster may run. A change restarts the brokers.
+                description: Where the brokers may run, and benchmarks that have no scheduling of their own. A change restarts the brokers.
                 properties:
                   nodeAffinity:
                     description: Nodes that the pods need or prefer, as in a pod but only with matchExpressions.

@@ -54,6 +54,7 @@ fn check_at(
     let progress = progress(&Evidence {
         job,
         pods,
+        brokers: &[],
         summary: summary.as_ref(),
         now: now.parse().unwrap(),
     });
@@ -144,6 +145,7 @@ fn the_last_words_of_the_program_are_kept() {
     let progress = progress(&Evidence {
         job: Some(&job),
         pods: &pods,
+        brokers: &[],
         summary: None,
         now,
     });
@@ -205,4 +207,112 @@ fn a_run_under_way_says_where_it_is() {
         check(Some(&held), &[], None),
         (BenchmarkPhase::Suspended, "Suspended")
     );
+}
+
+#[test]
+fn the_pod_that_caused_the_failure_is_named_and_not_those_that_followed() {
+    let ended = |name: &str, code: i32, reason: &str| {
+        let mut pod = terminated_pod(json!({ "exitCode": code, "reason": reason }));
+        pod.metadata.name = Some(name.to_owned());
+        let index = name.trim_start_matches("run-").to_owned();
+        pod.annotations_mut()
+            .insert("batch.kubernetes.io/job-completion-index".to_owned(), index);
+        pod
+    };
+    let mut deleted = ended("run-1", 137, "Error");
+    deleted.metadata.deletion_timestamp = deleted.metadata.creation_timestamp.clone();
+    let first = || ended("run-0", 1, "Error");
+    for (pods, reason, words) in [
+        (
+            vec![first(), ended("run-1", 137, "Error")],
+            "ProcessFailed",
+            "run-1 ended with exit code 137",
+        ),
+        (
+            vec![first(), ended("run-1", 137, "OOMKilled")],
+            "OutOfMemory",
+            "run-1 used more",
+        ),
+        (vec![first(), deleted.clone()], "ChecksFailed", "3 lost"),
+        (
+            vec![ended("run-1", 1, "Error")],
+            "ProcessFailed",
+            "run-1 ended with exit code 1",
+        ),
+        (vec![deleted], "PodLost", "deleted"),
+    ] {
+        let progress = progress(&Evidence {
+            job: Some(&failed_job("BackoffLimitExceeded")),
+            pods: &pods,
+            brokers: &[],
+            summary: Some(&Summary::parse(&document(false))),
+            now: Timestamp::UNIX_EPOCH,
+        });
+        assert_eq!(progress.reason, reason);
+        assert!(progress.message.contains(words), "{progress:?}");
+    }
+}
+
+#[test]
+fn a_run_is_as_far_as_its_slowest_pod() {
+    let two = job(json!({ "spec": { "parallelism": 2, "template": {} } }));
+    let running = || pod(json!({ "phase": "Running" }));
+    for (pods, reason) in [
+        (vec![running()], "WaitingForPod"),
+        (vec![running(), waiting_pod("ContainerCreating")], "Starting"),
+        (
+            vec![waiting_pod("ContainerCreating"), waiting_pod("ErrImageNeverPull")],
+            "ImageMissing",
+        ),
+        (vec![running(), running()], "Measuring"),
+        (vec![pod(json!({ "phase": "Succeeded" }))], "Ending"),
+    ] {
+        assert_eq!(check(Some(&two), &pods, None).1, reason);
+    }
+}
+
+#[test]
+fn a_failed_run_does_not_wait_for_a_pod_on_a_dead_node() {
+    let stopping = job(json!({ "status": { "conditions": [{
+        "type": "FailureTarget", "status": "True", "reason": "DeadlineExceeded", "lastTransitionTime": "2026-01-01T00:00:00Z",
+    }] } }));
+    let pods = [pod(json!({ "phase": "Running" }))];
+    let at = |now| check_at(now, Some(&stopping), &pods, None);
+    assert_eq!(at("2026-01-01T00:00:59Z"), (BenchmarkPhase::Running, "Ending"));
+    assert_eq!(
+        at("2026-01-01T00:01:00Z"),
+        (BenchmarkPhase::Failed, "DeadlineExceeded")
+    );
+}
+
+#[test]
+fn a_broker_that_stops_during_the_run_fails_it_and_at_other_times_does_not() {
+    let time = |minute: u32| format!("2026-01-01T00:{minute:02}:00Z");
+    let crashed = |minute| {
+        let end = json!({ "terminated": { "exitCode": 137, "finishedAt": time(minute) } });
+        json!({ "status": { "containerStatuses": [{ "name": "broker", "lastState": end }] } })
+    };
+    let replaced = |minute| json!({ "metadata": { "creationTimestamp": time(minute) } });
+    let deleted = |minute| json!({ "metadata": { "deletionTimestamp": time(minute + 10), "deletionGracePeriodSeconds": 600 } });
+    let active = job(json!({}));
+    let done = job(json!({ "status": { "conditions": [
+        { "type": "Complete", "status": "True", "lastTransitionTime": time(10) },
+    ] } }));
+    let reason = |job: &Job, broker: Value| {
+        let evidence = Evidence {
+            job: Some(job),
+            // It was scheduled in minute 5.
+            pods: &[waiting_pod("ContainerCreating")],
+            brokers: &[serde_json::from_value(broker).unwrap()],
+            summary: Some(&Summary::parse(&document(true))),
+            now: time(20).parse().unwrap(),
+        };
+        progress(&evidence).reason
+    };
+    for broker in [&crashed as &dyn Fn(u32) -> Value, &replaced, &deleted] {
+        assert_eq!(reason(&active, broker(4)), "Starting");
+        assert_eq!(reason(&active, broker(6)), "BrokerRestarted");
+        assert_eq!(reason(&done, broker(6)), "BrokerRestarted");
+        assert_eq!(reason(&done, broker(11)), "ChecksPassed");
+    }
 }

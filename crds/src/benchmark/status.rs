@@ -1,0 +1,205 @@
+//! The status of a FelixBenchmark: its phase, its figures and where they were measured.
+
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{bounds, condition::Condition};
+
+/// Observed state of a run.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct FelixBenchmarkStatus {
+    /// metadata.generation of the spec that this status describes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
+    pub observed_generation: Option<i64>,
+    /// Complete and Failed, as in a Job.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
+    pub conditions: Vec<Condition>,
+    /// Phase of the run. Succeeded and Failed are final.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub phase: Option<BenchmarkPhase>,
+    /// Reason for this phase in one word, for example DeadlineExceeded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub reason: Option<String>,
+    /// Human-readable reason for this phase.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 2048))]
+    pub message: Option<String>,
+    /// Name of the Job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
+    pub job_name: Option<String>,
+    /// When the Job began.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "bounds::time")]
+    pub start_time: Option<String>,
+    /// When the Job ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "bounds::time")]
+    pub completion_time: Option<String>,
+    /// Whether every record was delivered once, in order and unchanged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub passed: Option<bool>,
+    /// The node of each load pod, in the order of their indexes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), inner(length(max = 253)))]
+    pub nodes: Vec<String>,
+    /// Whether a load pod shared its node, and so its processors, with a broker of the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shared_node_with_broker: Option<bool>,
+    /// Results of each row, or of each point of a sweep. Latencies and rates are medians of the trials, and faults are sums.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    pub rows: Vec<LatencyResult>,
+    /// Where the run took place.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub environment: Option<BenchmarkEnvironment>,
+    /// Objects that hold the detailed results.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    pub result_refs: Vec<ResultReference>,
+}
+
+/// Phase of the run. Succeeded and Failed are final.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum BenchmarkPhase {
+    /// The run waits for its cluster, its stream or a node.
+    Pending,
+    /// The Job is running.
+    Running,
+    /// spec.suspend is true.
+    Suspended,
+    /// Every row passed.
+    Succeeded,
+    /// A row did not pass, or the Job failed.
+    Failed,
+}
+
+impl BenchmarkPhase {
+    /// Whether the phase can no longer change.
+    pub fn is_final(self) -> bool {
+        matches!(self, Self::Succeeded | Self::Failed)
+    }
+}
+
+/// The figures of one row.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct LatencyResult {
+    /// Size of a record in bytes.
+    #[schemars(range(min = 0, max = 1_099_511_627_776_i64))]
+    pub payload_bytes: i64,
+    /// Number of subscribers.
+    #[schemars(range(min = 0, max = 1_000_000))]
+    pub fanout: i32,
+    /// Records in a batch.
+    #[schemars(range(min = 0, max = 1_000_000))]
+    pub batch: i32,
+    /// Number of records that were measured.
+    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
+    pub records: i64,
+    /// Median time from publish to delivery, in nanoseconds.
+    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
+    pub p50_nanoseconds: i64,
+    /// 99th percentile of this time, in nanoseconds.
+    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
+    pub p99_nanoseconds: i64,
+    /// 99.9th percentile of this time, in nanoseconds.
+    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
+    pub p999_nanoseconds: i64,
+    /// Records delivered per second, to all subscribers together.
+    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
+    pub delivered_per_second: i64,
+    /// Payload bytes delivered per second, to all subscribers together.
+    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
+    pub delivered_bytes_per_second: i64,
+    /// Records published per second.
+    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
+    pub published_per_second: i64,
+    /// Records that subscribers missed, reported as gaps.
+    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
+    pub dropped: i64,
+    /// Records that subscribers missed without a gap being reported.
+    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
+    pub lost: i64,
+    /// Records that arrived more than once.
+    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
+    pub duplicates: i64,
+    /// Records that arrived out of order.
+    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
+    pub reordered: i64,
+    /// Whether the row passed all checks.
+    pub passed: bool,
+    /// In a sweep, the value of the parameter that it varies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
+    pub x: Option<i64>,
+    /// In a sweep with several series, the one that this point belongs to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub series: Option<String>,
+    /// In a sweep, whether the brokers held the publishers back from their intended rate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backlog: Option<bool>,
+    /// In a sweep, whether the load pods themselves were too late for the latencies to count.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub invalid: Option<bool>,
+}
+
+/// Where a run took place.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BenchmarkEnvironment {
+    /// Version of the benchmark.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub tool_version: Option<String>,
+    /// Commit that the benchmark was built from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub tool_commit: Option<String>,
+    /// Kernel release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 128))]
+    pub kernel: Option<String>,
+    /// Number of processors.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 65_536))]
+    pub cpus: Option<i32>,
+    /// Model of the processors.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 128))]
+    pub cpu_model: Option<String>,
+    /// Node that the first load pod ran on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
+    pub node: Option<String>,
+    /// UDP receive buffer in bytes that the kernel granted the Job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 1_099_511_627_776_i64))]
+    pub udp_receive_granted_bytes: Option<i64>,
+    /// UDP send buffer in bytes that the kernel granted the Job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 1_099_511_627_776_i64))]
+    pub udp_send_granted_bytes: Option<i64>,
+    /// Size in bytes of the largest datagram that was used.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 65_535))]
+    pub mtu_bytes: Option<i32>,
+}
+
+/// An object that holds raw results.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResultReference {
+    /// Kind of the object, for example ConfigMap.
+    #[schemars(length(min = 1, max = 63))]
+    pub kind: String,
+    /// Name of the object, in the same namespace.
+    #[schemars(length(min = 1, max = 253))]
+    pub name: String,
+}
