@@ -16,7 +16,7 @@ use crate::run_queue::Priority;
 use crate::{RecvStream, SendStream};
 pub(crate) use state::{Shared, State, Status};
 
-/// A connection whose handshake is under way. Dropping it closes the connection.
+/// A connection whose handshake is under way. Dropping it closes the connection, unless a [`Connection`] is held.
 #[derive(Debug)]
 pub struct Connecting(Connection);
 
@@ -25,12 +25,17 @@ impl Connecting {
         Self(Connection(Arc::new(ClosedOnDrop(shared))))
     }
 
+    /// Whether a datagram of the peer has arrived.
+    pub fn is_answered(&self) -> bool {
+        self.0.stats().udp_rx.datagrams > 0
+    }
+
     /// Waits for the end of the handshake.
     ///
     /// # Errors
     /// Why the connection has ended before that.
-    pub async fn established(self) -> Result<Connection, ConnectionError> {
-        let connection = self.0;
+    pub async fn established(&self) -> Result<Connection, ConnectionError> {
+        let connection = self.0.clone();
         connection
             .wait_for(&connection.shared().changed, |state| {
                 state.is_connected.then_some(())
@@ -111,6 +116,19 @@ impl Connection {
     /// The local address to which the peer has sent its first packet, if the system reports it.
     pub fn local_ip(&self) -> Option<IpAddr> {
         self.shared().lock().protocol.local_ip()
+    }
+
+    /// Whether the packets travel on a TCP connection.
+    pub fn is_over_tcp(&self) -> bool {
+        self.shared().is_over_tcp
+    }
+
+    /// Whether the connection's TCP socket is full. QUIC then sends nothing, not even its probes.
+    pub fn is_socket_full(&self) -> bool {
+        self.shared()
+            .sender
+            .upgrade()
+            .is_some_and(|sender| sender.is_full())
     }
 
     /// The counters of the connection.

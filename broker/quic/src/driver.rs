@@ -18,7 +18,8 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use crate::connection::{Shared, Status};
 use crate::endpoint::Router;
 use crate::run_queue::{Priority, Queues};
-use crate::transmit::{Unsent, send_gso_batch, with_buffer};
+use crate::tcp;
+use crate::transmit::{Sender, Unsent, with_buffer};
 use deadlines::Deadlines;
 
 /// Bytes after which a connection yields to the next one.
@@ -35,13 +36,20 @@ const MIN_RECEIVE_COST: usize = 512;
 /// Delay before a full socket is tried again, if the system refuses to watch it.
 const RETRY_AFTER: Duration = Duration::from_millis(1);
 
+/// The receiving half of an endpoint's socket.
+pub(crate) enum Receiver {
+    Udp(Socket),
+    Tcp(tcp::Reader),
+}
+
 /// The task that owns an endpoint's socket and timers.
 pub(crate) struct Driver {
-    socket: Socket,
+    receiver: Receiver,
+    sender: Arc<Sender>,
     router: Arc<Router>,
     /// The connections that may have something to send, in the order in which they are served.
     queue: Queues,
-    /// A GSO batch that did not fit into the socket's send buffer. No other is built until it is sent.
+    /// A GSO batch that did not fit into a UDP socket's send buffer. No other is built until it is sent.
     held_back: Option<Unsent>,
     deadlines: Deadlines,
     alarm: Alarm,
@@ -54,9 +62,10 @@ pub(crate) struct Driver {
 }
 
 impl Driver {
-    pub(crate) fn new(socket: Socket, router: Arc<Router>) -> io::Result<Self> {
+    pub(crate) fn new(receiver: Receiver, sender: Arc<Sender>, router: Arc<Router>) -> io::Result<Self> {
         Ok(Self {
-            socket,
+            receiver,
+            sender,
             router,
             queue: Queues::default(),
             held_back: None,
@@ -78,16 +87,20 @@ impl Driver {
             self.send();
         }
         let mut wake_at = self.deadlines.earliest();
-        let has_more_to_send = if self.held_back.is_none() {
-            self.socket.stop_waiting_until_writable();
-            !self.queue.is_empty()
-        } else {
-            let writable = self.socket.poll_writable(cx);
-            if let Poll::Ready(Err(_)) = writable {
-                wake_at = Some(Instant::now() + RETRY_AFTER);
+        let mut has_more_to_send = !self.queue.is_empty();
+        if let Receiver::Udp(socket) = &mut self.receiver {
+            if self.held_back.is_none() {
+                socket.stop_waiting_until_writable();
+            } else {
+                let writable = socket.poll_writable(cx);
+                if let Poll::Ready(Err(_)) = writable {
+                    wake_at = Some(Instant::now() + RETRY_AFTER);
+                }
+                has_more_to_send = matches!(writable, Poll::Ready(Ok(())));
             }
-            matches!(writable, Poll::Ready(Ok(())))
-        };
+        } else if matches!(&*self.sender, Sender::Tcp(writer) if writer.poll_flush(cx)) {
+            self.router.schedule_all();
+        }
         if received >= MAX_RECEIVED_PER_ITERATION || has_more_to_send {
             return Ok(true);
         }
@@ -101,7 +114,7 @@ impl Driver {
         let router = Arc::clone(&self.router);
         router.run_queue.take_into(&mut self.queue);
         self.held_back
-            .take_if(|(transmit, bytes)| send_gso_batch(self.socket.sender(), transmit, bytes));
+            .take_if(|(transmit, bytes)| self.sender.send(transmit, bytes));
         self.send_queue(&router, Priority::High) + self.send_queue(&router, Priority::Normal)
     }
 
@@ -141,15 +154,17 @@ impl Driver {
             state.writes.record_iteration();
             self.held_back = self.held_back.take().or_else(|| state.unsent.take());
             let may_send = sent < MAX_SENT_PER_CONNECTION && self.held_back.is_none();
-            let fit = MAX_GSO_BYTES / usize::from(state.protocol.current_mtu());
-            let datagrams = fit.clamp(1, self.socket.sender().max_datagrams());
+            let datagrams = self.sender.max_datagrams(state.protocol.current_mtu());
+            // Behind a full TCP socket the connection is idle, so its timers run and it can end, even if the peer never reads again.
+            let has_space = !self.sender.is_full() || state.protocol.is_closed();
             gso_batch.clear();
             if may_send
+                && has_space
                 && let Some(transmit) = state.protocol.poll_transmit(Instant::now(), datagrams, gso_batch)
             {
                 drop(state);
                 sent += transmit.size.max(MIN_SEND_COST);
-                if !send_gso_batch(self.socket.sender(), &transmit, gso_batch) {
+                if !self.sender.send(&transmit, gso_batch) {
                     self.held_back = Some((transmit, gso_batch.clone()));
                 }
                 continue;
@@ -171,17 +186,19 @@ impl Driver {
         }
     }
 
-    /// Receives up to the limit of an iteration, and returns the bytes that count against it. With `eagerly`, it reads although the
-    /// runtime has not reported the socket as readable.
+    /// Receives up to the limit of an iteration, and returns the bytes that count against it. With `eagerly`, it reads a UDP socket
+    /// although the runtime has not reported it as readable.
     fn receive(&mut self, cx: &mut Context<'_>, mut eagerly: bool) -> io::Result<usize> {
         let mut received = 0;
         while received < MAX_RECEIVED_PER_ITERATION {
-            if eagerly {
-                eagerly = !self.socket.receive(&mut self.gro_batches) && !self.gro_batches.is_empty();
-            } else if self.socket.poll_receive(cx, &mut self.gro_batches)?.is_pending() {
-                // Each call uses some of tokio's cooperative budget, so the loop also ends if only errors are read.
-                break;
-            }
+            let read = match &mut self.receiver {
+                Receiver::Udp(socket) if eagerly => {
+                    eagerly = !socket.receive(&mut self.gro_batches) && !self.gro_batches.is_empty();
+                    Poll::Ready(Ok(()))
+                }
+                Receiver::Udp(socket) => socket.poll_receive(cx, &mut self.gro_batches)?.map(Ok),
+                Receiver::Tcp(reader) => reader.poll_receive(cx, &mut self.gro_batches),
+            };
             for gro_batch in self.gro_batches.drain(..) {
                 let datagrams = gro_batch
                     .bytes
@@ -190,6 +207,15 @@ impl Driver {
                     .unwrap_or(1);
                 received += gro_batch.bytes.len().max(datagrams.max(1) * MIN_RECEIVE_COST);
                 self.router.deliver(Instant::now(), gro_batch, &mut self.events);
+            }
+            match read {
+                Poll::Ready(Ok(())) => {}
+                Poll::Ready(Err(reason)) => {
+                    self.router.disconnect(&reason);
+                    break;
+                }
+                // Each poll uses some of tokio's cooperative budget, so the loop also ends if only errors are read.
+                Poll::Pending => break,
             }
         }
         Ok(received)
@@ -224,11 +250,11 @@ impl Driver {
     fn serve_endpoint(&self) -> bool {
         let mut routes = self.router.lock();
         let replies = std::mem::take(&mut routes.replies);
-        let is_needed = routes.is_held || !routes.connections.is_empty();
+        let is_needed = !routes.is_disconnected && (routes.is_held || !routes.connections.is_empty());
         drop(routes);
         for (transmit, bytes) in replies {
             // If the socket is full, the reply is dropped and the peer retries.
-            send_gso_batch(self.socket.sender(), &transmit, &bytes);
+            self.sender.send(&transmit, &bytes);
         }
         is_needed
     }
@@ -269,7 +295,7 @@ impl Drop for Driver {
                 && let Some(transmit) = state.protocol.poll_transmit(Instant::now(), 1, &mut bytes)
             {
                 drop(state);
-                send_gso_batch(self.socket.sender(), &transmit, &bytes);
+                self.sender.send(&transmit, &bytes);
             }
         }
         // The run queue and its connections form a reference cycle, which this breaks.

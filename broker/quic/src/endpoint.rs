@@ -10,10 +10,12 @@ use std::{fmt, io};
 
 use bytes::Bytes;
 use felix_udp::Socket;
-use quinn_proto::{ClientConfig, ConnectError, EndpointConfig, ServerConfig, VarInt};
+use quinn_proto::{ClientConfig, ConnectError, ConnectionError, EndpointConfig, ServerConfig, VarInt};
+use tokio::net::TcpStream;
 
-use crate::Connecting;
-use crate::driver::Driver;
+use crate::driver::{Driver, Receiver};
+use crate::transmit::Sender;
+use crate::{Connecting, tcp};
 pub use incoming::Incoming;
 pub(crate) use router::Router;
 
@@ -46,8 +48,52 @@ impl Endpoint {
             !socket.sender().may_fragment(),
             None,
         );
-        let router = Arc::new(Router::new(protocol, Arc::downgrade(socket.sender())));
-        tokio::spawn(Driver::new(socket, Arc::clone(&router))?);
+        let sender = Sender::Udp(Arc::clone(socket.sender()));
+        Self::start(protocol, (Receiver::Udp(socket), sender), address)
+    }
+
+    /// Starts an endpoint for one connection to the peer of a TCP socket, on the current runtime. The caller has to
+    /// [connect](Self::connect_with) to that peer at once, with settings from [`tcp::configure`]. The endpoint ends with either
+    /// connection.
+    ///
+    /// # Errors
+    /// The system refuses an operation on the socket.
+    pub fn tcp_client(stream: TcpStream) -> io::Result<Self> {
+        Self::over_tcp(stream, &[], None)
+    }
+
+    /// Like [`Self::tcp_client`], for the side that [accepts](Self::accept) the connection.
+    ///
+    /// # Errors
+    /// The system refuses an operation on the socket.
+    pub fn tcp_server(greeting: tcp::Greeting, config: Arc<ServerConfig>) -> io::Result<Self> {
+        Self::over_tcp(
+            TcpStream::from_std(greeting.stream)?,
+            &greeting.bytes,
+            Some(config),
+        )
+    }
+
+    fn over_tcp(stream: TcpStream, received: &[u8], server: Option<Arc<ServerConfig>>) -> io::Result<Self> {
+        let address = stream.local_addr()?;
+        let (reader, writer) = tcp::split(stream, received)?;
+        // The key for stateless resets is random. With a shared one, a peer could ask here for the reset of another connection.
+        let mut config = EndpointConfig::default();
+        config
+            .max_udp_payload_size(tcp::MAX_DATAGRAM_BYTES)
+            .map_err(io::Error::other)?;
+        let protocol = quinn_proto::Endpoint::new(Arc::new(config), server, false, None);
+        Self::start(protocol, (Receiver::Tcp(reader), Sender::Tcp(writer)), address)
+    }
+
+    fn start(
+        protocol: quinn_proto::Endpoint,
+        (receiver, sender): (Receiver, Sender),
+        address: SocketAddr,
+    ) -> io::Result<Self> {
+        let sender = Arc::new(sender);
+        let router = Arc::new(Router::new(protocol, &sender));
+        tokio::spawn(Driver::new(receiver, sender, Arc::clone(&router))?);
         Ok(Self(Arc::new(Held { router, address })))
     }
 
@@ -105,6 +151,11 @@ impl Endpoint {
                 connection.close(code, reason.clone());
             }
         });
+    }
+
+    /// Closes the socket without waiting for peers. A connection that was closed before still tries once to tell its peer.
+    pub fn disconnect(&self) {
+        self.0.router.disconnect(&ConnectionError::LocallyClosed);
     }
 
     /// Waits until all connections have ended and their peers have had time to learn of that.

@@ -5,6 +5,8 @@
 //! read and write a stream under the lock of its connection, and put the connection into the driver's run queue if there is
 //! something to send. Only a small write that comes alone is sent by its own task. Locks are taken in this order: endpoint,
 //! connection, run queue.
+//!
+//! The socket is a UDP socket with any number of connections, or a TCP connection with one (see [`tcp`]).
 
 mod connection;
 mod driver;
@@ -13,6 +15,7 @@ mod recv_stream;
 mod run_queue;
 mod send_stream;
 mod settings;
+pub mod tcp;
 mod transmit;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -26,7 +29,7 @@ pub use quinn_proto::{
 };
 pub use recv_stream::{ReadError, RecvStream};
 pub use send_stream::{SendStream, WriteError};
-pub use settings::{IDLE_TIMEOUT, congestion_control, first_round_trip};
+pub use settings::{IDLE_TIMEOUT, ack_frequency, congestion_control, first_round_trip};
 
 /// Locks even a poisoned mutex, because waiting tasks still have to learn that their connection has ended.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

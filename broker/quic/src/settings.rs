@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quinn_proto::AckFrequencyConfig;
 use quinn_proto::congestion::{ControllerFactory, CubicConfig};
 
 /// The initial congestion window, in datagrams. Peers acknowledge every 20th packet or after 2 ms, so with a smaller window a new
@@ -12,6 +13,17 @@ const INITIAL_WINDOW_DATAGRAMS: u64 = 32;
 /// QUIC's idle timeout, counted from the last packet of the peer, or from the first ping after that. A broker pings after 20 s, so
 /// it drops a vanished client 50 s after its last packet.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Maximum delay of an acknowledgement.
+const MAX_ACK_DELAY: Duration = Duration::from_millis(2);
+
+/// Asks the peer to acknowledge after a short delay, and at once when it has received more than `threshold` packets.
+pub fn ack_frequency(threshold: u32) -> AckFrequencyConfig {
+    let mut acks = AckFrequencyConfig::default();
+    acks.ack_eliciting_threshold(threshold.into())
+        .max_ack_delay(Some(MAX_ACK_DELAY));
+    acks
+}
 
 /// The round-trip time that a new connection assumes until it has measured one. A lost first packet is sent again after three times
 /// this. quinn's default of 333 ms is meant for the whole internet.

@@ -1,9 +1,12 @@
 //! Sends what quinn-proto has built to the socket, as GSO batches: datagrams of one size that the kernel takes in one call.
 
 use std::cell::Cell;
+use std::sync::Arc;
 
-use felix_udp::{EcnCodepoint, Sender};
+use felix_udp::{EcnCodepoint, MAX_GSO_BYTES};
 use quinn_proto::Transmit;
+
+use crate::tcp;
 
 /// A GSO batch that is built and waits to be sent.
 pub(crate) type Unsent = (Transmit, Vec<u8>);
@@ -21,13 +24,41 @@ pub(crate) fn with_buffer<T>(work: impl FnOnce(&mut Vec<u8>) -> T) -> T {
     result
 }
 
-/// Sends a GSO batch, and returns `false` if the socket's send buffer is full.
-pub(crate) fn send_gso_batch(sender: &Sender, transmit: &Transmit, bytes: &[u8]) -> bool {
-    sender.try_send(&felix_udp::Transmit {
-        destination: transmit.destination,
-        ecn: transmit.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8)),
-        contents: &bytes[..transmit.size],
-        segment_size: transmit.segment_size,
-        src_ip: transmit.src_ip,
-    })
+/// The sending half of an endpoint's socket, which any thread may use.
+pub(crate) enum Sender {
+    Udp(Arc<felix_udp::Sender>),
+    Tcp(tcp::Writer),
+}
+
+impl Sender {
+    /// How many datagrams of this size one call of [`Self::send`] may have.
+    pub(crate) fn max_datagrams(&self, datagram_bytes: u16) -> usize {
+        match self {
+            Self::Udp(udp) => (MAX_GSO_BYTES / usize::from(datagram_bytes)).clamp(1, udp.max_datagrams()),
+            Self::Tcp(_) => 1,
+        }
+    }
+
+    /// Whether a TCP socket is full, so that no packet should be built. A UDP socket shows that only by refusing a batch.
+    pub(crate) fn is_full(&self) -> bool {
+        matches!(self, Self::Tcp(tcp) if tcp.is_full())
+    }
+
+    /// Sends a GSO batch. Returns `false` if a UDP socket's send buffer is full, and the caller has to try again.
+    pub(crate) fn send(&self, transmit: &Transmit, bytes: &[u8]) -> bool {
+        let contents = &bytes[..transmit.size];
+        match self {
+            Self::Udp(udp) => udp.try_send(&felix_udp::Transmit {
+                destination: transmit.destination,
+                ecn: transmit.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8)),
+                contents,
+                segment_size: transmit.segment_size,
+                src_ip: transmit.src_ip,
+            }),
+            Self::Tcp(tcp) => {
+                tcp.send(contents);
+                true
+            }
+        }
+    }
 }

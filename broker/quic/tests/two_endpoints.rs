@@ -1,6 +1,9 @@
 //! Two endpoints on loopback: what arrives, and that nobody waits for ever when a stream, a connection or a runtime ends.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+#[path = "two_endpoints/over_tcp.rs"]
+mod over_tcp;
+
 use std::net::UdpSocket;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -36,17 +39,26 @@ struct Server {
     trust: ClientConfig,
 }
 
+/// The configurations of a server with a new certificate, and of a client that trusts it.
+fn configs() -> (ServerConfig, ClientConfig) {
+    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    let key = made.signing_key.serialize_der().try_into().unwrap();
+    let server = ServerConfig::with_single_cert(vec![made.cert.der().clone()], key).unwrap();
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add(made.cert.der().clone()).unwrap();
+    (
+        server,
+        ClientConfig::with_root_certificates(Arc::new(roots)).unwrap(),
+    )
+}
+
 impl Server {
     fn start(change: impl FnOnce(&mut TransportConfig) -> &mut TransportConfig) -> Self {
-        let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
-        let key = made.signing_key.serialize_der().try_into().unwrap();
-        let mut config = ServerConfig::with_single_cert(vec![made.cert.der().clone()], key).unwrap();
+        let (mut config, trust) = configs();
         change(Arc::get_mut(&mut config.transport).unwrap());
-        let mut roots = rustls::RootCertStore::empty();
-        roots.add(made.cert.der().clone()).unwrap();
         Self {
             endpoint: endpoint(Some(config)),
-            trust: ClientConfig::with_root_certificates(Arc::new(roots)).unwrap(),
+            trust,
         }
     }
 

@@ -5,7 +5,6 @@ use std::task::Waker;
 use std::time::Instant;
 
 use bytes::Bytes;
-use felix_udp::Sender;
 use quinn_proto::{ConnectionError, ConnectionHandle, Event, StreamEvent, StreamId, VarInt};
 use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
@@ -14,7 +13,7 @@ use super::backlog::Backlog;
 use super::writes::Writes;
 use crate::lock;
 use crate::run_queue::{Priority, RunQueue};
-use crate::transmit::{Unsent, send_gso_batch, with_buffer};
+use crate::transmit::{Sender, Unsent, with_buffer};
 
 /// The shared state of one connection.
 pub(crate) struct Shared {
@@ -23,7 +22,8 @@ pub(crate) struct Shared {
     state: Mutex<State>,
     run_queue: Arc<RunQueue>,
     /// A connection that outlives its driver does not keep the socket open.
-    sender: Weak<Sender>,
+    pub(super) sender: Weak<Sender>,
+    pub(super) is_over_tcp: bool,
     /// Notified when the handshake is complete, the peer has opened a stream, or the connection has ended.
     pub(super) changed: Notify,
     /// Notified when the peer allows more streams, or the connection has ended.
@@ -68,6 +68,7 @@ impl Shared {
         protocol: quinn_proto::Connection,
         run_queue: &Arc<RunQueue>,
         sender: Weak<Sender>,
+        is_over_tcp: bool,
     ) -> Arc<Self> {
         let shared = Arc::new(Self {
             handle,
@@ -85,6 +86,7 @@ impl Shared {
             }),
             run_queue: Arc::clone(run_queue),
             sender,
+            is_over_tcp,
             changed: Notify::new(),
             more_streams: Notify::new(),
         });
@@ -125,10 +127,11 @@ impl Shared {
         if is_alone
             && bytes < usize::from(state.protocol.current_mtu())
             && let Some(sender) = self.sender.upgrade()
+            && !sender.is_full()
         {
             state.unsent = with_buffer(|packet| {
                 let transmit = state.protocol.poll_transmit(Instant::now(), 1, packet)?;
-                (!send_gso_batch(&sender, &transmit, packet)).then(|| (transmit, packet.clone()))
+                (!sender.send(&transmit, packet)).then(|| (transmit, packet.clone()))
             });
         }
     }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
-use felix_udp::{GroBatch, Sender};
+use felix_udp::GroBatch;
 use quinn_proto::{
     ConnectionError, ConnectionEvent, ConnectionHandle, DatagramEvent, EcnCodepoint, EndpointEvent, Transmit,
     TransportErrorCode, VarInt,
@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 use crate::connection::{Connecting, Shared, Status};
 use crate::lock;
 use crate::run_queue::RunQueue;
-use crate::transmit::Unsent;
+use crate::transmit::{Sender, Unsent};
 
 /// Maximum number of replies that wait for the driver. Further ones are dropped, and their peers retry.
 const MAX_REPLIES: usize = 1024;
@@ -27,6 +27,8 @@ pub(crate) struct Router {
     routes: Mutex<Routes>,
     pub(crate) run_queue: Arc<RunQueue>,
     sender: Weak<Sender>,
+    /// A TCP socket carries one connection, and ends with it.
+    pub(crate) is_over_tcp: bool,
     /// Notified when a peer wants to connect, the last connection is gone, or the endpoint is closed.
     pub(super) changed: Notify,
 }
@@ -42,6 +44,10 @@ pub(crate) struct Routes {
     pub(super) is_closed: bool,
     /// Whether an [`Endpoint`](super::Endpoint) is left, so that new connections may come.
     pub(crate) is_held: bool,
+    /// Whether a connection was ever begun, by either side.
+    has_begun: bool,
+    /// Whether the driver has to close the socket now.
+    pub(crate) is_disconnected: bool,
 }
 
 impl Routes {
@@ -60,7 +66,7 @@ impl Routes {
 }
 
 impl Router {
-    pub(super) fn new(protocol: quinn_proto::Endpoint, sender: Weak<Sender>) -> Self {
+    pub(super) fn new(protocol: quinn_proto::Endpoint, sender: &Arc<Sender>) -> Self {
         Self {
             routes: Mutex::new(Routes {
                 protocol,
@@ -69,9 +75,12 @@ impl Router {
                 replies: Vec::new(),
                 is_closed: false,
                 is_held: true,
+                has_begun: false,
+                is_disconnected: false,
             }),
             run_queue: Arc::default(),
-            sender,
+            sender: Arc::downgrade(sender),
+            is_over_tcp: matches!(**sender, Sender::Tcp(_)),
             changed: Notify::new(),
         }
     }
@@ -92,7 +101,14 @@ impl Router {
         routes: &mut Routes,
         (handle, protocol): (ConnectionHandle, quinn_proto::Connection),
     ) -> Connecting {
-        let connection = Shared::start(handle, protocol, &self.run_queue, self.sender.clone());
+        let connection = Shared::start(
+            handle,
+            protocol,
+            &self.run_queue,
+            self.sender.clone(),
+            self.is_over_tcp,
+        );
+        routes.has_begun = true;
         routes.connections.insert(handle, Arc::clone(&connection));
         Connecting::new(connection)
     }
@@ -109,6 +125,23 @@ impl Router {
             }
         });
         self.changed.notify_waiters();
+    }
+
+    /// Ends all connections without telling their peers, and has the driver close the socket.
+    pub(crate) fn disconnect(&self, reason: &ConnectionError) {
+        self.change(|routes| {
+            routes.is_disconnected = true;
+            for connection in routes.connections.values() {
+                connection.end(&mut connection.lock(), reason.clone());
+            }
+        });
+    }
+
+    /// Schedules all connections, because the socket has space again.
+    pub(crate) fn schedule_all(&self) {
+        for connection in self.lock().connections.values() {
+            connection.schedule(&mut connection.lock());
+        }
     }
 
     /// Splits a GRO batch into datagrams and adds them to `events`, with the handles of their connections.
@@ -146,10 +179,15 @@ impl Router {
                 .handle(now, meta.addr, meta.dst_ip, ecn, datagram, &mut reply)
             {
                 Some(DatagramEvent::ConnectionEvent(handle, event)) => events.push((handle, event)),
+                Some(DatagramEvent::NewConnection(incoming)) if self.is_over_tcp && routes.has_begun => {
+                    routes.protocol.ignore(incoming);
+                    routes.is_disconnected = true;
+                }
                 Some(DatagramEvent::NewConnection(incoming)) if routes.is_closed || !routes.is_held => {
                     routes.refuse(incoming)
                 }
                 Some(DatagramEvent::NewConnection(incoming)) => {
+                    routes.has_begun = true;
                     routes.incoming.push_back(incoming);
                     self.changed.notify_waiters();
                 }
@@ -157,6 +195,8 @@ impl Router {
                 None => {}
             }
         }
+        // The first datagram on a TCP socket has to begin the connection.
+        routes.is_disconnected |= self.is_over_tcp && !routes.has_begun;
     }
 
     /// Passes the datagrams of a GRO batch to their connections, and wakes the tasks that wait for them. `events` is empty scratch
@@ -225,6 +265,7 @@ impl Router {
             .protocol
             .handle_event(connection.handle, EndpointEvent::drained());
         routes.connections.remove(&connection.handle);
+        routes.is_disconnected |= self.is_over_tcp;
         if routes.connections.is_empty() {
             self.changed.notify_waiters();
         }

@@ -1,0 +1,42 @@
+//! QUIC over TCP: each datagram travels on a TCP connection behind its length, as `docs/src/wire.md` specifies. Handshake,
+//! encryption, streams and flow control stay those of QUIC, and TCP does the congestion control. Datagrams are therefore not bound
+//! to the MTU, and large ones cost much less for each byte.
+//!
+//! Each TCP connection has an [`Endpoint`](crate::Endpoint) of its own, with one QUIC connection. So its packets reach no other
+//! connection, and a full socket delays no other.
+
+mod congestion;
+mod framing;
+mod greeting;
+mod socket;
+
+use std::sync::Arc;
+
+use quinn_proto::TransportConfig;
+
+pub use framing::{BadLength, Deframer, MAX_DATAGRAM_BYTES};
+pub use greeting::Greeting;
+pub(crate) use socket::{Reader, Writer, split};
+
+use crate::settings::ack_frequency;
+
+/// The most memory that a TCP connection takes beside its QUIC connection, in bytes: an incomplete datagram in each direction, and
+/// what the kernel has not sent yet.
+pub const BUFFER_BYTES: usize =
+    framing::RECEIVE_BUFFER_BYTES + socket::MAX_UNWRITTEN_BYTES + socket::MAX_UNSENT_BYTES as usize;
+
+/// The file descriptors of a TCP connection: its socket and its timer.
+pub const DESCRIPTORS: u64 = 2;
+
+/// A peer acknowledges at once when it has received more packets than this. That frees the sender's window, and large packets fill
+/// it quickly.
+const ACK_THRESHOLD: u32 = 4;
+
+/// Changes the settings of a connection to those that it needs over TCP.
+pub fn configure(config: &mut TransportConfig) {
+    config
+        .initial_mtu(MAX_DATAGRAM_BYTES)
+        .mtu_discovery_config(None)
+        .ack_frequency_config(Some(ack_frequency(ACK_THRESHOLD)))
+        .congestion_controller_factory(Arc::new(congestion::PacketLimit::default()));
+}
