@@ -16,6 +16,7 @@ use crate::link::Links;
 use crate::publisher::PublisherBuilder;
 use crate::requester::RequesterBuilder;
 use crate::subscription::SubscribeBuilder;
+use crate::transport::Transport;
 
 /// A client of one broker, and through it of the whole cluster.
 #[derive(Clone)]
@@ -38,6 +39,8 @@ pub struct BrokerIdentity {
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct TransportStats {
+    /// What the connection travels over: [`Transport::Udp`] or [`Transport::Tcp`].
+    pub transport: Transport,
     /// The current maximum datagram size in bytes.
     pub mtu_bytes: u16,
     /// The smoothed round-trip time.
@@ -149,8 +152,14 @@ impl Client {
 
     /// QUIC's statistics of the latest connection to the broker at the configured address; `None` before the first connection.
     pub fn transport_stats(&self) -> Option<TransportStats> {
-        let stats = self.links.latest()?.connection.stats().path;
+        let connection = &self.links.latest()?.connection;
+        let stats = connection.stats().path;
         Some(TransportStats {
+            transport: if connection.is_over_tcp() {
+                Transport::Tcp
+            } else {
+                Transport::Udp
+            },
             mtu_bytes: stats.current_mtu,
             round_trip: stats.rtt,
             sent_packets: stats.sent_packets,

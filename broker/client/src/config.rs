@@ -14,6 +14,7 @@ use crate::connect::{Authorities, Dialer, tls_config};
 use crate::credit;
 use crate::error::ConnectError;
 use crate::token::{RENEWAL_INTERVAL, Source, Tokens};
+use crate::transport::Transport;
 
 /// Default timeout for the first connection, including refusals and lost packets.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -48,6 +49,7 @@ pub struct Builder {
     unread_bytes: u64,
     agent: String,
     preferred_lane: Option<u8>,
+    transport: Transport,
 }
 
 impl Builder {
@@ -65,6 +67,7 @@ impl Builder {
             unread_bytes: credit::DEFAULT_BUDGET,
             agent: concat!("felix-client/", env!("CARGO_PKG_VERSION")).to_owned(),
             preferred_lane: None,
+            transport: Transport::default(),
         }
     }
 
@@ -182,6 +185,14 @@ impl Builder {
         self
     }
 
+    /// Whether QUIC travels over UDP or TCP ([`Transport::Auto`] unless set). It applies to all connections of the client, also
+    /// those to the leaders of shards.
+    #[must_use]
+    pub fn transport(mut self, transport: Transport) -> Self {
+        self.transport = transport;
+        self
+    }
+
     /// Connects. Refusals and timeouts are retried until the connect timeout; a wrong certificate is not.
     pub async fn connect(self) -> Result<Client, ConnectError> {
         let timeout = self.connect_timeout.max(self.ready_timeout);
@@ -221,6 +232,7 @@ impl Builder {
             server_name,
             agent: self.agent,
             preferred_lane: self.preferred_lane,
+            transport: self.transport,
         })
     }
 }

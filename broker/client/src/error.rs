@@ -78,7 +78,7 @@ pub enum ConnectError {
         reason: String,
     },
     /// No socket could be created.
-    #[error("no UDP socket: {reason}")]
+    #[error("no socket: {reason}")]
     Socket {
         /// The error of the operating system.
         reason: String,
@@ -95,7 +95,7 @@ pub enum ConnectError {
     },
     /// The broker did not respond in time.
     #[error(
-        "{address} did not answer within {waited:?}; check that a broker runs there and that UDP reaches it"
+        "{address} did not answer within {waited:?}; check that a broker runs there and that the transport (UDP or TCP) reaches it"
     )]
     TimedOut {
         /// The address.

@@ -53,6 +53,7 @@ mod route;
 mod shard_publisher;
 mod subscription;
 mod token;
+mod transport;
 
 pub use ack::Ack;
 pub use client::{BrokerIdentity, Client, TransportStats};
@@ -69,6 +70,7 @@ pub use received::{BatchDelivery, ReceivedBatch, ReceivedRef};
 pub use record::{Delivery, Gap, Payload, Receipt, Received, ReceivedHeaders, Record};
 pub use requester::{Requester, RequesterBuilder};
 pub use subscription::{Start, SubscribeBuilder, Subscription};
+pub use transport::{ParseTransportError, Transport};
 
 /// Asserts that these types are `Send` and `Sync`, so that a task may hold a reference to them across an `await`.
 const _: () = {

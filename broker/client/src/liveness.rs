@@ -109,10 +109,13 @@ pub(crate) async fn monitor(connection: Connection, waiting: WaitingPublishers, 
     let mut checks = interval(CHECK_INTERVAL);
     // After a pause of the whole process, do not catch up on checks: the datagrams that arrived meanwhile must be read first.
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // A full TCP socket keeps QUIC from sending, so each check that finds it full counts as a frame that needs an answer.
+    let mut found_full = 0;
     while connection.close_reason().is_none() {
         checks.tick().await;
         let stats = connection.stats();
-        match detector.check(stats.udp_rx.datagrams, ack_eliciting(&stats)) {
+        found_full += u64::from(connection.is_socket_full());
+        match detector.check(stats.udp_rx.datagrams, ack_eliciting(&stats) + found_full) {
             Liveness::Alive => {}
             Liveness::Idle => waiting.any().into_iter().for_each(&probe),
             Liveness::Dead => {

@@ -2,12 +2,9 @@
 //! limits.
 
 use std::fs;
-use std::net::SocketAddr;
 #[cfg(target_os = "linux")]
 use std::net::UdpSocket;
-
-#[cfg(target_os = "linux")]
-use crate::connect::any;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// The size that every QUIC path must support.
 const SAFE: u16 = 1200;
@@ -72,6 +69,14 @@ fn route(peer: SocketAddr) -> Option<u32> {
     {
         let _ = peer;
         None
+    }
+}
+
+/// The wildcard address of the peer's address family, to bind a socket to.
+pub(crate) fn any(peer: IpAddr) -> SocketAddr {
+    match peer {
+        IpAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
+        IpAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
     }
 }
 

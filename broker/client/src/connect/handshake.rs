@@ -1,0 +1,202 @@
+//! The QUIC handshake with one address, over UDP or TCP: the socket, and QUIC's settings for it.
+
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use felix_quic::crypto::rustls::QuicClientConfig;
+use felix_quic::{
+    Connecting, Connection, ConnectionError, ConnectionId, Endpoint, EndpointConfig, IDLE_TIMEOUT,
+    TransportConfig, VarInt, ack_frequency, congestion_control, first_round_trip, tcp,
+};
+use tokio::net::TcpStream;
+use tokio::time::Instant;
+
+use super::Dialer;
+use crate::error::ConnectError;
+use crate::transport::{Transport, udp_or_tcp};
+use crate::{credit, mtu};
+
+/// The requested size of both socket buffers, in bytes. What is granted depends on the machine; see the broker's settings.
+const UDP_BUFFER_BYTES: usize = 8 << 20;
+
+/// No smaller buffer is requested, because the system's default is then good enough.
+const MIN_UDP_BUFFER_BYTES: usize = 256 << 10;
+
+/// The receive window of one QUIC stream, in bytes. A subscription's credit already bounds its unread bytes, so the window is
+/// larger than any credit. A subscription with credit but without window would block the others on its connection.
+const STREAM_WINDOW: u32 = 10 << 20;
+
+/// QUIC sends a window update only when an eighth of the window has been read.
+const _: () = assert!(STREAM_WINDOW as u64 / 8 * 7 >= credit::MAX_CREDIT);
+
+/// Maximum bytes on one connection that are sent and not yet acknowledged by QUIC. Above it, writers wait.
+const SEND_WINDOW: u64 = 16 << 20;
+
+/// The interval between pings on an idle connection. They keep NAT mappings alive, the shortest of which expire after 30 s
+/// (Linux, until packets have gone both ways for 2 s; then 120 s). Each costs the broker about 150 us on a busy machine, so a
+/// thousand idle clients use about a hundredth of a core there.
+const KEEP_ALIVE: Duration = Duration::from_secs(15);
+
+/// The peer sends a QUIC acknowledgement after this many packets over UDP.
+const ACK_THRESHOLD: u32 = 20;
+
+/// The length in bytes of the destination connection id of the first packets. It is the maximum that QUIC allows.
+const FIRST_ID_BYTES: usize = 20;
+
+type Established = Result<(Endpoint, Connection), ConnectError>;
+
+/// What a handshake with one address needs.
+pub(super) struct Handshake<'a> {
+    pub(super) dialer: &'a Dialer,
+    pub(super) address: SocketAddr,
+    pub(super) tls: Arc<QuicClientConfig>,
+    /// When the caller gives up.
+    pub(super) deadline: Instant,
+}
+
+impl Handshake<'_> {
+    /// Connects over the dialer's transport.
+    pub(super) async fn run(&self) -> Established {
+        match self.dialer.transport {
+            Transport::Udp => self.finish(&self.begin_udp()?).await,
+            Transport::Tcp => {
+                let stream = TcpStream::connect(self.address).await.map_err(|error| {
+                    self.dialer.lost(format!(
+                        "TCP: {error}; check that a broker runs there and listens on TCP, which 0.2.0 and older do not, or use the transport auto"
+                    ))
+                })?;
+                self.over_tcp(stream).await
+            }
+            Transport::Auto => {
+                let tcp = async { Some(self.over_tcp(TcpStream::connect(self.address).await.ok()?).await) };
+                match self.begin_udp() {
+                    Ok(udp) => {
+                        udp_or_tcp(self.finish(&udp), || udp.1.is_answered(), tcp, self.deadline).await
+                    }
+                    // A sandbox may forbid UDP sockets.
+                    Err(error) => tcp.await.unwrap_or(Err(error)),
+                }
+            }
+        }
+    }
+
+    fn begin_udp(&self) -> Result<(Endpoint, Connecting), ConnectError> {
+        self.begin(udp_endpoint(self.address.ip()), udp_settings(self.address))
+    }
+
+    async fn over_tcp(&self, stream: TcpStream) -> Established {
+        let mut settings = common_settings();
+        tcp::configure(&mut settings);
+        self.finish(&self.begin(Endpoint::tcp_client(stream), settings)?)
+            .await
+    }
+
+    fn begin(
+        &self,
+        endpoint: std::io::Result<Endpoint>,
+        settings: TransportConfig,
+    ) -> Result<(Endpoint, Connecting), ConnectError> {
+        let endpoint = endpoint.map_err(|error| ConnectError::Socket {
+            reason: format!("for {}: {error}", self.address),
+        })?;
+        let mut config = felix_quic::ClientConfig::new(self.tls.clone());
+        let preferred_lane = self.dialer.preferred_lane;
+        config
+            .transport_config(Arc::new(settings))
+            .initial_dst_cid_provider(Arc::new(move || first_flight_id(preferred_lane)));
+        let connecting = endpoint
+            .connect_with(config, self.address, &self.dialer.server_name.to_str())
+            .map_err(|error| self.dialer.lost(error.to_string()))?;
+        Ok((endpoint, connecting))
+    }
+
+    async fn finish(&self, (endpoint, connecting): &(Endpoint, Connecting)) -> Established {
+        match connecting.established().await {
+            Ok(connection) => Ok((endpoint.clone(), connection)),
+            Err(ConnectionError::Reset) => Err(self.dialer.lost(
+                "it was closed during the handshake; the broker may be full, starting or stopping, or a proxy does not reach it".into(),
+            )),
+            Err(error) => Err(self.dialer.explain(error)),
+        }
+    }
+}
+
+/// The destination connection id of the first packets. The broker takes its first byte, modulo the number of lanes, as the
+/// requested lane; the other bytes are random. Without a preferred lane, the connections of one process request the lanes
+/// round-robin, starting at a random one.
+fn first_flight_id(preferred_lane: Option<u8>) -> ConnectionId {
+    static NEXT: LazyLock<AtomicU8> = LazyLock::new(|| AtomicU8::new(rand::random()));
+    let mut id: [u8; FIRST_ID_BYTES] = rand::random();
+    id[0] = preferred_lane.unwrap_or_else(|| NEXT.fetch_add(1, Ordering::Relaxed));
+    ConnectionId::new(&id)
+}
+
+/// Creates an endpoint with a new UDP socket, which has the largest buffers that the system grants. Each attempt gets its own.
+fn udp_endpoint(peer: IpAddr) -> std::io::Result<Endpoint> {
+    let socket = socket2::Socket::from(UdpSocket::bind(mtu::any(peer))?);
+    request_buffer(|bytes| socket.set_recv_buffer_size(bytes));
+    request_buffer(|bytes| socket.set_send_buffer_size(bytes));
+    let mut config = EndpointConfig::default();
+    config
+        .max_udp_payload_size(mtu::LARGEST)
+        .map_err(std::io::Error::other)?;
+    Endpoint::new(config, None, socket.into())
+}
+
+/// Requests the largest possible buffer. Linux silently caps the size; other systems refuse a size that is too large.
+fn request_buffer(ask: impl Fn(usize) -> std::io::Result<()>) {
+    let mut bytes = UDP_BUFFER_BYTES;
+    while ask(bytes).is_err() && bytes > MIN_UDP_BUFFER_BYTES {
+        bytes /= 2;
+    }
+}
+
+/// QUIC's settings over UDP.
+fn udp_settings(peer: SocketAddr) -> TransportConfig {
+    let mtu::Sizes { first, largest } = mtu::sizes(peer);
+    let mut discovery = felix_quic::MtuDiscoveryConfig::default();
+    discovery.upper_bound(largest);
+    let mut config = common_settings();
+    config
+        .initial_rtt(first_round_trip(peer.ip().to_canonical().is_loopback()))
+        .initial_mtu(first)
+        .congestion_controller_factory(congestion_control(first))
+        .mtu_discovery_config(Some(discovery))
+        .ack_frequency_config(Some(ack_frequency(ACK_THRESHOLD)));
+    config
+}
+
+/// QUIC's settings that are the same over both transports.
+fn common_settings() -> TransportConfig {
+    let mut config = TransportConfig::default();
+    config
+        .stream_receive_window(VarInt::from_u32(STREAM_WINDOW))
+        // The connection has no receive window, because credit already bounds the sum of all subscriptions. Subscriptions that
+        // are not read would use up such a window.
+        .receive_window(VarInt::MAX)
+        .send_window(SEND_WINDOW)
+        .max_concurrent_bidi_streams(VarInt::from_u32(0))
+        .max_concurrent_uni_streams(VarInt::from_u32(0))
+        .datagram_receive_buffer_size(None)
+        // `liveness` notices a vanished broker much earlier. This timeout also ends connections that are not monitored.
+        .max_idle_timeout(felix_quic::IdleTimeout::try_from(IDLE_TIMEOUT).ok())
+        .keep_alive_interval(Some(KEEP_ALIVE));
+    config
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn first_flights_ask_for_one_lane_after_the_other_and_are_random_otherwise() {
+        let ids: Vec<_> = (0..=u8::MAX).map(|_| first_flight_id(None)).collect();
+        for pair in ids.windows(2) {
+            assert_eq!(pair[1][0], pair[0][0].wrapping_add(1));
+            assert_ne!(pair[1][1..], pair[0][1..]);
+        }
+        assert_eq!(first_flight_id(Some(77))[0], 77);
+    }
+}

@@ -1,0 +1,158 @@
+//! [`Transport`]: whether QUIC's packets travel over UDP or TCP, and how `auto` decides.
+
+use std::fmt;
+use std::pin::pin;
+use std::str::FromStr;
+use std::time::Duration;
+
+use felix_wire::ErrorKind;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::error::ConnectError;
+
+/// How long `auto` waits for an answer over UDP before it tries TCP as well. It allows for one lost packet inside a data centre.
+const UDP_HEAD_START: Duration = Duration::from_millis(300);
+
+/// What carries the QUIC packets of a client. Encryption, authentication and all guarantees are the same.
+#[derive(Clone, Copy, Debug, Default, Eq, Hash, PartialEq)]
+#[non_exhaustive]
+pub enum Transport {
+    /// UDP, and TCP as well if UDP has not answered within 300 ms. The first handshake to finish wins. Each connection decides
+    /// anew.
+    #[default]
+    Auto,
+    /// UDP only. A lost packet delays only the shards whose data it carried, and a connection survives a change of its address.
+    Udp,
+    /// TCP only. It needs less processor time for each byte, and passes `kubectl port-forward` and networks without UDP. Brokers of
+    /// 0.2.0 and older have no TCP.
+    Tcp,
+}
+
+impl Transport {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Auto => "auto",
+            Self::Udp => "udp",
+            Self::Tcp => "tcp",
+        }
+    }
+}
+
+impl fmt::Display for Transport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name())
+    }
+}
+
+/// A text that names no [`Transport`].
+#[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
+#[error("{0:?} is not a transport; use auto, udp or tcp")]
+pub struct ParseTransportError(String);
+
+impl FromStr for Transport {
+    type Err = ParseTransportError;
+
+    /// Takes `auto`, `udp` and `tcp` in any letter case.
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        [Self::Auto, Self::Udp, Self::Tcp]
+            .into_iter()
+            .find(|transport| text.trim().eq_ignore_ascii_case(transport.name()))
+            .ok_or_else(|| ParseTransportError(text.to_owned()))
+    }
+}
+
+/// Runs the handshakes of `auto`. `tcp` begins only if `udp` is still unanswered after its head start, and yields `None` if nothing
+/// accepts its connection.
+///
+/// A failure over TCP that is not final does not end the wait for UDP, because the TCP port may belong to another program. It is
+/// returned at the `deadline`.
+pub(crate) async fn udp_or_tcp<T>(
+    udp: impl Future<Output = Result<T, ConnectError>>,
+    is_answered: impl FnOnce() -> bool,
+    tcp: impl Future<Output = Option<Result<T, ConnectError>>>,
+    deadline: Instant,
+) -> Result<T, ConnectError> {
+    let mut udp = pin!(udp);
+    if let Ok(outcome) = timeout(UDP_HEAD_START, &mut udp).await {
+        return outcome;
+    }
+    if is_answered() {
+        return udp.await;
+    }
+    let fallback = async {
+        match tcp.await? {
+            Err(error) if error.kind() != ErrorKind::DoNotRetry => {
+                sleep_until(deadline).await;
+                Some(Err(error))
+            }
+            outcome => Some(outcome),
+        }
+    };
+    tokio::select! {
+        biased;
+        outcome = udp => outcome,
+        Some(outcome) = fallback => outcome,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use tokio::time::sleep;
+
+    use super::*;
+
+    #[test]
+    fn transports_are_read_in_any_letter_case() {
+        for transport in [Transport::Auto, Transport::Udp, Transport::Tcp] {
+            assert_eq!(transport.to_string().parse(), Ok(transport));
+            assert_eq!(format!(" {transport}").to_uppercase().parse(), Ok(transport));
+        }
+        let refused = "quic".parse::<Transport>().unwrap_err().to_string();
+        assert!(refused.contains("auto, udp or tcp"), "{refused}");
+    }
+
+    type Outcome = Result<Transport, ConnectError>;
+
+    async fn slow_udp() -> Outcome {
+        sleep(UDP_HEAD_START).await;
+        sleep(UDP_HEAD_START).await;
+        Ok(Transport::Udp)
+    }
+
+    fn lost() -> Option<Outcome> {
+        let (address, reason) = Default::default();
+        Some(Err(ConnectError::Lost { address, reason }))
+    }
+
+    #[tokio::test]
+    async fn tcp_wins_only_while_udp_is_silent() {
+        let never = Instant::now() + Duration::from_secs(3600);
+        let tcp = || ready(Some(Ok(Transport::Tcp)));
+        let outcomes = tokio::try_join!(
+            udp_or_tcp(ready(Ok(Transport::Udp)), || false, tcp(), never),
+            udp_or_tcp(slow_udp(), || true, tcp(), never),
+            udp_or_tcp(slow_udp(), || false, ready(None), never),
+            udp_or_tcp(slow_udp(), || false, ready(lost()), never),
+            udp_or_tcp(pending(), || false, tcp(), never),
+        );
+        let udp = Transport::Udp;
+        assert_eq!(outcomes.unwrap(), (udp, udp, udp, udp, Transport::Tcp));
+    }
+
+    #[tokio::test]
+    async fn a_failure_over_tcp_is_reported_at_the_deadline_or_if_it_is_final() {
+        let (address, reason) = Default::default();
+        let untrusted: Option<Outcome> = Some(Err(ConnectError::Tls { address, reason }));
+        let never = Instant::now() + Duration::from_secs(3600);
+        let outcomes = tokio::join!(
+            udp_or_tcp(pending(), || false, ready(lost()), Instant::now()),
+            udp_or_tcp(pending(), || false, ready(untrusted), never),
+        );
+        assert!(matches!(
+            outcomes,
+            (Err(ConnectError::Lost { .. }), Err(ConnectError::Tls { .. }))
+        ));
+    }
+}
