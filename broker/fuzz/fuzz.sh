@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Fuzzes the parsers of stored files and of messages between brokers, coverage-guided, on the stable compiler.
+# Fuzzes the parsers of stored files, of messages between brokers and of QUIC over TCP, coverage-guided, on the stable compiler.
 #
 #   broker/fuzz/fuzz.sh [minutes [target...]]     10 minutes; the targets are the folders of corpus/, and run at the same time
 #

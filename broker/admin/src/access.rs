@@ -151,8 +151,11 @@ pub struct ClientInfo {
     pub broker: Option<String>,
     /// The identity in its token.
     pub who: Option<String>,
-    /// Its UDP address.
+    /// Its address.
     pub address: Option<SocketAddr>,
+    /// What its connection travels over. `None` from a broker of 0.2.0, and where another broker forwards the client.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub transport: Option<Transport>,
     /// Its user agent.
     pub agent: String,
     /// Seconds since it connected.
@@ -171,4 +174,28 @@ pub struct ClientInfo {
     pub lag_records: u64,
     /// Why the mode `token` would reject it.
     pub would_be_refused: Option<String>,
+}
+
+/// What carries a client's QUIC packets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Transport {
+    /// UDP datagrams.
+    Udp,
+    /// A TCP connection.
+    Tcp,
+    /// A transport of a later version.
+    #[serde(untagged)]
+    Unknown(String),
+}
+
+impl Transport {
+    /// The name that the JSON has.
+    pub fn as_str(&self) -> &str {
+        match self {
+            Self::Udp => "udp",
+            Self::Tcp => "tcp",
+            Self::Unknown(name) => name,
+        }
+    }
 }

@@ -27,7 +27,7 @@ pub use hyper::Method;
 pub use self::{
     access::{
         Authentication, AuthenticationResponse, ClientInfo, ClientList, Issuer, Kubernetes, Mode,
-        PutAuthentication, Right, Rule,
+        PutAuthentication, Right, Rule, Transport,
     },
     broker::{BrokerInfo, Storage, UdpBuffer, UdpBuffers},
     client::{Client, Config},

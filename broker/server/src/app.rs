@@ -18,3 +18,4 @@ mod prepare;
 pub mod reference;
 pub(crate) mod server;
 pub(crate) mod start_error;
+mod tcp_listener;

@@ -1,9 +1,10 @@
-//! UDP sockets and lanes, and how QUIC is configured on them.
+//! UDP and TCP sockets and lanes, and how QUIC is configured on them.
 
 pub(crate) mod lanes;
 pub(crate) mod mtu;
 pub(crate) mod reset_table;
 pub(crate) mod steering;
+pub(crate) mod tcp;
 pub(crate) mod transport;
 pub(crate) mod udp;
 pub(crate) mod windows;

@@ -11,8 +11,8 @@
 use std::time::Duration;
 
 use crate::support::{
-    STREAM, TIMEOUT, broker_of, broker_with, client_of, metric, next, next_number, number_of, numbered,
-    publish, until_metric,
+    STREAM, TIMEOUT, broker_of, broker_with, builder, client_of, metric, next, next_number, number_of,
+    numbered, publish, until_metric,
     wire::{
         self, batch, encoded, greeted, greeted_by, narrow, publisher, publisher_of, read_frame, responses,
         subscribe,
@@ -68,8 +68,7 @@ fn value(broker: &EmbeddedBroker, series: &str) -> u64 {
 }
 
 async fn client_with_buffer(broker: &EmbeddedBroker, unread_bytes: u64) -> Client {
-    let builder = Client::builder(&broker.addr().to_string()).ca_pem(broker.ca_pem());
-    let builder = builder.server_name("localhost").unread_bytes(unread_bytes);
+    let builder = builder(broker.addr(), broker.ca_pem()).unread_bytes(unread_bytes);
     within(builder.connect()).await.unwrap()
 }
 

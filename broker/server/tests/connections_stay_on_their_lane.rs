@@ -3,9 +3,9 @@
 use std::net::UdpSocket;
 
 use crate::support::{
-    STREAM, broker_with_lanes, by_lane, client_of, process::start_with, raw::RawClient, within,
+    STREAM, broker_with_lanes, builder, by_lane, client_of, process::start_with, raw::RawClient, within,
 };
-use felix_client::{Client, ErrorCode};
+use felix_client::ErrorCode;
 use quinn::ConnectionError;
 
 const LANES: u8 = 4;
@@ -60,8 +60,7 @@ async fn the_clients_of_one_process_spread_over_the_lanes() {
 async fn clients_of_one_shard_meet_and_those_of_its_neighbour_are_elsewhere() {
     let broker = broker_with_lanes(LANES, |_| {}).await;
     let near = async |shard| {
-        let builder = Client::builder(&broker.addr().to_string()).ca_pem(broker.ca_pem());
-        let builder = builder.server_name("localhost");
+        let builder = builder(broker.addr(), broker.ca_pem());
         within(builder.near_shard(STREAM, shard).connect()).await.unwrap()
     };
     let lanes_used = || {

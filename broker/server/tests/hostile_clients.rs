@@ -1,7 +1,7 @@
 //! Clients that violate the protocol get an error code, use bounded resources, and do not disturb good clients.
 
 use crate::support::{
-    STREAM, TIMEOUT, broker_of, broker_with, client_of, metric, next_number, publish,
+    STREAM, TIMEOUT, broker_of, broker_with, builder, client_of, metric, next_number, publish,
     wire::{
         batch, connect, encoded, greeted, greeted_by, hello, narrow, open_publish, read_frame, subscribe,
     },
@@ -281,10 +281,8 @@ async fn credit_bounds_what_is_sent_and_more_credit_resumes() {
 async fn a_client_with_the_wrong_ca_fails_at_once() {
     let broker = broker_with(|_| {}).await;
     let other = rcgen::generate_simple_self_signed(vec!["localhost".into()]).unwrap();
-    let builder = Client::builder(&broker.addr().to_string()).ca_pem(other.cert.pem());
-    let error = within(builder.server_name("localhost").connect())
-        .await
-        .unwrap_err();
+    let builder = builder(broker.addr(), other.cert.pem());
+    let error = within(builder.connect()).await.unwrap_err();
     assert_eq!(error.kind(), felix_client::ErrorKind::DoNotRetry, "{error}");
     broker.shutdown().await;
 }

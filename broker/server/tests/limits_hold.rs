@@ -12,8 +12,8 @@ use std::{
 use crate::support::{
     STREAM, broker_of, broker_with, broker_with_lanes, by_lane, client_of, metric, publish, until_metric,
     wire::{
-        self, Target, batch, batch_with_headers, encoded, greeted, publisher, publisher_again, publisher_of,
-        read_frame, responses, subscribe,
+        self, Over, Target, batch, batch_with_headers, encoded, greeted, publisher, publisher_again,
+        publisher_of, read_frame, responses, subscribe,
     },
     within,
 };
@@ -21,7 +21,7 @@ use felix_broker::{
     EmbeddedBroker, StreamSpec,
     settings::{Bytes, Settings},
 };
-use felix_client::{ErrorCode, PublishError, Record};
+use felix_client::{ErrorCode, PublishError, Record, Transport};
 use felix_wire::{FRAME_HEAD_LEN, Frame, MAX_HEADER_NAME_BYTES, MAX_RECORD_HEADERS, MAX_STREAM_NAME_BYTES};
 use futures::{StreamExt, stream};
 use quinn::{ConnectionError, Endpoint, ReadExactError, TransportConfig};
@@ -56,8 +56,10 @@ async fn connections() {
         "{refused}"
     );
     assert_eq!(metric(&broker.metrics_text(), &refusals("connections")), Some(1));
+    let used = "felix_memory_used_bytes{share=\"connections\"}";
+    let held = metric(&broker.metrics_text(), used).unwrap();
     first.1.close(0u32.into(), b"");
-    until_metric(&broker, "felix_connections", |present| present < 2).await;
+    until_metric(&broker, used, |now| now <= held / 2).await;
     greeted(&broker).await;
     broker.shutdown().await;
 }
@@ -69,7 +71,7 @@ async fn a_client_that_vanished_gives_its_permit_to_a_new_one() {
     // Dropping its runtime keeps this client from sending a close.
     let gone = tokio::task::block_in_place(|| {
         let runtime = tokio::runtime::Runtime::new().unwrap();
-        let client = runtime.block_on(greeted(&broker));
+        let client = runtime.block_on(greeted(&Over(Transport::Udp, &broker)));
         runtime.shutdown_background();
         client
     });
@@ -484,7 +486,7 @@ async fn record_size_of_open_publishers_when_the_ring_is_resized() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_time() {
     let broker = broker_with(|_| {}).await;
-    let endpoint = Endpoint::client(([127, 0, 0, 1], 0).into()).unwrap();
+    let endpoint = wire::endpoint(&broker).await;
     let mut config = wire::config(&Target::ca_pem(&broker));
     let mut transport = TransportConfig::default();
     // The shorter idle timeout of both sides applies, and the broker's is too long for a test.
@@ -495,7 +497,11 @@ async fn idle_time() {
     until_metric(&broker, "felix_connections", |present| present == 1).await;
     // The client sends nothing, not even a close.
     let ended = within(connection.closed()).await;
-    assert!(matches!(ended, ConnectionError::TimedOut), "{ended}");
+    // Over TCP, the broker may have timed out and closed the socket first.
+    assert!(
+        matches!(ended, ConnectionError::TimedOut) || broker.transport() == Transport::Tcp,
+        "{ended}"
+    );
     until_metric(&broker, "felix_connections", |present| present == 0).await;
     broker.shutdown().await;
 }

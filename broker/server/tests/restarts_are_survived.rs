@@ -11,7 +11,7 @@ use crate::support::{
     raw::RawClient,
     within,
 };
-use felix_client::{Delivery, ErrorKind, GapReason, Record};
+use felix_client::{Delivery, ErrorKind, GapReason, Record, Transport};
 use hyper::Method;
 use quinn::ConnectionError;
 use serde_json::json;
@@ -132,7 +132,7 @@ async fn after_a_kill_idle_clients_are_reset_on_every_lane() {
         client.greet().await;
         silent.push(client);
     }
-    let client = first.client().await;
+    let client = first.client_over(Transport::Udp).await;
     let mut subscription = within(client.subscribe(STREAM).open()).await.unwrap();
     first.until_reset_table_has(5).await;
     let addresses = first.addresses();
@@ -164,7 +164,7 @@ async fn a_file_of_peers_that_is_damaged_or_cannot_be_written_stops_nobody() {
     fs::write(&path, "damaged").unwrap();
     let process = start(directory.path(), None).await;
     create_stream(&api(&process, directory.path())).await;
-    publish(&process.client().await, 0..1, 100).await;
+    publish(&process.client_over(Transport::Udp).await, 0..1, 100).await;
     process.until_reset_table_has(1).await;
     process.kill().await;
     fs::remove_file(&path).unwrap();

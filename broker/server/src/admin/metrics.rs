@@ -186,6 +186,13 @@ fn register_broker(registry: &mut Registry, snapshot: &Snapshot) {
     register(registry, &UPTIME, gauge(snapshot.uptime_seconds));
     register(registry, &READY, gauge(u64::from(snapshot.ready)));
     register(registry, &CONNECTIONS, gauge(snapshot.connections));
+    let tcp = snapshot.quic.tcp_connections;
+    let transports = [("udp", snapshot.connections.saturating_sub(tcp)), ("tcp", tcp)];
+    register(
+        registry,
+        &TRANSPORT_CONNECTIONS,
+        gauges(transports.map(|(name, count)| ([("transport", name)], count))),
+    );
     register(registry, &CONNECTION_LIMIT, gauge(snapshot.connection_limit));
     register(registry, &SUBSCRIPTIONS, gauge(snapshot.subscriptions));
     register(registry, &PUBLISHERS, gauge(snapshot.publishers));

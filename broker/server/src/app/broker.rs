@@ -341,7 +341,7 @@ fn client_context(
 
 fn max_connections(settings: &Settings, budget: &Budget) -> usize {
     let wanted = usize::try_from(settings.max_connections).unwrap_or(usize::MAX);
-    let connections = wanted.min(budget.max_connections());
+    let connections = wanted.min(budget.max_connections(0));
     if connections < wanted {
         tracing::info!(
             max_connections = wanted,

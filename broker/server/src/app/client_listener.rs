@@ -1,4 +1,5 @@
-//! Accepts client connections on one lane: it applies the limits on handshakes and connections, and runs the QUIC handshake.
+//! Accepts clients over UDP on one lane, within the limits on handshakes and connections. It also runs the QUIC handshake of both
+//! transports.
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,6 +25,8 @@ use crate::{
 const RETRY_ABOVE: usize = 8;
 /// Timeout for a handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for the last packets of closed connections.
+pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The accept loop of one lane. All lanes share the limits.
 pub(super) struct Listener {
@@ -50,19 +53,14 @@ impl Listener {
     }
 
     fn admit(&self, incoming: Incoming) {
-        if self.broker.stopping.has_reached(Phase::Leaving) || !self.broker.readiness.may_serve() {
-            self.broker.metrics.observe_connection_refused();
+        if !takes_clients(&self.broker) {
             return incoming.refuse();
         }
         let handshakes = &self.broker.handshakes;
         let are_many = handshakes.count() >= handshakes.limit() / RETRY_ABOVE;
-        if self.broker.connections.is_half_full() {
-            // Probe for dead clients long before the limit is reached, because a client that has crashed keeps its permit for a while.
-            self.broker.limits.request_reclaim();
-        }
         if (are_many
             || self.broker.unauthenticated.is_half_full()
-            || self.broker.connections.permits_are_few())
+            || self.broker.connections.permits.are_few())
             && !incoming.remote_address_validated()
         {
             self.broker.metrics.observe_limit(Limit::Retry);
@@ -75,7 +73,7 @@ impl Listener {
         };
         let (address, permit) = (
             incoming.remote_address().ip(),
-            self.broker.connections.try_acquire(),
+            self.broker.connections.permits.try_acquire(),
         );
         let admission = match self.broker.catalogue.current().mode() {
             Mode::Token => self.broker.unauthenticated.admit(address, permit),
@@ -88,32 +86,45 @@ impl Listener {
             self.broker.limits.record_refusal(Limit::Connections);
             return incoming.refuse();
         };
-        let config = self.configs.for_peer(incoming.remote_address().ip());
-        tokio::spawn(handshake_and_serve(
-            Arc::clone(&self.broker),
-            incoming,
-            config,
-            Permits {
-                lane: self.lane,
+        let config = self.configs.for_peer(address);
+        let (broker, lane) = (Arc::clone(&self.broker), self.lane);
+        tokio::spawn(async move {
+            let permits = Permits {
+                lane,
                 handshake,
-                admission,
-            },
-        ));
+                admission: &admission,
+            };
+            handshake_and_serve(&broker, incoming, config, permits).await;
+        });
     }
 }
 
-/// The permits that a connection holds during its handshake.
-struct Permits {
-    lane: Lane,
-    handshake: Permit,
-    admission: Admission,
+/// Whether the broker takes new clients. If not, this counts a refusal.
+pub(super) fn takes_clients(broker: &Broker) -> bool {
+    if broker.stopping.has_reached(Phase::Leaving) || !broker.readiness.may_serve() {
+        broker.metrics.observe_connection_refused();
+        return false;
+    }
+    if broker.connections.permits.are_half_taken() {
+        // Probe for dead clients long before the limit is reached, because a client that has crashed keeps its permit for a while.
+        broker.limits.request_reclaim();
+    }
+    true
 }
 
-async fn handshake_and_serve(
-    broker: Arc<Broker>,
+/// The lane of a new connection, and the permits that it holds during its handshake.
+pub(super) struct Permits<'a> {
+    pub(super) lane: Lane,
+    pub(super) handshake: Permit,
+    pub(super) admission: &'a Admission,
+}
+
+/// Runs the handshake, and serves the connection until it ends.
+pub(super) async fn handshake_and_serve(
+    broker: &Broker,
     incoming: Incoming,
     config: Arc<felix_quic::ServerConfig>,
-    permits: Permits,
+    permits: Permits<'_>,
 ) {
     let peer = incoming.remote_address();
     let (accepted, id) = lanes::with_generated_id(|| incoming.accept(Some(config)));
@@ -134,7 +145,8 @@ async fn handshake_and_serve(
     let entered = broker
         .connections
         .enter(&connection, permits.lane, permits.admission.permit());
-    let _remembered = id.map(|id| {
+    // A client over TCP needs no stateless reset, because the kernel closes the sockets of a process that is killed.
+    let _remembered = id.filter(|_| !connection.is_over_tcp()).map(|id| {
         broker.reset_table.remember(Entry {
             id,
             remote: connection.remote_address(),

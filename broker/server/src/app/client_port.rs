@@ -1,10 +1,9 @@
-//! The UDP port for clients: one socket and one QUIC endpoint for each lane, on the runtime of that lane.
+//! The port for clients: one UDP socket and one QUIC endpoint for each lane, on the runtime of that lane, and one TCP listener.
 
 use std::{
     io,
-    net::{SocketAddr, UdpSocket},
+    net::{SocketAddr, TcpListener, UdpSocket},
     sync::Arc,
-    time::Duration,
 };
 
 use felix_quic::{Endpoint, VarInt};
@@ -15,22 +14,26 @@ use tokio::{
 };
 
 use crate::{
-    app::{broker::Broker, client_listener::Listener},
-    base::data_dir::QuicKeys,
+    app::{
+        broker::Broker,
+        client_listener::{CLOSE_TIMEOUT, Listener},
+        tcp_listener::TcpClients,
+    },
+    base::{data_dir::QuicKeys, fatal::essential},
     net::{
         lanes::Lane,
         transport::{self, ServerConfigs},
     },
 };
 
-/// Timeout for the last packets of closed connections.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// An open port. All its sockets stay open until the last endpoint is done, because the kernel picks a socket by its index.
 pub(super) struct QuicPort {
     lanes: Vec<OpenLane>,
     configs: ServerConfigs,
     address: SocketAddr,
+    /// `None` without TCP, and once a task accepts on it.
+    tcp_listener: Option<tokio::net::TcpListener>,
+    tcp_clients: TcpClients,
 }
 
 struct OpenLane {
@@ -42,7 +45,7 @@ struct OpenLane {
 impl QuicPort {
     /// Makes an endpoint of each socket, on the runtime with the same index.
     pub(super) fn open(
-        sockets: Vec<UdpSocket>,
+        (sockets, tcp_listener): (Vec<UdpSocket>, Option<TcpListener>),
         runtimes: &[Handle],
         configs: ServerConfigs,
         keys: &QuicKeys,
@@ -67,7 +70,13 @@ impl QuicPort {
                 endpoint,
             })
         });
+        let tcp_listener = tcp_listener.zip(runtimes.first()).map(|(listener, runtime)| {
+            let _on_the_first_lane = runtime.enter();
+            tokio::net::TcpListener::from_std(listener)
+        });
         Ok(Self {
+            tcp_listener: tcp_listener.transpose()?,
+            tcp_clients: TcpClients::new(configs.over_tcp()),
             lanes: lanes.collect::<io::Result<_>>()?,
             configs,
             address,
@@ -85,7 +94,7 @@ impl QuicPort {
     }
 
     /// Accepts clients on all lanes until the port is closed.
-    pub(super) fn listen(&self, broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
+    pub(super) fn listen(&mut self, broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         let listeners = self.lanes.iter().map(|open| {
             let listener = Listener {
                 lane: open.lane,
@@ -95,7 +104,15 @@ impl QuicPort {
             };
             open.runtime.spawn(listener.run())
         });
-        listeners.collect()
+        let tcp = self
+            .tcp_listener
+            .take()
+            .zip(self.lanes.first())
+            .map(|(listener, first)| {
+                let accepting = self.tcp_clients.clone().accept(listener, Arc::clone(broker));
+                first.runtime.spawn(essential("TCP listener", accepting))
+            });
+        listeners.chain(tcp).collect()
     }
 
     /// Closes all connections with a code and a reason, and waits a little for the last packets.
@@ -106,6 +123,9 @@ impl QuicPort {
             let endpoint = endpoint.clone();
             idle.spawn(async move { endpoint.wait_idle().await });
         }
-        time::timeout(CLOSE_TIMEOUT, idle.join_all()).await.ok();
+        let over_udp = time::timeout(CLOSE_TIMEOUT, idle.join_all());
+        tokio::join!(over_udp, self.tcp_clients.close(code, reason))
+            .0
+            .ok();
     }
 }

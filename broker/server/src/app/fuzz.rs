@@ -1,9 +1,10 @@
-//! The fuzz targets for messages from peers, and for the files of the catalogue's Raft group. `broker/fuzz` runs them. Each fails by
+//! The fuzz targets for messages from peers, for the framing of QUIC over TCP, and for the files of the catalogue's Raft group. `broker/fuzz` runs them. Each fails by
 //! panicking.
 #![allow(clippy::unwrap_used, reason = "a target fails by panicking")]
 
 use felix_catalogue::Catalogue;
 use felix_catalogue_raft::{Document, Log, RaftNode, RollbackDetector};
+use felix_quic::tcp::{Deframer, MAX_DATAGRAM_BYTES};
 
 use super::peer_messages::MESSAGES;
 use crate::{
@@ -18,6 +19,7 @@ pub const FUZZ_TARGETS: &[(&str, Target)] = &[
     ("peer-json", json),
     ("peer-frames", frames),
     ("catalogue-files", files),
+    ("tcp-datagrams", tcp_datagrams),
 ];
 
 /// A JSON message of any type. What is parsed can be sent and parsed again.
@@ -65,6 +67,39 @@ fn files(input: &[u8]) {
     }
     if let Ok(marks) = RollbackDetector::decode(&file) {
         assert_eq!(RollbackDetector::decode(&marks.encode()), Ok(marks));
+    }
+}
+
+/// The bytes of a client's TCP connection. The datagrams are the same however the bytes are split, and hold all bytes in order. The
+/// input is repeated, so that a short one can fill the largest datagram.
+fn tcp_datagrams(input: &[u8]) {
+    let input = input.repeat((70_000 / input.len().max(1)).clamp(1, 100));
+    let split = |size: usize| {
+        let (mut deframer, mut datagrams, mut rest) = (Deframer::default(), Vec::new(), &input[..]);
+        let mut outcome = Ok(());
+        while outcome.is_ok() && !rest.is_empty() {
+            let read = |buffer: &mut bytes::BytesMut| {
+                let count = size.min(rest.len()).min(buffer.capacity() - buffer.len());
+                assert!(count > 0);
+                buffer.extend_from_slice(rest.split_off(..count).unwrap());
+            };
+            outcome = deframer.read(read, |datagram| datagrams.push(datagram));
+        }
+        (outcome, datagrams)
+    };
+    let whole = split(usize::MAX);
+    assert_eq!(whole, split(501));
+    let mut rest = &input[..];
+    for datagram in whole.1 {
+        let length = u16::try_from(datagram.len()).unwrap();
+        assert!((1..=MAX_DATAGRAM_BYTES).contains(&length));
+        rest = rest.strip_prefix(&u32::from(length).to_le_bytes()).unwrap();
+        rest = rest.strip_prefix(&datagram[..]).unwrap();
+    }
+    let next = rest.first_chunk().map(|length| u32::from_le_bytes(*length));
+    match whole.0 {
+        Ok(()) => assert!(next.is_none_or(|length| rest.len() < 4 + length as usize)),
+        Err(bad) => assert_eq!(next, Some(bad.0)),
     }
 }
 

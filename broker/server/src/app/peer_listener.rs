@@ -157,7 +157,7 @@ impl Router {
         if owner != self.cluster.node_id || !broker.readiness.is_ready() {
             return Err(not_serving());
         }
-        let Some(permit) = broker.connections.try_acquire() else {
+        let Some(permit) = broker.connections.permits.try_acquire() else {
             broker.limits.record_refusal(Limit::Connections);
             return Err(RequestError::new(
                 ErrorCode::Overloaded,
@@ -171,13 +171,10 @@ impl Router {
             of,
         };
         let entered = broker.connections.enter(connection, lane, admission.permit());
-        broker.lanes[usize::from(lane.index)].spawn(connection::serve(
-            Arc::clone(&broker.clients),
-            connection.clone(),
-            entered,
-            admission,
-            Some(address),
-        ));
+        let (clients, connection) = (Arc::clone(&broker.clients), connection.clone());
+        broker.lanes[usize::from(lane.index)].spawn(async move {
+            connection::serve(clients, connection, entered, &admission, Some(address)).await;
+        });
         Ok(())
     }
 

@@ -39,8 +39,9 @@ use crate::{
     net::{
         lanes,
         reset_table::{self, ResetSender, ResetTableFile},
+        tcp,
         transport::{self, ConfigError, ServerConfigs},
-        udp::{self, BufferHandle},
+        udp::BufferHandle,
     },
     shards::catalogue::Follower,
     subscriptions::committed_offsets,
@@ -70,7 +71,7 @@ pub struct Server {
 /// Where a broker listens, with the ports that the system gave.
 #[derive(Clone, Copy, Debug)]
 pub struct Addresses {
-    /// Clients, QUIC.
+    /// Clients, QUIC over UDP and TCP.
     pub quic: SocketAddr,
     /// Probes and metrics, plain HTTP.
     pub metrics: SocketAddr,
@@ -96,9 +97,10 @@ impl Server {
             .map_err(io::Error::other)??;
         let here = [Handle::current()];
         let lanes = if lanes.is_empty() { &here } else { lanes };
-        let sockets = udp::bind(settings.quic_bind, lanes::bounded(lanes.len()))?;
         let metrics_port = HttpPort::bind("metrics_bind", settings.metrics_bind).await?;
         let admin_port = HttpPort::bind("admin_bind", settings.admin_bind).await?;
+        // This comes last, because an HTTP port may have the same number.
+        let (sockets, tcp) = tcp::bind_beside_udp(&settings, lanes::bounded(lanes.len()))?;
         let handle = BufferHandle::new(&sockets, settings.udp_recv_buffer.0, settings.udp_send_buffer.0)?;
         let buffers = handle.ask()?;
         let configs = ServerConfigs::new(
@@ -110,7 +112,7 @@ impl Server {
         let admin_tls =
             tls::server_config(Arc::clone(&prepared.certificate), HTTP_1_1).map_err(ConfigError::from)?;
         let reset_sender = reset_sender(&sockets, &prepared.keys)?;
-        let port = QuicPort::open(sockets, lanes, configs, &prepared.keys)?;
+        let mut port = QuicPort::open((sockets, tcp), lanes, configs, &prepared.keys)?;
         let addresses = Addresses {
             quic: port.address(),
             metrics: metrics_port.address(),

@@ -11,7 +11,7 @@ use std::{
 };
 
 use felix_access::{Checked, Mode, TokenRefusal, Verifier, printable};
-use felix_admin::ClientInfo;
+use felix_admin::{ClientInfo, Transport};
 use felix_quic::Connection;
 use felix_wire::{AuthMethod, ErrorCode, Hello, StreamName, VERSION};
 use tokio::sync::oneshot;
@@ -218,6 +218,13 @@ impl Session {
     pub(super) fn report(&self) -> ClientInfo {
         let (state, policy) = self.lock_with_policy();
         let mut report = report::describe(self.subject(&state.token), self.since.elapsed());
+        let transport = if self.connection.is_over_tcp() {
+            Transport::Tcp
+        } else {
+            Transport::Udp
+        };
+        // The connection of a forwarded client is that of the forwarding broker.
+        report.transport = self.forwarded_for.is_none().then_some(transport);
         for open in state.open.values() {
             report::add_stream(&mut report, &open.stream, open.action, open.detail.as_ref());
         }

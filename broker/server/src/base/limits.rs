@@ -85,8 +85,11 @@ const fn advice(limit: Limit) -> &'static str {
         Limit::Connections => {
             "clients are refused; raise max_connections, and memory_budget, which bounds it"
         }
+        Limit::TcpSockets => {
+            "clients over TCP are refused; raise memory_budget or the limit of open files, or connect over UDP, which needs less of both"
+        }
         Limit::Unauthenticated => {
-            "connections that have not shown a token yet displace each other; if this lasts, look for who floods the port"
+            "connections that have not shown a token yet, or over TCP their hello, displace each other; if this lasts, look for who floods the port"
         }
         Limit::Streams => "publishers and subscriptions are refused; raise memory_budget",
         Limit::Publishers => {

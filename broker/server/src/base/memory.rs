@@ -22,6 +22,8 @@ pub(crate) const OWN_STREAMS: usize = 2;
 /// Memory of one connection: QUIC and TLS state, tasks, and its [`OWN_STREAMS`]. `tests/small_pod` measures 42,369 bytes without QUIC
 /// streams.
 const CONNECTION_BYTES: u64 = (42 << 10) + OWN_STREAMS as u64 * STREAM_BYTES;
+/// Memory that a connection over TCP takes in addition: its buffers, and an endpoint with its task.
+const TCP_SOCKET_BYTES: u64 = felix_quic::tcp::BUFFER_BYTES as u64 + (8 << 10);
 /// Memory of one open QUIC stream: its task, its QUIC state, and either a cursor or a publisher with the shard's producer state.
 pub(crate) const STREAM_BYTES: u64 = 8 << 10;
 /// Bytes that a handshake takes beside the connection: TLS messages and keys of its own.
@@ -35,7 +37,7 @@ const HANDSHAKE_BYTES: u64 = 32 << 10;
 /// | in flight | 1 | batches being read from publishers |
 /// | send | 2 | what QUIC holds until subscribers acknowledge it, and the batches that this pins |
 /// | receive | 2 | what QUIC has received and nobody has read yet |
-/// | connections | 5 | three quarters for connections, and one for their QUIC streams beyond two each |
+/// | connections | 5 | three quarters for connections and their TCP sockets, and one for their QUIC streams beyond two each |
 /// | handshakes | 1 | connections that are not established yet |
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Budget {
@@ -73,9 +75,15 @@ impl Budget {
         }
     }
 
-    /// Maximum number of connections that fit into their share.
-    pub(crate) fn max_connections(&self) -> usize {
-        to_usize(self.connections * 3 / 4 / CONNECTION_BYTES)
+    /// Maximum number of connections that fit into their share, beside this number of TCP sockets.
+    pub(crate) fn max_connections(&self, tcp_sockets: usize) -> usize {
+        let left = (self.connections * 3 / 4).saturating_sub(tcp_sockets as u64 * TCP_SOCKET_BYTES);
+        to_usize(left / CONNECTION_BYTES)
+    }
+
+    /// Maximum number of connections if all are over TCP.
+    pub(crate) fn max_tcp_connections(&self) -> usize {
+        to_usize(self.connections * 3 / 4 / (CONNECTION_BYTES + TCP_SOCKET_BYTES))
     }
 
     /// Maximum number of open QUIC streams beyond [`OWN_STREAMS`] of each connection, all connections together.
@@ -93,9 +101,11 @@ impl Budget {
         self.in_flight / 2
     }
 
-    /// The memory of this number of connections and QUIC streams.
-    pub(crate) fn connections_used(connections: usize, streams: usize) -> u64 {
-        connections as u64 * CONNECTION_BYTES + streams as u64 * STREAM_BYTES
+    /// The memory of this number of connections, TCP sockets and QUIC streams.
+    pub(crate) fn connections_used(connections: usize, tcp_sockets: usize, streams: usize) -> u64 {
+        connections as u64 * CONNECTION_BYTES
+            + tcp_sockets as u64 * TCP_SOCKET_BYTES
+            + streams as u64 * STREAM_BYTES
     }
 
     /// The memory of this number of handshakes.
@@ -278,7 +288,12 @@ mod tests {
     fn a_small_pod_has_memory_for_a_thousand_clients() {
         // Of a control group of 512 MiB.
         let budget = Budget::new(256 << 20);
-        assert!(budget.max_connections() >= 1000, "{}", budget.max_connections());
+        assert!(budget.max_connections(0) >= 1000, "{}", budget.max_connections(0));
+        assert!(
+            budget.max_tcp_connections() >= 180,
+            "{}",
+            budget.max_tcp_connections()
+        );
         assert!(budget.max_streams() >= 2000, "{}", budget.max_streams());
         assert!(budget.max_handshakes() >= 500, "{}", budget.max_handshakes());
     }

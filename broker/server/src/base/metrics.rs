@@ -97,6 +97,7 @@ pub(crate) enum Limit {
     Retry,
     Handshakes,
     Connections,
+    TcpSockets,
     Unauthenticated,
     Streams,
     Publishers,
@@ -104,10 +105,11 @@ pub(crate) enum Limit {
 }
 
 impl Limit {
-    pub(crate) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 8] = [
         Self::Retry,
         Self::Handshakes,
         Self::Connections,
+        Self::TcpSockets,
         Self::Unauthenticated,
         Self::Streams,
         Self::Publishers,
@@ -119,6 +121,7 @@ impl Limit {
             Self::Retry => "retry",
             Self::Handshakes => "handshakes",
             Self::Connections => "connections",
+            Self::TcpSockets => "tcp_sockets",
             Self::Unauthenticated => "unauthenticated",
             Self::Streams => "streams",
             Self::Publishers => "publishers",

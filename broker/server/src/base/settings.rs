@@ -89,8 +89,11 @@ settings! {
     /// Number of the latest restore from a backup, 1 to 100. A start with a higher number than the data directory has
     /// seen makes all offsets jump, as felix-broker restored does. Unset: the volume was not restored.
     restores: Option<u32> = None;
-    /// Address and UDP port for clients.
+    /// Address and port for clients, both UDP and TCP.
     quic_bind: SocketAddr = Some("0.0.0.0:5000");
+    /// Whether clients may connect over TCP too: true or false. With true, the broker does not start if the TCP port of
+    /// quic_bind is in use. Unset: it listens there if it can, and warns otherwise.
+    listen_tcp: Option<bool> = None;
     /// Address and TCP port for /livez, /readyz and /metrics, without encryption.
     metrics_bind: SocketAddr = Some("0.0.0.0:8080");
     /// Address and TCP port for the admin API, with TLS and a bearer token.
@@ -147,7 +150,7 @@ settings! {
     memory_budget: Option<Bytes> = None;
     /// Size of the largest record, with key and headers.
     max_record_bytes: Bytes = Some("1MiB");
-    /// Maximum number of connected clients. A small memory_budget allows fewer.
+    /// Maximum number of connected clients. A small memory_budget allows fewer, and one over TCP needs as much of it as six over UDP.
     max_connections: u32 = Some("10000");
     /// Time in milliseconds after which a subscription with policy block is ended if it makes publishers wait and takes
     /// less than 16 KiB/s.

@@ -50,11 +50,11 @@ pub(crate) async fn serve(
     broker: Arc<ClientContext>,
     connection: Connection,
     connection_state: Arc<ConnectionState>,
-    admission: Admission,
+    admission: &Admission,
     forwarded_for: Option<SocketAddr>,
 ) {
     let outcome = tokio::select! {
-        outcome = time::timeout(FIRST_FRAME_TIMEOUT, handshake(&broker, &connection, &connection_state, &admission, forwarded_for)) => outcome,
+        outcome = time::timeout(FIRST_FRAME_TIMEOUT, handshake(&broker, &connection, &connection_state, admission, forwarded_for)) => outcome,
         () = admission.displaced() => Ok(Err(displaced(&broker))),
     };
     let control = match outcome {

@@ -2,6 +2,7 @@
 //! their QUIC statistics.
 
 mod liveness;
+mod permits;
 mod windows;
 
 use std::{
@@ -13,6 +14,7 @@ use std::{
 };
 
 use felix_quic::{Connection, VarInt};
+use rustix::process::{Resource, getrlimit};
 
 use crate::{
     base::{
@@ -27,6 +29,7 @@ use crate::{
 };
 pub(crate) use liveness::ROUND as POLLS_PER_ROUND;
 use liveness::{Liveness, ProbeAction};
+use permits::ConnectionPermits;
 use windows::{PARKED_WINDOW, Parking, ReceiveWindow, Windows};
 
 /// While a receive window has a debt (see [`ReceiveWindow`]), it is adjusted at the latest after this many bytes were read.
@@ -44,7 +47,7 @@ const _: () = assert!(parking_share(Budget::new(MIN_MEMORY_BUDGET).receive) >= P
 /// All open client connections. Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct Connections {
-    permits: Limiter,
+    pub(crate) permits: ConnectionPermits,
     in_flight: InFlight,
     registry: Arc<Mutex<Registry>>,
 }
@@ -121,30 +124,10 @@ impl Connections {
             former,
         };
         Self {
-            permits: Limiter::new(limit),
+            permits: ConnectionPermits::new(limit, *budget, getrlimit(Resource::Nofile).current),
             in_flight,
             registry: Arc::new(Mutex::new(registry)),
         }
-    }
-
-    /// The number of connections, including handshakes that may become one.
-    pub(crate) fn count(&self) -> usize {
-        self.permits.count()
-    }
-
-    /// Whether at most a quarter of the permits is left. First packets with a forged sender must not take these.
-    pub(crate) fn permits_are_few(&self) -> bool {
-        let few = (self.permits.limit() / 4).max(1);
-        self.permits.count() + few >= self.permits.limit()
-    }
-
-    pub(crate) fn is_half_full(&self) -> bool {
-        self.permits.count() >= self.permits.limit() / 2
-    }
-
-    /// Takes a permit for a connection before its handshake, if one is left.
-    pub(crate) fn try_acquire(&self) -> Option<Permit> {
-        self.permits.try_acquire()
     }
 
     /// Registers a connection of a lane after the handshake.
@@ -204,11 +187,6 @@ impl Connections {
         closed
     }
 
-    /// The maximum number of connections.
-    pub(crate) const fn limit(&self) -> usize {
-        self.permits.limit()
-    }
-
     /// The QUIC statistics of all connections, open and ended.
     pub(crate) fn totals(&self) -> Totals {
         let registry = self.lock();
@@ -219,6 +197,10 @@ impl Connections {
                 lane.connections += 1;
             }
             let quic = &mut totals.quic;
+            if connection.is_over_tcp() {
+                quic.tcp_connections += 1;
+                continue;
+            }
             quic.largest_mtu = quic.largest_mtu.max(mtu);
             quic.smallest_mtu = if quic.smallest_mtu == 0 {
                 mtu

@@ -76,9 +76,17 @@ impl Lane {
         (0..of).map(move |index| Self { index, of })
     }
 
+    /// The lane that a client asks for with the first byte of its connection ID.
+    pub(crate) const fn requested(first: u8, of: u8) -> Self {
+        Self {
+            index: first % of,
+            of,
+        }
+    }
+
     /// Whether the kernel steers a datagram to this lane if its connection ID begins with this byte.
     fn takes(self, first: u8) -> bool {
-        first % self.of == self.index
+        Self::requested(first, self.of) == self
     }
 
     /// Turns a random byte into a first byte that is steered to this lane.

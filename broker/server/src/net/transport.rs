@@ -3,10 +3,10 @@
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use felix_quic::{
-    AckFrequencyConfig, EndpointConfig, IDLE_TIMEOUT, IdleTimeout, MtuDiscoveryConfig, ServerConfig,
-    TransportConfig, congestion_control,
+    EndpointConfig, IDLE_TIMEOUT, IdleTimeout, MtuDiscoveryConfig, ServerConfig, TransportConfig,
+    ack_frequency, congestion_control,
     crypto::rustls::{NoInitialCipherSuite, QuicServerConfig},
-    first_round_trip,
+    first_round_trip, tcp,
 };
 use ring::{hkdf, hmac};
 
@@ -23,8 +23,6 @@ use crate::{
     },
 };
 
-/// Maximum delay of an acknowledgement.
-const MAX_ACK_DELAY: Duration = Duration::from_millis(2);
 /// Keeps the idle connections of clients alive that do not ping. Felix's own client pings more often, to keep its NAT mappings.
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
 /// Delay before MTU discovery is tried again after a black hole on the loopback interface. There the usual cause is a full socket
@@ -70,11 +68,12 @@ pub(crate) fn reset_token(key: &hmac::Key, id: &[u8]) -> [u8; RESET_TOKEN_BYTES]
     token
 }
 
-/// Server configurations for peers on this machine and elsewhere.
+/// Server configurations for peers on this machine and elsewhere, and for those over TCP.
 #[derive(Clone)]
 pub(crate) struct ServerConfigs {
     loopback: Arc<ServerConfig>,
     elsewhere: Arc<ServerConfig>,
+    tcp: Arc<ServerConfig>,
 }
 
 impl ServerConfigs {
@@ -111,19 +110,31 @@ impl ServerConfigs {
                 .incoming_buffer_size_total(MAX_INCOMING as u64 * INCOMING_BYTES / 16);
             Arc::new(config)
         };
+        let mut over_tcp = transport(ack_threshold);
+        tcp::configure(&mut over_tcp);
+        let mut tcp = ServerConfig::new(crypto.clone(), token_key.clone());
+        tcp.transport_config(Arc::new(over_tcp))
+            .migration(false)
+            .incoming_buffer_size(INCOMING_BYTES / 16);
         Ok(Self {
+            tcp: Arc::new(tcp),
             loopback: make(true, sizes.loopback, sizes.loopback),
             elsewhere: make(false, sizes.initial, sizes.largest),
         })
     }
 
-    /// The configuration for a peer.
+    /// The configuration for a peer over UDP.
     pub(crate) fn for_peer(&self, peer: IpAddr) -> Arc<ServerConfig> {
         if peer.to_canonical().is_loopback() {
             self.loopback.clone()
         } else {
             self.elsewhere.clone()
         }
+    }
+
+    /// The configuration for a connection over TCP.
+    pub(crate) fn over_tcp(&self) -> Arc<ServerConfig> {
+        self.tcp.clone()
     }
 
     /// The configuration that the endpoint begins with; each connection gets the one of its peer.
@@ -145,12 +156,9 @@ pub enum ConfigError {
 
 /// What all connections of a broker have in common.
 pub(crate) fn transport(ack_threshold: u32) -> TransportConfig {
-    let mut acks = AckFrequencyConfig::default();
-    acks.ack_eliciting_threshold(ack_threshold.into())
-        .max_ack_delay(Some(MAX_ACK_DELAY));
     let mut transport = TransportConfig::default();
     transport
-        .ack_frequency_config(Some(acks))
+        .ack_frequency_config(Some(ack_frequency(ack_threshold)))
         .max_idle_timeout(IdleTimeout::try_from(IDLE_TIMEOUT).ok())
         .keep_alive_interval(Some(KEEP_ALIVE))
         .max_concurrent_bidi_streams(FIRST_STREAMS.into())

@@ -128,10 +128,7 @@ pub(crate) async fn until(mut holds: impl AsyncFnMut() -> bool) {
 
 pub(crate) async fn client_as(broker: &EmbeddedBroker, account: &str) -> Client {
     let token = token(account);
-    let builder = Client::builder(&broker.addr().to_string())
-        .ca_pem(broker.ca_pem())
-        .server_name("localhost")
-        .connect_timeout(TIMEOUT);
+    let builder = crate::support::builder(broker.addr(), broker.ca_pem()).connect_timeout(TIMEOUT);
     builder
         .token_from(move || ready(Ok::<_, String>(token.clone())))
         .connect()

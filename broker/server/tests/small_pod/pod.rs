@@ -98,7 +98,9 @@ impl Pod {
 
     /// A client that buffers up to `unread_bytes`.
     pub(crate) async fn client(&self, unread_bytes: u64) -> Client {
-        let builder = Client::builder(&self.broker.quic.to_string()).ca_pem(self.broker.ca_pem());
+        let builder = Client::builder(&self.broker.quic.to_string())
+            .ca_pem(self.broker.ca_pem())
+            .transport(crate::support::transport());
         let builder = builder.server_name("localhost").unread_bytes(unread_bytes);
         within(builder.connect()).await.unwrap()
     }

@@ -12,13 +12,14 @@ pub(crate) mod member;
 pub(crate) mod process;
 pub(crate) mod raw;
 pub(crate) mod syncs;
+pub(crate) mod tcp;
 pub(crate) mod wire;
 pub(crate) mod worker;
 
-use std::{future::Future, time::Duration};
+use std::{future::Future, net::SocketAddr, time::Duration};
 
 use felix_broker::{EmbeddedBroker, EmbeddedConfig, StreamSpec, embedded, settings::Settings};
-use felix_client::{Client, Delivery, Gap, Publisher, Record, Subscription};
+use felix_client::{Builder, Client, Delivery, Gap, Publisher, Record, Subscription, Transport};
 use felix_lossy_proxy::Path;
 
 /// Timeout for anything that is expected to happen.
@@ -61,16 +62,29 @@ pub(crate) fn by_lane(text: &str, name: &str) -> Vec<u64> {
     (0..).map_while(of).collect()
 }
 
+/// The transport of the tests' clients: UDP, or what `FELIX_TEST_TRANSPORT` says. It is not `auto`, which on a busy machine may
+/// open a second connection.
+pub(crate) fn transport() -> Transport {
+    std::env::var("FELIX_TEST_TRANSPORT").map_or(Transport::Udp, |name| name.parse().unwrap())
+}
+
+/// The builder of a client with the tests' [`transport`].
+pub(crate) fn builder(address: SocketAddr, ca_pem: impl AsRef<[u8]>) -> Builder {
+    let builder = Client::builder(&address.to_string()).ca_pem(ca_pem);
+    builder.server_name("localhost").transport(transport())
+}
+
 /// A connected client.
 pub(crate) async fn client_of(broker: &EmbeddedBroker) -> Client {
-    let builder = Client::builder(&broker.addr().to_string()).ca_pem(broker.ca_pem());
-    within(builder.server_name("localhost").connect()).await.unwrap()
+    within(builder(broker.addr(), broker.ca_pem()).connect())
+        .await
+        .unwrap()
 }
 
 /// A client that is connected through a lossy proxy.
 pub(crate) async fn client_through(path: &Path, broker: &EmbeddedBroker) -> Client {
-    let builder = Client::builder(&path.address().to_string()).ca_pem(broker.ca_pem());
-    within(builder.server_name("localhost").connect()).await.unwrap()
+    let builder = builder(path.address(), broker.ca_pem());
+    within(builder.transport(Transport::Udp).connect()).await.unwrap()
 }
 
 /// Waits for something that is expected to happen.

@@ -7,7 +7,7 @@ use std::{
     process::{ExitStatus, Stdio},
 };
 
-use felix_client::Client;
+use felix_client::{Client, Transport};
 use http_body_util::{BodyExt, Empty};
 use hyper::{Request, body::Bytes, client::conn::http1};
 use hyper_util::rt::TokioIo;
@@ -17,7 +17,7 @@ use tokio::{
     process::{Child, ChildStderr, Command},
 };
 
-use super::{http::Api, within};
+use super::{builder, http::Api, transport, within};
 
 /// Size of one entry in the file `peers`, which holds the stateless-reset table.
 const SLOT_BYTES: u64 = 64;
@@ -238,8 +238,13 @@ impl Process {
     }
 
     pub(crate) async fn client(&self) -> Client {
-        let builder = Client::builder(&self.quic.to_string()).ca_pem(self.ca_pem());
-        within(builder.server_name("localhost").connect()).await.unwrap()
+        self.client_over(transport()).await
+    }
+
+    pub(crate) async fn client_over(&self, transport: Transport) -> Client {
+        within(builder(self.quic, self.ca_pem()).transport(transport).connect())
+            .await
+            .unwrap()
     }
 
     /// Kills the process as `kill -9` does.

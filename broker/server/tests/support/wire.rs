@@ -4,6 +4,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
 use felix_broker::EmbeddedBroker;
+use felix_client::Transport;
 use felix_lossy_proxy::Path;
 use felix_wire::{
     ALPN, AuthMethod, BatchBuilder, ErrorCode, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, HEADER_LEN,
@@ -13,12 +14,33 @@ use felix_wire::{
 use quinn::{Connection, Endpoint, RecvStream, SendStream};
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 
-use super::{STREAM, process::Process, within};
+use super::{STREAM, process::Process, tcp, transport, within};
 
 /// A broker to connect to.
 pub(crate) trait Target {
     fn address(&self) -> SocketAddr;
     fn ca_pem(&self) -> Vec<u8>;
+
+    fn transport(&self) -> Transport {
+        transport()
+    }
+}
+
+/// A broker that is reached over this transport, whatever the other tests use.
+pub(crate) struct Over<'a>(pub(crate) Transport, pub(crate) &'a EmbeddedBroker);
+
+impl Target for Over<'_> {
+    fn address(&self) -> SocketAddr {
+        self.1.addr()
+    }
+
+    fn ca_pem(&self) -> Vec<u8> {
+        Target::ca_pem(self.1)
+    }
+
+    fn transport(&self) -> Transport {
+        self.0
+    }
 }
 
 impl Target for EmbeddedBroker {
@@ -41,6 +63,10 @@ impl Target for Behind<'_> {
 
     fn ca_pem(&self) -> Vec<u8> {
         Target::ca_pem(self.1)
+    }
+
+    fn transport(&self) -> Transport {
+        Transport::Udp
     }
 }
 
@@ -66,8 +92,16 @@ pub(crate) async fn connect(broker: &impl Target) -> (Endpoint, Connection) {
     connect_by(broker, config(&broker.ca_pem())).await
 }
 
+/// An endpoint for one connection to the broker.
+pub(crate) async fn endpoint(broker: &impl Target) -> Endpoint {
+    if broker.transport() == Transport::Tcp {
+        return tcp::endpoint(broker.address()).await;
+    }
+    Endpoint::client(([127, 0, 0, 1], 0).into()).unwrap()
+}
+
 async fn connect_by(broker: &impl Target, config: quinn::ClientConfig) -> (Endpoint, Connection) {
-    let endpoint = Endpoint::client(([127, 0, 0, 1], 0).into()).unwrap();
+    let endpoint = endpoint(broker).await;
     let connecting = endpoint
         .connect_with(config, broker.address(), "localhost")
         .unwrap();

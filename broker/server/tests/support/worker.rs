@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use felix_client::{Client, Member, Start};
+use felix_client::{Client, Member, Start, Transport};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -101,7 +101,10 @@ async fn program() {
     let Ok(config) = std::env::var(CONFIG) else { return };
     let config: Config = serde_json::from_str(&config).unwrap();
     let builder = Client::builder(&config.address.to_string()).ca_file(config.ca_file);
-    let builder = builder.server_name("localhost").ready_timeout(TIMEOUT);
+    let builder = builder
+        .server_name("localhost")
+        .ready_timeout(TIMEOUT)
+        .transport(Transport::Udp);
     let client = builder.connect().await.unwrap();
     let (mut members, mut tasks) = (Vec::new(), JoinSet::new());
     for group in config.groups {

@@ -54,7 +54,7 @@ impl MetricsSource {
             uptime_seconds: clients.clock.uptime().as_secs(),
             ready: self.readiness.is_ready(),
             connections: totals.lanes.iter().map(|lane| lane.connections).sum(),
-            connection_limit: self.connections.limit() as u64,
+            connection_limit: self.connections.permits.limit() as u64,
             subscriptions: clients.subscriptions.count() as u64,
             publishers: clients.publishers.count() as u64,
             streams: catalogue.streams().len() as u64,
@@ -82,7 +82,7 @@ impl MetricsSource {
     fn memory_shares(&self, rings: u64) -> Vec<MemoryShare> {
         let clients = &self.clients;
         let (send, receive) = self.connections.windows();
-        let connections = Budget::connections_used(self.connections.count(), clients.open_streams.count());
+        let connections = self.connections.permits.memory_used(clients.open_streams.count());
         let handshakes = Budget::handshakes_used(self.handshakes.count());
         let budget = &clients.budget;
         let share = |name, budget, used| MemoryShare { name, budget, used };

@@ -34,6 +34,8 @@ metrics! {
     DELIVERY = "histogram" "felix_delivery_seconds" [""]
         "Time from storing a batch to sending it from memory, one observation for each write to a subscription";
     CONNECTIONS = "gauge" "felix_connections" [""] "Client connections";
+    TRANSPORT_CONNECTIONS = "gauge" "felix_transport_connections" ["transport"]
+        "Client connections by transport: udp or tcp. Those that other brokers forward count as udp";
     CONNECTIONS_REFUSED = "counter" "felix_connections_refused_total" [""]
         "Connections refused because there were too many or the broker was stopping";
     CONNECTION_LIMIT = "gauge" "felix_connections_limit" [""]
@@ -110,7 +112,7 @@ metrics! {
     QUIC_BLACK_HOLES = "counter" "felix_quic_black_holes_total" [""]
         "Times that a path turned out to lose large datagrams";
     QUIC_MTU = "gauge" "felix_quic_mtu_bytes" ["stat"]
-        "Smallest and largest datagram size in use, 0 without connections";
+        "Smallest and largest datagram size in use over UDP, 0 without such connections";
     QUIC_MTU_LIMIT = "gauge" "felix_quic_mtu_limit_bytes" ["peer"]
         "Largest datagram size that is tried, for clients on this machine and on others";
     LARGE_ARRIVE = "gauge" "felix_udp_large_datagrams_arrive" [""]

@@ -19,9 +19,11 @@ pub(crate) struct QuicTotals {
     pub(crate) lost_packets: u64,
     pub(crate) congestion_events: u64,
     pub(crate) black_holes: u64,
-    /// Of the present connections, in bytes.
+    /// Number of the present connections that are over TCP.
+    pub(crate) tcp_connections: u64,
+    /// Of the present connections over UDP, in bytes.
     pub(crate) smallest_mtu: u64,
-    /// Of the present connections, in bytes.
+    /// Of the present connections over UDP, in bytes.
     pub(crate) largest_mtu: u64,
 }
 

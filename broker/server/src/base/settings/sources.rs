@@ -246,12 +246,14 @@ fn scalar(kind: Kind, value: &serde_yaml::Value, place: &str) -> Result<Option<S
         (_, serde_yaml::Value::Null) => Ok(None),
         (Kind::Text, serde_yaml::Value::String(text)) => Ok(Some(text.clone())),
         (Kind::Text, _) => Err(wrong("a text")),
-        (Kind::Number | Kind::Size | Kind::Version, serde_yaml::Value::Number(number)) => {
+        (Kind::Number | Kind::Size | Kind::Version | Kind::Switch, serde_yaml::Value::Number(number)) => {
             Ok(Some(number.to_string()))
         }
-        (Kind::Number | Kind::Size | Kind::Version, serde_yaml::Value::String(text)) => {
+        (Kind::Number | Kind::Size | Kind::Version | Kind::Switch, serde_yaml::Value::String(text)) => {
             Ok(Some(text.clone()))
         }
+        (Kind::Switch, serde_yaml::Value::Bool(value)) => Ok(Some(value.to_string())),
+        (Kind::Switch, _) => Err(wrong("true or false")),
         (Kind::Version, _) => Err(wrong("a version, such as 0.2.0")),
         (Kind::Number, _) => Err(wrong("a whole number")),
         (Kind::Size, _) => Err(wrong("a number of bytes, such as 8388608 or 8MiB")),

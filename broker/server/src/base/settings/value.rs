@@ -20,6 +20,8 @@ pub(crate) enum Kind {
     Size,
     /// A version such as `0.2.0`. YAML takes `0.2` for a number.
     Version,
+    /// True or false.
+    Switch,
 }
 
 impl Kind {
@@ -29,6 +31,7 @@ impl Kind {
             Self::Number => "NUMBER",
             Self::Size => "BYTES",
             Self::Version => "VERSION",
+            Self::Switch => "BOOL",
         }
     }
 }
@@ -127,6 +130,22 @@ impl SettingValue for u32 {
             .and_then(whole)
             .and_then(|number| Self::try_from(number).ok());
         number.ok_or_else(|| "a whole number".to_owned())
+    }
+
+    fn to_yaml(&self) -> Value {
+        (*self).into()
+    }
+}
+
+impl SettingValue for bool {
+    const KIND: Kind = Kind::Switch;
+
+    fn from_text(text: Option<&str>) -> Result<Self, String> {
+        match word(text).as_str() {
+            "true" | "on" | "yes" | "1" => Ok(true),
+            "false" | "off" | "no" | "0" => Ok(false),
+            _ => Err("true or false".to_owned()),
+        }
     }
 
     fn to_yaml(&self) -> Value {
@@ -363,5 +382,8 @@ mod tests {
         assert!(level("loud").is_err());
         assert_eq!(LogFormat::from_text(Some("JSON")), Ok(LogFormat::Json));
         assert!(LogFormat::from_text(Some("xml")).is_err());
+        assert_eq!(bool::from_text(Some("True")), Ok(true));
+        assert_eq!(bool::from_text(Some("OFF")), Ok(false));
+        assert!(bool::from_text(Some("tcp")).is_err());
     }
 }

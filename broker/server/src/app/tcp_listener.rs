@@ -1,0 +1,207 @@
+//! Accepts clients over TCP. Each socket gets a QUIC endpoint of its own, on the lane that its first packet asks for.
+//!
+//! TCP has proved the client's address, so there is no QUIC Retry. A socket holds its permits until it is closed. Until its `Hello`
+//! is accepted, newer sockets may displace it, so silent ones lock nobody out.
+
+use std::{
+    io,
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use felix_quic::{Endpoint, ServerConfig, VarInt, tcp::Greeting};
+use tokio::{
+    net::{TcpListener, TcpStream},
+    task,
+    time::{self, Instant},
+};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use crate::{
+    app::{
+        broker::Broker,
+        client_listener::{CLOSE_TIMEOUT, Permits, handshake_and_serve, takes_clients},
+    },
+    auth::unauthenticated::{Admission, UnauthenticatedConnections},
+    base::{limiter::Permit, metrics::Limit},
+    net::lanes::{self, Lane},
+};
+
+/// Timeout for the whole first datagram, which a client sends as soon as it is connected.
+const FIRST_DATAGRAM_TIMEOUT: Duration = Duration::from_secs(3);
+/// Pause after `accept` has failed. The usual cause is a lack of file descriptors, which lasts for a while.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The tasks of all TCP sockets. Clones share them.
+#[derive(Clone)]
+pub(super) struct TcpClients {
+    config: Arc<ServerConfig>,
+    tasks: TaskTracker,
+    closed: CancellationToken,
+    /// The code and the reason with which the port was closed.
+    close_reason: Arc<OnceLock<(VarInt, String)>>,
+}
+
+impl TcpClients {
+    pub(super) fn new(config: Arc<ServerConfig>) -> Self {
+        Self {
+            config,
+            tasks: TaskTracker::new(),
+            closed: CancellationToken::new(),
+            close_reason: Arc::default(),
+        }
+    }
+
+    /// Accepts clients until [`Self::close`]. A client that is refused sees its TCP connection end.
+    pub(super) async fn accept(self, listener: TcpListener, broker: Arc<Broker>) {
+        let unauthenticated = UnauthenticatedConnections::new(broker.connections.permits.tcp_limit());
+        while let Some(accepted) = self.closed.run_until_cancelled(listener.accept()).await {
+            match accepted {
+                Ok((stream, peer)) => {
+                    if let Some(client) = self.admit(&broker, &unauthenticated, peer) {
+                        self.tasks.spawn(client.move_to_lane(stream));
+                    }
+                    // A burst of sockets must not keep the lane from its other work, or displace each other before they are read.
+                    task::yield_now().await;
+                }
+                Err(error) => {
+                    tracing::debug!(%error, "a TCP connection was not accepted");
+                    time::sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    fn admit(
+        &self,
+        broker: &Arc<Broker>,
+        unauthenticated: &UnauthenticatedConnections,
+        peer: SocketAddr,
+    ) -> Option<TcpClient> {
+        if !takes_clients(broker) {
+            return None;
+        }
+        let permits = &broker.connections.permits;
+        let admitted = permits
+            .try_acquire_tcp_socket()
+            .ok_or(Limit::TcpSockets)
+            .and_then(|socket| {
+                let admission = unauthenticated.admit(peer.ip(), permits.try_acquire());
+                Ok((socket, admission.ok_or(Limit::Connections)?))
+            });
+        let (socket, admission) = admitted
+            .inspect_err(|limit| {
+                broker.metrics.observe_connection_refused();
+                broker.limits.record_refusal(*limit);
+            })
+            .ok()?;
+        Some(TcpClient {
+            all: self.clone(),
+            broker: Arc::clone(broker),
+            peer,
+            deadline: Instant::now() + FIRST_DATAGRAM_TIMEOUT,
+            admission,
+            _socket: socket,
+        })
+    }
+
+    /// Closes the listener, and all connections with a code and a reason. Waits a little for the last packets.
+    pub(super) async fn close(&self, code: VarInt, reason: &str) {
+        self.close_reason.get_or_init(|| (code, reason.to_owned()));
+        self.closed.cancel();
+        self.tasks.close();
+        // Each task waits for at most this timeout too, and then needs a moment to close its socket.
+        time::timeout(2 * CLOSE_TIMEOUT, self.tasks.wait()).await.ok();
+    }
+}
+
+/// One admitted socket.
+struct TcpClient {
+    all: TcpClients,
+    broker: Arc<Broker>,
+    peer: SocketAddr,
+    /// When the first datagram must be complete.
+    deadline: Instant,
+    admission: Admission,
+    _socket: Permit,
+}
+
+impl TcpClient {
+    async fn move_to_lane(self, stream: TcpStream) {
+        let Some(greeting) = self.before_handshake(Greeting::read(stream)).await else {
+            return;
+        };
+        let lane = Lane::requested(greeting.first_id_byte(), lanes::bounded(self.broker.lanes.len()));
+        let (tasks, runtime) = (
+            self.all.tasks.clone(),
+            self.broker.lanes[usize::from(lane.index)].clone(),
+        );
+        tasks.spawn_on(self.run(greeting, lane), &runtime);
+    }
+
+    /// Serves the socket, and closes it.
+    async fn run(self, greeting: Greeting, lane: Lane) {
+        let endpoint = match Endpoint::tcp_server(greeting, Arc::clone(&self.all.config)) {
+            Ok(endpoint) => endpoint,
+            Err(error) => {
+                return tracing::debug!(peer = %self.peer, %error, "a TCP connection got no endpoint");
+            }
+        };
+        let close_with_port = async {
+            self.all.closed.cancelled().await;
+            if let Some((code, reason)) = self.all.close_reason.get() {
+                endpoint.close(*code, reason.as_bytes());
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            () = self.serve(&endpoint, lane) => {}
+            () = close_with_port => {}
+        }
+        // If the socket were closed while the client still sends, the kernel would discard the packet that tells it why.
+        tokio::select! {
+            _ = time::timeout(CLOSE_TIMEOUT, endpoint.wait_idle()) => {}
+            () = self.admission.displaced() => {}
+        }
+        endpoint.disconnect();
+        endpoint.wait_idle().await;
+    }
+
+    async fn serve(&self, endpoint: &Endpoint, lane: Lane) {
+        let first_datagram = async {
+            let incoming = endpoint.accept().await;
+            incoming.ok_or_else(|| io::Error::other("it has ended, or its first datagram is not valid"))
+        };
+        let Some(incoming) = self.before_handshake(first_datagram).await else {
+            return;
+        };
+        let Some(handshake) = self.broker.handshakes.try_acquire() else {
+            self.broker.limits.record_refusal(Limit::Handshakes);
+            return incoming.refuse();
+        };
+        let permits = Permits {
+            lane,
+            handshake,
+            admission: &self.admission,
+        };
+        handshake_and_serve(&self.broker, incoming, Arc::clone(&self.all.config), permits).await;
+    }
+
+    /// Waits for a part of the first datagram. `None` if the socket has to be closed.
+    async fn before_handshake<T>(&self, read: impl Future<Output = io::Result<T>>) -> Option<T> {
+        let read = tokio::select! {
+            biased;
+            () = self.admission.displaced() => {
+                self.broker.limits.record_refusal(Limit::Unauthenticated);
+                return None;
+            }
+            () = self.all.closed.cancelled() => return None,
+            read = time::timeout_at(self.deadline, read) => read.unwrap_or_else(|elapsed| Err(elapsed.into())),
+        };
+        read.inspect_err(
+            |error| tracing::debug!(peer = %self.peer, %error, "a TCP connection began no handshake"),
+        )
+        .ok()
+    }
+}

@@ -1,0 +1,57 @@
+//! Binds the TCP listener for clients, at the address and port of the UDP sockets.
+
+use std::{
+    io,
+    net::{SocketAddr, TcpListener, UdpSocket},
+};
+
+use socket2::{Domain, Protocol, Socket, Type};
+
+use crate::{
+    base::settings::Settings,
+    net::udp::{self, BindError},
+};
+
+/// Maximum number of connections that the kernel holds until they are accepted.
+const BACKLOG: i32 = 1024;
+/// How many ports are tried if the system chooses one. It knows only that the port is free for UDP.
+const PORT_ATTEMPTS: usize = 16;
+
+/// Binds the clients' port: a UDP socket for each lane, and the TCP listener as the setting `listen_tcp` says.
+pub(crate) fn bind_beside_udp(
+    settings: &Settings,
+    lanes: u8,
+) -> Result<(Vec<UdpSocket>, Option<TcpListener>), BindError> {
+    let mut attempts = 1;
+    loop {
+        let sockets = udp::bind(settings.quic_bind, lanes)?;
+        let first = sockets.first().filter(|_| settings.listen_tcp != Some(false));
+        let error = match first.map(|socket| listen(socket.local_addr()?)).transpose() {
+            Ok(listener) => return Ok((sockets, listener)),
+            Err(error) => error,
+        };
+        if settings.quic_bind.port() == 0 && attempts < PORT_ATTEMPTS {
+            attempts += 1;
+            continue;
+        }
+        let error = BindError::new("quic_bind (TCP)", settings.quic_bind, error);
+        if settings.listen_tcp == Some(true) {
+            return Err(error);
+        }
+        tracing::warn!(%error, "clients can only connect over UDP; set listen_tcp to false if that is intended");
+        return Ok((sockets, None));
+    }
+}
+
+fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+    if address.is_ipv6() {
+        socket.set_only_v6(false)?;
+    }
+    // The connections of a former process may still be in TIME_WAIT.
+    socket.set_reuse_address(true)?;
+    socket.set_nonblocking(true)?;
+    socket.bind(&address.into())?;
+    socket.listen(BACKLOG)?;
+    Ok(socket.into())
+}
