@@ -52,7 +52,7 @@ pub enum Command {
     /// A child process of a case in layout 2; it reads its requests from standard input.
     #[command(hide = true)]
     Role(RoleArgs),
-    /// Turn result lines into one self-contained HTML page.
+    /// Turn result lines into one self-contained HTML page, or into CSV, Markdown and SVG.
     Report(ReportArgs),
 }
 
@@ -148,12 +148,24 @@ pub struct ReportArgs {
     /// Files of result lines, as written by `--json` or found in the results ConfigMap.
     #[arg(required = true, value_name = "RESULTS.jsonl")]
     pub results: Vec<PathBuf>,
-    /// Page to write.
-    #[arg(short, long, value_name = "FILE", default_value = "report.html")]
-    pub output: PathBuf,
-    /// Show all sessions found, not only the latest.
+    /// Page to write. The default is report.html, unless another format is asked for.
+    #[arg(short, long, value_name = "FILE")]
+    pub output: Option<PathBuf>,
+    /// Write each table as a CSV file into this folder.
+    #[arg(long, value_name = "FOLDER")]
+    pub csv: Option<PathBuf>,
+    /// Write text and tables as Markdown. With --svg, it shows the charts too.
+    #[arg(long, value_name = "FILE")]
+    pub markdown: Option<PathBuf>,
+    /// Write each chart as an SVG file into this folder.
+    #[arg(long, value_name = "FOLDER")]
+    pub svg: Option<PathBuf>,
+    /// Show all runs, not only the latest of each matrix, sweep and comparison.
     #[arg(long)]
     pub all_sessions: bool,
+    /// Show the run whose id begins with this. May be repeated.
+    #[arg(long, value_name = "ID", conflicts_with = "all_sessions")]
+    pub session: Vec<String>,
     /// A sentence for the top of the page, such as what the cluster was like.
     #[arg(long, value_name = "TEXT")]
     pub note: Option<String>,

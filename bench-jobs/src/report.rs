@@ -1,100 +1,119 @@
-//! `felix-bench report`: result lines to one self-contained HTML page.
+//! `felix-bench report`: result lines to one self-contained HTML page, or to CSV, Markdown and SVG. Only this file reads and writes:
+//! `sections` turns the chosen `runs` into the `model`, and `output` turns that into text.
 
-mod curves;
-mod html;
-mod page;
-mod tables;
+mod draw;
+mod figure;
+mod model;
+mod output;
+mod runs;
+mod sections;
+#[cfg(test)]
+mod tests;
+
+use std::path::{Component, Path};
 
 use anyhow::{Context, bail};
-use felix_latency::outcome::ResultLine;
+use felix_logging::println;
 
 use crate::cli::ReportArgs;
 use crate::results::{self, Line};
+use model::Report;
+use output::{csv, html, markdown, svg};
+use runs::{Choice, Runs};
 
-/// Reads the files, writes the page.
+/// Most ids of runs that an error lists.
+const LISTED_RUNS_MAX: usize = 10;
+
+/// Reads the files, and writes the formats that are asked for.
 pub(crate) fn run(args: &ReportArgs) -> anyhow::Result<()> {
     let mut lines = Vec::new();
     for path in &args.results {
-        lines.extend(results::read(path)?.iter().filter_map(Line::latency).cloned());
+        lines.extend(results::read(path)?);
     }
-    let shown = if args.all_sessions {
-        lines
-    } else {
-        latest_session(lines)
-    };
-    if shown.is_empty() {
+    if lines.is_empty() {
         bail!("no result lines in {:?}", args.results);
     }
-    std::fs::write(&args.output, page::page(&shown, args.note.as_deref()))
-        .with_context(|| format!("writing {}", args.output.display()))?;
-    println!("{} rows -> {}", shown.len(), args.output.display());
+    let runs = Runs::choose(&lines, choice(args, &lines)?);
+    write_formats(&sections::report(&runs, args.note.as_deref()), args)
+}
+
+/// The page for the lines of one run, if there are any.
+pub(crate) fn html(lines: &[Line]) -> Option<String> {
+    let runs = Runs::choose(lines, Choice::All);
+    (!lines.is_empty()).then(|| html::page(&sections::report(&runs, None)))
+}
+
+fn choice<'a>(args: &'a ReportArgs, lines: &[Line]) -> anyhow::Result<Choice<'a>> {
+    let known = runs::distinct(lines.iter().rev().map(Line::session));
+    for id in &args.session {
+        if !known.iter().any(|session| session.starts_with(id)) {
+            let last = &known[..known.len().min(LISTED_RUNS_MAX)];
+            bail!("--session {id}: no run has such an id; the last in the files are {last:?}");
+        }
+    }
+    Ok(match args.session.as_slice() {
+        [] if args.all_sessions => Choice::All,
+        [] => Choice::Latest,
+        ids => Choice::Ids(ids),
+    })
+}
+
+fn write_formats(report: &Report, args: &ReportArgs) -> anyhow::Result<()> {
+    let only_the_page = [&args.csv, &args.markdown, &args.svg]
+        .iter()
+        .all(|path| path.is_none());
+    let usual_page = only_the_page.then(|| Path::new("report.html"));
+    if let Some(path) = args.output.as_deref().or(usual_page) {
+        write(path, &html::page(report))?;
+        println!("page -> {}", path.display());
+    }
+    if let Some(folder) = &args.csv {
+        write_folder(folder, "csv", &csv::files(report))?;
+    }
+    if let Some(folder) = &args.svg {
+        let files = report.charts().map(|chart| (chart.id.clone(), svg::file(chart)));
+        write_folder(folder, "svg", &files.collect::<Vec<_>>())?;
+    }
+    if let Some(path) = &args.markdown {
+        let charts = args.svg.as_deref().map(|folder| link(path, folder)).transpose();
+        let charts = charts.with_context(|| format!("finding the folder of {}", path.display()))?;
+        write(path, &markdown::document(report, charts.as_deref()))?;
+        println!("Markdown -> {}", path.display());
+    }
     Ok(())
 }
 
-/// Files are appended to, so mixing sessions would draw different code states as one.
-fn latest_session(lines: Vec<ResultLine>) -> Vec<ResultLine> {
-    let Some(latest) = lines.last().map(|line| line.session.clone()) else {
-        return lines;
-    };
-    lines.into_iter().filter(|line| line.session == latest).collect()
+fn write(path: &Path, text: &str) -> anyhow::Result<()> {
+    std::fs::write(path, text).with_context(|| format!("writing {}", path.display()))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use felix_latency::environment::{Environment, Tool};
-    use felix_latency::outcome::{Detail, RowSummary, SCHEMA, Workload};
-
-    pub(super) fn result(session: &str, batch: u64, passed: bool) -> ResultLine {
-        ResultLine {
-            schema: SCHEMA,
-            kind: "latency".into(),
-            session: session.into(),
-            started_at: "2026-01-01T00:00:00Z".into(),
-            tool: Tool {
-                version: "0.1.0".into(),
-                commit: "abc".into(),
-            },
-            environment: Environment::default(),
-            target: "embedded".into(),
-            workload: Workload {
-                warmup_records: 1,
-                value_bytes: 256,
-                subscriber_connections: 1,
-                pacing: "ack".into(),
-                rate: None,
-                policy: "block".into(),
-                class: crate::cli::Class::Memory,
-            },
-            result: RowSummary {
-                payload_bytes: 256,
-                fanout: 1,
-                batch,
-                records: 10_000,
-                p50_nanoseconds: 20_000,
-                p99_nanoseconds: 40_000,
-                p999_nanoseconds: 90_000,
-                delivered_per_second: 1_000,
-                delivered_bytes_per_second: 256_000,
-                passed,
-                ..RowSummary::default()
-            },
-            detail: Detail {
-                percentiles: vec![(0.5, 20_000), (0.99, 40_000)],
-                ..Detail::default()
-            },
-            trial: None,
-            run: None,
-        }
+fn write_folder(folder: &Path, extension: &str, files: &[(String, String)]) -> anyhow::Result<()> {
+    std::fs::create_dir_all(folder).with_context(|| format!("creating the folder {}", folder.display()))?;
+    for (id, text) in files {
+        write(&folder.join(format!("{id}.{extension}")), text)?;
     }
+    println!(
+        "{} {} files -> {}",
+        files.len(),
+        extension.to_uppercase(),
+        folder.display()
+    );
+    Ok(())
+}
 
-    #[test]
-    fn only_the_latest_session_is_shown() {
-        let shown = latest_session(vec![
-            result("old", 1, true),
-            result("new", 1, true),
-            result("new", 64, true),
-        ]);
-        assert_eq!(shown.len(), 2);
-    }
+/// The relative link from a document to a folder, with a slash after each part. Both folders must exist.
+fn link(document: &Path, folder: &Path) -> std::io::Result<String> {
+    let mut from = std::path::absolute(document)?;
+    from.pop();
+    let (from, to) = (from.canonicalize()?, folder.canonicalize()?);
+    let shared = from
+        .components()
+        .zip(to.components())
+        .take_while(|(a, b)| a == b)
+        .count();
+    let up = from.components().skip(shared).map(|_| Component::ParentDir);
+    let parts = up.chain(to.components().skip(shared));
+    Ok(parts
+        .map(|part| format!("{}/", part.as_os_str().display()))
+        .collect())
 }

@@ -88,6 +88,12 @@ impl Line {
         Some(line)
     }
 
+    /// The line, if it is one of `table`.
+    pub(crate) fn comparison(&self) -> Option<&comparison::ComparisonLine> {
+        let Self::Comparison(line) = self else { return None };
+        Some(line)
+    }
+
     /// The run, if it is one of `sweep`.
     pub(crate) fn sweep(&self) -> Option<&sweep::SweepLine> {
         let Self::Sweep(line) = self else { return None };

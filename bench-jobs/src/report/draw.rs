@@ -1,0 +1,42 @@
+//! Draws charts as SVG, for the page and for files of their own. Positions are percentages of the plot, so a chart stretches to any
+//! width while its text keeps its size. Pure.
+
+pub(super) mod axes;
+pub(super) mod bars;
+pub(super) mod lines;
+
+/// Colours and strokes of all charts, light and dark.
+pub(super) const STYLE: &str = include_str!("draw/chart.css");
+
+/// Colours of the palette in `chart.css`.
+const COLOURS: usize = 8;
+
+/// Mean width of a letter of a chart's 12 px text, in pixels, with room for wide fonts.
+pub(super) const LETTER_PIXELS: f64 = 7.2;
+
+/// The width that a text needs at most, in pixels.
+pub(super) fn width_of(text: &str) -> f64 {
+    text.chars().count() as f64 * LETTER_PIXELS
+}
+
+/// The CSS class of a colour.
+fn colour_class(colour: usize) -> String {
+    format!("c{}", colour % COLOURS)
+}
+
+/// Escapes text for HTML and SVG, including attributes. XML has no way to write control characters, so they become spaces.
+pub(super) fn escape(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for letter in text.chars() {
+        match letter {
+            '&' => out.push_str("&amp;"),
+            '<' => out.push_str("&lt;"),
+            '>' => out.push_str("&gt;"),
+            '"' => out.push_str("&quot;"),
+            '\'' => out.push_str("&#39;"),
+            other if other.is_control() => out.push(' '),
+            other => out.push(other),
+        }
+    }
+    out
+}

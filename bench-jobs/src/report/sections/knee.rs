@@ -1,0 +1,69 @@
+//! The section of the knee: the sweep `rate`, and the rate at which each system begins to fall behind. Pure.
+
+use super::sweeps::{self, Swept};
+use crate::report::model::{Block, Cell, Table};
+use crate::results::sweep::points::{Knee, Point};
+use crate::results::sweep::{Figure, Sweep, System};
+
+const EXPLANATION: &str = "Below its knee a system keeps up with the offered rate. Above it, the system holds the publisher back, and a \
+    backlog forms. Latency counts from each record's intended send time, so it includes that wait.";
+
+/// Empty without a run of that sweep.
+pub(super) fn blocks(sweeps: &[Swept<'_>]) -> Vec<Block> {
+    let mut blocks = Vec::new();
+    let runs: Vec<_> = sweeps.iter().filter(|swept| swept.sweep == Sweep::Rate).collect();
+    for swept in &runs {
+        let is_first = blocks.is_empty();
+        blocks.extend((runs.len() > 1).then(|| Block::Heading(swept.title())));
+        let knee = Knee::of(System::Felix, &swept.points);
+        if knee.sustained.or(knee.backlog).is_some() {
+            let sentence = format!(
+                "The knee of Felix lies {} ({}).",
+                knee.words(),
+                Sweep::Rate.fixed()
+            );
+            blocks.push(Block::Answer(sentence));
+        }
+        blocks.extend(is_first.then(|| Block::Text(EXPLANATION.into())));
+        let between = knee.sustained.zip(knee.backlog);
+        let rule =
+            between.map(|(low, high)| (f64::midpoint(low as f64, high as f64), "knee of Felix".into()));
+        blocks.extend([
+            Block::Charts(swept.charts(rule.as_slice())),
+            Block::Table(table(swept)),
+            Block::Table(swept.table()),
+        ]);
+    }
+    blocks
+}
+
+/// A row for each system.
+fn table(swept: &Swept<'_>) -> Table {
+    let row = |curve: &[Point<'_>]| {
+        let knee = Knee::of(curve[0].system, curve);
+        let sustained = curve.iter().find(|point| Some(point.x) == knee.sustained);
+        let figure = |figure| Cell::from(sustained.and_then(|point| sweeps::figure(point, figure)));
+        vec![
+            Cell::text(sweeps::name(&curve[0])),
+            Cell::text(knee.words()),
+            figure(Figure::Rate),
+            figure(Figure::P99),
+            Cell::text(curve[0].trials[0].promises.words()),
+        ]
+    };
+    let columns = [
+        "System",
+        "Knee",
+        "Deliveries just below",
+        "p99 just below",
+        "Promises",
+    ];
+    Table {
+        id: "knee".into(),
+        title: "The knee of each system".into(),
+        columns: columns.map(String::from).into(),
+        keys: 1,
+        rows: swept.curves().map(row).collect(),
+        folded: false,
+    }
+}

@@ -1,0 +1,66 @@
+//! What a reader should know before trusting a report: failed and invalid runs, debug builds, mixed builds and machines. Pure.
+
+use super::trials::{Ending, Endings};
+use crate::report::model::{Block, Tone};
+use crate::report::runs::{Runs, distinct};
+
+/// The user's note, then the notices.
+pub(super) fn blocks(runs: &Runs<'_>, note: Option<&str>) -> Vec<Block> {
+    let rows = runs
+        .matrices
+        .iter()
+        .flat_map(|run| &run.lines)
+        .map(|line| Ending::of_row(line));
+    let points = runs
+        .sweeps
+        .iter()
+        .flat_map(|run| &run.lines)
+        .map(|line| Ending::of_sweep(line));
+    let endings = Endings(rows.chain(points).collect());
+    let (all, failed, invalid) = (endings.0.len(), endings.failed(), endings.invalid());
+    let warned = endings
+        .0
+        .iter()
+        .filter(|trial| !trial.warnings.is_empty())
+        .count();
+    let comparisons = runs.comparisons.iter().flat_map(|run| &run.lines);
+    let unmeasured = comparisons.filter(|line| line.measured.is_none()).count();
+    let headers = runs.headers();
+    let is_debug = headers.iter().any(|header| header.environment.profile == "debug");
+    let builds = distinct(
+        headers
+            .iter()
+            .map(|header| (&header.tool.version, &header.tool.commit)),
+    );
+    let machines = distinct(
+        headers
+            .iter()
+            .map(|header| (header.environment.cpus, &header.environment.cpu_model)),
+    );
+
+    let mut blocks = Vec::from_iter(note.map(|note| Block::Text(note.into())));
+    let mut notice =
+        |holds: bool, tone, text: String| blocks.extend(holds.then_some(Block::Notice(tone, text)));
+    let passed = if all == 1 {
+        "The trial".into()
+    } else {
+        format!("All {all} trials")
+    };
+    let text = format!("{passed} passed the checks: every record arrived once, in order and unchanged.");
+    notice(all > 0 && failed == 0, Tone::Good, text);
+    let text = format!("{failed} of {all} trials failed, and have no figures. The tables say why.");
+    notice(failed > 0, Tone::Bad, text);
+    let text = format!("Comparisons that could not be measured: {unmeasured}. The tables say why.");
+    notice(unmeasured > 0, Tone::Bad, text);
+    let text = "This was a debug build, which is many times slower than a release build.";
+    notice(is_debug, Tone::Bad, text.into());
+    let text = format!(
+        "Invalid, and left out of figures and charts: {invalid} of {all} trials. The tables say why."
+    );
+    notice(invalid > 0, Tone::Warning, text);
+    let text = format!("With a warning, and marked: {warned} of {all} trials.");
+    notice(warned > 0, Tone::Warning, text);
+    let text = "These runs come from different builds or machines. The last section says which.";
+    notice(builds.len() > 1 || machines.len() > 1, Tone::Warning, text.into());
+    blocks
+}

@@ -1,0 +1,317 @@
+//! The sweeps of a report: for each a line chart of each figure, and a table of its points. Pure.
+
+use felix_latency::Class;
+
+use super::trials::{Ending, Endings, capitalized, setup, spread_words};
+use crate::report::figure::{Figure, Unit};
+use crate::report::model::{Block, Cell, Chart, Lines, Plot, Point, Scale, Series, Table, Tone};
+use crate::report::runs::{Run, distinct, grouped};
+use crate::results::sweep::{self, Sweep, SweepLine, System, points};
+
+/// Rates that are closer together than this factor get a linear axis.
+const LINEAR_SPAN_MAX: u64 = 10;
+
+/// One run of one sweep.
+pub(super) struct Swept<'a> {
+    pub(super) sweep: Sweep,
+    pub(super) run: &'a Run<'a, SweepLine>,
+    pub(super) points: Vec<points::Point<'a>>,
+}
+
+/// All sweeps but `rate`, which has the section of the knee.
+pub(super) fn blocks(sweeps: &[Swept<'_>]) -> Vec<Block> {
+    let shown: Vec<_> = sweeps.iter().filter(|swept| swept.sweep != Sweep::Rate).collect();
+    if shown.is_empty() {
+        return Vec::new();
+    }
+    let text =
+        "Each sweep varies one thing. A line joins the medians of the trials, and its band is their range.";
+    let mut blocks = vec![Block::Text(text.into())];
+    let has_peers = shown.iter().any(|swept| swept.has_peers());
+    if has_peers {
+        let text =
+            "The systems take turns at each point and get the same checks, but they do not promise the same:";
+        blocks.extend([Block::Text(text.into()), Block::Table(promises(&shown))]);
+    }
+    for swept in shown {
+        blocks.push(Block::Heading(swept.title()));
+        blocks.extend([Block::Charts(swept.charts(&[])), Block::Table(swept.table())]);
+    }
+    blocks
+}
+
+fn promises(sweeps: &[&Swept<'_>]) -> Table {
+    let mut systems = grouped(sweeps.iter().flat_map(|swept| &swept.run.lines), |line| {
+        line.system
+    });
+    systems.sort_by_key(|lines| lines[0].system);
+    let promise = |holds| {
+        let (tone, word) = if holds {
+            (Tone::Good, "yes")
+        } else {
+            (Tone::Warning, "no")
+        };
+        Cell::Verdict(tone, word.into(), String::new())
+    };
+    let row = |line: &SweepLine| {
+        let promises = line.promises;
+        let cells = [promises.encryption, promises.acknowledgement, promises.no_loss].map(promise);
+        [Cell::text(line.system.label())]
+            .into_iter()
+            .chain(cells)
+            .collect()
+    };
+    Table {
+        id: "promises".into(),
+        title: "What each system promises".into(),
+        columns: ["System", "Encryption", "Acks", "No loss"]
+            .map(String::from)
+            .into(),
+        keys: 1,
+        rows: systems.iter().map(|lines| row(lines[0])).collect(),
+        folded: false,
+    }
+}
+
+impl<'a> Swept<'a> {
+    /// In the order of the sweeps.
+    pub(super) fn all(runs: &'a [Run<'a, SweepLine>]) -> Vec<Self> {
+        let swept = |run: &'a Run<'a, SweepLine>| Self {
+            sweep: run.lines[0].sweep,
+            run,
+            points: points::points(run.lines.iter().copied()),
+        };
+        let mut all: Vec<Self> = runs.iter().map(swept).collect();
+        all.sort_by_key(|swept| swept.sweep);
+        all
+    }
+
+    pub(super) fn title(&self) -> String {
+        let title = match self.sweep {
+            Sweep::Payload => "Record size",
+            Sweep::Rate => "Offered rate",
+            Sweep::Requests => "Requests and replies",
+            Sweep::Publishers => "Several publishers",
+            Sweep::FanIn => "Fan-in",
+            Sweep::Topics => "Topics",
+            Sweep::Work => "Work queue",
+            Sweep::Outstanding => "Publishes in flight",
+            Sweep::Shapes => "Sizes and batches",
+        };
+        format!("{title}{}", self.run.suffix)
+    }
+
+    /// Whether it has measured other messaging systems than Felix.
+    pub(super) fn has_peers(&self) -> bool {
+        self.points
+            .iter()
+            .any(|point| !matches!(point.system, System::Felix | System::Disk))
+    }
+
+    /// The points of each line of a chart.
+    pub(super) fn curves(&self) -> impl Iterator<Item = &[points::Point<'a>]> {
+        self.points
+            .chunk_by(|one, next| (one.series, one.system) == (next.series, next.system))
+    }
+
+    /// What is fixed, where Felix ran, and what the spread is.
+    pub(super) fn caption(&self) -> String {
+        let felix = self.run.lines.iter().filter(|line| line.system == System::Felix);
+        let setups = distinct(felix.map(|line| setup(line.class, line.brokers))).join(", ");
+        let setups = if setups.is_empty() {
+            setups
+        } else {
+            format!(" Felix: {setups}.")
+        };
+        let endings = Endings(self.run.lines.iter().map(|line| Ending::of_sweep(line)).collect());
+        let spread = spread_words(self.points.iter().map(|point| point.trials.len()));
+        format!(
+            "{}.{setups} {spread}{}",
+            capitalized(self.sweep.fixed()),
+            endings.left_out()
+        )
+    }
+
+    /// A chart for each figure. The prediction of Little's law is drawn into that of the ack latency.
+    pub(super) fn charts(&self, rules: &[(f64, String)]) -> Vec<Chart> {
+        let chart = |&figure: &sweep::Figure| {
+            let mut series: Vec<Series> = self.curves().map(|curve| self.series(curve, figure)).collect();
+            if figure == sweep::Figure::AckP50 {
+                series.extend(self.curves().map(|curve| Series {
+                    name: format!("{}, Little's law", name(&curve[0])),
+                    dashes: 2,
+                    ..self.series(curve, sweep::Figure::Little)
+                }));
+            }
+            series.retain(|series| {
+                series
+                    .points
+                    .iter()
+                    .any(|point| point.y.is_some() || point.marks.failed)
+            });
+            Chart {
+                id: format!("sweep-{}-{}", self.sweep.name(), figure.label()),
+                title: format!("{} by {}", figure_title(self.sweep, figure), self.sweep.x_label()),
+                caption: self.caption(),
+                plot: Plot::Lines(Lines {
+                    x_label: self.sweep.x_label().into(),
+                    x_scale: self.scale(),
+                    series,
+                    rules: rules.to_vec(),
+                }),
+            }
+        };
+        let figures = self.sweep.figures().iter();
+        figures
+            .filter(|figure| **figure != sweep::Figure::Little)
+            .map(chart)
+            .collect()
+    }
+
+    /// A row for each point.
+    pub(super) fn table(&self) -> Table {
+        let figures = self.sweep.figures();
+        let row = |point: &points::Point<'_>| {
+            let endings = endings(point);
+            let mut row = vec![Cell::text(name(point)), Cell::number(self.x_unit(), point.x)];
+            row.extend(figures.iter().map(|one| Cell::from(figure(point, *one))));
+            row.extend([
+                Cell::number(Unit::Count, endings.usable() as u64),
+                endings.verdict(),
+            ]);
+            row
+        };
+        let mut columns = vec!["system", self.sweep.x_label()];
+        columns.extend(
+            figures
+                .iter()
+                .map(|figure| figure.label())
+                .chain(["trials", "result"]),
+        );
+        let heading = |name: &str| {
+            if name.starts_with("p5") || name.starts_with("p9") {
+                name.into()
+            } else {
+                capitalized(name)
+            }
+        };
+        Table {
+            id: format!("sweep-{}", self.sweep.name()),
+            title: format!(
+                "All figures of the sweep {}{}",
+                self.sweep.name(),
+                self.run.suffix
+            ),
+            columns: columns.into_iter().map(heading).collect(),
+            keys: 2,
+            rows: self.points.iter().map(row).collect(),
+            folded: true,
+        }
+    }
+
+    fn x_unit(&self) -> Unit {
+        if matches!(self.sweep, Sweep::Payload | Sweep::Shapes) {
+            Unit::Bytes
+        } else {
+            Unit::Count
+        }
+    }
+
+    fn scale(&self) -> Scale {
+        let values = || self.points.iter().map(|point| point.x);
+        let is_narrow = values().max() <= values().min().map(|low| low.saturating_mul(LINEAR_SPAN_MAX));
+        if self.sweep == Sweep::Rate && is_narrow {
+            Scale::Linear(self.x_unit())
+        } else {
+            Scale::Logarithmic(self.x_unit())
+        }
+    }
+
+    /// Colours tell systems and classes apart, and dashes the lines that have the same colour.
+    fn series(&self, curve: &[points::Point<'_>], shown: sweep::Figure) -> Series {
+        let first = &curve[0];
+        let alike = self
+            .curves()
+            .map(|other| &other[0])
+            .filter(|other| colour(other) == colour(first));
+        let point = |point: &points::Point<'_>| Point {
+            x: point.x as f64,
+            y: figure(point, shown),
+            marks: endings(point).marks(),
+        };
+        Series {
+            name: name(first),
+            colour: colour(first),
+            dashes: alike.take_while(|other| !std::ptr::eq(*other, first)).count(),
+            points: curve.iter().map(point).collect(),
+        }
+    }
+}
+
+/// The name of a point's line, such as `Felix, durable`.
+pub(super) fn name(point: &points::Point<'_>) -> String {
+    match point.series {
+        "" => point.system.label().into(),
+        series => format!("{}, {series}", point.system.label()),
+    }
+}
+
+/// A system has the same colour in every chart.
+pub(super) fn colour(point: &points::Point<'_>) -> usize {
+    match (point.system, point.trials[0].class) {
+        (System::Felix, _) if point.series.is_empty() => 0,
+        (System::Felix, Class::Memory) => 0,
+        (System::Nats, _) => 1,
+        (System::ZmqIpc, _) => 2,
+        (System::ZmqTcp, _) => 3,
+        (System::Channels | System::Disk, _) => 4,
+        (System::Felix, Class::Durable) => 5,
+        (System::JetStream, _) => 6,
+        (System::Felix, Class::Quorum) => 7,
+    }
+}
+
+pub(super) fn endings(point: &points::Point<'_>) -> Endings {
+    Endings(point.trials.iter().map(|trial| Ending::of_sweep(trial)).collect())
+}
+
+/// A figure of a point, over its usable trials.
+pub(super) fn figure(point: &points::Point<'_>, figure: sweep::Figure) -> Option<Figure> {
+    use sweep::Figure::{AckP50, AckP99, Bytes, Cpu, Little, P50, P99, P999, Rate, Unevenness};
+    let unit = match figure {
+        Rate => Unit::PerSecond,
+        Bytes => Unit::BytesPerSecond,
+        Unevenness => Unit::Share,
+        P50 | P99 | P999 | AckP50 | AckP99 | Little | Cpu => Unit::Nanoseconds,
+    };
+    let usable = point.trials.iter().filter(|trial| trial.is_usable());
+    Figure::of_trials(unit, usable.filter_map(|trial| figure.of(&trial.figures)))
+}
+
+/// What a figure is in this sweep.
+pub(super) fn figure_title(sweep: Sweep, figure: sweep::Figure) -> String {
+    use sweep::Figure::{AckP50, AckP99, Bytes, Cpu, Little, P50, P99, P999, Rate, Unevenness};
+    match figure {
+        Rate if sweep == Sweep::Requests => "Replies per second".into(),
+        Rate if sweep == Sweep::Outstanding => "Acks per second".into(),
+        Rate => "Deliveries per second".into(),
+        P50 | P99 | P999 if sweep == Sweep::Requests => format!("Round trip ({})", figure.label()),
+        P50 | P99 | P999 => format!("Latency ({})", figure.label()),
+        AckP50 => "Ack latency (p50)".into(),
+        AckP99 => "Ack latency (p99)".into(),
+        Cpu => "Processor time per delivery".into(),
+        Bytes | Little | Unevenness => capitalized(figure.label()),
+    }
+}
+
+/// Where on its sweep a point lies, such as `record size: 4 KiB`.
+pub(super) fn position(point: &points::Point<'_>) -> String {
+    format!("{}: {}", point.sweep.x_label(), point.sweep.show_x(point.x))
+}
+
+/// All conditions of a point, as a sentence.
+pub(super) fn conditions(point: &points::Point<'_>) -> String {
+    let parts = [&position(point), point.series, point.sweep.fixed()];
+    let parts: Vec<&str> = parts.into_iter().filter(|part| !part.is_empty()).collect();
+    capitalized(&parts.join("; ")) + "."
+}

@@ -1,0 +1,59 @@
+//! The systems of the sweeps as bars, each at its own best point and with its promises. Pure.
+
+use super::sweeps::{self, Swept};
+use super::trials::capitalized;
+use crate::report::model::{Bar, Block, Chart, Plot};
+use crate::results::sweep::points::Point;
+use crate::results::sweep::{Figure, Sweep};
+
+/// Empty unless a sweep has measured other systems than Felix.
+pub(super) fn blocks(sweeps: &[Swept<'_>]) -> Vec<Block> {
+    let compared = sweeps.iter().filter(|swept| swept.has_peers());
+    let charts: Vec<Chart> = compared
+        .flat_map(|swept| figures(swept.sweep).iter().map(|figure| chart(swept, *figure)))
+        .filter(|chart| !chart.plot.figures().is_empty())
+        .collect();
+    if charts.is_empty() {
+        return Vec::new();
+    }
+    let text =
+        "Each system is shown at its own best point of a sweep, with what it promises. Longer is better.";
+    vec![Block::Text(text.into()), Block::Charts(charts)]
+}
+
+/// The rates that a sweep drives to their limit.
+fn figures(sweep: Sweep) -> &'static [Figure] {
+    match sweep {
+        Sweep::Payload => &[Figure::Bytes, Figure::Rate],
+        Sweep::Publishers => &[Figure::Bytes],
+        Sweep::Requests | Sweep::FanIn | Sweep::Work => &[Figure::Rate],
+        Sweep::Rate | Sweep::Topics | Sweep::Outstanding | Sweep::Shapes => &[],
+    }
+}
+
+fn chart(swept: &Swept<'_>, shown: Figure) -> Chart {
+    let bar = |curve: &[Point<'_>]| {
+        let value = |point: &Point<'_>| sweeps::figure(point, shown).map_or(-1.0, |figure| figure.value);
+        let best = curve
+            .iter()
+            .max_by(|one, other| value(one).total_cmp(&value(other)))?;
+        let promises = capitalized(&best.trials[0].promises.words());
+        let mut marks = sweeps::endings(best).marks();
+        // A loss at another point must not hide behind the best one.
+        marks.failed = curve.iter().any(|point| point.failed() > 0);
+        Some(Bar {
+            label: sweeps::name(best),
+            remark: format!("{promises}. {}.", capitalized(&sweeps::position(best))),
+            colour: sweeps::colour(best),
+            figure: sweeps::figure(best, shown),
+            marks,
+        })
+    };
+    let figure = sweeps::figure_title(swept.sweep, shown).to_lowercase();
+    Chart {
+        id: format!("systems-{}-{}", swept.sweep.name(), shown.label()),
+        title: format!("{}: best {figure}", swept.title()),
+        caption: swept.caption(),
+        plot: Plot::Bars(swept.curves().filter_map(bar).collect()),
+    }
+}

@@ -1,0 +1,161 @@
+//! How the trials of a point or of a row ended, and the words for where they ran. Pure.
+
+use felix_latency::Class;
+use felix_latency::outcome::ResultLine;
+use felix_latency::units::grouped;
+
+use crate::report::model::{Cell, Marks, Tone};
+use crate::report::runs::distinct;
+use crate::results::sweep::SweepLine;
+
+/// How one trial ended.
+pub(super) struct Ending {
+    pub(super) failure: Option<String>,
+    /// Only set if it has not failed.
+    pub(super) invalid: Option<String>,
+    pub(super) backlog: bool,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Ending {
+    pub(super) fn of_row(line: &ResultLine) -> Self {
+        let (row, detail) = (&line.result, &line.detail);
+        let faults = [
+            ("dropped", row.dropped),
+            ("lost", row.lost),
+            ("delivered twice", row.duplicates),
+            ("out of order", row.reordered),
+            ("changed", detail.corrupt),
+        ];
+        let faults = faults.iter().filter(|(_, records)| *records > 0);
+        let faults = faults.map(|(fault, records)| format!("{} {fault}", grouped(*records)));
+        let reasons: Vec<String> = detail.failure.iter().cloned().chain(faults).collect();
+        Self {
+            failure: (!row.passed).then(|| reasons.join("; ")),
+            invalid: detail.invalid().filter(|_| row.passed).cloned(),
+            backlog: detail.has_backlog(),
+            warnings: detail.warnings.clone(),
+        }
+    }
+
+    pub(super) fn of_sweep(line: &SweepLine) -> Self {
+        Self {
+            failure: line.failure.clone(),
+            invalid: line.invalid.clone().filter(|_| line.failure.is_none()),
+            backlog: line.backlog,
+            warnings: line.warnings.clone(),
+        }
+    }
+
+    fn is_usable(&self) -> bool {
+        self.failure.is_none() && self.invalid.is_none()
+    }
+}
+
+/// How all trials of a point or of a row ended.
+pub(super) struct Endings(pub(super) Vec<Ending>);
+
+impl Endings {
+    pub(super) fn failed(&self) -> usize {
+        self.count(|trial| trial.failure.is_some())
+    }
+
+    pub(super) fn invalid(&self) -> usize {
+        self.count(|trial| trial.invalid.is_some())
+    }
+
+    /// The trials that the figures come from.
+    pub(super) fn usable(&self) -> usize {
+        self.count(Ending::is_usable)
+    }
+
+    /// A backlog is marked if most trials had one, which is how the knee is found.
+    pub(super) fn marks(&self) -> Marks {
+        Marks {
+            backlog: 2 * self.backlogs() > self.0.len() - self.failed(),
+            warning: self.count(|trial| trial.is_usable() && !trial.warnings.is_empty()) > 0,
+            failed: self.failed() > 0,
+        }
+    }
+
+    /// The cell that says whether they passed, why not, and what a reader should know.
+    pub(super) fn verdict(&self) -> Cell {
+        let all = self.0.len();
+        let counted = |count: usize, word: &str| match count {
+            0 => None,
+            _ if count == all => Some(word.to_owned()),
+            _ => Some(format!("{word} in {count} of {all}")),
+        };
+        let words = [
+            (self.failed(), "failed"),
+            (self.invalid(), "invalid"),
+            (self.backlogs(), "backlog"),
+        ];
+        let words: Vec<String> = words
+            .iter()
+            .filter_map(|(count, word)| counted(*count, word))
+            .collect();
+        let reasons = self
+            .0
+            .iter()
+            .flat_map(|trial| trial.failure.iter().chain(&trial.invalid).chain(&trial.warnings));
+        let reasons = distinct(reasons.filter(|reason| !reason.is_empty()).cloned()).join("; ");
+        match (self.failed(), words.is_empty()) {
+            (0, true) => Cell::Verdict(Tone::Good, "passed".into(), reasons),
+            (0, false) => Cell::Verdict(Tone::Warning, words.join(", "), reasons),
+            _ => Cell::Verdict(Tone::Bad, words.join(", "), reasons),
+        }
+    }
+
+    /// For the end of a chart's caption; empty if no trial is invalid.
+    pub(super) fn left_out(&self) -> String {
+        match self.invalid() {
+            0 => String::new(),
+            invalid => format!(" Invalid runs left out: {invalid} of {}.", self.0.len()),
+        }
+    }
+
+    fn backlogs(&self) -> usize {
+        self.count(|trial| trial.failure.is_none() && trial.backlog)
+    }
+
+    fn count(&self, holds: impl Fn(&Ending) -> bool) -> usize {
+        self.0.iter().filter(|trial| holds(trial)).count()
+    }
+}
+
+/// What the spread of a chart is, given the number of trials of each of its points.
+pub(super) fn spread_words(trials: impl Iterator<Item = usize> + Clone) -> String {
+    match (trials.clone().min().unwrap_or(0), trials.max().unwrap_or(0)) {
+        (_, ..=1) => "One trial, so the spread is unknown.".into(),
+        (least, most) if least == most => format!("Median and range of {most} trials."),
+        (_, most) => format!("Median and range of up to {most} trials."),
+    }
+}
+
+/// The name of a class.
+pub(super) fn class_name(class: Class) -> &'static str {
+    match class {
+        Class::Memory => "memory",
+        Class::Durable => "durable",
+        Class::Quorum => "quorum",
+    }
+}
+
+/// For example `a quorum stream with three brokers`.
+pub(super) fn setup(class: Class, brokers: u32) -> String {
+    let brokers = match brokers {
+        0 => "an unknown number of brokers".into(),
+        1 => "one broker".into(),
+        3 => "three brokers".into(),
+        many => format!("{many} brokers"),
+    };
+    format!("a {} stream with {brokers}", class_name(class))
+}
+
+/// The text with a capital first letter.
+pub(super) fn capitalized(text: &str) -> String {
+    let mut letters = text.chars();
+    let first = letters.next().into_iter().flat_map(char::to_uppercase);
+    first.chain(letters).collect()
+}
