@@ -8,7 +8,7 @@ use std::{
 };
 
 use clap::Args;
-use felix_client::{Builder, Client, ConnectError, ErrorCode};
+use felix_client::{Builder, Client, ConnectError, ErrorCode, Transport};
 
 use crate::{command::Options, exit::Failure};
 
@@ -25,6 +25,9 @@ pub(crate) struct Connection {
     /// Address of the broker
     #[arg(long, short, global = true, env = "FELIX_ADDRESS", value_name = "HOST:PORT", default_value = "localhost:5000", value_parser = address)]
     pub(crate) address: String,
+    /// How QUIC is carried: udp, tcp, or auto, which also tries TCP if UDP does not answer
+    #[arg(long, global = true, env = "FELIX_TRANSPORT", default_value = "auto")]
+    transport: Transport,
     /// PEM file with the certificate of the broker's CA [default: DIR/tls/ca.crt]
     #[arg(long, global = true, env = "FELIX_CA", value_name = "FILE")]
     ca: Option<PathBuf>,
@@ -66,9 +69,11 @@ impl Connection {
         builder.connect().await.map_err(|error| self.explain(error))
     }
 
-    /// Address, CA and token, with the client's own defaults for all else.
+    /// Address, transport, CA and token, with the client's own defaults for all else.
     pub(crate) fn builder(&self) -> Result<Builder, Failure> {
-        let mut builder = Client::builder(&self.address).ca_pem(self.ca_pem()?);
+        let mut builder = Client::builder(&self.address)
+            .transport(self.transport)
+            .ca_pem(self.ca_pem()?);
         if let Some(name) = &self.server_name {
             builder = builder.server_name(name);
         }

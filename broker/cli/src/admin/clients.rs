@@ -15,7 +15,8 @@ use crate::{
 };
 
 /// The heading and the field of each column that is shown only if a client has a value for it.
-const OPTIONAL_COLUMNS: [(&str, &str); 3] = [
+const OPTIONAL_COLUMNS: [(&str, &str); 4] = [
+    ("TRANSPORT", "transport"),
     ("GROUPS", "groups"),
     ("REQUESTS", "requests"),
     ("WOULD BE REFUSED", "wouldBeRefused"),

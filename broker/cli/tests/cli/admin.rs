@@ -37,6 +37,28 @@ async fn a_broker_without_peers_is_listed_alone() {
 }
 
 #[tokio::test]
+async fn clients_are_listed_with_the_transport_that_they_chose() {
+    for (line, transport) in [
+        ("FELIX_TRANSPORT=TCP tail payments --from earliest", "tcp"),
+        (
+            "FELIX_TRANSPORT=tcp tail payments --from earliest --transport udp",
+            "udp",
+        ),
+    ] {
+        let broker = Broker::start().await;
+        let mut tail = broker.felix_with_variables(line);
+        broker.felix("publish payments one").ends(0).await;
+        assert_eq!(tail.line().await, "one");
+        let table = broker.felix("clients").ends(0).await.text;
+        let mut rows = table.lines();
+        assert!(rows.next().unwrap().ends_with("TRANSPORT"), "{table}");
+        // The publisher may still be listed too.
+        let is_subscriber = |row: &&str| row.split_whitespace().nth_back(2) == Some("payments");
+        assert!(rows.find(is_subscriber).unwrap().ends_with(transport), "{table}");
+    }
+}
+
+#[tokio::test]
 async fn failures_name_the_flag() {
     let broker = Broker::start().await;
     broker
@@ -49,6 +71,11 @@ async fn failures_name_the_flag() {
         .ends(1)
         .await
         .noted("--server-name");
+    broker
+        .felix("tail orders --transport quic")
+        .ends(2)
+        .await
+        .noted("tcp");
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let line = format!(
         "streams --timeout 100ms --admin-api {}",

@@ -126,7 +126,7 @@ fn build(given: &BTreeMap<&'static str, Given>) -> Result<Settings, SettingsErro
 const BUILD_VARIABLES: [&str; 3] = ["FELIX_CACHE", "FELIX_COMMIT", "FELIX_KUBE_BIN"];
 
 /// What the program `felix` reads, which is often run in the same shell as a broker.
-const CLIENT_VARIABLES: [&str; 7] = [
+const CLIENT_VARIABLES: [&str; 8] = [
     "FELIX_ADDRESS",
     "FELIX_ADMIN_API",
     "FELIX_ADMIN_API_TOKEN_FILE",
@@ -134,6 +134,7 @@ const CLIENT_VARIABLES: [&str; 7] = [
     "FELIX_SERVER_NAME",
     "FELIX_TOKEN",
     "FELIX_TOKEN_FILE",
+    "FELIX_TRANSPORT",
 ];
 
 type FromEnvironment = (BTreeMap<&'static str, Given>, Option<String>);
