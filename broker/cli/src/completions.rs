@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::{
-    command::{Line, Options},
+    command::Options,
     exit::{Exit, Failure},
     output,
 };
@@ -15,10 +15,13 @@ pub(crate) enum Shell {
     Fish,
 }
 
-/// `Flags` are those that only this program has. The parser is built anew, because a script would also offer its hidden commands.
-pub(crate) async fn print<Flags: Args>(program: &'static str, shell: Shell) -> Result<Exit, Failure> {
+/// `Commands` are the public ones, and `Flags` those that only this program has. The parser is built anew, because a script would also offer its hidden commands.
+pub(crate) async fn print<Commands: Subcommand, Flags: Args>(
+    program: &'static str,
+    shell: Shell,
+) -> Result<Exit, Failure> {
     let flags = Flags::augment_args(Options::augment_args(clap::Command::new(program)));
-    let mut command = Line::augment_subcommands(flags).version(env!("CARGO_PKG_VERSION"));
+    let mut command = Commands::augment_subcommands(flags).version(env!("CARGO_PKG_VERSION"));
     let shell = match shell {
         Shell::Bash => clap_complete::Shell::Bash,
         Shell::Zsh => clap_complete::Shell::Zsh,

@@ -6,11 +6,12 @@ mod exec;
 mod job;
 mod kubectl;
 mod pod;
+mod port_forward;
 mod streams;
 
 use std::io::{self, IsTerminal};
 
-use clap::{Args, Parser};
+use clap::{Args, Parser, Subcommand};
 
 use crate::{
     command::{Command, Line, Options, Request},
@@ -22,17 +23,27 @@ use crate::{
 use cluster::Cluster;
 use job::{Account, Identity};
 use kubectl::Kubectl;
+use port_forward::PortForward;
 
 /// Runs felix in a pod beside a FelixCluster
 #[derive(Parser)]
 #[command(name = "kubectl-felix", bin_name = "kubectl felix", version, after_help = exit::HELP)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
-    line: Line,
+    task: Task,
     #[command(flatten)]
     options: Options,
     #[command(flatten)]
     flags: Flags,
+}
+
+#[derive(Subcommand)]
+#[allow(clippy::large_enum_variant, reason = "a process has one")]
+enum Task {
+    #[command(flatten)]
+    Line(Line),
+    /// Let programs on this machine use the cluster through the API server, and print the variables that they need
+    PortForward(PortForward),
 }
 
 #[derive(Args)]
@@ -42,16 +53,22 @@ struct Flags {
     /// Name of the FelixCluster [default: the only one of the namespace]
     #[arg(long, global = true, value_name = "NAME")]
     cluster: Option<String>,
-    /// Publish, tail, request, reply or reset as this ServiceAccount, to see what it may do [default: default]
+    /// Publish, tail, request, reply, reset or forward as this ServiceAccount, to see what it may do [default: default]
     #[arg(long, global = true, value_name = "[NAMESPACE/]NAME", value_parser = Account::parse)]
     service_account: Option<Account>,
 }
 
 pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failure> {
-    let Arguments { line, options, flags } = arguments;
-    let request = match line {
-        Line::Completions { shell } => return completions::print::<Flags>("kubectl-felix", shell).await,
-        Line::Command(line) => Request::new(line, options, io::stdout().is_terminal())?,
+    let Arguments { task, options, flags } = arguments;
+    let request = match task {
+        Task::Line(Line::Completions { shell }) => {
+            return completions::print::<Task, Flags>("kubectl-felix", shell).await;
+        }
+        Task::Line(Line::Command(line)) => Request::new(line, options, io::stdout().is_terminal())?,
+        Task::PortForward(forward) => {
+            let (cluster, account) = (flags.cluster.as_deref(), flags.service_account);
+            return forward.run(&flags.kubectl, cluster, account, options, stop).await;
+        }
     };
     let identity = Identity::choose(&request.command, flags.service_account)?;
     let kubectl = flags.kubectl;

@@ -66,7 +66,7 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
     } = arguments;
     let (request, relayed) = match task {
         Task::Line(Line::Completions { shell }) => {
-            return completions::print::<Connection>("felix", shell).await;
+            return completions::print::<Line, Connection>("felix", shell).await;
         }
         Task::Line(Line::Command(line)) => {
             let request = Request::new(line, options, io::stdout().is_terminal())?;

@@ -24,6 +24,8 @@ pub(super) struct Cluster {
     pub(super) admin_pod: String,
     /// `spec.commonLabels`, which an admission policy may demand of each object.
     pub(super) labels: Map<String, Value>,
+    /// Whether its brokers refuse clients without a token.
+    pub(super) requires_token: bool,
 }
 
 pub(super) struct Broker {
@@ -66,7 +68,19 @@ impl Cluster {
                 .as_object()
                 .cloned()
                 .unwrap_or_default(),
+            requires_token: all[index]["spec"]["authentication"]["type"] == "Token",
         })
+    }
+
+    /// The name of its Service for clients. It is in the brokers' certificate, and is the audience of tokens.
+    pub(super) fn host(&self) -> String {
+        format!("{}.{}.svc", self.name, self.namespace)
+    }
+
+    pub(super) async fn ca_pem(&self, kubectl: &Kubectl) -> Result<String, Failure> {
+        let found = kubectl.get(&[&format!("configmap/{}-ca", self.name)]).await;
+        let found = found.map_err(|failure| self.explain_missing(failure))?;
+        Ok(text(&found["data"]["ca.crt"]).to_owned())
     }
 
     pub(super) async fn broker(&self, kubectl: &Kubectl) -> Result<Broker, Failure> {
@@ -77,19 +91,22 @@ impl Cluster {
                 &format!("configmap/{name}-ca"),
             ])
             .await;
-        let found = found.map_err(|failure| {
-            if failure.message.contains("(NotFound)") {
-                Failure::retry(format!(
-                    "{name} has no broker yet; kubectl describe felixcluster {name} says why"
-                ))
-            } else {
-                failure
-            }
-        })?;
+        let found = found.map_err(|failure| self.explain_missing(failure))?;
         Ok(Broker {
             pod: found["items"][0]["spec"]["template"]["spec"].clone(),
             ca_pem: text(&found["items"][1]["data"]["ca.crt"]).to_owned(),
         })
+    }
+
+    fn explain_missing(&self, failure: Failure) -> Failure {
+        let name = &self.name;
+        if failure.message.contains("(NotFound)") {
+            Failure::retry(format!(
+                "{name} has no broker yet; kubectl describe felixcluster {name} says why"
+            ))
+        } else {
+            failure
+        }
     }
 }
 

@@ -20,8 +20,17 @@ const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 #[derive(Clone)]
 pub(super) struct Account {
     /// `None` means the namespace of the FelixCluster.
-    namespace: Option<String>,
-    name: String,
+    pub(super) namespace: Option<String>,
+    pub(super) name: String,
+}
+
+impl Default for Account {
+    fn default() -> Self {
+        Self {
+            namespace: None,
+            name: "default".to_owned(),
+        }
+    }
 }
 
 impl Account {
@@ -77,7 +86,7 @@ impl Identity {
             | Command::Clients
             | Command::Bench(_) => account.map_or(Ok(Self::Admin), |_| {
                 Err(Failure::usage(
-                    "--service-account is for publish, tail, request, reply and subscriptions reset only; leave it out",
+                    "--service-account is for publish, tail, request, reply, port-forward and subscriptions reset only; leave it out",
                 ))
             }),
         }
@@ -177,7 +186,7 @@ fn pod(cluster: &Cluster, broker: &Broker, identity: &Identity) -> Value {
         admin_pod,
         ..
     } = cluster;
-    let host = format!("{name}.{namespace}.svc");
+    let host = cluster.host();
     let mut variables = vec![
         json!({ "name": "FELIX_ADDRESS", "value": format!("{host}:5000") }),
         json!({ "name": "FELIX_ADMIN_API", "value": format!("{admin_pod}.{name}-brokers.{namespace}.svc:8443") }),
@@ -244,6 +253,7 @@ mod tests {
                 uid,
                 admin_pod,
                 labels: [("cost-centre".to_owned(), json!("7"))].into_iter().collect(),
+                requires_token: false,
             },
             &broker,
             identity,

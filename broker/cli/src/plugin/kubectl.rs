@@ -107,17 +107,21 @@ impl Kubectl {
         if output.status.success() {
             return Ok(output.stdout);
         }
-        let complaint = String::from_utf8_lossy(&output.stderr);
-        let exit = if TRANSIENT.iter().any(|words| complaint.contains(words)) {
-            Exit::Retry
-        } else {
-            Exit::Final
-        };
-        Err(Failure::new(
-            exit,
-            format!("kubectl: {}", complaint.trim().lines().last().unwrap_or("failed")),
-        ))
+        Err(failure_of(&String::from_utf8_lossy(&output.stderr)))
     }
+}
+
+/// The failure that kubectl's standard error stands for.
+pub(super) fn failure_of(complaint: &str) -> Failure {
+    let exit = if TRANSIENT.iter().any(|words| complaint.contains(words)) {
+        Exit::Retry
+    } else {
+        Exit::Final
+    };
+    Failure::new(
+        exit,
+        format!("kubectl: {}", complaint.trim().lines().last().unwrap_or("failed")),
+    )
 }
 
 pub(super) fn cannot_run(error: io::Error) -> Failure {

@@ -7,6 +7,7 @@ mod completions;
 mod groups;
 mod patterns;
 mod plugin;
+mod port_forward;
 mod publish;
 mod released;
 mod streams;

@@ -15,7 +15,7 @@ async fn start(kind: &str) -> Broker {
 }
 
 /// `shop/checkout` may publish, and nobody may subscribe.
-async fn authenticate(broker: &Broker, kind: &str) {
+pub(crate) async fn authenticate(broker: &Broker, kind: &str) {
     let spec = json!({
         "type": kind,
         "kubernetes": { "issuer": ISSUER, "audience": "felix", "keys": [KEY.jwk()] },
@@ -28,7 +28,7 @@ async fn authenticate(broker: &Broker, kind: &str) {
         .unwrap();
 }
 
-fn token(account: &str, audience: &str) -> String {
+pub(crate) fn token(account: &str, audience: &str) -> String {
     let claims = json!({
         "iss": ISSUER, "aud": audience, "sub": format!("system:serviceaccount:shop:{account}"),
         "exp": jiff::Timestamp::now().as_second() + 3600,
