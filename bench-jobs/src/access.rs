@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 
+use crate::plan::Transport;
+
 /// How clients reach a server.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct Access {
@@ -16,8 +18,9 @@ pub(crate) struct Access {
 
 impl Access {
     /// Builds a Felix client for this address and certificate.
-    pub(crate) fn client(&self) -> felix_client::Builder {
+    pub(crate) fn client(&self, transport: Transport) -> felix_client::Builder {
         felix_client::Client::builder(&self.address.to_string())
+            .transport(transport.into())
             .ca_file(&self.ca)
             .server_name("localhost")
     }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use felix_broker::{EmbeddedBroker, EmbeddedConfig, embedded};
-use felix_client::Client;
+use felix_client::{Client, Transport};
 use felix_latency::Target;
 use tempfile::TempDir;
 
@@ -101,8 +101,10 @@ impl Broker {
     }
 
     /// How the latency matrix connects to it.
-    pub(crate) fn target(&self) -> Target {
-        let mut client = Client::builder(&self.address).ca_pem(&self.ca_pem);
+    pub(crate) fn target(&self, transport: Transport) -> Target {
+        let mut client = Client::builder(&self.address)
+            .transport(transport)
+            .ca_pem(&self.ca_pem);
         if let Some(name) = &self.server_name {
             client = client.server_name(name);
         }

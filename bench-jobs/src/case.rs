@@ -8,12 +8,14 @@
 mod ends;
 mod forwarder;
 mod in_process;
+mod ip_path;
 mod outcome;
 pub(crate) mod roles;
 mod usage;
 
 use std::net::SocketAddr;
 use std::path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
@@ -34,6 +36,7 @@ use crate::servers::process::{Server, broker_program};
 use crate::systems::Rendezvous;
 use crate::{servers, systems};
 use ends::Sent;
+use ip_path::{Impairment, IpPath};
 use outcome::Outcome;
 use usage::Processes;
 
@@ -43,12 +46,17 @@ pub(crate) async fn run(args: &CaseArgs) -> anyhow::Result<()> {
     args.check().map_err(anyhow::Error::msg)?;
     raise_open_file_limit();
     let directory = folder_for(args.class, &args.data_dir)?;
+    let ip_path = start_ip_path(args)?;
     let outcome = if args.layout() == 1 {
         run_in_process(&case, args, directory.path()).await?
     } else {
         run_in_processes(&case, args, directory.path()).await?
     };
-    println!("{}", outcome.object(&case, args.layout()));
+    let mut object = outcome.object(&case, args.layout());
+    if let Some(path) = ip_path {
+        object["path"] = path.counts();
+    }
+    println!("{object}");
     if !outcome.delivered.faults.none() {
         bail!(
             "not everything arrived once, in order and unchanged: {:?}",
@@ -72,6 +80,16 @@ pub(crate) fn raise_open_file_limit() {
     if let Err(error) = setrlimit(Resource::Nofile, limit) {
         tracing::debug!(%error, "the limit on open files stays");
     }
+}
+
+/// Starts the path that loses or delays IP packets, if it was requested.
+fn start_ip_path(args: &CaseArgs) -> anyhow::Result<Option<Arc<IpPath>>> {
+    let impairment = Impairment {
+        loss: args.packet_loss.unwrap_or(0.0) / 100.0,
+        delay: Duration::from_millis(args.packet_delay.unwrap_or(0)),
+    };
+    let mtu = args.namespace_mtu().filter(|_| args.has_ip_path());
+    mtu.map(|mtu| IpPath::start(impairment, mtu)).transpose()
 }
 
 /// Starts the lossy proxy in front of the target, if it was requested. It runs in this process.
@@ -134,6 +152,9 @@ async fn run_in_process(case: &Case, args: &CaseArgs, directory: &path::Path) ->
 async fn run_in_processes(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::Result<Outcome> {
     let (target, rendezvous, path) = if case.target.has_server() {
         let (target, mut access) = TargetProcess::start(case, args, directory).await?;
+        if args.has_ip_path() {
+            access.address.set_ip(ip_path::ENTRY);
+        }
         let path = path_before(&mut access, case, args)?;
         (target, Rendezvous::Server(access), path)
     } else {
@@ -222,6 +243,11 @@ enum TargetProcess {
 
 impl TargetProcess {
     async fn start(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::Result<(Self, Access)> {
+        let ip = if args.has_ip_path() {
+            ip_path::SERVER
+        } else {
+            args.server_ip
+        };
         match case.target {
             Target::Relay | Target::RelayEnds => {
                 let mut role = Role::start(Name::Relay, args.workers, None).await?;
@@ -236,14 +262,12 @@ impl TargetProcess {
                     return Ok((Self::Cluster(Box::new(cluster)), access));
                 }
                 let (server, access) =
-                    servers::felix::start(&program, args.server_ip, &args.broker_arg, case, directory)
-                        .await?;
+                    servers::felix::start(&program, ip, &args.broker_arg, case, directory).await?;
                 Ok((Self::Servers(vec![server]), access))
             }
             Target::Nats | Target::NatsPlain | Target::JetStream => {
                 let program = servers::nats::nats_program(args.nats_server.as_deref())?;
-                let (servers, access) =
-                    servers::nats::start(program, args.server_ip, case, directory).await?;
+                let (servers, access) = servers::nats::start(program, ip, case, directory).await?;
                 Ok((Self::Servers(servers), access))
             }
             Target::ZmqIpc | Target::ZmqTcp | Target::Channels => bail!("this target has no server"),

@@ -4,6 +4,7 @@
 mod acks;
 mod filling;
 mod read;
+mod setup;
 mod start;
 
 use std::time::Duration;
@@ -11,24 +12,32 @@ use std::time::Duration;
 use crate::cli::{DurableArgs, Measurement};
 use crate::disk;
 use crate::servers::process::broker_program;
+use setup::Setup;
 
 /// Measures, and prints one JSON object.
 pub(crate) async fn run(args: &DurableArgs) -> anyhow::Result<()> {
     let program = broker_program(args.broker.as_deref())?;
     let folder = disk::folder_in(&args.data_dir)?;
-    let (data, time) = (folder.path(), Duration::from_secs_f64(args.seconds));
-    let object = match args.measurement {
+    let setup = Setup {
+        program: &program,
+        data: folder.path(),
+        transport: args.transport,
+        time: Duration::from_secs_f64(args.seconds),
+    };
+    let mut object = match args.measurement {
         Measurement::Acks {
             shards,
             payload,
             class,
-        } => acks::measure(&program, data, class, shards, payload, time).await?,
-        Measurement::Read { from, log_mib } => read::measure(&program, data, from, log_mib, time).await?,
+        } => acks::measure(setup, class, shards, payload).await?,
+        Measurement::Read { from, log_mib } => read::measure(setup, from, log_mib).await?,
         Measurement::Start { log_mib, keep } => {
             let kept = args.data_dir.join(format!("felix-bench-log-{log_mib}"));
-            start::measure(&program, if keep { &kept } else { data }, log_mib).await?
+            let data = if keep { &kept } else { setup.data };
+            start::measure(Setup { data, ..setup }, log_mib).await?
         }
     };
+    object["transport"] = serde_json::to_value(args.transport)?;
     println!("{object}");
     Ok(())
 }

@@ -122,7 +122,7 @@ async fn measure(
         Err(error) => return Results::not_run(&rows, error),
     };
     let options = Options {
-        target: broker.target(),
+        target: broker.target(args.transport),
         broker_is_embedded: broker.is_embedded(),
         stream: args.stream,
         class: args.class,

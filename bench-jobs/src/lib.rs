@@ -37,7 +37,7 @@ use role::{Name, Parent};
 /// The user may not have a network namespace.
 pub fn enter_network(command: &Command) -> anyhow::Result<()> {
     if let Command::Case(args) = command
-        && let Some(mtu) = args.mtu
+        && let Some(mtu) = args.namespace_mtu()
     {
         loopback::move_to(mtu)?;
     }

@@ -79,6 +79,25 @@ pub enum Pattern {
     Requests,
 }
 
+/// What carries the QUIC packets of Felix clients. There is no `auto`, with which a busy machine could mix both in one run.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum Transport {
+    /// QUIC over UDP.
+    Udp,
+    /// QUIC over TCP.
+    Tcp,
+}
+
+impl From<Transport> for felix_client::Transport {
+    fn from(transport: Transport) -> Self {
+        match transport {
+            Transport::Udp => Self::Udp,
+            Transport::Tcp => Self::Tcp,
+        }
+    }
+}
+
 /// How clients reach the shard.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub enum Way {
@@ -120,6 +139,7 @@ pub(crate) struct Case {
     pub(crate) acked: bool,
     /// Records a second; `None` for full speed.
     pub(crate) rate: Option<u64>,
+    pub(crate) transport: Transport,
     /// Whether Felix clients ask to be served by the shard's own lane of the broker.
     pub(crate) near_shard: bool,
     /// NATS: records after which the client's buffer is flushed; 0 leaves it to the client.
@@ -240,6 +260,9 @@ impl Case {
         if self.target == Target::Relay && self.rate.is_some() && !self.acked {
             return Err("the raw relay has send times only with --acked: add it, or leave out --rate".into());
         }
+        if self.transport == Transport::Tcp && matches!(self.target, Target::Relay | Target::RelayEnds) {
+            return Err("the relays listen on UDP alone: leave out --transport".into());
+        }
         if self.target == Target::Relay && self.publishers > 1 {
             return Err("the raw relay has no records that many publishers could share a stream with".into());
         }
@@ -321,6 +344,7 @@ mod tests {
             unanswered: 0,
             acked: false,
             rate: None,
+            transport: Transport::Udp,
             near_shard: false,
             flush_every: 0,
             in_flight_bytes: None,

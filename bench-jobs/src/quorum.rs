@@ -48,12 +48,16 @@ async fn felix(args: &QuorumArgs, load: Load, time: Duration, directory: &Path) 
     let program = broker_program(args.broker.as_deref())?;
     let cluster = Cluster::start(&program, &args.broker_arg, directory).await?;
     let leader = cluster.create_stream(STREAM, &stream_spec(Class::Quorum)).await?;
-    let client = cluster.access_at(leader).client().near_shard(STREAM, 0);
+    let client = cluster
+        .access_at(leader)
+        .client(args.transport)
+        .near_shard(STREAM, 0);
     let publisher = client.connect().await?.publisher(STREAM).open().await?;
     let senders = vec![FelixSender::new(publisher, false); load.publishers];
     let mut object = acks::measure(senders, false, load, &cluster.pids(), time).await?;
     // Unlike the sink, a leader does not wait for its third replica. So its lag is reported beside the rate.
     object["lagRecords"] = leader.counter("felix_replication_lag_records").await?.into();
+    object["transport"] = serde_json::to_value(args.transport)?;
     cluster.kill().await?;
     Ok(object)
 }

@@ -25,6 +25,14 @@ fn felix_in_three_processes() {
 }
 
 #[test]
+fn felix_over_tcp() {
+    let tcp = format!("--target felix --transport TCP --batch 64 --broker {}", broker());
+    assert_eq!(measured(&tcp)["transport"], "tcp");
+    let refused = case(&format!("{tcp} --lost 1"), SECONDS);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("use --packet-loss"));
+}
+
+#[test]
 fn a_rate_decides_how_many_records_are_published() {
     let found = measured(&format!(
         "--target felix --rate 200 --publishers 2 --broker {}",

@@ -55,6 +55,16 @@ async fn latency_asks_another_brokers_durable_stream_for_no_policy() {
 }
 
 #[test]
+fn latency_names_the_transport_that_it_has_used() {
+    for transport in ["udp", "tcp"] {
+        let line = printed(&format!(
+            "latency --transport {transport} --print-json --row total=20,warmup=0"
+        ));
+        assert_eq!(line["environment"]["transport"], transport);
+    }
+}
+
+#[test]
 fn the_probes_sync() {
     for probe in ["disk", "disk-append"] {
         let found = run(&format!(

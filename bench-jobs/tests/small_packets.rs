@@ -32,6 +32,25 @@ fn relays_connect_with_small_packets() {
     }
 }
 
+#[test]
+fn both_transports_meet_the_same_loss_and_delay() {
+    for transport in ["udp", "tcp"] {
+        let felix = format!("--target felix --transport {transport} --broker {}", broker());
+        let lossy = measured(&format!(
+            "{felix} --packet-loss 1 --payload 1024 --batch 64 --in-flight 2000000"
+        ));
+        let count = |name| lossy["path"][name].as_u64().unwrap();
+        // Each record crosses the path twice, in packets of at most 1,500 bytes.
+        let bytes = lossy["published"].as_u64().unwrap() * 1024;
+        assert!(count("packets") > 2 * bytes / 1500, "{lossy}");
+        assert!(count("lost") > 0 || count("packets") < 3000, "{lossy}");
+
+        let slow = measured(&format!("{felix} --packet-delay 20 --acked"));
+        assert!(slow["p50Nanoseconds"].as_u64().unwrap() >= 39_000_000, "{slow}");
+        assert_eq!(slow["path"]["lost"], 0);
+    }
+}
+
 /// A loopback takes all that it is given, so only a limited rate makes the send buffer of a socket fill up.
 #[test]
 fn everything_arrives_while_the_send_buffer_of_the_broker_is_full() {

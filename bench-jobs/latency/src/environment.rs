@@ -40,6 +40,9 @@ pub struct Environment {
     pub udp_send_granted_bytes: u64,
     /// Largest datagram of the publisher's QUIC connection, in bytes, once known.
     pub mtu: u64,
+    /// What carried that connection, `udp` or `tcp`, once known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transport: Option<String>,
     /// Version that the broker reports for itself, where it was asked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub broker_version: Option<String>,
@@ -70,6 +73,7 @@ impl Environment {
             udp_receive_granted_bytes: receive,
             udp_send_granted_bytes: send,
             mtu: 0,
+            transport: None,
             broker_version: None,
             profile: if cfg!(debug_assertions) {
                 "debug"

@@ -106,6 +106,9 @@ impl<'a> Session<'a> {
             self.record(row, &started, &measured, connections)?;
         }
         self.print_table(table::legend());
+        if let Some(transport) = &self.environment.transport {
+            self.print_table(&format!("transport: {transport}"));
+        }
         Ok(())
     }
 
@@ -145,11 +148,25 @@ impl<'a> Session<'a> {
     async fn connect(&self, connections: u32) -> anyhow::Result<Bench> {
         let options = self.options;
         let agent = concat!("felix-bench/", env!("CARGO_PKG_VERSION"));
-        let connect = || options.target.client.clone().agent(agent).connect();
-        let publisher = connect().await.context("connecting the publisher")?;
+        let mut client = options.target.client.clone().agent(agent);
+        let publisher = client
+            .clone()
+            .connect()
+            .await
+            .context("connecting the publisher")?;
+        // With `auto`, a busy broker could get some connections of a row over TCP and others over UDP.
+        if let Some(stats) = publisher.transport_stats() {
+            client = client.transport(stats.transport);
+        }
         let mut subscribers = Vec::with_capacity(connections as usize);
         for _ in 0..connections {
-            subscribers.push(connect().await.context("connecting a subscriber")?);
+            subscribers.push(
+                client
+                    .clone()
+                    .connect()
+                    .await
+                    .context("connecting a subscriber")?,
+            );
         }
         let class = measure::class_of(&publisher, &options.stream).await?;
         Ok(Bench {
@@ -168,6 +185,7 @@ impl<'a> Session<'a> {
     fn note_transport(&mut self, bench: &Bench) {
         if let Some(stats) = bench.publisher.transport_stats() {
             self.environment.mtu = stats.mtu_bytes.into();
+            self.environment.transport = Some(stats.transport.to_string());
         }
     }
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::ends::{Delivered, Sent};
 use super::usage::Usage;
-use crate::plan::{Case, Pattern};
+use crate::plan::{Case, Pattern, Target};
 
 /// The results of a case.
 pub(super) struct Outcome {
@@ -47,6 +47,9 @@ impl Outcome {
             "faults": delivered.faults,
             "warnings": self.warnings(case, published),
         });
+        if matches!(case.target, Target::Felix | Target::Relay | Target::RelayEnds) {
+            object["transport"] = json!(case.transport);
+        }
         if let Some(used) = self.usage.target {
             object["brokerCpuSecondsPerGigabyte"] =
                 cpu::seconds_per_gigabyte(used, delivered.window_bytes).into();

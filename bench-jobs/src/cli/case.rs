@@ -9,10 +9,22 @@ use felix_lossy_proxy::Faults;
 
 use super::{Class, bounded, packet, seconds};
 use crate::disk;
-use crate::plan::{Case, Pattern, Target, Way};
+use crate::loopback::ETHERNET_MTU;
+use crate::plan::{Case, Pattern, Target, Transport, Way};
 
 /// The fastest of 0, 64, 256 and 1,024 in three rounds at 256 B over TLS, although the differences were within the noise.
 const FLUSH_EVERY: u64 = 1024;
+
+/// Flags that choose another path between clients and server than that of `--packet-loss` and `--packet-delay`.
+const NOT_ON_IP_PATH: [&str; 7] = [
+    "lost",
+    "late",
+    "twice",
+    "through_path",
+    "cluster",
+    "server_ip",
+    "clients_network",
+];
 
 /// A process of a case in layout 2.
 #[derive(Clone, Debug, Args)]
@@ -28,6 +40,9 @@ pub struct CaseArgs {
     /// The system under test, between publisher and subscribers.
     #[arg(long, value_enum)]
     pub target: Target,
+    /// Felix: what carries the clients' QUIC packets. No effect on NATS, which always uses TCP.
+    #[arg(long, value_enum, default_value = "udp", ignore_case = true)]
+    pub transport: Transport,
     /// The messaging pattern.
     #[arg(long, value_enum, default_value = "broadcast", ignore_case = true)]
     pub pattern: Pattern,
@@ -91,6 +106,13 @@ pub struct CaseArgs {
     /// Use the lossy proxy between clients and target even without faults, to measure its own cost.
     #[arg(long)]
     pub through_path: bool,
+    /// Percent of IP packets that are lost between clients and server, in each direction and with either transport. It runs in a
+    /// network namespace, as with --mtu, whose default is then 1500, and needs /dev/net/tun.
+    #[arg(long, value_name = "PERCENT", value_parser = percent, conflicts_with_all = NOT_ON_IP_PATH)]
+    pub packet_loss: Option<f64>,
+    /// Milliseconds by which IP packets are delayed in each direction. It needs the same as --packet-loss.
+    #[arg(long, value_name = "MILLISECONDS", value_parser = clap::value_parser!(u64).range(0..=200), conflicts_with_all = NOT_ON_IP_PATH)]
+    pub packet_delay: Option<u64>,
     /// Run on a loopback with this MTU, in a network namespace. Most pod networks have 1500; the machine's own loopback has 65536. Linux
     /// only; needs root or unprivileged user namespaces.
     #[arg(long, value_name = "BYTES", value_parser = packet)]
@@ -179,6 +201,7 @@ impl CaseArgs {
             outstanding: self.outstanding,
             acked: self.acked,
             rate: self.rate,
+            transport: self.transport,
             near_shard: self.near_shard,
             flush_every: self.flush_every,
             in_flight_bytes: self.in_flight,
@@ -196,6 +219,16 @@ impl CaseArgs {
         (self.through_path || faults != Faults::NONE).then_some(faults)
     }
 
+    /// Whether IP packets are lost or delayed.
+    pub(crate) const fn has_ip_path(&self) -> bool {
+        self.packet_loss.is_some() || self.packet_delay.is_some()
+    }
+
+    /// The MTU of the network namespace that the case needs, if it needs one.
+    pub(crate) fn namespace_mtu(&self) -> Option<u32> {
+        self.mtu.or_else(|| self.has_ip_path().then_some(ETHERNET_MTU))
+    }
+
     /// Why it cannot be measured, if it cannot.
     pub(crate) fn check(&self) -> Result<(), String> {
         if self.target.is_nats() && self.faults().is_some() {
@@ -210,6 +243,17 @@ impl CaseArgs {
             );
         }
         let has_server = self.layout == 2 && (self.target == Target::Felix || self.target.is_nats());
+        if self.transport == Transport::Tcp && self.faults().is_some() {
+            return Err(
+                "--lost, --late, --twice and --through-path are for datagrams: with TCP, use --packet-loss"
+                    .into(),
+            );
+        }
+        if self.has_ip_path() && (!has_server || self.class == Class::Quorum) {
+            return Err(
+                "--packet-loss and --packet-delay need one server of Felix or NATS, in layout 2".into(),
+            );
+        }
         if self.clients_network.is_some()
             && (!has_server || self.server_ip.is_loopback() || self.faults().is_some())
         {

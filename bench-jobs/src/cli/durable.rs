@@ -6,6 +6,7 @@ use clap::{Args, Subcommand, ValueEnum, value_parser};
 
 use super::{Class, seconds};
 use crate::disk;
+use crate::plan::Transport;
 
 /// `felix-bench durable`.
 #[derive(Clone, Debug, Args)]
@@ -13,6 +14,9 @@ pub struct DurableArgs {
     /// What is measured.
     #[command(subcommand)]
     pub measurement: Measurement,
+    /// What carries the clients' QUIC packets.
+    #[arg(long, global = true, value_enum, default_value = "udp", ignore_case = true)]
+    pub transport: Transport,
     /// How long `acks` and `read` measure, in seconds.
     #[arg(long, global = true, value_name = "SECONDS", default_value_t = 1.0, value_parser = seconds)]
     pub seconds: f64,

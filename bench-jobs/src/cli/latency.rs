@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::parser::ValueSource;
 use clap::{Args, CommandFactory};
+use felix_client::Transport;
 use felix_latency::Options;
 use felix_latency::row::{self, Preset, Row, RowError, RowSize};
 
@@ -79,6 +80,9 @@ pub struct LatencyArgs {
     /// File with the token for a broker that asks for one. Its owner must be allowed to publish to the stream and to subscribe.
     #[arg(long, value_name = "FILE", requires = "address")]
     pub token_file: Option<PathBuf>,
+    /// What carries the clients' QUIC packets: auto, udp or tcp. The results name the one that was used.
+    #[arg(long, default_value = "auto")]
+    pub transport: Transport,
     /// Stream to publish to and subscribe from. It must exist, except for an embedded broker.
     #[arg(long, value_name = "NAME", default_value = "felix-bench")]
     pub stream: String,

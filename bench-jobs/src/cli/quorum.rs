@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::{bounded, seconds};
 use crate::disk;
+use crate::plan::Transport;
 
 /// Maximum number of bytes that a Felix publisher leaves unacknowledged. With more, the targets would get different loads.
 const IN_FLIGHT_BYTES_MAX: u64 = 8 << 20;
@@ -30,6 +31,9 @@ pub struct QuorumArgs {
     /// What is measured.
     #[arg(long, value_enum)]
     pub target: QuorumTarget,
+    /// Felix: what carries the publishers' QUIC packets. Brokers use UDP between them.
+    #[arg(long, value_enum, default_value = "udp", ignore_case = true)]
+    pub transport: Transport,
     /// Bytes of a record's value. Fewer than the 32 of the verification header count as 32.
     #[arg(long, value_name = "BYTES", default_value_t = 256, value_parser = |text: &str| bounded(text, 1, 512 << 10))]
     pub payload: usize,
@@ -69,6 +73,9 @@ impl QuorumArgs {
     pub(crate) fn check(&self) -> Result<(), &'static str> {
         if self.target == QuorumTarget::Sink && self.publishers > 1 {
             return Err("the sink takes one stream of bytes: leave out --publishers");
+        }
+        if self.target == QuorumTarget::Sink && self.transport == Transport::Tcp {
+            return Err("the sink listens on UDP alone: leave out --transport");
         }
         if self.records_in_flight() as u64 * self.payload as u64 > IN_FLIGHT_BYTES_MAX {
             return Err(

@@ -1,7 +1,6 @@
 //! Publishers that each have a shard of their own and one record in flight, and the time that their acks take.
 
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::Context;
 use felix_broker::FullStreamSpec;
@@ -10,6 +9,7 @@ use felix_latency::engine::load::Load;
 use felix_wire::{ShardId, shard_of_key};
 use serde_json::Value;
 
+use super::setup::Setup;
 use crate::access::Access;
 use crate::acks;
 use crate::cli::Class;
@@ -59,22 +59,20 @@ impl Brokers {
 }
 
 pub(super) async fn measure(
-    program: &Path,
-    data: &Path,
+    setup: Setup<'_>,
     class: Class,
     shards: u16,
     value_bytes: usize,
-    time: Duration,
 ) -> anyhow::Result<Value> {
-    let brokers = Brokers::start(program, data, class).await?;
+    let brokers = Brokers::start(setup.program, setup.data, class).await?;
     let load = Load {
         publishers: shards.into(),
         ..Load::new(rand::random(), value_bytes)
     };
-    let senders = open(&brokers, class, shards).await?;
+    let senders = open(setup, &brokers, class, shards).await?;
     // Each new leader of a quorum shard skips an offset.
     let consecutive = class != Class::Quorum;
-    let mut object = acks::measure(senders, consecutive, load, &brokers.pids(), time).await?;
+    let mut object = acks::measure(senders, consecutive, load, &brokers.pids(), setup.time).await?;
     brokers.kill().await?;
     object["class"] = serde_json::to_value(class)?;
     object["shards"] = shards.into();
@@ -82,7 +80,12 @@ pub(super) async fn measure(
 }
 
 /// Creates streams with the given total number of shards, and a sender for each shard.
-async fn open(brokers: &Brokers, class: Class, all: u16) -> anyhow::Result<Vec<FelixSender>> {
+async fn open(
+    setup: Setup<'_>,
+    brokers: &Brokers,
+    class: Class,
+    all: u16,
+) -> anyhow::Result<Vec<FelixSender>> {
     let mut senders = Vec::with_capacity(all.into());
     for first in (0..all).step_by(SHARDS_OF_A_STREAM.into()) {
         let stream = format!("felix-bench-{first}");
@@ -92,7 +95,7 @@ async fn open(brokers: &Brokers, class: Class, all: u16) -> anyhow::Result<Vec<F
             ..stream_spec(class)
         };
         let access = brokers.create_stream(&stream, &spec).await?;
-        let client = access.client().near_shard(&stream, 0).connect().await?;
+        let client = setup.client(&access, &stream).connect().await?;
         let publisher = client.publisher(&stream).open().await?;
         for shard in 0..shards {
             let key = (0..u32::MAX)

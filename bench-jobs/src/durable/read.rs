@@ -1,7 +1,6 @@
 //! A subscriber that reads stored records again and again, while a publisher sends single records to the same shard. Both
 //! are served by the same lane of the broker, where reading can delay acks most.
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
@@ -19,6 +18,7 @@ use tokio::runtime::{self, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::filling::{FILLING, RECORDS_PER_MIB, fill};
+use super::setup::Setup;
 use crate::acks::InOrder;
 use crate::cli::{Class, Source};
 use crate::disk;
@@ -32,20 +32,15 @@ const RING_BYTES: u64 = 1 << 30;
 /// The share of the rings in this budget is larger than that ring.
 const BUDGET: &str = "--memory-budget=4GiB";
 
-pub(super) async fn measure(
-    program: &Path,
-    data: &Path,
-    from: Source,
-    log_mib: u64,
-    time: Duration,
-) -> anyhow::Result<Value> {
+pub(super) async fn measure(setup: Setup<'_>, from: Source, log_mib: u64) -> anyhow::Result<Value> {
+    let Setup { data, time, .. } = setup;
     let records = log_mib * RECORDS_PER_MIB;
     disk::check_space(data, log_mib << 20)?;
-    let broker = filled(program, data, from, records).await?;
-    let subscriber = broker.client(STREAM).connect().await?;
+    let broker = filled(setup, from, records).await?;
+    let subscriber = setup.client(&broker.access(), STREAM).connect().await?;
     // On the subscriber's thread, acks would wait for the subscriber's work.
     let (thread, _running) = another_thread()?;
-    let client = broker.client(STREAM);
+    let client = setup.client(&broker.access(), STREAM);
     let opening =
         thread.spawn(async move { anyhow::Ok(client.connect().await?.publisher(STREAM).open().await?) });
     let sender = InOrder {
@@ -98,7 +93,8 @@ pub(super) async fn measure(
 }
 
 /// Starts a broker with the given number of records in its log. They are in its ring only if they are to be read from there.
-async fn filled(program: &Path, data: &Path, from: Source, records: u64) -> anyhow::Result<BrokerProcess> {
+async fn filled(setup: Setup<'_>, from: Source, records: u64) -> anyhow::Result<BrokerProcess> {
+    let Setup { program, data, .. } = setup;
     let flags = [BUDGET.into()];
     let broker = BrokerProcess::start(program, &flags, data).await?;
     let spec = FullStreamSpec {
@@ -106,7 +102,7 @@ async fn filled(program: &Path, data: &Path, from: Source, records: u64) -> anyh
         ..stream_spec(Class::Durable)
     };
     broker.create_stream(STREAM, &spec).await?;
-    let client = broker.client(STREAM).connect().await?;
+    let client = setup.client(&broker.access(), STREAM).connect().await?;
     fill(client.publisher(STREAM).open().await?, records).await?;
     client.close().await;
     if from == Source::Ring {

@@ -1,7 +1,5 @@
 //! How long a broker takes to serve again after `kill -9`. Logs open after the ports, so the time ends with the first ack.
 
-use std::path::Path;
-
 use anyhow::ensure;
 use felix_broker::FullStreamSpec;
 use felix_client::{Publisher, Record};
@@ -9,21 +7,23 @@ use felix_latency::clock::now_ns;
 use serde_json::{Value, json};
 
 use super::filling::{FILLING, RECORDS_PER_MIB, fill};
+use super::setup::Setup;
 use crate::cli::Class;
 use crate::disk;
 use crate::servers::felix::BrokerProcess;
 use crate::stream::STREAM;
 use crate::stream::stream_spec;
 
-/// `data` may hold the log of an earlier run, which is then filled up.
-pub(super) async fn measure(program: &Path, data: &Path, log_mib: u64) -> anyhow::Result<Value> {
+/// The data directory may hold the log of an earlier run, which is then filled up.
+pub(super) async fn measure(setup: Setup<'_>, log_mib: u64) -> anyhow::Result<Value> {
+    let Setup { program, data, .. } = setup;
     let broker = BrokerProcess::start(program, &[], data).await?;
     let spec = FullStreamSpec {
         retention: None,
         ..stream_spec(Class::Durable)
     };
     broker.create_stream(STREAM, &spec).await?;
-    let (publisher, found) = publish_one(&broker).await?;
+    let (publisher, found) = publish_one(setup, &broker).await?;
     // Even a full log gets a batch, so that the broker is killed before the shard is idle and has written its state file.
     let added = (log_mib * RECORDS_PER_MIB)
         .saturating_sub(found)
@@ -35,7 +35,7 @@ pub(super) async fn measure(program: &Path, data: &Path, log_mib: u64) -> anyhow
     let began = now_ns();
     let broker = BrokerProcess::start(program, &[], data).await?;
     let listening = now_ns();
-    let (_, kept) = publish_one(&broker).await?;
+    let (_, kept) = publish_one(setup, &broker).await?;
     let serving = now_ns();
     broker.kill().await?;
     let acknowledged = found + 1 + added;
@@ -51,8 +51,8 @@ pub(super) async fn measure(program: &Path, data: &Path, log_mib: u64) -> anyhow
 }
 
 /// Connects and publishes a record. Its offset tells how many the log had before.
-async fn publish_one(broker: &BrokerProcess) -> anyhow::Result<(Publisher, u64)> {
-    let client = broker.client(STREAM).connect().await?;
+async fn publish_one(setup: Setup<'_>, broker: &BrokerProcess) -> anyhow::Result<(Publisher, u64)> {
+    let client = setup.client(&broker.access(), STREAM).connect().await?;
     let publisher = client.publisher(STREAM).open().await?;
     let receipt = publisher
         .send(Record::new(&[0; FILLING.value_bytes]))

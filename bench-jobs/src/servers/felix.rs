@@ -8,7 +8,6 @@ use anyhow::{Context, bail};
 use bytes::Bytes;
 use felix_admin::PutStream;
 use felix_broker::FullStreamSpec;
-use felix_client::Builder;
 use felix_latency::cpu;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::Request;
@@ -97,11 +96,6 @@ impl BrokerProcess {
 
     pub(crate) fn pid(&self) -> Option<u32> {
         self.server.pid()
-    }
-
-    /// A client that asks for the lane of a stream's first shard, so that runs do not differ by the lane that they get.
-    pub(crate) fn client(&self, stream: &str) -> Builder {
-        self.access().client().near_shard(stream, 0)
     }
 
     /// The value of one of its counters that have no labels.

@@ -20,7 +20,7 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn connect(case: &Case, access: &Access) -> anyhow::Result<Client> {
     let mut client = access
-        .client()
+        .client(case.transport)
         .agent(concat!("felix-bench/", env!("CARGO_PKG_VERSION")));
     if case.near_shard {
         client = client.near_shard(&stream_of(case.copy), 0);
