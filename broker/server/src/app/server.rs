@@ -41,7 +41,7 @@ use crate::{
         reset_table::{self, ResetSender, ResetTableFile},
         tcp,
         transport::{self, ConfigError, ServerConfigs},
-        udp::BufferHandle,
+        udp::{self, BufferHandle},
     },
     shards::catalogue::Follower,
     subscriptions::committed_offsets,
@@ -97,10 +97,11 @@ impl Server {
             .map_err(io::Error::other)??;
         let here = [Handle::current()];
         let lanes = if lanes.is_empty() { &here } else { lanes };
+        let sockets = udp::bind(settings.quic_bind, lanes::bounded(lanes.len()))?;
         let metrics_port = HttpPort::bind("metrics_bind", settings.metrics_bind).await?;
         let admin_port = HttpPort::bind("admin_bind", settings.admin_bind).await?;
         // This comes last, because an HTTP port may have the same number.
-        let (sockets, tcp) = tcp::bind_beside_udp(&settings, lanes::bounded(lanes.len()))?;
+        let (sockets, tcp) = tcp::bind_beside(sockets, &settings)?;
         let handle = BufferHandle::new(&sockets, settings.udp_recv_buffer.0, settings.udp_send_buffer.0)?;
         let buffers = handle.ask()?;
         let configs = ServerConfigs::new(

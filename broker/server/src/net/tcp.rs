@@ -9,7 +9,10 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::{
     base::settings::Settings,
-    net::udp::{self, BindError},
+    net::{
+        lanes,
+        udp::{self, BindError},
+    },
 };
 
 /// Maximum number of connections that the kernel holds until they are accepted.
@@ -17,14 +20,14 @@ const BACKLOG: i32 = 1024;
 /// How many ports are tried if the system chooses one. It knows only that the port is free for UDP.
 const PORT_ATTEMPTS: usize = 16;
 
-/// Binds the clients' port: a UDP socket for each lane, and the TCP listener as the setting `listen_tcp` says.
-pub(crate) fn bind_beside_udp(
+/// Adds the TCP listener to the lanes' UDP sockets, as the setting `listen_tcp` says. If the system has chosen their port and it is
+/// taken for TCP, they are replaced.
+pub(crate) fn bind_beside(
+    mut sockets: Vec<UdpSocket>,
     settings: &Settings,
-    lanes: u8,
 ) -> Result<(Vec<UdpSocket>, Option<TcpListener>), BindError> {
     let mut attempts = 1;
     loop {
-        let sockets = udp::bind(settings.quic_bind, lanes)?;
         let first = sockets.first().filter(|_| settings.listen_tcp != Some(false));
         let error = match first.map(|socket| listen(socket.local_addr()?)).transpose() {
             Ok(listener) => return Ok((sockets, listener)),
@@ -32,6 +35,7 @@ pub(crate) fn bind_beside_udp(
         };
         if settings.quic_bind.port() == 0 && attempts < PORT_ATTEMPTS {
             attempts += 1;
+            sockets = udp::bind(settings.quic_bind, lanes::bounded(sockets.len()))?;
             continue;
         }
         let error = BindError::new("quic_bind (TCP)", settings.quic_bind, error);
