@@ -14,8 +14,8 @@ use crate::support::{
     STREAM, TIMEOUT, broker_of, broker_with, builder, client_of, metric, next, next_number, number_of,
     numbered, publish, until_metric,
     wire::{
-        self, batch, encoded, greeted, greeted_by, narrow, publisher, publisher_of, read_frame, responses,
-        subscribe,
+        self, Over, batch, encoded, greeted, greeted_by, narrow, publisher, publisher_of, read_frame,
+        responses, subscribe,
     },
     within,
 };
@@ -24,7 +24,9 @@ use felix_broker::{
     EmbeddedBroker, OverloadPolicy, StreamSpec,
     settings::{Bytes, Millis, Settings},
 };
-use felix_client::{Client, Delivery, ErrorCode, Lost, PublishError, Record, SlowPolicy, SubscribeError};
+use felix_client::{
+    Client, Delivery, ErrorCode, Lost, PublishError, Record, SlowPolicy, SubscribeError, Transport,
+};
 use felix_wire::{Frame, FrameHead, FrameKind, Start};
 use quinn::{Connection, RecvStream, SendStream};
 
@@ -472,7 +474,8 @@ async fn a_blocked_publisher_stops_no_other_when_many_connections_share_the_wind
     let broker = broker_of(long_timeout, large_window).await;
     let mut others = Vec::new();
     for producer in 0..70 {
-        let other = greeted(&broker).await;
+        // So many connections over TCP do not fit into this budget.
+        let other = greeted(&Over(Transport::Udp, &broker)).await;
         others.push((publisher_of(&other.1, producer).await, other));
     }
     others_go_on_beside_one_that_is_not_read(broker).await;

@@ -136,7 +136,9 @@ async fn acknowledged_and_stored(seed: u64) -> (u64, u64) {
     };
     let path = Path::before(broker.addr(), lossy, seed).unwrap();
     let builder = Client::builder(&path.address().to_string()).ca_pem(broker.ca_pem());
-    let builder = builder.server_name("localhost");
+    let builder = builder
+        .server_name("localhost")
+        .transport(felix_client::Transport::Udp);
     // What is not acknowledged by then never will be.
     let builder = builder.delivery_timeout(Duration::from_secs(20));
     let client = within(builder.connect()).await.unwrap();

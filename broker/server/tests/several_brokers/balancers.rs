@@ -11,7 +11,7 @@ use super::{
     records::{Stored, publisher, receive_all, send},
     site::{CLIENT_PORT, Site, until},
 };
-use crate::support::{STREAM, within};
+use crate::support::{STREAM, tcp::PortForward, within};
 
 /// An unread subscription whose client connects through a load balancer to the shard's leader.
 struct Lagging {
@@ -101,4 +101,20 @@ async fn a_draining_broker_passes_its_probe_for_subscribers_from_outside_and_sen
     }
 
     receive_all(&mut lagging.subscription, stored).await;
+}
+
+#[tokio::test]
+async fn a_client_behind_a_port_forward_uses_the_quorum_shards_of_all_brokers() {
+    let site = Site::new().without_direct_routes().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"class": "quorum", "shards": 3}))
+        .await;
+    site.stable_leaders(STREAM).await;
+    let forward = PortForward::to(site.address(0, CLIENT_PORT)).await;
+    let builder = Client::builder(&forward.address.to_string()).ca_pem(site.ca.pem());
+    let client = within(builder.server_name("localhost").connect()).await.unwrap();
+    let publisher = publisher(&client, STREAM).await;
+    let mut subscription = within(client.subscribe(STREAM).open()).await.unwrap();
+    receive_all(&mut subscription, send(&publisher, 0..100, 100).await).await;
+    forward.cut();
+    receive_all(&mut subscription, send(&publisher, 100..200, 100).await).await;
 }

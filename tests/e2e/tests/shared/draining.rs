@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail, ensure};
-use felix_client::{Client, Delivery, Record, Subscription};
+use felix_client::{Client, Delivery, Record, Subscription, Transport};
 use felix_e2e::{QUICK, Space, USUAL, cluster, poll, scenario, stream};
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Pod;
@@ -54,6 +54,7 @@ async fn one_at_each_broker(space: &Space, reaches_pods: bool) -> Result<Vec<Sub
     std::fs::write(&ca_file, &ca)?;
     poll("the Service has led to each broker", USUAL, async || {
         let builder = Client::builder(&address).server_name("demo").unread_bytes(0);
+        let builder = builder.transport(Transport::Udp);
         let builder = if reaches_pods {
             builder.ca_pem(&ca)
         } else {
