@@ -1,6 +1,6 @@
 //! A measured figure with its unit and its spread, and how people read it. Pure.
 
-use felix_latency::units::{count, grouped, size, time, volume};
+use felix_latency::units::{grouped, size, time, volume};
 
 use crate::statistics::Spread;
 
@@ -25,7 +25,9 @@ impl Unit {
         let whole = value.round() as u64;
         match self {
             Self::Nanoseconds => time(whole),
-            Self::PerSecond => format!("{}/s", count(whole)),
+            Self::PerSecond if whole < 1_000 => format!("{whole}/s"),
+            // A rate has the prefixes of a volume: k, M and G.
+            Self::PerSecond => format!("{}/s", volume(whole).replace([' ', 'B'], "")),
             Self::BytesPerSecond => format!("{}/s", volume(whole)),
             Self::SecondsPerGigabyte => format!("{value:.2} s/GB"),
             Self::Bytes => size(whole),
@@ -148,7 +150,7 @@ mod tests {
         let times = text(Unit::Nanoseconds, &[23_000.0, 20_100.0, 21_340.0]);
         assert_eq!(times.unwrap(), "21.3 µs (20.1–23.0 µs)");
         let rates = text(Unit::PerSecond, &[900_000.0, 1_500_000.0]);
-        assert_eq!(rates.unwrap(), "1.20 million/s (900,000/s–1.50 million/s)");
+        assert_eq!(rates.unwrap(), "1.20M/s (900k/s–1.50M/s)");
         assert_eq!(text(Unit::BytesPerSecond, &[5.3e8]).unwrap(), "530 MB/s");
         assert_eq!(text(Unit::Count, &[]), None);
     }

@@ -235,6 +235,8 @@ fn each_system_has_a_bar_at_its_own_best_point_with_its_promises() {
     let report = latest(&trials(
         measured.map(|(system, x, value)| trial(Sweep::FanIn, system, x, value)),
     ));
+    let finding = "Deliveries per second: Felix peaks at 7/s with 2 publishers.";
+    assert_says(&html::page(&report), &[finding]);
     let chart = report
         .charts()
         .find(|chart| chart.id == "systems-fan-in-records-s")
@@ -245,16 +247,16 @@ fn each_system_has_a_bar_at_its_own_best_point_with_its_promises() {
     );
     assert_says(
         &svg::file(chart),
-        &["Not encrypted, no acks, may lose records. Publishers: 1."],
+        &["With 1 publisher; not encrypted, no acks, may lose records."],
     );
 }
 
 #[test]
 fn a_comparison_is_ahead_only_if_its_whole_interval_is_on_the_better_side() {
     for (unit, interval, standing) in [
-        ("perSecond", [1.5, 2.0, 2.5], "Ahead: "),
-        ("nanoseconds", [1.5, 2.0, 2.5], "Behind: "),
-        ("nanoseconds", [0.4, 0.5, 0.6], "Ahead: "),
+        ("perSecond", [1.5, 2.0, 2.5], "Felix is ahead: "),
+        ("nanoseconds", [1.5, 2.0, 2.5], "Felix is behind: "),
+        ("nanoseconds", [0.4, 0.5, 0.6], "Felix is ahead: "),
         ("perSecond", [0.9, 2.0, 2.5], "No difference seen: "),
     ] {
         let page = html::page(&latest(&[Line::Comparison(comparison(unit, interval).into())]));

@@ -5,10 +5,14 @@ use crate::report::figure::{Figure, Unit, trimmed};
 use crate::report::model::{Lines, Scale};
 
 /// Figures further apart than this factor get a logarithmic axis: on a linear one, the small ones would lie on its base.
-const LINEAR_SPAN_MAX: f64 = 30.0;
+const LINEAR_SPAN_MAX: f64 = 100.0;
 
-/// Most labels of a vertical axis.
-const TICKS_MAX: usize = 7;
+/// The same for times, where the small ones matter most.
+const LINEAR_SPAN_MAX_OF_TIMES: f64 = 15.0;
+
+/// Most labels of a linear and of a logarithmic vertical axis.
+const LINEAR_TICKS_MAX: usize = 7;
+const LOGARITHMIC_TICKS_MAX: usize = 9;
 
 /// Least room between two labels of a horizontal axis, in pixels.
 const GAP_PIXELS: f64 = 8.0;
@@ -55,7 +59,12 @@ impl Axis {
         let unit = figures.first().map_or(Unit::Count, |figure| figure.unit);
         let low = figures.iter().map(|one| one.ends().0).fold(f64::MAX, f64::min);
         let high = figures.iter().map(|one| one.ends().1).fold(0.0, f64::max);
-        let is_logarithmic = low > 0.0 && high / low > LINEAR_SPAN_MAX && unit != Unit::Share;
+        let span_max = if unit == Unit::Nanoseconds {
+            LINEAR_SPAN_MAX_OF_TIMES
+        } else {
+            LINEAR_SPAN_MAX
+        };
+        let is_logarithmic = low > 0.0 && high / low > span_max && unit != Unit::Share;
         let (low, high, values) = if is_logarithmic {
             logarithmic_ticks(low, high)
         } else {
@@ -122,7 +131,7 @@ fn round_values() -> impl DoubleEndedIterator<Item = f64> {
 /// The ends and the ticks of an axis from zero.
 fn linear_ticks(high: f64) -> (f64, f64, Vec<f64>) {
     let high = if high > 0.0 { high } else { 0.01 };
-    let steps = (TICKS_MAX - 1) as f64;
+    let steps = (LINEAR_TICKS_MAX - 1) as f64;
     let step = round_values().find(|step| step * steps >= high).unwrap_or(high);
     let count = (high / step).ceil();
     let ticks = (0..=count as u32).map(|tick| f64::from(tick) * step);
@@ -138,7 +147,15 @@ fn logarithmic_ticks(low: f64, high: f64) -> (f64, f64, Vec<f64>) {
         values.filter(|value| (low..=high).contains(value)).collect()
     };
     let all = every(1);
-    (low, high, if all.len() <= TICKS_MAX { all } else { every(3) })
+    (
+        low,
+        high,
+        if all.len() <= LOGARITHMIC_TICKS_MAX {
+            all
+        } else {
+            every(3)
+        },
+    )
 }
 
 #[cfg(test)]

@@ -10,6 +10,12 @@ const DASHES: [&str; 4] = ["none", "7 4", "2 3", "10 3 2 3"];
 /// Least width of a plot on a phone, and of one that the style sheets call wide, in pixels.
 const WIDTHS: [(&str, f64); 2] = [("narrow", 190.0), ("wide", 370.0)];
 
+/// Marks a logarithmic axis.
+const LOGARITHMIC: &str = "log scale";
+
+/// Its width in small print.
+const LOGARITHMIC_PIXELS: f64 = 48.0;
+
 /// The size of a legend's symbol, in pixels.
 pub(in crate::report) const SYMBOL_PIXELS: (f64, f64) = (24.0, 12.0);
 
@@ -30,11 +36,17 @@ pub(in crate::report) fn draw(lines: &Lines) -> Drawing {
         y: Axis::vertical(lines),
         scale: &lines.x_scale,
     };
-    let mut plot = axes.grid() + &axes.titles(&lines.x_label) + &axes.rules(&lines.rules);
+    let mut plot = axes.grid() + &axes.titles(&lines.x_label);
     // The first series is drawn last, on top.
     plot.extend(lines.series.iter().rev().map(|series| axes.series(series)));
+    plot += &axes.rules(&lines.rules);
     let width = |tick: &(f64, String)| width_of(&tick.1);
-    let left = axes.y.ticks.iter().map(width).fold(0.0, f64::max) + 10.0;
+    let least = if axes.y.is_logarithmic {
+        LOGARITHMIC_PIXELS
+    } else {
+        0.0
+    };
+    let left = axes.y.ticks.iter().map(width).fold(least, f64::max) + 10.0;
     let [first, last] = [axes.x.ticks.first(), axes.x.ticks.last()].map(|tick| tick.map_or(0.0, width) / 2.0);
     Drawing {
         plot,
@@ -78,30 +90,37 @@ impl Axes<'_> {
     }
 
     fn titles(&self, x_label: &str) -> String {
-        let scales = match (self.x.is_logarithmic, self.y.is_logarithmic) {
-            (true, true) => "both axes logarithmic",
-            (true, false) => "horizontal axis logarithmic",
-            (false, true) => "vertical axis logarithmic",
-            (false, false) => "",
+        let scale = if self.x.is_logarithmic {
+            format!(" ({LOGARITHMIC})")
+        } else {
+            String::new()
         };
-        format!(
-            r#"<text x="50%" y="100%" dy="38" text-anchor="middle">{}</text><text class="scales" x="100%" y="-8" text-anchor="end">{scales}</text>"#,
+        let mut titles = format!(
+            r#"<text x="50%" y="100%" dy="38" text-anchor="middle">{}{scale}</text>"#,
             escape(x_label)
-        )
+        );
+        if self.y.is_logarithmic {
+            titles +=
+                &format!(r#"<text class="scale" x="-9" y="-14" text-anchor="end">{LOGARITHMIC}</text>"#);
+        }
+        titles
     }
 
-    /// Each label stands on the side of its rule that has more room, and below the label before it.
+    /// The first label stands above the plot, and each other one a line lower, on the side of its rule that has more room.
     fn rules(&self, rules: &[(f64, String)]) -> String {
-        let rule = |(number, (value, label)): (usize, &(f64, String))| {
+        let rule = |((value, label), y): (&(f64, String), i32)| {
             let x = self.x.percent(*value);
             let (shift, anchor) = if x > 50.0 { (-5, "end") } else { (5, "start") };
             format!(
-                r#"<line class="rule" x1="{x:.2}%" x2="{x:.2}%" y2="100%"/><text x="{x:.2}%" dx="{shift}" y="{}" text-anchor="{anchor}">{}</text>"#,
-                15 + number % 8 * 16,
+                r#"<line class="rule" x1="{x:.2}%" x2="{x:.2}%" y1="-17" y2="100%"/><text class="halo" x="{x:.2}%" dx="{shift}" y="{y}" text-anchor="{anchor}">{}</text>"#,
                 escape(label)
             )
         };
-        rules.iter().enumerate().map(rule).collect()
+        rules
+            .iter()
+            .zip((-7..150).step_by(18).cycle())
+            .map(rule)
+            .collect()
     }
 
     fn series(&self, series: &Series) -> String {

@@ -9,6 +9,9 @@ const STYLE: &str = include_str!("page.css");
 /// A longer text gets a line of its own in a phone's view of a table.
 const SHORT_LETTERS_MAX: usize = 16;
 
+/// A table of short cells with no more columns fits a phone as it is.
+const COMPACT_COLUMNS_MAX: usize = 4;
+
 /// The whole page.
 pub(in crate::report) fn page(report: &Report) -> String {
     let date = escape(&report.date);
@@ -182,8 +185,10 @@ fn table(table: &Table) -> String {
     };
     let rows: String = table.rows.iter().map(row).collect();
     let title = escape(&table.title);
+    let is_compact = table.columns.len() <= COMPACT_COLUMNS_MAX && !table.rows.iter().flatten().any(is_long);
+    let layout = if is_compact { "compact" } else { "cards" };
     let html = format!(
-        "<div class=\"table\"><table role=\"table\" id=\"table-{}\" aria-label=\"{title}\">\
+        "<div class=\"table\"><table role=\"table\" class=\"{layout}\" id=\"table-{}\" aria-label=\"{title}\">\
          <thead role=\"rowgroup\"><tr role=\"row\">{headings}</tr></thead>\n<tbody role=\"rowgroup\">\n{rows}</tbody></table></div>",
         table.id
     );
@@ -192,6 +197,10 @@ fn table(table: &Table) -> String {
     } else {
         html
     }
+}
+
+fn is_long(cell: &Cell) -> bool {
+    !matches!(cell, Cell::Figure(_)) && cell.plain().chars().count() > SHORT_LETTERS_MAX
 }
 
 fn column_class(table: &Table, column: usize) -> &'static str {
@@ -216,10 +225,12 @@ fn cell(cell: &Cell, name: &str, class: &str, is_key: bool) -> String {
             )
         }
     };
-    let length = match cell {
-        Cell::Empty => " empty",
-        Cell::Text(_) | Cell::Verdict(..) if cell.plain().chars().count() > SHORT_LETTERS_MAX => " long",
-        Cell::Text(_) | Cell::Verdict(..) | Cell::Figure(_) => "",
+    let length = if *cell == Cell::Empty {
+        " empty"
+    } else if is_long(cell) {
+        " long"
+    } else {
+        ""
     };
     let (tag, role) = if is_key {
         ("th", "rowheader")

@@ -36,7 +36,17 @@ pub(super) fn blocks(
         .map(Best::of_matrix)
         .chain(Best::of_sweeps(sweeps));
     if let Some((sentence, best)) = candidates.find_map(|best| Some((best.sentence()?, best))) {
-        return vec![Block::Answer(sentence), Block::Headlines(best.headlines())];
+        let headlines = best.headlines();
+        let spread = if headlines.iter().any(|one| one.figure.spread.is_some()) {
+            "Each figure is the median of its trials, and comes with their range."
+        } else {
+            "Each of these figures comes from one trial, so its spread is unknown."
+        };
+        return vec![
+            Block::Answer(sentence),
+            Block::Headlines(headlines),
+            Block::Text(spread.into()),
+        ];
     }
     let compared = comparisons
         .iter()

@@ -8,8 +8,8 @@ use crate::report::model::{Bar, Block, Cell, Chart, Marks, Plot, Table, Tone};
 use crate::report::runs::{Run, distinct, grouped};
 use crate::results::comparison::{self, ComparisonLine, Measured};
 
-const CAPTION: &str = "Felix divided by the other side: the median of alternating runs, with its 95 % confidence interval. The middle \
-    is 1×, and the scale is logarithmic. Blue: Felix is ahead. Orange: it is behind. Grey: the interval includes 1×.";
+const CAPTION: &str = "Felix divided by the other side: the median of alternating runs, with its 95 % confidence interval, on a log \
+    scale around 1×.";
 
 const COLUMNS: [&str; 12] = [
     "Workload",
@@ -91,13 +91,11 @@ fn bar((line, suffix): Compared<'_>, names_mtu: bool) -> Bar {
             ),
         ),
     };
+    let warnings = line.warnings.iter().map(|warning| format!("Warning: {warning}."));
+    let sentences = [outcome].into_iter().chain(line.differs.clone()).chain(warnings);
     Bar {
         label: format!("{}: {}{mtu}{suffix}", capitalized(&line.figure), line.workload),
-        remark: [outcome]
-            .into_iter()
-            .chain(line.differs.clone())
-            .collect::<Vec<_>>()
-            .join(" "),
+        remark: sentences.collect::<Vec<_>>().join(" "),
         colour,
         figure: line.measured.as_ref().map(ratio),
         marks: Marks {
@@ -110,12 +108,14 @@ fn bar((line, suffix): Compared<'_>, names_mtu: bool) -> Bar {
 
 /// The colour and the words for how Felix stands.
 fn standing(unit: comparison::Unit, measured: &Measured) -> (usize, &'static str) {
-    if (measured.low..=measured.high).contains(&1.0) {
+    if measured.pairs < 2 {
+        (4, "One pair only")
+    } else if (measured.low..=measured.high).contains(&1.0) {
         (4, "No difference seen")
     } else if (measured.ratio > 1.0) == unit.more_is_better() {
-        (0, "Ahead")
+        (0, "Felix is ahead")
     } else {
-        (1, "Behind")
+        (1, "Felix is behind")
     }
 }
 
@@ -163,7 +163,7 @@ fn ratio(measured: &Measured) -> Figure {
     Figure {
         unit: Unit::Ratio,
         value: measured.ratio,
-        spread: Some((measured.low, measured.high)),
+        spread: (measured.pairs > 1).then_some((measured.low, measured.high)),
     }
 }
 

@@ -30,6 +30,7 @@ pub(super) fn blocks(sweeps: &[Swept<'_>]) -> Vec<Block> {
             between.map(|(low, high)| (f64::midpoint(low as f64, high as f64), "knee of Felix".into()));
         blocks.extend([
             Block::Charts(swept.charts(rule.as_slice())),
+            Block::Text("The figures of each system are those of the highest rate that it sustained:".into()),
             Block::Table(table(swept)),
             Block::Table(swept.table()),
         ]);
@@ -51,13 +52,7 @@ fn table(swept: &Swept<'_>) -> Table {
             Cell::text(curve[0].trials[0].promises.words()),
         ]
     };
-    let columns = [
-        "System",
-        "Knee",
-        "Deliveries just below",
-        "p99 just below",
-        "Promises",
-    ];
+    let columns = ["System", "Knee", "Deliveries", "p99", "Promises"];
     Table {
         id: "knee".into(),
         title: "The knee of each system".into(),

@@ -65,10 +65,13 @@ pub(super) fn blocks(matrices: &[Matrix<'_>]) -> Vec<Block> {
 impl<'a> Matrix<'a> {
     /// By class, and the latest run of a class first.
     pub(super) fn all(runs: &'a [Run<'a, ResultLine>]) -> Vec<Self> {
-        // A row that could not connect does not know the class, so the last one tells it.
-        let last = |run: &'a Run<'a, ResultLine>| run.lines[run.lines.len() - 1];
+        // A row that could not connect does not know the class.
+        let telling = |run: &'a Run<'a, ResultLine>| {
+            let connected = run.lines.iter().find(|line| line.detail.delivered_records > 0);
+            *connected.unwrap_or(&run.lines[0])
+        };
         let mut runs: Vec<_> = runs.iter().rev().collect();
-        runs.sort_by_key(|run| last(run).workload.class as u8);
+        runs.sort_by_key(|run| telling(run).workload.class as u8);
         let matrix = |run: &'a Run<'a, ResultLine>| {
             let workload = |line: &ResultLine| {
                 let row = &line.result;
@@ -83,9 +86,9 @@ impl<'a> Matrix<'a> {
             let mut rows = grouped(run.lines.iter().copied(), |line| workload(line));
             rows.sort_by_key(|trials| workload(trials[0]));
             Self {
-                setup: setup_of(last(run)),
+                setup: setup_of(telling(run)),
                 rows: rows.into_iter().map(Row).collect(),
-                class: class_name(last(run).workload.class),
+                class: class_name(telling(run).workload.class),
                 suffix: &run.suffix,
             }
         };

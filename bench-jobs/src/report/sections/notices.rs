@@ -50,13 +50,11 @@ pub(super) fn blocks(runs: &Runs<'_>, note: Option<&str>) -> Vec<Block> {
     notice(all > 0 && failed == 0, Tone::Good, text);
     let text = format!("{failed} of {all} trials failed, and have no figures. The tables say why.");
     notice(failed > 0, Tone::Bad, text);
-    let text = format!("Comparisons that could not be measured: {unmeasured}. The tables say why.");
+    let text = format!("Comparisons that could not be measured: {unmeasured}.");
     notice(unmeasured > 0, Tone::Bad, text);
     let text = "This was a debug build, which is many times slower than a release build.";
     notice(is_debug, Tone::Bad, text.into());
-    let text = format!(
-        "Invalid, and left out of figures and charts: {invalid} of {all} trials. The tables say why."
-    );
+    let text = format!("Invalid, and left out of figures and charts: {invalid} of {all} trials.");
     notice(invalid > 0, Tone::Warning, text);
     let text = format!("With a warning, and marked: {warned} of {all} trials.");
     notice(warned > 0, Tone::Warning, text);

@@ -2,7 +2,7 @@
 
 use felix_latency::Class;
 
-use super::trials::{Ending, Endings, capitalized, setup, spread_words};
+use super::trials::{Ending, Endings, capitalized, class_name, setup, spread_words};
 use crate::report::figure::{Figure, Unit};
 use crate::report::model::{Block, Cell, Chart, Lines, Plot, Point, Scale, Series, Table, Tone};
 use crate::report::runs::{Run, distinct, grouped};
@@ -29,12 +29,12 @@ pub(super) fn blocks(sweeps: &[Swept<'_>]) -> Vec<Block> {
     let mut blocks = vec![Block::Text(text.into())];
     let has_peers = shown.iter().any(|swept| swept.has_peers());
     if has_peers {
-        let text =
-            "The systems take turns at each point and get the same checks, but they do not promise the same:";
+        let text = "The systems take turns and get the same checks, but their promises differ:";
         blocks.extend([Block::Text(text.into()), Block::Table(promises(&shown))]);
     }
     for swept in shown {
         blocks.push(Block::Heading(swept.title()));
+        blocks.extend(swept.finding().map(Block::Text));
         blocks.extend([Block::Charts(swept.charts(&[])), Block::Table(swept.table())]);
     }
     blocks
@@ -114,6 +114,43 @@ impl<'a> Swept<'a> {
             .chunk_by(|one, next| (one.series, one.system) == (next.series, next.system))
     }
 
+    /// What the first chart says about the first line of Felix: its peak, or how a latency changes.
+    fn finding(&self) -> Option<String> {
+        let (shown, curve) = (
+            *self.sweep.figures().first()?,
+            self.curves().find(|curve| curve[0].system == System::Felix)?,
+        );
+        let stream = if curve[0].series.is_empty() {
+            String::new()
+        } else {
+            format!(" on a {} stream", class_name(curve[0].trials[0].class))
+        };
+        let told = |point: &points::Point<'_>| {
+            Some(format!(
+                "{} with {}",
+                figure(point, shown)?.full_text(),
+                position(point)
+            ))
+        };
+        let title = figure_title(self.sweep, shown);
+        if matches!(shown, sweep::Figure::Rate | sweep::Figure::Bytes) {
+            // Of several lines, the first would be an arbitrary choice.
+            let is_alone = self
+                .curves()
+                .filter(|curve| curve[0].system == System::Felix)
+                .count()
+                == 1;
+            let best = told(peak(curve, shown)?).filter(|_| is_alone)?;
+            return Some(format!("{title}: Felix{stream} peaks at {best}."));
+        }
+        let mut measured = curve.iter().filter_map(told);
+        Some(format!(
+            "{title}: Felix{stream} goes from {} to {}.",
+            measured.next()?,
+            measured.next_back()?
+        ))
+    }
+
     /// What is fixed, where Felix ran, and what the spread is.
     pub(super) fn caption(&self) -> String {
         let felix = self.run.lines.iter().filter(|line| line.system == System::Felix);
@@ -134,6 +171,11 @@ impl<'a> Swept<'a> {
 
     /// A chart for each figure. The prediction of Little's law is drawn into that of the ack latency.
     pub(super) fn charts(&self, rules: &[(f64, String)]) -> Vec<Chart> {
+        let varied = if self.sweep == Sweep::Rate {
+            "offered rate"
+        } else {
+            self.sweep.x_label()
+        };
         let chart = |&figure: &sweep::Figure| {
             let mut series: Vec<Series> = self.curves().map(|curve| self.series(curve, figure)).collect();
             if figure == sweep::Figure::AckP50 {
@@ -151,7 +193,7 @@ impl<'a> Swept<'a> {
             });
             Chart {
                 id: format!("sweep-{}-{}", self.sweep.name(), figure.label()),
-                title: format!("{} by {}", figure_title(self.sweep, figure), self.sweep.x_label()),
+                title: format!("{} by {varied}", figure_title(self.sweep, figure)),
                 caption: self.caption(),
                 plot: Plot::Lines(Lines {
                     x_label: self.sweep.x_label().into(),
@@ -304,9 +346,26 @@ pub(super) fn figure_title(sweep: Sweep, figure: sweep::Figure) -> String {
     }
 }
 
-/// Where on its sweep a point lies, such as `record size: 4 KiB`.
+/// Where on its sweep a point lies, such as `records of 4 KiB` or `8 workers`.
 pub(super) fn position(point: &points::Point<'_>) -> String {
-    format!("{}: {}", point.sweep.x_label(), point.sweep.show_x(point.x))
+    let (x, label) = (point.sweep.show_x(point.x), point.sweep.x_label());
+    match (point.sweep, point.x) {
+        (Sweep::Payload | Sweep::Shapes, _) => format!("records of {x}"),
+        (Sweep::Outstanding, 1) => "1 publish in flight".into(),
+        (_, 1) => format!("1 {}", label.trim_end_matches('s')),
+        _ => format!("{x} {label}"),
+    }
+}
+
+/// The point with the highest median of a figure. One without that figure is only chosen if none has it.
+pub(super) fn peak<'p, 'a>(
+    curve: &'p [points::Point<'a>],
+    shown: sweep::Figure,
+) -> Option<&'p points::Point<'a>> {
+    let value = |point: &points::Point<'_>| figure(point, shown).map_or(-1.0, |figure| figure.value);
+    curve
+        .iter()
+        .max_by(|one, other| value(one).total_cmp(&value(other)))
 }
 
 /// All conditions of a point, as a sentence.

@@ -1,7 +1,7 @@
 //! The systems of the sweeps as bars, each at its own best point and with its promises. Pure.
 
 use super::sweeps::{self, Swept};
-use super::trials::capitalized;
+
 use crate::report::model::{Bar, Block, Chart, Plot};
 use crate::results::sweep::points::Point;
 use crate::results::sweep::{Figure, Sweep};
@@ -33,17 +33,19 @@ fn figures(sweep: Sweep) -> &'static [Figure] {
 
 fn chart(swept: &Swept<'_>, shown: Figure) -> Chart {
     let bar = |curve: &[Point<'_>]| {
-        let value = |point: &Point<'_>| sweeps::figure(point, shown).map_or(-1.0, |figure| figure.value);
-        let best = curve
-            .iter()
-            .max_by(|one, other| value(one).total_cmp(&value(other)))?;
-        let promises = capitalized(&best.trials[0].promises.words());
-        let mut marks = sweeps::endings(best).marks();
+        let best = sweeps::peak(curve, shown)?;
+        let promises = best.trials[0].promises.words();
+        let marks = sweeps::endings(best).marks();
         // A loss at another point must not hide behind the best one.
-        marks.failed = curve.iter().any(|point| point.failed() > 0);
+        let has_failed_elsewhere = !marks.failed && curve.iter().any(|point| point.failed() > 0);
+        let elsewhere = if has_failed_elsewhere {
+            " Runs at other points failed."
+        } else {
+            ""
+        };
         Some(Bar {
             label: sweeps::name(best),
-            remark: format!("{promises}. {}.", capitalized(&sweeps::position(best))),
+            remark: format!("With {}; {promises}.{elsewhere}", sweeps::position(best)),
             colour: sweeps::colour(best),
             figure: sweeps::figure(best, shown),
             marks,
