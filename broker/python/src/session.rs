@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use felix_client::Builder;
+use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -39,7 +40,7 @@ impl Session {
 
     fn connect(&self, options: Options) -> PyResult<Operation> {
         let (queues, engine) = self.0.get()?;
-        let (builder, owner) = (options.builder(queues.asking.clone()), engine.clone());
+        let (builder, owner) = (options.builder(queues.asking.clone())?, engine.clone());
         Ok(Operation::new(engine, async move {
             let client = builder.connect().await.map_err(errors::of_connect)?;
             Ok(Client(Local::new(client, &owner)))
@@ -78,6 +79,7 @@ impl Queues {
 #[pyo3(from_item_all)]
 struct Options {
     address: String,
+    transport: String,
     ca_file: Option<PathBuf>,
     ca_pem: Option<Vec<u8>>,
     server_name: Option<String>,
@@ -90,9 +92,16 @@ struct Options {
 }
 
 impl Options {
-    fn builder(self, asking: mpsc::Sender<TokenRequest>) -> Builder {
+    fn builder(self, asking: mpsc::Sender<TokenRequest>) -> PyResult<Builder> {
         const AGENT: &str = concat!("felix-python/", env!("CARGO_PKG_VERSION"));
+        let transport = self.transport.parse().map_err(|_| {
+            PyValueError::new_err(format!(
+                "transport must be 'auto', 'udp' or 'tcp', not '{}'",
+                self.transport
+            ))
+        })?;
         let mut builder = felix_client::Client::builder(&self.address)
+            .transport(transport)
             .connect_timeout(duration(self.connect_timeout))
             .ready_timeout(duration(self.ready_timeout))
             .delivery_timeout(duration(self.delivery_timeout))
@@ -112,7 +121,7 @@ impl Options {
         if self.asks_for_tokens {
             builder = builder.token_from(move || ask_for_token(asking.clone()));
         }
-        builder
+        Ok(builder)
     }
 }
 

@@ -70,14 +70,19 @@ class Broker:
         self._process.kill()
         self._process.wait()
 
-    def put(self, path: str, body: dict[str, object]) -> None:
+    def request(self, method: str, path: str, body: dict[str, object] | None = None) -> bytes:
         token = (self.folder / "felix-data/admin/token").read_text().strip()
         connection = HTTPSConnection(self._admin, context=ssl.create_default_context(cafile=self.ca_file))
         headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
-        connection.request("PUT", f"/api/v1/{path}", json.dumps(body), headers)
+        connection.request(method, f"/api/v1/{path}", None if body is None else json.dumps(body), headers)
         answer = connection.getresponse()
-        assert answer.status < 300, answer.read()
+        content = answer.read()
+        assert answer.status < 300, content
         connection.close()
+        return content
+
+    def put(self, path: str, body: dict[str, object]) -> None:
+        self.request("PUT", path, body)
 
     def put_stream(self, name: str, spec: dict[str, object]) -> None:
         self.put(f"streams/{name}", {"owner": "tests", "spec": spec})

@@ -12,6 +12,7 @@ from ._subscription import OnGap
 
 Start: TypeAlias = Literal["latest", "earliest"] | int | datetime
 Policy: TypeAlias = Literal["block", "drop_new", "drop_old"]
+Transport: TypeAlias = Literal["auto", "udp", "tcp"]
 Patterns: TypeAlias = Data | Iterable[Data]
 
 TokenFrom = TypeVar("TokenFrom", bound=Callable[[], Any])
@@ -36,6 +37,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, MemberT, Req
         ready_timeout: Seconds = 0,
         delivery_timeout: Seconds = 60,
         agent: str | None = None,
+        transport: Transport = "auto",
     ) -> None:
         """Takes the broker's address as `host:port`.
 
@@ -48,6 +50,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, MemberT, Req
             ready_timeout: How long calls wait for files, a broker, a stream or a right that are not there yet.
             delivery_timeout: How long a record may wait for its acknowledgement, and a subscription for a lost stream or right.
             agent: Program and version, for the broker's log.
+            transport: How QUIC is carried. `"auto"` uses UDP, and also tries TCP if UDP has not answered within 300 ms.
         """
         if (ca_file is None) == (ca_pem is None):
             raise ValueError("give either ca_file or ca_pem, with the certificate authority of the broker")
@@ -64,6 +67,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, MemberT, Req
             "ready_timeout": check.seconds("ready_timeout", ready_timeout),
             "delivery_timeout": check.seconds("delivery_timeout", delivery_timeout),
             "agent": check.text("agent", agent),
+            "transport": check.text("transport", transport),
         }
         self.address = address
         self._configure(options, token_from)
