@@ -1,5 +1,7 @@
 //! Measures the rate and the latency of acks without subscribers, for `quorum` and `durable`.
 
+pub(crate) mod jetstream;
+
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};

@@ -14,7 +14,7 @@ pub use felix_latency::{Class, PolicyChoice};
 
 use crate::{disk, loopback};
 pub use case::{CaseArgs, RoleArgs};
-pub use durable::{DurableArgs, Measurement, Source};
+pub use durable::{AcksTarget, DurableArgs, Measurement, Source};
 pub use latency::LatencyArgs;
 pub(crate) use latency::latency_settings;
 pub use quorum::{QuorumArgs, QuorumTarget};

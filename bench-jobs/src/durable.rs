@@ -9,8 +9,12 @@ mod start;
 
 use std::time::Duration;
 
-use crate::cli::{DurableArgs, Measurement};
+use felix_latency::engine::load::Load;
+
+use crate::acks::jetstream;
+use crate::cli::{AcksTarget, DurableArgs, Measurement};
 use crate::disk;
+use crate::plan::jetstream::JetStreamOptions;
 use crate::servers::process::broker_program;
 use setup::Setup;
 
@@ -29,7 +33,28 @@ pub(crate) async fn run(args: &DurableArgs) -> anyhow::Result<()> {
             shards,
             payload,
             class,
-        } => acks::measure(setup, class, shards, payload).await?,
+            target,
+        } => {
+            let load = Load {
+                publishers: shards.into(),
+                ..Load::new(rand::random(), payload)
+            };
+            let mut object = match target {
+                AcksTarget::Felix => acks::measure(setup, class, load).await?,
+                AcksTarget::JetStream => {
+                    let servers = jetstream::Setup {
+                        program: args.nats_server.as_deref(),
+                        class,
+                        options: JetStreamOptions::default(),
+                        streams: shards,
+                    };
+                    servers.measure(load, setup.time, setup.data).await?
+                }
+            };
+            object["class"] = serde_json::to_value(class)?;
+            object["shards"] = shards.into();
+            object
+        }
         Measurement::Read { from, log_mib } => read::measure(setup, from, log_mib).await?,
         Measurement::Start { log_mib, keep } => {
             let kept = args.data_dir.join(format!("felix-bench-log-{log_mib}"));

@@ -36,12 +36,16 @@ use role::{Name, Parent};
 /// # Errors
 /// The user may not have a network namespace.
 pub fn enter_network(command: &Command) -> anyhow::Result<()> {
-    if let Command::Case(args) = command
-        && let Some(mtu) = args.namespace_mtu()
-    {
-        loopback::move_to(mtu)?;
-    }
-    Ok(())
+    let mtu = if let Command::Case(args) = command {
+        args.namespace_mtu()
+    } else if let Command::Durable(args) = command {
+        args.mtu
+    } else if let Command::Quorum(args) = command {
+        args.mtu
+    } else {
+        None
+    };
+    mtu.map_or(Ok(()), loopback::move_to)
 }
 
 /// Builds the runtime for a command: two workers if everything runs in one process, the requested number for a role, one thread for

@@ -1,5 +1,7 @@
 //! The parameters of one measurement, and the limits that follow from them. Pure.
 
+pub(crate) mod jetstream;
+
 use clap::ValueEnum;
 use felix_latency::Class;
 use felix_latency::engine::audience::{Audience, Routing};
@@ -7,6 +9,8 @@ use felix_latency::engine::load::{Load, UNANSWERED_BATCHES};
 use felix_latency::engine::pace;
 use felix_latency::engine::payload::HEADER_BYTES;
 use serde::{Deserialize, Serialize};
+
+use jetstream::JetStreamOptions;
 
 /// Bytes of values that the publisher may be ahead of the slowest subscriber. One figure for every target, large enough
 /// that none of them waits for it on loopback, small enough that nothing is dropped and a run ends soon.
@@ -144,6 +148,9 @@ pub(crate) struct Case {
     pub(crate) near_shard: bool,
     /// NATS: records after which the client's buffer is flushed; 0 leaves it to the client.
     pub(crate) flush_every: u64,
+    /// Felix: whether the publisher discards its acks.
+    pub(crate) ignore_acks: bool,
+    pub(crate) jetstream: JetStreamOptions,
     /// Bytes of values that the publisher may be ahead; `None` for the default.
     pub(crate) in_flight_bytes: Option<u64>,
     /// Run id, which distinguishes this run's records from all others.
@@ -289,6 +296,17 @@ impl Case {
                 "--idle measures what subscriptions cost a server: use --target felix, nats or nats-plain",
             );
         }
+        let is_single = !self.acked && self.batch == 1 && self.outstanding.is_none();
+        if self.ignore_acks
+            && !(is_single && (self.class, self.pattern) == (Class::Memory, Pattern::Broadcast))
+        {
+            return Err(
+                "--ignore-acks sends single records to a memory stream: leave out --acked, --batch, --outstanding, --class and --pattern",
+            );
+        }
+        if self.target == Target::JetStream {
+            self.jetstream.check(self.class, &self.load())?;
+        }
         Ok(())
     }
 
@@ -347,6 +365,8 @@ mod tests {
             transport: Transport::Udp,
             near_shard: false,
             flush_every: 0,
+            ignore_acks: false,
+            jetstream: JetStreamOptions::default(),
             in_flight_bytes: None,
             run: 7,
         }

@@ -10,6 +10,7 @@ use felix_latency::engine::felix::FelixSender;
 use felix_latency::engine::load::Load;
 use serde_json::Value;
 
+use crate::acks::jetstream;
 use crate::cli::{Class, QuorumArgs, QuorumTarget};
 use crate::servers::cluster::Cluster;
 use crate::servers::process::broker_program;
@@ -20,20 +21,20 @@ use crate::{acks, disk};
 pub(crate) async fn run(args: &QuorumArgs) -> anyhow::Result<()> {
     args.check().map_err(anyhow::Error::msg)?;
     let folder = disk::folder_in(&args.data_dir)?;
-    let load = Load {
-        batch: args.batch as u64,
-        publishers: args.publishers,
-        unanswered: args.batches_in_flight - 1,
-        ..Load::new(rand::random(), args.payload)
-    };
+    let load = args.load();
     let time = Duration::from_secs_f64(args.seconds);
     let mut object = match args.target {
         QuorumTarget::Felix => felix(args, load, time, folder.path()).await?,
         QuorumTarget::Sink => sink::measure(load, time, folder.path()).await?,
-        #[cfg(feature = "nats")]
-        QuorumTarget::JetStream => jetstream(args, load, time, folder.path()).await?,
-        #[cfg(not(feature = "nats"))]
-        QuorumTarget::JetStream => anyhow::bail!(crate::plan::WITHOUT_NATS),
+        QuorumTarget::JetStream => {
+            let setup = jetstream::Setup {
+                program: args.nats_server.as_deref(),
+                class: Class::Quorum,
+                options: args.jetstream,
+                streams: 1,
+            };
+            setup.measure(load, time, folder.path()).await?
+        }
     };
     object["target"] = serde_json::to_value(args.target)?;
     object["payloadBytes"] = args.payload.into();
@@ -59,20 +60,5 @@ async fn felix(args: &QuorumArgs, load: Load, time: Duration, directory: &Path) 
     object["lagRecords"] = leader.counter("felix_replication_lag_records").await?.into();
     object["transport"] = serde_json::to_value(args.transport)?;
     cluster.kill().await?;
-    Ok(object)
-}
-
-#[cfg(feature = "nats")]
-async fn jetstream(args: &QuorumArgs, load: Load, time: Duration, directory: &Path) -> anyhow::Result<Value> {
-    use crate::servers::nats::{nats_program, start_cluster};
-    use crate::servers::process::Server;
-    use crate::systems::{jetstream::Publisher, nats::connect_to};
-
-    let (servers, leader) = start_cluster(nats_program(args.nats_server.as_deref())?, directory).await?;
-    let client = connect_to(&leader, async_nats::ConnectOptions::new(), true).await?;
-    let senders = vec![Publisher::new(client, &load); load.publishers];
-    let pids: Vec<u32> = servers.iter().filter_map(Server::pid).collect();
-    let object = acks::measure(senders, false, load, &pids, time).await?;
-    Server::kill_all(servers).await?;
     Ok(object)
 }

@@ -144,3 +144,26 @@ fn the_sink_acknowledges() {
 fn jetstream_acknowledges_with_three_replicas() {
     three_replicas_acknowledge("jetstream --publishers 2");
 }
+
+#[cfg(feature = "nats")]
+#[test]
+fn jetstream_has_a_stream_for_each_shard() {
+    let found = run("durable acks --target jetstream --shards 3 --seconds 0.05");
+    assert!(found["acksPerSecond"].as_f64().unwrap() > 0.0, "{found}");
+}
+
+/// `case` fails unless each record is acknowledged, and arrives once, in order and unchanged.
+#[cfg(feature = "nats")]
+#[test]
+fn jetstream_delivers_what_it_takes_in_each_way() {
+    for way in [
+        "--ingest atomic",
+        "--ingest fast --sync async",
+        "--ingest fast --sync periodic --pattern work --keep-acked",
+    ] {
+        let load = "--class durable --batch 8 --in-flight 16384 --warmup 0.05 --seconds 0.1";
+        let found = run(&format!("case --target jetstream {load} {way}"));
+        assert!(found["published"].as_u64().unwrap() >= 8, "{found}");
+        assert_eq!(found["delivered"], found["published"], "{found}");
+    }
+}

@@ -10,6 +10,7 @@ use felix_lossy_proxy::Faults;
 use super::{Class, bounded, packet, seconds};
 use crate::disk;
 use crate::loopback::ETHERNET_MTU;
+use crate::plan::jetstream::JetStreamOptions;
 use crate::plan::{Case, Pattern, Target, Transport, Way};
 
 /// The fastest of 0, 64, 256 and 1,024 in three rounds at 256 B over TLS, although the differences were within the noise.
@@ -53,7 +54,7 @@ pub struct CaseArgs {
     /// `--broker-arg=--memory-budget=4GiB`.
     #[arg(long, value_name = "SUBSCRIPTIONS", default_value_t = 0, value_parser = |text: &str| bounded(text, 0, 100_000))]
     pub idle: usize,
-    /// Felix and JetStream: the class of the stream. A durable JetStream stream is kept in files, with `sync_interval: always`.
+    /// Felix and JetStream: the class of the stream. A durable JetStream stream is kept in files.
     /// For `quorum`, three servers are started, and clients go to the leader.
     #[arg(long, value_enum, default_value = "memory")]
     pub class: Class,
@@ -91,6 +92,9 @@ pub struct CaseArgs {
     /// One record in flight: the next is sent when all subscribers have the last and it is acknowledged. Reports latencies.
     #[arg(long)]
     pub acked: bool,
+    /// Felix: send single records and discard their acks, as a publisher of core NATS has none. The client forms the batches.
+    #[arg(long)]
+    pub ignore_acks: bool,
     /// Records a second, of all publishers together. Each gets an intended send time, and its latency counts from there.
     #[arg(long, value_name = "RECORDS", value_parser = clap::value_parser!(u64).range(1..=RATE_MAX))]
     pub rate: Option<u64>,
@@ -166,6 +170,9 @@ pub struct CaseArgs {
     /// NATS: the server's program; `dev/nats/build` builds one.
     #[arg(long, value_name = "FILE", env = "FELIX_BENCH_NATS_SERVER")]
     pub nats_server: Option<PathBuf>,
+    /// How JetStream is used.
+    #[command(flatten)]
+    pub jetstream: JetStreamOptions,
 }
 
 impl CaseArgs {
@@ -204,6 +211,8 @@ impl CaseArgs {
             transport: self.transport,
             near_shard: self.near_shard,
             flush_every: self.flush_every,
+            ignore_acks: self.ignore_acks,
+            jetstream: self.jetstream,
             in_flight_bytes: self.in_flight,
             run: rand::random(),
         }

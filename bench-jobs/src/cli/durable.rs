@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum, value_parser};
 
-use super::{Class, seconds};
+use super::{Class, packet, seconds};
 use crate::disk;
 use crate::plan::Transport;
 
@@ -26,6 +26,12 @@ pub struct DurableArgs {
     /// The broker's program. Without it, `felix-broker` beside this one.
     #[arg(long, global = true, value_name = "FILE")]
     pub broker: Option<PathBuf>,
+    /// The NATS server's program; `dev/nats/build` builds one.
+    #[arg(long, global = true, value_name = "FILE", env = "FELIX_BENCH_NATS_SERVER")]
+    pub nats_server: Option<PathBuf>,
+    /// Run on a loopback with this MTU, as `case --mtu` does.
+    #[arg(long, global = true, value_name = "BYTES", value_parser = packet)]
+    pub mtu: Option<u32>,
 }
 
 /// What `durable` can measure.
@@ -42,6 +48,9 @@ pub enum Measurement {
         /// Class of the streams. For `quorum`, three brokers are started.
         #[arg(long, value_enum, default_value = "durable")]
         class: Class,
+        /// What is measured.
+        #[arg(long, value_enum, default_value = "felix", ignore_case = true)]
+        target: AcksTarget,
     },
     /// The rate at which a subscriber reads stored records, and the acks of a publisher to the same shard meanwhile.
     Read {
@@ -61,6 +70,16 @@ pub enum Measurement {
         #[arg(long)]
         keep: bool,
     },
+}
+
+/// The system whose acks are measured.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
+#[value(rename_all = "lower")]
+pub enum AcksTarget {
+    /// Felix brokers.
+    Felix,
+    /// NATS servers with a stream for each shard, `sync_interval: always` and TLS.
+    JetStream,
 }
 
 /// Where a broker finds stored records.

@@ -3,11 +3,14 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+use felix_latency::Class;
+use felix_latency::engine::load::Load;
 use serde::Serialize;
 
-use super::{bounded, seconds};
+use super::{bounded, packet, seconds};
 use crate::disk;
 use crate::plan::Transport;
+use crate::plan::jetstream::JetStreamOptions;
 
 /// Maximum number of bytes that a Felix publisher leaves unacknowledged. With more, the targets would get different loads.
 const IN_FLIGHT_BYTES_MAX: u64 = 8 << 20;
@@ -21,7 +24,7 @@ pub enum QuorumTarget {
     Felix,
     /// Three processes that only forward bytes over QUIC, write them and sync them.
     Sink,
-    /// Three NATS servers with a stream of three replicas, `sync_interval: always` and TLS.
+    /// Three NATS servers with a stream of three replicas, and TLS.
     JetStream,
 }
 
@@ -61,9 +64,25 @@ pub struct QuorumArgs {
     /// The NATS server's program; `dev/nats/build` builds one.
     #[arg(long, value_name = "FILE", env = "FELIX_BENCH_NATS_SERVER")]
     pub nats_server: Option<PathBuf>,
+    /// Run on a loopback with this MTU, as `case --mtu` does.
+    #[arg(long, value_name = "BYTES", value_parser = packet)]
+    pub mtu: Option<u32>,
+    /// How JetStream is used.
+    #[command(flatten)]
+    pub jetstream: JetStreamOptions,
 }
 
 impl QuorumArgs {
+    /// What the publishers send, in a new run.
+    pub(crate) fn load(&self) -> Load {
+        Load {
+            batch: self.batch as u64,
+            publishers: self.publishers,
+            unanswered: self.batches_in_flight - 1,
+            ..Load::new(rand::random(), self.payload)
+        }
+    }
+
     /// Maximum number of unacknowledged records of all publishers together.
     fn records_in_flight(&self) -> usize {
         self.batch * self.batches_in_flight * self.publishers
@@ -81,6 +100,9 @@ impl QuorumArgs {
             return Err(
                 "more than 8 MiB would be in flight: lower --payload, --batch, --batches-in-flight or --publishers",
             );
+        }
+        if self.target == QuorumTarget::JetStream {
+            self.jetstream.check(Class::Quorum, &self.load())?;
         }
         Ok(())
     }

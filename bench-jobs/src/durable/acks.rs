@@ -58,24 +58,14 @@ impl Brokers {
     }
 }
 
-pub(super) async fn measure(
-    setup: Setup<'_>,
-    class: Class,
-    shards: u16,
-    value_bytes: usize,
-) -> anyhow::Result<Value> {
+/// Each publisher of the load gets a shard.
+pub(super) async fn measure(setup: Setup<'_>, class: Class, load: Load) -> anyhow::Result<Value> {
     let brokers = Brokers::start(setup.program, setup.data, class).await?;
-    let load = Load {
-        publishers: shards.into(),
-        ..Load::new(rand::random(), value_bytes)
-    };
-    let senders = open(setup, &brokers, class, shards).await?;
+    let senders = open(setup, &brokers, class, load.publishers.try_into()?).await?;
     // Each new leader of a quorum shard skips an offset.
     let consecutive = class != Class::Quorum;
-    let mut object = acks::measure(senders, consecutive, load, &brokers.pids(), setup.time).await?;
+    let object = acks::measure(senders, consecutive, load, &brokers.pids(), setup.time).await?;
     brokers.kill().await?;
-    object["class"] = serde_json::to_value(class)?;
-    object["shards"] = shards.into();
     Ok(object)
 }
 

@@ -4,13 +4,16 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+#[cfg(feature = "nats")]
 use felix_latency::Class;
 
 use super::process::Server;
 use crate::access::Access;
 use crate::plan::{Case, Target, WITHOUT_NATS};
+#[cfg(feature = "nats")]
+use crate::{plan::jetstream::SyncPolicy, systems::jetstream::streams::Streams};
 
-/// Starts as many NATS servers as the class of the stream needs.
+/// Starts as many NATS servers as the class of the stream needs. With JetStream it creates the stream, and returns its leader.
 pub(crate) async fn start(
     program: &Path,
     ip: IpAddr,
@@ -18,23 +21,81 @@ pub(crate) async fn start(
     directory: &Path,
 ) -> anyhow::Result<(Vec<Server>, Access)> {
     #[cfg(feature = "nats")]
-    if case.class == Class::Quorum {
-        return start_cluster(program, directory).await;
+    if case.target == Target::JetStream {
+        let streams = Streams {
+            count: 1,
+            class: case.class,
+            options: case.jetstream,
+            has_workers: case.pattern == crate::plan::Pattern::Work,
+        };
+        let started = JetStreamServers::start(program, ip, streams, directory).await?;
+        let leader = started.accesses[started.leaders[0]].clone();
+        return Ok((started.servers, leader));
     }
+    let (server, access) = start_one(program, ip, case.target != Target::NatsPlain, "", directory).await?;
+    Ok((vec![server], access))
+}
+
+/// Running servers with their streams.
+#[cfg(feature = "nats")]
+pub(crate) struct JetStreamServers {
+    pub(crate) servers: Vec<Server>,
+    /// How each server is reached.
+    pub(crate) accesses: Vec<Access>,
+    /// For each stream, the index of the server that leads it.
+    pub(crate) leaders: Vec<usize>,
+}
+
+#[cfg(feature = "nats")]
+impl JetStreamServers {
+    /// Starts one server at `ip`, or three on loopback for quorum streams.
+    pub(crate) async fn start(
+        program: &Path,
+        ip: IpAddr,
+        streams: Streams,
+        directory: &Path,
+    ) -> anyhow::Result<Self> {
+        let sync = streams.options.sync;
+        let (servers, accesses) = if streams.class == Class::Quorum {
+            start_cluster(program, sync, directory).await?
+        } else {
+            let config = jetstream_config(directory, streams.class, sync);
+            let (server, access) = start_one(program, ip, true, &config, directory).await?;
+            (vec![server], vec![access])
+        };
+        Ok(Self {
+            leaders: streams.create(&accesses).await?,
+            servers,
+            accesses,
+        })
+    }
+}
+
+/// Starts a server without peers. `more` is added to its configuration.
+async fn start_one(
+    program: &Path,
+    ip: IpAddr,
+    has_tls: bool,
+    more: &str,
+    directory: &Path,
+) -> anyhow::Result<(Server, Access)> {
     let (certificate, key) = nats_certificate(ip, directory)?;
-    let tls = (case.target != Target::NatsPlain).then_some((&certificate, &key));
-    let store = (case.target == Target::JetStream).then_some(directory);
-    let (server, address) = start_nats(program, &nats_config(ip, tls, store, case.class), directory).await?;
+    let config = nats_config(ip, has_tls.then_some((&certificate, &key))) + more;
+    let (server, address) = start_nats(program, &config, directory).await?;
     let access = Access {
         address,
         ca: certificate,
     };
-    Ok((vec![server], access))
+    Ok((server, access))
 }
 
-/// Starts three servers with TLS between them, and a stream with a replica on each. Returns them with the stream's leader.
+/// Starts three servers with TLS between them.
 #[cfg(feature = "nats")]
-pub(crate) async fn start_cluster(program: &Path, directory: &Path) -> anyhow::Result<(Vec<Server>, Access)> {
+async fn start_cluster(
+    program: &Path,
+    sync: SyncPolicy,
+    directory: &Path,
+) -> anyhow::Result<(Vec<Server>, Vec<Access>)> {
     use std::net::{Ipv4Addr, TcpListener};
 
     let ip = Ipv4Addr::LOCALHOST.into();
@@ -51,7 +112,8 @@ pub(crate) async fn start_cluster(program: &Path, directory: &Path) -> anyhow::R
     for (number, port) in ports.into_iter().enumerate() {
         let store = directory.join(number.to_string());
         std::fs::create_dir(&store)?;
-        let config = nats_config(ip, Some((&certificate, &key)), Some(&store), Class::Quorum)
+        let config = nats_config(ip, Some((&certificate, &key)))
+            + &jetstream_config(&store, Class::Quorum, sync)
             + &member_config(number, &routes, &certificate, &key);
         drop(port);
         let (server, address) = start_nats(program, &config, &store).await?;
@@ -61,10 +123,7 @@ pub(crate) async fn start_cluster(program: &Path, directory: &Path) -> anyhow::R
             ca: certificate.clone(),
         });
     }
-    Ok((
-        servers,
-        crate::systems::jetstream::create_replicated_stream(&accesses).await?,
-    ))
+    Ok((servers, accesses))
 }
 
 /// A server is named by its number.
@@ -113,7 +172,7 @@ async fn start_nats(program: &Path, config: &str, directory: &Path) -> anyhow::R
 }
 
 /// All else is NATS's default: a measurement against a server that was tuned down would say nothing.
-fn nats_config(ip: IpAddr, tls: Option<(&PathBuf, &PathBuf)>, store: Option<&Path>, class: Class) -> String {
+fn nats_config(ip: IpAddr, tls: Option<(&PathBuf, &PathBuf)>) -> String {
     let mut config = format!("host: \"{ip}\"\nport: -1\n");
     if let Some((certificate, key)) = tls {
         config.push_str(&format!(
@@ -122,18 +181,22 @@ fn nats_config(ip: IpAddr, tls: Option<(&PathBuf, &PathBuf)>, store: Option<&Pat
             key.display().to_string()
         ));
     }
-    if let Some(directory) = store {
-        // By default JetStream acknowledges at once and syncs later.
-        let sync = match class {
-            Class::Memory => "",
-            Class::Durable | Class::Quorum => "  sync_interval: always\n",
-        };
-        config.push_str(&format!(
-            "jetstream {{\n  store_dir: {:?}\n{sync}}}\n",
-            directory.display().to_string()
-        ));
-    }
     config
+}
+
+#[cfg(feature = "nats")]
+fn jetstream_config(store: &Path, class: Class, sync: SyncPolicy) -> String {
+    // By default JetStream acknowledges at once and syncs later.
+    let syncs_always = class != Class::Memory && sync == SyncPolicy::Always;
+    let sync = if syncs_always {
+        "  sync_interval: always\n"
+    } else {
+        ""
+    };
+    format!(
+        "jetstream {{\n  store_dir: {:?}\n{sync}}}\n",
+        store.display().to_string()
+    )
 }
 
 /// Reads the line in which a NATS server says where it serves.
@@ -151,17 +214,26 @@ mod tests {
     #[test]
     fn a_nats_server_has_tls_where_asked_for_and_a_port_of_the_systems_choice() {
         let (certificate, key) = (PathBuf::from("/d/a.crt"), PathBuf::from("/d/a.key"));
-        let with = nats_config(HERE, Some((&certificate, &key)), None, Class::Memory);
+        let with = nats_config(HERE, Some((&certificate, &key)));
         assert_eq!(
             with,
             "host: \"127.0.0.1\"\nport: -1\ntls {\n  cert_file: \"/d/a.crt\"\n  key_file: \"/d/a.key\"\n}\n"
         );
-        let synced = nats_config(HERE, None, Some(Path::new("/d")), Class::Durable);
-        assert!(synced.ends_with("  sync_interval: always\n}\n"));
-        let stored = nats_config(HERE, None, Some(Path::new("/d")), Class::Memory);
-        assert!(!stored.contains("tls") && stored.ends_with("jetstream {\n  store_dir: \"/d\"\n}\n"));
+        assert!(!nats_config(HERE, None).contains("tls"));
         let line = "[1] 2026/11/30 17:00:00.000000 [INF] Listening for client connections on 127.0.0.1:4222";
         assert_eq!(nats_address(line), "127.0.0.1:4222".parse().ok());
         assert_eq!(nats_address("[INF] Server is ready"), None);
+    }
+
+    #[cfg(feature = "nats")]
+    #[test]
+    fn jetstream_syncs_before_each_ack_unless_it_is_told_otherwise() {
+        let config = |class, sync| jetstream_config(Path::new("/d"), class, sync);
+        let default = "jetstream {\n  store_dir: \"/d\"\n}\n";
+        for class in [Class::Durable, Class::Quorum] {
+            assert!(config(class, SyncPolicy::Always).ends_with("  sync_interval: always\n}\n"));
+            assert_eq!(config(class, SyncPolicy::Periodic), default);
+        }
+        assert_eq!(config(Class::Memory, SyncPolicy::Always), default);
     }
 }

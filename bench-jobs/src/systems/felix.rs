@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use felix_client::{Client, GroupEvent, Member, Record, Requester, SlowPolicy};
+use felix_client::{Client, GroupEvent, Member, Publisher, Record, Requester, SlowPolicy};
 use felix_latency::Class;
 use felix_latency::engine::felix::FelixSender;
 use felix_latency::engine::meter::Meter;
@@ -50,9 +50,30 @@ pub(super) async fn publishers(case: &Case, access: &Access) -> anyhow::Result<P
     }
     Ok(if case.pattern == Pattern::Requests {
         Publishers::new(requesters.into_iter().cycle().take(case.publishers), case.load())
+    } else if case.ignore_acks {
+        let senders = senders.into_iter().map(|sender| IgnoringAcks(sender.publisher));
+        Publishers::new(senders.cycle().take(case.publishers), case.load())
     } else {
         Publishers::new(senders.into_iter().cycle().take(case.publishers), case.load())
     })
+}
+
+/// Discards each ack. A record that was refused shows as a loss at the subscribers.
+#[derive(Clone)]
+struct IgnoringAcks(Publisher);
+
+impl Sender for IgnoringAcks {
+    type Pending = ();
+
+    async fn send(&mut self, mut batch: Outgoing<'_>) -> anyhow::Result<()> {
+        let record = Record::new(batch.value(batch.sequences.start));
+        drop(self.0.send(record).await?);
+        Ok(())
+    }
+
+    async fn wait(&mut self, (): ()) -> anyhow::Result<u64> {
+        Ok(0)
+    }
 }
 
 #[derive(Clone)]

@@ -19,7 +19,7 @@ use crate::access::Access;
 use crate::plan::{Case, Pattern, Target};
 
 /// The subject that is measured.
-pub(super) const SUBJECT: &str = "felix.bench";
+const SUBJECT: &str = "felix.bench";
 
 /// Minimum capacity of a subscription's channel, in messages.
 const CHANNEL: usize = 1 << 20;
