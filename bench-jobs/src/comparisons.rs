@@ -1,25 +1,28 @@
 //! `felix-bench table`: compares the broker with minimal relays and with NATS, case by case. It reports the ratios of alternating runs,
 //! their confidence intervals, and the bound that each ratio should meet.
 
+mod against;
+mod alternation;
 mod baseline;
 mod cases;
 mod cluster;
 mod durable;
 mod figure;
+mod fio;
 mod lines;
 mod patterns;
 mod quorum;
 mod rounds;
 mod row;
 mod sides;
+mod ways;
+mod weaker;
 
-use std::fs::OpenOptions;
-use std::io::Write as _;
 use std::path::Path;
 
 use anyhow::{Context, bail};
-use felix_latency::environment::{Environment, LONG_VERSION, Tool};
-use felix_logging::{eprint, eprintln};
+use felix_latency::environment::{Environment, LONG_VERSION};
+use felix_logging::eprintln;
 use rand::{SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
 
@@ -28,11 +31,14 @@ use crate::disk;
 use crate::loopback;
 use crate::pairs;
 use crate::plan::Target;
+use crate::results::comparison::Section;
 use crate::servers::process::beside;
+use against::Against;
+use alternation::Compared;
 use cases::{Comparison, Selection, flag, in_rounds};
 use figure::Figure;
-use lines::{HEAD, Lines, Names, Runs};
-use rounds::{Contender, Round, Rounds};
+use lines::{HEAD, Lines, Names};
+use rounds::Contender;
 use row::Row;
 use sides::Sides;
 
@@ -74,8 +80,13 @@ pub(crate) async fn run(args: &TableArgs) -> anyhow::Result<()> {
     }
     if args.list {
         comparisons.iter().for_each(|one| println!("{}", one.name()));
-        rows.iter().for_each(|row| println!("{}", row.name));
+        rows.iter().for_each(|(_, row)| println!("{}", row.name));
         return Ok(());
+    }
+    let needs_fio = |row: &Row| row.commands.contains(&fio::COMMAND);
+    if rows.iter().any(|(_, row)| needs_fio(row)) && !fio::is_installed() {
+        eprintln!("felix-bench: the disk probe is not checked, because fio is not installed");
+        rows.retain(|(_, row)| !needs_fio(row));
     }
     if args.broker.is_none() && (!rows.is_empty() || comparisons.iter().any(|one| one.layout == 2)) {
         beside("felix-broker")?;
@@ -104,16 +115,18 @@ pub(crate) async fn run(args: &TableArgs) -> anyhow::Result<()> {
             None => table.compare(comparisons).await?,
         }
     }
-    for row in rows {
-        table.compare_row(row).await?;
+    for (section, row) in rows {
+        table
+            .compare_row(section, row, selection.packet_of_rows())
+            .await?;
     }
     table.verdict()
 }
 
 /// How long it will take.
-fn minutes(comparisons: &[Comparison], rows: &[&Row], args: &TableArgs) -> f64 {
+fn minutes(comparisons: &[Comparison], rows: &[(Section, &Row)], args: &TableArgs) -> f64 {
     let runs: usize = in_rounds(comparisons).map(|round| round.len() + 1).sum();
-    let durable: usize = rows.iter().map(|row| row.commands.len()).sum();
+    let durable: usize = rows.iter().map(|(_, row)| row.commands.len()).sum();
     (runs * pairs_of(args) + durable * durable_pairs_of(args)) as f64 * (args.seconds + AROUND_A_RUN) / 60.0
 }
 
@@ -166,14 +179,10 @@ struct Table<'a> {
 struct Other<'a> {
     names: Names,
     figures: &'a [(Figure, f64)],
-    contender: Contender,
-}
-
-/// Lines of the table that follow from the same commands of a round.
-struct Compared {
-    names: Names,
-    figures: Vec<(Figure, Option<f64>)>,
-    sides: Sides,
+    /// One command, or one for each way.
+    contenders: Vec<Contender>,
+    /// The names of the ways, if there are several.
+    ways: &'static [&'static str],
 }
 
 impl<'a> Table<'a> {
@@ -211,17 +220,20 @@ impl<'a> Table<'a> {
             );
             let names = Names {
                 name: probe.into(),
-                title: title.into(),
-                layout: "1".into(),
-                against: "the reference".into(),
+                section: Section::Limits,
+                title,
+                layout: 1,
+                mtu: loopback::USUAL_MTU,
+                against: Against::plain("the reference"),
             };
             let other = Other {
                 names,
                 figures: &[(Figure::Bytes, REFERENCE_BOUND)],
-                contender: Contender {
+                contenders: vec![Contender {
                     command: reference.clone(),
                     read: rate_of,
-                },
+                }],
+                ways: &[],
             };
             self.run_rounds(&own, vec![other]).await?;
         }
@@ -235,19 +247,17 @@ impl<'a> Table<'a> {
         };
         let own = self.command(&self.program, first, Target::Felix);
         let others = comparisons.iter().map(|comparison| {
-            let names = Names {
-                name: comparison.name(),
-                title: comparison.title(),
-                layout: comparison.layout.to_string(),
-                against: flag(comparison.against),
+            let command = self.command(&self.program, comparison, comparison.against);
+            let (ways, flags) = comparison.ways();
+            let contender = |flags| Contender {
+                command: format!("{command}{flags}"),
+                read: pairs::last_object,
             };
             Other {
-                names,
+                names: comparison.names(),
                 figures: &comparison.figures,
-                contender: Contender {
-                    command: self.command(&self.program, comparison, comparison.against),
-                    read: pairs::last_object,
-                },
+                contenders: flags.iter().map(contender).collect(),
+                ways,
             }
         });
         let others = others.collect();
@@ -255,34 +265,41 @@ impl<'a> Table<'a> {
     }
 
     fn command(&self, program: &str, comparison: &Comparison, target: Target) -> String {
-        let mut command = format!(
-            "{} case --target {} --layout {} --seconds {} {}",
+        format!(
+            "{} case --target {} --layout {} --seconds {} {}{}",
             quoted(program),
             flag(target),
             comparison.layout,
             self.args.seconds,
-            comparison.case.flags
-        );
-        if comparison.packet != loopback::USUAL_MTU {
-            command.push_str(&format!(" --mtu {}", comparison.packet));
-        }
-        command
+            comparison.case.flags,
+            self.options(comparison.packet)
+        )
+    }
+
+    /// The flags of every command that starts servers.
+    fn options(&self, mtu: u32) -> String {
+        let mtu = (mtu != loopback::USUAL_MTU).then(|| format!(" --mtu {mtu}"));
+        mtu.unwrap_or_default()
             + &option("--broker", self.args.broker.as_deref())
             + &option("--nats-server", self.args.nats_server.as_deref())
     }
 
     /// Measures a row in a folder that is removed afterwards, with all that its commands have kept there.
-    async fn compare_row(&mut self, row: &Row) -> anyhow::Result<()> {
+    async fn compare_row(&mut self, section: Section, row: &Row, mtu: u32) -> anyhow::Result<()> {
         let args = self.args;
         let folder = disk::folder_in(&args.data_dir)?;
-        let contenders = row.commands.iter().map(|arguments| {
+        let contenders = row.commands.iter().map(|&arguments| {
+            if arguments == fio::COMMAND {
+                let folder = quoted(&folder.path().display().to_string());
+                return Contender {
+                    command: format!("cd {folder} && {arguments} --runtime={:.0}ms", args.seconds * 1e3),
+                    read: fio::read,
+                };
+            }
             let mut command = format!("{} {arguments} --seconds {}", quoted(&self.program), args.seconds);
             command += &option("--data-dir", Some(folder.path()));
             if !arguments.starts_with("limits") {
-                command += &option("--broker", args.broker.as_deref());
-            }
-            if arguments.starts_with("case") || arguments.starts_with("quorum") {
-                command += &option("--nats-server", args.nats_server.as_deref());
+                command += &self.options(mtu);
             }
             Contender {
                 command,
@@ -292,9 +309,11 @@ impl<'a> Table<'a> {
         let compared = row.lines.iter().map(|&(against, sides, figure, bound)| Compared {
             names: Names {
                 name: row.name.into(),
-                title: row.title.into(),
-                layout: "2".into(),
-                against: against.into(),
+                section,
+                title: row.title,
+                layout: 2,
+                mtu,
+                against,
             },
             figures: vec![(figure, bound)],
             sides,
@@ -319,88 +338,16 @@ impl<'a> Table<'a> {
                     .iter()
                     .map(|&(figure, bound)| (figure, Some(bound)))
                     .collect(),
-                sides: Sides::Runs(0, contenders.len()),
+                sides: if other.ways.is_empty() {
+                    Sides::Runs(0, contenders.len())
+                } else {
+                    Sides::Best(contenders.len(), other.ways)
+                },
             });
-            contenders.push(other.contender);
+            contenders.extend(other.contenders);
         }
         self.run_alternately(contenders, compared, pairs_of(self.args))
             .await
-    }
-
-    /// Runs `all` rounds, and adds what is compared to the table.
-    async fn run_alternately(
-        &mut self,
-        contenders: Vec<Contender>,
-        compared: Vec<Compared>,
-        all: usize,
-    ) -> anyhow::Result<()> {
-        let mut rounds = Rounds::of(contenders);
-        let mut runs: Vec<Runs> = compared.iter().map(|_| Runs::default()).collect();
-        let mut names: Vec<_> = compared.iter().map(|one| one.names.name.as_str()).collect();
-        names.dedup();
-        for number in 1..=all {
-            if !rounds.can_go_on() {
-                break;
-            }
-            eprint!("\r{}: {number} of {all}  ", names.join(" "));
-            let round = rounds.run_one(&mut self.random).await;
-            for (one, runs) in compared.iter().zip(&mut runs) {
-                self.keep_pair(one, number, &round, runs)?;
-            }
-        }
-        eprintln!();
-        for (one, runs) in compared.iter().zip(&runs) {
-            // The rounds end early when the first command fails.
-            let failure = std::iter::once(0)
-                .chain(one.sides.indices())
-                .find_map(|index| rounds.failure(index));
-            let runs = failure.map_or(Ok(runs), |why| Err(anyhow::anyhow!("{why}")));
-            self.note(&one.names, &one.figures, runs)?;
-        }
-        Ok(())
-    }
-
-    /// Takes both sides of a comparison from a round, unless one of its commands has failed.
-    fn keep_pair(
-        &self,
-        compared: &Compared,
-        number: usize,
-        round: &Round,
-        runs: &mut Runs,
-    ) -> anyhow::Result<()> {
-        let indices = compared.sides.indices();
-        if indices.iter().any(|&index| round.objects[index].is_none()) {
-            return Ok(());
-        }
-        let (a, b) = compared.sides.of(&round.objects)?;
-        let line = json!({
-            "commit": Tool::this().commit,
-            "comparison": compared.names.name,
-            "against": compared.names.against,
-            "pair": number,
-            "aFirst": round.positions[indices[0]] < round.positions[indices[1]],
-            "a": a,
-            "b": b,
-        });
-        let path = &self.args.json;
-        let mut file = OpenOptions::new().create(true).append(true).open(path)?;
-        writeln!(file, "{line}").with_context(|| format!("writing {}", path.display()))?;
-        runs.add(a, b);
-        Ok(())
-    }
-
-    /// Adds a comparison's lines to the table, or why there are none.
-    fn note(
-        &mut self,
-        names: &Names,
-        figures: &[(Figure, Option<f64>)],
-        runs: anyhow::Result<&Runs>,
-    ) -> anyhow::Result<()> {
-        let lines = self.lines.of(names, figures, runs);
-        print!("{lines}");
-        self.text.push_str(&lines);
-        let path = &self.args.output;
-        std::fs::write(path, &self.text).with_context(|| format!("writing {}", path.display()))
     }
 
     fn verdict(self) -> anyhow::Result<()> {

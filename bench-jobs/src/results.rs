@@ -15,6 +15,9 @@ use serde::{Deserialize, Serialize};
 /// Largest result file that is read, in bytes: far above any run, and no surprise for the memory.
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
+/// The kind of the lines in which `table` keeps its single runs. Readers skip them, because a line of the kind `comparison` sums them up.
+pub(crate) const PAIR_KIND: &str = "pair";
+
 /// The fields that lines of every kind have. A kind includes them with `#[serde(flatten)]`.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -154,6 +157,7 @@ fn parse(name: &str, bytes: &[u8]) -> anyhow::Result<(Vec<Line>, Vec<String>)> {
         }
         match Line::parse(&kind, json).with_context(unreadable)? {
             Some(line) => lines.push(line),
+            None if kind == PAIR_KIND => {}
             None => *unknown.entry(kind).or_default() += 1,
         }
     }

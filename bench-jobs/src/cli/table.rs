@@ -25,6 +25,7 @@ pub struct TableArgs {
     pub short: bool,
     /// Bytes of the loopback's packets. May be repeated. Without it, 1500, which most pods' networks carry, and the 65536 of
     /// the machine's own loopback. Other sizes than that need root, or a system that lets all users have network namespaces.
+    /// Durable streams, clusters and patterns are measured only with the largest.
     #[arg(long, value_name = "BYTES", value_parser = packet)]
     pub mtu: Vec<u32>,
     /// Number of pairs for each comparison; fewer than 21 say little. Without it 21, 12 with --short, and 7 for durable
@@ -40,7 +41,7 @@ pub struct TableArgs {
     /// Where the table is written, in Markdown.
     #[arg(short, long, value_name = "FILE", default_value = "table.md")]
     pub output: PathBuf,
-    /// Where every run is kept, a JSON object a line. Appended to.
+    /// The result file for `report`, which is appended to. It gets each line of the table, and the pairs of runs behind it.
     #[arg(long, value_name = "FILE", default_value = "table.jsonl")]
     pub json: PathBuf,
     /// A command that measures a relay, one publisher to one subscriber, in writes of 64 KiB: this program's own must

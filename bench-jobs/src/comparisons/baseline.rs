@@ -4,6 +4,7 @@ use std::path::Path;
 
 use anyhow::ensure;
 
+use super::against::Against;
 use super::cases::{Comparison, flag};
 use super::figure::Figure;
 use super::rounds::Contender;
@@ -11,6 +12,7 @@ use super::sides::Sides;
 use super::{Compared, Names, Table, pairs_of};
 use crate::pairs;
 use crate::plan::Target;
+use crate::results::comparison::Section;
 
 /// The most processor time for a delivered GB that a change may cost the broker and its clients, as a share of the baseline's.
 const COST_BOUND: f64 = 1.03;
@@ -31,7 +33,10 @@ impl Table<'_> {
         );
         let other = other.display().to_string();
         let of_relay = comparisons.iter().find(|one| one.against == Target::Relay);
-        for (target, comparison) in [(Target::Felix, comparisons.first()), (Target::Relay, of_relay)] {
+        for (target, comparison, against) in [
+            (Target::Felix, comparisons.first(), "felix of the baseline"),
+            (Target::Relay, of_relay, "relay of the baseline"),
+        ] {
             let Some(comparison) = comparison else { continue };
             let contenders = [&self.program, &other].map(|program| Contender {
                 command: self.command(program, comparison, target),
@@ -40,9 +45,9 @@ impl Table<'_> {
             let compared = Compared {
                 names: Names {
                     name: comparison.name_against(&format!("baseline-{}", flag(target))),
-                    title: comparison.title(),
-                    layout: comparison.layout.to_string(),
-                    against: format!("{} of the baseline", flag(target)),
+                    section: Section::Baseline,
+                    against: Against::plain(against),
+                    ..comparison.names()
                 },
                 figures: comparison
                     .figures

@@ -3,13 +3,15 @@
 use std::slice;
 
 use clap::ValueEnum;
-use felix_latency::units::grouped;
 
+use super::against::Against;
 use super::figure::Figure;
+use super::lines::Names;
 use super::row::Row;
-use super::{cluster, durable, patterns, quorum};
+use super::{cluster, durable, fio, patterns, quorum, weaker};
 use crate::loopback::{ETHERNET_MTU, USUAL_MTU};
 use crate::plan::Target;
+use crate::results::comparison::Section;
 
 /// A case of the table.
 pub(super) struct TableCase {
@@ -51,55 +53,55 @@ const LATENCIES: &[(Target, Figure, f64)] = &[
 pub(super) const CASES: &[TableCase] = &[
     TableCase {
         name: "1to1-256",
-        title: "batch 64, 1 to 1, 256 B",
+        title: "batches of 64 records of 256 B, 1 subscriber",
         flags: "--payload 256 --batch 64",
         bounds: rates!(0.70, 0.92, 2.0, 1.0),
     },
     TableCase {
         name: "1to1-1024",
-        title: "batch 64, 1 to 1, 1 KiB",
+        title: "batches of 64 records of 1 KiB, 1 subscriber",
         flags: "--payload 1024 --batch 64",
         bounds: rates!(0.80, 0.92, 1.5, 1.0),
     },
     TableCase {
         name: "1to1-4096",
-        title: "batch 64, 1 to 1, 4 KiB",
+        title: "batches of 64 records of 4 KiB, 1 subscriber",
         flags: "--payload 4096 --batch 64",
         bounds: rates!(0.85, 0.92, 1.5, 1.0),
     },
     TableCase {
         name: "1to10-1024",
-        title: "batch 64, 1 to 10, 1 KiB",
+        title: "batches of 64 records of 1 KiB, 10 subscribers",
         flags: "--payload 1024 --batch 64 --fanout 10",
         bounds: rates!(0.75, 0.92, 1.5, 1.0),
     },
     TableCase {
         name: "1to10-4096",
-        title: "batch 64, 1 to 10, 4 KiB",
+        title: "batches of 64 records of 4 KiB, 10 subscribers",
         flags: "--payload 4096 --batch 64 --fanout 10",
         bounds: rates!(0.85, 0.92, 1.5),
     },
     TableCase {
         name: "acked-1to1",
-        title: "batch 1, acked, 256 B, 1 to 1",
+        title: "one record of 256 B in flight, 1 subscriber",
         flags: "--payload 256 --acked --near-shard",
         bounds: LATENCIES,
     },
     TableCase {
         name: "acked-1to10",
-        title: "batch 1, acked, 256 B, 1 to 10",
+        title: "one record of 256 B in flight, 10 subscribers",
         flags: "--payload 256 --acked --fanout 10 --near-shard",
         bounds: LATENCIES,
     },
     TableCase {
         name: "1to500",
-        title: "batch 1, 256 B, 1 to 500",
+        title: "single records of 256 B, 500 subscribers",
         flags: "--payload 256 --fanout 500",
         bounds: &[(RelayEnds, Deliveries, 0.8), (Nats, Deliveries, 1.0)],
     },
     TableCase {
         name: "64publishers",
-        title: "64 publishers of single records to 1 shard, 256 B",
+        title: "64 publishers on one shard, each with one record of 256 B in flight",
         flags: "--payload 256 --publishers 64",
         bounds: &[
             (RelayEnds, Deliveries, 0.9),
@@ -109,7 +111,7 @@ pub(super) const CASES: &[TableCase] = &[
     },
     TableCase {
         name: "64publishers-ahead",
-        title: "the same, each up to 64 records ahead of the answers",
+        title: "64 publishers on one shard, each up to 64 records of 256 B ahead of its acks",
         flags: "--payload 256 --publishers 64 --unanswered 64",
         bounds: &[
             (RelayEnds, Deliveries, 0.9),
@@ -123,19 +125,19 @@ pub(super) const CASES: &[TableCase] = &[
 const PATHS: &[TableCase] = &[
     TableCase {
         name: "path-0.1",
-        title: "batch 64, 1 to 1, 1 KiB; of the datagrams 0.1 % lost, 0.1 % late, 0.1 % twice",
+        title: "batches of 64 records of 1 KiB, 1 subscriber; of the datagrams 0.1 % lost, 0.1 % late, 0.1 % twice",
         flags: "--payload 1024 --batch 64 --lost 0.1 --late 0.1 --twice 0.1",
         bounds: THROUGH_PATH,
     },
     TableCase {
         name: "path-1",
-        title: "the same, 1 % each",
+        title: "batches of 64 records of 1 KiB, 1 subscriber; of the datagrams 1 % lost, 1 % late, 1 % twice",
         flags: "--payload 1024 --batch 64 --lost 1 --late 1 --twice 1",
         bounds: THROUGH_PATH,
     },
     TableCase {
         name: "path-5",
-        title: "the same, 5 % each",
+        title: "batches of 64 records of 1 KiB, 1 subscriber; of the datagrams 5 % lost, 5 % late, 5 % twice",
         flags: "--payload 1024 --batch 64 --lost 5 --late 5 --twice 5",
         bounds: THROUGH_PATH,
     },
@@ -181,12 +183,31 @@ impl Comparison {
         }
     }
 
-    /// What the table calls the case.
-    pub(super) fn title(&self) -> String {
-        if self.packet == USUAL_MTU {
-            self.case.title.into()
+    /// What its lines are called.
+    pub(super) fn names(&self) -> Names {
+        Names {
+            name: self.name(),
+            section: if self.against.is_nats() {
+                Section::Memory
+            } else {
+                Section::Limits
+            },
+            title: self.case.title,
+            layout: self.layout,
+            mtu: self.packet,
+            against: Against::target(self.against),
+        }
+    }
+
+    /// The ways in which the other is measured: their names if there are several, and the further flags of each.
+    pub(super) fn ways(&self) -> (&'static [&'static str], &'static [&'static str]) {
+        if self.against == JetStream && self.case.flags.contains("--batch") {
+            (
+                &["single messages", "fast ingest", "atomic batches"],
+                &["", " --ingest fast", " --ingest atomic"],
+            )
         } else {
-            format!("MTU {}: {}", grouped(self.packet.into()), self.case.title)
+            (&[], &[""])
         }
     }
 
@@ -227,16 +248,15 @@ impl Selection<'_> {
         comparisons
     }
 
-    /// The rows of durable streams, clusters and patterns. They are measured on the machine's own loopback alone.
-    pub(super) fn rows(&self) -> Vec<&'static Row> {
-        let wanted = !self.short && self.packets.contains(&USUAL_MTU);
-        durable::ROWS
-            .iter()
-            .chain(cluster::ROWS)
-            .chain(quorum::ROWS)
-            .chain(patterns::ROWS)
-            .filter(|row| wanted && is_asked_for(row.name, self.only))
-            .collect()
+    /// The selected rows, each with its section.
+    pub(super) fn rows(&self) -> Vec<(Section, &'static Row)> {
+        let wanted = |(_, row): &(Section, &Row)| !self.short && is_asked_for(row.name, self.only);
+        all_rows().filter(wanted).collect()
+    }
+
+    /// Rows take long, so they are measured only with the largest of the packets.
+    pub(super) fn packet_of_rows(&self) -> u32 {
+        self.packets.iter().copied().max().unwrap_or(USUAL_MTU)
     }
 
     fn holds(&self, comparison: &Comparison) -> bool {
@@ -263,6 +283,20 @@ impl Selection<'_> {
             alone.comparisons().is_empty() && alone.rows().is_empty()
         })
     }
+}
+
+fn all_rows() -> impl Iterator<Item = (Section, &'static Row)> {
+    let sections = [
+        (Section::Durable, durable::ROWS),
+        (Section::Cluster, cluster::ROWS),
+        (Section::Quorum, quorum::ROWS),
+        (Section::WeakerPromise, weaker::ROWS),
+        (Section::Patterns, patterns::ROWS),
+        (Section::Limits, fio::ROWS),
+    ];
+    sections
+        .into_iter()
+        .flat_map(|(section, rows)| rows.iter().map(move |row| (section, row)))
 }
 
 fn comparisons_of(case: &'static TableCase, layout: u8, packet: u32) -> impl Iterator<Item = Comparison> {
@@ -340,13 +374,8 @@ mod tests {
 
     #[test]
     fn every_row_has_the_commands_that_its_lines_need() {
-        for row in durable::ROWS
-            .iter()
-            .chain(cluster::ROWS)
-            .chain(quorum::ROWS)
-            .chain(patterns::ROWS)
-        {
-            for command in row.commands {
+        for (_, row) in all_rows() {
+            for command in row.commands.iter().filter(|&&command| command != fio::COMMAND) {
                 let line = format!("felix-bench {command} --seconds 1 --data-dir data");
                 let command = Cli::try_parse_from(line.split(' ')).unwrap().command;
                 if let Command::Quorum(args) = &command {

@@ -1,128 +1,199 @@
 //! What durable streams are compared with, and the bound that each ratio must keep. Pure.
 
-use super::figure::Figure::{AckP50, AckP99, Acks, Bytes, Deliveries, P50, Start};
+use super::against::{Against, JETSTREAM};
+use super::figure::Figure::{AckP50, AckP99, Acks, AddedTime, Bytes, Deliveries, Start};
 use super::row::Row;
 use super::sides::MEMORY;
-use super::sides::Sides::{AddedToAck, Appending, Lower, Probe, Runs};
+use super::sides::Sides::{AddedToAck, Appending, Best, Lower, Probe, Runs};
 
-const ONE_RECORD: &str = "case --target felix --class durable --payload 256 --acked --near-shard";
-const MANY_PUBLISHERS: &str = "case --target felix --class durable --payload 256 --publishers 64";
+pub(super) const ONE_RECORD: &str = "case --target felix --class durable --payload 256 --acked --near-shard";
+pub(super) const MANY_PUBLISHERS: &str = "case --target felix --class durable --payload 256 --publishers 64";
+pub(super) const BATCHES: &str = "case --target felix --class durable --payload 4096 --batch 64";
+
+const MEMORY_STREAMS: Against = Against::named("memory", "memory streams");
+const PROBE: Against = Against::named("probe", "bare writes and syncs");
+const THE_LOWER: Against = Against::named("the lower of both", "the lower of memory streams and bare syncs");
+const FROM_CACHE: Against = Against::named(
+    "ring, log in the page cache",
+    "reading the ring; the log is in the page cache",
+);
+const FROM_DEVICE: Against = Against::named(
+    "ring, log on the device",
+    "reading the ring; the log is on the device",
+);
+
+/// The ways to publish batches to a JetStream that syncs before each ack. It may also form larger batches than Felix.
+pub(super) const WAYS_OF_BATCHES: &[&str] = &[
+    "single messages",
+    "fast ingest",
+    "atomic batches of 64",
+    "atomic batches of 1,000",
+];
+
+/// The same for 64 publishers.
+pub(super) const WAYS_OF_PUBLISHERS: &[&str] = &["single messages", "joined into atomic batches"];
+
+pub(super) const JETSTREAM_BATCHES: Against = JETSTREAM.differs(
+    "An atomic batch is stored whole or not at all, at up to 1,000 messages. Felix promises that for its batch of 64, and syncs several together.",
+);
+
+pub(super) const JETSTREAM_PUBLISHERS: Against = JETSTREAM.differs(
+    "The Felix client joins the records of its tasks by itself. With NATS the program has to join them, and the benchmark does that at no cost.",
+);
+
+pub(super) const JETSTREAM_STREAMS: Against = JETSTREAM.differs(
+    "JetStream has a stream for each shard, and syncs the files of each. Felix syncs small writes of all shards in one journal.",
+);
 
 pub(super) const ROWS: &[Row] = &[
     Row {
         name: "durable/ack",
-        title: "durable, one record of 256 B in flight",
+        title: "one record of 256 B in flight, no subscriber",
         commands: &[
             "durable acks",
             "durable acks --class memory",
             "limits --json --probe disk --write 256",
         ],
         lines: &[
-            ("memory", Runs(0, MEMORY), AckP50, None),
-            ("probe, for the time added to memory", AddedToAck, P50, Some(1.5)),
+            (MEMORY_STREAMS, Runs(0, MEMORY), AckP50, None),
+            (
+                Against::named("probe, for the time added to memory", "a bare write and sync"),
+                AddedToAck,
+                AddedTime,
+                Some(1.5),
+            ),
         ],
     },
     Row {
         name: "durable/64shards",
-        title: "durable, 64 shards, each with one record of 256 B in flight",
+        title: "64 shards, each with one record of 256 B in flight",
         commands: &[
             "durable acks --shards 64",
             "durable acks --shards 64 --class memory",
             "limits --json --probe disk --write 16384",
         ],
         lines: &[
-            ("memory", Runs(0, MEMORY), Acks, None),
-            ("probe", Probe(Acks, 64.0), Acks, None),
-            ("the lower of both", Lower(Acks, 64.0), Acks, Some(0.7)),
+            (MEMORY_STREAMS, Runs(0, MEMORY), Acks, None),
+            (PROBE, Probe(Acks, 64.0), Acks, None),
+            (THE_LOWER, Lower(Acks, 64.0), Acks, Some(0.7)),
         ],
     },
     Row {
         name: "durable/1000shards",
-        title: "durable, 1,000 shards, each with one record of 256 B in flight",
+        title: "1,000 shards, each with one record of 256 B in flight",
         commands: &[
             "durable acks --shards 1000",
             "durable acks --shards 1000 --class memory",
             "limits --json --probe disk --write 256000",
         ],
         lines: &[
-            ("memory", Runs(0, MEMORY), Acks, None),
-            ("probe", Probe(Acks, 1000.0), Acks, None),
-            ("the lower of both", Lower(Acks, 1000.0), Acks, None),
+            (MEMORY_STREAMS, Runs(0, MEMORY), Acks, None),
+            (PROBE, Probe(Acks, 1000.0), Acks, None),
+            (THE_LOWER, Lower(Acks, 1000.0), Acks, None),
         ],
     },
     Row {
         name: "durable/batches",
-        title: "durable, batch 64, 1 to 1, 4 KiB",
+        title: "batches of 64 records of 4 KiB",
         // The probe syncs as much at once as the publisher may leave unacknowledged.
         commands: &[
-            "case --target felix --class durable --payload 4096 --batch 64",
+            BATCHES,
             "case --target felix --payload 4096 --batch 64",
             "limits --json --probe disk --write 8388608",
             "limits --json --probe disk-append --write 8388608",
         ],
         lines: &[
-            ("memory", Runs(0, MEMORY), Bytes, None),
-            ("probe", Probe(Bytes, 8_388_608.0), Bytes, None),
-            ("the lower of both", Lower(Bytes, 8_388_608.0), Bytes, Some(0.9)),
-            ("probe that appends", Appending, Bytes, None),
+            (MEMORY_STREAMS, Runs(0, MEMORY), Bytes, None),
+            (PROBE, Probe(Bytes, 8_388_608.0), Bytes, None),
+            (THE_LOWER, Lower(Bytes, 8_388_608.0), Bytes, Some(0.9)),
+            (
+                Against::named("probe that appends", "bare appends and syncs"),
+                Appending,
+                Bytes,
+                None,
+            ),
         ],
     },
     Row {
         name: "durable/64publishers",
-        title: "durable, 64 publishers of single records to 1 shard, 256 B",
+        title: "64 publishers on one shard, each with one record of 256 B in flight",
         commands: &[MANY_PUBLISHERS, ONE_RECORD],
-        lines: &[("one publisher", Runs(0, 1), Deliveries, Some(8.0))],
+        lines: &[(Against::plain("one publisher"), Runs(0, 1), Deliveries, Some(8.0))],
     },
     Row {
         name: "durable/jetstream/acked",
-        title: "durable, batch 1, acked, 256 B, 1 to 1",
+        title: "one record of 256 B in flight",
         commands: &[
             ONE_RECORD,
             "case --target jetstream --class durable --payload 256 --acked",
         ],
-        lines: &[("jetstream", Runs(0, 1), Acks, Some(1.3))],
+        lines: &[(
+            JETSTREAM.differs("Both sync before each ack, and deliver to one subscriber."),
+            Runs(0, 1),
+            Acks,
+            Some(1.3),
+        )],
     },
     Row {
         name: "durable/jetstream/64publishers",
-        title: "durable, 64 publishers of single records to 1 shard, 256 B",
+        title: "64 publishers on one shard, each with one record of 256 B in flight",
         commands: &[
             MANY_PUBLISHERS,
             "case --target jetstream --class durable --payload 256 --publishers 64",
+            // A case has at least two batches in flight, which is twice what Felix has here.
+            "case --target jetstream --class durable --payload 256 --batch 64 --in-flight 32768 --ingest atomic",
         ],
-        lines: &[("jetstream", Runs(0, 1), Acks, Some(3.0))],
+        lines: &[(JETSTREAM_PUBLISHERS, Best(1, WAYS_OF_PUBLISHERS), Acks, Some(3.0))],
     },
     Row {
         name: "durable/jetstream/batches",
-        title: "durable, batch 64, 1 to 1, 4 KiB",
+        title: "batches of 64 records of 4 KiB",
         commands: &[
-            // JetStream syncs each message by itself. With more in flight, its subscriber would give up on a slow disk.
-            "case --target felix --class durable --payload 4096 --batch 64 --in-flight 2097152",
+            BATCHES,
+            // In these two ways JetStream syncs each message by itself. With more in flight, its subscriber would give up on a slow disk.
             "case --target jetstream --class durable --payload 4096 --batch 64 --in-flight 2097152",
+            "case --target jetstream --class durable --payload 4096 --batch 64 --in-flight 2097152 --ingest fast",
+            "case --target jetstream --class durable --payload 4096 --batch 64 --ingest atomic",
+            "case --target jetstream --class durable --payload 4096 --batch 1000 --ingest atomic",
         ],
-        lines: &[("jetstream", Runs(0, 1), Acks, Some(3.0))],
+        lines: &[(JETSTREAM_BATCHES, Best(1, WAYS_OF_BATCHES), Acks, Some(3.0))],
+    },
+    Row {
+        name: "durable/jetstream/64shards",
+        title: "64 shards, each with one record of 256 B in flight",
+        commands: &[
+            "durable acks --shards 64",
+            "durable acks --shards 64 --target jetstream",
+        ],
+        lines: &[(JETSTREAM_STREAMS, Runs(0, 1), Acks, None)],
     },
     Row {
         name: "durable/read",
-        title: "durable, reading the log beside a publisher",
+        title: "reading the log beside a publisher",
         commands: &[
             "durable read --from cache",
             "durable read --from disk",
             "durable read --from ring",
         ],
         lines: &[
-            ("ring, log in the page cache", Runs(0, 2), Bytes, Some(0.8)),
-            ("ring, log in the page cache", Runs(0, 2), AckP99, Some(1.5)),
-            ("ring, log on the device", Runs(1, 2), Bytes, Some(0.8)),
-            ("ring, log on the device", Runs(1, 2), AckP99, Some(1.5)),
+            (FROM_CACHE, Runs(0, 2), Bytes, Some(0.8)),
+            (FROM_CACHE, Runs(0, 2), AckP99, Some(1.5)),
+            (FROM_DEVICE, Runs(1, 2), Bytes, Some(0.8)),
+            (FROM_DEVICE, Runs(1, 2), AckP99, Some(1.5)),
         ],
     },
     Row {
         name: "durable/start",
-        title: "durable, start after kill -9 with 5 GiB, until the first ack",
+        title: "start after kill -9 with 5 GiB, until the first ack",
         commands: &[
             "durable start --keep --log-mib 5120",
             "durable start --keep --log-mib 50",
         ],
-        lines: &[("50 MiB", Runs(0, 1), Start, Some(1.5))],
+        lines: &[(
+            Against::named("50 MiB", "the same with 50 MiB"),
+            Runs(0, 1),
+            Start,
+            Some(1.5),
+        )],
     },
 ];

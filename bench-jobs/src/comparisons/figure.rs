@@ -2,6 +2,8 @@
 
 use felix_latency::units::time;
 
+use crate::results::comparison::Unit;
+
 /// A figure of a run.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Figure {
@@ -33,6 +35,10 @@ pub(super) enum Figure {
     CostOfDelivered,
     /// The standard deviation of the workers' counts.
     Deviation,
+    /// What the log adds to the median time to an ack.
+    AddedTime,
+    /// Writes to the disk a second, each with its sync.
+    Syncs,
 }
 
 impl Figure {
@@ -41,7 +47,7 @@ impl Figure {
         match self {
             Self::Bytes => "deliveredBytesPerSecond",
             Self::Deliveries => "deliveriesPerSecond",
-            Self::P50 => "p50Nanoseconds",
+            Self::P50 | Self::AddedTime => "p50Nanoseconds",
             Self::P99 => "p99Nanoseconds",
             Self::Acks => "acksPerSecond",
             Self::AckedBytes => "ackedBytesPerSecond",
@@ -53,6 +59,7 @@ impl Figure {
             Self::CostOfPublished => "brokerCpuNanosecondsPerPublished",
             Self::CostOfDelivered => "brokerCpuNanosecondsPerDelivered",
             Self::Deviation => "workerRecordsDeviation",
+            Self::Syncs => "syncsPerSecond",
         }
     }
 
@@ -60,8 +67,8 @@ impl Figure {
     pub(super) fn describe(self, value: f64) -> String {
         match self {
             Self::Bytes | Self::AckedBytes => format!("{:.0} MB/s", value / 1e6),
-            Self::Deliveries | Self::Acks | Self::Replies => format!("{value:.0}/s"),
-            Self::P50 => format!("p50 {}", time(value as u64)),
+            Self::Deliveries | Self::Acks | Self::Replies | Self::Syncs => format!("{value:.0}/s"),
+            Self::P50 | Self::AddedTime => format!("p50 {}", time(value as u64)),
             Self::P99 => format!("p99 {}", time(value as u64)),
             Self::AckP50 => format!("ack p50 {}", time(value as u64)),
             Self::AckP99 => format!("ack p99 {}", time(value as u64)),
@@ -73,12 +80,42 @@ impl Figure {
         }
     }
 
-    /// Whether more is better.
-    const fn is_rate(self) -> bool {
-        matches!(
-            self,
-            Self::Bytes | Self::Deliveries | Self::Acks | Self::AckedBytes | Self::Replies
-        )
+    /// What it is, for people who do not know the benchmark.
+    pub(super) const fn words(self) -> &'static str {
+        match self {
+            Self::Bytes | Self::AckedBytes => "throughput",
+            Self::Deliveries => "records delivered",
+            Self::Acks => "records acknowledged",
+            Self::Replies => "replies",
+            Self::Syncs => "syncs",
+            Self::P50 => "median latency",
+            Self::P99 => "p99 latency",
+            Self::AckP50 => "median time to the ack",
+            Self::AckP99 => "p99 time to the ack",
+            Self::AddedTime => "time that the log adds to an ack",
+            Self::Start => "time",
+            Self::Cost => "processor time",
+            Self::CostOfPublished => "broker's processor time for a published record",
+            Self::CostOfDelivered => "broker's processor time for a delivered record",
+            Self::Deviation => "standard deviation of the workers' counts",
+        }
+    }
+
+    pub(super) const fn unit(self) -> Unit {
+        match self {
+            Self::Bytes | Self::AckedBytes => Unit::BytesPerSecond,
+            Self::Deliveries | Self::Acks | Self::Replies | Self::Syncs => Unit::PerSecond,
+            Self::P50
+            | Self::P99
+            | Self::AckP50
+            | Self::AckP99
+            | Self::AddedTime
+            | Self::Start
+            | Self::CostOfPublished
+            | Self::CostOfDelivered => Unit::Nanoseconds,
+            Self::Cost => Unit::SecondsPerGigabyte,
+            Self::Deviation => Unit::Records,
+        }
     }
 
     /// Whether it is the broker's own processor time.
@@ -88,15 +125,18 @@ impl Figure {
 
     /// Whether a ratio keeps a bound.
     pub(super) fn keeps(self, ratio: f64, bound: f64) -> bool {
-        if self.is_rate() {
-            ratio >= bound
-        } else {
-            ratio <= bound
-        }
+        self.unit().meets(ratio, bound)
     }
 
     /// The bound for people.
     pub(super) fn describe_bound(self, bound: f64) -> String {
-        format!("{} {bound:.2}", if self.is_rate() { '≥' } else { '≤' })
+        format!(
+            "{} {bound:.2}",
+            if self.unit().more_is_better() {
+                '≥'
+            } else {
+                '≤'
+            }
+        )
     }
 }

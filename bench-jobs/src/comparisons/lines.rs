@@ -1,26 +1,48 @@
 //! The lines of the table: ratios with their intervals, beside what they must be.
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 
+use felix_latency::units::grouped;
 use felix_logging::eprintln;
 use rand::{SeedableRng, rngs::StdRng};
 use serde_json::Value;
 
+use super::against::Against;
 use super::figure::Figure;
+use crate::loopback::USUAL_MTU;
 use crate::pairs::{self, Estimate};
+use crate::results::Header;
+use crate::results::comparison::{ComparisonLine, Measured, Section};
 
 pub(super) const HEAD: &str = "\
-| case | layout | against | Felix | the other | ratio | 95 % interval | processor time a GB, ratio | must be | reached |
-|---|---|---|---|---|---|---|---|---|---|
+| case | layout | against | Felix | the other | ratio | 95 % interval | processor time a GB, ratio | must be | reached | still differs |
+|---|---|---|---|---|---|---|---|---|---|---|
 ";
 
 /// How a comparison is called, in `table.jsonl` and in the table.
 pub(super) struct Names {
     pub(super) name: String,
-    pub(super) title: String,
-    pub(super) layout: String,
-    pub(super) against: String,
+    pub(super) section: Section,
+    /// The workload.
+    pub(super) title: &'static str,
+    pub(super) layout: u8,
+    pub(super) mtu: u32,
+    pub(super) against: Against,
+}
+
+impl Names {
+    /// The first cell of a line, which has no heading above it that would name the class.
+    fn case(&self) -> String {
+        let mtu = (self.mtu != USUAL_MTU).then(|| format!("MTU {}: ", grouped(self.mtu.into())));
+        let class = [(Section::Durable, "durable, "), (Section::Quorum, "quorum, ")];
+        let class = class.iter().find(|(section, _)| *section == self.section);
+        format!(
+            "{}{}{}",
+            mtu.unwrap_or_default(),
+            class.map_or("", |(_, name)| name),
+            self.title
+        )
+    }
 }
 
 /// What both sides of a comparison printed, pair by pair.
@@ -28,6 +50,10 @@ pub(super) struct Names {
 pub(super) struct Runs {
     a: Vec<Value>,
     b: Vec<Value>,
+    /// If the other side has several ways, each with its median. These are the runs of the first.
+    pub(super) ways: Vec<(String, f64)>,
+    /// Ways that could not be measured.
+    pub(super) failed_ways: Vec<&'static str>,
 }
 
 impl Runs {
@@ -42,21 +68,36 @@ impl Runs {
         let (a, b) = pairs
             .filter(|(a, b)| !pairs::is_invalid(a) && !pairs::is_invalid(b))
             .unzip();
-        Self { a, b }
+        Self {
+            a,
+            b,
+            ..Self::default()
+        }
     }
 
-    /// What a reader should know about these runs, as a text to append to their title.
-    fn remarks(&self) -> String {
+    /// What a reader should know about these runs.
+    fn warnings(&self) -> Vec<String> {
         let all = || self.a.iter().chain(&self.b);
         let warnings = all().filter_map(|run| run["warnings"].as_array()).flatten();
         let mut remarks: BTreeSet<_> = warnings.filter_map(Value::as_str).collect();
         remarks.extend(all().any(|run| run["backlog"] == true).then_some("backlog"));
-        remarks.iter().map(|remark| format!(" ({remark})")).collect()
+        let failed = self
+            .failed_ways
+            .iter()
+            .map(|way| format!("not measured with {way}"));
+        remarks.into_iter().map(String::from).chain(failed).collect()
     }
 }
 
-/// Writes the table's lines, and counts the bounds that are met.
+/// One line, for the result file and in Markdown.
+pub(super) struct TableLine {
+    pub(super) result: ComparisonLine,
+    pub(super) text: String,
+}
+
+/// Makes the table's lines, and counts the bounds that are met.
 pub(super) struct Lines {
+    pub(super) header: Header,
     /// For the resampling behind the intervals.
     random: StdRng,
     /// Ratios that have a bound.
@@ -70,6 +111,7 @@ pub(super) struct Lines {
 impl Lines {
     pub(super) fn new(seed: u64) -> Self {
         Self {
+            header: Header::new("comparison"),
             random: StdRng::seed_from_u64(seed),
             measured: 0,
             kept: 0,
@@ -77,42 +119,63 @@ impl Lines {
         }
     }
 
-    /// A line for each figure of a comparison, or one that says why there is none.
+    /// The line of one figure of a comparison. It says why if there is no ratio.
     pub(super) fn of(
         &mut self,
         names: &Names,
-        figures: &[(Figure, Option<f64>)],
-        runs: anyhow::Result<&Runs>,
-    ) -> String {
-        let lines = runs.and_then(|runs| self.measured(names, figures, runs));
-        lines.unwrap_or_else(|error| {
+        (figure, bound): (Figure, Option<f64>),
+        runs: Result<&Runs, &str>,
+    ) -> TableLine {
+        let one_process = if names.layout == 1 { ", in one process" } else { "" };
+        let mut result = ComparisonLine {
+            header: self.header.now(),
+            name: names.name.clone(),
+            section: names.section,
+            workload: format!("{}{one_process}", names.title),
+            figure: figure.words().into(),
+            against: names.against.words.into(),
+            unit: figure.unit(),
+            mtu: names.mtu,
+            bound,
+            differs: names.against.differs.map(String::from),
+            measured: None,
+            failure: None,
+            warnings: Vec::new(),
+        };
+        let runs = runs.map_err(|why| anyhow::anyhow!("{why}"));
+        let cells = runs.and_then(|runs| self.measure(figure, runs, &mut result));
+        let cells = cells.unwrap_or_else(|error| {
             eprintln!("{}: {error:#}", names.name);
             if !self.failed.contains(&names.name) {
                 self.failed.push(names.name.clone());
             }
-            let Names {
-                title,
-                layout,
-                against,
-                ..
-            } = names;
-            let why = format!("{error:#}").replace(['\n', '|'], " ");
-            format!("| {title} | {layout} | {against} | not measured: {why} | | | | | | no |\n")
-        })
+            let why = result.failure.insert(format!("{error:#}"));
+            format!("not measured: {} | | | | | | no", why.replace(['\n', '|'], " "))
+        });
+        let in_brackets = |text: &String| format!(" ({text})");
+        let remarks: String = result.warnings.iter().map(in_brackets).collect();
+        let best = result
+            .measured
+            .as_ref()
+            .and_then(|measured| measured.ways.first());
+        let text = format!(
+            "| {}{remarks} | {} | {}{} | {cells} | {} |\n",
+            names.case(),
+            names.layout,
+            names.against.id,
+            best.map_or_else(String::new, |(way, _)| in_brackets(way)),
+            names.against.differs.unwrap_or_default()
+        );
+        TableLine { result, text }
     }
 
-    fn measured(
-        &mut self,
-        names: &Names,
-        figures: &[(Figure, Option<f64>)],
-        runs: &Runs,
-    ) -> anyhow::Result<String> {
-        let valid = runs.valid();
-        let invalid = runs.a.len() - valid.a.len();
+    /// Puts the figures and the warnings into `result`, and returns the cells from `Felix` to `reached`.
+    fn measure(&mut self, figure: Figure, all: &Runs, result: &mut ComparisonLine) -> anyhow::Result<String> {
+        let valid = all.valid();
+        let invalid = all.a.len() - valid.a.len();
         // The benchmark's own lateness falsifies latencies and rates, but is no part of the broker's processor time.
-        let keeps_invalid = figures.iter().all(|(figure, _)| figure.is_cost_of_broker());
-        let (runs, fate) = if keeps_invalid {
-            (runs, "with invalid latencies")
+        let (runs, fate) = if figure.is_cost_of_broker() {
+            (all, "with invalid latencies")
         } else {
             (&valid, "left out as invalid")
         };
@@ -120,30 +183,33 @@ impl Lines {
             !runs.a.is_empty(),
             "every pair has an invalid run: the benchmark had too little processor time"
         );
-        let mut title = names.title.clone() + &runs.remarks();
-        if invalid > 0 {
-            write!(title, " (pairs {fate}: {invalid})")?;
-        }
+        result.warnings = all.warnings();
+        result
+            .warnings
+            .extend((invalid > 0).then(|| format!("pairs {fate}: {invalid}")));
         let cost = self
             .ratio(runs, Figure::Cost.path())
             .map_or_else(|_| "unknown".into(), |cost| describe(&cost));
-        let mut lines = String::new();
-        for &(figure, bound) in figures {
-            let ratio = self.ratio(runs, figure.path())?;
-            let middle = |runs| anyhow::Ok(figure.describe(pairs::median(values(runs, figure.path())?)));
-            let (own, other) = (middle(&runs.a)?, middle(&runs.b)?);
-            let verdict =
-                bound.map_or_else(|| "– | –".into(), |bound| self.judge(figure, ratio.median, bound));
-            writeln!(
-                lines,
-                "| {title} | {} | {} | {own} | {other} | {:.3} | {:.3} to {:.3} | {cost} | {verdict} |",
-                names.layout, names.against, ratio.median, ratio.low, ratio.high,
-            )?;
-        }
-        Ok(lines)
+        let Estimate { median, low, high } = self.ratio(runs, figure.path())?;
+        let measured = result.measured.insert(Measured {
+            felix: pairs::median(values(&runs.a, figure.path())?),
+            other: pairs::median(values(&runs.b, figure.path())?),
+            ratio: median,
+            low,
+            high,
+            pairs: runs.a.len(),
+            ways: all.ways.clone(),
+        });
+        let (own, other) = (figure.describe(measured.felix), figure.describe(measured.other));
+        let verdict = result
+            .bound
+            .map_or_else(|| "– | –".into(), |bound| self.judge(figure, median, bound));
+        Ok(format!(
+            "{own} | {other} | {median:.3} | {low:.3} to {high:.3} | {cost} | {verdict}"
+        ))
     }
 
-    /// Counts a ratio that has a bound, and returns the last two cells of its line.
+    /// Counts a ratio that has a bound, and returns the cells `must be` and `reached`.
     fn judge(&mut self, figure: Figure, ratio: f64, bound: f64) -> String {
         let keeps = figure.keeps(ratio, bound);
         self.measured += 1;

@@ -1,46 +1,65 @@
 //! What quorum streams are compared with, and the bound that each ratio must keep. Pure.
 
+use super::against::Against;
+use super::durable::{
+    JETSTREAM_BATCHES, JETSTREAM_PUBLISHERS, JETSTREAM_STREAMS, WAYS_OF_BATCHES, WAYS_OF_PUBLISHERS,
+};
 use super::figure::Figure::{AckP50, AckP99, AckedBytes, Acks};
 use super::row::Row;
-use super::sides::Sides::Runs;
+use super::sides::Sides::{Best, Runs};
 
-const BATCHES: &str = "quorum --target felix --payload 4096 --batch 64 --batches-in-flight 32";
+pub(super) const BATCHES: &str = "quorum --target felix --payload 4096 --batch 64 --batches-in-flight 32";
+
+const SINK: Against = Against::named("sink", "three processes that only write and sync");
 
 pub(super) const ROWS: &[Row] = &[
     Row {
         name: "quorum/sink/batches",
-        title: "quorum, batch 64, 4 KiB",
+        title: "batches of 64 records of 4 KiB",
         commands: &[
             BATCHES,
             "quorum --target sink --payload 4096 --batch 64 --batches-in-flight 32",
         ],
-        lines: &[("sink", Runs(0, 1), AckedBytes, Some(0.85))],
+        lines: &[(SINK, Runs(0, 1), AckedBytes, Some(0.85))],
     },
     Row {
         name: "quorum/sink/ack",
-        title: "quorum, one record of 256 B in flight",
+        title: "one record of 256 B in flight",
         commands: &["quorum --target felix", "quorum --target sink"],
         lines: &[
-            ("sink", Runs(0, 1), AckP50, Some(1.4)),
-            ("sink", Runs(0, 1), AckP99, None),
+            (SINK, Runs(0, 1), AckP50, Some(1.4)),
+            (SINK, Runs(0, 1), AckP99, None),
         ],
     },
     Row {
         name: "quorum/jetstream/batches",
-        title: "quorum, batch 64, 4 KiB",
+        title: "batches of 64 records of 4 KiB",
         commands: &[
             BATCHES,
             "quorum --target jetstream --payload 4096 --batch 64 --batches-in-flight 32",
+            "quorum --target jetstream --payload 4096 --batch 64 --batches-in-flight 32 --ingest fast",
+            "quorum --target jetstream --payload 4096 --batch 64 --batches-in-flight 32 --ingest atomic",
+            "quorum --target jetstream --payload 4096 --batch 1000 --batches-in-flight 2 --ingest atomic",
         ],
-        lines: &[("jetstream", Runs(0, 1), AckedBytes, Some(2.0))],
+        lines: &[(JETSTREAM_BATCHES, Best(1, WAYS_OF_BATCHES), AckedBytes, Some(2.0))],
     },
     Row {
         name: "quorum/jetstream/64publishers",
-        title: "quorum, 64 publishers of single records to 1 shard, 256 B",
+        title: "64 publishers on one shard, each with one record of 256 B in flight",
         commands: &[
             "quorum --target felix --publishers 64",
             "quorum --target jetstream --publishers 64",
+            "quorum --target jetstream --batch 64 --ingest atomic",
         ],
-        lines: &[("jetstream", Runs(0, 1), Acks, Some(2.0))],
+        lines: &[(JETSTREAM_PUBLISHERS, Best(1, WAYS_OF_PUBLISHERS), Acks, Some(2.0))],
+    },
+    Row {
+        name: "quorum/jetstream/64shards",
+        title: "64 shards, each with one record of 256 B in flight",
+        commands: &[
+            "durable acks --class quorum --shards 64",
+            "durable acks --class quorum --shards 64 --target jetstream",
+        ],
+        lines: &[(JETSTREAM_STREAMS, Runs(0, 1), Acks, None)],
     },
 ];

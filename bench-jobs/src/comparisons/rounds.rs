@@ -17,7 +17,7 @@ pub(super) struct Contender {
 /// What the contenders printed in one round, and the position of each in the order.
 pub(super) struct Round {
     pub(super) positions: Vec<usize>,
-    /// `None` for one that failed, in this round or an earlier one.
+    /// `None` for one that is retired, or that failed in this round or an earlier one.
     pub(super) objects: Vec<Option<Value>>,
 }
 
@@ -25,12 +25,23 @@ pub(super) struct Round {
 pub(super) struct Rounds {
     contenders: Vec<Contender>,
     failures: Vec<Option<String>>,
+    /// Those that need not run again.
+    retired: Vec<usize>,
 }
 
 impl Rounds {
     pub(super) fn of(contenders: Vec<Contender>) -> Self {
         let failures = contenders.iter().map(|_| None).collect();
-        Self { contenders, failures }
+        Self {
+            contenders,
+            failures,
+            retired: Vec::new(),
+        }
+    }
+
+    /// Leaves contenders out of the rounds to come.
+    pub(super) fn retire(&mut self, contenders: Vec<usize>) {
+        self.retired.extend(contenders);
     }
 
     /// Why a contender takes part no more.
@@ -43,7 +54,7 @@ impl Rounds {
         self.failures[0].is_none() && self.failures[1..].iter().any(Option::is_none)
     }
 
-    /// Runs each contender once, but for those that have failed before.
+    /// Runs each contender once, but for those that are retired or have failed.
     pub(super) async fn run_one(&mut self, random: &mut StdRng) -> Round {
         let mut order: Vec<usize> = (0..self.contenders.len()).collect();
         order.shuffle(random);
@@ -53,7 +64,7 @@ impl Rounds {
         };
         for (position, number) in order.into_iter().enumerate() {
             round.positions[number] = position;
-            if self.failures[number].is_some() {
+            if self.failures[number].is_some() || self.retired.contains(&number) {
                 continue;
             }
             let mut ran = self.contenders[number].run().await;

@@ -20,6 +20,8 @@ const APPENDING: usize = 3;
 pub(super) enum Sides {
     /// The commands at these two indices, as they are.
     Runs(usize, usize),
+    /// Felix divided by the best of these ways, whose commands begin at this index. The figure must be a rate.
+    Best(usize, &'static [&'static str]),
     /// Felix divided by the probe's syncs per second, each multiplied by this amount of the figure.
     Probe(Figure, f64),
     /// Felix divided by the lower of that and the memory stream.
@@ -37,6 +39,7 @@ impl Sides {
     pub(super) fn indices(self) -> Vec<usize> {
         match self {
             Self::Runs(a, b) => vec![a, b],
+            Self::Best(first, ways) => std::iter::once(0).chain(first..first + ways.len()).collect(),
             Self::Spread(index) => vec![index, index],
             Self::Probe(..) => vec![0, PROBE],
             Self::Appending => vec![0, APPENDING],
@@ -44,7 +47,7 @@ impl Sides {
         }
     }
 
-    /// Both sides, as objects with their figures.
+    /// Both sides, as objects with their figures. Of several ways, the best must have been chosen before.
     pub(super) fn of(self, objects: &[Option<Value>]) -> anyhow::Result<(Value, Value)> {
         let run = |index: usize| objects[index].clone().context("a command has failed");
         let number = |index, path| pairs::figure(&run(index)?, path);
@@ -52,6 +55,7 @@ impl Sides {
         let syncs = || number(PROBE, "syncsPerSecond");
         Ok(match self {
             Self::Runs(a, b) => (run(a)?, run(b)?),
+            Self::Best(..) => anyhow::bail!("none of the ways could be measured"),
             Self::Probe(figure, each) => (run(0)?, object(figure, syncs()? * each)),
             Self::Lower(figure, each) => {
                 let lower = number(MEMORY, figure.path())?.min(syncs()? * each);

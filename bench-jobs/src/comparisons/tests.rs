@@ -1,6 +1,9 @@
 //! Tests of the table, with commands that only print figures.
 
+use super::lines::Runs;
 use super::*;
+use crate::results::comparison::ComparisonLine;
+use crate::results::{self, Line};
 
 fn args(directory: &Path) -> TableArgs {
     TableArgs {
@@ -26,9 +29,11 @@ fn args(directory: &Path) -> TableArgs {
 fn other(name: &str, command: &str) -> Other<'static> {
     let names = Names {
         name: name.into(),
-        title: format!("case {name}"),
-        layout: "2".into(),
-        against: "relay".into(),
+        section: Section::Limits,
+        title: if name == "x" { "case x" } else { "case y" },
+        layout: 2,
+        mtu: loopback::USUAL_MTU,
+        against: Against::target(Target::Relay),
     };
     let contender = Contender {
         command: command.into(),
@@ -37,7 +42,8 @@ fn other(name: &str, command: &str) -> Other<'static> {
     Other {
         names,
         figures: &[(Figure::Bytes, 0.8)],
-        contender,
+        contenders: vec![contender],
+        ways: &[],
     }
 }
 
@@ -58,15 +64,68 @@ async fn comparisons_become_lines_with_their_bounds_and_keep_their_runs() {
     assert!(text.contains("| case y | 2 | relay | not measured"), "{text}");
     let runs = std::fs::read_to_string(&args.json).unwrap();
     assert_eq!(runs.matches(r#""comparison":"x""#).count(), 3, "{runs}");
-    assert_eq!(runs.lines().count(), 3, "{runs}");
+    let [x, y] = &result_lines(&args.json)[..] else {
+        panic!("{runs}")
+    };
+    assert_eq!(
+        (x.against.as_str(), x.figure.as_str()),
+        ("a relay of raw bytes", "throughput")
+    );
+    assert_eq!((x.meets_bound(), y.meets_bound()), (Some(true), None));
+    assert!(y.failure.as_ref().unwrap().contains("exit status: 1"));
     let verdict = table.verdict().unwrap_err().to_string();
     assert!(verdict.contains("not measured: y"), "{verdict}");
+}
+
+#[tokio::test]
+async fn felix_is_divided_by_the_best_way_and_a_way_that_fails_is_named() {
+    let directory = tempfile::tempdir().unwrap();
+    let args = args(directory.path());
+    let mut table = Table::new(&args, 1).unwrap();
+    let log = directory.path().join("log");
+    let rate = |rate: u32| {
+        format!(
+            "echo {rate} >>'{}'; echo '{{\"deliveredBytesPerSecond\": {rate}}}'",
+            log.display()
+        )
+    };
+    let ways = Other {
+        contenders: [rate(1), rate(4), "exit 1".into()]
+            .iter()
+            .flat_map(|command| other("x", command).contenders)
+            .collect(),
+        ways: &["slow", "fast", "broken"],
+        ..other("x", "")
+    };
+    table.run_rounds(&rate(8), vec![ways]).await.unwrap();
+    let line = &result_lines(&args.json)[0];
+    let measured = line.measured.as_ref().unwrap();
+    assert_eq!((measured.ratio, measured.pairs), (2.0, 3));
+    assert_eq!(measured.ways, [("fast".into(), 4.0), ("slow".into(), 1.0)]);
+    assert_eq!(line.warnings, ["not measured with broken"]);
+    assert!(table.text.contains("| relay (fast) |"), "{}", table.text);
+    let runs_of_the_slow_way = std::fs::read_to_string(log).unwrap().matches('1').count();
+    assert_eq!(runs_of_the_slow_way, 2);
+}
+
+fn result_lines(path: &Path) -> Vec<ComparisonLine> {
+    let comparison = |line| {
+        let Line::Comparison(line) = line else {
+            panic!("{line:?}")
+        };
+        *line
+    };
+    results::read(path).unwrap().into_iter().map(comparison).collect()
 }
 
 #[test]
 fn invalid_pairs_are_left_out_and_warnings_are_shown() {
     let run = |rate: u32, invalid: Value| json!({"deliveredBytesPerSecond": rate, "invalid": invalid, "warnings": ["busy"]});
-    let line = |runs: &Runs| Lines::new(1).of(&other("x", "").names, &[(Figure::Bytes, None)], Ok(runs));
+    let line = |runs: &Runs| {
+        Lines::new(1)
+            .of(&other("x", "").names, (Figure::Bytes, None), Ok(runs))
+            .text
+    };
     let mut runs = Runs::default();
     runs.add(run(1, Value::Null), run(1, "late".into()));
     assert!(line(&runs).contains("not measured: every pair has an invalid run"));
@@ -84,11 +143,9 @@ fn invalid_latencies_do_not_spoil_the_processor_time_of_the_broker() {
     let run = |cost: u32| json!({Figure::CostOfPublished.path(): cost, "invalid": "late"});
     let mut runs = Runs::default();
     runs.add(run(1), run(4));
-    let line = Lines::new(1).of(
-        &other("x", "").names,
-        &[(Figure::CostOfPublished, None)],
-        Ok(&runs),
-    );
+    let line = Lines::new(1)
+        .of(&other("x", "").names, (Figure::CostOfPublished, None), Ok(&runs))
+        .text;
     assert!(
         line.contains("(pairs with invalid latencies: 1)") && line.contains("| 0.250 |"),
         "{line}"
