@@ -160,6 +160,9 @@ pub struct ReportArgs {
     /// Write each chart as an SVG file into this folder.
     #[arg(long, value_name = "FOLDER")]
     pub svg: Option<PathBuf>,
+    /// Write the short form: a small table for each kind of comparison, and one chart for each sweep.
+    #[arg(long)]
+    pub short: bool,
     /// Show all runs, not only the latest of each matrix, sweep and comparison.
     #[arg(long)]
     pub all_sessions: bool,

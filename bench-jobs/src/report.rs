@@ -34,7 +34,12 @@ pub(crate) fn run(args: &ReportArgs) -> anyhow::Result<()> {
         bail!("no result lines in {:?}", args.results);
     }
     let runs = Runs::choose(&lines, choice(args, &lines)?);
-    write_formats(&sections::report(&runs, args.note.as_deref()), args)
+    let form = if args.short {
+        sections::short::report
+    } else {
+        sections::report
+    };
+    write_formats(&form(&runs, args.note.as_deref()), args)
 }
 
 /// The page for the lines of one run, if there are any.

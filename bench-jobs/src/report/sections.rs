@@ -6,9 +6,11 @@ mod knee;
 mod machine;
 mod matrix;
 mod notices;
+pub(super) mod short;
 mod sweeps;
 mod systems;
 mod trials;
+mod weaker;
 
 use super::model::{Report, Section};
 use super::runs::{self, Runs};
@@ -33,9 +35,14 @@ pub(super) fn report(runs: &Runs<'_>, note: Option<&str>) -> Report {
     ];
     let mut top = answer::blocks(&matrices, &sweeps, &runs.comparisons);
     top.extend(notices::blocks(runs, note));
+    Report::new(date(runs), top, sections)
+}
+
+/// When the latest run was measured.
+fn date(runs: &Runs<'_>) -> String {
     let latest = runs
         .headers()
         .into_iter()
         .max_by_key(|header| runs::started(header));
-    Report::new(latest.map(runs::date).unwrap_or_default(), top, sections)
+    latest.map(runs::date).unwrap_or_default()
 }

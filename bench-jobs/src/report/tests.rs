@@ -333,3 +333,50 @@ fn markdown_finds_its_charts_wherever_they_are() {
         .map(|folder| link(&root.path().join("a/page.md"), &root.path().join(folder)).unwrap());
     assert_eq!(links, ["", "b/", "../c/"]);
 }
+
+#[test]
+fn the_lowest_ratio_decides_whether_felix_needs_a_weaker_mode() {
+    let weaker = |ratio| ComparisonLine {
+        section: crate::results::comparison::Section::WeakerPromise,
+        bound: Some(0.8),
+        ..comparison("perSecond", ratio)
+    };
+    let beside_a_good_one = |line: ComparisonLine| {
+        text(&[weaker([1.9, 2.0, 2.1]), line].map(|line| Line::Comparison(line.into())))
+    };
+    let met = beside_a_good_one(weaker([0.85, 0.9, 1.0]));
+    assert_says(&met, &["keeps 0.90× of the throughput or more", "needs no mode"]);
+    assert!(!met.contains("not certain"), "{met}");
+    assert_says(
+        &beside_a_good_one(weaker([0.7, 0.8, 0.9])),
+        &["needs no mode", "not certain"],
+    );
+    assert_says(
+        &beside_a_good_one(weaker([0.4, 0.5, 0.6])),
+        &["keeps only 0.50×", "It has none.**"],
+    );
+    let failed = ComparisonLine {
+        measured: None,
+        ..weaker([1.0; 3])
+    };
+    assert_says(&beside_a_good_one(failed), &["no verdict"]);
+}
+
+#[test]
+fn the_headlines_of_the_short_form_span_all_rates_of_a_section() {
+    let lines = [
+        ("perSecond", 3.0),
+        ("perSecond", 0.5),
+        ("perSecond", 2.0),
+        ("nanoseconds", 9.0),
+    ]
+    .map(|(unit, ratio)| Line::Comparison(comparison(unit, [ratio; 3]).into()));
+    let short = sections::short::report(&Runs::choose(&lines, Choice::Latest), None);
+    let expected = [
+        "\n| Measured with ",
+        "| synced to one disk | 2.00 million/s | 0.50× to 3.00× JetStream |",
+        "\n## Durable streams\n",
+        "MTU 1,500 B. It syncs later.\n",
+    ];
+    assert_says(&markdown::document(&short, None), &expected);
+}

@@ -1,7 +1,6 @@
 //! A result line of the kind `comparison`: one line of `felix-bench table`, which is one figure of Felix divided by that of something
 //! else. Pure.
 
-use felix_latency::units::{count, time, volume};
 use serde::{Deserialize, Serialize};
 
 use super::Header;
@@ -61,7 +60,7 @@ pub(crate) enum Section {
 }
 
 /// The unit of both sides.
-#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Unit {
     BytesPerSecond,
@@ -138,18 +137,6 @@ impl Unit {
             ratio >= bound
         } else {
             ratio <= bound
-        }
-    }
-
-    /// A figure for people, such as `530 MB/s`.
-    pub(crate) fn describe(self, value: f64) -> String {
-        let whole = value.round() as u64;
-        match self {
-            Self::BytesPerSecond => format!("{}/s", volume(whole)),
-            Self::PerSecond => format!("{}/s", count(whole)),
-            Self::Nanoseconds => time(whole),
-            Self::SecondsPerGigabyte => format!("{value:.2} s/GB"),
-            Self::Records => format!("{} records", count(whole)),
         }
     }
 }

@@ -3,6 +3,7 @@
 use felix_latency::units::grouped as digits;
 
 use super::trials::capitalized;
+use super::weaker;
 use crate::report::figure::{Figure, Unit};
 use crate::report::model::{Bar, Block, Cell, Chart, Marks, Plot, Table, Tone};
 use crate::report::runs::{Run, distinct, grouped};
@@ -39,7 +40,7 @@ pub(super) fn blocks(runs: &[Run<'_, ComparisonLine>]) -> Vec<Block> {
     sections.iter().flat_map(|lines| section(lines)).collect()
 }
 
-fn section(lines: &[Compared<'_>]) -> [Block; 3] {
+fn section(lines: &[Compared<'_>]) -> Vec<Block> {
     let title = lines[0].0.section.title();
     let mtus = distinct(lines.iter().map(|(line, _)| line.mtu));
     let common_mtu = match mtus.as_slice() {
@@ -60,11 +61,10 @@ fn section(lines: &[Compared<'_>]) -> [Block; 3] {
         rows: lines.iter().copied().map(row).collect(),
         folded: !chart.plot.figures().is_empty(),
     };
-    [
-        Block::Heading(title.into()),
-        Block::Charts(vec![chart]),
-        Block::Table(table),
-    ]
+    let mut blocks = vec![Block::Heading(title.into())];
+    blocks.extend(weaker::verdicts(lines.iter().map(|(line, _)| *line)));
+    blocks.extend([Block::Charts(vec![chart]), Block::Table(table)]);
+    blocks
 }
 
 fn bar((line, suffix): Compared<'_>, names_mtu: bool) -> Bar {
@@ -159,7 +159,7 @@ fn row((line, suffix): Compared<'_>) -> Vec<Cell> {
     ]
 }
 
-fn ratio(measured: &Measured) -> Figure {
+pub(super) fn ratio(measured: &Measured) -> Figure {
     Figure {
         unit: Unit::Ratio,
         value: measured.ratio,
@@ -167,7 +167,7 @@ fn ratio(measured: &Measured) -> Figure {
     }
 }
 
-fn unit(unit: comparison::Unit) -> Unit {
+pub(super) fn unit(unit: comparison::Unit) -> Unit {
     match unit {
         comparison::Unit::BytesPerSecond => Unit::BytesPerSecond,
         comparison::Unit::PerSecond => Unit::PerSecond,

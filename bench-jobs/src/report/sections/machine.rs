@@ -11,6 +11,9 @@ use crate::results::Header;
 /// The name of a fact, and its value in a run; empty if that is not known.
 type Fact = (&'static str, fn(&Header) -> String);
 
+/// The fact that names the host.
+pub(super) const NODE: &str = "Node";
+
 const FACTS: [Fact; 9] = [
     ("Processors", processors),
     ("Memory limit", |run| match run.environment.memory_limit_bytes {
@@ -18,7 +21,7 @@ const FACTS: [Fact; 9] = [
         bytes => memory(bytes),
     }),
     ("Kernel", |run| run.environment.kernel.clone()),
-    ("Node", |run| run.environment.node.clone()),
+    (NODE, |run| run.environment.node.clone()),
     ("UDP receive buffer of the client", |run| {
         granted(run.environment.udp_receive_granted_bytes)
     }),
