@@ -374,7 +374,7 @@ fn the_headlines_of_the_short_form_span_all_rates_of_a_section() {
     let short = sections::short::report(&Runs::choose(&lines, Choice::Latest), None);
     let expected = [
         "\n| Measured with ",
-        "| synced to one disk | 2.00 million/s | 0.50× to 3.00× JetStream |",
+        "| synced to one disk | 2.00M/s | 0.50× to 3.00× JetStream |",
         "\n## Durable streams\n",
         "MTU 1,500 B. It syncs later.\n",
     ];
