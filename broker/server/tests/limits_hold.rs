@@ -497,11 +497,7 @@ async fn idle_time() {
     until_metric(&broker, "felix_connections", |present| present == 1).await;
     // The client sends nothing, not even a close.
     let ended = within(connection.closed()).await;
-    // Over TCP, the broker may have timed out and closed the socket first.
-    assert!(
-        matches!(ended, ConnectionError::TimedOut) || broker.transport() == Transport::Tcp,
-        "{ended}"
-    );
+    assert!(matches!(ended, ConnectionError::TimedOut), "{ended}");
     until_metric(&broker, "felix_connections", |present| present == 0).await;
     broker.shutdown().await;
 }

@@ -81,8 +81,10 @@ impl AsyncUdpSocket for Socket {
         buffers: &mut [IoSliceMut<'_>],
         metas: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
-        let datagram =
-            ready!(self.incoming.lock().unwrap().poll_recv(cx)).ok_or(io::ErrorKind::UnexpectedEof)?;
+        // The end of the TCP connection is not reported, because quinn would then forget the reason of a close that came just before.
+        let Some(datagram) = ready!(self.incoming.lock().unwrap().poll_recv(cx)) else {
+            return Poll::Pending;
+        };
         buffers[0][..datagram.len()].copy_from_slice(&datagram);
         metas[0] = RecvMeta {
             addr: self.broker,
