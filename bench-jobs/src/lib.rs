@@ -17,6 +17,7 @@ mod quorum;
 mod report;
 mod results;
 mod role;
+mod rounds;
 mod servers;
 mod statistics;
 mod stream;

@@ -7,10 +7,10 @@ use serde_json::json;
 use super::Table;
 use super::figure::Figure;
 use super::lines::{Names, Runs};
-use super::rounds::{Contender, Round, Rounds};
 use super::sides::Sides;
 use super::ways::{self, Way};
 use crate::results::{self, PAIR_KIND};
+use crate::rounds::{Contender, Round, Rounds};
 
 /// Lines of the table that follow from the same commands of a round.
 pub(super) struct Compared {

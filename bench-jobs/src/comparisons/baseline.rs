@@ -7,12 +7,12 @@ use anyhow::ensure;
 use super::against::Against;
 use super::cases::{Comparison, flag};
 use super::figure::Figure;
-use super::rounds::Contender;
 use super::sides::Sides;
 use super::{Compared, Names, Table, pairs_of};
 use crate::pairs;
 use crate::plan::Target;
 use crate::results::comparison::Section;
+use crate::rounds::Contender;
 
 /// The most processor time for a delivered GB that a change may cost the broker and its clients, as a share of the baseline's.
 const COST_BOUND: f64 = 1.03;

@@ -2,8 +2,8 @@
 //! Pure.
 
 use super::figure::Figure;
-use super::rounds::Round;
 use crate::pairs;
+use crate::rounds::Round;
 
 /// The rounds in which every way runs, so that one disturbed run cannot rule out the best.
 const ROUNDS_FOR_ALL: usize = 2;

@@ -9,20 +9,20 @@ use serde_json::Value;
 use crate::pairs;
 
 /// A command that takes part, and how the object with its figures is found in what it prints.
-pub(super) struct Contender {
-    pub(super) command: String,
-    pub(super) read: fn(&str) -> anyhow::Result<Value>,
+pub(crate) struct Contender {
+    pub(crate) command: String,
+    pub(crate) read: fn(&str) -> anyhow::Result<Value>,
 }
 
 /// What the contenders printed in one round, and the position of each in the order.
-pub(super) struct Round {
-    pub(super) positions: Vec<usize>,
+pub(crate) struct Round {
+    pub(crate) positions: Vec<usize>,
     /// `None` for one that is retired, or that failed in this round or an earlier one.
-    pub(super) objects: Vec<Option<Value>>,
+    pub(crate) objects: Vec<Option<Value>>,
 }
 
 /// Contenders, and why those that failed did so.
-pub(super) struct Rounds {
+pub(crate) struct Rounds {
     contenders: Vec<Contender>,
     failures: Vec<Option<String>>,
     /// Those that need not run again.
@@ -30,7 +30,7 @@ pub(super) struct Rounds {
 }
 
 impl Rounds {
-    pub(super) fn of(contenders: Vec<Contender>) -> Self {
+    pub(crate) fn of(contenders: Vec<Contender>) -> Self {
         let failures = contenders.iter().map(|_| None).collect();
         Self {
             contenders,
@@ -40,22 +40,22 @@ impl Rounds {
     }
 
     /// Leaves contenders out of the rounds to come.
-    pub(super) fn retire(&mut self, contenders: Vec<usize>) {
+    pub(crate) fn retire(&mut self, contenders: Vec<usize>) {
         self.retired.extend(contenders);
     }
 
     /// Why a contender takes part no more.
-    pub(super) fn failure(&self, contender: usize) -> Option<&str> {
+    pub(crate) fn failure(&self, contender: usize) -> Option<&str> {
         self.failures[contender].as_deref()
     }
 
     /// Whether there is anything left to compare: the first contender, and one that it is compared with.
-    pub(super) fn can_go_on(&self) -> bool {
+    pub(crate) fn can_go_on(&self) -> bool {
         self.failures[0].is_none() && self.failures[1..].iter().any(Option::is_none)
     }
 
     /// Runs each contender once, but for those that are retired or have failed.
-    pub(super) async fn run_one(&mut self, random: &mut StdRng) -> Round {
+    pub(crate) async fn run_one(&mut self, random: &mut StdRng) -> Round {
         let mut order: Vec<usize> = (0..self.contenders.len()).collect();
         order.shuffle(random);
         let mut round = Round {
