@@ -28,10 +28,9 @@ use serde_json::{Value, json};
 use crate::cli::TableArgs;
 use crate::disk;
 use crate::loopback;
-use crate::pairs;
 use crate::plan::Target;
 use crate::results::comparison::Section;
-use crate::rounds::Contender;
+use crate::rounds::{self, Contender, quoted};
 use crate::servers::process::beside;
 use against::Against;
 use alternation::Compared;
@@ -192,7 +191,7 @@ impl<'a> Table<'a> {
             program: program.display().to_string(),
             random: StdRng::seed_from_u64(seed),
             text: format!("{}\n\n{HEAD}", describe_run(args, seed)),
-            lines: Lines::new(seed),
+            lines: Lines::new(),
         })
     }
 
@@ -250,7 +249,7 @@ impl<'a> Table<'a> {
             let (ways, flags) = comparison.ways();
             let contender = |flags| Contender {
                 command: format!("{command}{flags}"),
-                read: pairs::last_object,
+                read: rounds::last_object,
             };
             Other {
                 names: comparison.names(),
@@ -302,7 +301,7 @@ impl<'a> Table<'a> {
             }
             Contender {
                 command,
-                read: pairs::last_object,
+                read: rounds::last_object,
             }
         });
         let compared = row.lines.iter().map(|&(against, sides, figure, bound)| Compared {
@@ -326,7 +325,7 @@ impl<'a> Table<'a> {
     async fn run_rounds(&mut self, own: &str, others: Vec<Other<'_>>) -> anyhow::Result<()> {
         let own = Contender {
             command: own.into(),
-            read: pairs::last_object,
+            read: rounds::last_object,
         };
         let (mut contenders, mut compared) = (vec![own], Vec::new());
         for other in others {
@@ -377,14 +376,9 @@ fn option(flag: &str, path: Option<&Path>) -> String {
     })
 }
 
-/// Quotes a path as one shell word.
-fn quoted(text: &str) -> String {
-    format!("'{}'", text.replace('\'', r"'\''"))
-}
-
 /// The rate that a reference prints: in a JSON object, or as a number before `MB/s`.
 fn rate_of(output: &str) -> anyhow::Result<Value> {
-    pairs::last_object(output).or_else(|_| {
+    rounds::last_object(output).or_else(|_| {
         let (before, _) = output
             .rsplit_once(" MB/s")
             .context("neither a JSON object nor a rate in MB/s")?;

@@ -1,26 +1,17 @@
 //! `felix-bench pairs`: two commands compared on a machine whose speed drifts.
 //!
 //! Both run shortly after one another, in random order, many times. The figure is the median of the pairs' ratios with a
-//! bootstrap interval: what changes from minute to minute hits both of a pair. Ratios of medians mislead on such a machine.
-
-use std::io::Write;
-use std::path::Path;
-use std::process::Stdio;
+//! confidence interval: what changes from minute to minute hits both of a pair. Ratios of medians mislead on such a machine.
 
 use anyhow::{Context, bail};
-use rand::seq::IndexedRandom;
-use rand::{RngExt, SeedableRng, rngs::StdRng};
+use rand::{SeedableRng, rngs::StdRng};
 use serde::Serialize;
 use serde_json::Value;
-use tokio::process::Command;
 
 use crate::cli::PairsArgs;
-
-/// Resamples behind an interval.
-const RESAMPLES: usize = 10_000;
-
-/// Share of the resamples that lies below, and above, the interval of 95 %.
-const TAIL: f64 = 0.025;
+use crate::results;
+use crate::rounds::{Contender, Rounds, figure, is_invalid, last_object};
+use crate::statistics::{self, Spread, USUAL_CONFIDENCE};
 
 /// What is read of one run.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
@@ -42,21 +33,13 @@ struct Pair {
     b: Run,
 }
 
-/// A median with its 95 % bootstrap interval.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub(crate) struct Estimate {
-    pub(crate) median: f64,
-    pub(crate) low: f64,
-    pub(crate) high: f64,
-}
-
 /// Runs the pairs and prints the verdict.
 pub(crate) async fn run(args: &PairsArgs) -> anyhow::Result<()> {
     let seed = args.seed.unwrap_or_else(rand::random);
     let mut random = StdRng::seed_from_u64(seed);
     let mut pairs = Vec::with_capacity(args.pairs);
     for number in 1..=args.pairs {
-        let pair = run_pair(args, random.random())
+        let pair = run_pair(args, &mut random)
             .await
             .with_context(|| format!("pair {number}"))?;
         eprintln!(
@@ -67,7 +50,7 @@ pub(crate) async fn run(args: &PairsArgs) -> anyhow::Result<()> {
             ratio(&pair)
         );
         if let Some(path) = &args.json {
-            keep(path, &pair)?;
+            results::append(path, &pair)?;
         }
         pairs.push(pair);
     }
@@ -83,18 +66,13 @@ pub(crate) async fn run(args: &PairsArgs) -> anyhow::Result<()> {
         );
     }
     let ratios: Vec<_> = pairs.iter().map(ratio).collect();
-    println!(
-        "{} over {}: {}",
-        args.a,
-        args.b,
-        describe(estimate(&ratios, &mut random))
-    );
+    println!("{} over {}: {}", args.a, args.b, describe(&ratios));
     let costs: Option<Vec<_>> = pairs
         .iter()
         .map(|pair| Some(pair.a.cost? / pair.b.cost?))
         .collect();
     if let Some(costs) = costs {
-        println!("cost: {}", describe(estimate(&costs, &mut random)));
+        println!("cost: {}", describe(&costs));
     }
     println!(
         "{} pairs, {} ({}), seed {seed}",
@@ -109,129 +87,44 @@ pub(crate) async fn run(args: &PairsArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn run_pair(args: &PairsArgs, a_first: bool) -> anyhow::Result<Pair> {
-    let outputs = run_both(&args.a, &args.b, a_first).await?;
-    let read = |command: &str, output: &str| {
-        read(output, &args.field, args.cost.as_deref()).with_context(|| format!("output of {command:?}"))
+async fn run_pair(args: &PairsArgs, random: &mut StdRng) -> anyhow::Result<Pair> {
+    let contenders = [&args.a, &args.b].map(|command| Contender {
+        command: command.clone(),
+        read: last_object,
+    });
+    let mut rounds = Rounds::without_retries(contenders.into());
+    let round = rounds.run_one(random).await;
+    let run = |index: usize, command: &str| {
+        let why = || rounds.failure(index).unwrap_or_default().to_owned();
+        let object = round.objects[index].as_ref().with_context(why)?;
+        read(object, &args.field, args.cost.as_deref()).with_context(|| format!("output of {command:?}"))
     };
     Ok(Pair {
-        a_first,
-        a: read(&args.a, &outputs.a)?,
-        b: read(&args.b, &outputs.b)?,
+        a_first: round.positions[0] == 0,
+        a: run(0, &args.a)?,
+        b: run(1, &args.b)?,
     })
 }
 
-/// What two commands printed.
-struct Outputs {
-    a: String,
-    b: String,
-}
-
-/// Runs two commands, one after the other.
-async fn run_both(a: &str, b: &str, a_first: bool) -> anyhow::Result<Outputs> {
-    if a_first {
-        let a = run_one(a).await?;
-        Ok(Outputs {
-            a,
-            b: run_one(b).await?,
-        })
-    } else {
-        let b = run_one(b).await?;
-        Ok(Outputs {
-            a: run_one(a).await?,
-            b,
-        })
-    }
-}
-
-/// Runs a command by the shell; gives what it printed. It is never killed, because it would leave its servers running.
-pub(crate) async fn run_one(command: &str) -> anyhow::Result<String> {
-    let output = Command::new("sh")
-        .args(["-c", command])
-        .stdin(Stdio::null())
-        .stderr(Stdio::inherit())
-        .stdout(Stdio::piped())
-        // `output` would swallow standard error, which says why a command failed.
-        .spawn()
-        .with_context(|| format!("starting {command:?}"))?
-        .wait_with_output()
-        .await?;
-    if !output.status.success() {
-        bail!("{command:?} ended with {}", output.status);
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-}
-
-fn read(output: &str, field: &str, cost: Option<&str>) -> anyhow::Result<Run> {
-    let object = last_object(output)?;
+fn read(object: &Value, field: &str, cost: Option<&str>) -> anyhow::Result<Run> {
     Ok(Run {
-        figure: figure(&object, field)?,
-        cost: cost.map(|path| figure(&object, path)).transpose()?,
-        invalid: is_invalid(&object),
+        figure: figure(object, field)?,
+        cost: cost.map(|path| figure(object, path)).transpose()?,
+        invalid: is_invalid(object),
     })
-}
-
-/// Whether the object of a `case`, or a result line of `latency`, says that its run is invalid.
-pub(crate) fn is_invalid(object: &Value) -> bool {
-    object["invalid"].is_string() || object["detail"]["invalid"].is_string()
-}
-
-/// The last line of an output that is a JSON object.
-pub(crate) fn last_object(output: &str) -> anyhow::Result<Value> {
-    let mut lines = output.lines().rev();
-    let object = lines.find_map(|line| serde_json::from_str(line).ok().filter(Value::is_object));
-    object.context("no line of it is a JSON object")
-}
-
-/// The number above 0 at a path of an object, for example `result.rate`: a ratio needs one.
-pub(crate) fn figure(object: &Value, path: &str) -> anyhow::Result<f64> {
-    let number = object.pointer(&format!("/{}", path.replace('.', "/")));
-    let number = number.and_then(Value::as_f64).filter(|number| *number > 0.0);
-    number.with_context(|| format!("{path} is no number above 0"))
-}
-
-fn keep(path: &Path, pair: &Pair) -> anyhow::Result<()> {
-    let mut file = std::fs::OpenOptions::new().create(true).append(true).open(path)?;
-    writeln!(file, "{}", serde_json::to_string(pair)?).with_context(|| format!("writing {}", path.display()))
 }
 
 fn ratio(pair: &Pair) -> f64 {
     pair.a.figure / pair.b.figure
 }
 
-/// The median with its bootstrap interval. There must be at least one value.
-pub(crate) fn estimate(values: &[f64], random: &mut StdRng) -> Estimate {
-    let mut medians: Vec<f64> = (0..RESAMPLES)
-        .map(|_| {
-            median(
-                (0..values.len())
-                    .filter_map(|_| values.choose(random).copied())
-                    .collect(),
-            )
-        })
-        .collect();
-    medians.sort_by(f64::total_cmp);
-    let at = |share: f64| medians[((RESAMPLES - 1) as f64 * share).round() as usize];
-    Estimate {
-        median: median(values.to_vec()),
-        low: at(TAIL),
-        high: at(1.0 - TAIL),
-    }
-}
-
-/// The middle of the values; NaN where there are none.
-pub(crate) fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    let middle = values.len() / 2;
-    match values.get(middle) {
-        Some(upper) if values.len().is_multiple_of(2) => (upper + values[middle - 1]) / 2.0,
-        Some(middle) => *middle,
-        None => f64::NAN,
-    }
-}
-
-fn describe(estimate: Estimate) -> String {
-    let Estimate { median, low, high } = estimate;
+fn describe(ratios: &[f64]) -> String {
+    let Some(Spread { median, low, high }) = statistics::interval(ratios, USUAL_CONFIDENCE) else {
+        let Spread { median, low, high } = statistics::interval_or_range(ratios);
+        return format!(
+            "median ratio {median:.3}, range {low:.3} to {high:.3}, too few pairs for an interval"
+        );
+    };
     let verdict = if low <= 1.0 && 1.0 <= high {
         ", no difference seen"
     } else {
@@ -244,28 +137,9 @@ fn describe(estimate: Estimate) -> String {
 mod tests {
     use super::*;
 
-    fn random() -> StdRng {
-        StdRng::seed_from_u64(7)
-    }
-
-    #[test]
-    fn the_interval_holds_the_median_and_narrows_with_agreement() {
-        let noisy: Vec<_> = (0..21).map(|n| 0.8 + f64::from(n) * 0.02).collect();
-        let wide = estimate(&noisy, &mut random());
-        assert!((wide.median - 1.0).abs() < 1e-9 && wide.low < wide.median && wide.median < wide.high);
-        let calm = estimate(&[0.9; 21], &mut random());
-        assert_eq!((calm.low, calm.median, calm.high), (0.9, 0.9, 0.9));
-        assert!(describe(wide).contains("no difference seen") && !describe(calm).contains("no difference"));
-    }
-
-    #[test]
-    fn medians_of_odd_and_even_counts() {
-        assert_eq!(median(vec![3.0, 1.0, 2.0]), 2.0);
-        assert_eq!(median(vec![4.0, 1.0, 2.0, 3.0]), 2.5);
-    }
-
     #[test]
     fn figures_come_from_the_last_json_object() {
+        let read = |output, field, cost| read(&last_object(output)?, field, cost);
         let output = "table\n{\"result\":{\"rate\":1}}\n{\"result\":{\"rate\":5},\"cpu\":2}\n17\nlegend\n";
         assert_eq!(
             read(output, "result.rate", Some("cpu")).unwrap(),
@@ -283,6 +157,17 @@ mod tests {
         );
     }
 
+    #[test]
+    fn few_pairs_have_a_range_and_no_verdict() {
+        assert_eq!(
+            describe(&[0.9; 21]),
+            "median ratio 0.900, 95 % interval 0.900 to 0.900"
+        );
+        let noisy: Vec<_> = (0..21).map(|n| 0.8 + f64::from(n) * 0.02).collect();
+        assert!(describe(&noisy).ends_with("no difference seen"));
+        assert!(describe(&[0.8, 0.9]).ends_with("range 0.800 to 0.900, too few pairs for an interval"));
+    }
+
     #[tokio::test]
     async fn commands_run_in_pairs_and_a_failing_one_ends_the_comparison() {
         let args = |a: &str| PairsArgs {
@@ -292,13 +177,18 @@ mod tests {
             cost: None,
             pairs: 1,
             json: None,
-            seed: Some(1),
+            seed: None,
         };
-        for a_first in [true, false] {
-            let pair = run_pair(&args("echo '{\"rate\": 3}'"), a_first).await.unwrap();
+        let mut random = StdRng::seed_from_u64(1);
+        let (working, failing) = (args("echo '{\"rate\": 3}'"), args("exit 3"));
+        let mut orders = Vec::new();
+        for _ in 0..8 {
+            let pair = run_pair(&working, &mut random).await.unwrap();
             assert_eq!(ratio(&pair), 0.75);
+            orders.push(pair.a_first);
         }
-        let failed = run_pair(&args("exit 3"), true).await.unwrap_err();
+        assert!(orders.contains(&true) && orders.contains(&false));
+        let failed = run_pair(&failing, &mut random).await.unwrap_err();
         assert!(format!("{failed:#}").contains("exit status: 3"), "{failed:#}");
     }
 }

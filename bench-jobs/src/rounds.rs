@@ -1,12 +1,13 @@
 //! Runs commands alternately: each runs once per round, in random order, so that a slow phase of the machine affects all of them.
 
-use anyhow::Context;
+use std::process::Stdio;
+
+use anyhow::{Context, bail};
 use felix_logging::eprintln;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use serde_json::Value;
-
-use crate::pairs;
+use tokio::process::Command;
 
 /// A command that takes part, and how the object with its figures is found in what it prints.
 pub(crate) struct Contender {
@@ -27,6 +28,8 @@ pub(crate) struct Rounds {
     failures: Vec<Option<String>>,
     /// Those that need not run again.
     retired: Vec<usize>,
+    /// Whether a contender other than the first may fail once.
+    retries: bool,
 }
 
 impl Rounds {
@@ -36,6 +39,15 @@ impl Rounds {
             contenders,
             failures,
             retired: Vec::new(),
+            retries: true,
+        }
+    }
+
+    /// Rounds in which the first failure of any contender counts.
+    pub(crate) fn without_retries(contenders: Vec<Contender>) -> Self {
+        Self {
+            retries: false,
+            ..Self::of(contenders)
         }
     }
 
@@ -68,7 +80,8 @@ impl Rounds {
                 continue;
             }
             let mut ran = self.contenders[number].run().await;
-            if number > 0
+            if self.retries
+                && number > 0
                 && let Err(error) = &ran
             {
                 // Felix must not fail. Another contender gets a second try, so that it does not spoil a long measurement.
@@ -86,9 +99,51 @@ impl Rounds {
 
 impl Contender {
     async fn run(&self) -> anyhow::Result<Value> {
-        let output = pairs::run_one(&self.command).await?;
+        let output = output_of(&self.command).await?;
         (self.read)(&output).with_context(|| format!("output of {:?}", self.command))
     }
+}
+
+/// Runs a command by the shell; gives what it printed. It is never killed, because it would leave its servers running.
+pub(crate) async fn output_of(command: &str) -> anyhow::Result<String> {
+    let output = Command::new("sh")
+        .args(["-c", command])
+        .stdin(Stdio::null())
+        .stderr(Stdio::inherit())
+        .stdout(Stdio::piped())
+        // `output` would swallow standard error, which says why a command failed.
+        .spawn()
+        .with_context(|| format!("starting {command:?}"))?
+        .wait_with_output()
+        .await?;
+    if !output.status.success() {
+        bail!("{command:?} ended with {}", output.status);
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Whether the object of a `case`, or a result line of `latency`, says that its run is invalid.
+pub(crate) fn is_invalid(object: &Value) -> bool {
+    object["invalid"].is_string() || object["detail"]["invalid"].is_string()
+}
+
+/// The last line of an output that is a JSON object.
+pub(crate) fn last_object(output: &str) -> anyhow::Result<Value> {
+    let mut lines = output.lines().rev();
+    let object = lines.find_map(|line| serde_json::from_str(line).ok().filter(Value::is_object));
+    object.context("no line of it is a JSON object")
+}
+
+/// The number above 0 at a path of an object, for example `result.rate`: a ratio needs one.
+pub(crate) fn figure(object: &Value, path: &str) -> anyhow::Result<f64> {
+    let number = object.pointer(&format!("/{}", path.replace('.', "/")));
+    let number = number.and_then(Value::as_f64).filter(|number| *number > 0.0);
+    number.with_context(|| format!("{path} is no number above 0"))
+}
+
+/// Quotes a path as one shell word.
+pub(crate) fn quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]
@@ -100,7 +155,7 @@ mod tests {
     fn contender(command: &str) -> Contender {
         Contender {
             command: command.into(),
-            read: pairs::last_object,
+            read: last_object,
         }
     }
 

@@ -28,7 +28,7 @@ pub struct TableArgs {
     /// Durable streams, clusters and patterns are measured only with the largest.
     #[arg(long, value_name = "BYTES", value_parser = packet)]
     pub mtu: Vec<u32>,
-    /// Number of pairs for each comparison; fewer than 21 say little. Without it 21, 12 with --short, and 7 for durable
+    /// Number of pairs for each comparison; fewer than 21 say little, and fewer than 6 get their range in place of an interval. Without it 21, 12 with --short, and 7 for durable
     /// streams, clusters and patterns.
     #[arg(long, value_name = "PAIRS", value_parser = pairs)]
     pub pairs: Option<usize>,
@@ -61,7 +61,7 @@ pub struct TableArgs {
     /// The NATS server's program; `dev/nats/build` builds one.
     #[arg(long, value_name = "FILE", env = "FELIX_BENCH_NATS_SERVER")]
     pub nats_server: Option<PathBuf>,
-    /// Repeats the order and the resampling of a former run.
+    /// Repeats the order of a former run.
     #[arg(long, value_name = "NUMBER")]
     pub seed: Option<u64>,
 }
@@ -81,13 +81,13 @@ pub struct PairsArgs {
     /// Path of a second figure that is compared likewise, for example processor time.
     #[arg(long, value_name = "PATH")]
     pub cost: Option<String>,
-    /// Number of pairs; fewer than 21 say little.
+    /// Number of pairs; fewer than 21 say little, and fewer than 6 get their range in place of an interval.
     #[arg(long, value_name = "PAIRS", default_value_t = 21, value_parser = pairs)]
     pub pairs: usize,
     /// Append every pair to this file.
     #[arg(long, value_name = "FILE")]
     pub json: Option<PathBuf>,
-    /// Repeats the order and the resampling of a former run.
+    /// Repeats the order of a former run.
     #[arg(long, value_name = "NUMBER")]
     pub seed: Option<u64>,
 }

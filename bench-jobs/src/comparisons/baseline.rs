@@ -9,10 +9,9 @@ use super::cases::{Comparison, flag};
 use super::figure::Figure;
 use super::sides::Sides;
 use super::{Compared, Names, Table, pairs_of};
-use crate::pairs;
 use crate::plan::Target;
 use crate::results::comparison::Section;
-use crate::rounds::Contender;
+use crate::rounds::{self, Contender};
 
 /// The most processor time for a delivered GB that a change may cost the broker and its clients, as a share of the baseline's.
 const COST_BOUND: f64 = 1.03;
@@ -40,7 +39,7 @@ impl Table<'_> {
             let Some(comparison) = comparison else { continue };
             let contenders = [&self.program, &other].map(|program| Contender {
                 command: self.command(program, comparison, target),
-                read: pairs::last_object,
+                read: rounds::last_object,
             });
             let compared = Compared {
                 names: Names {

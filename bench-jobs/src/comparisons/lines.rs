@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 
 use felix_latency::units::grouped;
 use felix_logging::eprintln;
-use rand::{SeedableRng, rngs::StdRng};
 use serde_json::Value;
 
 use super::against::Against;
 use super::figure::Figure;
 use crate::loopback::USUAL_MTU;
-use crate::pairs::{self, Estimate};
 use crate::results::Header;
 use crate::results::comparison::{ComparisonLine, Measured, Section};
+use crate::rounds;
+use crate::statistics::{self, Spread};
 
 pub(super) const HEAD: &str = "\
 | case | layout | against | Felix | the other | ratio | 95 % interval | processor time a GB, ratio | must be | reached | still differs |
@@ -66,7 +66,7 @@ impl Runs {
     fn valid(&self) -> Self {
         let pairs = self.a.iter().cloned().zip(self.b.iter().cloned());
         let (a, b) = pairs
-            .filter(|(a, b)| !pairs::is_invalid(a) && !pairs::is_invalid(b))
+            .filter(|(a, b)| !rounds::is_invalid(a) && !rounds::is_invalid(b))
             .unzip();
         Self {
             a,
@@ -98,8 +98,6 @@ pub(super) struct TableLine {
 /// Makes the table's lines, and counts the bounds that are met.
 pub(super) struct Lines {
     pub(super) header: Header,
-    /// For the resampling behind the intervals.
-    random: StdRng,
     /// Ratios that have a bound.
     pub(super) measured: usize,
     /// Ratios that meet their bound.
@@ -109,10 +107,9 @@ pub(super) struct Lines {
 }
 
 impl Lines {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(super) fn new() -> Self {
         Self {
             header: Header::new("comparison"),
-            random: StdRng::seed_from_u64(seed),
             measured: 0,
             kept: 0,
             failed: Vec::new(),
@@ -187,13 +184,12 @@ impl Lines {
         result
             .warnings
             .extend((invalid > 0).then(|| format!("pairs {fate}: {invalid}")));
-        let cost = self
-            .ratio(runs, Figure::Cost.path())
-            .map_or_else(|_| "unknown".into(), |cost| describe(&cost));
-        let Estimate { median, low, high } = self.ratio(runs, figure.path())?;
+        let cost =
+            Self::ratio(runs, Figure::Cost.path()).map_or_else(|_| "unknown".into(), |cost| describe(&cost));
+        let Spread { median, low, high } = Self::ratio(runs, figure.path())?;
         let measured = result.measured.insert(Measured {
-            felix: pairs::median(values(&runs.a, figure.path())?),
-            other: pairs::median(values(&runs.b, figure.path())?),
+            felix: statistics::median(values(&runs.a, figure.path())?),
+            other: statistics::median(values(&runs.b, figure.path())?),
             ratio: median,
             low,
             high,
@@ -219,17 +215,17 @@ impl Lines {
     }
 
     /// The median of the pairs' ratios.
-    fn ratio(&mut self, runs: &Runs, path: &str) -> anyhow::Result<Estimate> {
+    fn ratio(runs: &Runs, path: &str) -> anyhow::Result<Spread> {
         let (a, b) = (values(&runs.a, path)?, values(&runs.b, path)?);
         let ratios: Vec<f64> = a.iter().zip(&b).map(|(a, b)| a / b).collect();
-        Ok(pairs::estimate(&ratios, &mut self.random))
+        Ok(statistics::interval_or_range(&ratios))
     }
 }
 
 fn values(runs: &[Value], path: &str) -> anyhow::Result<Vec<f64>> {
-    runs.iter().map(|run| pairs::figure(run, path)).collect()
+    runs.iter().map(|run| rounds::figure(run, path)).collect()
 }
 
-fn describe(Estimate { median, low, high }: &Estimate) -> String {
+fn describe(Spread { median, low, high }: &Spread) -> String {
     format!("{median:.3} ({low:.3} to {high:.3})")
 }

@@ -37,7 +37,7 @@ fn other(name: &str, command: &str) -> Other<'static> {
     };
     let contender = Contender {
         command: command.into(),
-        read: pairs::last_object,
+        read: rounds::last_object,
     };
     Other {
         names,
@@ -122,7 +122,7 @@ fn result_lines(path: &Path) -> Vec<ComparisonLine> {
 fn invalid_pairs_are_left_out_and_warnings_are_shown() {
     let run = |rate: u32, invalid: Value| json!({"deliveredBytesPerSecond": rate, "invalid": invalid, "warnings": ["busy"]});
     let line = |runs: &Runs| {
-        Lines::new(1)
+        Lines::new()
             .of(&other("x", "").names, (Figure::Bytes, None), Ok(runs))
             .text
     };
@@ -143,7 +143,7 @@ fn invalid_latencies_do_not_spoil_the_processor_time_of_the_broker() {
     let run = |cost: u32| json!({Figure::CostOfPublished.path(): cost, "invalid": "late"});
     let mut runs = Runs::default();
     runs.add(run(1), run(4));
-    let line = Lines::new(1)
+    let line = Lines::new()
         .of(&other("x", "").names, (Figure::CostOfPublished, None), Ok(&runs))
         .text;
     assert!(
@@ -203,7 +203,7 @@ fn the_table_says_which_udp_buffers_were_granted() {
 
 #[test]
 fn references_print_json_or_a_rate() {
-    let rate = |output| rate_of(output).map(|object| pairs::figure(&object, Figure::Bytes.path()).unwrap());
+    let rate = |output| rate_of(output).map(|object| rounds::figure(&object, Figure::Bytes.path()).unwrap());
     assert_eq!(rate("relay bulk chunk=65536 mtu=4096 525 MB/s\n").unwrap(), 525e6);
     assert_eq!(rate("text\n{\"deliveredBytesPerSecond\": 7}\n").unwrap(), 7.0);
     assert!(rate("nothing").is_err());

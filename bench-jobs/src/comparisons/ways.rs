@@ -2,8 +2,8 @@
 //! Pure.
 
 use super::figure::Figure;
-use crate::pairs;
-use crate::rounds::Round;
+use crate::rounds::{self, Round};
+use crate::statistics;
 
 /// The rounds in which every way runs, so that one disturbed run cannot rule out the best.
 const ROUNDS_FOR_ALL: usize = 2;
@@ -21,7 +21,7 @@ pub(super) struct Way {
 
 impl Way {
     pub(super) fn median(&self) -> f64 {
-        pairs::median(self.rates.clone())
+        statistics::median(self.rates.clone())
     }
 }
 
@@ -30,7 +30,7 @@ impl Way {
 pub(super) fn ranked(first: usize, names: &[&'static str], figure: Figure, rounds: &[Round]) -> Vec<Way> {
     let way = |(index, &name): (usize, &&'static str)| {
         let runs = rounds.iter().filter_map(|round| round.objects[index].as_ref());
-        let rates = runs.filter_map(|run| pairs::figure(run, figure.path()).ok());
+        let rates = runs.filter_map(|run| rounds::figure(run, figure.path()).ok());
         Way {
             index,
             name,

@@ -10,9 +10,9 @@ use tokio::process::Command;
 
 use super::plan::Run;
 use crate::cli::{CaseArgs, SweepArgs};
-use crate::pairs::last_object;
 use crate::results::Header;
 use crate::results::sweep::{Figures, Sweep, SweepLine, System};
+use crate::rounds::last_object;
 
 /// The warm-up before each window, as a share of its length.
 pub(super) const WARMUP_SHARE: f64 = 0.4;
