@@ -1,6 +1,7 @@
 //! The command line of `felix-bench`: the only place that names a flag, and the checks that need no network.
 
 mod case;
+mod compare;
 mod durable;
 mod latency;
 mod quorum;
@@ -14,6 +15,7 @@ pub use felix_latency::{Class, PolicyChoice};
 
 use crate::{disk, loopback};
 pub use case::{CaseArgs, RoleArgs};
+pub use compare::{CompareArgs, CompareCase};
 pub use durable::{AcksTarget, DurableArgs, Measurement, Source};
 pub use latency::LatencyArgs;
 pub(crate) use latency::latency_settings;
@@ -39,6 +41,8 @@ pub enum Command {
     Sweep(Box<SweepArgs>),
     /// Measure what this machine allows: UDP and QUIC echoes, a relay and a fan-out that do nothing else, synced writes.
     Limits(LimitsArgs),
+    /// Tell whether one build is slower than another.
+    Compare(CompareArgs),
     /// Compare two commands by many short pairs in random order.
     Pairs(PairsArgs),
     /// Measure one case for a second or two: a broker, or what it is compared with.

@@ -5,6 +5,7 @@ mod acks;
 mod broker;
 mod case;
 pub mod cli;
+mod compare;
 mod comparisons;
 mod disk;
 mod durable;
@@ -60,6 +61,7 @@ pub fn runtime(command: &Command) -> std::io::Result<tokio::runtime::Runtime> {
         Command::Durable(_) | Command::Quorum(_) => tokio::runtime::Builder::new_current_thread(),
         Command::Role(_)
         | Command::Case(_)
+        | Command::Compare(_)
         | Command::Latency(_)
         | Command::Limits(_)
         | Command::Pairs(_)
@@ -105,9 +107,11 @@ async fn run_role() -> anyhow::Result<()> {
 }
 
 /// Runs a command. 0: all passed; 1: a row failed or results could not be written; 2: the flags do not describe a run.
+/// `compare` has further codes for its verdicts.
 pub async fn run(command: Command) -> ExitCode {
     let done = match command {
         Command::Latency(args) => return latency::run(*args).await,
+        Command::Compare(args) => return compare::run(&args).await,
         Command::Limits(args) => limits::run(&args).await.map_err(|error| (error, latency::FAILED)),
         Command::Pairs(args) => pairs::run(&args).await.map_err(|error| (error, latency::FAILED)),
         Command::Case(args) => until_stopped(case::run(&args)).await,

@@ -1,5 +1,6 @@
 //! Result files: JSON lines of several kinds, which the commands append to and `report` reads.
 
+pub(crate) mod change;
 pub(crate) mod comparison;
 pub(crate) mod sweep;
 
@@ -63,6 +64,8 @@ pub(crate) enum Line {
     Sweep(Box<sweep::SweepLine>),
     /// A line of `table`.
     Comparison(Box<comparison::ComparisonLine>),
+    /// A figure of `compare`.
+    Change(Box<change::ChangeLine>),
 }
 
 impl Line {
@@ -72,6 +75,7 @@ impl Line {
             "latency" => Self::Latency(serde_json::from_slice(json)?),
             "comparison" => Self::Comparison(serde_json::from_slice(json)?),
             sweep::KIND => Self::Sweep(serde_json::from_slice(json)?),
+            change::KIND => Self::Change(serde_json::from_slice(json)?),
             _ => return Ok(None),
         }))
     }
@@ -82,7 +86,14 @@ impl Line {
             Self::Latency(line) => &line.session,
             Self::Sweep(line) => &line.header.session,
             Self::Comparison(line) => &line.header.session,
+            Self::Change(line) => &line.header.session,
         }
+    }
+
+    /// The figure, if it is one of `compare`.
+    pub(crate) fn change(&self) -> Option<&change::ChangeLine> {
+        let Self::Change(line) = self else { return None };
+        Some(line)
     }
 
     /// The row, if it is one of `latency`.

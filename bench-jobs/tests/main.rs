@@ -1,6 +1,7 @@
 //! The tests of the program `felix-bench`.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+mod builds_are_compared;
 mod cases_are_measured;
 mod durable_streams_are_measured;
 mod intended_send_times;

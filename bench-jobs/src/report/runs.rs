@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use felix_latency::outcome::ResultLine;
 use jiff::Timestamp;
 
+use crate::results::change::ChangeLine;
 use crate::results::comparison::ComparisonLine;
 use crate::results::sweep::SweepLine;
 use crate::results::{Header, Line};
@@ -34,15 +35,24 @@ pub(super) struct Runs<'a> {
     pub(super) matrices: Vec<Run<'a, ResultLine>>,
     pub(super) sweeps: Vec<Run<'a, SweepLine>>,
     pub(super) comparisons: Vec<Run<'a, ComparisonLine>>,
+    pub(super) changes: Vec<Run<'a, ChangeLine>>,
+    /// The matrices with those that later ones have replaced.
+    pub(super) history: Vec<Run<'a, ResultLine>>,
 }
 
 impl<'a> Runs<'a> {
     /// Chooses among all lines.
     pub(super) fn choose(lines: &'a [Line], choice: Choice<'_>) -> Self {
+        let with_earlier = match choice {
+            Choice::Latest | Choice::All => Choice::All,
+            Choice::Ids(_) => choice,
+        };
         Self {
             matrices: choose(lines.iter().filter_map(Line::latency), choice),
             sweeps: choose(lines.iter().filter_map(Line::sweep), choice),
             comparisons: choose(lines.iter().filter_map(Line::comparison), choice),
+            changes: choose(lines.iter().filter_map(Line::change), choice),
+            history: choose(lines.iter().filter_map(Line::latency), with_earlier),
         }
     }
 
@@ -51,7 +61,8 @@ impl<'a> Runs<'a> {
         let matrices = self.matrices.iter().map(|run| &run.header);
         let sweeps = self.sweeps.iter().map(|run| &run.header);
         let comparisons = self.comparisons.iter().map(|run| &run.header);
-        matrices.chain(sweeps).chain(comparisons).collect()
+        let changes = self.changes.iter().map(|run| &run.header);
+        matrices.chain(sweeps).chain(comparisons).chain(changes).collect()
     }
 }
 
@@ -123,6 +134,20 @@ impl Kind for ComparisonLine {
 
     fn subject(&self) -> String {
         self.part()
+    }
+}
+
+impl Kind for ChangeLine {
+    fn header(&self) -> Header {
+        self.header.clone()
+    }
+
+    fn part(&self) -> String {
+        String::new()
+    }
+
+    fn subject(&self) -> String {
+        String::new()
     }
 }
 

@@ -1,7 +1,9 @@
 //! Turns runs into the sections of a report, in the order in which a reader asks: the answer first, the machine last. Pure.
 
 mod answer;
+mod changes;
 mod comparisons;
+mod history;
 mod knee;
 mod machine;
 mod matrix;
@@ -27,10 +29,12 @@ pub(super) fn report(runs: &Runs<'_>, note: Option<&str>) -> Report {
     let mut side_by_side = systems::blocks(&sweeps);
     side_by_side.extend(comparisons::blocks(&runs.comparisons));
     let sections = vec![
+        section("change", "Against the baseline", changes::blocks(&runs.changes)),
         section("knee", "The knee", knee::blocks(&sweeps)),
         section("sweeps", "Sweeps", sweeps::blocks(&sweeps)),
         section("systems", "Side by side", side_by_side),
         section("matrix", "The matrix", matrix::blocks(&matrices)),
+        section("history", "Commit by commit", history::blocks(&runs.history)),
         section("machine", "The machine", machine::blocks(runs)),
     ];
     let mut top = answer::blocks(&matrices, &sweeps, &runs.comparisons);
