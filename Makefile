@@ -24,7 +24,7 @@ demo-local: ## a broker in this process and the latency matrix on loopback: no K
 test: ## everything that is checked: lint, unit, dev/kube, e2e (E2E=0 leaves out what needs root)
 	@dev/test
 
-lint: ## rustfmt, clippy, cargo-deny, shellcheck, ruff, mypy, helm lint, the book and its links
+lint: ## rustfmt, clippy, cargo-deny, shellcheck, actionlint, ruff, mypy, helm lint, the book and its links
 	@dev/lint
 
 unit: ## the tests that need neither root nor Kubernetes

@@ -24,6 +24,9 @@ lychee_build=0.23.0
 cargo_nextest_version=0.9.132
 cargo_deny_version=0.19.0
 
+# Checks .github/workflows; from conda-forge or else from its Go module.
+actionlint_version=1.7.12
+
 kubernetes_minors() { awk 'NF { print $1 }' <<<"$kubernetes_versions"; }
 
 # kubernetes_minor: the one that KUBERNETES names (1.33, v1.33 and 1.33.4 are the same), or the default.

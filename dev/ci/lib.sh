@@ -1,0 +1,46 @@
+# shellcheck shell=bash
+# What the scripts of the workflows share: the programs of a commit, and the branch with the results.
+
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+# shellcheck source=dev/lib/say.sh
+. "$root/dev/lib/say.sh"
+# shellcheck source=dev/lib/cache.sh
+. "$root/dev/lib/cache.sh"
+
+results_branch=benchmark-results
+
+usage() {
+  sed -n '2,/^set /s/^# //p' "$0" >&2
+  exit 2
+}
+
+# build_commit COMMIT [FEATURES]: sets `programs` to a folder with felix-bench and felix-broker of that commit. They are built once.
+build_commit() {
+  local commit
+  commit=$(git -C "$root" rev-parse --verify "$1^{commit}")
+  programs=$cache/bench-programs/$commit${2:+-peers}
+  [ -d "$programs" ] || step "build ${commit:0:12}" cached "$programs" build_into "$commit" "${2:-}"
+}
+
+build_into() { # commit features folder
+  # Not the target folder of the checkout: cargo would take the crates of another commit for up to date there.
+  local target=$cache/bench-programs/target
+  mkdir "$3/source"
+  # The files get the present time, for the same reason.
+  git -C "$root" archive "$1" | tar -xm -C "$3/source"
+  (cd "$3/source" && CARGO_TARGET_DIR=$target FELIX_COMMIT=${1:0:12} \
+    cargo build --quiet --locked --release -p felix-bench -p felix-broker --features "$2")
+  cp "$target/release/felix-bench" "$target/release/felix-broker" "$3"
+  rm -r "$3/source"
+}
+
+# Sets `tip` to the last commit of the results branch on the remote `origin`, or to nothing if there is no such branch yet.
+# shellcheck disable=SC2034 # the callers read it
+fetch_results() {
+  local listed
+  tip=
+  listed=$(git -C "$root" ls-remote origin "refs/heads/$results_branch")
+  [ -n "$listed" ] || return 0
+  git -C "$root" fetch --quiet origin "refs/heads/$results_branch"
+  tip=$(git -C "$root" rev-parse FETCH_HEAD)
+}
