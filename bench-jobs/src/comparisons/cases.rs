@@ -203,8 +203,18 @@ impl Comparison {
     pub(super) fn ways(&self) -> (&'static [&'static str], &'static [&'static str]) {
         if self.against == JetStream && self.case.flags.contains("--batch") {
             (
-                &["single messages", "fast ingest", "atomic batches"],
-                &["", " --ingest fast", " --ingest atomic"],
+                &[
+                    "single messages",
+                    "fast ingest",
+                    "fast ingest, 1 MiB in flight",
+                    "atomic batches",
+                ],
+                &[
+                    "",
+                    " --ingest fast",
+                    " --ingest fast --in-flight 1048576",
+                    " --ingest atomic",
+                ],
             )
         } else {
             (&[], &[""])

@@ -146,8 +146,14 @@ impl Workload {
         } else {
             system
         };
+        // Ordinary messages would cost JetStream an ack each.
+        let ingest = if system == System::JetStream {
+            " --ingest fast"
+        } else {
+            ""
+        };
         format!(
-            "--target {} --class {} {}",
+            "--target {} --class {} {}{ingest}",
             name(&target),
             name(&self.class),
             self.flags
