@@ -119,12 +119,9 @@ fn comparisons(lines: &[&ComparisonLine]) -> Vec<Block> {
         } else {
             ", less is better"
         };
-        let remarks: Vec<&str> = line
-            .failure
-            .iter()
-            .chain(&line.warnings)
-            .map(String::as_str)
-            .collect();
+        // The reason of a failure is left to the whole report, because it names paths of the machine.
+        let failed = line.failure.iter().map(|_| "not measured");
+        let remarks: Vec<&str> = failed.chain(line.warnings.iter().map(String::as_str)).collect();
         vec![
             Cell::text(format!("{}: {}{less}", capitalized(&line.workload), line.figure)),
             side(measured.map(|figures| figures.felix)),
