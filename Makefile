@@ -3,7 +3,7 @@
 # Debian packages.
 
 .DEFAULT_GOAL := help
-.PHONY: help demo hello hello-pod demo-local test lint unit e2e bench kube-up kube-down images clean
+.PHONY: help demo hello hello-pod demo-local test lint unit e2e bench figures kube-up kube-down images clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-11s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
@@ -35,6 +35,9 @@ e2e: ## the tests on a real Kubernetes (needs root for dev/kube)
 
 bench: ## compares Felix with NATS and with plain relays, more than an hour on a quiet machine (ARGS=--short takes 12 minutes)
 	@dev/bench $(ARGS)
+
+figures: ## measures, and writes the manual's page of figures and the README's headline rows, in 20 quiet minutes (ARGS=--long takes hours)
+	@dev/figures $(ARGS)
 
 kube-up: ## a real Kubernetes of three nodes on this machine (NODES=0..3)
 	@dev/kube up $(or $(NODES),3)
