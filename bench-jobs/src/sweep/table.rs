@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::results::sweep::points::{Knee, Point, points};
 use crate::results::sweep::{Sweep, SweepLine};
+use crate::text_table;
 
 /// The table of one sweep, with what each system promises above it, and failures, warnings and knees below.
 pub(crate) fn table(sweep: Sweep, lines: &[SweepLine]) -> String {
@@ -20,9 +21,10 @@ pub(crate) fn table(sweep: Sweep, lines: &[SweepLine]) -> String {
     heading.extend(sweep.figures().iter().map(|figure| figure.label()));
     heading.insert(4, "range of the trials");
     heading.push("notes");
-    let mut rows = vec![heading.into_iter().map(String::from).collect()];
-    rows.extend(points.iter().map(row));
-    text += &format!("\n{}", aligned(&rows));
+    text += &format!(
+        "\n{}",
+        filled_columns(&heading, &Vec::from_iter(points.iter().map(row)))
+    );
     for line in lines {
         if let Some(why) = &line.failure {
             text += &format!("FAILED: {}: {why}\n", describe(line));
@@ -84,26 +86,13 @@ fn row(point: &Point<'_>) -> Vec<String> {
     cells
 }
 
-/// Pads the cells to columns. A column that has only its heading is left out.
-fn aligned(rows: &[Vec<String>]) -> String {
-    let has_cells = |column: &usize| rows[1..].iter().any(|row| !row[*column].is_empty());
-    let width = |column: usize| {
-        rows.iter()
-            .map(|row| row[column].chars().count())
-            .max()
-            .unwrap_or(0)
-    };
-    let columns: Vec<_> = (0..rows[0].len())
-        .filter(has_cells)
-        .map(|column| (column, width(column)))
-        .collect();
-    let line = |row: &Vec<String>| {
-        let cells = columns
-            .iter()
-            .map(|&(column, width)| format!("{:width$}", row[column]));
-        format!("{}\n", Vec::from_iter(cells).join("  ").trim_end())
-    };
-    rows.iter().map(line).collect()
+/// Leaves out the columns in which no row has anything.
+fn filled_columns(heading: &[&str], rows: &[Vec<String>]) -> String {
+    let is_filled = |column: &usize| rows.iter().any(|row| !row[*column].is_empty());
+    let columns = Vec::from_iter((0..heading.len()).filter(is_filled));
+    let cells = |row: &Vec<String>| columns.iter().map(|column| row[*column].clone()).collect();
+    let heading = Vec::from_iter(columns.iter().map(|column| heading[*column]));
+    text_table::aligned(&heading, rows.iter().map(cells))
 }
 
 #[cfg(test)]
@@ -131,6 +120,7 @@ fan-in: 1 subscriber, 256 B, full speed
   libzmq ipc: not encrypted, no acks, may lose records
 
 publishers  system      records/s  range of the trials  notes
+----------  ----------  ---------  -------------------  -------------
 1           libzmq ipc  5
 8           Felix       20         10 to 30
 8           libzmq ipc  -                               1 of 1 FAILED
