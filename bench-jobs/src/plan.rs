@@ -141,6 +141,8 @@ pub(crate) struct Case {
     pub(crate) unanswered: u64,
     /// One record in flight: the next leaves when all subscribers have the last and it is acknowledged.
     pub(crate) acked: bool,
+    /// How long a publisher that is behind its schedule goes on after the window.
+    pub(crate) catch_up_ns: u64,
     /// Records a second; `None` for full speed.
     pub(crate) rate: Option<u64>,
     pub(crate) transport: Transport,
@@ -193,6 +195,7 @@ impl Case {
             } else {
                 self.outstanding.map_or(self.unanswered, |records| records - 1) as usize
             },
+            catch_up_ns: self.catch_up_ns,
             rate: self.rate,
             ..Load::new(self.run, self.payload)
         }
@@ -232,6 +235,13 @@ impl Case {
         // A subscriber of a topic notices progress only when a record of its own comes.
         let unnoticed = (self.topics - 1) * self.publishers as u64;
         (bytes / self.value_bytes() as u64).max(2 * (self.outstanding.unwrap_or(self.batch) + unnoticed))
+    }
+
+    /// The delay of a publisher that is no backlog yet. The client of a server queues as many records as may be in flight before it
+    /// holds a publisher back. A target without a server works on the publisher's thread instead, and gets as much time.
+    pub(crate) fn queueing_ns(&self) -> u64 {
+        let rate = self.rate.filter(|_| !self.target.has_server());
+        rate.map_or(0, |rate| self.in_flight() * 1_000_000_000 / rate)
     }
 
     /// Number of records between two progress reports of the subscribers.
@@ -361,6 +371,7 @@ mod tests {
             outstanding: None,
             unanswered: 0,
             acked: false,
+            catch_up_ns: 0,
             rate: None,
             transport: Transport::Udp,
             near_shard: false,
@@ -395,6 +406,19 @@ mod tests {
             ..case(Target::Felix)
         };
         assert!(case.step() + case.topics + case.batch <= case.in_flight());
+    }
+
+    #[test]
+    fn only_a_target_without_a_server_may_delay_the_publisher_by_what_is_in_flight() {
+        let queueing = |target| {
+            let case = Case {
+                rate: Some(1000),
+                in_flight_bytes: Some(150 * 256),
+                ..case(target)
+            };
+            case.queueing_ns()
+        };
+        assert_eq!([Target::Felix, Target::ZmqIpc].map(queueing), [0, 150_000_000]);
     }
 
     #[test]

@@ -77,9 +77,10 @@ impl Outcome {
         }
         if let Some(rate) = case.rate {
             object["rate"] = rate.into();
+            let delays = (sent.delays.0, sent.delays.1.saturating_sub(case.queueing_ns()));
             extend(
                 &mut object,
-                json!(SendDelays::of(sent.delays, latencies.p99_nanoseconds)),
+                json!(SendDelays::of(delays, latencies.p99_nanoseconds)),
             );
         }
         if let Some(path) = &self.path {

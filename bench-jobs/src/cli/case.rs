@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::{Args, FromArgMatches};
-use felix_latency::engine::load::RATE_MAX;
+use felix_latency::engine::load::{CATCH_UP_NS, RATE_MAX};
 use felix_lossy_proxy::Faults;
 
 use super::{Class, bounded, packet, seconds};
@@ -98,6 +98,9 @@ pub struct CaseArgs {
     /// Records a second, of all publishers together. Each gets an intended send time, and its latency counts from there.
     #[arg(long, value_name = "RECORDS", value_parser = clap::value_parser!(u64).range(1..=RATE_MAX))]
     pub rate: Option<u64>,
+    /// With --rate: how long a publisher that is behind its schedule goes on after the window, in seconds. Without it, 5.
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, requires = "rate")]
+    pub catch_up: Option<f64>,
     /// Percent of datagrams that are lost between clients and target, in both directions. Not for NATS.
     #[arg(long, value_name = "PERCENT", default_value_t = 0.0, value_parser = percent)]
     pub lost: f64,
@@ -207,6 +210,9 @@ impl CaseArgs {
             copy: 0,
             outstanding: self.outstanding,
             acked: self.acked,
+            catch_up_ns: self
+                .catch_up
+                .map_or(CATCH_UP_NS, |seconds| (seconds * 1e9) as u64),
             rate: self.rate,
             transport: self.transport,
             near_shard: self.near_shard,

@@ -5,9 +5,12 @@ use felix_latency::Class;
 
 use crate::results::sweep::{Sweep, System};
 
-/// In `rate`, the publisher may be ahead of the slowest subscriber by the records of this many milliseconds. A longer distance would
+/// At a fixed rate, the publisher may be ahead of the slowest subscriber by the records of this many milliseconds. A longer distance would
 /// hide a backlog until a short run is over.
-const RATE_DISTANCE_MS: u64 = 150;
+const DISTANCE_MS: u64 = 150;
+
+/// The seconds that a publisher with a backlog goes on after its window. Far above the knee it would never catch up.
+const CATCH_UP: f64 = 0.3;
 
 /// At full speed, a batch has up to this many records and bytes.
 const BATCH_MAX: (u64, u64) = (64, 64 << 10);
@@ -91,18 +94,20 @@ const fn values(sweep: Sweep) -> Values {
 fn flags(sweep: Sweep, x: u64, batch: u64) -> String {
     match sweep {
         Sweep::Payload => format!("--payload {x} --fanout 8 --batch {batch}"),
-        Sweep::Rate => {
-            let distance = x * RATE_DISTANCE_MS / 1000 * 256;
-            format!("--payload 256 --fanout 500 --rate {x} --in-flight {distance}")
-        }
+        Sweep::Rate => format!("--fanout 500 {}", at_rate(x)),
         Sweep::Requests => format!("--pattern requests --payload 64 --publishers {x} --own-connections"),
         Sweep::Publishers => format!("--payload 65536 --fanout 8 --copies {x}"),
         Sweep::FanIn => format!("--payload 256 --batch 64 --publishers {x} --own-connections"),
-        Sweep::Topics => format!("--pattern topics --payload 256 --fanout 100 --rate 5000 --topics {x}"),
+        Sweep::Topics => format!("--pattern topics --fanout 100 --topics {x} {}", at_rate(5000)),
         Sweep::Work => format!("--pattern work --payload 256 --batch 64 --fanout {x}"),
         Sweep::Outstanding => format!("--payload 256 --outstanding {x}"),
         Sweep::Shapes => format!("--payload {x} --batch {batch}"),
     }
+}
+
+fn at_rate(rate: u64) -> String {
+    let distance = rate * DISTANCE_MS / 1000 * 256;
+    format!("--payload 256 --rate {rate} --in-flight {distance} --catch-up {CATCH_UP}")
 }
 
 /// Why a sweep cannot be measured on one given stream, if it cannot.

@@ -81,6 +81,10 @@ impl Progress {
 
 /// Window and warm-up, and a rough time for starting servers, connecting and draining.
 fn expected_seconds(workload: &Workload, usual: f64) -> f64 {
-    let is_slow_to_start = workload.class == Class::Quorum || workload.sweep == Sweep::Rate;
-    workload.seconds(usual) * (1.0 + WARMUP_SHARE) + if is_slow_to_start { 0.7 } else { 0.15 }
+    let around = match (workload.sweep, workload.class) {
+        (Sweep::Rate, _) => 1.1,
+        (_, Class::Quorum) => 0.5,
+        _ => 0.15,
+    };
+    workload.seconds(usual) * (1.0 + WARMUP_SHARE) + around
 }

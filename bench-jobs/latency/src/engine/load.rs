@@ -13,9 +13,8 @@ pub const UNANSWERED_BATCHES: usize = 511;
 /// The highest rate that can be asked for, in records a second.
 pub const RATE_MAX: u64 = 100_000_000;
 
-/// How long a publisher that is behind its schedule goes on after the end, in ns. Records that are never sent have no latency, so
-/// stopping at once would hide a pause at the end.
-const CATCH_UP_NS: u64 = 5_000_000_000;
+/// The usual [`Load::catch_up_ns`].
+pub const CATCH_UP_NS: u64 = 5_000_000_000;
 
 /// The workload of a run.
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +31,9 @@ pub struct Load {
     pub unanswered: usize,
     /// Records a second, of all publishers together. Without it, each sends as soon as it may.
     pub rate: Option<u64>,
+    /// How long a publisher that is behind its schedule goes on after the end. Records that are never sent have no latency, so stopping
+    /// at once would hide a pause at the end.
+    pub catch_up_ns: u64,
 }
 
 impl Load {
@@ -48,6 +50,7 @@ impl Load {
             publishers: 1,
             unanswered: 0,
             rate: None,
+            catch_up_ns: CATCH_UP_NS,
         }
     }
 
@@ -74,15 +77,16 @@ impl Until {
     pub(super) fn end_of_batch(
         &self,
         sent: u64,
-        batch: u64,
+        load: &Load,
         is_first: bool,
         due_ns: Option<u64>,
     ) -> Option<u64> {
+        let batch = load.batch;
         match self {
             Self::Sequence(end) => (sent < *end).then(|| (sent + batch).min(*end)),
             Self::Time(end) => match due_ns {
                 None => is_first || now_ns() < *end,
-                Some(due_ns) => due_ns < *end && now_ns().saturating_sub(*end) < CATCH_UP_NS,
+                Some(due_ns) => due_ns < *end && now_ns().saturating_sub(*end) < load.catch_up_ns,
             }
             .then(|| sent + batch),
             Self::Cancelled(token) => (is_first || !token.is_cancelled()).then(|| sent + batch),
@@ -94,12 +98,27 @@ impl Until {
 mod tests {
     use super::*;
 
+    const LOAD: Load = Load {
+        batch: 64,
+        ..Load::new(1, 0)
+    };
+
     #[test]
     fn the_last_batch_is_cut_where_records_are_counted_and_whole_where_time_ends() {
-        let ends = [0, 64, 100].map(|sent| Until::Sequence(100).end_of_batch(sent, 64, true, None));
+        let ends = [0, 64, 100].map(|sent| Until::Sequence(100).end_of_batch(sent, &LOAD, true, None));
         assert_eq!(ends, [Some(64), Some(100), None]);
-        assert_eq!(Until::Time(u64::MAX).end_of_batch(64, 64, false, None), Some(128));
-        assert_eq!(Until::Time(0).end_of_batch(64, 64, false, None), None);
-        assert_eq!(Until::Time(0).end_of_batch(64, 64, true, None), Some(128));
+        assert_eq!(
+            Until::Time(u64::MAX).end_of_batch(64, &LOAD, false, None),
+            Some(128)
+        );
+        assert_eq!(Until::Time(0).end_of_batch(64, &LOAD, false, None), None);
+        assert_eq!(Until::Time(0).end_of_batch(64, &LOAD, true, None), Some(128));
+    }
+
+    #[test]
+    fn a_publisher_that_is_behind_goes_on_only_as_long_as_it_may_catch_up() {
+        let overdue =
+            |catch_up_ns| Until::Time(2).end_of_batch(0, &Load { catch_up_ns, ..LOAD }, false, Some(1));
+        assert_eq!((overdue(u64::MAX), overdue(0)), (Some(64), None));
     }
 }

@@ -70,7 +70,8 @@ pub struct Span {
     pub pace: Arc<Pace>,
     /// Whether the time to each ack is recorded.
     pub times_acks: bool,
-    /// Acks and delays count only for batches that are intended for this time or later, in ns of [`now_ns`].
+    /// Acks count only for batches that are intended for this time or later, in ns of [`now_ns`]. Delays count for those that leave
+    /// then, so that a publisher which never gets past its warm-up still has a backlog.
     pub measured_from_ns: u64,
 }
 
@@ -189,12 +190,16 @@ impl<S: Sender> Publisher<S> {
     async fn publish_span(&mut self, span: Span, begin_ns: u64) -> anyhow::Result<()> {
         let mut schedule = Schedule::of(&self.load, self.number, begin_ns);
         let timer = schedule.as_ref().map(|_| Timer::new()).transpose()?;
+        if span.times_acks {
+            // Now, and not at the first ack that is measured: for hundreds of publishers it takes a while.
+            self.ack_latency.get_or_insert_with(latency_histogram);
+        }
         let first = self.sent;
         loop {
             let due_ns = schedule.as_ref().map(Schedule::next_ns);
             let Some(end) = span
                 .until
-                .end_of_batch(self.sent, self.load.batch, self.sent == first, due_ns)
+                .end_of_batch(self.sent, &self.load, self.sent == first, due_ns)
             else {
                 return self.await_all_but(0, &span).await;
             };
@@ -208,7 +213,7 @@ impl<S: Sender> Publisher<S> {
             let now = now_ns();
             let intended_ns = due_ns.unwrap_or(now);
             if let Some(delays) = schedule.as_mut().map(|schedule| schedule.depart(now))
-                && intended_ns >= span.measured_from_ns
+                && now >= span.measured_from_ns
             {
                 self.delays.get_or_insert_default().record(delays);
             }
@@ -270,6 +275,7 @@ mod tests {
     use std::sync::mpsc;
     use std::time::Duration;
 
+    use super::super::load::RATE_MAX;
     use super::*;
 
     const STALL_NS: u64 = 200_000_000;
@@ -312,5 +318,37 @@ mod tests {
         assert!(sent.iter().all(|(intended, left)| left >= intended));
         assert!(published.delays.p99().1 > STALL_NS / 2);
         assert!(published.ack_latency.value_at_quantile(0.8) > STALL_NS / 2);
+    }
+
+    /// Takes its time for each batch without ever yielding.
+    struct Blocking;
+
+    impl Sender for Blocking {
+        type Pending = ();
+
+        const BLOCKS: bool = true;
+
+        async fn send(&mut self, _: Outgoing<'_>) -> anyhow::Result<()> {
+            std::thread::sleep(Duration::from_nanos(STALL_NS / 4));
+            Ok(())
+        }
+
+        async fn wait(&mut self, (): ()) -> anyhow::Result<u64> {
+            Ok(0)
+        }
+    }
+
+    #[tokio::test]
+    async fn a_blocking_system_is_charged_even_if_only_the_warm_up_gets_sent() {
+        let load = Load {
+            rate: Some(RATE_MAX),
+            ..Load::new(1, 0)
+        };
+        let mut publishers = Publishers::new([Blocking], load);
+        let span = Span {
+            measured_from_ns: now_ns() + STALL_NS / 2,
+            ..Span::unpaced(Until::Sequence(4))
+        };
+        assert!(publishers.publish(span).await.unwrap().delays.p99().1 > STALL_NS / 2);
     }
 }
