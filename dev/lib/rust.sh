@@ -15,12 +15,29 @@ debug_build=(--locked --workspace --features 'felix-broker/small-pod,felix-bench
 nats_feature=()
 ! command -v go >/dev/null || nats_feature=(--features felix-bench/nats)
 debug_build+=("${nats_feature[@]}")
+# libzmq is measured where it is installed. The feature changes no crate but felix-bench.
+has_libzmq() { [ -e "$(cc -print-file-name=libzmq.so 2>/dev/null)" ]; }
+zmq_feature=()
+! has_libzmq || zmq_feature=(--features felix-bench/zmq)
+debug_build+=("${zmq_feature[@]}")
 
 cargo_auditable_version=0.7.7
 
 need_rust() {
   command -v cargo >/dev/null || fail "Rust is missing: install the stable toolchain (https://rustup.rs)"
   if command -v dpkg-query >/dev/null && ! command -v cc >/dev/null; then need_packages "building Rust" gcc libc6-dev; fi
+}
+
+# Installs libzmq if that is possible, and adds its feature. Needs lib/packages.sh.
+want_libzmq() {
+  ! has_libzmq || return 0
+  # A subshell, because root and Debian are optional.
+  if (need_packages "measuring libzmq" libzmq3-dev) && has_libzmq; then
+    zmq_feature=(--features felix-bench/zmq)
+    debug_build+=("${zmq_feature[@]}")
+  else
+    say "SKIPPED: libzmq, since libzmq3-dev is missing"
+  fi
 }
 
 workspace_version() { sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"/\1/p' "$root/Cargo.toml"; }
