@@ -101,7 +101,7 @@ fn row_name(line: &ResultLine) -> String {
     format!(
         "{}, {}, fan-out {}, batch {}{}",
         class_name(line.workload.class),
-        size(row.payload_bytes),
+        size(line.workload.value_bytes),
         row.fanout,
         row.batch,
         rate.unwrap_or_default()
