@@ -1,7 +1,5 @@
 //! `felix-bench latency`: starts a broker if needed, runs [`run_latency`] against it, and exports the results as metrics and ConfigMaps.
 
-mod metrics;
-mod results_configmap;
 mod trials;
 
 use std::process::ExitCode;
@@ -20,8 +18,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::broker::Broker;
 use crate::cli::LatencyArgs;
-use metrics::Metrics;
-use results_configmap::ConfigMaps;
+use crate::job::metrics::{self, Metrics};
+use crate::job::results_configmap::ConfigMaps;
 use trials::Trials;
 
 /// Exit code where a row failed, or results could not be written.

@@ -9,6 +9,7 @@ mod compare;
 mod comparisons;
 mod disk;
 mod durable;
+mod job;
 mod latency;
 mod limits;
 mod loopback;
