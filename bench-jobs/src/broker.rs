@@ -8,7 +8,7 @@ use felix_client::{Client, Transport};
 use felix_latency::Target;
 use tempfile::TempDir;
 
-use crate::cli::{Class, LatencyArgs};
+use crate::cli::{Class, JobArgs, LatencyArgs};
 use crate::disk;
 use crate::servers::cluster::Cluster;
 use crate::servers::process::broker_program;
@@ -34,16 +34,22 @@ pub(crate) struct Broker {
 impl Broker {
     /// The broker that the flags name, or one that is started here. Fails where the CA file cannot be read.
     pub(crate) async fn from_args(args: &LatencyArgs) -> anyhow::Result<Self> {
+        match (Self::at_address(&args.job)?, args.class) {
+            (Some(broker), _) => Ok(broker),
+            (None, Class::Memory | Class::Durable) => {
+                Self::embedded(&args.job.stream, args.class, &args.data_dir).await
+            }
+            (None, Class::Quorum) => Self::cluster(args).await,
+        }
+    }
+
+    /// The broker of `--address`, if that is given.
+    pub(crate) fn at_address(args: &JobArgs) -> anyhow::Result<Option<Self>> {
         let (Some(address), Some(ca)) = (&args.address, &args.ca) else {
-            return match args.class {
-                Class::Memory | Class::Durable => {
-                    Self::embedded(&args.stream, args.class, &args.data_dir).await
-                }
-                Class::Quorum => Self::cluster(args).await,
-            };
+            return Ok(None);
         };
         let ca_pem = std::fs::read(ca).with_context(|| format!("reading --ca {}", ca.display()))?;
-        Ok(Self {
+        Ok(Some(Self {
             name: address.clone(),
             address: address.clone(),
             ca_pem,
@@ -52,7 +58,7 @@ impl Broker {
             embedded: None,
             cluster: None,
             _folder: None,
-        })
+        }))
     }
 
     /// A broker with its stream in this process, on this runtime. A durable stream is kept below `data_dir`.
@@ -85,7 +91,7 @@ impl Broker {
         let cluster = Cluster::start(&broker_program(args.broker.as_deref())?, &[], folder.path()).await?;
         let access = cluster.access_at(
             cluster
-                .create_stream(&args.stream, &stream_spec(Class::Quorum))
+                .create_stream(&args.job.stream, &stream_spec(Class::Quorum))
                 .await?,
         );
         Ok(Self {

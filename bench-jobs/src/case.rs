@@ -11,6 +11,7 @@ mod in_process;
 mod ip_path;
 mod outcome;
 pub(crate) mod roles;
+pub(crate) mod share;
 mod usage;
 
 use std::net::SocketAddr;
@@ -19,8 +20,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use felix_latency::clock::now_ns;
-use felix_latency::engine::meter::Window;
 use felix_latency::engine::publishers::Publishers;
 use felix_lossy_proxy::Path;
 use rustix::process::{Resource, getrlimit, setrlimit};
@@ -102,15 +101,6 @@ fn path_before(access: &mut Access, case: &Case, args: &CaseArgs) -> anyhow::Res
     Ok(Some(path))
 }
 
-fn window(args: &CaseArgs) -> Window {
-    let ns = |seconds: f64| (seconds * 1e9) as u64;
-    let begin_ns = now_ns() + ns(args.warmup);
-    Window {
-        begin_ns,
-        end_ns: begin_ns + ns(args.seconds),
-    }
-}
-
 /// Layout 1: everything in this process.
 async fn run_in_process(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::Result<Outcome> {
     let (mut copies, mut running, mut path) = (Vec::new(), None, None);
@@ -129,7 +119,7 @@ async fn run_in_process(case: &Case, args: &CaseArgs, directory: &path::Path) ->
             case.clone(),
         ));
     }
-    let window = window(args);
+    let window = ends::window(args.warmup, args.seconds);
     let usage = tokio::spawn(Processes::default().usage(window));
     let exchange = |(publishers, subscribers, case)| ends::exchange(case, publishers, subscribers, window);
     let copies = JoinSet::from_iter(copies.into_iter().map(exchange))
@@ -175,7 +165,7 @@ async fn run_in_processes(case: &Case, args: &CaseArgs, directory: &path::Path) 
         clients: roles.filter_map(Role::pid).collect(),
         target: target.pids(),
     };
-    let window = window(args);
+    let window = ends::window(args.warmup, args.seconds);
     for copy in &mut copies {
         copy.subscribers
             .ask::<()>(&(window, copy.report_to), Duration::ZERO)

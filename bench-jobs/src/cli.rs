@@ -3,6 +3,7 @@
 mod case;
 mod compare;
 mod durable;
+mod job;
 mod latency;
 mod quorum;
 mod sweep;
@@ -17,6 +18,7 @@ use crate::{disk, loopback};
 pub use case::{CaseArgs, RoleArgs};
 pub use compare::{CompareArgs, CompareCase};
 pub use durable::{AcksTarget, DurableArgs, Measurement, Source};
+pub use job::JobArgs;
 pub use latency::LatencyArgs;
 pub(crate) use latency::latency_settings;
 pub use quorum::{QuorumArgs, QuorumTarget};

@@ -8,6 +8,7 @@ use felix_latency::engine::audience::{Audience, Routing};
 use felix_latency::engine::load::{Load, UNANSWERED_BATCHES};
 use felix_latency::engine::pace;
 use felix_latency::engine::payload::HEADER_BYTES;
+use felix_latency::pods::Place;
 use serde::{Deserialize, Serialize};
 
 use jetstream::JetStreamOptions;
@@ -157,6 +158,8 @@ pub(crate) struct Case {
     pub(crate) in_flight_bytes: Option<u64>,
     /// Run id, which distinguishes this run's records from all others.
     pub(crate) run: u32,
+    /// The pod of this process, which has its share of the publishers and subscribers.
+    pub(crate) place: Place,
 }
 
 impl Case {
@@ -191,14 +194,24 @@ impl Case {
             batch: self.batch,
             publishers: self.publishers,
             unanswered: if self.is_pipelined() {
-                UNANSWERED_BATCHES
+                self.unanswered_batches()
             } else {
                 self.outstanding.map_or(self.unanswered, |records| records - 1) as usize
             },
             catch_up_ns: self.catch_up_ns,
             rate: self.rate,
+            place: self.place,
             ..Load::new(self.run, self.payload)
         }
+    }
+
+    /// The batches that a pipelined publisher may leave unacknowledged. A pod without subscribers keeps its distance to the acks.
+    fn unanswered_batches(&self) -> usize {
+        if self.audience().subscribers > 0 {
+            return UNANSWERED_BATCHES;
+        }
+        let of_a_round = self.batch * self.place.amount(self.publishers as u64).max(1);
+        UNANSWERED_BATCHES.min((self.in_flight() / of_a_round) as usize)
     }
 
     /// Whether latencies are reported. At full speed they would only show how full the buffers are.
@@ -206,8 +219,8 @@ impl Case {
         self.acked || self.rate.is_some() || self.pattern == Pattern::Requests
     }
 
-    /// Which subscriber gets which record.
-    pub(crate) const fn audience(&self) -> Audience {
+    /// Which subscriber of this pod gets which record.
+    pub(crate) fn audience(&self) -> Audience {
         let routing = match self.pattern {
             Pattern::Broadcast => Routing::Broadcast,
             Pattern::Work | Pattern::Requests => Routing::Group,
@@ -215,7 +228,8 @@ impl Case {
         };
         Audience {
             routing,
-            subscribers: self.fanout,
+            subscribers: self.place.amount(self.fanout as u64) as usize,
+            before: self.place.share(self.fanout as u64).start as usize,
         }
     }
 
@@ -380,6 +394,7 @@ mod tests {
             jetstream: JetStreamOptions::default(),
             in_flight_bytes: None,
             run: 7,
+            place: Place::ALONE,
         }
     }
 

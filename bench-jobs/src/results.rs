@@ -56,7 +56,8 @@ impl Header {
 }
 
 /// One line of a result file.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
+#[serde(untagged)]
 pub(crate) enum Line {
     /// A row of `latency`.
     Latency(Box<ResultLine>),

@@ -1,7 +1,8 @@
 //! `felix-bench sweep`: varies one parameter, and measures Felix and other systems in turns at each value.
 //!
-//! Each run is a fresh `felix-bench case`. A run that fails is kept as failed, and is never repeated.
+//! Each run is a fresh `felix-bench case`, unless a stream is given. A run that fails is kept as failed, and is never repeated.
 
+mod on_stream;
 pub(crate) mod plan;
 mod progress;
 pub(crate) mod run;
@@ -13,20 +14,70 @@ use clap::ValueEnum;
 use felix_latency::Class;
 use felix_logging::{eprintln, println};
 
+use crate::case::{raise_open_file_limit, share};
 use crate::cli::SweepArgs;
+use crate::job::Job;
+use crate::job::summary::Outcome;
 use crate::plan::WITHOUT_ZMQ;
 use crate::results::sweep::{KIND, Sweep, SweepLine, System};
-use crate::results::{self, Header};
+use crate::results::{self, Header, Line};
 use crate::servers::nats::nats_program;
 use crate::servers::process::broker_program;
 use crate::{disk, latency};
+use on_stream::OnStream;
 use plan::Run;
 use progress::Progress;
 
 /// Measures the sweeps and prints a table of each. The error comes with the exit code.
 pub(crate) async fn run(args: &SweepArgs) -> Result<(), (anyhow::Error, u8)> {
-    let session = Session::prepare(args).map_err(|error| (error, latency::BAD_INPUT))?;
-    session.run().await.map_err(|error| (error, latency::FAILED))
+    let bad_input = |error| (error, latency::BAD_INPUT);
+    let mut session = Session::prepare(args).map_err(bad_input)?;
+    let failed = if args.job.address.is_some() {
+        let sweep = on_stream::sweep_of(args).map_err(bad_input)?;
+        run_as_job(session, sweep, Job::new(&args.job).map_err(bad_input)?).await
+    } else {
+        session.run(None).await
+    };
+    match failed {
+        Ok(0) => Ok(()),
+        Ok(failed) => Err((
+            anyhow::anyhow!("{failed} run(s) failed; the tables say why"),
+            latency::FAILED,
+        )),
+        Err(error) => Err((error, latency::FAILED)),
+    }
+}
+
+/// Measures one sweep on a given stream, together with the other pods. Returns the number of runs that have failed.
+async fn run_as_job(mut session: Session<'_>, sweep: Sweep, mut job: Job) -> anyhow::Result<usize> {
+    raise_open_file_limit();
+    job.start().await?;
+    if !job.pods.leads() {
+        let followed = share::follow(&job).await;
+        return job.leave(followed).await.map(|()| 0);
+    }
+    let args = session.args;
+    let (mut lines, mut rows) = (Vec::new(), Vec::new());
+    let measure = async {
+        let opened = job
+            .cancel
+            .run_until_cancelled(OnStream::open(&job, args, sweep))
+            .await;
+        let mut stream = opened.context("stopped before the first run")??;
+        let ended = session.run(Some(&mut stream)).await;
+        (lines, rows) = stream.results(args.trials);
+        ended
+    };
+    let ended = measure.await;
+    let errors = Vec::from_iter(ended.as_ref().err().map(|error| format!("{error:#}")));
+    let outcome = Outcome {
+        lines: lines.into_iter().map(|line| Line::Sweep(line.into())).collect(),
+        rows,
+        trials: args.trials,
+        sweep: Some(sweep),
+        errors,
+    };
+    job.finish(outcome).await.and(ended)
 }
 
 /// One invocation of the command.
@@ -50,6 +101,10 @@ impl<'a> Session<'a> {
             if !(is_named || args.systems.is_empty()) || runs(&[system]).is_empty() {
                 continue;
             }
+            if args.job.address.is_some() {
+                systems.extend((system == System::Felix).then_some(system));
+                continue;
+            }
             match check_installed(system, args) {
                 Ok(()) => systems.push(system),
                 Err(error) if is_named || system == System::Felix => return Err(error),
@@ -64,7 +119,7 @@ impl<'a> Session<'a> {
             }
         }
         let runs = runs(&systems);
-        if runs.iter().any(|run| run.workload.class != Class::Memory) {
+        if args.job.address.is_none() && runs.iter().any(|run| run.workload.class != Class::Memory) {
             disk::folder_in(&args.data_dir)?;
         }
         if let Some(path) = &args.json {
@@ -79,19 +134,23 @@ impl<'a> Session<'a> {
         })
     }
 
-    async fn run(mut self) -> anyhow::Result<()> {
+    /// Measures on the given stream, if there is one. Returns the number of runs that have failed.
+    async fn run(&mut self, mut stream: Option<&mut OnStream<'_>>) -> anyhow::Result<usize> {
         let (trials, long) = (self.args.trials, self.args.long);
         eprintln!("{}", self.progress.announcement());
         println!("{}; medians of {trials} trial(s)", self.header.environment.line());
         let mut failed = 0;
         for sweep in self.args.sweeps() {
             let mut lines = self
-                .measure(plan::runs(sweep, &self.systems, trials, long))
+                .measure(
+                    plan::runs(sweep, &self.systems, trials, long),
+                    stream.as_deref_mut(),
+                )
                 .await?;
             if sweep == Sweep::Rate {
                 for _ in 0..search::rounds(long) {
                     let runs = search::next_runs(&lines, &self.systems, trials, long);
-                    lines.extend(self.measure(runs).await?);
+                    lines.extend(self.measure(runs, stream.as_deref_mut()).await?);
                 }
             }
             self.progress.sweep_ended(sweep);
@@ -100,14 +159,21 @@ impl<'a> Session<'a> {
             }
             failed += lines.iter().filter(|line| line.failure.is_some()).count();
         }
-        ensure!(failed == 0, "{failed} run(s) failed; the tables say why");
-        Ok(())
+        Ok(failed)
     }
 
-    async fn measure(&mut self, runs: Vec<Run>) -> anyhow::Result<Vec<SweepLine>> {
+    async fn measure(
+        &mut self,
+        runs: Vec<Run>,
+        mut stream: Option<&mut OnStream<'_>>,
+    ) -> anyhow::Result<Vec<SweepLine>> {
         let mut lines = Vec::with_capacity(runs.len());
         for run in runs {
-            let line = run::measure(&run, self.args, &self.header).await?;
+            let seconds = run.workload.seconds(self.args.seconds());
+            let line = match &mut stream {
+                Some(stream) => stream.measure(&run, seconds, self.header.now()).await?,
+                None => run::measure(&run, self.args, &self.header).await?,
+            };
             if let Some(path) = &self.args.json {
                 results::append(path, &line)?;
             }

@@ -21,6 +21,7 @@ use tokio::sync::Semaphore;
 
 use crate::access::Access;
 use crate::plan::{Case, Target};
+pub(crate) use felix::FelixStream;
 
 /// Maximum number of subscribers that connect at the same time, because handshakes are expensive.
 const CONCURRENT_CONNECTS_MAX: usize = 16;
@@ -63,7 +64,7 @@ impl Rendezvous {
 /// Connects the publishers to a server.
 pub(crate) async fn publishers(case: &Case, access: &Access) -> anyhow::Result<Publishers> {
     match case.target {
-        Target::Felix | Target::RelayEnds => felix::publishers(case, access).await,
+        Target::Felix | Target::RelayEnds => felix::publishers(case, &FelixStream::of(case, access)).await,
         Target::Relay => relay::publishers(case, access).await,
         #[cfg(feature = "nats")]
         Target::Nats | Target::NatsPlain => nats::publishers(case, access).await,
@@ -75,19 +76,45 @@ pub(crate) async fn publishers(case: &Case, access: &Access) -> anyhow::Result<P
     }
 }
 
+/// Connects this pod's subscribers to a given stream, and then its publishers.
+pub(crate) async fn on_stream(
+    case: &Case,
+    stream: &FelixStream,
+) -> anyhow::Result<(Publishers, Vec<Subscriber>)> {
+    let open = |numbers| {
+        let (case, stream) = (case.clone(), stream.clone());
+        async move { felix::subscribers(&case, &stream, numbers).await }
+    };
+    let subscribers = concurrently(case, open).await?;
+    Ok((felix::publishers(case, stream).await?, subscribers))
+}
+
 /// Connects all subscribers, in the order of their numbers. Each has a connection of its own, unless it is idle. Once this returns, the
 /// system knows of every one.
 pub(crate) async fn subscribers(case: &Case, access: &Access) -> anyhow::Result<Vec<Subscriber>> {
-    let all = case.fanout + case.idle;
-    let active = (0..case.fanout).map(|number| number..number + 1);
-    let idle = (case.fanout..all).step_by(IDLE_PER_CONNECTION);
+    let open = |numbers| {
+        let (case, access) = (case.clone(), access.clone());
+        async move { on_one_connection(&case, &access, numbers).await }
+    };
+    concurrently(case, open).await
+}
+
+/// Has `connect` open each connection, with the subscribers of these numbers.
+async fn concurrently<F>(case: &Case, connect: impl Fn(Range<usize>) -> F) -> anyhow::Result<Vec<Subscriber>>
+where
+    F: Future<Output = anyhow::Result<Vec<Subscriber>>> + Send + 'static,
+{
+    let fanout = case.audience().subscribers;
+    let all = fanout + case.idle;
+    let active = (0..fanout).map(|number| number..number + 1);
+    let idle = (fanout..all).step_by(IDLE_PER_CONNECTION);
     let idle = idle.map(|first| first..all.min(first + IDLE_PER_CONNECTION));
     let permits = Arc::new(Semaphore::new(CONCURRENT_CONNECTS_MAX));
     let open = |numbers| {
-        let (case, access, permits) = (case.clone(), access.clone(), permits.clone());
+        let (connecting, permits) = (connect(numbers), permits.clone());
         tokio::spawn(async move {
             let _permit = permits.acquire().await?;
-            on_one_connection(&case, &access, numbers).await
+            connecting.await
         })
     };
     let opening: Vec<_> = active.chain(idle).map(open).collect();
@@ -105,7 +132,9 @@ async fn on_one_connection(
     numbers: Range<usize>,
 ) -> anyhow::Result<Vec<Subscriber>> {
     match case.target {
-        Target::Felix | Target::RelayEnds => felix::subscribers(case, access, numbers).await,
+        Target::Felix | Target::RelayEnds => {
+            felix::subscribers(case, &FelixStream::of(case, access), numbers).await
+        }
         Target::Relay => Ok(vec![relay::subscriber(case, access).await?]),
         #[cfg(feature = "nats")]
         Target::Nats | Target::NatsPlain => nats::subscribers(case, access, numbers).await,

@@ -6,6 +6,7 @@ mod cases_are_measured;
 mod durable_streams_are_measured;
 mod intended_send_times;
 mod patterns_are_measured;
+mod pods_measure_together;
 mod released;
 mod support;
 mod sweeps_are_measured;

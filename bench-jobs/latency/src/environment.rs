@@ -2,6 +2,7 @@
 
 use std::net::UdpSocket;
 
+use felix_client::Client;
 use serde::{Deserialize, Serialize};
 
 /// Version and commit, as `--version` prints them.
@@ -32,6 +33,12 @@ pub struct Environment {
     pub cpu_model: String,
     /// Node or host name.
     pub node: String,
+    /// The node of each pod, if the broker was given by its address. It is empty for a pod that never came.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub nodes: Vec<String>,
+    /// Whether a pod shared its node with a broker, if the nodes of the brokers are known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shared_node_with_broker: Option<bool>,
     /// Memory limit of the control group, in bytes; 0 where there is none.
     pub memory_limit_bytes: u64,
     /// UDP receive buffer that a socket of this process is granted when it asks for 8 MiB, in bytes.
@@ -69,6 +76,8 @@ impl Environment {
             cpus: std::thread::available_parallelism().map_or(0, |n| n.get() as u64),
             cpu_model: cpu_model(&file("/proc/cpuinfo")),
             node: node_name(),
+            nodes: Vec::new(),
+            shared_node_with_broker: None,
             memory_limit_bytes: memory_limit(),
             udp_receive_granted_bytes: receive,
             udp_send_granted_bytes: send,
@@ -81,6 +90,14 @@ impl Environment {
                 "release"
             }
             .into(),
+        }
+    }
+
+    /// Notes the path of a client's connection.
+    pub fn note_connection(&mut self, client: &Client) {
+        if let Some(stats) = client.transport_stats() {
+            self.mtu = stats.mtu_bytes.into();
+            self.transport = Some(stats.transport.to_string());
         }
     }
 

@@ -10,16 +10,18 @@ pub mod environment;
 mod measure;
 mod options;
 pub mod outcome;
+pub mod pods;
 pub mod result_file;
 pub mod row;
 mod session;
+pub mod stream;
 mod table;
 pub mod units;
 
 pub use class::Class;
 pub use options::{Options, PolicyChoice, Target};
 pub use result_file::open_json_file;
-pub use session::{Results, run_latency};
+pub use session::{Results, follow_latency, run_latency};
 pub use table::verdict;
 
 /// Bytes by which a subscriber may lag before the publisher is paced.

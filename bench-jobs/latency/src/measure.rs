@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use felix_client::{Client, ErrorCode, MetadataError, SlowPolicy, StreamClass, SubscribeError, Subscription};
+use felix_client::{Client, Publisher};
+use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
 use crate::Class;
@@ -18,33 +19,57 @@ use crate::engine::felix::FelixSender;
 use crate::engine::load::Until;
 use crate::engine::meter::{Counted, Shared, Totals};
 use crate::engine::pace::{self, Marks, Pace, Report};
-use crate::engine::progress::Progress;
 use crate::engine::publishers::{Publishers, Span};
 use crate::engine::schedule::SendDelays;
 use crate::engine::subscribers::{Consumers, DUPLICATE_GRACE, Subscriber};
+use crate::environment::Environment;
+use crate::options::Options;
 use crate::outcome::Measured;
+use crate::pods::Place;
 use crate::row::Row;
+use crate::stream::{allowed_policy, class_of};
 
-/// Where and how a row is measured.
-pub(crate) struct Bench {
-    /// The publisher's client: a connection of its own.
-    pub(crate) publisher: Client,
-    /// The subscribers' clients; subscribers are assigned to them round-robin.
-    pub(crate) subscribers: Vec<Client>,
-    /// The stream.
-    pub(crate) stream: String,
-    /// The class of the stream.
+/// One trial of a row, as pod 0 orders it.
+#[derive(Deserialize, Serialize)]
+pub(crate) struct Trial {
+    pub(crate) row: Row,
+    /// Tells its records from all others.
+    pub(crate) run: u32,
+}
+
+/// What the latest trial has learnt about stream and network.
+pub(crate) struct Seen {
     pub(crate) class: Class,
-    /// The slow-subscriber policy to request; `None` for the stream's default.
-    pub(crate) policy: Option<SlowPolicy>,
-    /// With a batch size of 1, the publisher waits for the deliveries of each record, and not only for its ack.
-    pub(crate) await_delivery: bool,
-    /// Whether this process is all that takes part, so that other busy programs deserve a warning.
-    pub(crate) broker_is_embedded: bool,
-    /// A row fails if nothing arrives for this long.
-    pub(crate) stall: Duration,
-    /// Counts every delivery.
-    pub(crate) progress: Arc<Progress>,
+    pub(crate) environment: Environment,
+}
+
+impl Seen {
+    pub(crate) fn new(options: &Options) -> Self {
+        Self {
+            class: options.class,
+            environment: options.pods.with_nodes(Environment::read()),
+        }
+    }
+}
+
+/// The connections of one pod for a trial.
+struct Bench<'a> {
+    options: &'a Options,
+    /// The publisher's client: a connection of its own.
+    publisher: Client,
+    /// The subscribers' clients; subscribers are assigned to them round-robin.
+    subscribers: Vec<Client>,
+    /// The subscribers in this pod.
+    fanout: u64,
+    /// The class of the stream.
+    class: Class,
+}
+
+/// What is opened on these connections.
+struct Ends {
+    publisher: Publisher,
+    subscriptions: Vec<Subscriber>,
+    warnings: Vec<String>,
 }
 
 /// When publishing of the measured records began and ended, in nanoseconds of [`now_ns`].
@@ -60,77 +85,108 @@ struct Published {
     delays: (u64, u64),
 }
 
-/// Asks the broker for the class of a stream. A class that this version does not know is measured as durable.
-pub(crate) async fn class_of(client: &Client, stream: &str) -> anyhow::Result<Class> {
-    match client.metadata(stream).await {
-        Ok(metadata) if metadata.class == StreamClass::Memory => Ok(Class::Memory),
-        Ok(metadata) if metadata.class == StreamClass::Quorum => Ok(Class::Quorum),
-        Ok(_) => Ok(Class::Durable),
-        Err(
-            error @ MetadataError::Refused {
-                code: ErrorCode::UnknownStream,
-                ..
-            },
-        ) => Err(error).context(format!(
-            "the broker has no stream {stream:?}: create it, or name another one with --stream"
-        )),
-        Err(error) => Err(error).context(format!("asking for the class of stream {stream:?}")),
+/// Measures this pod's share of a trial, on connections of its own, so that rows do not inherit each other's congestion windows. An
+/// error means that the measurement could not begin. Later failures are reported in [`Measured`].
+pub(crate) async fn measure(options: &Options, trial: &Trial, seen: &mut Seen) -> Result<Measured, String> {
+    let opened = tokio::select! {
+        opened = Bench::open(options, &trial.row) => opened.map_err(|error| format!("{error:#}")),
+        () = options.cancel.cancelled() => Err("stopped while connecting".into()),
+    };
+    // Nothing is published before the subscribers of all pods are ready.
+    let (bench, ends) = options.pods.barrier(opened).await?;
+    seen.class = bench.class;
+    let measured = bench.measure(trial, ends).await;
+    seen.environment.note_connection(&bench.publisher);
+    bench.close().await;
+    measured
+}
+
+/// The connections that the subscribers of one pod share.
+pub(crate) fn connections(options: &Options, row: &Row, place: Place) -> u32 {
+    let subscribers = place.amount(row.fanout.into()) as u32;
+    match options.subscriber_connections {
+        0 => subscribers,
+        shared => shared.min(subscribers),
     }
 }
 
-impl Bench {
-    /// Measures a row. An error means that the measurement could not begin. Later failures are reported in [`Measured`].
-    pub(crate) async fn measure(&self, row: &Row, cancel: &CancellationToken) -> anyhow::Result<Measured> {
+impl<'a> Bench<'a> {
+    async fn open(options: &'a Options, row: &Row) -> anyhow::Result<(Self, Ends)> {
+        let (target, place) = (&options.target, options.pods.place());
+        let publisher = target.connect().await.context("connecting the publisher")?;
+        let (target, mut subscribers) = (target.like(&publisher), Vec::new());
+        for _ in 0..connections(options, row, place) {
+            subscribers.push(target.connect().await.context("connecting a subscriber")?);
+        }
+        let bench = Self {
+            class: class_of(&publisher, &options.stream).await?,
+            options,
+            publisher,
+            subscribers,
+            fanout: place.amount(row.fanout.into()),
+        };
+        let mut warnings: Vec<String> = row.guard_warning().into_iter().collect();
+        let subscriptions = bench.subscribe(&mut warnings).await?;
+        let publisher = bench.publisher.publisher(&options.stream).open().await;
+        let ends = Ends {
+            publisher: publisher.context("opening the publisher")?,
+            subscriptions,
+            warnings,
+        };
+        Ok((bench, ends))
+    }
+
+    async fn measure(&self, trial: &Trial, ends: Ends) -> Result<Measured, String> {
+        let (options, row, place) = (self.options, &trial.row, self.options.pods.place());
         let label = format!(
             "payload {} fanout {} batch {}",
             row.payload, row.fanout, row.batch
         );
-        self.progress.begin(&label, row.records() * u64::from(row.fanout));
-        let mut warnings: Vec<String> = row.guard_warning().into_iter().collect();
-        let subscriptions = self.subscribe(row, &mut warnings).await?;
-        let builder = self.publisher.publisher(&self.stream);
-        let publisher = builder.open().await.context("opening the publisher")?;
-        let load = row.load(rand::random());
-        let mut publishers = Publishers::new([FelixSender::new(publisher, false)], load);
+        let records: Vec<u64> = place.all().map(|place| row.records_of(place)).collect();
+        options
+            .progress
+            .begin(&label, records.iter().sum::<u64>() * self.fanout);
+        let load = row.load(trial.run, place);
+        let mut publishers = Publishers::new([FelixSender::new(ends.publisher, false)], load);
         let in_flight = self.in_flight(row);
-        let pace = Arc::new(Pace::new(in_flight, self.stall));
+        let pace = Arc::new(Pace::new(in_flight, options.stall_timeout));
         let shared = Shared {
-            audience: Audience::broadcast(row.fanout as usize),
-            counted: Counted::From(row.warmup),
+            audience: Audience::broadcast(self.fanout as usize),
+            counted: Counted::From(row.warmup_of_each(place)),
             marks: Marks::new(
-                row.fanout as usize,
+                self.fanout as usize,
                 pace::step(in_flight),
                 Report::Here(pace.clone()),
             ),
-            arrivals: Arrivals::new(self.progress.clone()),
+            arrivals: Arrivals::new(options.progress.clone()),
             pattern: Some(load.pattern()),
             load,
             timed: true,
             stop: CancellationToken::new(),
         };
-        let consumers = Consumers::begin(subscriptions, shared);
+        let consumers = Consumers::begin(ends.subscriptions, shared);
         let lost_before = self.lost_packets();
         let arrivals = &consumers.shared().arrivals;
-        let published = tokio::select! {
-            published = self.publish_all(row, &mut publishers, &pace, arrivals) => published,
-            why = arrivals.until_failed() => Err(why),
-            () = cancel.cancelled() => Err("stopped before it was finished".into()),
-        };
+        let published = self.publish_all(row, &mut publishers, &pace, arrivals).await;
         if published.is_ok() {
             tokio::time::sleep(DUPLICATE_GRACE).await;
         }
-        let published = match consumers.shared().arrivals.failure() {
+        let published = match arrivals.failure() {
             Some(why) => published.and_then(|_| Err(why.clone())),
             None => published,
         };
-        let got = consumers.stop(&[row.records()]).await?;
+        let got = consumers
+            .stop(&records)
+            .await
+            .map_err(|error| format!("{error:#}"))?;
+        let mut warnings = ends.warnings;
         if got.foreign > 0 {
             warnings.push(format!(
                 "{} records of other publishers were on the stream: use a stream that nobody else publishes to",
                 got.foreign
             ));
         }
-        if self.broker_is_embedded {
+        if options.broker_is_embedded {
             warnings.extend(published.iter().filter_map(|published| published.busy.clone()));
         }
         Ok(Measured {
@@ -140,7 +196,7 @@ impl Bench {
         })
     }
 
-    /// Publishes the warm-up and waits for its delivery, then does the same with the measured records.
+    /// Publishes the warm-up and waits until all pods have it, then does the same with the measured records.
     async fn publish_all(
         &self,
         row: &Row,
@@ -148,33 +204,64 @@ impl Bench {
         pace: &Arc<Pace>,
         arrivals: &Arrivals,
     ) -> Result<Published, String> {
+        let (options, place) = (self.options, self.options.pods.place());
         let span = |end| Span {
             until: Until::Sequence(end),
             pace: pace.clone(),
             times_acks: false,
             measured_from_ns: 0,
         };
-        let delivered = |records| arrivals.wait_for(records * u64::from(row.fanout), self.stall);
+        let all_warmup = row.warmup_of_each(place) * u64::from(place.count);
+        let delivered = |records| arrivals.wait_for(records * self.fanout, options.stall_timeout);
         let failed = |error: anyhow::Error| error.to_string();
-        publishers.publish(span(row.warmup)).await.map_err(failed)?;
-        delivered(row.warmup).await?;
-        let (machine, cpu_before, first_ns) = (cpu::Machine::read(), cpu::time(), now_ns());
-        let published = publishers.publish(span(row.records())).await.map_err(failed)?;
-        let last_ns = now_ns();
-        delivered(row.records()).await?;
-        let cpu = cpu::time() - cpu_before;
-        Ok(Published {
-            first_ns,
-            last_ns,
-            cpu,
-            busy: cpu::Machine::read().warning_since(machine, cpu),
-            delays: published.delays.p99(),
-        })
+        let warm_up = async {
+            publishers
+                .publish(span(row.warmup_of_each(place)))
+                .await
+                .map_err(failed)?;
+            delivered(all_warmup).await
+        };
+        self.together(warm_up, arrivals).await?;
+        let measure = async {
+            let (machine, cpu_before, first_ns) = (cpu::Machine::read(), cpu::time(), now_ns());
+            let published = publishers
+                .publish(span(row.records_of(place)))
+                .await
+                .map_err(failed)?;
+            let last_ns = now_ns();
+            delivered(all_warmup + row.total).await?;
+            let cpu = cpu::time() - cpu_before;
+            Ok(Published {
+                first_ns,
+                last_ns,
+                cpu,
+                busy: cpu::Machine::read().warning_since(machine, cpu),
+                delays: published.delays.p99(),
+            })
+        };
+        self.together(measure, arrivals).await
     }
 
-    /// The maximum number of records by which the publisher may be ahead of the slowest subscriber.
+    /// Does the work unless a subscriber fails or the run is stopped, and then waits for the other pods.
+    async fn together<T>(
+        &self,
+        work: impl Future<Output = Result<T, String>>,
+        arrivals: &Arrivals,
+    ) -> Result<T, String> {
+        let done = tokio::select! {
+            done = work => done,
+            why = arrivals.until_failed() => Err(why),
+            () = self.options.cancel.cancelled() => Err("stopped before it was finished".into()),
+        };
+        self.options.pods.barrier(done).await
+    }
+
+    /// The maximum number of records by which the publisher may be ahead of the slowest subscriber in its pod.
     fn in_flight(&self, row: &Row) -> u64 {
-        if self.await_delivery && row.waits_for_each_ack() {
+        if self.fanout == 0 {
+            return u64::MAX;
+        }
+        if self.options.await_delivery && row.waits_for_each_ack() {
             return 1;
         }
         match self.class {
@@ -188,7 +275,7 @@ impl Bench {
     }
 
     /// Closes all connections.
-    pub(crate) async fn close(self) {
+    async fn close(self) {
         for client in self.subscribers.iter().chain([&self.publisher]) {
             client.close().await;
         }
@@ -199,41 +286,21 @@ impl Bench {
         stats.map_or(0, |stats| stats.lost_packets)
     }
 
-    async fn subscribe(&self, row: &Row, warnings: &mut Vec<String>) -> anyhow::Result<Vec<Subscriber>> {
-        let mut subscriptions: Vec<Subscriber> = Vec::with_capacity(row.fanout as usize);
-        let mut policy = self.policy;
-        for client in self.subscribers.iter().cycle().take(row.fanout as usize) {
-            let one = match self.subscribe_one(client, policy).await {
-                Err(SubscribeError::Refused {
-                    code: ErrorCode::PolicyNotAllowed,
-                    ..
-                }) if policy.is_some() => {
-                    warnings.push(format!(
-                        "stream {:?} does not let subscribers slow the publisher down (allowBlock): if one of them cannot keep \
-                         up, records are dropped and the row fails",
-                        self.stream
-                    ));
-                    policy = None;
-                    self.subscribe_one(client, None).await
-                }
-                other => other,
+    async fn subscribe(&self, warnings: &mut Vec<String>) -> anyhow::Result<Vec<Subscriber>> {
+        let (stream, wanted) = (&self.options.stream, self.options.policy.for_class(self.class));
+        let mut subscriptions: Vec<Subscriber> = Vec::with_capacity(self.fanout as usize);
+        let asking = self.subscribers.first().unwrap_or(&self.publisher);
+        let policy = allowed_policy(asking, stream, wanted, warnings).await?;
+        for client in self.subscribers.iter().cycle().take(self.fanout as usize) {
+            let opened = match policy {
+                Some(policy) => client.subscribe(stream).policy(policy).open().await,
+                None => client.subscribe(stream).open().await,
             };
-            let one = one.with_context(|| format!("subscribing to stream {:?}", self.stream))?;
-            subscriptions.push(Box::new(one));
+            subscriptions.push(Box::new(
+                opened.with_context(|| format!("subscribing to stream {stream:?}"))?,
+            ));
         }
         Ok(subscriptions)
-    }
-
-    async fn subscribe_one(
-        &self,
-        client: &Client,
-        policy: Option<SlowPolicy>,
-    ) -> Result<Subscription, SubscribeError> {
-        let builder = client.subscribe(&self.stream);
-        match policy {
-            Some(policy) => builder.policy(policy).open().await,
-            None => builder.open().await,
-        }
     }
 }
 

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use felix_client::{Builder, SlowPolicy};
+use felix_client::{Builder, Client, ConnectError, SlowPolicy};
 use tokio_util::sync::CancellationToken;
 
 use crate::class::Class;
 use crate::engine::progress::Progress;
 use crate::outcome::RowSummary;
+use crate::pods::Pods;
 use crate::row::{self, Preset, Row};
 
 /// What a subscriber asks the broker to do when it cannot keep up.
@@ -24,7 +25,7 @@ pub enum PolicyChoice {
 
 impl PolicyChoice {
     /// The policy that subscriptions ask for. Only a memory stream takes one.
-    pub(crate) fn for_class(self, class: Class) -> Option<SlowPolicy> {
+    pub fn for_class(self, class: Class) -> Option<SlowPolicy> {
         match self {
             Self::Block => (class == Class::Memory).then_some(SlowPolicy::Block),
             Self::Stream => None,
@@ -33,11 +34,31 @@ impl PolicyChoice {
 }
 
 /// The broker that is measured.
+#[derive(Clone)]
 pub struct Target {
     /// How results name the broker, for example by its address.
     pub name: String,
     /// Makes each connection.
     pub client: Builder,
+}
+
+impl Target {
+    /// Opens a new connection.
+    pub async fn connect(&self) -> Result<Client, ConnectError> {
+        let agent = concat!("felix-bench/", env!("CARGO_PKG_VERSION"));
+        self.client.clone().agent(agent).connect().await
+    }
+
+    /// The same broker, over the transport that this client has got. With `auto`, a busy broker could get some connections of a trial
+    /// over TCP and others over UDP.
+    #[must_use]
+    pub fn like(&self, client: &Client) -> Self {
+        let mut target = self.clone();
+        if let Some(stats) = client.transport_stats() {
+            target.client = target.client.transport(stats.transport);
+        }
+        target
+    }
 }
 
 /// One run of the latency matrix.
@@ -52,6 +73,8 @@ pub struct Options {
     pub class: Class,
     /// The rows, which are measured in this order.
     pub rows: Vec<Row>,
+    /// The processes that measure together.
+    pub pods: Arc<Pods>,
     /// What subscribers of a memory stream ask for when they lag.
     pub policy: PolicyChoice,
     /// Number of connections that the subscribers share. 0 gives each its own.
@@ -86,6 +109,7 @@ impl Options {
             stream: stream.to_owned(),
             class: Class::Memory,
             rows: row::preset(Preset::Quick),
+            pods: Arc::new(Pods::alone()),
             policy: PolicyChoice::Block,
             subscriber_connections: 0,
             await_delivery: false,

@@ -1,4 +1,4 @@
-//! What a run leaves behind: the result line of each row and the summary of all, as written to files and ConfigMaps.
+//! What a run leaves behind: the result line of each row, as written to files and ConfigMaps.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -178,25 +178,11 @@ impl Detail {
     }
 }
 
-/// `summary.json`: what the operator copies into the status.
-#[derive(Clone, Debug, Deserialize, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Summary {
-    /// Version of this document.
-    pub schema: u32,
-    /// Which program measured.
-    pub tool: Tool,
-    /// Where it measured.
-    pub environment: Environment,
-    /// One entry a row, in the order asked for.
-    pub rows: Vec<RowSummary>,
-    /// Whether every row asked for ran and passed.
-    pub passed: bool,
-}
-
-/// The raw measurements of one row.
+/// The raw measurements of one row, or of one pod's share of it.
+#[derive(Deserialize, Serialize)]
 pub struct Measured {
     /// Latencies of all subscribers, in ns.
+    #[serde(with = "crate::pods::histogram")]
     pub latency: Histogram<u64>,
     /// Faults of all subscribers.
     pub faults: Faults,
@@ -225,6 +211,37 @@ const QUANTILES: [f64; 18] = [
 ];
 
 impl Measured {
+    /// Adds the share of another pod. The pods begin together, so the row lasts as long as its longest share.
+    pub(crate) fn plus(mut self, other: Self) -> Self {
+        // Both have the same bounds, so adding cannot fail.
+        self.latency.add(&other.latency).unwrap_or_default();
+        for warning in other.warnings {
+            if !self.warnings.contains(&warning) {
+                self.warnings.push(warning);
+            }
+        }
+        let p99 = self.latency.value_at_quantile(0.99);
+        let timeliness = self.timeliness.zip(other.timeliness).map(|(one, other)| {
+            let lateness = one.lateness_p99_nanoseconds.max(other.lateness_p99_nanoseconds);
+            SendDelays::of(
+                (lateness, one.held_p99_nanoseconds.max(other.held_p99_nanoseconds)),
+                p99,
+            )
+        });
+        Self {
+            latency: self.latency,
+            faults: self.faults.plus(other.faults),
+            delivered: self.delivered + other.delivered,
+            window_ns: self.window_ns.max(other.window_ns),
+            publish_ns: self.publish_ns.max(other.publish_ns),
+            cpu_ns: self.cpu_ns + other.cpu_ns,
+            lost_packets: self.lost_packets + other.lost_packets,
+            timeliness,
+            warnings: self.warnings,
+            failure: self.failure.or(other.failure),
+        }
+    }
+
     /// The figures for status and table.
     pub fn summary(&self, row: &Row) -> RowSummary {
         RowSummary {
@@ -351,6 +368,25 @@ mod tests {
         assert_eq!(summary.delivered_bytes_per_second, 1_000);
         assert_eq!(summary.published_per_second, 10);
         assert!(summary.passed);
+    }
+
+    #[test]
+    fn the_shares_of_pods_add_up_over_the_longest_window() {
+        let mut slow = measured(
+            5,
+            Faults {
+                reordered: 1,
+                ..Faults::default()
+            },
+        );
+        slow.window_ns *= 2;
+        slow.latency.record(2_000).unwrap();
+        let summary = measured(15, Faults::default()).plus(slow).summary(&row());
+        assert_eq!(
+            (summary.delivered_per_second, summary.reordered, summary.passed),
+            (5, 1, false)
+        );
+        assert_eq!((summary.p50_nanoseconds, summary.p99_nanoseconds), (1_000, 2_000));
     }
 
     #[test]

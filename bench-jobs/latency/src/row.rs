@@ -1,10 +1,12 @@
 //! Rows of the matrix: what one run publishes, to how many, in batches of what size, and how much of it.
 
 use clap::ValueEnum;
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::engine::load::{Load, RATE_MAX, UNANSWERED_BATCHES};
 use crate::engine::payload::HEADER_BYTES;
+use crate::pods::Place;
 use crate::units::memory;
 
 /// Bytes that the client's QUIC may hold on one connection before back-pressure shows: a run that fits inside measures
@@ -33,7 +35,7 @@ const FANOUT_MAX: u32 = 10_000;
 const BATCH_MAX: u32 = 65_536;
 
 /// One row: a workload to measure.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Row {
     /// Bytes of a value as asked for; a value is never shorter than its verification header.
     pub payload: u32,
@@ -143,14 +145,26 @@ impl Row {
         (self.payload as usize).max(HEADER_BYTES)
     }
 
-    /// Records that are published in all.
+    /// Records that are published in all, by a single pod.
     pub fn records(&self) -> u64 {
         self.warmup + self.total
     }
 
-    /// The publisher's workload; `run` distinguishes its records from all others.
-    pub fn load(&self, run: u32) -> Load {
+    /// The records of the warm-up that each pod publishes. All publish as many, so that one sequence number ends the warm-up.
+    pub fn warmup_of_each(&self, place: Place) -> u64 {
+        self.warmup.div_ceil(place.count.into())
+    }
+
+    /// The records that a pod publishes, its warm-up included.
+    pub fn records_of(&self, place: Place) -> u64 {
+        self.warmup_of_each(place) + place.amount(self.total)
+    }
+
+    /// The workload, with one publisher in each pod; `run` distinguishes its records from all others.
+    pub fn load(&self, run: u32, place: Place) -> Load {
         Load {
+            publishers: place.count as usize,
+            place,
             batch: self.batch.into(),
             unanswered: if self.waits_for_each_ack() {
                 0

@@ -1,25 +1,24 @@
 //! One run of the latency matrix: measures the rows one after the other, prints each, and collects the results.
 
-use anyhow::Context;
 // These macros do not panic when the output is closed, so a run still writes its result files.
 use felix_logging::{eprintln, println};
 
 use crate::class::Class;
 use crate::engine::progress::{self, Shown};
-use crate::environment::{Environment, LONG_VERSION, Tool};
-use crate::measure::{self, Bench};
+use crate::environment::{LONG_VERSION, Tool};
+use crate::measure::{self, Seen, Trial};
 use crate::options::Options;
-use crate::outcome::{self, Measured, ResultLine, RowSummary, SCHEMA, Summary, Workload};
+use crate::outcome::{self, Measured, ResultLine, RowSummary, SCHEMA, Workload};
 use crate::result_file;
 use crate::row::Row;
 use crate::table;
 
 /// What a run has measured.
 pub struct Results {
-    /// One line of JSON for each row that was recorded.
-    pub lines: Vec<String>,
+    /// One line for each row that was recorded.
+    pub lines: Vec<ResultLine>,
     /// All rows that were asked for. Those that did not run count as failed.
-    pub summary: Summary,
+    pub rows: Vec<RowSummary>,
     /// Why the run ended early, if it did.
     pub error: Option<anyhow::Error>,
 }
@@ -29,10 +28,22 @@ impl Results {
     pub fn not_run(rows: &[Row], error: anyhow::Error) -> Self {
         Self {
             lines: Vec::new(),
-            summary: summary(rows, Vec::new(), Environment::read()),
+            rows: summaries(rows, &[]),
             error: Some(error),
         }
     }
+}
+
+/// Measures this pod's share of whatever pod 0 orders in its [`run_latency`], until that pod leaves.
+pub async fn follow_latency(options: Options) -> Result<(), String> {
+    let mut seen = Seen::new(&options);
+    let _shown = progress::show(options.progress.clone());
+    let mut order = options.pods.ready().await?;
+    while let Some(trial) = order {
+        let share = measure::measure(&options, &trial, &mut seen).await;
+        order = options.pods.report(share).await?;
+    }
+    Ok(())
 }
 
 /// Measures all rows. Spawn it on a worker of the runtime: the main thread would be woken across threads for each ack.
@@ -40,35 +51,29 @@ pub async fn run_latency(options: Options) -> Results {
     let mut session = Session::new(&options);
     let error = session.run_rows().await.err();
     Results {
+        rows: summaries(&options.rows, &session.lines),
         lines: session.lines,
-        summary: summary(&options.rows, session.rows, session.environment),
         error,
     }
 }
 
-fn summary(wanted: &[Row], mut rows: Vec<RowSummary>, environment: Environment) -> Summary {
-    for row in wanted.iter().skip(rows.len()) {
-        rows.push(outcome::failed(row, String::new()).summary(row));
-    }
-    Summary {
-        schema: SCHEMA,
-        tool: Tool::this(),
-        environment,
-        passed: rows.iter().all(|row| row.passed),
-        rows,
-    }
+fn summaries(wanted: &[Row], lines: &[ResultLine]) -> Vec<RowSummary> {
+    let not_run = wanted.iter().skip(lines.len());
+    let not_run = not_run.map(|row| outcome::failed(row, String::new()).summary(row));
+    lines
+        .iter()
+        .map(|line| line.result.clone())
+        .chain(not_run)
+        .collect()
 }
 
 /// The results so far, and where they go.
 struct Session<'a> {
     options: &'a Options,
     id: String,
-    environment: Environment,
-    /// The class that the broker last named for the stream.
-    class: Class,
+    seen: Seen,
     shown: Shown,
-    lines: Vec<String>,
-    rows: Vec<RowSummary>,
+    lines: Vec<ResultLine>,
 }
 
 impl<'a> Session<'a> {
@@ -76,11 +81,9 @@ impl<'a> Session<'a> {
         Self {
             options,
             id: format!("{:016x}", rand::random::<u64>()),
-            environment: Environment::read(),
-            class: options.class,
+            seen: Seen::new(options),
             shown: progress::show(options.progress.clone()),
             lines: Vec::new(),
-            rows: Vec::new(),
         }
     }
 
@@ -88,7 +91,7 @@ impl<'a> Session<'a> {
         self.print_table(&format!(
             "felix-bench {LONG_VERSION} on {}: {}",
             self.options.target.name,
-            self.environment.line()
+            self.seen.environment.line()
         ));
         self.print_table(&table::heading());
         for row in &self.options.rows {
@@ -102,13 +105,17 @@ impl<'a> Session<'a> {
                 continue;
             }
             let started = jiff::Timestamp::now().to_string();
-            let (measured, connections) = self.measure(row).await;
+            let measured = self.measure(row).await;
+            let pods = self.options.pods.place().all();
+            let connections = pods
+                .map(|place| measure::connections(self.options, row, place))
+                .sum();
             self.record(row, &started, &measured, connections)?;
         }
-        self.print_table(table::legend());
-        if let Some(transport) = &self.environment.transport {
+        if let Some(transport) = &self.seen.environment.transport {
             self.print_table(&format!("transport: {transport}"));
         }
+        self.print_table(table::legend());
         Ok(())
     }
 
@@ -118,75 +125,23 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// One row on connections of its own, so that rows do not inherit each other's congestion windows.
-    async fn measure(&mut self, row: &Row) -> (Measured, u32) {
-        let cancel = &self.options.cancel;
-        let connections = match self.options.subscriber_connections {
-            0 => row.fanout,
-            shared => shared.min(row.fanout),
-        };
-        let bench = tokio::select! {
-            bench = self.connect(connections) => bench,
-            () = cancel.cancelled() => Err(anyhow::anyhow!("stopped while connecting")),
-        };
-        let measured = match bench {
-            Ok(bench) => {
-                self.class = bench.class;
-                let measured = bench.measure(row, cancel).await;
-                self.note_transport(&bench);
-                bench.close().await;
-                measured
-            }
-            Err(error) => Err(error),
-        };
-        (
-            measured.unwrap_or_else(|error| outcome::failed(row, format!("{error:#}"))),
-            connections,
-        )
-    }
-
-    async fn connect(&self, connections: u32) -> anyhow::Result<Bench> {
-        let options = self.options;
-        let agent = concat!("felix-bench/", env!("CARGO_PKG_VERSION"));
-        let mut client = options.target.client.clone().agent(agent);
-        let publisher = client
-            .clone()
-            .connect()
-            .await
-            .context("connecting the publisher")?;
-        // With `auto`, a busy broker could get some connections of a row over TCP and others over UDP.
-        if let Some(stats) = publisher.transport_stats() {
-            client = client.transport(stats.transport);
-        }
-        let mut subscribers = Vec::with_capacity(connections as usize);
-        for _ in 0..connections {
-            subscribers.push(
-                client
-                    .clone()
-                    .connect()
-                    .await
-                    .context("connecting a subscriber")?,
-            );
-        }
-        let class = measure::class_of(&publisher, &options.stream).await?;
-        Ok(Bench {
-            publisher,
-            subscribers,
-            stream: options.stream.clone(),
-            class,
-            policy: options.policy.for_class(class),
-            await_delivery: options.await_delivery,
-            broker_is_embedded: options.broker_is_embedded,
-            stall: options.stall_timeout,
-            progress: options.progress.clone(),
-        })
-    }
-
-    fn note_transport(&mut self, bench: &Bench) {
-        if let Some(stats) = bench.publisher.transport_stats() {
-            self.environment.mtu = stats.mtu_bytes.into();
-            self.environment.transport = Some(stats.transport.to_string());
-        }
+    /// Has all pods measure their shares of a row, and adds them up.
+    async fn measure(&mut self, row: &Row) -> Measured {
+        let (pods, trial) = (
+            &self.options.pods,
+            Trial {
+                row: row.clone(),
+                run: rand::random(),
+            },
+        );
+        let shares = pods
+            .lead(&trial, measure::measure(self.options, &trial, &mut self.seen))
+            .await;
+        let all = shares.and_then(|shares| shares.into_iter().reduce(Measured::plus).ok_or_else(String::new));
+        let mut measured = all.unwrap_or_else(|why| outcome::failed(row, why));
+        // A lost pod or broker is the cause of whatever else has gone wrong.
+        measured.failure = measured.failure.map(|why| pods.failure().unwrap_or(why));
+        measured
     }
 
     /// Shows a finished row and keeps it in all forms.
@@ -210,23 +165,22 @@ impl<'a> Session<'a> {
             session: self.id.clone(),
             started_at: started.into(),
             tool: Tool::this(),
-            environment: self.environment.clone(),
+            environment: self.seen.environment.clone(),
             target: self.options.target.name.clone(),
             workload: self.workload(row, connections),
-            result: summary.clone(),
+            result: summary,
             detail,
             trial: None,
             run: None,
         };
-        let line = serde_json::to_string(&line)?;
+        let json = serde_json::to_string(&line)?;
         if self.options.print_json {
-            println!("{line}");
+            println!("{json}");
         }
         if let Some(path) = &self.options.json_file {
-            result_file::append(path, &line)?;
+            result_file::append(path, &json)?;
         }
         self.lines.push(line);
-        self.rows.push(summary);
         Ok(())
     }
 
@@ -238,7 +192,7 @@ impl<'a> Session<'a> {
             (true, false) => "ack",
             (false, _) => "saturation",
         };
-        let policy = match (options.policy.for_class(self.class), self.class) {
+        let policy = match (options.policy.for_class(self.seen.class), self.seen.class) {
             (Some(policy), _) => policy.as_str(),
             (None, Class::Memory) => "stream",
             (None, Class::Durable | Class::Quorum) => "none",
@@ -250,7 +204,7 @@ impl<'a> Session<'a> {
             pacing: pacing.into(),
             rate: row.rate,
             policy: policy.into(),
-            class: self.class,
+            class: self.seen.class,
         }
     }
 }

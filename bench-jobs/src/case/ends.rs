@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use felix_latency::clock::now_ns;
 use felix_latency::engine::arrivals::Arrivals;
 use felix_latency::engine::load::Until;
-use felix_latency::engine::meter::{Counted, Shared, Window};
+use felix_latency::engine::meter::{Counted, Shared, Totals, Window};
 use felix_latency::engine::pace::{Marks, Pace, Report, STALL};
 use felix_latency::engine::progress::Progress;
 use felix_latency::engine::publishers::{Publishers, Span};
@@ -53,6 +54,34 @@ pub(super) struct Sent {
     pub(super) round_trips: Latencies,
 }
 
+impl Sent {
+    /// The records of all publishers.
+    pub(super) fn records(&self) -> u64 {
+        self.counts.iter().sum()
+    }
+
+    /// Adds the publishers of another copy or pod, which time no acks. The delays are the worse ones.
+    pub(super) fn plus(mut self, other: Self) -> Self {
+        self.counts.extend(other.counts);
+        self.time = self.time.max(other.time);
+        self.delays = (
+            self.delays.0.max(other.delays.0),
+            self.delays.1.max(other.delays.1),
+        );
+        self
+    }
+}
+
+/// The window of a warm-up that begins now. Both lengths are in seconds.
+pub(super) fn window(warmup: f64, seconds: f64) -> Window {
+    let ns = |seconds: f64| (seconds * 1e9) as u64;
+    let begin_ns = now_ns() + ns(warmup);
+    Window {
+        begin_ns,
+        end_ns: begin_ns + ns(seconds),
+    }
+}
+
 /// Publishes until the window ends.
 pub(super) async fn publish(
     publishers: &mut Publishers,
@@ -92,13 +121,30 @@ pub(super) struct Delivered {
     pub(super) latencies: Latencies,
 }
 
+impl Delivered {
+    pub(super) fn of(got: Totals, case: &Case) -> Self {
+        let records = |bytes| bytes / case.value_bytes() as u64;
+        Self {
+            window_records_of_each: got.counted_bytes_of_each.into_iter().map(records).collect(),
+            window_bytes: got.counted_bytes,
+            records: got.records,
+            records_of_each: got.records_of_each,
+            faults: Faults {
+                // Nobody else publishes to a target that was started for this run, so these went to the wrong topic or were changed.
+                corrupt: got.faults.corrupt + got.foreign,
+                ..got.faults
+            },
+            latencies: Latencies::of(&got.latency),
+        }
+    }
+}
+
 /// Adds up the copies of a case. They are never timed, so they have no latencies to merge.
 pub(super) fn total(copies: Vec<(Sent, Delivered)>) -> anyhow::Result<(Sent, Delivered)> {
     let mut copies = copies.into_iter();
     let (mut sent, mut delivered) = copies.next().context("a case without a copy")?;
     for (more_sent, more) in copies {
-        sent.counts.extend(more_sent.counts);
-        sent.time = sent.time.max(more_sent.time);
+        sent = sent.plus(more_sent);
         delivered.window_bytes += more.window_bytes;
         delivered
             .window_records_of_each
@@ -150,9 +196,22 @@ pub(super) async fn finish(
     case: &Case,
     published: &[u64],
 ) -> anyhow::Result<Delivered> {
+    Ok(Delivered::of(
+        drain(consumers, case, published, STALL).await?,
+        case,
+    ))
+}
+
+/// [`finish`] with the totals as the engine has them, and a timeout for a time in which nothing arrives.
+pub(super) async fn drain(
+    consumers: Consumers,
+    case: &Case,
+    published: &[u64],
+    stall: Duration,
+) -> anyhow::Result<Totals> {
     let expected = case.audience().deliveries(published);
     let arrivals = &consumers.shared().arrivals;
-    let waited = arrivals.wait_for(expected, STALL).await;
+    let waited = arrivals.wait_for(expected, stall).await;
     if let Some(why) = arrivals.failure() {
         bail!("{why}");
     }
@@ -160,25 +219,11 @@ pub(super) async fn finish(
         Ok(()) => tokio::time::sleep(DUPLICATE_GRACE).await,
         Err(why) => tracing::warn!(why, "not everything arrived"),
     }
-    let got = consumers.stop(published).await?;
-    let records = |bytes| bytes / case.value_bytes() as u64;
-    Ok(Delivered {
-        window_records_of_each: got.counted_bytes_of_each.into_iter().map(records).collect(),
-        window_bytes: got.counted_bytes,
-        records: got.records,
-        records_of_each: got.records_of_each,
-        faults: Faults {
-            // Nobody else publishes to a target that was started for this run, so these went to the wrong topic or were changed.
-            corrupt: got.faults.corrupt + got.foreign,
-            ..got.faults
-        },
-        latencies: Latencies::of(&got.latency),
-    })
+    consumers.stop(published).await
 }
 
 #[cfg(test)]
 mod tests {
-    use felix_latency::clock::now_ns;
     use felix_latency::engine::publishers::{Outgoing, Sender};
 
     use super::*;

@@ -23,7 +23,7 @@ pub(super) struct Outcome {
 impl Outcome {
     pub(super) fn object(&self, case: &Case, layout: u8) -> Value {
         let (sent, delivered) = (&self.sent, &self.delivered);
-        let published: u64 = sent.counts.iter().sum();
+        let published = sent.records();
         let rate = delivered.window_bytes as f64 / self.window.seconds();
         let mut object = json!({
             "target": case.target,

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::{Args, FromArgMatches};
 use felix_latency::engine::load::{CATCH_UP_NS, RATE_MAX};
+use felix_latency::pods::Place;
 use felix_lossy_proxy::Faults;
 
 use super::{Class, bounded, packet, seconds};
@@ -208,6 +209,7 @@ impl CaseArgs {
             own_connections: self.own_connections,
             copies: self.copies,
             copy: 0,
+            place: Place::ALONE,
             outstanding: self.outstanding,
             acked: self.acked,
             catch_up_ns: self

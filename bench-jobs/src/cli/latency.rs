@@ -2,25 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use anyhow::Context;
 use clap::parser::ValueSource;
 use clap::{Args, CommandFactory};
-use felix_client::Transport;
-use felix_latency::Options;
 use felix_latency::row::{self, Preset, Row, RowError, RowSize};
 
-use super::{Class, Cli, PolicyChoice};
+use super::{Class, Cli, JobArgs, PolicyChoice};
 use crate::disk;
 
 /// Flags that choose whole sets of rows. They conflict with the flags that describe a single row.
 const ROWS_OF_THEIR_OWN: [&str; 3] = ["all", "preset", "row"];
 
 /// Flags that do not influence the figures, and may change when a run is resumed.
-const NO_SETTINGS: [&str; 11] = [
+const NO_SETTINGS: [&str; 14] = [
     "binary",
     "ca",
     "token-file",
@@ -29,6 +25,9 @@ const NO_SETTINGS: [&str; 11] = [
     "print-json",
     "no-table",
     "results-configmap",
+    "results-dir",
+    "attempt",
+    "join-seconds",
     "metrics-bind",
     "deadline-seconds",
     "resume",
@@ -68,26 +67,11 @@ pub struct LatencyArgs {
     /// One row, for example `payload=1024,fanout=10,batch=64,total=200000,warmup=1000`, or with `rate=5000`. May be repeated.
     #[arg(long, value_name = "K=V,...")]
     pub row: Vec<String>,
-    /// Broker to measure, `host:port`.
-    #[arg(long, value_name = "HOST:PORT", requires = "ca", conflicts_with = "embedded")]
-    pub address: Option<String>,
-    /// PEM file with the certificate authority that the broker's certificate must chain to.
-    #[arg(long, value_name = "FILE", requires = "address")]
-    pub ca: Option<PathBuf>,
-    /// Name the broker's certificate must carry. Without it, the host part of the address.
-    #[arg(long, value_name = "NAME", requires = "address")]
-    pub server_name: Option<String>,
-    /// File with the token for a broker that asks for one. Its owner must be allowed to publish to the stream and to subscribe.
-    #[arg(long, value_name = "FILE", requires = "address")]
-    pub token_file: Option<PathBuf>,
-    /// What carries the clients' QUIC packets: auto, udp or tcp. The results name the one that was used.
-    #[arg(long, default_value = "auto")]
-    pub transport: Transport,
-    /// Stream to publish to and subscribe from. It must exist, except for an embedded broker.
-    #[arg(long, value_name = "NAME", default_value = "felix-bench")]
-    pub stream: String,
+    /// The broker at an address, the pods and their outputs.
+    #[command(flatten)]
+    pub job: JobArgs,
     /// Start a broker inside this process and measure that. The default where no address is given.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "address")]
     pub embedded: bool,
     /// Class of the stream where no address is given. For `quorum`, three brokers are started as processes instead of the embedded
     /// one. A broker at an address says what class its stream has.
@@ -108,7 +92,7 @@ pub struct LatencyArgs {
     /// At batch 1, also wait for all deliveries (not the ack alone) before the next record leaves.
     #[arg(long)]
     pub await_delivery: bool,
-    /// Measure each row this many times, each trial in a fresh process. The table then has medians and ranges.
+    /// Measure each row this many times, each trial in a fresh process unless this is a Job or one of several pods. The table then has medians and ranges.
     #[arg(long, value_name = "TRIALS", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub trials: Option<u32>,
     /// Continue the latest run of the file of --json. It must have the same build, machine and settings.
@@ -126,18 +110,6 @@ pub struct LatencyArgs {
     /// Print the JSON lines alone.
     #[arg(long, requires = "print_json")]
     pub no_table: bool,
-    /// ConfigMap that takes `results.jsonl` and `summary.json`; further ones take what does not fit. Must exist.
-    #[arg(long, value_name = "NAMESPACE/NAME")]
-    pub results_configmap: Vec<String>,
-    /// Serve `/metrics` on this address while running.
-    #[arg(long, value_name = "ADDRESS")]
-    pub metrics_bind: Option<SocketAddr>,
-    /// Stop after this many seconds; rows not finished count as failed.
-    #[arg(long, value_name = "SECONDS")]
-    pub deadline_seconds: Option<u64>,
-    /// Fail a row in which nothing arrives for this many seconds.
-    #[arg(long, value_name = "SECONDS", default_value_t = Options::STALL_SECONDS, value_parser = clap::value_parser!(u64).range(1..=3600))]
-    pub stall_seconds: u64,
 }
 
 impl LatencyArgs {
@@ -181,11 +153,6 @@ impl LatencyArgs {
             row.check()?;
         }
         Ok(rows)
-    }
-
-    /// How long the whole run may take.
-    pub fn deadline(&self) -> Option<Duration> {
-        self.deadline_seconds.map(Duration::from_secs)
     }
 }
 

@@ -2,14 +2,28 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, ValueEnum, value_parser};
+use clap::{ArgGroup, Args, ValueEnum, value_parser};
 
-use super::{bounded, seconds};
+use super::{JobArgs, bounded, seconds};
 use crate::disk;
 use crate::results::sweep::{Sweep, System};
 
+/// Flags that are for a given stream, and those for the servers that a sweep starts.
+const ONLY_WITH_ADDRESS: [&str; 7] = [
+    "transport",
+    "stream",
+    "results_configmap",
+    "results_dir",
+    "metrics_bind",
+    "deadline_seconds",
+    "stall_seconds",
+];
+const ONLY_WITHOUT_ADDRESS: [&str; 5] = ["all", "systems", "workers", "data_dir", "broker"];
+
 /// `felix-bench sweep`.
 #[derive(Clone, Debug, Args)]
+#[command(group(ArgGroup::new("job").args(ONLY_WITH_ADDRESS).multiple(true).requires("address")))]
+#[command(mut_arg("address", |address| address.conflicts_with_all(ONLY_WITHOUT_ADDRESS)))]
 pub struct SweepArgs {
     /// The sweeps to run.
     #[arg(
@@ -35,7 +49,7 @@ pub struct SweepArgs {
     /// Runs of each system at each point.
     #[arg(long, value_name = "TRIALS", default_value_t = 3, value_parser = value_parser!(u32).range(1..=100))]
     pub trials: u32,
-    /// How long each run measures, in seconds; those of `rate` measure twice as long. Without it 0.5, and 2 with --long.
+    /// How long each run measures, in seconds; those of `rate` measure twice as long. Without it 0.5, and 2 with --long or --address.
     #[arg(long, value_name = "SECONDS", value_parser = window)]
     pub seconds: Option<f64>,
     /// Measure more points, for longer, and find the knee more closely.
@@ -56,6 +70,9 @@ pub struct SweepArgs {
     /// The NATS server's program; `dev/nats/build` builds one.
     #[arg(long, value_name = "FILE", env = "FELIX_BENCH_NATS_SERVER")]
     pub nats_server: Option<PathBuf>,
+    /// With an address, Felix alone is measured, on a stream of that broker.
+    #[command(flatten)]
+    pub job: JobArgs,
 }
 
 impl SweepArgs {
@@ -68,7 +85,8 @@ impl SweepArgs {
 
     /// The length of a usual window.
     pub(crate) fn seconds(&self) -> f64 {
-        self.seconds.unwrap_or(if self.long { 2.0 } else { 0.5 })
+        let is_long = self.long || self.job.address.is_some();
+        self.seconds.unwrap_or(if is_long { 2.0 } else { 0.5 })
     }
 }
 

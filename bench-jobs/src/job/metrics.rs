@@ -188,18 +188,17 @@ fn named(registry: &mut Registry, name: &str, help: &str, metric: &(impl Metric 
     registry.register(format!("felix_benchmark_{name}"), help, metric.clone());
 }
 
-/// Serves `/metrics` until the task is dropped. Fails where the address cannot be bound.
-pub(crate) async fn serve(
-    metrics: Arc<Metrics>,
-    bind: SocketAddr,
-) -> std::io::Result<tokio::task::JoinHandle<()>> {
+/// Serves `/metrics` until the process ends, and returns the address. Fails where that cannot be bound.
+pub(crate) async fn serve(metrics: Arc<Metrics>, bind: SocketAddr) -> std::io::Result<SocketAddr> {
     let listener = tokio::net::TcpListener::bind(bind).await?;
     let routes = Router::new().route("/metrics", get(scrape)).with_state(metrics);
-    Ok(tokio::spawn(async move {
+    let bound = listener.local_addr()?;
+    tokio::spawn(async move {
         if let Err(error) = axum::serve(listener, routes).await {
             tracing::warn!(%error, "the metrics server ended");
         }
-    }))
+    });
+    Ok(bound)
 }
 
 async fn scrape(State(metrics): State<Arc<Metrics>>) -> impl IntoResponse {

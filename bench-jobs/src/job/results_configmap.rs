@@ -18,6 +18,8 @@ use serde_json::json;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use super::summary::Files;
+
 /// Bytes of data put into one ConfigMap. The API server takes 1 MiB per object; the rest is room for metadata.
 const CHUNK_BYTES: usize = 900 << 10;
 
@@ -60,14 +62,17 @@ impl Target {
     }
 }
 
-/// Splits result lines over the ConfigMaps: whole lines, in order, the first beside the summary.
+/// Splits result lines over the ConfigMaps: whole lines, in order, the first beside the summary and the page.
 ///
-/// Fails where they do not fit; the summary is never left out.
-fn split(lines: &[String], summary: &str, maps: usize) -> anyhow::Result<Vec<String>> {
+/// Fails where they do not fit.
+fn split(files: &Files, maps: usize) -> anyhow::Result<Vec<String>> {
     let mut chunks = vec![String::new(); maps];
     let mut place = 0;
-    let mut room = CHUNK_BYTES.saturating_sub(summary.len());
-    for line in lines {
+    let taken = files.summary.len() + files.page.as_ref().map_or(0, String::len);
+    let mut room = CHUNK_BYTES
+        .checked_sub(taken)
+        .context("the summary and the page do not fit into a ConfigMap")?;
+    for line in &files.lines {
         let needed = line.len() + 1;
         while needed > room {
             place += 1;
@@ -108,9 +113,14 @@ impl ConfigMaps {
         Ok(Some(Self { targets, api }))
     }
 
-    /// Writes lines and summary. Network faults and server errors are tried again for about half a minute.
-    pub(crate) async fn write(&self, lines: &[String], summary: &str) -> anyhow::Result<()> {
-        self.api.write(&self.targets, lines, summary).await
+    /// Whether the files fit.
+    pub(super) fn have_room_for(&self, files: &Files) -> bool {
+        split(files, self.targets.len()).is_ok()
+    }
+
+    /// Writes the files. Network faults and server errors are tried again for about half a minute.
+    pub(super) async fn write(&self, files: &Files) -> anyhow::Result<()> {
+        self.api.write(&self.targets, files).await
     }
 }
 
@@ -124,14 +134,14 @@ struct InCluster {
 }
 
 impl InCluster {
-    async fn write(&self, targets: &[Target], lines: &[String], summary: &str) -> anyhow::Result<()> {
-        let chunks = split(lines, summary, targets.len())?;
+    async fn write(&self, targets: &[Target], files: &Files) -> anyhow::Result<()> {
+        let chunks = split(files, targets.len())?;
         for (place, (target, chunk)) in targets.iter().zip(chunks).enumerate().rev() {
             // The one with the summary goes last: whoever sees the summary finds all lines in place.
             let data = if place == 0 {
-                json!({ "results.jsonl": chunk, "summary.json": summary })
+                json!({ Files::LINES: chunk, Files::SUMMARY: files.summary, Files::PAGE: files.page })
             } else {
-                json!({ "results.jsonl": chunk })
+                json!({ Files::LINES: chunk })
             };
             let body = json!({ "data": data }).to_string();
             self.patch(&target.path(), body)
@@ -249,6 +259,14 @@ fn bracketed(host: &str) -> String {
 mod tests {
     use super::*;
 
+    fn files(lines: &[String], summary: &str) -> Files {
+        Files {
+            summary: summary.into(),
+            lines: lines.into(),
+            page: Some("<html>".into()),
+        }
+    }
+
     #[test]
     fn targets_are_namespace_and_name() {
         let target = Target::parse("team-a/run-1.results").unwrap();
@@ -277,7 +295,7 @@ mod tests {
     #[test]
     fn lines_stay_whole_and_in_order_over_several_maps() {
         let lines: Vec<_> = (0..7).map(|n| format!("{n}{}", "x".repeat(300 << 10))).collect();
-        let chunks = split(&lines, "{}", 4).unwrap();
+        let chunks = split(&files(&lines, "{}"), 4).unwrap();
         assert!(chunks.iter().all(|chunk| chunk.len() <= CHUNK_BYTES));
         let joined: Vec<_> = chunks.iter().flat_map(|chunk| chunk.lines()).collect();
         assert_eq!(joined, lines);
@@ -291,8 +309,12 @@ mod tests {
     #[test]
     fn what_does_not_fit_is_an_error_and_never_cut() {
         let lines = vec!["x".repeat(CHUNK_BYTES + 1)];
-        assert!(split(&lines, "{}", 3).is_err());
-        assert!(split(&["x".repeat(500 << 10), "y".repeat(500 << 10)], "{}", 1).is_err());
+        assert!(split(&files(&lines, "{}"), 3).is_err());
+        assert!(split(&files(&["x".repeat(500 << 10), "y".repeat(500 << 10)], "{}"), 1).is_err());
+        let mut with_page = files(&["x".repeat(500 << 10)], "{}");
+        assert!(split(&with_page, 1).is_ok());
+        with_page.page = Some("y".repeat(500 << 10));
+        assert!(split(&with_page, 1).is_err());
     }
 
     #[test]
@@ -385,7 +407,7 @@ mod tests {
     #[tokio::test]
     async fn results_are_merge_patched_with_the_pods_token_the_summary_last() {
         let (api, _account, server) = api_server(vec![503, 200, 200]).await;
-        api.write(&two_targets(), &["line".into()], r#"{"passed":true}"#)
+        api.write(&two_targets(), &files(&["line".into()], r#"{"passed":true}"#))
             .await
             .unwrap();
         let seen = server.await.unwrap();
@@ -399,13 +421,17 @@ mod tests {
         );
         assert_eq!(seen[2].body["data"]["results.jsonl"], "line\n");
         assert_eq!(seen[2].body["data"]["summary.json"], r#"{"passed":true}"#);
+        assert_eq!(seen[2].body["data"]["report.html"], "<html>");
         assert!(seen[1].body["data"].get("summary.json").is_none());
     }
 
     #[tokio::test]
     async fn a_refusal_ends_at_once_and_names_the_configmap() {
         let (api, _account, server) = api_server(vec![403]).await;
-        let error = api.write(&two_targets()[..1], &[], "{}").await.unwrap_err();
+        let error = api
+            .write(&two_targets()[..1], &files(&[], "{}"))
+            .await
+            .unwrap_err();
         assert!(
             format!("{error:#}").contains("ConfigMap ns/a") && format!("{error:#}").contains("403"),
             "{error:#}"
@@ -416,7 +442,10 @@ mod tests {
     #[tokio::test]
     async fn a_server_that_never_recovers_is_given_up() {
         let (api, _account, server) = api_server(vec![500; ATTEMPTS as usize]).await;
-        let error = api.write(&two_targets()[..1], &[], "{}").await.unwrap_err();
+        let error = api
+            .write(&two_targets()[..1], &files(&[], "{}"))
+            .await
+            .unwrap_err();
         assert!(
             format!("{error:#}").contains("gave up after 6 attempts"),
             "{error:#}"

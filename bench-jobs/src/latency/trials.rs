@@ -1,6 +1,7 @@
 //! `latency --trials`: measures each row several times, each trial in a fresh process, and continues an interrupted run.
 //!
 //! A trial's process gets the flags of this one and `--trial-of-row`. It prints its result line, and only this process writes results.
+//! In a Job, and with several pods, the trials run in this process.
 
 mod matrix;
 mod resume;
@@ -12,16 +13,17 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, ensure};
-use felix_latency::engine::progress::Progress;
-use felix_latency::environment::{Environment, LONG_VERSION};
-use felix_latency::outcome::{ResultLine, RowSummary, RunIdentity, SCHEMA, Summary};
+use felix_latency::environment::LONG_VERSION;
+use felix_latency::outcome::{ResultLine, RunIdentity};
 use felix_latency::row::Row;
 use felix_latency::{Class, Results};
 use felix_logging::{eprintln, println};
 use tokio::process::Command;
 use tokio_util::sync::CancellationToken;
 
+use super::in_process::measure_trial;
 use crate::cli::{self, LatencyArgs};
+use crate::job::Job;
 use crate::results::{self, Header, Line};
 use crate::servers::process::broker_program;
 use matrix::{Matrix, Trial};
@@ -83,14 +85,9 @@ impl Trials {
         })
     }
 
-    /// Measures the trials that are missing. `on_row` gets the medians of each row that is complete.
-    pub(super) async fn run(
-        mut self,
-        progress: &Progress,
-        on_row: impl Fn(&RowSummary),
-        cancel: &CancellationToken,
-    ) -> Results {
-        let mut error = self.measure(progress, on_row, cancel).await.err();
+    /// Measures the trials that are missing. The job's metrics get the medians of each row that is complete.
+    pub(super) async fn run(mut self, job: &Job) -> Results {
+        let mut error = self.measure(job).await.err();
         if !self.args.no_table {
             let machine = self.header.environment.line();
             println!(
@@ -103,32 +100,15 @@ impl Trials {
             error = error
                 .map(|error| anyhow::anyhow!("{error:#}; the same command with --resume continues the run"));
         }
-        let lines = self.matrix.lines();
-        let rows = self.matrix.summaries();
         Results {
-            lines: lines
-                .iter()
-                .filter_map(|line| serde_json::to_string(line).ok())
-                .collect(),
-            summary: Summary {
-                schema: SCHEMA,
-                tool: self.header.tool,
-                environment: lines
-                    .last()
-                    .map_or_else(Environment::read, |line| line.environment.clone()),
-                passed: rows.iter().all(|row| row.passed),
-                rows,
-            },
+            lines: self.matrix.lines().to_vec(),
+            rows: self.matrix.summaries(),
             error,
         }
     }
 
-    async fn measure(
-        &mut self,
-        progress: &Progress,
-        on_row: impl Fn(&RowSummary),
-        cancel: &CancellationToken,
-    ) -> anyhow::Result<()> {
+    async fn measure(&mut self, job: &Job) -> anyhow::Result<()> {
+        let (progress, on_row) = (&job.progress, job.on_row());
         let (all, class) = (self.matrix.size(), self.args.class);
         let expected = self.matrix.expected_seconds(class);
         eprintln!(
@@ -142,7 +122,7 @@ impl Trials {
             let row = self.matrix.row(trial.row);
             let deliveries = row.records() * u64::from(row.fanout);
             progress.begin("", deliveries);
-            let line = self.measure_one(trial, cancel).await?;
+            let line = self.measure_one(trial, job).await?;
             progress.counter().store(deliveries, Ordering::Relaxed);
             if let Some(path) = &self.args.json {
                 results::append(path, &line)?;
@@ -168,8 +148,29 @@ impl Trials {
     }
 
     /// A trial that is interrupted gives no line, so that `--resume` measures it again.
-    async fn measure_one(&self, trial: Trial, cancel: &CancellationToken) -> anyhow::Result<ResultLine> {
-        ensure!(!cancel.is_cancelled(), "stopped before all trials were measured");
+    async fn measure_one(&self, trial: Trial, job: &Job) -> anyhow::Result<ResultLine> {
+        let line = if job.cancel.is_cancelled() {
+            None
+        } else if self.args.job.shares_process() {
+            measure_trial(&self.args, job, self.matrix.row(trial.row).clone()).await?
+        } else {
+            self.measure_in_child(trial, &job.cancel).await?
+        };
+        let line = line.context("stopped before all trials were measured")?;
+        Ok(ResultLine {
+            session: self.header.session.clone(),
+            environment: job.pods.with_nodes(line.environment),
+            trial: Some(trial.number),
+            run: Some(self.identity.clone()),
+            ..line
+        })
+    }
+
+    async fn measure_in_child(
+        &self,
+        trial: Trial,
+        cancel: &CancellationToken,
+    ) -> anyhow::Result<Option<ResultLine>> {
         for (path, time) in &self.programs {
             ensure!(
                 modified(path)? == *time,
@@ -192,18 +193,13 @@ impl Trials {
             drop(stdin);
             // The trial removes its folders, which may hold gigabytes.
             let _ = tokio::time::timeout(STOP_TIMEOUT, ended).await;
-            anyhow::bail!("stopped before all trials were measured");
+            return Ok(None);
         };
         let output = output.context("waiting for a trial")?;
         let line: ResultLine = serde_json::from_slice(&output.stdout)
             .ok()
             .with_context(|| format!("a trial ended with {} and no result", output.status))?;
-        Ok(ResultLine {
-            session: self.header.session.clone(),
-            trial: Some(trial.number),
-            run: Some(self.identity.clone()),
-            ..line
-        })
+        Ok(Some(line))
     }
 }
 

@@ -17,6 +17,11 @@ use crate::rounds::last_object;
 /// The warm-up before each window, as a share of its length.
 pub(super) const WARMUP_SHARE: f64 = 0.4;
 
+/// The seconds of warm-up before a window of this length.
+pub(super) fn warmup(seconds: f64) -> f64 {
+    (WARMUP_SHARE * seconds).clamp(0.05, 2.0)
+}
+
 /// Measures once. Whatever goes wrong in the child is the line's failure.
 pub(super) async fn measure(run: &Run, args: &SweepArgs, header: &Header) -> anyhow::Result<SweepLine> {
     let (header, seconds) = (header.now(), run.workload.seconds(args.seconds()));
@@ -59,7 +64,7 @@ fn arguments(run: &Run, args: &SweepArgs, seconds: f64) -> anyhow::Result<Vec<Os
             [None, None],
         )
     } else {
-        let (warmup, workers) = ((WARMUP_SHARE * seconds).clamp(0.05, 2.0), args.workers);
+        let (warmup, workers) = (warmup(seconds), args.workers);
         let broker = args.broker.as_ref().map(|path| ("--broker", path));
         let nats = args.nats_server.as_ref().map(|path| ("--nats-server", path));
         (

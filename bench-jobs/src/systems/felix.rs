@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use felix_client::{Client, GroupEvent, Member, Publisher, Record, Requester, SlowPolicy};
+use felix_client::{Builder, Client, GroupEvent, Member, Publisher, Record, Requester, SlowPolicy};
 use felix_latency::Class;
 use felix_latency::engine::felix::FelixSender;
 use felix_latency::engine::meter::Meter;
@@ -18,12 +18,36 @@ use crate::stream::stream_of;
 /// The session timeout of members. On a machine that the run itself keeps busy, the default could cause redeliveries.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
 
-async fn connect(case: &Case, access: &Access) -> anyhow::Result<Client> {
-    let mut client = access
-        .client(case.transport)
+/// A stream, and how clients use it.
+#[derive(Clone)]
+pub(crate) struct FelixStream {
+    pub(crate) client: Builder,
+    pub(crate) name: String,
+    /// The consumer group of workers.
+    pub(crate) group: String,
+    /// What subscribers ask for.
+    pub(crate) policy: Option<SlowPolicy>,
+}
+
+impl FelixStream {
+    /// The stream of a server that was started for the case.
+    pub(super) fn of(case: &Case, access: &Access) -> Self {
+        Self {
+            client: access.client(case.transport),
+            name: stream_of(case.copy),
+            group: "workers".into(),
+            policy: (case.class == Class::Memory).then_some(SlowPolicy::Block),
+        }
+    }
+}
+
+async fn connect(case: &Case, stream: &FelixStream) -> anyhow::Result<Client> {
+    let mut client = stream
+        .client
+        .clone()
         .agent(concat!("felix-bench/", env!("CARGO_PKG_VERSION")));
     if case.near_shard {
-        client = client.near_shard(&stream_of(case.copy), 0);
+        client = client.near_shard(&stream.name, 0);
     }
     client.connect().await.context("connecting")
 }
@@ -32,16 +56,17 @@ fn key_of(topic: u64) -> Vec<u8> {
     format!("topic.{topic}").into_bytes()
 }
 
-pub(super) async fn publishers(case: &Case, access: &Access) -> anyhow::Result<Publishers> {
+pub(super) async fn publishers(case: &Case, stream: &FelixStream) -> anyhow::Result<Publishers> {
     let (mut requesters, mut senders) = (Vec::new(), Vec::new());
-    for _ in 0..case.publisher_connections() {
-        let (client, stream) = (connect(case, access).await?, stream_of(case.copy));
+    let own = case.load().own_publishers().len();
+    for _ in 0..case.publisher_connections().min(own) {
+        let client = connect(case, stream).await?;
         if case.pattern == Pattern::Requests {
-            let requester = client.requester(&stream).open().await;
+            let requester = client.requester(&stream.name).open().await;
             requesters.push(Requests(requester.context("opening the requester")?));
             continue;
         }
-        let publisher = client.publisher(&stream).open().await;
+        let publisher = client.publisher(&stream.name).open().await;
         let mut sender = FelixSender::new(publisher.context("opening the publisher")?, case.is_pipelined());
         if case.pattern == Pattern::Topics {
             sender.keys = (0..case.topics).map(key_of).collect();
@@ -49,12 +74,12 @@ pub(super) async fn publishers(case: &Case, access: &Access) -> anyhow::Result<P
         senders.push(sender);
     }
     Ok(if case.pattern == Pattern::Requests {
-        Publishers::new(requesters.into_iter().cycle().take(case.publishers), case.load())
+        Publishers::new(requesters.into_iter().cycle().take(own), case.load())
     } else if case.ignore_acks {
         let senders = senders.into_iter().map(|sender| IgnoringAcks(sender.publisher));
-        Publishers::new(senders.cycle().take(case.publishers), case.load())
+        Publishers::new(senders.cycle().take(own), case.load())
     } else {
-        Publishers::new(senders.into_iter().cycle().take(case.publishers), case.load())
+        Publishers::new(senders.into_iter().cycle().take(own), case.load())
     })
 }
 
@@ -96,30 +121,38 @@ impl Sender for Requests {
 
 pub(super) async fn subscribers(
     case: &Case,
-    access: &Access,
+    stream: &FelixStream,
     numbers: Range<usize>,
 ) -> anyhow::Result<Vec<Subscriber>> {
-    let client = connect(case, access).await?;
+    let client = connect(case, stream).await?;
     let mut subscribers = Vec::with_capacity(numbers.len());
     for number in numbers {
-        subscribers.push(subscriber(case, &client, number).await.context("subscribing")?);
+        subscribers.push(
+            subscriber(case, stream, &client, number)
+                .await
+                .context("subscribing")?,
+        );
     }
     Ok(subscribers)
 }
 
-async fn subscriber(case: &Case, client: &Client, number: usize) -> anyhow::Result<Subscriber> {
-    let stream = stream_of(case.copy);
-    let mut builder = client.subscribe(&stream);
-    if case.class == Class::Memory {
-        builder = builder.policy(SlowPolicy::Block);
+async fn subscriber(
+    case: &Case,
+    stream: &FelixStream,
+    client: &Client,
+    number: usize,
+) -> anyhow::Result<Subscriber> {
+    let mut builder = client.subscribe(&stream.name);
+    if let Some(policy) = stream.policy {
+        builder = builder.policy(policy);
     }
     if let Some(topic) = case.audience().topic_of(number) {
         builder = builder.key(key_of(topic.number));
     }
     let member = match case.pattern {
         Pattern::Broadcast | Pattern::Topics => return Ok(Box::new(builder.open().await?)),
-        Pattern::Work => builder.group("workers"),
-        Pattern::Requests => client.responder(&stream),
+        Pattern::Work => builder.group(&stream.group),
+        Pattern::Requests => client.responder(&stream.name),
     };
     let member = member
         .max_in_flight(case.jobs_per_worker())

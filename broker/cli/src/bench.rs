@@ -72,7 +72,7 @@ async fn measure(
     }));
     let passed = async {
         match (&mut running).await {
-            Ok(results) if results.summary.passed => Ok(()),
+            Ok(results) if results.rows.iter().all(|row| row.passed) => Ok(()),
             Ok(_) | Err(_) => Err(Failure::permanent("not every row has passed")),
         }
     };

@@ -18,6 +18,8 @@ pub struct Audience {
     pub routing: Routing,
     /// The subscribers that get records. With topics, those with higher numbers are idle: each has a topic without records.
     pub subscribers: usize,
+    /// The subscribers in the pods before this one. Topics are dealt to the subscribers of all pods in turn.
+    pub before: usize,
 }
 
 /// The topic of one subscriber.
@@ -34,6 +36,7 @@ impl Audience {
         Self {
             routing: Routing::Broadcast,
             subscribers,
+            before: 0,
         }
     }
 
@@ -44,7 +47,7 @@ impl Audience {
         };
         let number = match subscriber.checked_sub(self.subscribers) {
             Some(idle) => topics + idle as u64,
-            None => subscriber as u64 % topics,
+            None => (self.before + subscriber) as u64 % topics,
         };
         Some(Topic { number, topics })
     }
@@ -95,6 +98,7 @@ mod tests {
             Audience {
                 routing,
                 subscribers: 4,
+                before: 0,
             }
             .deliveries(&[7, 1])
         };
@@ -105,10 +109,24 @@ mod tests {
     }
 
     #[test]
+    fn a_pod_goes_on_with_the_topic_after_those_of_the_pods_before() {
+        let audience = Audience {
+            routing: Routing::Topics(3),
+            subscribers: 2,
+            before: 2,
+        };
+        assert_eq!(
+            [0, 1].map(|subscriber| audience.topic_of(subscriber).unwrap().number),
+            [2, 0]
+        );
+    }
+
+    #[test]
     fn a_topic_counts_the_records_that_it_takes_and_an_idle_one_takes_none() {
         let audience = Audience {
             routing: Routing::Topics(3),
             subscribers: 4,
+            before: 0,
         };
         for subscriber in 0..6 {
             let topic = audience.topic_of(subscriber).unwrap();

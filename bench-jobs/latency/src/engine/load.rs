@@ -1,11 +1,13 @@
 //! What publishers send, and for how long.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 
 use super::payload::{HEADER_BYTES, Pattern};
 use crate::clock::now_ns;
+use crate::pods::Place;
 
 /// The batches that a publisher at full speed leaves unacknowledged while it sends the next.
 pub const UNANSWERED_BATCHES: usize = 511;
@@ -25,8 +27,10 @@ pub struct Load {
     pub value_bytes: usize,
     /// Records per batch.
     pub batch: u64,
-    /// Number of publishing tasks.
+    /// Number of publishing tasks, in all pods.
     pub publishers: usize,
+    /// The pod of this process. It has its share of the publishers.
+    pub place: Place,
     /// The batches that each publisher leaves unacknowledged while it sends the next. With 0 it waits for each ack.
     pub unanswered: usize,
     /// Records a second, of all publishers together. Without it, each sends as soon as it may.
@@ -48,10 +52,17 @@ impl Load {
             },
             batch: 1,
             publishers: 1,
+            place: Place::ALONE,
             unanswered: 0,
             rate: None,
             catch_up_ns: CATCH_UP_NS,
         }
+    }
+
+    /// The numbers of the publishers in this pod.
+    pub fn own_publishers(&self) -> Range<u32> {
+        let share = self.place.share(self.publishers as u64);
+        share.start as u32..share.end as u32
     }
 
     /// Generates the pattern of the values. That takes time, so call it before measuring.

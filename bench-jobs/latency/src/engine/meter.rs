@@ -1,6 +1,7 @@
 //! Verifies, counts and times the deliveries of subscribers.
 
 use std::future::poll_fn;
+use std::ops::Range;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -106,7 +107,11 @@ pub struct Meter {
     shared: Arc<Shared>,
     check: Check,
     latency: Option<Histogram<u64>>,
+    /// The publishers in this pod. The records of others carry the time of another clock, and do not wait for this subscriber.
+    own_publishers: Range<u32>,
     received_bytes: u64,
+    /// Records of publishers in other pods, and how many of them are in `reported`.
+    remote: (u64, u64),
     /// Records that gaps have reported.
     dropped: u64,
     counted_bytes: u64,
@@ -118,6 +123,7 @@ pub struct Meter {
 }
 
 /// The totals of all subscribers of a run.
+#[derive(Deserialize, Serialize)]
 pub struct Totals {
     /// Value bytes of the deliveries that count.
     pub counted_bytes: u64,
@@ -126,6 +132,7 @@ pub struct Totals {
     /// When the last of those deliveries arrived.
     pub last_ns: u64,
     /// Their latency from publish to delivery, in ns; empty if latencies are not recorded.
+    #[serde(with = "crate::pods::histogram")]
     pub latency: Histogram<u64>,
     /// Records that arrived in all.
     pub records: u64,
@@ -151,7 +158,9 @@ impl Meter {
                 (None, None) => Check::Bytes,
             },
             latency: (shared.timed && number < shared.audience.subscribers).then(latency_histogram),
+            own_publishers: shared.load.own_publishers(),
             received_bytes: 0,
+            remote: (0, 0),
             dropped: 0,
             counted_bytes: 0,
             last_ns: 0,
@@ -193,7 +202,9 @@ impl Meter {
             Counted::From(first) => (stamp.sequence >= first, false),
         };
         self.count(value.len() as u64, counts, now_ns);
-        if counts || was_due {
+        if !self.own_publishers.contains(&stamp.publisher) {
+            self.remote.0 += 1;
+        } else if counts || was_due {
             self.time(stamp.intended_ns, now_ns);
         }
     }
@@ -248,14 +259,15 @@ impl Meter {
             return;
         }
         let of_all = self.shared.arrivals.add(more);
-        // The marks count published records.
+        // The marks count the records that this pod has published.
+        let own = (self.reported - self.remote.1, accounted - self.remote.0);
         let (before, now) = match self.shared.audience.routing {
-            Routing::Broadcast => (self.reported, accounted),
-            Routing::Topics(topics) => (self.reported * topics, accounted * topics),
+            Routing::Broadcast => own,
+            Routing::Topics(topics) => (own.0 * topics, own.1 * topics),
             Routing::Group => (of_all - more, of_all),
         };
         self.shared.marks.moved(before, now);
-        self.reported = accounted;
+        (self.reported, self.remote.1) = (accounted, self.remote.0);
     }
 
     /// What this subscriber shares with the others.
@@ -291,6 +303,20 @@ impl Meter {
 }
 
 impl Totals {
+    /// Adds those of another pod. `last_ns` stays that of this pod's clock.
+    #[must_use]
+    pub fn plus(mut self, other: Self) -> Self {
+        self.counted_bytes += other.counted_bytes;
+        self.counted_bytes_of_each.extend(other.counted_bytes_of_each);
+        // Both have the same bounds, so adding cannot fail.
+        self.latency.add(&other.latency).unwrap_or_default();
+        self.records += other.records;
+        self.records_of_each.extend(other.records_of_each);
+        self.foreign += other.foreign;
+        self.faults = self.faults.plus(other.faults);
+        self
+    }
+
     /// Sums up the subscribers, and checks them against the number of records that each publisher has sent.
     pub fn of(meters: &mut [Meter], published: &[u64]) -> Self {
         let mut got = Self {
@@ -326,6 +352,7 @@ mod tests {
     use super::super::pace::{Pace, Report, STALL};
     use super::super::progress::Progress;
     use super::*;
+    use crate::pods::Place;
 
     const LOAD: Load = Load::new(7, 256);
 
@@ -381,11 +408,41 @@ mod tests {
         assert_eq!((got.counted_bytes, got.latency.max()), (0, 500));
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn records_of_another_pod_are_verified_and_counted_but_neither_timed_nor_taken_for_progress() {
+        let load = Load {
+            publishers: 2,
+            place: Place { index: 1, count: 2 },
+            ..LOAD
+        };
+        let pace = Arc::new(Pace::new(1, STALL));
+        let shared = Shared {
+            audience: Audience::broadcast(1),
+            counted: Counted::From(0),
+            marks: Marks::new(1, 1, Report::Here(pace.clone())),
+            arrivals: Arrivals::new(Arc::new(Progress::new())),
+            pattern: Some(load.pattern()),
+            load,
+            timed: true,
+            stop: CancellationToken::new(),
+        };
+        let mut meters = Meter::for_each(1, &Arc::new(shared));
+        for (publisher, sequence, sent_ns) in [(0, 0, 1), (1, 0, 995), (0, 2, 2)] {
+            meters[0].record(0, load.pattern().values(publisher).write(sequence, sent_ns), 1000);
+            meters[0].report_progress();
+        }
+        let got = Totals::of(&mut meters, &[3, 1]);
+        assert_eq!((got.records, got.faults.lost), (3, 1));
+        assert_eq!((got.latency.len(), got.latency.max()), (1, 5));
+        assert!(pace.admit(2).await.is_ok() && pace.admit(1).await.is_err());
+    }
+
     #[test]
     fn the_members_of_a_group_are_verified_together() {
         let group = Audience {
             routing: Routing::Group,
             subscribers: 2,
+            before: 0,
         };
         let mut members = meters(group, Counted::From(0), true);
         let mut values = LOAD.pattern().values(0);

@@ -23,6 +23,12 @@ use twox_hash::XxHash3_64;
 /// Bytes of the header, and so the least length of a value.
 pub const HEADER_BYTES: usize = 32;
 
+/// How the messages of [pods](crate::pods) begin. They share the stream with the load, and subscribers skip them.
+pub(crate) const MESSAGE_PREFIX: &[u8] = b"felix-bench pods message, JSON: ";
+
+// So a message is told from a damaged value only after the checksum has failed, which costs the load nothing.
+const _: () = assert!(MESSAGE_PREFIX.len() == HEADER_BYTES);
+
 /// Total size of all patterns: small enough to stay in the processor's L1 cache beside the code that is measured.
 const PATTERN_BYTES: usize = 16 << 10;
 
@@ -49,6 +55,8 @@ pub enum BadPayload {
     Damaged,
     /// It seems intact, but belongs to another run.
     Foreign,
+    /// It is a message from one pod to the others.
+    Message,
 }
 
 /// The expected bytes of a run's values, apart from their headers.
@@ -106,7 +114,11 @@ impl Pattern {
             .split_first_chunk::<HEADER_BYTES>()
             .ok_or(BadPayload::Damaged)?;
         if checksum(&header[4..]) != u32_at(header, 0) {
-            return Err(BadPayload::Damaged);
+            return Err(if header == MESSAGE_PREFIX {
+                BadPayload::Message
+            } else {
+                BadPayload::Damaged
+            });
         }
         let stamp = Stamp {
             run: u32_at(header, 4),

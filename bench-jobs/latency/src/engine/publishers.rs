@@ -98,21 +98,24 @@ impl Span {
 }
 
 impl Publishers {
-    /// One publisher for each sender. There must be as many as `load` names.
+    /// One publisher for each sender. There must be as many as `load` names for this pod.
     pub fn new<S: Sender>(senders: impl IntoIterator<Item = S>, load: Load) -> Self {
         let pattern = load.pattern();
-        let publishers = senders.into_iter().zip(0..).map(|(sender, number)| {
-            Box::new(Publisher {
-                sender,
-                number,
-                load,
-                values: pattern.values(number),
-                sent: 0,
-                unanswered: VecDeque::with_capacity(load.unanswered + 1),
-                ack_latency: None,
-                delays: None,
-            }) as Box<dyn Publish>
-        });
+        let publishers = senders
+            .into_iter()
+            .zip(load.own_publishers())
+            .map(|(sender, number)| {
+                Box::new(Publisher {
+                    sender,
+                    number,
+                    load,
+                    values: pattern.values(number),
+                    sent: 0,
+                    unanswered: VecDeque::with_capacity(load.unanswered + 1),
+                    ack_latency: None,
+                    delays: None,
+                }) as Box<dyn Publish>
+            });
         Self(publishers.collect())
     }
 

@@ -96,6 +96,7 @@ impl Verifier {
                 self.foreign += 1;
                 return None;
             }
+            Err(BadPayload::Message) => return None,
         };
         let Some(publisher) = self.publishers.get_mut(stamp.publisher as usize) else {
             self.faults.corrupt += 1;
@@ -213,7 +214,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::super::audience::{Audience, Routing};
-    use super::super::payload::HEADER_BYTES;
+    use super::super::payload::{HEADER_BYTES, MESSAGE_PREFIX};
     use super::*;
 
     fn pattern(run: u32) -> Arc<Pattern> {
@@ -294,6 +295,7 @@ mod tests {
         changed[HEADER_BYTES] ^= 0x80;
         assert_eq!(verifier.take(0, &changed), None);
         assert_eq!(verifier.take(0, b"short"), None);
+        assert_eq!(verifier.take(0, &[MESSAGE_PREFIX, b"{}"].concat()), None);
         assert_eq!(verifier.foreign(), 1);
         let faults = Faults {
             lost: 2,
@@ -308,6 +310,7 @@ mod tests {
         let audience = Audience {
             routing: Routing::Topics(3),
             subscribers: 3,
+            before: 0,
         };
         let mut verifier = Verifier::new(pattern(9), 1).of_topic(audience.topic_of(1));
         let taken = [1, 2, 7].map(|sequence| verifier.take(0, &value(9, 0, sequence)).is_some());

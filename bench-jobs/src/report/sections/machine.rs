@@ -14,7 +14,7 @@ type Fact = (&'static str, fn(&Header) -> String);
 /// The fact that names the host.
 pub(super) const NODE: &str = "Node";
 
-const FACTS: [Fact; 9] = [
+const FACTS: [Fact; 11] = [
     ("Processors", processors),
     ("Memory limit", |run| match run.environment.memory_limit_bytes {
         0 => "none".into(),
@@ -22,6 +22,18 @@ const FACTS: [Fact; 9] = [
     }),
     ("Kernel", |run| run.environment.kernel.clone()),
     (NODE, |run| run.environment.node.clone()),
+    ("Nodes of the load pods", |run| {
+        match run.environment.nodes.as_slice() {
+            [_] => String::new(),
+            nodes => nodes.join(", "),
+        }
+    }),
+    ("A load pod shared its node with a broker", |run| {
+        let shared = run.environment.shared_node_with_broker;
+        shared
+            .map_or("", |shared| if shared { "yes" } else { "no" })
+            .into()
+    }),
     ("UDP receive buffer of the client", |run| {
         granted(run.environment.udp_receive_granted_bytes)
     }),

@@ -1,0 +1,129 @@
+//! The files that a run leaves. The operator copies `summary.json` into the status of a FelixBenchmark.
+
+use std::path::Path;
+
+use felix_latency::environment::{Environment, Tool};
+use felix_latency::outcome::{RowSummary, SCHEMA};
+use serde::Serialize;
+
+use crate::results::Line;
+use crate::results::sweep::Sweep;
+
+/// The longest reason of a failure, in characters.
+const FAILURE_MAX: usize = 1000;
+
+/// What `latency` or `sweep` has measured.
+pub(crate) struct Outcome {
+    /// One for each trial that ran.
+    pub(crate) lines: Vec<Line>,
+    /// The medians over the trials.
+    pub(crate) rows: Vec<SummaryRow>,
+    pub(crate) trials: u32,
+    pub(crate) sweep: Option<Sweep>,
+    /// Why the run ended early, if it did.
+    pub(crate) errors: Vec<String>,
+}
+
+/// The contents of the files.
+pub(super) struct Files {
+    pub(super) summary: String,
+    pub(super) lines: Vec<String>,
+    /// `None` if there are no results to show.
+    pub(super) page: Option<String>,
+}
+
+impl Files {
+    pub(super) const SUMMARY: &str = "summary.json";
+    pub(super) const LINES: &str = "results.jsonl";
+    pub(super) const PAGE: &str = "report.html";
+
+    /// The summary is written last: whoever sees it finds the others in place.
+    pub(super) fn write_to(&self, folder: &Path) -> std::io::Result<()> {
+        let lines: String = self.lines.iter().flat_map(|line| [line, "\n"]).collect();
+        std::fs::write(folder.join(Self::LINES), lines)?;
+        std::fs::write(folder.join(Self::PAGE), self.page.as_deref().unwrap_or_default())?;
+        std::fs::write(folder.join(Self::SUMMARY), &self.summary)
+    }
+}
+
+/// The medians of a row, or of a point of a sweep.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct SummaryRow {
+    #[serde(flatten)]
+    pub(crate) figures: RowSummary,
+    #[serde(flatten)]
+    pub(crate) point: Option<SweepPoint>,
+}
+
+/// What only the row of a sweep has.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct SweepPoint {
+    pub(crate) x: u64,
+    pub(crate) backlog: bool,
+    /// Whether a trial is invalid, and none is usable.
+    pub(crate) invalid: bool,
+}
+
+/// `summary.json`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Summary<'a> {
+    schema: u32,
+    tool: Tool,
+    environment: &'a Environment,
+    nodes: &'a [String],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shared_node_with_broker: Option<bool>,
+    trials: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sweep: Option<Sweep>,
+    rows: &'a [SummaryRow],
+    passed: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failure: Option<String>,
+}
+
+impl Outcome {
+    pub(super) fn has_passed(&self) -> bool {
+        self.errors.is_empty() && self.rows.iter().all(|row| row.figures.passed)
+    }
+
+    pub(super) fn error(&self) -> Option<String> {
+        (!self.errors.is_empty()).then(|| self.errors.join("; "))
+    }
+
+    /// That of the last line, which knows the connection.
+    pub(super) fn environment(&self) -> Environment {
+        let last = self.lines.last();
+        let of_row = last.and_then(Line::latency).map(|line| &line.environment);
+        let of_sweep = last.and_then(Line::sweep).map(|line| &line.header.environment);
+        of_row.or(of_sweep).cloned().unwrap_or_else(Environment::read)
+    }
+
+    pub(super) fn json_lines(&self) -> serde_json::Result<Vec<String>> {
+        self.lines.iter().map(serde_json::to_string).collect()
+    }
+
+    pub(super) fn summary(&self, environment: &Environment) -> serde_json::Result<String> {
+        let of_a_line = || self.lines.iter().find_map(failure_of);
+        let failure = self.error().or_else(of_a_line);
+        serde_json::to_string(&Summary {
+            schema: SCHEMA,
+            tool: Tool::this(),
+            environment,
+            nodes: &environment.nodes,
+            shared_node_with_broker: environment.shared_node_with_broker,
+            trials: self.trials,
+            sweep: self.sweep,
+            rows: &self.rows,
+            passed: self.has_passed(),
+            failure: failure.map(|why| why.chars().take(FAILURE_MAX).collect()),
+        })
+    }
+}
+
+/// A row that fails only by its counts has no reason beyond them.
+fn failure_of(line: &Line) -> Option<String> {
+    let of_row = || line.latency()?.detail.failure.clone();
+    line.sweep().and_then(|line| line.failure.clone()).or_else(of_row)
+}
