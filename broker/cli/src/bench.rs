@@ -20,6 +20,11 @@ pub(crate) async fn run(
     options: Options,
     stop: &Stop,
 ) -> Result<(), Failure> {
+    if flags.output.is_some() {
+        return Err(Failure::usage(
+            "only kubectl felix takes --output; here, save the lines of --json and give them to felix-bench report",
+        ));
+    }
     if let Some(stream) = &flags.stream {
         return measure(stream, connection, options, stop).await;
     }

@@ -163,6 +163,10 @@ pub(crate) struct Bench {
     /// A stream that may be filled with test records. Without it, a memory stream is created and deleted afterwards
     #[arg(value_parser = values::stream)]
     pub(crate) stream: Option<String>,
+    /// Save the results as an HTML page (only with kubectl felix)
+    #[arg(long, value_name = "FILE")]
+    #[serde(skip)]
+    pub(crate) output: Option<std::path::PathBuf>,
 }
 
 #[derive(Args, Debug, Deserialize, Serialize)]

@@ -1,6 +1,6 @@
 //! `kubectl felix bench`: creates a FelixBenchmark and shows its progress and results.
 
-use std::process::Stdio;
+use std::{path::Path, process::Stdio};
 
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
@@ -50,7 +50,7 @@ pub(super) async fn run(
             output::note(&format!(
                 "starting the FelixBenchmark {name}, which keeps the results"
             ));
-            follow(kubectl, &name, options.json).await
+            follow(kubectl, &name, options.json, flags.output.as_deref()).await
         })
         .await;
     // A run that is given up must not keep loading the broker.
@@ -63,7 +63,7 @@ pub(super) async fn run(
     ended
 }
 
-async fn follow(kubectl: &Kubectl, name: &str, json: bool) -> Result<(), Failure> {
+async fn follow(kubectl: &Kubectl, name: &str, json: bool, page: Option<&Path>) -> Result<(), Failure> {
     let started = timeout(
         START_TIMEOUT,
         await_phase(kubectl, name, &["Running", "Succeeded", "Failed"]),
@@ -90,12 +90,35 @@ async fn follow(kubectl: &Kubectl, name: &str, json: bool) -> Result<(), Failure
         )
         .await?;
     }
+    let saved = match page {
+        Some(path) => save_page(kubectl, &status, path).await,
+        None => Ok(()),
+    };
     if status["phase"] == "Failed" {
         return Err(Failure::permanent(format!(
             "the benchmark failed: {}",
             text(&status["message"])
         )));
     }
+    saved
+}
+
+/// Copies the page that the Job has left in its ConfigMap. A failure is final, so that the FelixBenchmark and its results stay.
+async fn save_page(kubectl: &Kubectl, status: &Value, path: &Path) -> Result<(), Failure> {
+    let name = text(&status["resultRefs"][0]["name"]);
+    let not_saved = |why: &str| {
+        Failure::permanent(format!(
+            "{} was not saved: {why}; the ConfigMap {name} keeps the results",
+            path.display()
+        ))
+    };
+    let results = kubectl.get(&["configmap", name]).await;
+    let results = results.map_err(|failure| not_saved(&failure.message))?;
+    let page = results["data"]["report.html"].as_str();
+    let page = page
+        .ok_or_else(|| not_saved("the benchmark has left no page, perhaps because its image is too old"))?;
+    std::fs::write(path, page).map_err(|error| not_saved(&error.to_string()))?;
+    output::note(&format!("saved the page as {}", path.display()));
     Ok(())
 }
 

@@ -46,6 +46,19 @@ async fn a_publish_that_finds_no_pod_says_that_no_line_is_stored() {
 }
 
 #[tokio::test]
+async fn the_page_of_a_benchmark_is_saved() {
+    let broker = Broker::start().await;
+    let page = broker.0.data_dir().join("report.html");
+    let line = format!("bench --output {}", page.display());
+    broker.felix(&line).ends(2).await.noted("felix-bench report");
+    let old = broker.plugin(&format!("{line} --context old-image"));
+    old.ends(1).await.noted("has left no page");
+    assert!(!page.exists());
+    broker.plugin(&line).ends(0).await;
+    assert_eq!(std::fs::read_to_string(page).unwrap(), "<html>figures");
+}
+
+#[tokio::test]
 async fn streams_are_created_and_deleted_through_their_felixstream() {
     let broker = Broker::start().await;
     let file = |name: &str| std::fs::read_to_string(broker.0.data_dir().join(name));
