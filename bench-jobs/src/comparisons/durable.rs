@@ -1,6 +1,6 @@
 //! What durable streams are compared with, and the bound that each ratio must keep. Pure.
 
-use super::against::{Against, JETSTREAM};
+use super::against::Against;
 use super::figure::Figure::{AckP50, AckP99, Acks, AddedTime, Bytes, Deliveries, Start};
 use super::row::Row;
 use super::sides::MEMORY;
@@ -10,6 +10,7 @@ pub(super) const ONE_RECORD: &str = "case --target felix --class durable --paylo
 pub(super) const MANY_PUBLISHERS: &str = "case --target felix --class durable --payload 256 --publishers 64";
 pub(super) const BATCHES: &str = "case --target felix --class durable --payload 4096 --batch 64";
 
+const SYNCING: Against = Against::named("jetstream", "JetStream that syncs too");
 const MEMORY_STREAMS: Against = Against::named("memory", "memory streams");
 const PROBE: Against = Against::named("probe", "bare writes and syncs");
 const THE_LOWER: Against = Against::named("the lower of both", "the lower of memory streams and bare syncs");
@@ -33,15 +34,15 @@ pub(super) const WAYS_OF_BATCHES: &[&str] = &[
 /// The same for 64 publishers.
 pub(super) const WAYS_OF_PUBLISHERS: &[&str] = &["single messages", "joined into atomic batches"];
 
-pub(super) const JETSTREAM_BATCHES: Against = JETSTREAM.differs(
+pub(super) const JETSTREAM_BATCHES: Against = SYNCING.differs(
     "An atomic batch is stored whole or not at all, at up to 1,000 messages. Felix promises that for its batch of 64, and syncs several together.",
 );
 
-pub(super) const JETSTREAM_PUBLISHERS: Against = JETSTREAM.differs(
+pub(super) const JETSTREAM_PUBLISHERS: Against = SYNCING.differs(
     "The Felix client joins the records of its tasks by itself. With NATS the program has to join them, and the benchmark does that at no cost.",
 );
 
-pub(super) const JETSTREAM_STREAMS: Against = JETSTREAM.differs(
+pub(super) const JETSTREAM_STREAMS: Against = SYNCING.differs(
     "JetStream has a stream for each shard, and syncs the files of each. Felix syncs small writes of all shards in one journal.",
 );
 
@@ -128,7 +129,7 @@ pub(super) const ROWS: &[Row] = &[
             "case --target jetstream --class durable --payload 256 --acked",
         ],
         lines: &[(
-            JETSTREAM.differs("Both sync before each ack, and deliver to one subscriber."),
+            SYNCING.differs("Both sync before each ack, and deliver to one subscriber."),
             Runs(0, 1),
             Acks,
             Some(1.3),

@@ -81,7 +81,6 @@ pub(super) const ROWS: &[Row] = &[
             BOUND,
         )],
     },
-    // It has no bound, because it measures the latency of the disk and not a throughput.
     Row {
         name: "weaker/periodic/acked",
         title: "durable, one record of 256 B in flight",
@@ -91,7 +90,7 @@ pub(super) const ROWS: &[Row] = &[
             "case --target jetstream --class durable --payload 256 --acked --sync async",
         ],
         lines: &[(
-            PERIODIC,
+            PERIODIC.differs("Felix waits for the disk here, and JetStream does not. That is a latency, so it does not count for the verdict."),
             Best(1, &["single messages", "async writes"]),
             Acks,
             None,

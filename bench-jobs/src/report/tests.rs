@@ -337,7 +337,7 @@ fn markdown_finds_its_charts_wherever_they_are() {
 #[test]
 fn the_lowest_ratio_decides_whether_felix_needs_a_weaker_mode() {
     let weaker = |ratio| ComparisonLine {
-        section: crate::results::comparison::Section::WeakerPromise,
+        section: results::comparison::Section::WeakerPromise,
         bound: Some(0.8),
         ..comparison("perSecond", ratio)
     };
@@ -376,7 +376,7 @@ fn the_headlines_of_the_short_form_span_all_rates_of_a_section() {
         "\n| Measured with ",
         "| synced to one disk | 2.00M/s | 0.50× to 3.00× JetStream |",
         "\n## Durable streams\n",
-        "MTU 1,500 B. It syncs later.\n",
+        "MTU 1,500 B.\n\n- Against JetStream: It syncs later.\n",
     ];
     assert_says(&markdown::document(&short, None), &expected);
 }

@@ -37,7 +37,7 @@ pub(in crate::report) fn report(runs: &Runs<'_>, note: Option<&str>) -> Report {
     sections.extend([
         section("The knee", with_first_charts(knee::blocks(&swept))),
         section("Sweeps", with_first_charts(sweeps::blocks(&swept))),
-        section("The matrix", with_first_charts(matrix::blocks(&matrices))),
+        section("The matrix", folded(with_first_charts(matrix::blocks(&matrices)))),
         section("The machine", facts(runs)),
     ]);
     Report::new(super::date(runs), top, sections)
@@ -142,9 +142,27 @@ fn comparisons(lines: &[&ComparisonLine]) -> Vec<Block> {
     let pairs = pairs
         .max()
         .map_or_else(String::new, |pairs| format!("Medians of {pairs} pairs. "));
-    let differs = distinct(lines.iter().filter_map(|line| line.differs.as_deref()));
-    blocks.push(Block::Text(format!("{pairs}MTU {mtus} B. {}", differs.join(" "))));
+    blocks.push(Block::Text(format!("{pairs}MTU {mtus} B.")));
+    blocks.push(Block::Facts(differences(lines)));
     blocks
+}
+
+/// Each difference once. It is named after the other side, or after its workload if that side has further differences.
+fn differences(lines: &[&ComparisonLine]) -> Vec<(String, String)> {
+    let alike = grouped(lines.iter().copied(), |line| line.differs.clone());
+    let named = alike.iter().filter_map(|group| {
+        let first = group[0];
+        let has_further = lines
+            .iter()
+            .any(|line| line.against == first.against && line.differs != first.differs);
+        let name = if group.len() == 1 && has_further {
+            capitalized(&first.workload)
+        } else {
+            format!("Against {}", first.against)
+        };
+        Some((name, first.differs.clone()?))
+    });
+    named.collect()
 }
 
 /// Keeps the first of the charts that belong together. The folded tables have the figures of the others.
@@ -152,6 +170,15 @@ fn with_first_charts(mut blocks: Vec<Block>) -> Vec<Block> {
     for block in &mut blocks {
         if let Block::Charts(charts) = block {
             charts.truncate(1);
+        }
+    }
+    blocks
+}
+
+fn folded(mut blocks: Vec<Block>) -> Vec<Block> {
+    for block in &mut blocks {
+        if let Block::Table(table) = block {
+            table.folded = true;
         }
     }
     blocks
