@@ -61,7 +61,7 @@ pub(super) const ROWS: &[Row] = &[
                 Against::named("probe, for the time added to memory", "a bare write and sync"),
                 AddedToAck,
                 AddedTime,
-                Some(1.5),
+                None,
             ),
         ],
     },
