@@ -14,6 +14,7 @@ mod patterns;
 mod quorum;
 mod row;
 mod sides;
+mod transports;
 mod ways;
 mod weaker;
 
@@ -28,7 +29,7 @@ use serde_json::{Value, json};
 use crate::cli::TableArgs;
 use crate::disk;
 use crate::loopback;
-use crate::plan::Target;
+use crate::plan::{Target, Transport};
 use crate::results::comparison::Section;
 use crate::rounds::{self, Contender, quoted};
 use crate::servers::process::beside;
@@ -115,7 +116,7 @@ pub(crate) async fn run(args: &TableArgs) -> anyhow::Result<()> {
     }
     for (section, row) in rows {
         table
-            .compare_row(section, row, selection.packet_of_rows())
+            .compare_row(section, row, selection.packet_of_rows(section))
             .await?;
     }
     table.verdict()
@@ -176,7 +177,9 @@ struct Table<'a> {
 /// A command that Felix is compared with.
 struct Other<'a> {
     names: Names,
-    figures: &'a [(Figure, f64)],
+    /// The command that measures Felix.
+    own: String,
+    figures: &'a [(Figure, Option<f64>)],
     /// One command, or one for each way.
     contenders: Vec<Contender>,
     /// The names of the ways, if there are several.
@@ -222,28 +225,26 @@ impl<'a> Table<'a> {
                 title,
                 layout: 1,
                 mtu: loopback::USUAL_MTU,
+                transport: Transport::Udp,
                 against: Against::plain("the reference"),
             };
             let other = Other {
                 names,
-                figures: &[(Figure::Bytes, REFERENCE_BOUND)],
+                own,
+                figures: &[(Figure::Bytes, Some(REFERENCE_BOUND))],
                 contenders: vec![Contender {
                     command: reference.clone(),
                     read: rate_of,
                 }],
                 ways: &[],
             };
-            self.run_rounds(&own, vec![other]).await?;
+            self.run_rounds(vec![other]).await?;
         }
         Ok(())
     }
 
-    /// Comparisons of one case: the broker is measured once for all of them.
+    /// Comparisons of one case: they share the runs of the broker over each transport, and those of the others.
     async fn compare(&mut self, comparisons: &[Comparison]) -> anyhow::Result<()> {
-        let Some(first) = comparisons.first() else {
-            return Ok(());
-        };
-        let own = self.command(&self.program, first, Target::Felix);
         let others = comparisons.iter().map(|comparison| {
             let command = self.command(&self.program, comparison, comparison.against);
             let (ways, flags) = comparison.ways();
@@ -253,18 +254,22 @@ impl<'a> Table<'a> {
             };
             Other {
                 names: comparison.names(),
+                own: self.command(&self.program, comparison, Target::Felix),
                 figures: &comparison.figures,
                 contenders: flags.iter().map(contender).collect(),
                 ways,
             }
         });
         let others = others.collect();
-        self.run_rounds(&own, others).await
+        self.run_rounds(others).await
     }
 
     fn command(&self, program: &str, comparison: &Comparison, target: Target) -> String {
+        // UDP is left to the default, because the build of --baseline may not know the flag.
+        let is_over_tcp = (target, comparison.transport) == (Target::Felix, Transport::Tcp);
+        let transport = if is_over_tcp { " --transport tcp" } else { "" };
         format!(
-            "{} case --target {} --layout {} --seconds {} {}{}",
+            "{} case --target {} --layout {} --seconds {} {}{transport}{}",
             quoted(program),
             flag(target),
             comparison.layout,
@@ -311,6 +316,11 @@ impl<'a> Table<'a> {
                 title: row.title,
                 layout: 2,
                 mtu,
+                transport: if section == Section::Transports {
+                    Transport::Tcp
+                } else {
+                    Transport::Udp
+                },
                 against,
             },
             figures: vec![(figure, bound)],
@@ -321,28 +331,34 @@ impl<'a> Table<'a> {
             .await
     }
 
-    /// Measures Felix and the other commands in alternating runs, and adds a comparison with each to the table.
-    async fn run_rounds(&mut self, own: &str, others: Vec<Other<'_>>) -> anyhow::Result<()> {
-        let own = Contender {
-            command: own.into(),
-            read: rounds::last_object,
+    /// Measures Felix and the other commands in alternating runs, and adds a comparison with each to the table. A command that
+    /// several comparisons have runs once in a round.
+    async fn run_rounds(&mut self, others: Vec<Other<'_>>) -> anyhow::Result<()> {
+        let (mut contenders, mut compared) = (Vec::<Contender>::new(), Vec::new());
+        let mut index_of = |contender: Contender| {
+            let known = contenders
+                .iter()
+                .position(|known| known.command == contender.command);
+            known.unwrap_or_else(|| {
+                contenders.push(contender);
+                contenders.len() - 1
+            })
         };
-        let (mut contenders, mut compared) = (vec![own], Vec::new());
         for other in others {
+            let own = index_of(Contender {
+                command: other.own,
+                read: rounds::last_object,
+            });
+            let indices: Vec<_> = other.contenders.into_iter().map(&mut index_of).collect();
             compared.push(Compared {
                 names: other.names,
-                figures: other
-                    .figures
-                    .iter()
-                    .map(|&(figure, bound)| (figure, Some(bound)))
-                    .collect(),
+                figures: other.figures.into(),
                 sides: if other.ways.is_empty() {
-                    Sides::Runs(0, contenders.len())
+                    Sides::Runs(own, indices[0])
                 } else {
-                    Sides::Best(contenders.len(), other.ways)
+                    Sides::Best(indices[0], other.ways)
                 },
             });
-            contenders.extend(other.contenders);
         }
         self.run_alternately(contenders, compared, pairs_of(self.args))
             .await

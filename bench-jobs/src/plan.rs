@@ -85,10 +85,11 @@ pub enum Pattern {
 }
 
 /// What carries the QUIC packets of Felix clients. There is no `auto`, with which a busy machine could mix both in one run.
-#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize, ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Transport {
     /// QUIC over UDP.
+    #[default]
     Udp,
     /// QUIC over TCP.
     Tcp,

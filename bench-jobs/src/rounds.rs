@@ -82,6 +82,7 @@ impl Rounds {
             let mut ran = self.contenders[number].run().await;
             if self.retries
                 && number > 0
+                && !self.contenders[number].command.contains("--target felix")
                 && let Err(error) = &ran
             {
                 // Felix must not fail. Another contender gets a second try, so that it does not spoil a long measurement.

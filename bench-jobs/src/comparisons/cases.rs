@@ -8,9 +8,9 @@ use super::against::Against;
 use super::figure::Figure;
 use super::lines::Names;
 use super::row::Row;
-use super::{cluster, durable, fio, patterns, quorum, weaker};
+use super::{cluster, durable, fio, patterns, quorum, transports, weaker};
 use crate::loopback::{ETHERNET_MTU, USUAL_MTU};
-use crate::plan::Target;
+use crate::plan::{Target, Transport};
 use crate::results::comparison::Section;
 
 /// A case of the table.
@@ -148,12 +148,13 @@ const THROUGH_PATH: &[(Target, Figure, f64)] = &[(Relay, Bytes, 0.9), (RelayEnds
 /// Names of the main cases, which `--short` runs. Only these are also measured with small packets.
 const MAIN_CASES: [&str; 5] = ["1to1-256", "1to1-1024", "1to1-4096", "1to10-1024", "acked-1to1"];
 
-/// The bounds against NATS with TLS that take the place of the usual ones with packets of 1,500 bytes.
-const ON_ETHERNET: [(&str, f64); 4] = [
-    ("1to1-256", 5.0),
-    ("1to1-1024", 1.7),
-    ("1to1-4096", 1.5),
-    ("1to10-1024", 3.0),
+/// The cases that are measured over TCP too, and their bounds against core NATS with and without TLS at an MTU of 1,500. Over UDP they
+/// have none against it there, because the cost of small packets decides.
+const OVER_TCP: [(&str, f64, f64); 4] = [
+    ("1to1-256", 7.5, 3.0),
+    ("1to1-1024", 3.0, 1.15),
+    ("1to1-4096", 2.1, 0.85),
+    ("1to10-1024", 4.8, 1.35),
 ];
 
 /// One comparison: the broker and one other, in one layout, on one network.
@@ -162,9 +163,10 @@ pub(super) struct Comparison {
     pub(super) layout: u8,
     /// Bytes of the loopback's packets.
     pub(super) packet: u32,
+    pub(super) transport: Transport,
     pub(super) against: Target,
     /// Figures and the bounds of their ratios.
-    pub(super) figures: Vec<(Figure, f64)>,
+    pub(super) figures: Vec<(Figure, Option<f64>)>,
 }
 
 impl Comparison {
@@ -175,12 +177,14 @@ impl Comparison {
 
     /// The name of the same case with another opponent.
     pub(super) fn name_against(&self, other: &str) -> String {
-        let name = format!("layout{}/{}/{other}", self.layout, self.case.name);
-        if self.packet == USUAL_MTU {
-            name
-        } else {
-            format!("{name}/mtu{}", self.packet)
+        let mut name = format!("layout{}/{}/{other}", self.layout, self.case.name);
+        if self.packet != USUAL_MTU {
+            name += &format!("/mtu{}", self.packet);
         }
+        if self.transport == Transport::Tcp {
+            name += "/tcp";
+        }
+        name
     }
 
     /// What its lines are called.
@@ -195,6 +199,7 @@ impl Comparison {
             title: self.case.title,
             layout: self.layout,
             mtu: self.packet,
+            transport: self.transport,
             against: Against::target(self.against),
         }
     }
@@ -221,7 +226,7 @@ impl Comparison {
         }
     }
 
-    /// Whether the broker's figures serve for both.
+    /// Whether both are measured in the same rounds, where a command that they share runs once.
     fn shares_runs_with(&self, other: &Self) -> bool {
         let run = |one: &Self| (one.packet, one.layout, one.case.name);
         run(self) == run(other)
@@ -260,19 +265,25 @@ impl Selection<'_> {
 
     /// The selected rows, each with its section.
     pub(super) fn rows(&self) -> Vec<(Section, &'static Row)> {
-        let wanted = |(_, row): &(Section, &Row)| !self.short && is_asked_for(row.name, self.only);
+        let wanted = |(section, row): &(Section, &Row)| {
+            let has_network = *section != Section::Transports || self.packets.contains(&ETHERNET_MTU);
+            !self.short && has_network && is_asked_for(row.name, self.only)
+        };
         all_rows().filter(wanted).collect()
     }
 
-    /// Rows take long, so they are measured only with the largest of the packets.
-    pub(super) fn packet_of_rows(&self) -> u32 {
+    /// Rows take long, so they are measured only with the largest of the packets. Losses and delays are those of Ethernet's.
+    pub(super) fn packet_of_rows(&self, section: Section) -> u32 {
+        if section == Section::Transports {
+            return ETHERNET_MTU;
+        }
         self.packets.iter().copied().max().unwrap_or(USUAL_MTU)
     }
 
     fn holds(&self, comparison: &Comparison) -> bool {
         let shown = comparison.layout == 2 && MAIN_CASES.contains(&comparison.case.name);
         let wanted = if self.short {
-            shown && matches!(comparison.against, Nats | JetStream)
+            shown && matches!(comparison.against, Nats | JetStream) && comparison.transport == Transport::Udp
         } else if comparison.packet == USUAL_MTU {
             true
         } else {
@@ -302,6 +313,7 @@ fn all_rows() -> impl Iterator<Item = (Section, &'static Row)> {
         (Section::Quorum, quorum::ROWS),
         (Section::WeakerPromise, weaker::ROWS),
         (Section::Patterns, patterns::ROWS),
+        (Section::Transports, transports::ROWS),
         (Section::Limits, fio::ROWS),
     ];
     sections
@@ -314,25 +326,37 @@ fn comparisons_of(case: &'static TableCase, layout: u8, packet: u32) -> impl Ite
     let others = [Relay, RelayEnds, Nats, NatsPlain, JetStream]
         .into_iter()
         .filter(move |against| layout == 2 || !against.is_nats());
-    let bound_of = move |against, usual| {
-        let own = ON_ETHERNET
-            .iter()
-            .find(|(name, _)| (*name, Nats, ETHERNET_MTU) == (case.name, against, packet));
-        own.map_or(usual, |(_, bound)| *bound)
-    };
-    let compared = others.map(move |against| Comparison {
+    let comparison = move |transport, against, figures| Comparison {
         case,
         layout,
         packet,
+        transport,
         against,
-        figures: case
-            .bounds
-            .iter()
-            .filter(|(other, ..)| *other == against)
-            .map(|(_, figure, bound)| (*figure, bound_of(against, *bound)))
-            .collect(),
+        figures,
+    };
+    let tcp_bounds = OVER_TCP
+        .iter()
+        .find(|(name, ..)| (*name, 2) == (case.name, layout));
+    let is_ethernet = packet == ETHERNET_MTU;
+    let over_udp = others.map(move |against| {
+        let has_bound = !(is_ethernet && tcp_bounds.is_some() && matches!(against, Nats | NatsPlain));
+        let bounds = case.bounds.iter().filter(|(other, ..)| *other == against);
+        let figures = bounds.map(|&(_, figure, bound)| (figure, has_bound.then_some(bound)));
+        comparison(Transport::Udp, against, figures.collect())
     });
-    compared.filter(|comparison| !comparison.figures.is_empty())
+    let over_tcp = tcp_bounds
+        .into_iter()
+        .flat_map(|&(_, with_tls, plain)| [(Nats, with_tls), (NatsPlain, plain)])
+        .map(move |(against, bound)| {
+            comparison(
+                Transport::Tcp,
+                against,
+                vec![(Bytes, is_ethernet.then_some(bound))],
+            )
+        });
+    over_udp
+        .chain(over_tcp)
+        .filter(|comparison| !comparison.figures.is_empty())
 }
 
 /// Comparisons that are measured together.
@@ -408,8 +432,8 @@ mod tests {
             all.iter().filter(|it| one(it) == (packet, layout, nats)).count()
         };
         assert_eq!((of(USUAL_MTU, 1, false), of(USUAL_MTU, 2, false)), (17, 23));
-        assert_eq!((of(USUAL_MTU, 1, true), of(USUAL_MTU, 2, true)), (0, 23));
-        assert_eq!((of(ETHERNET_MTU, 1, false), of(ETHERNET_MTU, 2, true)), (0, 14));
+        assert_eq!((of(USUAL_MTU, 1, true), of(USUAL_MTU, 2, true)), (0, 31));
+        assert_eq!((of(ETHERNET_MTU, 1, false), of(ETHERNET_MTU, 2, true)), (0, 22));
     }
 
     #[test]
@@ -435,7 +459,7 @@ mod tests {
         };
         assert_eq!(
             only(&["layout2,1to1-256,nats/"]),
-            "layout2/1to1-256/nats/mtu1500 layout2/1to1-256/nats"
+            "layout2/1to1-256/nats/mtu1500 layout2/1to1-256/nats/mtu1500/tcp layout2/1to1-256/nats layout2/1to1-256/nats/tcp"
         );
         assert_eq!(
             only(&["layout1,1to500", "layout1,/relay/,1to10-1"]),

@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::against::Against;
 use super::figure::Figure;
 use crate::loopback::USUAL_MTU;
+use crate::plan::Transport;
 use crate::results::Header;
 use crate::results::comparison::{ComparisonLine, Measured, Section};
 use crate::rounds;
@@ -27,10 +28,22 @@ pub(super) struct Names {
     pub(super) title: &'static str,
     pub(super) layout: u8,
     pub(super) mtu: u32,
+    /// That of Felix.
+    pub(super) transport: Transport,
     pub(super) against: Against,
 }
 
 impl Names {
+    /// The title, with the transport where both are measured.
+    fn workload(&self) -> String {
+        let over = match self.transport {
+            Transport::Tcp => ", over TCP",
+            Transport::Udp if self.section == Section::Memory => ", over UDP",
+            Transport::Udp => "",
+        };
+        format!("{}{over}", self.title)
+    }
+
     /// The first cell of a line, which has no heading above it that would name the class.
     fn case(&self) -> String {
         let mtu = (self.mtu != USUAL_MTU).then(|| format!("MTU {}: ", grouped(self.mtu.into())));
@@ -40,7 +53,7 @@ impl Names {
             "{}{}{}",
             mtu.unwrap_or_default(),
             class.map_or("", |(_, name)| name),
-            self.title
+            self.workload()
         )
     }
 }
@@ -128,10 +141,11 @@ impl Lines {
             header: self.header.now(),
             name: names.name.clone(),
             section: names.section,
-            workload: format!("{}{one_process}", names.title),
+            workload: format!("{}{one_process}", names.workload()),
             figure: figure.words().into(),
             against: names.against.words.into(),
             unit: figure.unit(),
+            transport: names.transport,
             mtu: names.mtu,
             bound,
             differs: names.against.differs.map(String::from),

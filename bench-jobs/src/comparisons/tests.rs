@@ -26,13 +26,14 @@ fn args(directory: &Path) -> TableArgs {
     }
 }
 
-fn other(name: &str, command: &str) -> Other<'static> {
+fn other(name: &str, own: &str, command: &str) -> Other<'static> {
     let names = Names {
         name: name.into(),
         section: Section::Limits,
         title: if name == "x" { "case x" } else { "case y" },
         layout: 2,
         mtu: loopback::USUAL_MTU,
+        transport: Transport::Udp,
         against: Against::target(Target::Relay),
     };
     let contender = Contender {
@@ -41,7 +42,8 @@ fn other(name: &str, command: &str) -> Other<'static> {
     };
     Other {
         names,
-        figures: &[(Figure::Bytes, 0.8)],
+        own: own.into(),
+        figures: &[(Figure::Bytes, Some(0.8))],
         contenders: vec![contender],
         ways: &[],
     }
@@ -55,7 +57,7 @@ async fn comparisons_become_lines_with_their_bounds_and_keep_their_runs() {
     let own = r#"echo '{"deliveredBytesPerSecond": 9e8, "cpuSecondsPerGigabyte": 2}'"#;
     let relay = r#"echo '{"deliveredBytesPerSecond": 1e9, "cpuSecondsPerGigabyte": 1}'"#;
     table
-        .run_rounds(own, vec![other("x", relay), other("y", "exit 1")])
+        .run_rounds(vec![other("x", own, relay), other("y", own, "exit 1")])
         .await
         .unwrap();
     let text = std::fs::read_to_string(&args.output).unwrap();
@@ -92,12 +94,12 @@ async fn felix_is_divided_by_the_best_way_and_a_way_that_fails_is_named() {
     let ways = Other {
         contenders: [rate(1), rate(4), "exit 1".into()]
             .iter()
-            .flat_map(|command| other("x", command).contenders)
+            .flat_map(|command| other("x", "", command).contenders)
             .collect(),
         ways: &["slow", "fast", "broken"],
-        ..other("x", "")
+        ..other("x", &rate(8), "")
     };
-    table.run_rounds(&rate(8), vec![ways]).await.unwrap();
+    table.run_rounds(vec![ways]).await.unwrap();
     let line = &result_lines(&args.json)[0];
     let measured = line.measured.as_ref().unwrap();
     assert_eq!((measured.ratio, measured.pairs), (2.0, 3));
@@ -123,7 +125,7 @@ fn invalid_pairs_are_left_out_and_warnings_are_shown() {
     let run = |rate: u32, invalid: Value| json!({"deliveredBytesPerSecond": rate, "invalid": invalid, "warnings": ["busy"]});
     let line = |runs: &Runs| {
         Lines::new()
-            .of(&other("x", "").names, (Figure::Bytes, None), Ok(runs))
+            .of(&other("x", "", "").names, (Figure::Bytes, None), Ok(runs))
             .text
     };
     let mut runs = Runs::default();
@@ -144,7 +146,11 @@ fn invalid_latencies_do_not_spoil_the_processor_time_of_the_broker() {
     let mut runs = Runs::default();
     runs.add(run(1), run(4));
     let line = Lines::new()
-        .of(&other("x", "").names, (Figure::CostOfPublished, None), Ok(&runs))
+        .of(
+            &other("x", "", "").names,
+            (Figure::CostOfPublished, None),
+            Ok(&runs),
+        )
         .text;
     assert!(
         line.contains("(pairs with invalid latencies: 1)") && line.contains("| 0.250 |"),
@@ -170,11 +176,58 @@ async fn a_missed_bound_is_an_error() {
     let mut table = Table::new(&args, 1).unwrap();
     let rate = |rate: u32| format!("echo '{{\"deliveredBytesPerSecond\": {rate}}}'");
     table
-        .run_rounds(&rate(7), vec![other("x", &rate(10))])
+        .run_rounds(vec![other("x", &rate(7), &rate(10))])
         .await
         .unwrap();
     assert!(table.text.contains("| ≥ 0.80 | no |"), "{}", table.text);
     assert!(table.verdict().is_err());
+}
+
+#[tokio::test]
+async fn both_transports_are_divided_by_the_same_runs_of_nats() {
+    let directory = tempfile::tempdir().unwrap();
+    let (args, log) = (args(directory.path()), directory.path().join("log"));
+    let program = directory.path().join("program");
+    let script = format!(
+        r#"echo "$3" >>'{}'; case $* in *tcp*) rate=8 ;; *felix\ *) rate=4 ;; *) rate=2 ;; esac
+        echo "{{\"deliveredBytesPerSecond\": $rate, \"cpuSecondsPerGigabyte\": 1}}""#,
+        log.display()
+    );
+    std::fs::write(&program, script).unwrap();
+    let selection = Selection {
+        only: &["1to1-1024/nats/".into()],
+        short: false,
+        packets: vec![loopback::ETHERNET_MTU],
+    };
+    let table = Table::new(&args, 1).unwrap();
+    let comparisons = selection.comparisons();
+    let through_shell = |one: &Comparison, target| {
+        format!(
+            "sh {}",
+            table.command(&program.display().to_string(), one, target)
+        )
+    };
+    let others = comparisons.iter().map(|one| Other {
+        names: one.names(),
+        figures: &one.figures,
+        ..other(
+            "x",
+            &through_shell(one, Target::Felix),
+            &through_shell(one, one.against),
+        )
+    });
+    let others = others.collect();
+    Table::new(&args, 1).unwrap().run_rounds(others).await.unwrap();
+    let of = |line: &ComparisonLine| (line.transport, line.measured.as_ref().unwrap().ratio, line.bound);
+    assert_eq!(
+        Vec::from_iter(result_lines(&args.json).iter().map(of)),
+        [(Transport::Udp, 2.0, None), (Transport::Tcp, 4.0, Some(3.0))]
+    );
+    let log = std::fs::read_to_string(log).unwrap();
+    assert_eq!(
+        (log.matches("felix").count(), log.matches("nats").count()),
+        (6, 3)
+    );
 }
 
 #[test]

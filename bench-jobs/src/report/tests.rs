@@ -363,6 +363,24 @@ fn the_lowest_ratio_decides_whether_felix_needs_a_weaker_mode() {
 }
 
 #[test]
+fn each_transport_has_its_own_headline_and_the_default_is_first() {
+    use crate::plan::Transport::{Tcp, Udp};
+    let lines = [(Tcp, 3.0), (Udp, 2.0)].map(|(transport, ratio)| {
+        let line = ComparisonLine {
+            section: crate::results::comparison::Section::Memory,
+            transport,
+            ..comparison("perSecond", [ratio; 3])
+        };
+        Line::Comparison(line.into())
+    });
+    let short = sections::short::report(&Runs::choose(&lines, Choice::Latest), None);
+    assert_says(
+        &markdown::document(&short, None),
+        &["| 2.00× JetStream |\n| in memory, over TCP | 2.00M/s | 3.00× JetStream |"],
+    );
+}
+
+#[test]
 fn the_headlines_of_the_short_form_span_all_rates_of_a_section() {
     let lines = [
         ("perSecond", 3.0),
@@ -374,7 +392,7 @@ fn the_headlines_of_the_short_form_span_all_rates_of_a_section() {
     let short = sections::short::report(&Runs::choose(&lines, Choice::Latest), None);
     let expected = [
         "\n| Measured with ",
-        "| synced to one disk | 2.00M/s | 0.50× to 3.00× JetStream |",
+        "| synced to one disk, over UDP | 2.00M/s | 0.50× to 3.00× JetStream |",
         "\n## Durable streams\n",
         "MTU 1,500 B.\n\n- Against JetStream: It syncs later.\n",
     ];

@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Header;
+use crate::plan::Transport;
 
 /// One ratio with its confidence interval, or the reason why there is none.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -21,6 +22,9 @@ pub(crate) struct ComparisonLine {
     /// What Felix is divided by, for people, such as `core NATS with TLS`.
     pub(crate) against: String,
     pub(crate) unit: Unit,
+    /// What Felix was measured over.
+    #[serde(default)]
+    pub(crate) transport: Transport,
     /// The MTU of the loopback, in bytes.
     pub(crate) mtu: u32,
     /// What the ratio should be: at least this if more is better, otherwise at most this.

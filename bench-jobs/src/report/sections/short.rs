@@ -6,17 +6,31 @@ use felix_latency::units::grouped as digits;
 use super::comparisons::{ratio, unit};
 use super::trials::capitalized;
 use super::{answer, knee, machine, matrix, notices, sweeps, weaker};
+use crate::plan::Transport;
 use crate::report::figure::{Figure, Unit};
 use crate::report::model::{Block, Cell, Report, Section, Table};
 use crate::report::runs::{Runs, distinct, grouped};
 use crate::results::comparison::{self, ComparisonLine};
 
-/// The sections that have a row among the headlines, and what the row is called.
-const HEADLINES: [(comparison::Section, &str); 4] = [
-    (comparison::Section::Memory, "in memory"),
-    (comparison::Section::Durable, "synced to one disk"),
-    (comparison::Section::Quorum, "synced to two of three disks"),
-    (comparison::Section::Patterns, "workers of a group"),
+/// The sections that have a row among the headlines, and its transport and name. The default transport comes first.
+const HEADLINES: [(comparison::Section, Transport, &str); 5] = [
+    (comparison::Section::Memory, Transport::Udp, "in memory, over UDP"),
+    (comparison::Section::Memory, Transport::Tcp, "in memory, over TCP"),
+    (
+        comparison::Section::Durable,
+        Transport::Udp,
+        "synced to one disk, over UDP",
+    ),
+    (
+        comparison::Section::Quorum,
+        Transport::Udp,
+        "synced to two of three disks, over UDP",
+    ),
+    (
+        comparison::Section::Patterns,
+        Transport::Udp,
+        "workers of a group, over UDP",
+    ),
 ];
 
 /// The report. `note` says what the results cannot know.
@@ -65,11 +79,12 @@ fn table(id: &str, columns: &[&str], rows: Vec<Vec<Cell>>) -> Table {
 /// Each row spans all workloads of its section, so that none is picked for its ratio. dev/figures copies this table into the README.
 fn headlines(sections: &[Vec<&ComparisonLine>]) -> Option<Table> {
     let header = &sections.first()?[0].header;
-    let row = |&(section, name): &(comparison::Section, &str)| {
+    let row = |&(section, transport, name): &(comparison::Section, Transport, &str)| {
         let lines = sections.iter().find(|lines| lines[0].section == section)?;
         // Only the pairs with another system say where they differ.
         let rates = lines
             .iter()
+            .filter(|line| line.transport == transport)
             .filter(|line| line.differs.is_some() && line.unit.more_is_better());
         let rates: Vec<_> = rates
             .filter_map(|line| Some((line, line.measured.as_ref()?)))

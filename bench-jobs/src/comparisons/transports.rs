@@ -1,0 +1,48 @@
+//! QUIC over TCP against QUIC over UDP, on a path that loses or delays IP packets. These ratios have no bounds. Pure.
+
+use super::against::Against;
+use super::figure::Figure::{Bytes, P50, P99};
+use super::row::Row;
+use super::sides::Sides::Runs;
+
+const UDP: Against = Against::named("udp", "Felix over UDP").differs(
+    "Both use Cubic. One process forwards each IP packet between clients and broker, which also limits the throughput.",
+);
+
+/// The same case over TCP and over UDP.
+macro_rules! both {
+    ($flags:literal) => {
+        &[
+            concat!("case --target felix --transport tcp ", $flags),
+            concat!("case --target felix --transport udp ", $flags),
+        ]
+    };
+}
+
+pub(super) const ROWS: &[Row] = &[
+    Row {
+        name: "transports/loss/throughput",
+        title: "1 % of packets lost, batches of 64 records of 1 KiB",
+        commands: both!("--packet-loss 1 --payload 1024 --batch 64"),
+        lines: &[(UDP, Runs(0, 1), Bytes, None)],
+    },
+    Row {
+        name: "transports/loss/latency",
+        title: "1 % of packets lost, 2,000 records of 256 B a second",
+        commands: both!("--packet-loss 1 --rate 2000 --warmup 0.2"),
+        lines: &[(UDP, Runs(0, 1), P50, None), (UDP, Runs(0, 1), P99, None)],
+    },
+    Row {
+        name: "transports/delay/throughput",
+        title: "20 ms of delay in each direction, batches of 64 records of 1 KiB",
+        // The congestion windows need many round trips to grow.
+        commands: both!("--packet-delay 20 --payload 1024 --batch 64 --warmup 1.5"),
+        lines: &[(UDP, Runs(0, 1), Bytes, None)],
+    },
+    Row {
+        name: "transports/delay/latency",
+        title: "20 ms of delay in each direction, 2,000 records of 256 B a second",
+        commands: both!("--packet-delay 20 --rate 2000"),
+        lines: &[(UDP, Runs(0, 1), P99, None)],
+    },
+];
