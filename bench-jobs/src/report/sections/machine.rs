@@ -14,7 +14,7 @@ type Fact = (&'static str, fn(&Header) -> String);
 /// The fact that names the host.
 pub(super) const NODE: &str = "Node";
 
-const FACTS: [Fact; 11] = [
+const FACTS: [Fact; 12] = [
     ("Processors", processors),
     ("Memory limit", |run| match run.environment.memory_limit_bytes {
         0 => "none".into(),
@@ -39,6 +39,9 @@ const FACTS: [Fact; 11] = [
     }),
     ("UDP send buffer of the client", |run| {
         granted(run.environment.udp_send_granted_bytes)
+    }),
+    ("Transport", |run| {
+        run.environment.transport.as_deref().unwrap_or("").to_uppercase()
     }),
     ("Largest QUIC datagram", |run| match run.environment.mtu {
         0 => String::new(),
