@@ -38,7 +38,9 @@ impl Account {
         let (namespace, name) = text
             .split_once('/')
             .map_or((None, text), |(namespace, name)| (Some(namespace), name));
-        if namespace == Some("") || name.is_empty() || name.contains(['/', ':', '*']) {
+        // kubectl would take a name with a leading hyphen for a flag.
+        let is_name = !name.is_empty() && !name.starts_with('-') && !name.contains(['/', ':', '*']);
+        if namespace == Some("") || !is_name {
             return Err("write NAME or NAMESPACE/NAME");
         }
         Ok(Self {

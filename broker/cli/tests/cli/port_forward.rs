@@ -105,7 +105,7 @@ async fn a_shell_with_the_printed_lines_can_publish_to_a_cluster_that_asks_for_t
     assert!(published.status.success(), "{script}: {published:?}");
     assert_eq!(
         fs::read_to_string(site.file("create-token")).unwrap(),
-        "--namespace=shop create token --audience=demo.felix.svc -- checkout\n"
+        "--namespace=shop create token checkout --audience=demo.felix.svc\n"
     );
     forward.ctrl_c();
     forward.ends(130).await;

@@ -87,7 +87,7 @@ impl<'a> Credentials<'a> {
         let audience = format!("--audience={}", self.cluster.host());
         let kubectl = self.kubectl.clone().in_namespace(namespace);
         let token = kubectl
-            .run(&["create", "token", &audience, "--", &account.name], "")
+            .run(&["create", "token", &account.name, &audience], "")
             .await;
         let what = format!("no token of the ServiceAccount {namespace}/{}", account.name);
         self.replace(&path, &token.map_err(|failure| failure.context(&what))?)
