@@ -173,7 +173,7 @@ fn invalid_and_failed_trials_are_in_no_figure_and_are_told() {
     let told = [
         "1 of 4 trials failed",
         "left out of figures and charts: 1 of 4",
-        "| failed in 1 of 4, invalid in 1 of 4: a busy machine; too late; 7 lost |",
+        "| failed in 1 of 4, invalid in 1 of 4: 7 lost; too late; a busy machine |",
     ];
     assert_says(&text(&lines), &told);
     assert_says(

@@ -2,13 +2,16 @@
 
 use super::width_of;
 use crate::report::figure::{Figure, Unit, trimmed};
-use crate::report::model::{Lines, Scale};
+use crate::report::model::{Lines, Scale, Series};
 
 /// Figures further apart than this factor get a logarithmic axis: on a linear one, the small ones would lie on its base.
 const LINEAR_SPAN_MAX: f64 = 100.0;
 
 /// The same for times, where the small ones matter most.
 const LINEAR_SPAN_MAX_OF_TIMES: f64 = 15.0;
+
+/// The same if a whole line lies below the highest figure by this factor.
+const LINE_SPAN_MAX: f64 = 8.0;
 
 /// Most labels of a linear and of a logarithmic vertical axis.
 const LINEAR_TICKS_MAX: usize = 7;
@@ -64,7 +67,19 @@ impl Axis {
         } else {
             LINEAR_SPAN_MAX
         };
-        let is_logarithmic = low > 0.0 && high / low > span_max && unit != Unit::Share;
+        let peak = |series: &Series| {
+            series
+                .points
+                .iter()
+                .filter_map(|point| Some(point.y?.value))
+                .reduce(f64::max)
+        };
+        let has_flat_line = lines
+            .series
+            .iter()
+            .filter_map(peak)
+            .any(|peak| high / peak > LINE_SPAN_MAX);
+        let is_logarithmic = low > 0.0 && (high / low > span_max || has_flat_line) && unit != Unit::Share;
         let (low, high, values) = if is_logarithmic {
             logarithmic_ticks(low, high)
         } else {
@@ -161,7 +176,7 @@ fn logarithmic_ticks(low: f64, high: f64) -> (f64, f64, Vec<f64>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::model::{Marks, Point, Series};
+    use crate::report::model::{Marks, Point};
 
     fn lines(x_scale: Scale, points: &[(f64, f64)]) -> Lines {
         let point = |&(x, y)| Point {
@@ -198,6 +213,15 @@ mod tests {
             ["10 µs", "100 µs", "1 ms", "10 ms", "100 ms"]
         );
         assert_eq!(distant.percent(1e6), 50.0);
+    }
+
+    #[test]
+    fn a_fast_line_does_not_press_the_others_onto_the_base() {
+        let mut both = lines(Scale::Percentiles, &[(0.5, 1e3), (0.9, 1e4)]);
+        assert!(!Axis::vertical(&both).is_logarithmic);
+        both.series
+            .extend(lines(Scale::Percentiles, &[(0.5, 1e3), (0.9, 1e3)]).series);
+        assert!(Axis::vertical(&both).is_logarithmic);
     }
 
     #[test]

@@ -97,7 +97,7 @@ impl Sheet {
             self.text("label", x + indent, name);
             x += indent + width_of(name) + 12.0;
         }
-        self.y += 28.0;
+        self.y += 38.0;
         self.viewport(drawing.margins, PLOT_HEIGHT, &drawing.plot);
         self.y += 38.0;
     }

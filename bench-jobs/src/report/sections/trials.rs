@@ -95,10 +95,10 @@ impl Endings {
             .iter()
             .filter_map(|(count, word)| counted(*count, word))
             .collect();
-        let reasons = self
-            .0
-            .iter()
-            .flat_map(|trial| trial.failure.iter().chain(&trial.invalid).chain(&trial.warnings));
+        let failures = self.0.iter().flat_map(|trial| &trial.failure);
+        let reasons = failures
+            .chain(self.0.iter().flat_map(|trial| &trial.invalid))
+            .chain(self.0.iter().flat_map(|trial| &trial.warnings));
         let reasons = distinct(reasons.filter(|reason| !reason.is_empty()).cloned()).join("; ");
         match (self.failed(), words.is_empty()) {
             (0, true) => Cell::Verdict(Tone::Good, "passed".into(), reasons),
