@@ -55,6 +55,9 @@ pub struct Environment {
     pub broker_version: Option<String>,
     /// Build profile of this program: figures of a debug build mean nothing.
     pub profile: String,
+    /// The number of brokers behind the address that was measured, if it is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub brokers: Option<u32>,
 }
 
 impl Tool {
@@ -90,6 +93,7 @@ impl Environment {
                 "release"
             }
             .into(),
+            brokers: None,
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use felix_latency::environment::Environment;
 use felix_latency::outcome::ResultLine;
 use jiff::Timestamp;
 
@@ -79,6 +80,15 @@ pub(super) fn started(header: &Header) -> Option<Timestamp> {
     header.started_at.parse().ok()
 }
 
+/// ` over TCP`, or nothing for the usual transport.
+pub(super) fn over_transport(environment: &Environment) -> &'static str {
+    if environment.transport.as_deref() == Some("tcp") {
+        " over TCP"
+    } else {
+        ""
+    }
+}
+
 /// What the choice needs to know of a kind of line.
 trait Kind {
     fn header(&self) -> Header;
@@ -105,7 +115,7 @@ impl Kind for ResultLine {
     }
 
     fn subject(&self) -> String {
-        format!("{:?}", self.workload.class)
+        format!("{:?}{}", self.workload.class, over_transport(&self.environment))
     }
 }
 
@@ -119,7 +129,12 @@ impl Kind for SweepLine {
     }
 
     fn subject(&self) -> String {
-        format!("{} {:?}", self.part(), self.class)
+        format!(
+            "{} {:?}{}",
+            self.part(),
+            self.class,
+            over_transport(&self.header.environment)
+        )
     }
 }
 

@@ -102,6 +102,24 @@ fn the_answer_names_class_and_brokers_and_its_figures_have_their_spread() {
 }
 
 #[test]
+fn a_run_in_a_cluster_names_its_brokers_and_tcp_does_not_replace_udp() {
+    let [mut udp, mut tcp] = ["udp", "tcp"].map(|session| row(session, 1));
+    udp.target = "somewhere:5000".into();
+    tcp.target = udp.target.clone();
+    (tcp.environment.brokers, tcp.environment.transport) = (Some(5), Some("tcp".into()));
+    assert_says(
+        &text(&rows([udp.clone()])),
+        &["On a memory stream at somewhere:5000, Felix"],
+    );
+    let expected = [
+        "On a memory stream with 5 brokers over TCP, Felix",
+        "### Latency of a memory stream over TCP\n",
+        "### Latency of a memory stream\n",
+    ];
+    assert_says(&text(&rows([udp, tcp])), &expected);
+}
+
+#[test]
 fn sections_without_data_are_left_out() {
     let ids = |lines: &[Line]| -> Vec<String> {
         latest(lines)

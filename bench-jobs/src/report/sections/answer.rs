@@ -6,7 +6,7 @@ use felix_latency::units::count;
 
 use super::matrix::{self, Matrix};
 use super::sweeps::{self, Swept};
-use super::trials::{capitalized, setup};
+use super::trials::{capitalized, setup, setup_of_sweep};
 use crate::report::figure::{Figure, Unit};
 use crate::report::model::{Block, Headline};
 use crate::report::runs::Run;
@@ -70,7 +70,7 @@ fn of_comparison(line: &ComparisonLine) -> Option<String> {
     ];
     let known = known.iter().find(|(section, ..)| *section == line.section);
     let place = known.map_or_else(String::new, |(_, class, brokers)| {
-        format!("on {}, ", setup(*class, *brokers))
+        format!("on {}, ", setup(*class, Some(*brokers), &line.header.environment))
     });
     Some(capitalized(&format!(
         "{place}the {} of Felix is {} that of {} ({}).",
@@ -101,7 +101,7 @@ impl Best {
         }
     }
 
-    /// Only points with the class and the brokers of Felix's first usable one count, so that the sentence holds for all its figures.
+    /// Only points with the setup of Felix's first usable one count, so that the sentence holds for all its figures.
     fn of_sweeps(sweeps: &[Swept<'_>]) -> Option<Self> {
         let points = || {
             sweeps
@@ -113,9 +113,7 @@ impl Best {
             .flat_map(|point| &point.trials)
             .find(|trial| trial.is_usable())?;
         let all = |figure| -> Vec<Candidate> {
-            let alike = points().filter(|point| {
-                (point.trials[0].class, point.trials[0].brokers) == (first.class, first.brokers)
-            });
+            let alike = points().filter(|point| setup_of_sweep(point.trials[0]) == setup_of_sweep(first));
             // At full speed a latency is the time in buffers, and that of a request is a round trip.
             let counts = |sweep| figure != sweep::Figure::P50 || matches!(sweep, Sweep::Rate | Sweep::Topics);
             let candidates = alike.filter(|point| counts(point.sweep));
@@ -124,7 +122,7 @@ impl Best {
                 .collect()
         };
         Some(Self {
-            setup: setup(first.class, first.brokers),
+            setup: setup_of_sweep(first),
             latency: all(sweep::Figure::P50).into_iter().min_by(by_value),
             records: all(sweep::Figure::Rate).into_iter().max_by(by_value),
             bytes: all(sweep::Figure::Bytes).into_iter().max_by(by_value),

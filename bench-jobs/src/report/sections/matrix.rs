@@ -7,7 +7,7 @@ use super::trials::{Ending, Endings, capitalized, class_name, setup, spread_word
 use crate::broker::OWN_CLUSTER;
 use crate::report::figure::{Figure, Unit};
 use crate::report::model::{Bar, Block, Cell, Chart, Lines, Plot, Point, Scale, Series, Table};
-use crate::report::runs::{Run, distinct, grouped};
+use crate::report::runs::{Run, distinct, grouped, over_transport};
 
 /// Minimum number of deliveries above a percentile for it to be drawn; fewer would be noise.
 const SLOWER_DELIVERIES: f64 = 10.0;
@@ -48,7 +48,8 @@ pub(super) struct Matrix<'a> {
     pub(super) setup: String,
     pub(super) rows: Vec<Row<'a>>,
     class: &'static str,
-    suffix: &'a str,
+    /// For the end of a heading: what tells it from other matrices of its class.
+    suffix: String,
 }
 
 /// The trials of one workload; at least one.
@@ -89,7 +90,7 @@ impl<'a> Matrix<'a> {
                 setup: setup_of(telling(run)),
                 rows: rows.into_iter().map(Row).collect(),
                 class: class_name(telling(run).workload.class),
-                suffix: &run.suffix,
+                suffix: format!("{}{}", over_transport(&telling(run).environment), run.suffix),
             }
         };
         runs.into_iter().map(matrix).collect()
@@ -252,11 +253,16 @@ impl Row<'_> {
 }
 
 fn setup_of(line: &ResultLine) -> String {
-    let class = line.workload.class;
-    match line.target.as_str() {
-        "embedded" => setup(class, 1),
-        OWN_CLUSTER => setup(class, 3),
-        address => format!("a {} stream at {address}", class_name(class)),
+    let brokers = match line.target.as_str() {
+        "embedded" => Some(1),
+        OWN_CLUSTER => Some(3),
+        _ => line.environment.brokers,
+    };
+    let setup = setup(line.workload.class, brokers, &line.environment);
+    if brokers.is_some() {
+        setup
+    } else {
+        format!("{setup} at {}", line.target)
     }
 }
 

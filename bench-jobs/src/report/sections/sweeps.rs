@@ -2,7 +2,7 @@
 
 use felix_latency::Class;
 
-use super::trials::{Ending, Endings, capitalized, class_name, setup, spread_words};
+use super::trials::{Ending, Endings, capitalized, class_name, setup_of_sweep, spread_words};
 use crate::report::figure::{Figure, Unit};
 use crate::report::model::{Block, Cell, Chart, Lines, Plot, Point, Scale, Series, Table, Tone};
 use crate::report::runs::{Run, distinct, grouped};
@@ -154,7 +154,7 @@ impl<'a> Swept<'a> {
     /// What is fixed, where Felix ran, and what the spread is.
     pub(super) fn caption(&self) -> String {
         let felix = self.run.lines.iter().filter(|line| line.system == System::Felix);
-        let setups = distinct(felix.map(|line| setup(line.class, line.brokers))).join(", ");
+        let setups = distinct(felix.map(|line| setup_of_sweep(line))).join(", ");
         let setups = if setups.is_empty() {
             setups
         } else {

@@ -1,11 +1,12 @@
 //! How the trials of a point or of a row ended, and the words for where they ran. Pure.
 
 use felix_latency::Class;
+use felix_latency::environment::Environment;
 use felix_latency::outcome::ResultLine;
 use felix_latency::units::grouped;
 
 use crate::report::model::{Cell, Marks, Tone};
-use crate::report::runs::distinct;
+use crate::report::runs::{distinct, over_transport};
 use crate::results::sweep::SweepLine;
 
 /// How one trial ended.
@@ -142,15 +143,24 @@ pub(super) fn class_name(class: Class) -> &'static str {
     }
 }
 
-/// For example `a quorum stream with three brokers`.
-pub(super) fn setup(class: Class, brokers: u32) -> String {
-    let brokers = match brokers {
-        0 => "an unknown number of brokers".into(),
-        1 => "one broker".into(),
-        3 => "three brokers".into(),
-        many => format!("{many} brokers"),
+/// For example `a quorum stream with three brokers`. What the environment knows of a cluster goes before `brokers`.
+pub(super) fn setup(class: Class, brokers: Option<u32>, environment: &Environment) -> String {
+    let brokers = match environment.brokers.or(brokers) {
+        None => String::new(),
+        Some(1) => " with one broker".into(),
+        Some(3) => " with three brokers".into(),
+        Some(many) => format!(" with {many} brokers"),
     };
-    format!("a {} stream with {brokers}", class_name(class))
+    format!(
+        "a {} stream{brokers}{}",
+        class_name(class),
+        over_transport(environment)
+    )
+}
+
+/// The setup of a trial of Felix in a sweep.
+pub(super) fn setup_of_sweep(line: &SweepLine) -> String {
+    setup(line.class, Some(line.brokers), &line.header.environment)
 }
 
 /// The text with a capital first letter.
