@@ -37,6 +37,8 @@ def header(kind: str, session: str) -> Line:
         "cpus": 2,
         "cpuModel": "made-up processor",
         "node": "a-node-with-a-very-long-name-0123456789abcdef0123456789abcdef.example.invalid",
+        "nodes": ["node-1", "node-2"],
+        "sharedNodeWithBroker": True,
         "memoryLimitBytes": 1 << 30,
         "udpReceiveGrantedBytes": 212992,
         "udpSendGrantedBytes": 8 << 20,
@@ -150,5 +152,25 @@ def comparisons() -> Iterator[Line]:
         }
 
 
+def earlier_commits() -> Iterator[Line]:
+    """The history of one row, with a change of the machine in it."""
+    for commit, trial in ((commit, trial) for commit in range(12) for trial in TRIALS):
+        line = row(32, 1, 1, trial) | {"session": f"made-up-{commit}", "startedAt": f"1999-12-{commit + 1:02}T12:00:00Z"}
+        line["tool"]["commit"] = f"test{commit:08}"
+        line["environment"]["cpus"] = 4 if commit < 5 else 2
+        line["result"]["p50Nanoseconds"] += commit % 4 * 2_000
+        yield line
+
+
+def changes() -> Iterator[Line]:
+    for figure, ratio, verdict in [("rate", 1.0, "noDifferenceSeen"), ("p99", 0.8, "better"), ("brokerCpu", 1.2, "worse")]:
+        measured = {"baseline": 1e5, "candidate": 1e5 * ratio, "ratio": ratio, "interval": [0.97 * ratio, 1.03 * ratio]}
+        yield {
+            **header("change", "made-up-change"),
+            **{"baseline": "0.0.0 (test-before)", "candidate": "0.0.0 (test-data)", "case": "made-up", "figure": figure},
+            **{"pairs": 20, "measured": measured | {"confidence": 0.99, "welchP": 0.01}, "verdict": verdict, "remarks": []},
+        }
+
+
 def lines() -> list[Line]:
-    return [*matrix(), *sweeps(), *comparisons()]
+    return [*earlier_commits(), *changes(), *matrix(), *sweeps(), *comparisons()]
