@@ -142,6 +142,7 @@ async fn pods_share_each_row_and_all_files_have_the_same_figures() {
         (&json!(true), &json!(true))
     );
     assert_eq!(lines.len(), 6);
+    assert!(page.contains("a memory stream with 2 brokers"), "{page}");
     for (index, deliveries) in [(0, 200), (1, 1001)] {
         let trials: Vec<_> = lines.iter().skip(index).step_by(2).collect();
         for (line, trial) in trials.iter().zip(1..) {

@@ -144,6 +144,9 @@ impl Pods {
         Environment {
             nodes,
             shared_node_with_broker: (!self.broker_nodes.is_empty()).then_some(is_shared),
+            brokers: u32::try_from(self.broker_nodes.len())
+                .ok()
+                .filter(|brokers| *brokers > 0),
             ..environment
         }
     }

@@ -43,7 +43,7 @@ pub struct JobArgs {
     /// The node of this pod. Without it, $NODE_NAME or else the host name.
     #[arg(long, value_name = "NAME", requires = "address")]
     pub node: Option<String>,
-    /// The nodes of the brokers. The results say whether a pod ran on one of them.
+    /// The node of each broker. The results say how many brokers there are, and whether a pod ran beside one.
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', requires = "address")]
     pub broker_nodes: Vec<String>,
     /// Fail if the other pods have not started after this many seconds.
