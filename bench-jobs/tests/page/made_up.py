@@ -155,7 +155,7 @@ def comparisons() -> Iterator[Line]:
 def earlier_commits() -> Iterator[Line]:
     """The history of one row, with a change of the machine in it."""
     for commit, trial in ((commit, trial) for commit in range(12) for trial in TRIALS):
-        line = row(32, 1, 1, trial) | {"session": f"made-up-{commit}", "startedAt": f"1999-12-{commit + 1:02}T12:00:00Z"}
+        line: Line = row(32, 1, 1, trial) | {"session": f"made-up-{commit}", "startedAt": f"1999-12-{commit + 1:02}T12:00:00Z"}
         line["tool"]["commit"] = f"test{commit:03}"
         line["environment"]["cpus"] = 4 if commit < 5 else 2
         line["result"]["p50Nanoseconds"] += commit % 4 * 2_000
