@@ -13,9 +13,6 @@ use crate::header::HEADER_LEN;
 use crate::ids::Offset;
 use crate::limits::MAX_SETTLEMENTS;
 
-/// The offset whose ack confirms the gap for a former incarnation, which has no offset in the current one.
-pub const FORMER_INCARNATION_ACK: Offset = Offset(u64::MAX - 1);
-
 /// Records that the shard has dispatched to this member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Jobs {
@@ -122,6 +119,8 @@ pub enum Outcome {
     Release,
     /// The member resumes, and is still processing them.
     Claim,
+    /// The program has got gaps. The settlement does not name offsets, but the gap frames of this QUIC stream, numbered from 0.
+    ConfirmGaps,
 }
 
 impl Outcome {
@@ -131,6 +130,7 @@ impl Outcome {
             Self::Nack => 1,
             Self::Release => 2,
             Self::Claim => 3,
+            Self::ConfirmGaps => 4,
         }
     }
 
@@ -140,6 +140,7 @@ impl Outcome {
             1 => Some(Self::Nack),
             2 => Some(Self::Release),
             3 => Some(Self::Claim),
+            4 => Some(Self::ConfirmGaps),
             _ => None,
         }
     }

@@ -70,9 +70,7 @@ pub use header::{BatchHeader, Codec, HEADER_LEN, Origin, Stamp};
 pub use ids::{
     Incarnation, MemberId, Nanos, Offset, ParseIdError, ProducerEpoch, ProducerId, Sequence, ShardId, Term,
 };
-pub use jobs::{
-    FORMER_INCARNATION_ACK, GroupStatus, JobBatch, Jobs, MemberCredit, Outcome, Settle, Settlement,
-};
+pub use jobs::{GroupStatus, JobBatch, Jobs, MemberCredit, Outcome, Settle, Settlement};
 pub use limits::*;
 pub use name::{NameError, StreamName};
 pub use named::{

@@ -76,6 +76,7 @@ fn settling() -> impl Strategy<Value = Frame> {
         Outcome::Nack,
         Outcome::Release,
         Outcome::Claim,
+        Outcome::ConfirmGaps,
     ]);
     let settlement = (outcome, any::<u64>(), 1..=u32::MAX, option::of(0..u32::MAX));
     let settlement = settlement.prop_map(|(outcome, from, count, delay_ms)| Settlement {

@@ -80,6 +80,7 @@ const FROZEN: &[(&str, u32)] = &[
     ("reply", 0xfc8c0c5a),
     ("settle", 0xd67db891),
     ("subscribe-filter", 0xd8615d3c),
+    ("settle-gaps", 0x52463365),
 ];
 
 fn folder() -> PathBuf {

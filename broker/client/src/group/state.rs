@@ -392,19 +392,18 @@ impl State {
 
     /// Keeps a gap for the program.
     pub(super) fn gap(&mut self, gap: Gap) {
-        let epoch = self.shards[gap.shard as usize].epoch;
-        self.gaps.push(gap, epoch);
+        let stream = &mut self.shards[gap.shard as usize].stream;
+        self.gaps.push(gap, stream.gaps);
+        stream.gaps += 1;
     }
 
     /// Takes the next gap for the program, and confirms it. Until then the shard would send it to another member if this one is lost.
     fn take_gap(&mut self) -> Option<Gap> {
-        let (gap, confirmation) = self.gaps.pop()?;
+        let (gap, number) = self.gaps.pop()?;
         let index = gap.shard as usize;
         let shard = &mut self.shards[index];
-        // An ack for a shard that the member may have left would never be stored.
-        let can_send = !self.is_closing || shard.stream.is_open();
-        if can_send && confirmation.epoch == shard.epoch {
-            shard.settlements.push(Outcome::Ack, confirmation.offset, None);
+        if let Some(number) = number {
+            shard.settlements.push(Outcome::ConfirmGaps, number, None);
             self.wake(index);
         }
         Some(gap)

@@ -122,6 +122,8 @@ pub(super) struct Connection {
     /// The gap of the last poll. The next poll shows that it was written.
     pub(super) gap_in_write: Option<Range<Offset>>,
     pub(super) unconfirmed_gap: UnconfirmedGap,
+    /// The number of its gap frames.
+    pub(super) gaps_sent: u64,
     /// `fetch isolated` frames without a response.
     pub(super) fetches: u64,
     pub(super) is_assignment_due: bool,
@@ -148,6 +150,7 @@ impl Connection {
             outbox: Outbox::default(),
             gap_in_write: None,
             unconfirmed_gap: UnconfirmedGap::default(),
+            gaps_sent: 0,
             fetches: 0,
             is_assignment_due: false,
             settles: 0,

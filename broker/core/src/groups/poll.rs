@@ -127,18 +127,17 @@ impl Group {
             self.former_gap = Some(FormerIncarnationGap::SentTo(consumer.id));
             FormerIncarnationGap::GAP
         });
-        let connection = self.connection(consumer)?;
-        // A member that resumes may still confirm the gap among its claims.
-        let takes_gap = !is_leaving && connection.claims.is_none() && former_gap.is_none();
+        let takes_gap = !is_leaving && self.connection(consumer)?.claims.is_none() && former_gap.is_none();
         let orphaned_gap = takes_gap.then(|| self.orphaned_gap.take()).flatten();
         let connection = self.connection(consumer)?;
         for gap in [orphaned_gap, outbox.gap].into_iter().flatten() {
-            connection.unconfirmed_gap.add(gap, Some(consumer.member));
+            connection.unconfirmed_gap.add(gap);
         }
         connection.used.records -= refund;
         connection.fetches -= u64::from(output.fetched.is_some());
         connection.gap_in_write = outbox.gap.and_then(|gap| Some(gap.from..gap.to?));
         output.gaps = [former_gap.or(orphaned_gap), outbox.gap];
+        connection.gaps_sent += output.gaps.iter().flatten().count() as u64;
         output.jobs = outbox.jobs;
         // The refund is credit that dispatch has not seen.
         output.poll_at = if refund > 0 { Duration::ZERO } else { self.timer };

@@ -1,13 +1,14 @@
-//! Applies what a member says about its records: acks, nacks, releases and claims.
+//! Applies what a member says about its records: acks, nacks, releases and claims, and its confirmations of gaps.
 
 use core::ops::Range;
 use core::time::Duration;
 
-use felix_wire::{FORMER_INCARNATION_ACK, MemberId, Offset, Outcome, Settlement};
+use felix_wire::{MemberId, Offset, Outcome, Settlement};
 
 use super::group::Group;
 use super::member::{Claims, Consumer};
 use super::runs::{Run, State};
+use super::unconfirmed_gap::FormerIncarnationGap;
 use super::{GroupRefusal, MAX_UNACKNOWLEDGED, THROTTLED_LIMIT};
 
 /// The delay after a record's first failure. It doubles with each further one.
@@ -43,29 +44,27 @@ impl Group {
         tail: Offset,
     ) -> Result<(), GroupRefusal> {
         let claims = self.connection(consumer)?.claims;
-        if claims != Some(Claims::Stale) {
-            for settlement in settlements {
-                if (settlement.outcome, settlement.from) == (Outcome::Ack, FORMER_INCARNATION_ACK) {
-                    self.former_gap = None;
-                    continue;
-                }
-                self.settle_one(
-                    consumer.member,
-                    settlement,
-                    (claims == Some(Claims::Valid)).then_some(tail),
-                )?;
-                if settlement.outcome == Outcome::Ack {
-                    let acked = settlement.range();
-                    let is_own_confirmed = self
-                        .connection(consumer)?
-                        .unconfirmed_gap
-                        .confirm(consumer.member, &acked);
-                    self.storage.is_due |=
-                        self.orphaned_gap.confirm(consumer.member, &acked) || is_own_confirmed;
-                }
+        let claimable = (claims == Some(Claims::Valid)).then_some(tail);
+        for settlement in settlements {
+            if settlement.outcome == Outcome::ConfirmGaps {
+                self.confirm_gaps(consumer, settlement.range().end.0)?;
+            } else if claims != Some(Claims::Stale) {
+                self.settle_one(consumer.member, settlement, claimable)?;
             }
         }
         self.connection(consumer)?.settles += 1;
+        Ok(())
+    }
+
+    /// The member's program has got the first `count` gaps of its QUIC stream. They are kept as one, so only all of them count.
+    fn confirm_gaps(&mut self, consumer: &Consumer, count: u64) -> Result<(), GroupRefusal> {
+        let connection = self.connection(consumer)?;
+        if count == connection.gaps_sent {
+            let was_unconfirmed = connection.unconfirmed_gap.take().is_some();
+            self.storage.is_due |= was_unconfirmed;
+            self.former_gap
+                .take_if(|gap| *gap == FormerIncarnationGap::SentTo(consumer.id));
+        }
         Ok(())
     }
 
@@ -97,7 +96,7 @@ impl Group {
             Outcome::Ack => self.acknowledge(range),
             Outcome::Release => self.release(member, range, |_| true),
             Outcome::Claim if claimable.is_some() => self.claim(member, range),
-            Outcome::Claim => {}
+            Outcome::Claim | Outcome::ConfirmGaps => {}
             Outcome::Nack => {
                 if claimable.is_some() {
                     self.claim(member, range.clone());

@@ -1,9 +1,9 @@
-//! Gaps that were sent to a member and may not have arrived. The member confirms a gap with an ack of its first offset. If its QUIC
-//! stream ends before that, or the shard gets another leader, the gap is sent again. Dispatch does not wait for the confirmation.
+//! Gaps that were sent to a member and may not have arrived. If the member's QUIC stream ends before it has
+//! confirmed them, or the shard gets another leader, they are sent again. Dispatch does not wait for the confirmation.
 
 use core::ops::Range;
 
-use felix_wire::{Gap, GapReason, Lost, MemberId, Offset};
+use felix_wire::{Gap, GapReason, Lost, Offset};
 
 use super::member::ConsumerId;
 
@@ -27,14 +27,10 @@ impl FormerIncarnationGap {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct UnconfirmedGap {
     gap: Option<Gap>,
-    /// The first offset of the gap that was added last. Frames arrive in order, so its ack confirms the earlier ones too.
-    latest: Offset,
-    /// The member that was sent that gap. Another one's ack of the same offset is the late ack of a job.
-    member: Option<MemberId>,
 }
 
 impl UnconfirmedGap {
-    /// A gap that was read from the log. It may join several, so no ack confirms it before it is sent again.
+    /// A gap that was read from the log.
     pub(super) const fn recovered(range: Range<Offset>, reason: GapReason) -> Self {
         Self {
             gap: Some(Gap {
@@ -43,13 +39,10 @@ impl UnconfirmedGap {
                 reason,
                 lost: Lost::AtMost(range.start.distance_to(range.end)),
             }),
-            latest: range.start,
-            member: None,
         }
     }
 
-    pub(super) fn add(&mut self, gap: Gap, member: Option<MemberId>) {
-        (self.latest, self.member) = (gap.from, member);
+    pub(super) fn add(&mut self, gap: Gap) {
         self.gap = Some(self.gap.map_or(gap, |before| Gap {
             from: before.from.min(gap.from),
             to: before.to.max(gap.to),
@@ -66,19 +59,9 @@ impl UnconfirmedGap {
 
     /// Adds the gaps of a QUIC stream that has ended.
     pub(super) fn append(&mut self, other: Self) {
-        let Some(gap) = other.gap else { return };
-        if self.gap.is_none() {
-            *self = other;
-        } else {
-            // One member's ack says nothing about the gaps of another.
-            self.add(gap, None);
+        if let Some(gap) = other.gap {
+            self.add(gap);
         }
-    }
-
-    /// Returns whether the ack has confirmed the gap.
-    pub(super) fn confirm(&mut self, member: MemberId, acked: &Range<Offset>) -> bool {
-        let confirms = self.member == Some(member) && acked.contains(&self.latest);
-        self.gap.take_if(|_| confirms).is_some()
     }
 
     pub(super) const fn take(&mut self) -> Option<Gap> {

@@ -88,3 +88,27 @@ fn a_gap_that_a_leaving_member_has_not_confirmed_goes_to_another() {
     leader.groups(|groups| groups.disconnect(&leaving.consumer));
     assert!(has_gap(leader.run(&mut staying)));
 }
+
+#[test]
+fn neither_a_late_ack_nor_the_confirmation_of_an_earlier_gap_confirms_a_gap() {
+    let has_gap = |frames: Vec<Frame>| frames.iter().any(|frame| matches!(frame, Frame::Gap(_)));
+    for (outcome, from, confirms) in [
+        (Outcome::Ack, 5, false),
+        (Outcome::ConfirmGaps, 0, false),
+        (Outcome::ConfirmGaps, 1, true),
+    ] {
+        let mut leader = Leader::with_group(Some(SlowPolicy::DropOld), GroupKind::Shared);
+        let [mut lost, mut staying] =
+            [1, 2].map(|member| leader.open(&join_frame(member, GroupKind::Shared), 0));
+        for _ in 0..2 {
+            leader.credit(&lost, 0).unwrap();
+            leader.store_records(5);
+            leader.shard.release_memory(u64::MAX);
+            leader.credit(&lost, 1).unwrap();
+            assert!(has_gap(leader.run(&mut lost)));
+        }
+        leader.settle(&lost, &[settlement(outcome, from, 1)]).unwrap();
+        leader.groups(|groups| groups.disconnect(&lost.consumer));
+        assert_eq!(has_gap(leader.run(&mut staying)), !confirms, "{outcome:?} {from}");
+    }
+}

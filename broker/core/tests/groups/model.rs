@@ -271,7 +271,7 @@ impl Model {
                 record.fail(delay, self.now);
             }
             Outcome::Release if is_own => record.state = READY,
-            Outcome::Nack | Outcome::Release | Outcome::Claim => {}
+            Outcome::Nack | Outcome::Release | Outcome::Claim | Outcome::ConfirmGaps => {}
         }
     }
 

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use felix_core::{GROUPS_SPLIT_BYTES, GroupRefusal, MAX_UNACKNOWLEDGED};
 use felix_wire::{
-    FORMER_INCARNATION_ACK, Frame, GapReason, Generation, GroupKind, Incarnation, JoinGroup, Offset, Outcome,
-    SlowPolicy,
+    Frame, GapReason, Generation, GroupKind, Incarnation, JoinGroup, Offset, Outcome, SlowPolicy,
 };
 
 use super::leader::{Leader, jobs_in, join_frame, name, settlement};
@@ -176,7 +175,7 @@ fn the_gap_of_a_former_incarnation_is_sent_again_until_a_member_has_confirmed_it
         );
         if confirms {
             leader
-                .settle(&task, &[settlement(Outcome::Ack, FORMER_INCARNATION_ACK.0, 1)])
+                .settle(&task, &[settlement(Outcome::ConfirmGaps, 0, 1)])
                 .unwrap();
         }
     }
@@ -212,7 +211,7 @@ fn a_gap_is_sent_again_after_a_crash_until_a_member_has_confirmed_it() {
         leader.store_groups();
         if confirms {
             leader
-                .settle(&task, &[settlement(Outcome::Ack, removed.start, 1)])
+                .settle(&task, &[settlement(Outcome::ConfirmGaps, 0, 1)])
                 .unwrap();
             leader.store_groups();
         }

@@ -27,7 +27,7 @@ struct Stream {
     received: u64,
     /// Its settle and reply frames.
     settles: u64,
-    last_gap: Option<Offset>,
+    gaps: u64,
     is_claiming: bool,
     is_leaving: bool,
 }
@@ -200,16 +200,13 @@ impl World {
 
     /// Confirms the last gap that has arrived on the member's stream.
     pub(super) fn confirm_gap(&mut self, member: usize) {
-        let Some(from) = self.members[member]
-            .stream
-            .as_mut()
-            .and_then(|stream| stream.last_gap.take())
-        else {
+        let stream = self.members[member].stream.as_ref();
+        let Some(last) = stream.and_then(|stream| stream.gaps.checked_sub(1)) else {
             return;
         };
         if self
             .send(member, |leader, task| {
-                leader.settle(task, &[settlement(Outcome::Ack, from.0, 1)])
+                leader.settle(task, &[settlement(Outcome::ConfirmGaps, last, 1)])
             })
             .is_some()
         {
@@ -240,7 +237,7 @@ impl World {
             credit: MemberCredit::default(),
             received: 0,
             settles: 0,
-            last_gap: None,
+            gaps: 0,
             is_claiming: true,
             is_leaving: false,
         };

@@ -280,7 +280,7 @@ def _settle(body: Fields) -> Values:
 
 def _settlement(body: Fields) -> Values:
     return {
-        "outcome": bounded(body.u8(), 0, 3, "the outcome"),
+        "outcome": bounded(body.u8(), 0, 4, "the outcome"),
         "from": body.u64(),
         "count": _positive(body, "the count"),
         "delay": None if (delay := body.u32()) == 0xFFFFFFFF else delay,

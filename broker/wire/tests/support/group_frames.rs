@@ -107,6 +107,12 @@ fn jobs() -> Vec<(&'static str, Frame)> {
     vec![
         ("jobs", jobs(false, 7000, two)),
         (
+            "settle-gaps",
+            Frame::Settle(Settle {
+                settlements: vec![settlement(Outcome::ConfirmGaps, 1, 2, None)],
+            }),
+        ),
+        (
             "jobs-requests",
             jobs(false, 0, vec![entry(1, 9950, whole().into_bytes())]),
         ),

@@ -88,6 +88,7 @@ fn settlement(settlement: &Settlement) -> Value {
             Outcome::Nack => 1,
             Outcome::Release => 2,
             Outcome::Claim => 3,
+            Outcome::ConfirmGaps => 4,
         },
         "from": settlement.from.0,
         "count": settlement.count,

@@ -64,7 +64,7 @@ impl Settlements {
         !self.unsent.is_empty() || !self.unsent_replies.is_empty()
     }
 
-    /// Whether nothing would be lost with the shard's leader. Releases and claims need no storing.
+    /// Whether nothing would be lost with the shard's leader. Only acks and nacks need storing.
     pub(super) fn is_stored(&self) -> bool {
         let are_transient = |settlements: &[Settlement]| settlements.iter().all(|one| !is_lasting(one));
         let mut unstored = self.unstored.iter();
@@ -111,7 +111,7 @@ impl Settlements {
     }
 
     /// Prepares for a new QUIC stream, on which all that is not stored is sent again. Releases and claims are not: the new claims
-    /// replace them.
+    /// replace them. Confirmations of gaps belong to their QUIC stream.
     pub(super) fn resume(&mut self, now: Instant) {
         let before = std::mem::take(self);
         for sent in before.unstored {

@@ -41,6 +41,8 @@ pub(super) struct StreamState {
     pub(super) phase: Phase,
     /// What has arrived, without isolated records.
     pub(super) received: MemberCredit,
+    /// How many gaps have arrived.
+    pub(super) gaps: u64,
     /// What may arrive in all.
     pub(super) limit: MemberCredit,
     /// How many records the shard could dispatch, as far as the member knows.
@@ -104,6 +106,7 @@ impl State {
     /// does not claim. Returns whether the member had sent `leave group`, and all its settlements are stored.
     pub(in crate::group) fn disconnected(&mut self, index: usize) -> bool {
         self.buffer.remove_where(|delivery| delivery.shard == index);
+        self.gaps.forget_numbers(index);
         self.fetching.take_if(|fetching| *fetching == index);
         let shard = &mut self.shards[index];
         shard.prefetched = 0;

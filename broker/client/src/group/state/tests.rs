@@ -330,8 +330,8 @@ fn unread_gaps_take_bounded_memory_and_keep_their_count() {
 }
 
 #[test]
-fn a_gap_is_confirmed_when_the_program_takes_it_and_only_in_its_incarnation() {
-    for incarnation in [1, 2] {
+fn a_gap_is_confirmed_when_the_program_takes_it_and_only_on_its_stream() {
+    for reconnects in [false, true] {
         let mut world = filled(SETTINGS, 1, 0);
         world.state.gap(Gap {
             shard: 0,
@@ -341,9 +341,11 @@ fn a_gap_is_confirmed_when_the_program_takes_it_and_only_in_its_incarnation() {
             lost: Lost::Exactly(2),
         });
         assert!(!world.state.shards[0].settlements.has_unsent());
-        world.cut(0, false);
-        world.join(0, incarnation);
+        if reconnects {
+            world.cut(0, false);
+            world.join(0, 1);
+        }
         assert!(matches!(world.state.take(world.now), Some(Next::Gap(_))));
-        assert_eq!(world.state.shards[0].settlements.has_unsent(), incarnation == 1);
+        assert_eq!(world.state.shards[0].settlements.has_unsent(), !reconnects);
     }
 }

@@ -113,7 +113,7 @@ impl World {
     fn on_gap(&mut self, member: usize, gap: Gap) {
         self.gaps.write(gap, &mut self.model, self.leader.first);
         self.gaps.receive(gap);
-        self.members[member].stream.as_mut().unwrap().last_gap = Some(gap.from);
+        self.members[member].stream.as_mut().unwrap().gaps += 1;
     }
 
     /// The acks in the member's first `frames` settle frames have to be in the last control batch that is synced.

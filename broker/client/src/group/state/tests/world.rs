@@ -363,6 +363,7 @@ impl ModelShard {
                 Outcome::Ack => Phase::Acked,
                 Outcome::Nack | Outcome::Release => Phase::Waiting,
                 Outcome::Claim => Phase::Held,
+                Outcome::ConfirmGaps => panic!("this shard sends no gaps"),
             };
         }
     }
