@@ -166,16 +166,20 @@ async fn decide(
         return Ok(first.lookup.resolve(wanted).map_err(GroupError::from)?);
     }
     // Shard 0 has lost data, so the group may only look new. Other shards are asked until one knows it or has lost nothing.
-    let mut witness = None;
+    let (mut witness, mut unanswered) = (None, None);
     for number in (1..stream.shard_count()).take(MAX_WITNESSES) {
         match lookup::in_shard(context, stream, ShardId(number), &request.group).await {
             Ok(found) => witness = Some(found),
-            Err(refused) if has_log => return Err(refused),
-            Err(_) => {}
+            Err(refused) => unanswered = Some(refused),
         }
         if witness.is_some_and(|witness| witness.lookup.group.is_some() || !witness.has_losses) {
+            unanswered = None;
             break;
         }
+    }
+    // The shard that did not answer may be the only one that knows the group, so the member has to try again.
+    if let Some(refused) = unanswered {
+        return Err(refused);
     }
     match witness.and_then(|witness| witness.lookup.group) {
         Some(known) if known.generation > first.lookup.deleted => wanted = known,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use felix_client::{GapReason, GroupEvent};
+use rustix::process::Signal;
 use serde_json::json;
 
 use super::{
@@ -148,4 +149,29 @@ async fn a_new_group_is_open_only_when_a_shard_that_was_unavailable_has_its_star
     for _ in 0..30 {
         next_job(&member).await.ack();
     }
+}
+
+#[tokio::test]
+async fn a_memory_group_that_only_an_unavailable_shard_knows_is_not_created_anew() {
+    let mut site = Site::new().with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"shards": 2})).await;
+    let [first, witness] = site.leaders(0, STREAM).await[..] else {
+        panic!("the stream has two shards")
+    };
+    assert_ne!(first, witness);
+    let client = site[3 - first - witness].client().await;
+    open(member_of(&client, "billing")).await.close().await.unwrap();
+    publish(&client, 0..30, 8).await;
+    site.kill(first).await;
+    site.start(first).await;
+    site.until_healthy().await;
+    site.signal(witness, Signal::STOP);
+    let mut opening = Box::pin(open(member_of(&client, "billing")));
+    // Shard 0 gives up its question to the witness meanwhile.
+    tokio::time::timeout(Duration::from_secs(4), &mut opening)
+        .await
+        .ok();
+    site.signal(witness, Signal::CONT);
+    let member = opening.await;
+    while !matches!(within(member.next()).await.unwrap(), Some(GroupEvent::Gap(gap)) if gap.shard == 0) {}
 }
