@@ -37,7 +37,7 @@ fn list(path: &Path) -> Vec<Value> {
 #[tokio::test]
 async fn volumes_that_were_left_by_a_kill_open_whole() {
     for volumes in copies("volumes") {
-        let mut site = Site::in_network(NETWORK);
+        let mut site = Site::in_network(NETWORK).expect("no other test has this network");
         for broker in 0..3 {
             copy_volume(&volumes.join(broker.to_string()), &site.volume(broker));
             for journal in ["logs/journal-0", "logs/journal-1"] {

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs,
-    net::{Ipv4Addr, SocketAddr},
+    net::{Ipv4Addr, SocketAddr, UdpSocket},
     ops::Index,
     path::{Path, PathBuf},
     time::Duration,
@@ -33,6 +33,8 @@ pub(crate) struct Site {
     pub(crate) directory: TempDir,
     pub(crate) ca: CertifiedIssuer<'static, KeyPair>,
     network: [u8; 2],
+    /// Keeps other tests out of this network.
+    _reservation: UdpSocket,
     /// The flags of the brokers that start from now on.
     pub(crate) flags: BTreeMap<&'static str, String>,
     /// Their environment variables.
@@ -52,11 +54,15 @@ impl Index<u8> for Site {
 
 impl Site {
     pub(crate) fn new() -> Self {
-        Self::in_network([rand::random_range(1..255), rand::random()])
+        // The networks below 127.128.0.0 are for tests that need a certain one.
+        let attempts = (0..100).map(|_| Self::in_network([rand::random_range(128..255), rand::random()]));
+        attempts.flatten().next().expect("a network is free")
     }
 
-    /// The brokers get addresses that begin with 127 and these two numbers.
-    pub(crate) fn in_network(network: [u8; 2]) -> Self {
+    /// The brokers get addresses that begin with 127 and these two numbers. `None` if another test has that network.
+    pub(crate) fn in_network(network: [u8; 2]) -> Option<Self> {
+        let reservation =
+            UdpSocket::bind((Ipv4Addr::new(127, network[0], network[1], 254), PEER_PORT)).ok()?;
         let mut ca = CertificateParams::default();
         ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         ca.distinguished_name.push(DnType::CommonName, "test");
@@ -65,6 +71,7 @@ impl Site {
             directory: tempfile::tempdir().unwrap(),
             ca: CertifiedIssuer::self_signed(ca, KeyPair::generate().unwrap()).unwrap(),
             network,
+            _reservation: reservation,
             flags: BTreeMap::new(),
             variables: BTreeMap::new(),
             program: process::program(),
@@ -89,7 +96,7 @@ impl Site {
             ]
             .map(|(flag, value)| (flag, value.to_owned())),
         );
-        site
+        Some(site)
     }
 
     /// Brokers name a certificate that they do not have, so clients stay with the one that they know.
