@@ -45,7 +45,8 @@ pub(crate) async fn sync(context: Arc<Context>, stop: CancellationToken) {
     let mut changes = select_all(changes);
     let api: Api<PartialObjectMeta<ConfigMap>> = context.api(namespace);
     let this_one = watcher::Config::default().fields(&format!("metadata.name={UDP_BUFFERS_CONFIG_MAP}"));
-    let mut touched = std::pin::pin!(watcher(api, this_one).default_backoff().touched_objects());
+    // Every event counts, because a list does not show a ConfigMap that was deleted before it.
+    let mut touched = std::pin::pin!(watcher(api, this_one).default_backoff());
     // The maximum is unknown until every cache has its first list.
     let mut unseen = stores.len();
     loop {
