@@ -133,6 +133,14 @@ impl CrashProxy {
         state.frozen = false;
     }
 
+    /// Clears the crash point. Returns whether it was reached already; [`Self::stopped`] then returns soon.
+    #[must_use]
+    pub fn clear_point(&self) -> bool {
+        let mut state = self.shared.lock();
+        state.point = None;
+        state.frozen
+    }
+
     /// Waits until the proxy has frozen.
     pub async fn stopped(&self) {
         self.shared.stopped.notified().await;

@@ -162,7 +162,15 @@ impl<'a> Lab<'a> {
         self.act(phase, name).await?;
         let reached = tokio::select! {
             () = self.operator.proxy.stopped() => true,
-            settled = self.settled(phase, name) => settled.map(|_| false)?,
+            settled = self.settled(phase, name) => {
+                settled?;
+                // A slow operator may still come to the point, and would then stay frozen.
+                let is_frozen = self.operator.proxy.clear_point();
+                if is_frozen {
+                    self.operator.proxy.stopped().await;
+                }
+                is_frozen
+            }
         };
         if reached {
             self.operator.restart().await?;
@@ -218,7 +226,7 @@ impl<'a> Lab<'a> {
     }
 
     /// Waits for the end of the phase: the operator has observed the current generation, and neither its requests nor the objects
-    /// have changed for a while.
+    /// have changed for a while. After a deletion no object is left.
     async fn settled(&self, phase: Phase, name: &str) -> Result<Objects> {
         if phase == Phase::Delete {
             let api = self.space.felix(Kind::Cluster);
@@ -241,7 +249,9 @@ impl<'a> Lab<'a> {
             before = now;
             let is_known = phase == Phase::Create && self.created.get() == Some(&before.1);
             let enough = if is_known { STILL_IF_KNOWN } else { STILL };
-            Ok((same >= enough).then(|| before.1.clone()))
+            // The garbage collector may pause for any time, but in the end it leaves nothing.
+            let is_whole = phase != Phase::Delete || before.1.is_empty();
+            Ok((same >= enough && is_whole).then(|| before.1.clone()))
         })
         .await
     }
