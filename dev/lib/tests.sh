@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # Running tests and counting them: by the closing lines of cargo and nextest, and of the scripts here ("N passed, M failed").
 
-# run_tests COMMAND...: shows its output and adds its numbers to $FELIX_COUNTS. Fails if it fails or ran no test.
+# run_tests COMMAND...: shows its output, adds its numbers to $FELIX_COUNTS and the messages of failed tests to $FELIX_FAILURES.
+# Fails if it fails or ran no test.
 run_tests() {
   local log status=0 count
   log=$(mktemp)
@@ -10,6 +11,7 @@ run_tests() {
   status=${PIPESTATUS[0]}
   set -e
   count=$(count_tests <"$log")
+  [ "$status" = 0 ] || [ -z "${FELIX_FAILURES:-}" ] || failure_messages <"$log" >>"$FELIX_FAILURES"
   rm -f "$log"
   [ -z "${FELIX_COUNTS:-}" ] || echo "$count" >>"$FELIX_COUNTS"
   [ "$status" = 0 ] || return "$status"
@@ -34,6 +36,14 @@ need_nats_server() {
   else
     say "SKIPPED: the tests with NATS, since Go is missing"
   fi
+}
+
+# The first lines of each panic and error on standard input.
+failure_messages() {
+  awk '
+    /^ *thread .* panicked at / { left = 4 }
+    /^ *Error: / { left = 16 }
+    left > 0 && NF > 0 && lines++ < 60 { left--; print substr($0, 1, 400) }'
 }
 
 # Sums the closing lines on standard input: "PASSED FAILED".
