@@ -175,7 +175,8 @@ impl Group {
 
     /// Makes `start` the group's position, and forgets all attempts.
     pub(crate) fn reset(&mut self, start: Offset, context: &mut Context<'_>) -> Result<(), GroupRefusal> {
-        if self.members.values().any(Member::is_present) {
+        // A former leader's member may come back, and the acks that it sends again would leave records out of the replay.
+        if self.members.values().any(|member| !member.is_leaving) {
             return Err(GroupRefusal::HasMembers);
         }
         self.close(context);
@@ -183,7 +184,6 @@ impl Group {
         self.runs = Runs::default();
         self.requests = Requests::default();
         self.orphaned_gap = UnconfirmedGap::default();
-        // Nobody has to wait for the claims of a former leader's members any more.
         self.members.clear();
         self.storage.is_due = true;
         Ok(())

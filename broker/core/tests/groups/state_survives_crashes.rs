@@ -223,3 +223,15 @@ fn a_gap_is_sent_again_after_a_crash_until_a_member_has_confirmed_it() {
     assert_eq!(crash_after_gap(&mut leader, true), told);
     assert_eq!(crash_after_gap(&mut leader, false), []);
 }
+
+#[test]
+fn a_new_leader_refuses_a_reset_until_the_sessions_of_the_former_members_have_expired() {
+    let mut leader = Leader::with_group(None, GroupKind::Shared);
+    leader.open(&join_frame(1, GroupKind::Shared), 10);
+    leader.store_groups();
+    leader.crash(leader.shard.end(), false);
+    let reset = |leader: &mut Leader| leader.groups(|groups| groups.reset(&name(0), Offset::ZERO));
+    assert_eq!(reset(&mut leader), Err(GroupRefusal::HasMembers));
+    leader.pass(Duration::from_secs(60));
+    assert_eq!(reset(&mut leader), Ok(()));
+}
