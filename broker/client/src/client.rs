@@ -94,8 +94,10 @@ impl Client {
     /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
     /// let responder = client.responder("prices").open().await?;
     /// while let Some(event) = responder.next().await? {
-    ///     if let GroupEvent::Job(job) = event {
-    ///         job.reply("7.50")?;
+    ///     match event {
+    ///         GroupEvent::Job(job) if job.is_request() => job.reply("7.50")?,
+    ///         GroupEvent::Job(job) => job.ack(),
+    ///         GroupEvent::Gap(gap) => eprintln!("{gap}"),
     ///     }
     /// }
     /// # Ok(())

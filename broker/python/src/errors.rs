@@ -49,9 +49,12 @@ pub(crate) fn of_subscribe(error: SubscribeError) -> PyErr {
             "a named subscription goes on where its name stood; leave out name or resume",
         ),
         SubscribeError::Filter(_)
-        | SubscribeError::Group(GroupError::Zero { .. } | GroupError::DeadLetterLoop { .. }) => {
-            PyValueError::new_err(error.to_string())
-        }
+        | SubscribeError::Group(
+            GroupError::Zero { .. }
+            | GroupError::SessionTimeout
+            | GroupError::ReservedName
+            | GroupError::DeadLetterLoop { .. },
+        ) => PyValueError::new_err(error.to_string()),
         SubscribeError::Group(GroupError::DeadLetterStream { error: ref cause, .. }) => {
             of_kind(error.kind(), &error, publish_code(cause))
         }

@@ -181,8 +181,10 @@ async fn bad_settings_are_refused_with_their_remedy() {
         (billing().ack_timeout(Duration::ZERO), "ack_timeout must not be 0"),
         (
             billing().session_timeout(Duration::ZERO),
-            "session_timeout must not be 0",
+            "session_timeout must be between",
         ),
+        (billing().session_timeout(Duration::from_hours(1)), "30 minutes"),
+        (subscribe().group("responders"), "choose another name"),
         (billing().max_in_flight(0), "max_in_flight must not be 0"),
         (billing().dead_letters("dead", 0), "max_attempts must not be 0"),
         (

@@ -42,7 +42,7 @@ pub(super) fn duration(text: &str) -> Result<Duration, &'static str> {
     let positive = signed.ok().filter(|signed| signed.is_positive());
     positive
         .map(|signed| signed.unsigned_abs())
-        .ok_or("write a duration with its unit, such as 500ms, 30s, 1h30m or 7d; m means minutes")
+        .ok_or("write a duration above 0 with its unit, such as 500ms, 30s, 1h30m or 7d; m means minutes")
 }
 
 /// A duration in whole seconds, rounded down.

@@ -27,6 +27,14 @@ pub enum GroupError {
         /// The name of the setting.
         setting: &'static str,
     },
+    /// The session timeout is too short for heartbeats, or longer than the brokers allow.
+    #[error(
+        "session_timeout must be between 100 ms and 30 minutes; a few seconds suffice, because heartbeats go on during long jobs"
+    )]
+    SessionTimeout,
+    /// An ordinary group has the name that responders use.
+    #[error("the group name `responders` is reserved for the responders of a stream; choose another name")]
+    ReservedName,
     /// Two settings exclude each other.
     #[error("{one} cannot be combined with {other}; leave out one of them")]
     Conflict {
@@ -70,6 +78,8 @@ impl GroupError {
             Self::AcksNotStored { .. } => ErrorKind::Unknown,
             Self::Name { .. }
             | Self::Zero { .. }
+            | Self::SessionTimeout
+            | Self::ReservedName
             | Self::Conflict { .. }
             | Self::DeadLetterLoop { .. }
             | Self::Unsupported => ErrorKind::DoNotRetry,

@@ -1,5 +1,6 @@
 //! [`GroupBuilder`]: the settings of a member, their checks, and the joining of its group.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +26,8 @@ const ACK_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
 /// Default for the silence after which the brokers remove a member.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(3);
+/// With a shorter session timeout, a member would be removed again and again. The brokers refuse a longer one.
+const SESSION_TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_mins(30);
 
 /// A builder for a [`Member`].
 ///
@@ -126,7 +129,7 @@ impl GroupBuilder {
         self
     }
 
-    /// How long the brokers wait for a heartbeat before they give the member's records to others (3 s unless set, at most 30 minutes).
+    /// How long the brokers wait for a heartbeat before they give the member's records to others (3 s unless set; 100 ms to 30 minutes).
     #[must_use]
     pub fn session_timeout(mut self, timeout: Duration) -> Self {
         self.session_timeout = timeout;
@@ -170,11 +173,16 @@ impl GroupBuilder {
         let zeros = [
             (self.max_in_flight == 0, "max_in_flight"),
             (self.ack_timeout.is_zero(), "ack_timeout"),
-            (self.session_timeout.is_zero(), "session_timeout"),
             (matches!(self.dead_letters, Some((_, 0))), "max_attempts"),
         ];
         if let Some((_, setting)) = zeros.into_iter().find(|(is_zero, _)| *is_zero) {
             return Err(GroupError::Zero { setting }.into());
+        }
+        if !SESSION_TIMEOUTS.contains(&self.session_timeout) {
+            return Err(GroupError::SessionTimeout.into());
+        }
+        if !self.is_responder && self.group == RESPONDERS_GROUP {
+            return Err(GroupError::ReservedName.into());
         }
         match &self.dead_letters {
             Some((stream, _)) if *stream == subscribe.stream => {

@@ -11,13 +11,11 @@ type Done = Result<(), Box<dyn Error + Send + Sync>>;
 
 async fn respond(responder: Member) -> Done {
     while let Some(event) = responder.next().await? {
-        if let GroupEvent::Job(request) = event {
-            let price = if request.record().value == "beer" {
-                "4.20"
-            } else {
-                "sold out"
-            };
-            request.reply(price)?;
+        match event {
+            GroupEvent::Job(job) if !job.is_request() => job.ack(), // an ordinary publisher has sent it
+            GroupEvent::Job(job) if job.record().value == "beer" => job.reply("4.20")?,
+            GroupEvent::Job(job) => job.reply("sold out")?,
+            GroupEvent::Gap(gap) => eprintln!("{gap}"),
         }
     }
     Ok(())
