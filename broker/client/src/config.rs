@@ -233,6 +233,7 @@ impl Builder {
             agent: self.agent,
             preferred_lane: self.preferred_lane,
             transport: self.transport,
+            last_used_udp: Arc::default(),
         })
     }
 }

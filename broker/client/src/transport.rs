@@ -12,13 +12,16 @@ use crate::error::ConnectError;
 
 /// How long `auto` waits for an answer over UDP before it tries TCP as well. It allows for one lost packet inside a data centre.
 const UDP_HEAD_START: Duration = Duration::from_millis(300);
+/// The same once UDP has worked. It is then more likely that a restarted broker is busy with many handshakes than that UDP is blocked,
+/// and that broker has room for six times as many clients over UDP.
+const KNOWN_UDP_HEAD_START: Duration = Duration::from_secs(2);
 
 /// What carries the QUIC packets of a client. Encryption, authentication and all guarantees are the same.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, PartialEq)]
 #[non_exhaustive]
 pub enum Transport {
     /// UDP, and TCP as well if UDP has not answered within 300 ms. The first handshake to finish wins. Each connection decides
-    /// anew.
+    /// anew, but UDP gets 2 s if the client's last connection used it.
     #[default]
     Auto,
     /// UDP only. A lost packet delays only the shards whose data it carried, and a connection survives a change of its address.
@@ -61,6 +64,15 @@ impl FromStr for Transport {
     }
 }
 
+/// How long `auto` tries UDP alone.
+pub(crate) const fn udp_head_start(last_used_udp: bool) -> Duration {
+    if last_used_udp {
+        KNOWN_UDP_HEAD_START
+    } else {
+        UDP_HEAD_START
+    }
+}
+
 /// Runs the handshakes of `auto`. `tcp` begins only if `udp` is still unanswered after its head start, and yields `None` if nothing
 /// accepts its connection.
 ///
@@ -70,10 +82,11 @@ pub(crate) async fn udp_or_tcp<T>(
     udp: impl Future<Output = Result<T, ConnectError>>,
     is_answered: impl FnOnce() -> bool,
     tcp: impl Future<Output = Option<Result<T, ConnectError>>>,
+    head_start: Duration,
     deadline: Instant,
 ) -> Result<T, ConnectError> {
     let mut udp = pin!(udp);
-    if let Ok(outcome) = timeout(UDP_HEAD_START, &mut udp).await {
+    if let Ok(outcome) = timeout(head_start, &mut udp).await {
         return outcome;
     }
     if is_answered() {
@@ -128,27 +141,28 @@ mod tests {
 
     #[tokio::test]
     async fn tcp_wins_only_while_udp_is_silent() {
-        let never = Instant::now() + Duration::from_secs(3600);
+        let (first, never) = (udp_head_start(false), Instant::now() + Duration::from_secs(3600));
         let tcp = || ready(Some(Ok(Transport::Tcp)));
         let outcomes = tokio::try_join!(
-            udp_or_tcp(ready(Ok(Transport::Udp)), || false, tcp(), never),
-            udp_or_tcp(slow_udp(), || true, tcp(), never),
-            udp_or_tcp(slow_udp(), || false, ready(None), never),
-            udp_or_tcp(slow_udp(), || false, ready(lost()), never),
-            udp_or_tcp(pending(), || false, tcp(), never),
+            udp_or_tcp(ready(Ok(Transport::Udp)), || false, tcp(), first, never),
+            udp_or_tcp(slow_udp(), || true, tcp(), first, never),
+            udp_or_tcp(slow_udp(), || false, ready(None), first, never),
+            udp_or_tcp(slow_udp(), || false, ready(lost()), first, never),
+            udp_or_tcp(slow_udp(), || false, tcp(), udp_head_start(true), never),
+            udp_or_tcp(pending(), || false, tcp(), first, never),
         );
         let udp = Transport::Udp;
-        assert_eq!(outcomes.unwrap(), (udp, udp, udp, udp, Transport::Tcp));
+        assert_eq!(outcomes.unwrap(), (udp, udp, udp, udp, udp, Transport::Tcp));
     }
 
     #[tokio::test]
     async fn a_failure_over_tcp_is_reported_at_the_deadline_or_if_it_is_final() {
         let (address, reason) = Default::default();
         let untrusted: Option<Outcome> = Some(Err(ConnectError::Tls { address, reason }));
-        let never = Instant::now() + Duration::from_secs(3600);
+        let (first, never) = (udp_head_start(false), Instant::now() + Duration::from_secs(3600));
         let outcomes = tokio::join!(
-            udp_or_tcp(pending(), || false, ready(lost()), Instant::now()),
-            udp_or_tcp(pending(), || false, ready(untrusted), never),
+            udp_or_tcp(pending(), || false, ready(lost()), first, Instant::now()),
+            udp_or_tcp(pending(), || false, ready(untrusted), first, never),
         );
         assert!(matches!(
             outcomes,

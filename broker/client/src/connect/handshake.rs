@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::Dialer;
 use crate::error::ConnectError;
-use crate::transport::{Transport, udp_or_tcp};
+use crate::transport::{Transport, udp_head_start, udp_or_tcp};
 use crate::{credit, mtu};
 
 /// The requested size of both socket buffers, in bytes. What is granted depends on the machine; see the broker's settings.
@@ -69,17 +69,30 @@ impl Handshake<'_> {
                 })?;
                 self.over_tcp(stream).await
             }
-            Transport::Auto => {
-                let tcp = async { Some(self.over_tcp(TcpStream::connect(self.address).await.ok()?).await) };
-                match self.begin_udp() {
-                    Ok(udp) => {
-                        udp_or_tcp(self.finish(&udp), || udp.1.is_answered(), tcp, self.deadline).await
-                    }
-                    // A sandbox may forbid UDP sockets.
-                    Err(error) => tcp.await.unwrap_or(Err(error)),
-                }
-            }
+            Transport::Auto => self.over_either().await,
         }
+    }
+
+    async fn over_either(&self) -> Established {
+        let last_used_udp = &self.dialer.last_used_udp;
+        let head_start = udp_head_start(last_used_udp.load(Ordering::Relaxed));
+        let tcp = async { Some(self.over_tcp(TcpStream::connect(self.address).await.ok()?).await) };
+        let (endpoint, connection) = match self.begin_udp() {
+            Ok(udp) => {
+                udp_or_tcp(
+                    self.finish(&udp),
+                    || udp.1.is_answered(),
+                    tcp,
+                    head_start,
+                    self.deadline,
+                )
+                .await?
+            }
+            // A sandbox may forbid UDP sockets.
+            Err(error) => tcp.await.unwrap_or(Err(error))?,
+        };
+        last_used_udp.store(!connection.is_over_tcp(), Ordering::Relaxed);
+        Ok((endpoint, connection))
     }
 
     fn begin_udp(&self) -> Result<(Endpoint, Connecting), ConnectError> {
