@@ -52,8 +52,10 @@ impl PortForward {
         stop: &Stop,
     ) -> Result<Exit, Failure> {
         // A terminal that is closed must not leave the token behind.
-        let mut hangup = signal(SignalKind::hangup())
-            .map_err(|error| Failure::retry(format!("signals cannot be received: {error}")))?;
+        let listen = |kind| {
+            signal(kind).map_err(|error| Failure::retry(format!("signals cannot be received: {error}")))
+        };
+        let (mut hangup, mut quit) = (listen(SignalKind::hangup())?, listen(SignalKind::quit())?);
         let work = async {
             let cluster = Cluster::find(kubectl, wanted).await?;
             let credentials = Credentials::fetch(kubectl, &cluster, account).await?;
@@ -62,6 +64,7 @@ impl PortForward {
         tokio::select! {
             Err(failure) = stop.guard(work) => Err(failure),
             _ = hangup.recv() => Err(Failure::interrupted()),
+            _ = quit.recv() => Err(Failure::interrupted()),
         }
     }
 
