@@ -115,6 +115,21 @@ async fn silent_sockets_displace_each_other_and_lock_nobody_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn silent_sockets_do_not_take_the_last_memory() {
+    // This budget has room for 23 sockets.
+    let broker = broker_of(|settings| settings.memory_budget = Some(Bytes(32 << 20)), |_| {}).await;
+    let mut clients = Vec::new();
+    for _ in 0..18 {
+        clients.push(greeted(&Over(Transport::Tcp, &broker)).await);
+    }
+    let _silent = join_all((0..5).map(|_| TcpStream::connect(broker.addr()))).await;
+    let displaced = "felix_limit_refusals_total{limit=\"unauthenticated\"}";
+    until_metric(&broker, displaced, |count| count > 0).await;
+    publish(&good_client(&broker, Transport::Udp).await, 0..1, 100).await;
+    broker.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sockets_beyond_the_budget_are_refused_until_one_leaves() {
     /// What the smallest budget allows.
     const SOCKETS: usize = 23;

@@ -30,6 +30,8 @@ use crate::{
 
 /// Timeout for the whole first datagram, which a client sends as soon as it is connected.
 const FIRST_DATAGRAM_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum number of sockets without a `Hello` while permits are few. Clients over UDP cannot displace them, so they must not take the rest.
+const FEW_UNAUTHENTICATED: usize = 4;
 /// Pause after `accept` has failed. The usual cause is a lack of file descriptors, which lasts for a while.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -87,7 +89,9 @@ impl TcpClients {
             .try_acquire_tcp_socket()
             .ok_or(Limit::TcpSockets)
             .and_then(|socket| {
-                let admission = unauthenticated.admit(peer.ip(), permits.try_acquire());
+                let must_displace = permits.are_few() && unauthenticated.count() >= FEW_UNAUTHENTICATED;
+                let free_permit = permits.try_acquire().filter(|_| !must_displace);
+                let admission = unauthenticated.admit(peer.ip(), free_permit);
                 Ok((socket, admission.ok_or(Limit::Connections)?))
             });
         let (socket, admission) = admitted

@@ -49,6 +49,10 @@ impl UnauthenticatedConnections {
         }
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.lock().count
+    }
+
     /// From this point on, clients must validate their address, so that spoofed packets displace nobody.
     pub(crate) fn is_half_full(&self) -> bool {
         self.lock().count >= self.limit.div_ceil(2)
