@@ -68,6 +68,22 @@ pub fn stream(name: &str, cluster: &str, more: &Value) -> Value {
     Kind::Stream.object(name, &spec)
 }
 
+/// A FelixBenchmark of that cluster and stream that fits the test machine; `more` is merged over its spec.
+#[must_use]
+pub fn benchmark(name: &str, cluster: &str, stream: &str, more: &Value) -> Value {
+    let mut spec = json!({
+        "clusterRef": { "name": cluster },
+        "streamRef": { "name": stream },
+        "deadline": "5m",
+        "resources": {
+            "requests": { "cpu": "50m", "memory": "128Mi" },
+            "limits": { "cpu": "2", "memory": "512Mi" },
+        },
+    });
+    merge(&mut spec, more);
+    Kind::Benchmark.object(name, &spec)
+}
+
 /// JSON merge patch: `null` removes, objects are merged, everything else replaces.
 fn merge(into: &mut Value, from: &Value) {
     match (into, from) {

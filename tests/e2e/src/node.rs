@@ -5,13 +5,16 @@ use anyhow::{Context, Result};
 use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolume, PersistentVolumeClaim, Pod};
 use kube::{Api, ResourceExt};
 
-use crate::{Space, USUAL, await_object, run};
+use crate::{
+    Space, USUAL, await_object,
+    container::{Container, node_number, on_node},
+};
 
 /// The node with the volume of a cluster's only broker.
 pub struct BrokerNode<'a> {
     space: &'a Space,
     pod: String,
-    /// Nodes of `dev/kube` are called node-1 to node-3.
+    /// The number of the node.
     number: String,
     /// The path of the volume on the node.
     volume: String,
@@ -25,10 +28,7 @@ impl<'a> BrokerNode<'a> {
     pub async fn of(space: &'a Space, cluster: &str) -> Result<Self> {
         let pod = space.broker_pod(cluster).await?;
         let name = pod.name_any();
-        let node = pod.spec.and_then(|spec| spec.node_name).unwrap_or_default();
-        let number = node
-            .strip_prefix("node-")
-            .with_context(|| format!("{node:?} is no node of dev/kube"))?;
+        let number = node_number(&pod)?;
         let claim = space
             .api::<PersistentVolumeClaim>()
             .get(&format!("data-{name}"))
@@ -47,7 +47,7 @@ impl<'a> BrokerNode<'a> {
         Ok(Self {
             space,
             pod: name,
-            number: number.to_owned(),
+            number,
             volume: local.path,
         })
     }
@@ -82,12 +82,7 @@ impl<'a> BrokerNode<'a> {
     /// # Errors
     /// If it does not run on this node.
     pub async fn kill_container(&self, id: &str) -> Result<()> {
-        let id = id.trim_start_matches("containerd://");
-        let socket = format!("/run/felix-kube/node-{}/containerd.sock", self.number);
-        self.in_volume(&format!(
-            "ctr -a {socket} -n k8s.io tasks kill --signal SIGKILL {id}"
-        ))
-        .await
+        Container::new(&self.number, id).kill().await
     }
 
     /// Fills the volume until only `leave` bytes are free.
@@ -137,19 +132,7 @@ impl<'a> BrokerNode<'a> {
 
     /// Runs a shell script as root in the folder of the volume.
     async fn in_volume(&self, script: &str) -> Result<()> {
-        let kube = std::env::var("FELIX_KUBE")
-            .context("FELIX_KUBE must name dev/kube, which can reach the nodes")?;
-        let arguments = [
-            "exec-node",
-            &self.number,
-            "env",
-            "--chdir",
-            &self.volume,
-            "sh",
-            "-euc",
-            script,
-        ];
-        run(&kube, &arguments).await.map(drop)
+        on_node(&self.number, &format!("cd '{}'; {script}", self.volume)).await
     }
 }
 

@@ -22,7 +22,7 @@ use crate::{
     Samples,
     felix::{Kind, condition},
     helm, report,
-    wait::{QUICK, USUAL, await_list, await_object, poll},
+    wait::{QUICK, SLOW, USUAL, await_list, await_object, poll},
 };
 
 /// The field manager of the scenarios for server-side apply.
@@ -244,6 +244,24 @@ impl Space {
     pub async fn await_ready(&self, kind: Kind, name: &str) -> Result<DynamicObject> {
         self.await_condition((kind, name), "Ready", ("True", None), USUAL)
             .await
+    }
+
+    /// Waits until a benchmark has succeeded or failed, and returns its status.
+    ///
+    /// # Errors
+    /// After the slow timeout.
+    pub async fn await_benchmark(&self, name: &str) -> Result<Value> {
+        await_object(
+            &self.felix(Kind::Benchmark),
+            name,
+            "the run has ended",
+            SLOW,
+            |run| {
+                let status = &run?.data["status"];
+                (status["phase"] == "Succeeded" || status["phase"] == "Failed").then(|| status.clone())
+            },
+        )
+        .await
     }
 
     /// Applies a cluster and its streams and waits until all are ready.

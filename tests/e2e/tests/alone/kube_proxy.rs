@@ -1,10 +1,10 @@
-//! Clients on the client Service live through a new broker pod and a restart of kube-proxy, and publish again soon. Needs
-//! `dev/kube` (FELIX_KUBE names it).
+//! Clients on the client Service live through a new broker pod and a restart of kube-proxy, and publish again soon. They keep to
+//! UDP, since TCP would hide a stale UDP flow. Needs `dev/kube` (FELIX_KUBE names it).
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use felix_client::{Client, Record};
+use felix_client::{Client, Record, Transport};
 use felix_e2e::{Space, cluster, run, scenario, stream};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::{
@@ -27,7 +27,17 @@ fn a_client_publishes_again_after_the_broker_or_kube_proxy_was_replaced() -> Res
                 &[stream("orders", "demo", &json!({}))],
             )
             .await?;
-        let client = space.connect("demo").await?;
+        let over_udp = async || {
+            anyhow::Ok(
+                space
+                    .client_of("demo")
+                    .await?
+                    .transport(Transport::Udp)
+                    .connect()
+                    .await?,
+            )
+        };
+        let client = over_udp().await?;
         publish_again(&client).await.context("before")?;
 
         replace_broker(space, async || Ok(())).await?;
@@ -45,9 +55,7 @@ fn a_client_publishes_again_after_the_broker_or_kube_proxy_was_replaced() -> Res
         publish_again(&client)
             .await
             .context("after kube-proxy and the broker were replaced")?;
-        publish_again(&space.connect("demo").await?)
-            .await
-            .context("a new client")
+        publish_again(&over_udp().await?).await.context("a new client")
     })
 }
 

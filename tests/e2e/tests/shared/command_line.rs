@@ -4,7 +4,7 @@ use std::process::{Output, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use felix_e2e::{Kind, QUICK, Space, cluster, poll, run, scenario, stream};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use kube::api::ListParams;
 use serde_json::json;
 use tokio::{
@@ -43,13 +43,28 @@ fn the_quick_start_needs_no_program() -> Result<()> {
         only_one_pod_has_the_admin_token(space).await?;
         streams_and_subscriptions(space).await?;
 
-        expect(space, "bench", 0, "p99").await?;
+        bench(space).await?;
         poll("the benchmark's stream is gone", QUICK, async || {
             let streams = space.felix(Kind::Stream).list(&ListParams::default()).await?;
             Ok((streams.items.len() == 2).then_some(()))
         })
         .await
     })
+}
+
+/// The saved page is the one that the run has left in its ConfigMap.
+async fn bench(space: &Space) -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let page = folder.path().join("report.html");
+    expect(space, &format!("bench --output {}", page.display()), 0, "p99").await?;
+    let of_runs = ListParams::default().labels("felix.dev/benchmark");
+    let results = space.api::<ConfigMap>().list(&of_runs).await?.items.pop();
+    let stored = results.and_then(|results| results.data?.remove("report.html"));
+    ensure!(
+        stored == Some(std::fs::read_to_string(page)?),
+        "another page was saved"
+    );
+    Ok(())
 }
 
 /// A reset starts a third pod, which has both tokens.

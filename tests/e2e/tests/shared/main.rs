@@ -3,6 +3,7 @@
 mod access;
 mod any_order;
 mod bad_input;
+mod benchmarks;
 mod ca_key;
 mod chart_definitions;
 mod closing;
@@ -19,4 +20,5 @@ mod replaced;
 mod rollout;
 mod slow_subscribers;
 mod three_brokers;
+mod transports;
 mod whole_path;

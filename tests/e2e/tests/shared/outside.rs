@@ -1,8 +1,8 @@
-//! This machine reaches a cluster through a NodePort, and a certificate follows the address of a load balancer.
+//! This machine reaches a cluster through a NodePort, over UDP and TCP, and a certificate follows the address of a load balancer.
 
 use anyhow::{Context, Result, ensure};
-use felix_client::Client;
-use felix_e2e::{Kind, QUICK, SLOW, Space, await_object, cluster, round_trip, scenario, stream};
+use felix_client::{Client, Transport};
+use felix_e2e::{Kind, QUICK, SLOW, Space, await_object, cluster, poll, round_trip, scenario, stream};
 use k8s_openapi::api::core::v1::{Node, Pod, Service};
 use kube::{
     Api,
@@ -57,8 +57,9 @@ async fn node_port(space: &Space) -> Result<()> {
         .as_str()
         .context("no externalAddress")?;
     let ca = space.ca_bundle("demo").await?;
-    let client = |address: &str| {
+    let client = |address: &str, transport| {
         Client::builder(address)
+            .transport(transport)
             .ca_pem(ca.as_bytes())
             .connect_timeout(QUICK)
     };
@@ -67,7 +68,7 @@ async fn node_port(space: &Space) -> Result<()> {
         let address = address.replace(&hosts[0], host);
         round_trip(
             &space
-                .with_token(client(&address), "demo")
+                .with_token(client(&address, Transport::Udp), "demo")
                 .await?
                 .connect()
                 .await?,
@@ -75,13 +76,31 @@ async fn node_port(space: &Space) -> Result<()> {
         .await?;
         eprintln!("outside: published and read through {address}");
     }
-    let refusal = client(address)
+    let refusal = client(address, Transport::Udp)
         .connect()
         .await
         .err()
         .context("a client without a token got in")?;
     ensure!(refusal.to_string().contains("token"), "{refusal}");
     eprintln!("outside: without a token: {refusal}");
+
+    // TCP is added at the same port.
+    space
+        .change(
+            Kind::Cluster,
+            "demo",
+            json!({ "external": { "transport": "both" } }),
+        )
+        .await?;
+    for transport in [Transport::Tcp, Transport::Udp] {
+        let client = space.with_token(client(address, transport), "demo").await?;
+        // Connections are refused until kube-proxy has the new port.
+        let client = poll("a connection", QUICK, async || {
+            Ok(Some(client.clone().connect().await?))
+        })
+        .await?;
+        round_trip(&client).await?;
+    }
     Ok(())
 }
 

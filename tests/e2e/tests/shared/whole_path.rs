@@ -3,10 +3,12 @@
 use anyhow::{Context, Result, ensure};
 use felix_client::{Client, Record, SlowPolicy, Start};
 use felix_e2e::{
-    Kind, Prometheus, QUICK, SLOW, Space, alert_expression, await_alert, chart_dir, check_dashboards,
+    Kind, Prometheus, QUICK, Space, alert_expression, await_alert, benchmark, chart_dir, check_dashboards,
     cluster, poll, scenario, stream,
 };
-use k8s_openapi::api::core::v1::ConfigMap;
+use felix_latency::units::time;
+use k8s_openapi::api::core::v1::{ConfigMap, Pod};
+use kube::api::ListParams;
 use serde_json::{Value, json};
 
 #[test]
@@ -33,7 +35,9 @@ fn a_benchmark_in_a_restricted_namespace_says_the_same_everywhere() -> Result<()
         let ready = space.ready_cluster(&cluster("felix", &closed), &streams).await?;
         check_conditions(&ready.data)?;
 
-        let status = &run_benchmark(space, "matrix", "bench").await?;
+        let two_pods = json!({ "pods": 2, "trials": 3, "transport": "tcp" });
+        let status = &run_benchmark(space, "matrix", "bench", two_pods).await?;
+        check_nodes(space, status).await?;
         let rows = status["rows"].as_array().context("the status has no rows")?;
         check_rows(rows)?;
         check_config_map(space, status, rows).await?;
@@ -41,7 +45,7 @@ fn a_benchmark_in_a_restricted_namespace_says_the_same_everywhere() -> Result<()
             check_prometheus(&prometheus, &space.name, row).await?;
         }
 
-        let durable = run_benchmark(space, "durable", "ledger").await?;
+        let durable = run_benchmark(space, "durable", "ledger", json!({})).await?;
         check_rows(durable["rows"].as_array().context("the status has no rows")?)?;
         eprintln!("whole-path: on a durable stream: {}", durable["message"]);
 
@@ -85,33 +89,39 @@ async fn check_alert_for_abandoned_group(prometheus: &Prometheus<'_>, client: &C
     await_alert(prometheus, ALERT, true).await
 }
 
-/// Returns the status of a run that has passed.
-async fn run_benchmark(space: &Space, name: &str, stream: &str) -> Result<Value> {
-    space.apply(Kind::Benchmark, &benchmark(name, stream)).await?;
-    let done = space
-        .await_condition((Kind::Benchmark, name), "Complete", ("True", None), SLOW)
+/// Runs four rows, and returns the status of a run that has passed.
+async fn run_benchmark(space: &Space, name: &str, stream: &str, mut spec: Value) -> Result<Value> {
+    let row = |payload: u32, fanout: u32| json!({ "payloadBytes": payload, "fanout": fanout, "batch": 1, "records": 1000, "warmupRecords": 100 });
+    spec["latency"] = json!({ "rows": [row(0, 1), row(0, 10), row(1024, 1), row(1024, 10)] });
+    space
+        .apply(Kind::Benchmark, &benchmark(name, "felix", stream, &spec))
         .await?;
-    let status = &done.data["status"];
+    let status = space.await_benchmark(name).await?;
     ensure!(
         status["phase"] == "Succeeded" && status["passed"] == true,
         "the benchmark: {status:#}"
     );
-    Ok(status.clone())
+    space
+        .await_condition((Kind::Benchmark, name), "Complete", ("True", None), QUICK)
+        .await?;
+    Ok(status)
 }
 
-fn benchmark(name: &str, stream: &str) -> Value {
-    let row = |payload: u32, fanout: u32| json!({ "payloadBytes": payload, "fanout": fanout, "batch": 1, "records": 1000, "warmupRecords": 100 });
-    let spec = json!({
-        "clusterRef": { "name": "felix" },
-        "streamRef": { "name": stream },
-        "deadline": "5m",
-        "resources": {
-            "requests": { "cpu": "50m", "memory": "128Mi" },
-            "limits": { "cpu": "2", "memory": "512Mi" },
-        },
-        "latency": { "rows": [row(0, 1), row(0, 10), row(1024, 1), row(1024, 10)] },
-    });
-    Kind::Benchmark.object(name, &spec)
+/// The status names the nodes that Kubernetes has chosen. Which ones these are depends on other scenarios, too.
+async fn check_nodes(space: &Space, status: &Value) -> Result<()> {
+    let node = |pod: Pod| pod.spec.and_then(|spec| spec.node_name);
+    let of_run = ListParams::default().labels("felix.dev/benchmark=matrix");
+    // The list is sorted by name, and so by index.
+    let nodes = Vec::from_iter(space.api::<Pod>().list(&of_run).await?.into_iter().map(node));
+    let broker = node(space.broker_pod("felix").await?);
+    eprintln!("whole-path: the broker runs on {broker:?}, and the load pods on {nodes:?}");
+    ensure!(
+        nodes.len() == 2
+            && status["nodes"] == json!(nodes)
+            && status["sharedNodeWithBroker"] == nodes.contains(&broker),
+        "{status:#}"
+    );
+    Ok(())
 }
 
 fn check_conditions(cluster: &Value) -> Result<()> {
@@ -155,6 +165,13 @@ async fn check_config_map(space: &Space, status: &Value, rows: &[Value]) -> Resu
         .context("no result is named")?;
     let data = space.api::<ConfigMap>().get(name).await?.data.unwrap_or_default();
     let summary: Value = serde_json::from_str(data.get("summary.json").context("no summary.json")?)?;
+    for key in ["nodes", "sharedNodeWithBroker"] {
+        ensure!(
+            summary[key] == status[key],
+            "{key} is {} in ConfigMap {name}",
+            summary[key]
+        );
+    }
     let stored = summary["rows"].as_array().context("the summary has no rows")?;
     ensure!(
         stored.len() == rows.len(),
@@ -170,6 +187,26 @@ async fn check_config_map(space: &Space, status: &Value, rows: &[Value]) -> Resu
                 stored[key]
             );
         }
+    }
+    check_page(data.get("report.html").context("no report.html")?, status, rows)
+}
+
+/// Each row of the status is one line of a table, and the nodes are named.
+fn check_page(page: &str, status: &Value, rows: &[Value]) -> Result<()> {
+    for row in rows {
+        let quantiles = ["p50Nanoseconds", "p99Nanoseconds", "p999Nanoseconds"];
+        let figures = quantiles.map(|quantile| time(row[quantile].as_u64().unwrap_or(0)));
+        let has_all =
+            |line: &str| line.starts_with("<tr") && figures.iter().all(|figure| line.contains(figure));
+        ensure!(page.lines().any(has_all), "no row of the page has {figures:?}");
+    }
+    for node in status["nodes"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+    {
+        ensure!(page.contains(node), "the page does not name {node}");
     }
     Ok(())
 }
