@@ -44,7 +44,13 @@ pub struct JobArgs {
     #[arg(long, value_name = "NAME", requires = "address")]
     pub node: Option<String>,
     /// The node of each broker. The results say how many brokers there are, and whether a pod ran beside one.
-    #[arg(long, value_name = "NAME,...", value_delimiter = ',', requires = "address")]
+    #[arg(
+        long,
+        env = "FELIX_BENCH_BROKER_NODES",
+        value_name = "NAME,...",
+        value_delimiter = ',',
+        requires = "address"
+    )]
     pub broker_nodes: Vec<String>,
     /// Fail if the other pods have not started after this many seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = value_parser!(u64).range(1..=86_400))]
