@@ -219,8 +219,9 @@ fn process_failed(pod: &Pod, end: &ContainerStateTerminated) -> Progress {
     let output = end.message.as_deref().unwrap_or("").trim();
     let skipped = output.chars().count().saturating_sub(600);
     let tail: String = output.chars().skip(skipped).collect();
+    let colon = if tail.is_empty() { "" } else { ": " };
     let message = format!(
-        "pod {} ended with exit code {}: {tail}",
+        "pod {} ended with exit code {}{colon}{tail}",
         pod.name_any(),
         end.exit_code
     );
