@@ -25,12 +25,15 @@ pub(super) fn judge(samples: &[Sample]) -> Vec<Change> {
             sample.values(figure)
         };
         let measured = measure(&values, confidence);
+        let verdict = measured
+            .map(|measured| verdict(&measured, figure))
+            .filter(|verdict| *verdict == Verdict::Worse || !sample.is_incomplete());
         Change {
             case: sample.name().into(),
             figure,
             pairs: values.len(),
             measured,
-            verdict: measured.map_or(Verdict::TooLittleData, |measured| verdict(&measured, figure)),
+            verdict: verdict.unwrap_or(Verdict::TooLittleData),
             failure: sample.failure.clone(),
             remarks: sample.remarks(),
         }

@@ -63,6 +63,11 @@ impl Sample {
         }
     }
 
+    /// Whether more than a tenth of the pairs is left out. These may be the runs in which a build stalls.
+    pub(super) const fn is_incomplete(&self) -> bool {
+        10 * self.left_out > self.pairs.len() + self.left_out
+    }
+
     /// The figures that are compared. Latencies at full speed would only show how full the buffers are.
     pub(super) fn figures(&self) -> Vec<Figure> {
         let speed: &[Figure] = match self.case {

@@ -54,9 +54,9 @@ impl Point<'_> {
         Spread::of(usable.filter_map(|trial| figure.of(&trial.figures)))
     }
 
-    /// Whether more than half of the trials that did not fail had a backlog.
+    /// Whether more than half of the usable trials had a backlog.
     pub(crate) fn has_backlog(&self) -> bool {
-        2 * self.count(|trial| trial.failure.is_none() && trial.backlog) > self.trials.len() - self.failed()
+        2 * self.count(|trial| trial.is_usable() && trial.backlog) > self.count(SweepLine::is_usable)
     }
 
     /// The number of trials that failed.
@@ -84,7 +84,8 @@ impl Point<'_> {
 }
 
 impl Knee {
-    /// The knee of a system in the sweep `rate`. Other points are ignored, and so are those without a usable trial.
+    /// The knee of a system in the sweep `rate`. Other points are ignored, and so are those without a usable trial. A rate at which a
+    /// trial has failed is not sustained.
     pub(crate) fn of(system: System, points: &[Point<'_>]) -> Self {
         let rates = |has_backlog| {
             let own = points.iter().filter(move |point| {
@@ -94,7 +95,13 @@ impl Knee {
             own.map(|point| point.x)
         };
         // A backlog below a rate that was sustained is a disturbance, not the limit of the system.
-        let sustained = rates(false).max();
+        let is_clean = |rate: &u64| {
+            let is_failed = |point: &Point<'_>| {
+                (point.sweep, point.system, point.x) == (Sweep::Rate, system, *rate) && point.failed() > 0
+            };
+            !points.iter().any(is_failed)
+        };
+        let sustained = rates(false).filter(is_clean).max();
         Self {
             sustained,
             backlog: rates(true).filter(|rate| Some(*rate) > sustained).min(),
@@ -121,6 +128,24 @@ mod tests {
         let mut line = SweepLine::example(Sweep::Rate, System::Felix, x);
         line.figures.p99_nanoseconds = Some(p99);
         SweepLine { backlog, ..line }
+    }
+
+    #[test]
+    fn neither_invalid_nor_failed_trials_make_a_rate_sustained() {
+        let mut lines = [
+            (1000, false),
+            (2000, false),
+            (2000, false),
+            (3000, true),
+            (3000, false),
+            (3000, false),
+        ]
+        .map(|(x, backlog)| run(x, 1.0, backlog));
+        lines[1].failure = Some("lost".into());
+        lines[4].invalid = Some("late".into());
+        lines[5].invalid = Some("late".into());
+        let knee = Knee::of(System::Felix, &points(&lines));
+        assert_eq!((knee.sustained, knee.backlog), (Some(1000), Some(3000)));
     }
 
     #[test]
