@@ -242,7 +242,7 @@ async fn a_killed_pod_is_named_and_the_rows_before_keep_the_figures_of_the_metri
     let setup = Setup::memory().await;
     let mut stream = setup.watch().await;
     let flags = format!(
-        "latency --pods 2 --attempt a --stall-seconds 5 --metrics-bind 127.0.0.1:0 --row fanout=2,total=20,warmup=0 {ENDLESS}"
+        "latency --pods 2 --attempt a --stall-seconds 10 --metrics-bind 127.0.0.1:0 --row fanout=2,total=20,warmup=0 {ENDLESS}"
     );
     let [mut first, mut second] = [0, 1].map(|index| setup.pod(index, &flags));
     until_published(&mut stream, &mut first, is_endless).await;
@@ -362,8 +362,9 @@ async fn a_killed_broker_is_named_by_one_pod_and_by_several() {
 /// Runs a sweep. On a busy machine nothing may arrive in a short window, so it is then run again with a longer one.
 async fn sweep(setup: &Setup, name: &str, pods: u32) {
     for seconds in ["0.25", "2", "10"] {
-        let flags =
-            format!("sweep {name} --trials 1 --seconds {seconds} --pods {pods} --attempt {name}-{seconds}");
+        let flags = format!(
+            "sweep {name} --trials 1 --seconds {seconds} --pods {pods} --attempt {name}-{seconds} --stall-seconds 60 --transport tcp"
+        );
         let mut started: Vec<_> = (0..pods).map(|index| setup.pod(index, &flags)).collect();
         let first = started.remove(0).wait_with_output().await.unwrap();
         for pod in started {

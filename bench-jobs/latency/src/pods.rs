@@ -25,7 +25,7 @@ pub use place::Place;
 use protocol::Protocol;
 
 /// How long a pod that leaves waits for the others to hear of it.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The number of pods whose reasons a failure quotes.
 const REASONS_MAX: usize = 3;
