@@ -96,7 +96,7 @@ async fn measure(args: &CompareArgs, builds: &[Build; 2], seed: u64) -> Vec<Samp
         let contenders = builds
             .iter()
             .map(|build| build.contender(case, warmup, args.seconds));
-        (Sample::new(case), Rounds::without_retries(contenders.collect()))
+        (Sample::new(case), Rounds::of(contenders.collect()))
     };
     let mut cases: Vec<_> = args.cases().into_iter().map(start).collect();
     let runs = 2 * args.pairs * cases.len();

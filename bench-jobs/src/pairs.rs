@@ -92,7 +92,7 @@ async fn run_pair(args: &PairsArgs, random: &mut StdRng) -> anyhow::Result<Pair>
         command: command.clone(),
         read: last_object,
     });
-    let mut rounds = Rounds::without_retries(contenders.into());
+    let mut rounds = Rounds::of(contenders.into());
     let round = rounds.run_one(random).await;
     let run = |index: usize, command: &str| {
         let why = || rounds.failure(index).unwrap_or_default().to_owned();

@@ -3,7 +3,6 @@
 use std::process::Stdio;
 
 use anyhow::{Context, bail};
-use felix_logging::eprintln;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use serde_json::Value;
@@ -28,8 +27,6 @@ pub(crate) struct Rounds {
     failures: Vec<Option<String>>,
     /// Those that need not run again.
     retired: Vec<usize>,
-    /// Whether a contender other than the first may fail once.
-    retries: bool,
 }
 
 impl Rounds {
@@ -39,15 +36,6 @@ impl Rounds {
             contenders,
             failures,
             retired: Vec::new(),
-            retries: true,
-        }
-    }
-
-    /// Rounds in which the first failure of any contender counts.
-    pub(crate) fn without_retries(contenders: Vec<Contender>) -> Self {
-        Self {
-            retries: false,
-            ..Self::of(contenders)
         }
     }
 
@@ -79,17 +67,8 @@ impl Rounds {
             if self.failures[number].is_some() || self.retired.contains(&number) {
                 continue;
             }
-            let mut ran = self.contenders[number].run().await;
-            if self.retries
-                && number > 0
-                && !self.contenders[number].command.contains("--target felix")
-                && let Err(error) = &ran
-            {
-                // Felix must not fail. Another contender gets a second try, so that it does not spoil a long measurement.
-                eprintln!("\n{error:#}; trying once more");
-                ran = self.contenders[number].run().await;
-            }
-            match ran {
+            // A failed run is never repeated, because that would hide a loss.
+            match self.contenders[number].run().await {
                 Ok(object) => round.objects[number] = Some(object),
                 Err(error) => self.failures[number] = Some(format!("{error:#}")),
             }
@@ -161,7 +140,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_runs_once_in_a_round_and_who_fails_twice_is_left_out_from_then_on() {
+    async fn each_runs_once_in_a_round_and_who_fails_is_left_out_from_then_on() {
         let directory = tempfile::tempdir().unwrap();
         let log = directory.path().join("log");
         let say = |name: &str, code: u8| {
@@ -182,7 +161,7 @@ mod tests {
         assert!(rounds.can_go_on() && rounds.failure(0).is_none());
         assert!(rounds.failure(2).unwrap().contains("exit status: 3"));
         let log = std::fs::read_to_string(log).unwrap();
-        assert_eq!((log.matches('a').count(), log.matches('c').count()), (8, 2));
+        assert_eq!((log.matches('a').count(), log.matches('c').count()), (8, 1));
         assert!(orders.iter().any(|positions| positions[0] < positions[1]));
         assert!(orders.iter().any(|positions| positions[0] > positions[1]));
     }

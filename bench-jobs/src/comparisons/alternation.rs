@@ -54,15 +54,16 @@ impl Table<'_> {
             let sides = ways.first().map_or(one.sides, |best| Sides::Runs(0, best.index));
             let mut runs = self.keep_pairs(&one.names, sides, &done)?;
             runs.ways = ways.iter().map(|way| (way.name.into(), way.median())).collect();
-            if let Sides::Best(first, names) = one.sides {
-                let failed = (first..)
-                    .zip(names)
-                    .filter(|(index, _)| rounds.failure(*index).is_some());
-                runs.failed_ways = failed.map(|(_, name)| *name).collect();
-            }
+            // A way that has failed may have been the best.
+            let all_ways = if let Sides::Best(first, names) = one.sides {
+                first..first + names.len()
+            } else {
+                0..0
+            };
             // The rounds end early when the first command fails.
             let failure = std::iter::once(0)
                 .chain(sides.indices())
+                .chain(all_ways)
                 .find_map(|index| rounds.failure(index));
             self.note(one, failure.map_or(Ok(&runs), Err))?;
         }

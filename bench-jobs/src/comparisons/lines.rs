@@ -65,8 +65,6 @@ pub(super) struct Runs {
     b: Vec<Value>,
     /// If the other side has several ways, each with its median. These are the runs of the first.
     pub(super) ways: Vec<(String, f64)>,
-    /// Ways that could not be measured.
-    pub(super) failed_ways: Vec<&'static str>,
 }
 
 impl Runs {
@@ -94,11 +92,7 @@ impl Runs {
         let warnings = all().filter_map(|run| run["warnings"].as_array()).flatten();
         let mut remarks: BTreeSet<_> = warnings.filter_map(Value::as_str).collect();
         remarks.extend(all().any(|run| run["backlog"] == true).then_some("backlog"));
-        let failed = self
-            .failed_ways
-            .iter()
-            .map(|way| format!("not measured with {way}"));
-        remarks.into_iter().map(String::from).chain(failed).collect()
+        remarks.into_iter().map(String::from).collect()
     }
 }
 

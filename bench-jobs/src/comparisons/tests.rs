@@ -91,23 +91,26 @@ async fn felix_is_divided_by_the_best_way_and_a_way_that_fails_is_named() {
             log.display()
         )
     };
-    let ways = Other {
-        contenders: [rate(1), rate(4), "exit 1".into()]
+    let ways = |second: String| Other {
+        contenders: [rate(1), second]
             .iter()
             .flat_map(|command| other("x", "", command).contenders)
             .collect(),
-        ways: &["slow", "fast", "broken"],
+        ways: &["slow", "fast"],
         ..other("x", &rate(8), "")
     };
-    table.run_rounds(vec![ways]).await.unwrap();
+    table.run_rounds(vec![ways(rate(4))]).await.unwrap();
     let line = &result_lines(&args.json)[0];
     let measured = line.measured.as_ref().unwrap();
     assert_eq!((measured.ratio, measured.pairs), (2.0, 3));
     assert_eq!(measured.ways, [("fast".into(), 4.0), ("slow".into(), 1.0)]);
-    assert_eq!(line.warnings, ["not measured with broken"]);
     assert!(table.text.contains("| relay (fast) |"), "{}", table.text);
-    let runs_of_the_slow_way = std::fs::read_to_string(log).unwrap().matches('1').count();
+    let runs_of_the_slow_way = std::fs::read_to_string(&log).unwrap().matches('1').count();
     assert_eq!(runs_of_the_slow_way, 2);
+
+    table.run_rounds(vec![ways("exit 1".into())]).await.unwrap();
+    let line = result_lines(&args.json).pop().unwrap();
+    assert!(line.measured.is_none(), "the way that has failed may be the best");
 }
 
 fn result_lines(path: &Path) -> Vec<ComparisonLine> {

@@ -385,7 +385,7 @@ fn each_transport_has_its_own_headline_and_the_default_is_first() {
     use crate::plan::Transport::{Tcp, Udp};
     let lines = [(Tcp, 3.0), (Udp, 2.0)].map(|(transport, ratio)| {
         let line = ComparisonLine {
-            section: crate::results::comparison::Section::Memory,
+            section: results::comparison::Section::Memory,
             transport,
             ..comparison("perSecond", [ratio; 3])
         };

@@ -46,7 +46,9 @@ pub(super) fn blocks(runs: &Runs<'_>, note: Option<&str>) -> Vec<Block> {
     } else {
         format!("All {all} trials")
     };
-    let text = format!("{passed} passed the checks: every record arrived once, in order and unchanged.");
+    let text = format!(
+        "{passed} passed the checks: every record arrived once and unchanged, and in order where that is promised."
+    );
     notice(all > 0 && failed == 0, Tone::Good, text);
     let text = format!("{failed} of {all} trials failed, and have no figures. The tables say why.");
     notice(failed > 0, Tone::Bad, text);

@@ -86,6 +86,8 @@ fn headlines(sections: &[Vec<&ComparisonLine>]) -> Option<Table> {
             .iter()
             .filter(|line| line.transport == transport)
             .filter(|line| line.differs.is_some() && line.unit.more_is_better());
+        let unmeasured = rates.clone().filter(|line| line.measured.is_none()).count();
+        let unmeasured = (unmeasured > 0).then(|| format!("{unmeasured} not measured"));
         let rates: Vec<_> = rates
             .filter_map(|line| Some((line, line.measured.as_ref()?)))
             .collect();
@@ -101,7 +103,7 @@ fn headlines(sections: &[Vec<&ComparisonLine>]) -> Option<Table> {
             let ends = distinct([ratios[0], ratios[ratios.len() - 1]].map(|end| Unit::Ratio.text(end)));
             format!("{} {}", ends.join(" to "), all[0].0.against)
         });
-        let (highest, ratios): (Vec<_>, Vec<_>) = (highest.collect(), ratios.collect());
+        let (highest, ratios): (Vec<_>, Vec<_>) = (highest.collect(), ratios.chain(unmeasured).collect());
         (!rates.is_empty()).then(|| {
             [name.into(), highest.join(", "), ratios.join("; ")]
                 .map(Cell::text)
