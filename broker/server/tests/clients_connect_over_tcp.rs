@@ -113,9 +113,9 @@ async fn without_tcp_the_default_works_and_the_error_of_tcp_names_the_remedy() {
                 .clone()
                 .connect_timeout(Duration::from_millis(200))
                 .connect();
-            match attempt.await.unwrap_err() {
-                ConnectError::TimedOut { .. } => {}
-                refused => return refused.to_string(),
+            let refused = attempt.await.unwrap_err();
+            if !matches!(refused, ConnectError::TimedOut { .. }) {
+                return refused.to_string();
             }
         }
     })
