@@ -253,10 +253,11 @@ impl Case {
     }
 
     /// The delay of a publisher that is no backlog yet. The client of a server queues as many records as may be in flight before it
-    /// holds a publisher back. A target without a server works on the publisher's thread instead, and gets as much time.
+    /// holds a publisher back. A target without a server works on the publisher's thread instead, and gets half as much time,
+    /// because its subscribers may queue records too.
     pub(crate) fn queueing_ns(&self) -> u64 {
         let rate = self.rate.filter(|_| !self.target.has_server());
-        rate.map_or(0, |rate| self.in_flight() * 1_000_000_000 / rate)
+        rate.map_or(0, |rate| self.in_flight() * 500_000_000 / rate)
     }
 
     /// Number of records between two progress reports of the subscribers.
@@ -429,7 +430,7 @@ mod tests {
         let queueing = |target| {
             let case = Case {
                 rate: Some(1000),
-                in_flight_bytes: Some(150 * 256),
+                in_flight_bytes: Some(300 * 256),
                 ..case(target)
             };
             case.queueing_ns()

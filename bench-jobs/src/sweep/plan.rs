@@ -6,8 +6,12 @@ use felix_latency::Class;
 use crate::results::sweep::{Sweep, System};
 
 /// At a fixed rate, the publisher may be ahead of the slowest subscriber by the records of this many milliseconds. A longer distance would
-/// hide a backlog until a short run is over.
-const DISTANCE_MS: u64 = 150;
+/// hide a backlog until a short run is over. A shorter one would hold back a system that keeps up, but serves 500 subscribers in turn.
+const DISTANCE_MS: u64 = 300;
+
+/// At full speed, the publisher may be ahead by this many records and bytes. With 8 MiB of tiny records in flight, the client of NATS
+/// reaches a twentieth of its rate.
+const DISTANCE_MAX: (u64, u64) = (16 << 10, 8 << 20);
 
 /// The seconds that a publisher with a backlog goes on after its window. Far above the knee it would never catch up.
 const CATCH_UP: f64 = 0.3;
@@ -93,7 +97,10 @@ const fn values(sweep: Sweep) -> Values {
 /// `batch` is for the sweeps that leave its choice open.
 fn flags(sweep: Sweep, x: u64, batch: u64) -> String {
     match sweep {
-        Sweep::Payload => format!("--payload {x} --fanout 8 --batch {batch}"),
+        Sweep::Payload => {
+            let distance = DISTANCE_MAX.1.min(DISTANCE_MAX.0 * x);
+            format!("--payload {x} --fanout 8 --batch {batch} --in-flight {distance}")
+        }
         Sweep::Rate => format!("--fanout 500 {}", at_rate(x)),
         Sweep::Requests => format!("--pattern requests --payload 64 --publishers {x} --own-connections"),
         Sweep::Publishers => format!("--payload 65536 --fanout 8 --copies {x}"),
@@ -168,7 +175,7 @@ impl Workload {
     /// The length of its window, given that of the other sweeps. A backlog needs time to build up.
     pub(crate) fn seconds(&self, usual: f64) -> f64 {
         if self.sweep == Sweep::Rate {
-            2.0 * usual
+            3.0 * usual
         } else {
             usual
         }
