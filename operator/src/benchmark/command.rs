@@ -24,6 +24,8 @@ pub(crate) fn flags(spec: &FelixBenchmarkSpec, attempt: &str) -> Vec<String> {
             format!("--pods={}", spec.pods),
             "--pod-index=$(JOB_COMPLETION_INDEX)".to_owned(),
             format!("--attempt={attempt}"),
+            // A pod may wait long for a node. The Job's deadline limits that.
+            "--join-seconds=86400".to_owned(),
         ]);
     }
     match spec.transport {
@@ -66,7 +68,7 @@ mod tests {
         assert_eq!(line(json!({ "latency": quick })), "latency --preset=quick");
         assert_eq!(
             line(json!({ "latency": quick, "trials": 3, "pods": 2, "transport": "tcp" })),
-            "latency --preset=quick --trials=3 --pods=2 --pod-index=$(JOB_COMPLETION_INDEX) --attempt=uid --transport=tcp"
+            "latency --preset=quick --trials=3 --pods=2 --pod-index=$(JOB_COMPLETION_INDEX) --attempt=uid --join-seconds=86400 --transport=tcp"
         );
         assert_eq!(
             line(json!({ "sweep": { "name": "fan-in" }, "transport": "udp" })),

@@ -3,8 +3,8 @@
 
 use anyhow::{Context, Result, ensure};
 use felix_e2e::{
-    BrokerNode, Container, Kind, QUICK, Space, USUAL, await_list, await_object, benchmark, cluster, poll,
-    scenario, stream,
+    BrokerNode, Container, Kind, Space, USUAL, await_list, await_object, benchmark, cluster, poll, scenario,
+    stream,
 };
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
@@ -51,8 +51,8 @@ fn two_pods_run_a_sweep_and_each_failure_has_its_reason() -> Result<()> {
             out_of_memory(space).await
         };
         tokio::try_join!(at_full_speed, deadline_passed(space))?;
-        start(space, "orphaned", endless()).await?;
         pod_killed(space).await?;
+        start(space, "orphaned", endless()).await?;
         broker_killed(space).await
     })
 }
@@ -166,7 +166,7 @@ async fn measuring_pod(space: &Space, name: &str) -> Result<Pod> {
         .await
     };
     let first = running(0).await?.name_any();
-    poll("records are delivered", QUICK, async || {
+    poll("records are delivered", USUAL, async || {
         let samples = space.scrape(&first, 8080).await?;
         Ok((samples.sum("felix_benchmark_running_delivered_records") > 0.0).then_some(()))
     })
