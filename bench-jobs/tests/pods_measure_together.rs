@@ -299,6 +299,8 @@ async fn a_pod_that_is_stopped_tells_the_others() {
 /// A broker with the stream as a process of its own, and its address.
 async fn start_broker(data: &Path) -> (Child, String) {
     let mut broker = Command::new(crate::support::broker())
+        // The broker refuses variables that begin with FELIX_ and are no setting.
+        .env_clear()
         .args(["--quic-bind", "--admin-bind", "--metrics-bind"].map(|flag| format!("{flag}=127.0.0.1:0")))
         .args(["--log-format=json", "--log-level=info", "--data-dir"])
         .arg(data)
