@@ -98,6 +98,6 @@ async fn clients_shows_members_and_requesters() {
     .unwrap();
     let _requester = in_time(client.requester("orders").open()).await.unwrap();
     let rows = broker.felix("clients").ends(0).await.rows(usize::MAX);
-    assert!(rows[0].ends_with("LAG GROUPS REQUESTS"), "{rows:?}");
+    assert!(rows[0].ends_with("LAG TRANSPORT GROUPS REQUESTS"), "{rows:?}");
     assert!(rows[1].ends_with("payments/billing orders"), "{rows:?}");
 }
