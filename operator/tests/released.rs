@@ -41,7 +41,9 @@ fn every_command_line_is_taken_and_run_has_a_variable_for_each_flag() {
 fn every_metric_of_operator_and_benchmark_is_in_the_manual() {
     let pages = fs::read_dir(root().join("docs/src")).unwrap();
     let manual: String = pages
-        .map(|page| fs::read_to_string(page.unwrap().path()).unwrap())
+        .map(|page| page.unwrap().path())
+        .filter(|path| path.is_file())
+        .map(|path| fs::read_to_string(path).unwrap())
         .collect();
     for line in texts("metrics-operator.txt").concat().lines() {
         let mut words = line.split(' ');
