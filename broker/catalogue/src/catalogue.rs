@@ -62,8 +62,8 @@ pub struct Catalogue {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     changes: BTreeMap<u64, u64>,
     /// In a cluster, 0.2.0 checks neither `format` nor `level` of its own document. It refuses this field because it is unknown.
-    #[serde(default, skip_serializing_if = "is_default")]
-    stores_groups: bool,
+    #[serde(rename = "storesGroups", default, skip_serializing_if = "is_default")]
+    is_finalized: bool,
 }
 
 /// The catalogue's entry for one stream.
@@ -164,7 +164,7 @@ impl Catalogue {
             authentication: None,
             cluster: None,
             changes: BTreeMap::new(),
-            stores_groups: false,
+            is_finalized: false,
         }
     }
 
@@ -206,9 +206,9 @@ impl Catalogue {
     fn oldest_format(&self) -> u32 {
         if self.cluster.is_some() {
             CLUSTER_FORMAT
-        } else if self.stores_groups && self.authentication.is_some() {
+        } else if self.is_finalized && self.authentication.is_some() {
             GROUPS_AND_AUTHENTICATION_FORMAT
-        } else if self.stores_groups {
+        } else if self.is_finalized {
             GROUPS_FORMAT
         } else if self.authentication.is_some() {
             AUTHENTICATION_FORMAT

@@ -23,8 +23,8 @@ pub struct Change {
     streams: BTreeMap<String, Option<StreamEntry>>,
     authentication: Option<Trust>,
     cluster: Option<Cluster>,
-    #[serde(default, skip_serializing_if = "is_default")]
-    stores_groups: bool,
+    #[serde(rename = "storesGroups", default, skip_serializing_if = "is_default")]
+    is_finalized: bool,
 }
 
 impl Catalogue {
@@ -47,7 +47,7 @@ impl Catalogue {
             streams,
             authentication: next.authentication,
             cluster: next.cluster,
-            stores_groups: next.stores_groups,
+            is_finalized: next.is_finalized,
         }
     }
 
@@ -64,7 +64,7 @@ impl Catalogue {
         }
         (self.version, self.authentication, self.cluster) =
             (change.to, change.authentication, change.cluster);
-        self.stores_groups = change.stores_groups;
+        self.is_finalized = change.is_finalized;
         self.changes.insert(change.from, change.id);
         if self.changes.len() > MAX_REMEMBERED_CHANGES {
             self.changes.pop_first();

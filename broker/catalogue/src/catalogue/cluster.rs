@@ -11,7 +11,7 @@ use crate::{SpecError, StreamClass};
 /// The feature level from which brokers replicate and move shards. [`crate::Release::level`] gives the level of a broker.
 pub const REPLICATION_LEVEL: u32 = 2;
 /// The feature level from which brokers know groups, key filters and requests. A cluster reaches it only with
-/// [`Catalogue::raise_format_for_groups`], so that it can be rolled back until then.
+/// [`Catalogue::finalize_upgrade`], so that it can be rolled back until then.
 pub const GROUPS_LEVEL: u32 = 3;
 /// Maximum number of brokers that are not silent.
 pub const MAX_BROKERS: usize = 9;
@@ -123,7 +123,7 @@ impl Catalogue {
             bootstrap_id,
             members: [(broker, first_member)].into(),
             removed: BTreeSet::new(),
-            level: self.stores_groups.then_some(GROUPS_LEVEL),
+            level: self.is_finalized.then_some(GROUPS_LEVEL),
         });
         self.shards_mut().for_each(|(_, shard)| shard.broker = broker);
         self.format = CLUSTER_FORMAT;

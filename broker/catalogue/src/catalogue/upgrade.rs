@@ -1,4 +1,4 @@
-//! Decides whether all brokers support groups, key filters and requests, and raises the format before logs store groups.
+//! Decides whether all brokers have the features of 0.3.0, and finalizes the upgrade before anything is stored that 0.2.0 cannot read.
 
 use super::{Catalogue, GROUPS_LEVEL};
 
@@ -25,9 +25,9 @@ pub enum UpgradeError {
 }
 
 impl Catalogue {
-    /// Whether logs may store the state of consumer groups.
-    pub fn stores_groups(&self) -> bool {
-        self.stores_groups
+    /// Whether the upgrade to 0.3.0 is finalized, so that logs and catalogue may use formats that 0.2.0 cannot read.
+    pub fn is_finalized(&self) -> bool {
+        self.is_finalized
     }
 
     /// Checks that no broker is known to be older than [`GROUPS_LEVEL`]. A broker without an announcement passes, so that an outage
@@ -46,7 +46,7 @@ impl Catalogue {
         })
     }
 
-    /// Raises the format for good, so that logs may store the state of groups. Release 0.2.0 would drop that state.
+    /// Raises the format for good, which ends the possibility of a rollback to 0.2.0.
     ///
     /// Only the processes that this version lists may serve, and each of them has to be new enough. Any other process first records
     /// its start in a later version, which 0.2.0 cannot read. So 0.2.0 opens no log from now on, even on a volume that has missed
@@ -54,11 +54,11 @@ impl Catalogue {
     ///
     /// # Errors
     /// See [`UpgradeError`]; the document is then unchanged.
-    pub fn raise_format_for_groups(
+    pub fn finalize_upgrade(
         &mut self,
         announced: impl Fn(u64) -> Option<Announcement>,
     ) -> Result<(), UpgradeError> {
-        if self.stores_groups {
+        if self.is_finalized {
             return Ok(());
         }
         self.check_upgraded(&announced)?;
@@ -68,7 +68,7 @@ impl Catalogue {
                 return Err(UpgradeError::Unreached(member.contact.name.clone()));
             }
         }
-        self.stores_groups = true;
+        self.is_finalized = true;
         self.format = self.oldest_format();
         self.version += 1;
         self.raise_level(GROUPS_LEVEL);
@@ -120,7 +120,7 @@ mod tests {
             let announced = |broker| if broker == 3 { third } else { UPGRADED };
             let mut catalogue = three_brokers();
             assert_eq!(catalogue.check_upgraded(announced), checked);
-            assert_eq!(catalogue.raise_format_for_groups(announced), raised);
+            assert_eq!(catalogue.finalize_upgrade(announced), raised);
             assert_eq!(catalogue == three_brokers(), raised.is_err());
         }
     }
@@ -136,9 +136,9 @@ mod tests {
                 .is_some()
         };
         assert!(!has_field(&follower.change_to(next.clone(), 1)));
-        next.raise_format_for_groups(|_| UPGRADED).unwrap();
+        next.finalize_upgrade(|_| UPGRADED).unwrap();
         follower.apply(follower.change_to(next.clone(), 1));
-        assert!(follower.stores_groups());
+        assert!(follower.is_finalized());
         assert!(follower.check_can_join(REPLICATION_LEVEL).is_err());
         next.record_running(3, BOOT_ID + 1, &contact(3));
         assert!(has_field(&follower.change_to(next, 2)));
@@ -147,13 +147,13 @@ mod tests {
     #[test]
     fn a_single_broker_keeps_the_format_when_it_gets_peers() {
         let mut catalogue = Catalogue::new("c");
-        catalogue.raise_format_for_groups(|_| None).unwrap();
+        catalogue.finalize_upgrade(|_| None).unwrap();
         let raised = catalogue.clone();
-        catalogue.raise_format_for_groups(|_| None).unwrap();
+        catalogue.finalize_upgrade(|_| None).unwrap();
         catalogue.forget_deleted(0, &[].into());
         assert_eq!((&catalogue, catalogue.format), (&raised, 5));
         catalogue.bootstrap(7, 1, contact(1));
-        assert!(catalogue.stores_groups());
+        assert!(catalogue.is_finalized());
         assert!(catalogue.check_can_join(REPLICATION_LEVEL).is_err());
     }
 }

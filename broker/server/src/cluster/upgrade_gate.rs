@@ -1,4 +1,4 @@
-//! Refuses key filters, groups and requests until all brokers are upgraded, and raises the format before a log stores a group.
+//! Refuses the features of 0.3.0 until all brokers are upgraded, and finalizes the upgrade before a feature stores anything.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ impl UpgradeGate {
     pub(crate) fn check(&self, feature: Feature) -> Result<(), RequestError> {
         let catalogue = self.catalogue.current();
         // No rollback is possible any more, so holding formats protects nothing.
-        if catalogue.stores_groups() {
+        if catalogue.is_finalized() {
             return Ok(());
         }
         if self.formats.level() < GROUPS_LEVEL {
@@ -45,24 +45,27 @@ impl UpgradeGate {
             .map_err(|error| refusal(feature, &error))
     }
 
-    /// Has to succeed before a shard of a durable or quorum stream stores a group. From then on 0.2.0 can serve no volume of the
+    /// Has to succeed before `feature` stores anything in a log or in the catalogue. From then on 0.2.0 can serve no volume of the
     /// cluster. Only the first call changes the catalogue, and later ones return at once.
-    pub(crate) async fn raise_format_for_groups(&self) -> Result<(), RequestError> {
-        if self.catalogue.current().stores_groups() {
+    pub(crate) async fn finalize_upgrade(&self, feature: Feature) -> Result<(), RequestError> {
+        if self.catalogue.current().is_finalized() {
             return Ok(());
         }
-        self.check(Feature::Groups)?;
+        self.check(feature)?;
         let changed = self
             .catalogue
-            .change(|next| Ok(next.raise_format_for_groups(|broker| self.announcement(broker))));
+            .change(|next| Ok(next.finalize_upgrade(|broker| self.announcement(broker))));
         let (raised, _) = changed.await.map_err(|error| {
-            let message =
-                format!("the first group of a durable or quorum stream changes the catalogue: {error}");
+            let message = format!(
+                "the first use of {} changes the catalogue: {error}",
+                feature.name()
+            );
             RequestError::new(ErrorCode::NotLeader, message)
         })?;
-        raised.map_err(|error| refusal(Feature::Groups, &error))?;
+        raised.map_err(|error| refusal(feature, &error))?;
         tracing::info!(
-            "logs store consumer groups from now on, so a rollback to 0.2.0 is no longer possible"
+            feature = feature.name(),
+            "the upgrade is finalized, so a rollback to 0.2.0 is no longer possible"
         );
         Ok(())
     }

@@ -53,7 +53,7 @@ pub(crate) async fn join<'a>(
     }
     if shard.disk_log().is_some() {
         // The catalogue may have been restored from a backup that is older than the group.
-        context.upgrade_gate.raise_format_for_groups().await?;
+        context.upgrade_gate.finalize_upgrade(Feature::Groups).await?;
     }
     let membership = confirmed(shard, shard.join_group(request, stream.shard_count(), clock)).await?;
     shard.store_groups(context.clock.now()).await?;
@@ -140,7 +140,7 @@ async fn create(
     // A group begins where a subscription would, and is refused for the same reasons.
     let (_, terms) = Cursor::open(context, stream, shard, &subscribe, None).await?;
     if shard.disk_log().is_some() {
-        context.upgrade_gate.raise_format_for_groups().await?;
+        context.upgrade_gate.finalize_upgrade(Feature::Groups).await?;
     }
     let created = shard.create_group(&request.group, (config, terms.from), context.session_clock.now());
     confirmed(shard, created).await
