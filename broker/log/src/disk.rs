@@ -16,6 +16,7 @@ use std::{
 use felix_wire::Offset;
 
 use crate::{
+    direct::DirectSegments,
     frame::FramedBatch,
     hard_states::HardStates,
     lock,
@@ -60,6 +61,7 @@ pub(crate) struct Disk {
     /// The memory of all batches that are in the journal and not yet written to their segments.
     pub(crate) unwritten_bytes: Arc<AtomicU64>,
     pub(crate) hard_states: HardStates,
+    pub(crate) direct: DirectSegments,
     /// Counts the syncs of group commits and of folders.
     pub(crate) progress: AtomicU64,
     observer: Observer,
@@ -77,6 +79,7 @@ impl Disk {
             sizes,
             unwritten_bytes: Arc::default(),
             hard_states: HardStates::default(),
+            direct: DirectSegments::default(),
             progress: AtomicU64::new(1),
             observer,
             open: Mutex::default(),
