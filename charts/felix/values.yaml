@@ -51,6 +51,9 @@ rbac:
   # Create the operator's Roles and bindings; otherwise you have to. With the CRDs, the chart also creates two
   # ClusterRoles that add Felix's resources to Kubernetes' roles view, edit and admin.
   create: true
+  # Also create a ClusterRole to read Nodes and PersistentVolumes. With it the operator knows the brokers' zones, and can
+  # replace lost local volumes (spec.storage.replaceLostVolumes).
+  readNodes: false
 
 serviceAccount:
   create: true

@@ -5,6 +5,7 @@ pub(crate) mod apply;
 pub(crate) mod difference;
 pub(crate) mod events;
 pub(crate) mod names;
+pub(crate) mod nodes;
 pub(crate) mod pods;
 pub(crate) mod signing_keys;
 pub(crate) mod stores;

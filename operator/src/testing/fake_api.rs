@@ -284,12 +284,12 @@ impl State {
         if let Some(object) = self.objects.get(path) {
             return (200, object.clone());
         }
-        // /api/v1/namespaces/NS/PLURAL or /apis/GROUP/VERSION/namespaces/NS/PLURAL
+        // Collections are /api/v1/namespaces/NS/PLURAL, /apis/GROUP/VERSION/namespaces/NS/PLURAL, and the Nodes.
         let after_namespace = path
             .split("/namespaces/")
             .nth(1)
             .map_or(0, |rest| rest.split('/').count());
-        if after_namespace != 2 {
+        if after_namespace != 2 && path != "/api/v1/nodes" {
             return refusal(404, "NotFound");
         }
         let wanted = Selection::new(uri);
