@@ -113,6 +113,8 @@ errors! {
     SessionExpired = 0x010e;
     /// The group or the broker has as many members as it may; try again later.
     TooManyMembers = 0x010f;
+    /// The shard has reached its stream's rate limit, which is the detail in bytes a second; slow down, or raise publishBytesPerSecond.
+    RateLimited = 0x0110;
 
     /// The peer broke the protocol: a frame that has no place here, or one that cannot be decoded.
     ProtocolViolation = 0x0201;

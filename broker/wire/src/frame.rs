@@ -10,7 +10,7 @@ use crate::group::{Assignment, GroupJoined, JoinGroup};
 use crate::jobs::{GroupStatus, Jobs, MemberCredit, Settle};
 use crate::name::NameError;
 use crate::named::{Commit, SubscribeNamed, SubscribedNamed};
-use crate::publish::{Acks, OpenPublish, PublishOpened};
+use crate::publish::{Acks, OpenPublish, PublishOpened, Throttled};
 use crate::request::{OpenRequest, Reply};
 use crate::route::{Brokers, Leaders, Routes};
 use crate::session::{ErrorFrame, GoAway, Hello, Metadata, MetadataRequest, Welcome};
@@ -126,6 +126,8 @@ frame_kinds! {
     Assignment = 0x47,
     /// A member leaves its group, client to broker. It has no fields.
     LeaveGroup = 0x48,
+    /// [`Throttled`], broker to client. Older clients skip it.
+    Throttled = 0x8016,
 }
 
 /// The head of a frame, which precedes its body.
@@ -254,6 +256,8 @@ pub enum Frame {
     Assignment(Assignment),
     /// The member leaves, and releases all records that it holds on this shard.
     LeaveGroup,
+    /// The stream's rate limit delays the publisher.
+    Throttled(Throttled),
     /// A frame to skip.
     Optional {
         /// Its number on the wire.
@@ -302,6 +306,7 @@ impl Frame {
             FrameKind::GroupStatus => Self::GroupStatus(GroupStatus::decode(body)?),
             FrameKind::Assignment => Self::Assignment(Assignment::decode(body)?),
             FrameKind::LeaveGroup => Self::LeaveGroup,
+            FrameKind::Throttled => Self::Throttled(Throttled::decode(body)?),
             FrameKind::Optional(kind) => Self::Optional { kind, body },
         })
     }
@@ -344,6 +349,7 @@ impl Frame {
             Self::GroupStatus(_) => FrameKind::GroupStatus,
             Self::Assignment(_) => FrameKind::Assignment,
             Self::LeaveGroup => FrameKind::LeaveGroup,
+            Self::Throttled(_) => FrameKind::Throttled,
             Self::Optional { kind, .. } => FrameKind::Optional(*kind),
         }
     }
@@ -385,6 +391,7 @@ impl Frame {
             Self::MemberCredit(frame) => frame.encode(out),
             Self::GroupStatus(frame) => frame.encode(out),
             Self::Assignment(frame) => frame.encode(out),
+            Self::Throttled(frame) => frame.encode(out),
             Self::Optional { body, .. } => out.put_slice(body),
         }
         let head = FrameHead {

@@ -77,7 +77,7 @@ pub use named::{
     Commit, FEATURE_NAMES, Generation, SubscribeNamed, SubscribedNamed, SubscriptionName,
     SubscriptionNameError,
 };
-pub use publish::{Ack, AckEntry, Acks, OpenPublish, PublishOpened, Reached, Refusal};
+pub use publish::{Ack, AckEntry, Acks, OpenPublish, PublishOpened, Reached, Refusal, Throttled};
 pub use record::{
     DEAD_LETTER_HEADER, Header, Headers, Record, RecordCursor, RecordError, Records, record_fits,
 };

@@ -84,6 +84,24 @@ impl PublishOpened {
     }
 }
 
+/// The stream's rate limit delays this publisher's batches. The broker repeats the frame about once a second while that lasts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Throttled {
+    /// The limit, which all publishers of the shard share.
+    pub bytes_per_second: u64,
+}
+
+impl Throttled {
+    pub(crate) fn decode(body: Bytes) -> Result<Self, DecodeError> {
+        let bytes_per_second = Fields::new(body).u64("bytes per second")?;
+        Ok(Self { bytes_per_second })
+    }
+
+    pub(crate) fn encode(self, out: &mut BytesMut) {
+        out.put_u64_le(self.bytes_per_second);
+    }
+}
+
 /// The durability of a stored batch. A level that this version does not know is read as the next weaker one that it does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Reached {

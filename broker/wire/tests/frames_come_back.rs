@@ -7,8 +7,8 @@ use felix_wire::{
     KeyFilter, Leaders, Lost, MAX_ACKS_PER_FRAME, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_FRAME_BYTES,
     MAX_SHARDS, Metadata, MetadataRequest, Nanos, Offset, OpenPublish, Owner, ProducerEpoch, ProducerId,
     PublishOpened, Reached, Refusal, RenewToken, Routes, Selection, ShardId, SlowPolicy, Start, StreamClass,
-    StreamName, Subscribe, SubscribeNamed, Subscribed, SubscribedNamed, SubscriptionName, Term, Welcome,
-    take_frame,
+    StreamName, Subscribe, SubscribeNamed, Subscribed, SubscribedNamed, SubscriptionName, Term, Throttled,
+    Welcome, take_frame,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -57,6 +57,7 @@ fn session() -> impl Strategy<Value = Frame> {
     prop_oneof![
         payload().prop_map(|token| Frame::RenewToken(RenewToken { token })),
         Just(Frame::TokenRenewed),
+        any::<u64>().prop_map(|bytes_per_second| Frame::Throttled(Throttled { bytes_per_second })),
         (any::<[u16; 2]>(), any::<u64>(), text(), auth, payload()).prop_map(
             |([min_version, max_version], features, agent, auth, token)| {
                 Frame::Hello(Hello {
@@ -95,7 +96,7 @@ fn session() -> impl Strategy<Value = Frame> {
         })),
         (code(), text()).prop_map(|(code, message)| Frame::GoAway(GoAway { code, message })),
         (any::<u16>(), payload()).prop_map(|(kind, body)| Frame::Optional {
-            kind: kind | 0x8000,
+            kind: kind | 0x8100,
             body
         }),
     ]

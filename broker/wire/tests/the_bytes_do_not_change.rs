@@ -81,6 +81,7 @@ const FROZEN: &[(&str, u32)] = &[
     ("settle", 0xd67db891),
     ("subscribe-filter", 0xd8615d3c),
     ("settle-gaps", 0x52463365),
+    ("throttled", 0x3c7b1804),
 ];
 
 fn folder() -> PathBuf {

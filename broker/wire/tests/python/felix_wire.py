@@ -113,6 +113,10 @@ def _publish(body: Fields) -> Values:
     return {"batch": batch(body.rest(), stamped=False)}
 
 
+def _throttled(body: Fields) -> Values:
+    return {"bytes per second": body.u64()}
+
+
 def _acks(body: Fields) -> Values:
     entries = []
     while not body.is_at_end():
@@ -347,4 +351,5 @@ _FRAMES = {
     0x46: ("group status", _group_status),
     0x47: ("assignment", _assignment),
     0x48: ("leave group", _no_fields),
+    0x8016: ("throttled", _throttled),
 }

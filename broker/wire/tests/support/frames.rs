@@ -7,7 +7,7 @@ use felix_wire::{
     IncomingBatch, Leaders, Lost, Metadata, MetadataRequest, Nanos, Offset, OpenPublish, Origin, Owner,
     ProducerEpoch, ProducerId, PublishOpened, Reached, Refusal, RenewToken, Routes, Selection, Sequence,
     ShardId, SlowPolicy, Stamp, Start, StreamClass, StreamName, Subscribe, SubscribeNamed, Subscribed,
-    SubscribedNamed, SubscriptionName, Term, Welcome,
+    SubscribedNamed, SubscriptionName, Term, Throttled, Welcome,
 };
 
 pub(crate) const LIFE: Incarnation = Incarnation(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10);
@@ -215,6 +215,12 @@ fn publishing() -> Vec<(&'static str, Frame)> {
         ),
         ("publish", Frame::Publish(sealed(false).slice(FRAME_HEAD_LEN..))),
         ("acks", Frame::Acks(Acks::take_from(&mut acks))),
+        (
+            "throttled",
+            Frame::Throttled(Throttled {
+                bytes_per_second: 5 << 30,
+            }),
+        ),
     ]
 }
 

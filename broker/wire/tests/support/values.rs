@@ -18,6 +18,9 @@ pub(crate) fn of(frame: &Frame) -> Value {
         | Frame::Optional { .. } => session(frame),
         Frame::RenewToken(renewal) => json!({ "frame": "renew token", "token": hex(&renewal.token) }),
         Frame::TokenRenewed => json!({ "frame": "token renewed" }),
+        Frame::Throttled(throttled) => {
+            json!({ "frame": "throttled", "bytes per second": throttled.bytes_per_second })
+        }
         Frame::Routes(routes) => {
             let shards = Vec::from_iter(routes.shards.iter().map(|shard| shard.0));
             let values =
