@@ -114,6 +114,9 @@ pub struct FelixBenchmarkSpec {
     #[x_kube(validation = Rule::new("self == oldSelf").message(
         "scheduling cannot change: make another FelixBenchmark instead"
     ))]
+    #[x_kube(validation = Rule::new("!has(self.spread)").message(
+        "scheduling.spread is only for brokers: leave it out, since load pods always prefer different nodes"
+    ))]
     pub scheduling: Option<SchedulingSpec>,
     /// Timeout for the run, for example 1h30m. 30m by default. It cannot change.
     #[serde(default = "half_an_hour")]

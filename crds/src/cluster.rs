@@ -25,7 +25,7 @@ pub use self::{
         NodeAffinitySpec, NodeOperator, NodeRequirementSpec, NodeSelectorSpec, NodeSelectorTermSpec,
         PreferredNodesSpec,
     },
-    scheduling::{SchedulingSpec, TaintEffect, TolerationOperator, TolerationSpec},
+    scheduling::{SchedulingSpec, SpreadPolicy, SpreadSpec, TaintEffect, TolerationOperator, TolerationSpec},
     status::{BrokerStatus, BufferStatus, FelixClusterStatus, UdpBufferStatus},
     storage::StorageSpec,
 };

@@ -33,8 +33,8 @@ pub use cluster::{
     BufferStatus, ClientServiceSpec, ExternalKind, ExternalSpec, ExternalTransport, FelixCluster,
     FelixClusterSpec, FelixClusterStatus, ImageSpec, IssuerSpec, LogFormat, LogLevel, MAX_CLUSTER_NAME,
     ManagedTls, NodeAffinitySpec, NodeOperator, NodeRequirementSpec, NodeSelectorSpec, NodeSelectorTermSpec,
-    PreferredNodesSpec, PullPolicy, SchedulingSpec, SecretReference, StorageSpec, TaintEffect, TlsSpec,
-    TolerationOperator, TolerationSpec, UdpBufferSpec, UdpBufferStatus,
+    PreferredNodesSpec, PullPolicy, SchedulingSpec, SecretReference, SpreadPolicy, SpreadSpec, StorageSpec,
+    TaintEffect, TlsSpec, TolerationOperator, TolerationSpec, UdpBufferSpec, UdpBufferStatus,
 };
 pub use condition::{Condition, ConditionStatus, Finding, MAX_MESSAGE_BYTES, merge};
 pub use duration::{DurationError, DurationText};

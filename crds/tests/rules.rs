@@ -72,7 +72,7 @@ fn full() -> Value {
                             { "key": "cores", "operator": "Gt", "values": ["3"] },
                             { "key": "spot", "operator": "DoesNotExist" },
                         ])),
-                        "priorityClassName": "high" },
+                        "priorityClassName": "high", "spread": { "nodes": "Required", "zones": "None" } },
         "commonLabels": { "team": "a", "example.com/cost-centre": "7" },
         "paused": true,
         "config": { "memoryBudgetBytes": 67_108_864, "logLevel": "debug" },
@@ -697,4 +697,14 @@ fn of_a_benchmark_only_suspend_can_change() {
             message,
         );
     }
+}
+
+#[test]
+fn only_brokers_can_be_spread() {
+    let scheduling = json!({ "spread": { "zones": "Required" } });
+    check(&cluster(&with(small(), "/scheduling", scheduling.clone()))).unwrap();
+    refused(
+        &benchmark(&with(small_benchmark(), "/scheduling", scheduling)),
+        "only for brokers",
+    );
 }

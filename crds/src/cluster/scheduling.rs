@@ -28,6 +28,32 @@ pub struct SchedulingSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub priority_class_name: Option<String>,
+    /// How several brokers are spread over nodes and zones. Condition Spread tells the result. Not for benchmarks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spread: Option<SpreadSpec>,
+}
+
+/// How several brokers are spread over nodes and zones.
+#[derive(KubeSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SpreadSpec {
+    /// Whether each broker gets a node of its own. Preferred by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nodes: Option<SpreadPolicy>,
+    /// Whether the brokers are spread evenly over zones. Required needs three zones or more. By default the scheduler decides.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zones: Option<SpreadPolicy>,
+}
+
+/// How strictly brokers are kept apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum SpreadPolicy {
+    /// A pod stays pending until it can be placed so.
+    Required,
+    /// The scheduler places pods so if it can.
+    Preferred,
+    /// The pods have no such rule.
+    None,
 }
 
 /// A toleration, as in a pod.

@@ -11,6 +11,8 @@ use super::api_error;
 
 /// The label by which local volumes select their node. Its value need not be the Node's name.
 pub(crate) const HOST_NAME_LABEL: &str = "kubernetes.io/hostname";
+/// The label that names a Node's zone.
+pub(crate) const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
 /// The API server's response to a read of one object.
 #[derive(Clone, Debug, PartialEq)]

@@ -350,6 +350,24 @@ spec:
                     maxLength: 253
                     minLength: 1
                     type: string
+                  spread:
+                    description: How several brokers are spread over nodes and zones. Condition Spread tells the result. Not for benchmarks.
+                    properties:
+                      nodes:
+                        description: How strictly brokers are kept apart.
+                        enum:
+                        - Required
+                        - Preferred
+                        - None
+                        type: string
+                      zones:
+                        description: How strictly brokers are kept apart.
+                        enum:
+                        - Required
+                        - Preferred
+                        - None
+                        type: string
+                    type: object
                   tolerations:
                     description: Taints that the pods tolerate, as in a pod.
                     items:
@@ -398,6 +416,8 @@ spec:
                 x-kubernetes-validations:
                 - message: 'scheduling cannot change: make another FelixBenchmark instead'
                   rule: self == oldSelf
+                - message: 'scheduling.spread is only for brokers: leave it out, since load pods always prefer different nodes'
+                  rule: '!has(self.spread)'
               streamRef:
                 description: The FelixStream to use, in the same namespace. Its class is the one that is measured. It cannot change.
                 properties:

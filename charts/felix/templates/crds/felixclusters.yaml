@@ -686,6 +686,24 @@ spec:
                     maxLength: 253
                     minLength: 1
                     type: string
+                  spread:
+                    description: How several brokers are spread over nodes and zones. Condition Spread tells the result. Not for benchmarks.
+                    properties:
+                      nodes:
+                        description: How strictly brokers are kept apart.
+                        enum:
+                        - Required
+                        - Preferred
+                        - None
+                        type: string
+                      zones:
+                        description: How strictly brokers are kept apart.
+                        enum:
+                        - Required
+                        - Preferred
+                        - None
+                        type: string
+                    type: object
                   tolerations:
                     description: Taints that the pods tolerate, as in a pod.
                     items:

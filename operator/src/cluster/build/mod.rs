@@ -9,6 +9,7 @@ mod peers;
 mod pod;
 mod secrets;
 mod services;
+mod spread;
 mod stateful_set;
 
 use k8s_openapi::api::core::v1::PodTemplateSpec;

@@ -1,17 +1,11 @@
-//! Adds the flags and the anti-affinity that a pod needs in a cluster of several brokers.
+//! Adds the flags that a pod needs in a cluster of several brokers.
 //!
 //! The settings are flags, not lines of the shared configuration file: while a cluster grows from one broker, that broker must be
 //! able to start as before. No flag depends on the number of brokers, so further growth restarts nothing.
 
 use std::net::SocketAddr;
 
-use k8s_openapi::{
-    api::core::v1::{
-        Container, EnvVar, EnvVarSource, ObjectFieldSelector, PodAffinityTerm, PodAntiAffinity, PodSpec,
-        WeightedPodAffinityTerm,
-    },
-    apimachinery::pkg::apis::meta::v1::LabelSelector,
-};
+use k8s_openapi::api::core::v1::{Container, EnvVar, EnvVarSource, ObjectFieldSelector, PodSpec};
 
 use super::config::CONFIG_FOLDER;
 use crate::{cluster::validated::ValidatedCluster, k8s::names::PEER_PORT};
@@ -31,7 +25,6 @@ pub(super) fn add(pod: &mut PodSpec, cluster: &ValidatedCluster) {
     for container in &mut pod.containers {
         add_settings(container, cluster);
     }
-    pod.affinity.get_or_insert_default().pod_anti_affinity = Some(on_different_nodes(cluster));
 }
 
 fn add_settings(container: &mut Container, cluster: &ValidatedCluster) {
@@ -68,24 +61,5 @@ fn from_field(name: &str, path: &str) -> EnvVar {
             }),
             ..EnvVarSource::default()
         }),
-    }
-}
-
-/// The anti-affinity is only a preference, so that a cluster also runs on fewer nodes than it has brokers.
-fn on_different_nodes(cluster: &ValidatedCluster) -> PodAntiAffinity {
-    let term = WeightedPodAffinityTerm {
-        weight: 100,
-        pod_affinity_term: PodAffinityTerm {
-            label_selector: Some(LabelSelector {
-                match_labels: Some(cluster.names.selector()),
-                ..LabelSelector::default()
-            }),
-            topology_key: "kubernetes.io/hostname".to_owned(),
-            ..PodAffinityTerm::default()
-        },
-    };
-    PodAntiAffinity {
-        preferred_during_scheduling_ignored_during_execution: Some(vec![term]),
-        ..PodAntiAffinity::default()
     }
 }

@@ -15,7 +15,7 @@ use k8s_openapi::{
 use super::{
     config::{CONFIG_FILE, CONFIG_FOLDER, DATA_FOLDER, digest},
     metadata::with_common,
-    peers,
+    peers, spread,
 };
 use crate::{
     cluster::{restores, validated::ValidatedCluster},
@@ -48,6 +48,7 @@ pub(super) fn template(cluster: &ValidatedCluster, config: &ConfigMap) -> PodTem
     let mut pod = pod(cluster);
     if cluster.has_peers() {
         peers::add(&mut pod, cluster);
+        spread::add(&mut pod, cluster);
     }
     PodTemplateSpec {
         metadata: Some(without_mesh_injection(labels, annotations)),

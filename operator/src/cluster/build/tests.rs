@@ -222,6 +222,37 @@ fn a_changed_setting_image_or_resource_changes_the_template() {
 }
 
 #[test]
+fn spread_becomes_rules_for_the_scheduler_and_what_is_unset_changes_nothing() {
+    let pod = |spread: Value| {
+        let spec = json!({ "replicas": 3, "storage": { "size": "1Gi" }, "scheduling": { "spread": spread } });
+        template(&checked(&spec))["spec"].clone()
+    };
+    let unset = pod(Value::Null);
+    assert_eq!(pod(json!({})), unset);
+    assert_eq!(pod(json!({ "nodes": "Preferred", "zones": "None" })), unset);
+    assert!(unset["topologySpreadConstraints"].is_null());
+    assert!(pod(json!({ "nodes": "None" }))["affinity"].is_null());
+
+    let preferred = &unset["affinity"]["podAntiAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"];
+    let term = &preferred[0]["podAffinityTerm"];
+    let required = pod(json!({ "nodes": "Required", "zones": "Required" }));
+    assert_eq!(
+        required["affinity"]["podAntiAffinity"],
+        json!({ "requiredDuringSchedulingIgnoredDuringExecution": [term] })
+    );
+    let mut rule = json!({
+        "labelSelector": term["labelSelector"], "topologyKey": "topology.kubernetes.io/zone",
+        "maxSkew": 1, "whenUnsatisfiable": "ScheduleAnyway",
+    });
+    assert_eq!(
+        pod(json!({ "zones": "Preferred" }))["topologySpreadConstraints"],
+        json!([rule])
+    );
+    (rule["whenUnsatisfiable"], rule["minDomains"]) = (json!("DoNotSchedule"), json!(3));
+    assert_eq!(required["topologySpreadConstraints"], json!([rule]));
+}
+
+#[test]
 fn the_pod_is_restricted_and_has_time_to_stop() {
     let pod = template(&checked(&full()))["spec"].clone();
     let container = &pod["containers"][0];
