@@ -11,7 +11,7 @@ use proptest::{collection::vec, prelude::*, sample::select};
 use crate::world::{World, applied_status, assert_refused};
 
 #[derive(Clone, Copy, Debug)]
-enum Event {
+pub(crate) enum Event {
     Put(StreamClass, u16),
     Start(u64),
     Silence(u64),
@@ -28,30 +28,26 @@ fn stream() -> impl Strategy<Value = (StreamClass, u16)> {
     (select(vec![Memory, Durable, Quorum]), 1..20_u16)
 }
 
-fn event() -> impl Strategy<Value = Event> {
-    use Event::*;
-    (1..8_u64, stream()).prop_flat_map(|(node_id, (class, shards))| {
-        let of_brokers = [
-            Start(node_id),
-            Start(node_id),
-            Silence(node_id),
-            Drain(node_id, true),
-            Drain(node_id, false),
-            Remove(node_id),
-        ];
-        let of_shards = [Put(class, shards), Plan, Plan, Plan, Finish, RemoveFolders];
-        select(
-            [
-                &of_brokers[..],
-                &of_shards,
-                &[LoseVolume(node_id), LoseReplicas(node_id)],
-            ]
-            .concat(),
-        )
-    })
+pub(crate) fn event() -> impl Strategy<Value = Event> {
+    (1..8_u64, stream()).prop_flat_map(|(node_id, (class, shards))| select(events(node_id, class, shards)))
 }
 
-fn happen(world: &mut World, event: Event) {
+fn events(node_id: u64, class: StreamClass, shards: u16) -> Vec<Event> {
+    use Event::*;
+    let of_brokers = [
+        Start(node_id),
+        Start(node_id),
+        Silence(node_id),
+        Drain(node_id, true),
+        Drain(node_id, false),
+        Remove(node_id),
+    ];
+    let of_shards = [Put(class, shards), Plan, Plan, Plan, Finish, RemoveFolders];
+    let losses = [LoseVolume(node_id), LoseReplicas(node_id)];
+    [&of_brokers[..], &of_shards, &losses].concat()
+}
+
+pub(crate) fn happen(world: &mut World, event: Event) {
     match event {
         Event::Put(class, shards) => drop(world.put(class, shards)),
         Event::Start(node_id) => world.start(node_id),
@@ -86,7 +82,7 @@ fn happen(world: &mut World, event: Event) {
     }
 }
 
-fn check(before: &Catalogue, after: &Catalogue) {
+pub(crate) fn check(before: &Catalogue, after: &Catalogue) {
     assert!(after == before || after.version() > before.version());
     for (at, shard) in after.stored_shards() {
         let is_dropped = |node_id| {
@@ -131,7 +127,7 @@ fn check(before: &Catalogue, after: &Catalogue) {
     }
 }
 
-fn spread(counts: &[usize]) -> usize {
+pub(crate) fn spread(counts: &[usize]) -> usize {
     counts.iter().max().unwrap() - counts.iter().min().unwrap()
 }
 
@@ -306,4 +302,28 @@ fn a_drain_waits_for_a_full_target_only_if_it_has_no_other() {
             );
         }
     }
+}
+
+/// The checksum was recorded before the planner knew zones. It covers each placement after each event.
+#[test]
+fn a_cluster_without_zones_keeps_its_placement() {
+    let (mut random, mut checksum) = (1_u64, 0_u64);
+    let mut below = |bound: u64| {
+        random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (random >> 33) % bound
+    };
+    for brokers in (3..=9).cycle().take(42) {
+        let mut world = World::new(brokers);
+        for _ in 0..100 {
+            let class = [Memory, Durable, Quorum][below(3) as usize];
+            let events = events(1 + below(9), class, 1 + below(12) as u16);
+            happen(&mut world, events[below(events.len() as u64) as usize]);
+            for shard in world.0.streams().values().flat_map(|entry| &entry.shards) {
+                for broker in shard.holders().chain([shard.broker]) {
+                    checksum = checksum.wrapping_mul(31).wrapping_add(broker);
+                }
+            }
+        }
+    }
+    assert_eq!(checksum, 5_848_016_621_127_349_738);
 }
