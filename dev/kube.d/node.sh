@@ -22,6 +22,8 @@ state = "$run/node-$n/containerd"
   [plugins."io.containerd.grpc.v1.cri".cni]
     bin_dir = "/usr/lib/cni"
     conf_dir = "$dir/cni"
+  [plugins."io.containerd.grpc.v1.cri".registry]
+    config_path = "$state/registry-hosts"
 Y
   cat >"$dir/cni/10-felix.conflist" <<Y
 {"cniVersion": "1.0.0", "name": "felix", "plugins": [
