@@ -20,6 +20,11 @@ prometheus_build=2.34.0
 mdbook_build=0.5.2
 lychee_build=0.23.0
 
+# conda-forge's builds for dev/release.
+cosign_build=3.0.4
+crane_build=0.21.6
+syft_build=1.44.0
+
 # Tools for the checks of Rust code, from conda-forge or else from crates.io.
 cargo_nextest_version=0.9.132
 cargo_deny_version=0.19.0
