@@ -1,6 +1,7 @@
 //! [`ShardLog`]: the log of one shard, as the shard uses it. No method in this file touches the disk or waits for it. The
 //! volume's threads do that work, in the submodules.
 
+mod commit;
 mod damage;
 mod inbox;
 mod maintenance;
@@ -20,10 +21,12 @@ use std::{
 use felix_wire::{Batch, Nanos, Offset};
 
 use crate::{
-    disk::Disk, frame::FramedBatch, hard_states::HardState, listener::LogListener, lock, paths::ShardKey,
-    queue::Queue, retention::Retention, segments::Segments, state_file::StateFile, volume::worker::Job,
-    writer::Writer,
+    commit_order::MAX_IN_FLIGHT, disk::Disk, frame::FramedBatch, hard_states::HardState,
+    listener::LogListener, lock, paths::ShardKey, queue::Queue, retention::Retention, segments::Segments,
+    state_file::StateFile, volume::worker::Job, writer::Writer,
 };
+pub use commit::PendingCommit;
+pub(crate) use commit::SegmentCommit;
 pub use inbox::{BatchKind, ReserveError};
 use inbox::{Inbox, Tasks};
 use stall::Stall;
@@ -74,7 +77,7 @@ struct Shared {
     retention: Retention,
     is_sealed: bool,
     is_learner: bool,
-    /// When the log was queued for its write slot. `None` if it is neither queued nor being written.
+    /// When the log was queued for its write slot. `None` if it is not queued, and no thread works on that request.
     write_slot_requested_at: Option<Duration>,
     is_maintenance_queued: bool,
     /// The number of ticks since the last change that the state file lacks. `None` if the state file is up to date.
@@ -263,10 +266,10 @@ impl ShardLog {
 
     /// Whether a thread is writing or syncing batches of this log.
     pub fn is_committing(&self) -> bool {
-        self.shared().inbox.is_committing
+        self.shared().inbox.commits_in_flight > 0
     }
 
-    /// How long ago the log requested its write slot, if a thread has yet to finish its commits, reservations and new segments.
+    /// How long ago the log requested its write slot, if a thread has yet to finish the work that needs it.
     pub fn write_slot_time(&self) -> Duration {
         let asked_at = self.shared().write_slot_requested_at;
         asked_at.map_or(Duration::ZERO, |then| {
@@ -347,12 +350,18 @@ impl ShardLog {
         let bytes = shared.inbox.journal_bytes();
         let has_tasks = shared.inbox.tasks != Tasks::default();
         let may_work = shared.state == ShardState::Open && !shared.waits_for_retry();
-        if shared.write_slot_requested_at.is_some() || !may_work || (bytes == 0 && !has_tasks) {
+        let is_large = bytes > self.disk.sizes.small_commit;
+        // A further commit must be large by itself. Otherwise commits would shrink, and each batch would cost more syncs.
+        let may_commit = match shared.inbox.commits_in_flight {
+            0 => bytes > 0,
+            commits => is_large && commits < MAX_IN_FLIGHT,
+        };
+        if shared.write_slot_requested_at.is_some() || !may_work || !(may_commit || has_tasks) {
             return;
         }
         shared.write_slot_requested_at = Some(self.disk.machine.monotonic_time());
         drop(shared);
-        if has_tasks || bytes > self.disk.sizes.small_commit {
+        if has_tasks || is_large {
             self.queues.segments.push(Arc::clone(self));
         } else {
             self.queues.journal.push(Some(Arc::clone(self)));

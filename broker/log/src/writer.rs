@@ -6,11 +6,13 @@ use std::{io, sync::Arc};
 use felix_wire::{Batch, Offset};
 
 use crate::{
+    commit_order::CommitOrder,
     disk::{Disk, write_at_locations},
     frame::{FramedBatch, Location},
     machine::{Access, File, is_out_of_space},
     paths::ShardKey,
     segments::Segments,
+    shard_log::SegmentCommit,
 };
 
 #[derive(Debug)]
@@ -24,6 +26,7 @@ pub(crate) struct Writer {
     reserved: u64,
     /// Whether a segment has to be begun before anything is written.
     needs_segment: bool,
+    pub(crate) in_flight: CommitOrder<Arc<SegmentCommit>>,
 }
 
 impl Writer {
@@ -35,6 +38,7 @@ impl Writer {
             index: segments.end().index,
             reserved: location.position,
             needs_segment: segments.last().is_none(),
+            in_flight: CommitOrder::new(),
         }
     }
 
@@ -66,11 +70,9 @@ impl Writer {
         (self.location, self.index) = (first.location, first.index - 1);
     }
 
-    /// Writes batches without a sync. Returns the file descriptor, because only a sync through it reports a failed write-back.
-    pub(crate) fn write(&self, disk: &Disk, batches: &[FramedBatch]) -> io::Result<Arc<dyn File>> {
-        let file = self.file(disk)?;
-        write_at_locations(&*file, batches)?;
-        Ok(file)
+    /// Writes batches without a sync.
+    pub(crate) fn write(&self, disk: &Disk, batches: &[FramedBatch]) -> io::Result<()> {
+        write_at_locations(&*self.file(disk)?, batches)
     }
 
     /// Reserves `bytes` more, and returns whether the disk had the space.

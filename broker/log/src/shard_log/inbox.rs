@@ -59,8 +59,8 @@ pub(super) struct Inbox {
     pub(super) step: u64,
     /// The append time of the first batch that was accepted for the current segment.
     pub(super) first_time: Option<Nanos>,
-    /// Whether a thread has taken batches from the inbox that are not yet synced.
-    pub(super) is_committing: bool,
+    /// The number of commits that have taken batches from the inbox, and are not yet confirmed.
+    pub(super) commits_in_flight: usize,
     requests: [Request; 3],
     pub(super) tasks: Tasks,
 }
@@ -106,16 +106,21 @@ impl Inbox {
 
     pub(super) fn take_batches(&mut self) -> Vec<Batch> {
         self.journal_bytes = 0;
-        self.is_committing = !self.batches.is_empty();
+        self.commits_in_flight += usize::from(!self.batches.is_empty());
         std::mem::take(&mut self.batches)
     }
 
-    /// Puts the batches of a failed commit back, before those that are queued.
+    /// Puts the batches of all commits in flight back, before those that are queued.
     pub(super) fn put_back(&mut self, taken: &[FramedBatch]) {
         self.journal_bytes += entry_bytes(taken);
-        self.is_committing = false;
+        self.commits_in_flight = 0;
         self.batches
             .splice(..0, taken.iter().map(|framed| framed.batch.clone()));
+    }
+
+    /// Forgets the batches of a log that writes no more.
+    pub(super) fn drop_batches(&mut self) {
+        (self.batches, self.journal_bytes, self.commits_in_flight) = (Vec::new(), 0, 0);
     }
 
     pub(super) const fn requested(&self, kind: BatchKind) -> u64 {

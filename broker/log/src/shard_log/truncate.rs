@@ -48,7 +48,7 @@ impl ShardLog {
     pub(crate) fn begin_truncation(self: &Arc<Self>, truncation: Truncation) {
         let _guard = lock(&self.maintenance);
         let mut write_slot = self.write_slot();
-        if write_slot.writer.take().is_none() {
+        if !write_slot.close_writer() {
             return;
         }
         self.disk.close_last_segment(self.key);

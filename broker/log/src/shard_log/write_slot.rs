@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, MutexGuard},
 };
 
-use super::{BatchKind, ShardLog, ShardState};
+use super::{BatchKind, PendingCommit, ShardLog, ShardState};
 use crate::{
     disk::CommitFile,
     frame::FramedBatch,
@@ -18,7 +18,7 @@ use crate::{
     writer::Writer,
 };
 
-/// The exclusive right to write a log.
+/// The exclusive right to write a log, apart from the commits that are in flight.
 pub(crate) struct WriteSlot<'a> {
     pub(crate) log: &'a Arc<ShardLog>,
     pub(super) writer: MutexGuard<'a, Option<Writer>>,
@@ -43,6 +43,15 @@ impl ShardLog {
         self.write_slot().end_writing();
     }
 
+    /// The part of [`Self::fail`] that needs no write slot.
+    pub(super) fn stall_or_record_failure(&self, error: &io::Error) {
+        if is_resource_exhausted(error) {
+            self.stall(error, None);
+        } else {
+            self.record_failure(error);
+        }
+    }
+
     fn record_failure(&self, error: &io::Error) {
         let mut shared = self.shared();
         let (state, message) = match shared.state {
@@ -63,35 +72,40 @@ impl ShardLog {
 }
 
 impl WriteSlot<'_> {
-    /// Does all pending work, except that a small commit is left to the journal.
-    pub(crate) fn work(&mut self) {
+    /// Does all pending work, except that a small commit is left to the journal. A large commit is only begun: the caller
+    /// finishes it after it has released the write slot.
+    pub(crate) fn work(&mut self) -> Option<PendingCommit> {
         if self.log.shared().waits_for_retry() {
-            return;
+            return None;
         }
-        match self.try_work() {
-            Ok(()) => self.log.end_stall(),
-            Err(error) => self.fail(&error),
-        }
+        let commit = self.try_work().inspect_err(|error| self.fail(error)).ok()?;
+        self.log.end_stall();
+        commit
     }
 
-    fn try_work(&mut self) -> io::Result<()> {
+    fn try_work(&mut self) -> io::Result<Option<PendingCommit>> {
         let tasks = mem::take(&mut self.log.shared().inbox.tasks);
-        let has_batches =
-            self.waiting_bytes() > 0 || self.log.segments(|segments| segments.end_location().position > 0);
+        let has_batches = self.waiting_bytes() > 0
+            || self.log.is_committing()
+            || self.log.segments(|segments| segments.end_location().position > 0);
         if tasks.close_segment && has_batches {
             self.begin_segment()?;
         }
         if tasks.reserve {
             self.serve_requests()?;
         }
-        if tasks.sync_segment || self.waiting_bytes() > self.log.disk.sizes.small_commit {
+        if tasks.sync_segment {
             self.commit_to_segment()?;
         }
         if tasks.save {
+            self.finish_commits()?;
             self.write_unwritten()?;
             self.prepare_state_file();
         }
-        Ok(())
+        if self.waiting_bytes() > self.log.disk.sizes.small_commit {
+            return self.begin_commit();
+        }
+        Ok(None)
     }
 
     /// The space that the queued batches would need in the journal.
@@ -104,11 +118,12 @@ impl WriteSlot<'_> {
         self.log.shared().inbox.tasks.sync_segment = true;
     }
 
-    /// Takes the queued batches, if they need at most `capacity` bytes of the journal.
+    /// Takes the queued batches, if they need at most `capacity` bytes of the journal, and would overtake no commit.
     pub(crate) fn take_for_journal(&mut self, capacity: u64) -> io::Result<Vec<FramedBatch>> {
         let log = self.log;
         let mut shared = log.shared();
-        if shared.waits_for_retry() || !(1..=capacity).contains(&shared.inbox.journal_bytes()) {
+        let fits = (1..=capacity).contains(&shared.inbox.journal_bytes());
+        if !fits || shared.waits_for_retry() || shared.inbox.commits_in_flight > 0 {
             return Ok(Vec::new());
         }
         let batches = shared.inbox.take_batches();
@@ -124,7 +139,7 @@ impl WriteSlot<'_> {
         }
     }
 
-    fn write_unwritten(&mut self) -> io::Result<()> {
+    pub(super) fn write_unwritten(&mut self) -> io::Result<()> {
         let log = self.log;
         // Clone the list, because readers must find the batches in memory until the file has them.
         let batches = log.shared().unwritten.batches().to_vec();
@@ -132,22 +147,6 @@ impl WriteSlot<'_> {
             self.writer()?.write(&log.disk, &batches)?;
             log.shared().unwritten.clear();
         }
-        Ok(())
-    }
-
-    pub(super) fn commit_to_segment(&mut self) -> io::Result<()> {
-        self.write_unwritten()?;
-        let log = self.log;
-        let batches = log.shared().inbox.take_batches();
-        if batches.is_empty() {
-            return Ok(());
-        }
-        let written = self.writer()?.frame(batches);
-        self.writer()?
-            .write(&log.disk, &written)
-            .and_then(|file| log.disk.commit(&*file, CommitFile::Segment, &written))
-            .inspect_err(|_| self.put_back(&written))?;
-        self.confirm(&written, CommitFile::Segment);
         Ok(())
     }
 
@@ -186,9 +185,9 @@ impl WriteSlot<'_> {
         if file == CommitFile::Journal {
             shared.unwritten.extend(written);
         }
-        shared.inbox.is_committing = false;
+        shared.inbox.commits_in_flight -= 1;
         shared.unsaved_for = Some(0);
-        drop(shared);
+        self.log.request_write_slot(shared);
         self.log.notify(|listener| listener.synced_to(end.offset));
     }
 
@@ -295,7 +294,7 @@ impl WriteSlot<'_> {
         Ok(true)
     }
 
-    /// Collects the contents of the next state file. No commit is in progress while the write slot is held, so the listener's
+    /// Collects the contents of the next state file. Commits are confirmed only under the write slot, so the listener's
     /// summary matches the end of the log.
     pub(super) fn prepare_state_file(&self) {
         self.log.notify(|listener| {
@@ -328,13 +327,13 @@ impl WriteSlot<'_> {
     }
 
     pub(super) fn end_writing(&mut self) {
-        *self.writer = None;
-        self.log.shared().inbox.take_batches();
+        self.close_writer();
+        self.log.shared().inbox.drop_batches();
         self.log.disk.close_last_segment(self.log.key);
         self.log.notify(|listener| listener.failed());
     }
 
-    fn writer(&mut self) -> io::Result<&mut Writer> {
+    pub(super) fn writer(&mut self) -> io::Result<&mut Writer> {
         self.writer
             .as_mut()
             .ok_or_else(|| io::Error::other("the log is closed"))

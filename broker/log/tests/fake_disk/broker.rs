@@ -2,6 +2,7 @@
 //! machine.
 
 use std::{
+    cell::RefCell,
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex},
     time::Duration,
@@ -11,9 +12,11 @@ use felix_log::{BatchKind, Retention, ShardKey, Sizes, Volume, VolumeConfig, Wor
 use felix_wire::{Incarnation, ShardId};
 
 use crate::{
+    dice::Dice,
     file_system::Loss,
     machine::FakeMachine,
     shard::{Clients, PRODUCERS, Served},
+    threads::Threads,
 };
 
 pub(crate) const ROOT: &str = "logs";
@@ -39,6 +42,7 @@ pub(crate) struct Broker {
     last_incarnation: u128,
     sizes: Sizes,
     volume: Option<Volume>,
+    pub(crate) threads: RefCell<Threads>,
 }
 
 impl Broker {
@@ -51,6 +55,7 @@ impl Broker {
             last_incarnation: 0,
             sizes,
             volume: None,
+            threads: RefCell::default(),
         };
         assert!(broker.start());
         broker
@@ -107,6 +112,7 @@ impl Broker {
             ProcessExit::Kill => {}
             ProcessExit::PowerLoss(loss) => self.machine.state().lose_power(loss),
         }
+        self.threads.get_mut().kill();
         self.volume = None;
         self.shards.clear();
     }
@@ -159,8 +165,14 @@ impl Broker {
         self.volume().tick();
     }
 
+    /// See [`Threads::step`].
+    pub(crate) fn step(&self, worker: Worker, dice: &mut Dice) -> bool {
+        self.threads.borrow_mut().step(self.volume(), worker, dice)
+    }
+
     /// Lets the threads work until they have nothing to do.
     pub(crate) fn settle(&self) {
+        self.threads.borrow_mut().finish();
         let step = || Worker::ALL.into_iter().any(|worker| self.volume().step(worker));
         assert!((0..MAX_STEPS).any(|_| !step()), "the threads never come to rest");
         for shard in &self.shards {

@@ -3,7 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    mem,
+    io, mem,
 };
 
 use felix_wire::Nanos;
@@ -46,6 +46,9 @@ pub(crate) struct Inode {
     /// The bytes that are written or reserved.
     pub(crate) allocated: u64,
     pub(crate) modified: Nanos,
+    /// The number of write-backs that have failed, and the error of the last.
+    pub(crate) failed_write_backs: u64,
+    pub(crate) last_error: Option<io::Error>,
 }
 
 impl Inode {

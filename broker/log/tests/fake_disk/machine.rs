@@ -5,7 +5,10 @@ use std::{
     fmt,
     io::{self, ErrorKind, IoSlice},
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -261,6 +264,7 @@ impl Machine for FakeMachine {
             machine: self.clone(),
             path,
             inode,
+            known_failures: state.files.inodes[inode].failed_write_backs.into(),
         }))
     }
 
@@ -344,6 +348,14 @@ struct FakeFile {
     machine: FakeMachine,
     path: String,
     inode: usize,
+    /// The failed write-backs of the inode that this open file will not report any more.
+    known_failures: AtomicU64,
+}
+
+fn copy_of(error: &io::Error) -> io::Error {
+    error
+        .raw_os_error()
+        .map_or_else(|| error.kind().into(), io::Error::from_raw_os_error)
 }
 
 impl File for FakeFile {
@@ -390,6 +402,7 @@ impl File for FakeFile {
         Ok(())
     }
 
+    /// As in Linux, a failed write-back is reported once to each file that was open at that time.
     fn sync(&self) -> io::Result<()> {
         let state = &mut *self.machine.wait();
         let fault = state.fault;
@@ -401,7 +414,14 @@ impl File for FakeFile {
             state.syncs += 1;
             state.files.inodes[self.inode].write_back(loss, &mut state.dice);
         }
-        attempt
+        let inode = &mut state.files.inodes[self.inode];
+        if let Err(error) = &attempt {
+            inode.failed_write_backs += 1;
+            inode.last_error = Some(copy_of(error));
+        }
+        let is_new = self.known_failures.swap(inode.failed_write_backs, Relaxed) < inode.failed_write_backs;
+        let unreported = inode.last_error.as_ref().filter(|_| is_new);
+        attempt.and(unreported.map_or(Ok(()), |error| Err(copy_of(error))))
     }
 }
 

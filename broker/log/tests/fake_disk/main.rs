@@ -16,3 +16,5 @@ mod repairs;
 mod scenarios;
 mod seeds;
 mod shard;
+mod threads;
+mod two_commits;

@@ -64,7 +64,7 @@ fn work(broker: &Broker, dice: &mut Dice) {
             0 => broker.shards[0].produce(producer, vec![dice.pick(&[SMALL, SMALL, LARGE])]),
             1 | 2 => broker.shards[0].send(producer, BatchKind::Records, dice.one_in(2)),
             3 => broker.tick_after(Duration::ZERO),
-            _ => drop(broker.volume().step(dice.pick(&Worker::ALL))),
+            _ => drop(broker.step(dice.pick(&Worker::ALL), dice)),
         }
     }
 }

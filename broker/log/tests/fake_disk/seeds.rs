@@ -67,6 +67,7 @@ struct Counts {
     shortened: usize,
     corrupted_files: usize,
     named_by_check: usize,
+    second_commits: usize,
 }
 
 impl Counts {
@@ -81,6 +82,7 @@ impl Counts {
             self.shortened,
             self.corrupted_files,
             self.named_by_check,
+            self.second_commits,
         ];
         assert!(!counts.contains(&0), "the seeds miss a case: {self:?}");
     }
@@ -126,7 +128,8 @@ impl Run {
     }
 
     fn run(mut self) -> Counts {
-        let usual: [(usize, Action); 5] = [
+        let usual: [(usize, Action); 6] = [
+            (self.dice.pick(&[0, 10]), Self::publish_steadily),
             (30, Self::act_as_client),
             (25, Self::step),
             (10, Self::settle),
@@ -175,6 +178,19 @@ impl Run {
         act_as_client(&self.broker.shards, &self.broker.machine, &mut self.dice);
     }
 
+    /// One shard gets large batches while its commits are in flight.
+    fn publish_steadily(&mut self) {
+        let shard = self.dice.pick(&self.broker.shards);
+        for _ in 0..self.dice.below(8) {
+            if shard.is_served() {
+                let producer = self.dice.index(PRODUCERS);
+                shard.produce(producer, vec![self.dice.pick(&[20, 300, 800])]);
+                shard.send(producer, BatchKind::Records, false);
+            }
+            self.broker.step(Worker::Segments, &mut self.dice);
+        }
+    }
+
     /// One thread does a step, and clients act whenever it waits for the disk.
     fn step(&mut self) {
         let (shards, machine) = (self.broker.shards.clone(), self.broker.machine.clone());
@@ -193,7 +209,7 @@ impl Run {
             .skip(self.dice.index(Worker::ALL.len()));
         let worker = workers
             .take(Worker::ALL.len())
-            .find(|worker| self.broker.volume().step(*worker));
+            .find(|worker| self.broker.step(*worker, &mut self.dice));
         self.trace(format_args!("that was a step of {worker:?}"));
         self.broker.machine.state().meanwhile = None;
     }
@@ -524,6 +540,7 @@ impl Run {
             .unknown_names(|key| self.broker.catalogue.contains_key(&key))
             .unwrap();
         assert!(left.is_empty(), "deleted streams have left {left:?}");
+        self.counts.second_commits += self.broker.threads.borrow().second_commits;
         self.counts
     }
 

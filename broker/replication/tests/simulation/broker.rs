@@ -10,7 +10,7 @@ use felix_log::{Sizes, Volume, VolumeConfig, is_resource_exhausted};
 use felix_replication::{Driver, Limits, PeerStatus, ReplicaConfig, ReplicationBudget, TickSchedule};
 use felix_wire::{Nanos, Offset, Reached, Term};
 
-use crate::{machine::FakeMachine, model::Shard, replica::SimReplica};
+use crate::{machine::FakeMachine, model::Shard, replica::SimReplica, threads::Threads};
 
 const SILENT_TICKS: u32 = 9;
 
@@ -28,6 +28,7 @@ pub(crate) struct Heartbeat {
 pub(crate) struct Process {
     id: u64,
     pub(crate) volume: Volume,
+    pub(crate) threads: Threads,
     pub(crate) budget: Arc<ReplicationBudget>,
     pub(crate) replicas: BTreeMap<usize, Arc<SimReplica>>,
     pub(crate) heartbeats: BTreeMap<usize, Heartbeat>,
@@ -53,6 +54,7 @@ impl Process {
         Some(Self {
             id,
             volume: Volume::new(config).ok()?,
+            threads: Threads::default(),
             budget: ReplicationBudget::new(limits),
             replicas: BTreeMap::new(),
             heartbeats: BTreeMap::new(),

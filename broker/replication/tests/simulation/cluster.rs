@@ -62,6 +62,8 @@ pub(crate) struct Cluster {
     pub(crate) now: u64,
     pub(crate) counts: Counts,
     pub(crate) traces: bool,
+    /// Whether large commits take several steps, so that two can be in flight.
+    pub(crate) splits_commits: bool,
     pub(crate) sizes: Sizes,
     pub(crate) limits: Limits,
 }
@@ -86,6 +88,7 @@ impl Cluster {
             now: 0,
             counts: Counts::default(),
             traces: false,
+            splits_commits: false,
             sizes: Sizes {
                 smallest_segment: dice.pick(&[300, 1000, 4000]),
                 largest_segment: 4000,
@@ -162,8 +165,14 @@ impl Cluster {
         }
         if broker.disk_hangs_until <= self.now {
             for _ in 0..self.dice.index(6 * self.shards.len() + 6) {
-                process.volume.step(self.dice.pick(&Worker::ALL));
+                let worker = self.dice.pick(&Worker::ALL);
+                if self.splits_commits {
+                    process.threads.step(&process.volume, worker, &mut self.dice);
+                } else {
+                    process.volume.step(worker);
+                }
             }
+            self.counts.second_commits += mem::take(&mut process.threads.second_commits);
         }
         if broker.machine.state().has_crashed {
             return;

@@ -40,6 +40,9 @@ mod producer;
 mod replica;
 mod scenarios;
 mod seeds;
+#[path = "../../../log/tests/fake_disk/threads.rs"]
+#[allow(dead_code, reason = "the tests of the log use the rest")]
+mod threads;
 
 // The client's files name each other from the root of their crate.
 use client::{ack, error, record};

@@ -29,6 +29,7 @@ pub(crate) struct Counts {
     pub(crate) lost_replicas: usize,
     pub(crate) repaired_batches: u64,
     pub(crate) stored_group_acks: usize,
+    pub(crate) second_commits: usize,
 }
 
 pub(crate) struct Shard {

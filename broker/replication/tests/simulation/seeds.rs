@@ -22,6 +22,8 @@ use crate::{
     model::Counts,
 };
 
+/// Number of seeds that are run unless a range is given.
+const DEFAULT_SEEDS: u64 = 50;
 const STEPS: usize = 1000;
 
 #[test]
@@ -30,7 +32,7 @@ fn replicas_and_logs_agree_with_the_model() {
         text.parse()
             .expect("FELIX_SEEDS is a seed such as 7 or a range such as 0..20000")
     };
-    let seeds = env::var("FELIX_SEEDS").map_or(0..50, |text| match text.split_once("..") {
+    let seeds = env::var("FELIX_SEEDS").map_or(0..DEFAULT_SEEDS, |text| match text.split_once("..") {
         Some((from, to)) => number(from)..number(to),
         None => number(&text)..number(&text) + 1,
     });
@@ -48,6 +50,9 @@ fn replicas_and_logs_agree_with_the_model() {
         failed[0]
     );
     println!("{runs} seeds in {:.1?}: {counts:?}", began.elapsed());
+    if runs >= DEFAULT_SEEDS {
+        assert!(counts.second_commits > 0, "the seeds miss a case: {counts:?}");
+    }
 }
 
 #[test]
@@ -108,6 +113,7 @@ fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
         producer.overload = cluster.dice.pick(&[None, None, Some(40)]);
     }
     add_groups(&mut cluster, seed);
+    cluster.splits_commits = true;
     (cluster.traces, cluster.counts) = (traces, counts);
     cluster.network.failure = cluster.dice.pick(&[None, Some(50), Some(15), Some(4)]);
     for _ in 0..STEPS {
