@@ -12,6 +12,15 @@ const SCHEMA: u32 = 1;
 /// Maximum number of rows in a status.
 const MAX_ROWS: usize = 64;
 
+/// What felix-bench says after "pod N on NODE" about a pod that has left a run.
+const LOST_POD: [&str; 2] = [" was stopped by a signal", " has been silent for"];
+
+/// The index of the pod that has left the run, if this failure of felix-bench names one.
+pub(crate) fn lost_pod(failure: &str) -> Option<u32> {
+    let (before, _) = LOST_POD.iter().find_map(|words| failure.split_once(words))?;
+    before.rsplit_once("pod ")?.1.split(' ').next()?.parse().ok()
+}
+
 /// A summary that cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SummaryError {
@@ -156,6 +165,13 @@ pub(crate) mod tests {
             (2, 7_299_071)
         );
         assert_eq!(summary.environment.mtu_bytes, Some(6500));
+    }
+
+    #[test]
+    fn the_benchmark_uses_the_words_that_name_a_lost_pod() {
+        let [stopped, silent] = LOST_POD;
+        assert!(include_str!("../../../bench-jobs/latency/src/pods/link.rs").contains(stopped));
+        assert!(include_str!("../../../bench-jobs/latency/src/pods/protocol.rs").contains(silent));
     }
 
     #[test]

@@ -12,7 +12,7 @@ use kube::ResourceExt;
 
 use super::{
     pods::{self, BENCH_CONTAINER},
-    summary::{Summary, SummaryError},
+    summary::{Summary, SummaryError, lost_pod},
 };
 use crate::k8s::names::BROKER_CONTAINER;
 
@@ -200,6 +200,15 @@ fn failed(failure: &JobCondition, evidence: &Evidence<'_>) -> Progress {
         return process_failed(pod, end);
     }
     let summary = evidence.summary.and_then(|summary| summary.as_ref().ok());
+    if let Some(index) = ends
+        .first()
+        .and_then(|(pod, end)| deleted_partner(pod, end, summary, evidence))
+    {
+        return Progress::failed(
+            "PodLost",
+            format!("pod {index} was deleted, perhaps with its node"),
+        );
+    }
     // The first pod writes the summary. If another pod has ended before it, its rows failed only because they were cut short.
     let has_failed_rows = |pod, summary: &Summary| {
         pods::index(pod).unwrap_or(0) == 0 && summary.rows.iter().any(|row| !row.passed)
@@ -212,6 +221,24 @@ fn failed(failure: &JobCondition, evidence: &Evidence<'_>) -> Progress {
             format!("a pod was deleted, perhaps with its node: {message}"),
         ),
     }
+}
+
+/// The index of the deleted pod because of which `pod` has ended. Only the pod's own words tell that: when a pod fails for another
+/// reason, the Job deletes the others too, often within the same second.
+fn deleted_partner(
+    pod: &Pod,
+    end: &ContainerStateTerminated,
+    summary: Option<&Summary>,
+    evidence: &Evidence<'_>,
+) -> Option<u32> {
+    let in_summary = summary
+        .filter(|_| pods::index(pod) == Some(0))
+        .and_then(|summary| summary.failure.as_deref());
+    let index = lost_pod(in_summary.or(end.message.as_deref())?)?;
+    let mut remaining = evidence.remaining_pods();
+    remaining
+        .all(|pod| pods::index(pod) != Some(index))
+        .then_some(index)
 }
 
 /// Gives the exit code with the last lines that the kubelet kept of the output.

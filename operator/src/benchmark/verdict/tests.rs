@@ -254,6 +254,44 @@ fn the_pod_that_caused_the_failure_is_named_and_not_those_that_followed() {
 }
 
 #[test]
+fn a_pod_that_ends_because_another_was_deleted_is_not_the_cause() {
+    let ended = |index: u32, output: &str| {
+        let mut pod = terminated_pod(json!({ "exitCode": 1, "message": output }));
+        let key = "batch.kubernetes.io/job-completion-index".to_owned();
+        pod.annotations_mut().insert(key, index.to_string());
+        pod
+    };
+    let mut deleted = ended(1, "");
+    deleted.metadata.deletion_timestamp = deleted.metadata.creation_timestamp.clone();
+    let stopped = |index: u32| format!("pod {index} on node-2 was stopped by a signal or by its deadline");
+    let silent = "pod 1 has been silent for 10 s: it was killed".to_owned();
+    for (pods, failure, reason) in [
+        (vec![ended(0, ""), deleted.clone()], stopped(1), "PodLost"),
+        (vec![ended(0, "")], stopped(1), "PodLost"),
+        (vec![ended(0, "")], silent, "PodLost"),
+        (
+            vec![ended(1, &format!("joined\nerror: {}\n", stopped(0)))],
+            stopped(0),
+            "PodLost",
+        ),
+        // In these cases the Job has deleted a pod only after another had failed.
+        (
+            vec![ended(0, ""), deleted.clone()],
+            "3 records were lost".to_owned(),
+            "ChecksFailed",
+        ),
+        (vec![ended(0, ""), deleted], stopped(0), "ChecksFailed"),
+        (vec![ended(1, "panicked")], stopped(0), "ProcessFailed"),
+    ] {
+        let mut summary: Value = serde_json::from_str(&document(false)).unwrap();
+        summary["failure"] = json!(failure);
+        let job = failed_job("BackoffLimitExceeded");
+        let found = check(Some(&job), &pods, Some(&summary.to_string()));
+        assert_eq!(found.1, reason, "{failure}");
+    }
+}
+
+#[test]
 fn a_run_is_as_far_as_its_slowest_pod() {
     let two = job(json!({ "spec": { "parallelism": 2, "template": {} } }));
     let running = || pod(json!({ "phase": "Running" }));

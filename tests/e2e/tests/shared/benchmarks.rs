@@ -7,7 +7,7 @@ use felix_e2e::{
     stream,
 };
 use k8s_openapi::api::core::v1::Pod;
-use kube::ResourceExt;
+use kube::{ResourceExt, api::DeleteParams};
 use serde_json::{Value, json};
 
 #[test]
@@ -40,8 +40,9 @@ fn two_pods_run_a_sweep_and_each_failure_has_its_reason() -> Result<()> {
         space.install_operator(&[]).await?;
         let memory = json!({ "slowSubscriber": { "allowBlock": true } });
         // Each run has the stream of its name. Clients of a durable stream could outlive their broker.
-        let mut streams =
-            Vec::from(["sweep", "killed", "hungry", "late"].map(|name| stream(name, "demo", &memory)));
+        let mut streams = Vec::from(
+            ["sweep", "killed", "deleted", "hungry", "late"].map(|name| stream(name, "demo", &memory)),
+        );
         streams.push(stream("orphaned", "demo", &json!({ "class": "durable" })));
         let roomy = json!({ "resources": { "limits": { "memory": "1Gi" } } });
         space.ready_cluster(&cluster("demo", &roomy), &streams).await?;
@@ -52,6 +53,7 @@ fn two_pods_run_a_sweep_and_each_failure_has_its_reason() -> Result<()> {
         };
         tokio::try_join!(at_full_speed, deadline_passed(space))?;
         pod_killed(space).await?;
+        pod_deleted(space).await?;
         start(space, "orphaned", endless()).await?;
         broker_killed(space).await
     })
@@ -82,6 +84,17 @@ async fn pod_killed(space: &Space) -> Result<()> {
     let words = format!("pod {} ended with exit code 137", pod.name_any());
     ensure!(status["message"].to_string().contains(&words), "{status:#}");
     Ok(())
+}
+
+/// The first pod often ends before the Job deletes it, with a row that was cut short.
+async fn pod_deleted(space: &Space) -> Result<()> {
+    start(space, "deleted", endless()).await?;
+    let pod = measuring_pod(space, "deleted").await?;
+    space
+        .api::<Pod>()
+        .delete(&pod.name_any(), &DeleteParams::default())
+        .await?;
+    ends_with(space, "deleted", "Failed", "PodLost").await.map(drop)
 }
 
 async fn out_of_memory(space: &Space) -> Result<()> {
