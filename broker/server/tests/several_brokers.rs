@@ -18,6 +18,7 @@ mod leaders;
 mod lost_durable_shards;
 mod lost_replicas;
 mod new_ca;
+mod outside_clients;
 mod records;
 mod released_volumes;
 mod repairs;
