@@ -79,6 +79,13 @@ operator:
   terminationGracePeriodSeconds: 30
   podLabels: {}
   podAnnotations: {}
+  # By default user, group and fsGroup are 65532. What you set replaces all three, so {} lets OpenShift choose them.
+  # podSecurityContext: {}
+  # Makes a NetworkPolicy that closes all ports of the pod except 8080. The list metrics says who may connect there, like
+  # from in a NetworkPolicy. Without the list everybody may, and with an empty one nobody.
+  # networkPolicy:
+  #   metrics:
+  #     - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}
   nodeSelector: {}
   tolerations: []
   affinity: {}

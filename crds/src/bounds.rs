@@ -2,6 +2,10 @@
 
 use schemars::{Schema, SchemaGenerator, json_schema};
 
+/// CEL rule: Kubernetes accepts the keys of these annotations, and they are not the operator's own.
+pub(crate) const ANNOTATION_KEYS: &str = "self.all(k, !k.startsWith('felix.dev/') && \
+    k.matches('^([a-zA-Z0-9]([-a-zA-Z0-9.]*[a-zA-Z0-9])?/)?[a-zA-Z0-9]([-a-zA-Z0-9_.]{0,61}[a-zA-Z0-9])?$'))";
+
 /// Up to 32 labels. Kubernetes limits a value to 63 bytes.
 pub(crate) fn labels(_: &mut SchemaGenerator) -> Schema {
     map_of_strings(32, 63)

@@ -5,8 +5,10 @@ mod broker_config;
 mod external;
 mod image;
 mod network;
+mod network_policy;
 mod node_affinity;
 mod scheduling;
+mod security;
 mod status;
 mod storage;
 
@@ -21,11 +23,19 @@ pub use self::{
     external::{ExternalKind, ExternalSpec, ExternalTransport},
     image::{ImageSpec, PullPolicy, SecretReference},
     network::{ClientServiceSpec, ManagedTls, TlsSpec, UdpBufferSpec},
+    network_policy::{
+        IpBlockSpec, LabelOperator, LabelRequirementSpec, LabelSelectorSpec, NetworkPeerSpec,
+        NetworkPolicySpec,
+    },
     node_affinity::{
         NodeAffinitySpec, NodeOperator, NodeRequirementSpec, NodeSelectorSpec, NodeSelectorTermSpec,
         PreferredNodesSpec,
     },
     scheduling::{SchedulingSpec, SpreadPolicy, SpreadSpec, TaintEffect, TolerationOperator, TolerationSpec},
+    security::{
+        FsGroupChangePolicy, PodSecurityContextSpec, SeLinuxOptionsSpec, SeccompKind, SeccompProfileSpec,
+        ServiceAccountSpec,
+    },
     status::{BrokerStatus, BufferStatus, FelixClusterStatus, UdpBufferStatus},
     storage::StorageSpec,
 };
@@ -185,7 +195,8 @@ pub struct FelixClusterSpec {
     /// The Service that clients connect to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_service: Option<ClientServiceSpec>,
-    /// A second Service, NAME-outside, for clients outside of Kubernetes. It needs authentication.type Token.
+    /// A second Service, NAME-outside, for clients outside of Kubernetes. It needs authentication.type Token. Three brokers with the
+    /// default memory take about 250 such clients; the number grows with the memory budget.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external: Option<ExternalSpec>,
     /// Where the brokers may run, and benchmarks that have no scheduling of their own. A change restarts the brokers.
@@ -209,6 +220,17 @@ pub struct FelixClusterSpec {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "bounds::annotations")]
     pub pod_annotations: BTreeMap<String, String>,
+    /// The security context of brokers, benchmarks and kubectl felix. By default user, group and fsGroup are 65532; what you set
+    /// replaces all three, so `{}` lets OpenShift choose them. A change restarts the brokers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_security_context: Option<PodSecurityContextSpec>,
+    /// The ServiceAccounts that the operator creates for the brokers and for each benchmark.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service_account: Option<ServiceAccountSpec>,
+    /// Asks for a NetworkPolicy, NAME-broker. It also admits the other brokers, the operator, benchmarks, kubectl felix and the
+    /// clients of `external`. A change restarts nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network_policy: Option<NetworkPolicySpec>,
     /// While this is true, the operator only writes the status of this cluster. It does not send new signing keys to the brokers
     /// either, or renew the server certificate, which expires after 30 to 90 days.
     #[serde(default)]

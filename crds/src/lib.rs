@@ -36,6 +36,11 @@ pub use cluster::{
     PreferredNodesSpec, PullPolicy, SchedulingSpec, SecretReference, SpreadPolicy, SpreadSpec, StorageSpec,
     TaintEffect, TlsSpec, TolerationOperator, TolerationSpec, UdpBufferSpec, UdpBufferStatus,
 };
+pub use cluster::{
+    FsGroupChangePolicy, IpBlockSpec, LabelOperator, LabelRequirementSpec, LabelSelectorSpec,
+    NetworkPeerSpec, NetworkPolicySpec, PodSecurityContextSpec, SeLinuxOptionsSpec, SeccompKind,
+    SeccompProfileSpec, ServiceAccountSpec,
+};
 pub use condition::{Condition, ConditionStatus, Finding, MAX_MESSAGE_BYTES, merge};
 pub use duration::{DurationError, DurationText};
 pub use quantity::{ByteQuantity, CpuQuantity, QuantityError};

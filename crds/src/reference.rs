@@ -7,12 +7,16 @@ use serde_json::Value;
 
 use crate::schema::open_api_schema;
 
-/// Fields that Kubernetes documents, because pods or all statuses have them. The page leaves out their subfields.
-const KNOWN: [&str; 5] = [
+/// Fields that Kubernetes documents, because pods, NetworkPolicies or all statuses have them. The page leaves out their subfields.
+const KNOWN: [&str; 9] = [
+    "clients",
     "conditions",
     "imagePullSecrets",
+    "metrics",
     "nodeAffinity",
     "resources",
+    "seLinuxOptions",
+    "seccompProfile",
     "tolerations",
 ];
 

@@ -98,6 +98,65 @@ fn good_clusters_are_taken() {
 }
 
 #[test]
+fn the_fields_for_strict_clusters_are_checked() {
+    let peer = |peer: Value| json!({ "clients": [peer] });
+    let expression = |operator: &str| {
+        peer(json!({ "podSelector": { "matchExpressions": [{ "key": "a", "operator": operator }] } }))
+    };
+    let network = |cidr: &str, except: &str| peer(json!({ "ipBlock": { "cidr": cidr, "except": [except] } }));
+    let (context, policy) = ("/podSecurityContext", "/networkPolicy");
+    for (pointer, good, bad, words) in [
+        (context, json!({}), json!({ "runAsUser": 0 }), "runAsNonRoot"),
+        (
+            context,
+            json!({ "runAsUser": 0, "runAsNonRoot": false }),
+            json!({ "seccompProfile": { "type": "Localhost" } }),
+            "localhostProfile",
+        ),
+        (
+            "/storage/annotations",
+            json!({ "Example.com/Back_up": "a b" }),
+            json!({ "back up": "a" }),
+            "storage.annotations",
+        ),
+        (
+            "/serviceAccount/annotations",
+            json!({ "a": "" }),
+            json!({ "felix.dev/applied-hash": "a" }),
+            "serviceAccount.annotations",
+        ),
+        (policy, json!({}), peer(json!({})), "give each entry"),
+        (
+            policy,
+            peer(json!({ "podSelector": {}, "namespaceSelector": {} })),
+            peer(json!({ "podSelector": {}, "ipBlock": { "cidr": "10.0.0.0/8" } })),
+            "ipBlock alone",
+        ),
+        (
+            policy,
+            expression("Exists"),
+            expression("In"),
+            "at least one value",
+        ),
+        (
+            policy,
+            network("10.0.0.0/8", "10.1.0.0/16"),
+            network("10.0.0.1", "10.1.0.0/16"),
+            "ipBlock.cidr",
+        ),
+        (
+            policy,
+            network("fd00::/8", "fd00::/16"),
+            network("10.0.0.0/8", "10.0.0.1"),
+            "ipBlock.except",
+        ),
+    ] {
+        check(&cluster(&with(small(), pointer, good))).unwrap();
+        refused(&cluster(&with(small(), pointer, bad)), words);
+    }
+}
+
+#[test]
 fn cluster_names_leave_room_for_what_is_derived_from_them() {
     let named = |name: &str| object::<FelixCluster>("FelixCluster", name, &small());
     for name in ["a", "felix", "a-1", &"x".repeat(40)] {

@@ -45,7 +45,7 @@ fn every_string_list_map_and_number_has_a_bound() {
 #[test]
 fn every_field_is_described() {
     for_each_field(|path, schema| {
-        let item = path.ends_with("[]") && schema["type"] == "string";
+        let item = path.ends_with("[]") && (schema["type"] == "string" || schema["type"] == "integer");
         assert!(
             item || schema["description"].as_str().is_some_and(|d| d.len() > 3),
             "{path} has no description"

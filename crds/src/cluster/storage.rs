@@ -1,9 +1,12 @@
 //! The volume of each broker.
 
+use std::collections::BTreeMap;
+
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    bounds,
     quantity::{ByteQuantity, at_least},
     shared::DeletionPolicy,
 };
@@ -23,6 +26,13 @@ pub struct StorageSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub class_name: Option<String>,
+    /// Additional annotations for the claims, existing ones too. A change restarts nothing.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "bounds::annotations")]
+    #[x_kube(validation = Rule::new(bounds::ANNOTATION_KEYS).message(
+        "storage.annotations: write keys such as example.com/backup, and none that begins with felix.dev/"
+    ))]
+    pub annotations: BTreeMap<String, String>,
     /// Whether volumes and CA key are kept or deleted with this FelixCluster.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,

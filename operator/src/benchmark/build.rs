@@ -9,10 +9,9 @@ use k8s_openapi::{
         },
         core::v1::{
             Affinity, Capabilities, ConfigMap, ConfigMapVolumeSource, Container, ContainerPort, EnvVar,
-            EnvVarSource, ObjectFieldSelector, PodAffinityTerm, PodAntiAffinity, PodSecurityContext, PodSpec,
-            PodTemplateSpec, Probe, ProjectedVolumeSource, SeccompProfile, SecurityContext, ServiceAccount,
-            ServiceAccountTokenProjection, TCPSocketAction, Volume, VolumeMount, VolumeProjection,
-            WeightedPodAffinityTerm,
+            EnvVarSource, ObjectFieldSelector, PodAffinityTerm, PodAntiAffinity, PodSpec, PodTemplateSpec,
+            Probe, ProjectedVolumeSource, SecurityContext, ServiceAccount, ServiceAccountTokenProjection,
+            TCPSocketAction, Volume, VolumeMount, VolumeProjection, WeightedPodAffinityTerm,
         },
         rbac::v1::{PolicyRule, Role, RoleBinding, RoleRef, Subject},
     },
@@ -30,9 +29,6 @@ use crate::k8s::{
 
 /// The label by which a pod is traced to its FelixBenchmark.
 pub(crate) const BENCHMARK_LABEL: &str = "felix.dev/benchmark";
-
-/// The uid that all our images run as.
-const UID: i64 = 65532;
 
 /// Where the Job serves its progress as metrics.
 const METRICS_PORT: u16 = 8080;
@@ -56,7 +52,10 @@ pub(crate) struct RunObjects {
 pub(crate) fn build(run: &ValidatedRun) -> RunObjects {
     RunObjects {
         account: ServiceAccount {
-            metadata: metadata(run),
+            metadata: ObjectMeta {
+                annotations: Some(run.service_account.annotations.clone()).filter(|all| !all.is_empty()),
+                ..metadata(run)
+            },
             automount_service_account_token: Some(false),
             ..ServiceAccount::default()
         },
@@ -174,16 +173,7 @@ fn pod(run: &ValidatedRun) -> PodSpec {
             node_affinity: on_nodes,
             ..Affinity::default()
         }),
-        security_context: Some(PodSecurityContext {
-            run_as_non_root: Some(true),
-            run_as_user: Some(UID),
-            run_as_group: Some(UID),
-            seccomp_profile: Some(SeccompProfile {
-                type_: "RuntimeDefault".to_owned(),
-                localhost_profile: None,
-            }),
-            ..PodSecurityContext::default()
-        }),
+        security_context: Some(run.security_context.clone()),
         containers: vec![container(run)],
         volumes: Some(volumes(run)),
         ..scheduled

@@ -4,16 +4,17 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use felix_crds::{
     AuthenticationKind, BenchmarkPhase, Condition, ConditionStatus, FelixBenchmark, FelixCluster,
-    FelixStream, PullPolicy, ResourceAmounts, ResourceSpec, Right, SchedulingSpec, StreamClass,
+    FelixStream, PullPolicy, ResourceAmounts, ResourceSpec, Right, SchedulingSpec, ServiceAccountSpec,
+    StreamClass,
 };
 use k8s_openapi::{
-    api::core::v1::{LocalObjectReference, Pod, ResourceRequirements},
+    api::core::v1::{LocalObjectReference, Pod, PodSecurityContext, ResourceRequirements},
     apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::OwnerReference},
 };
 use kube::{Resource, ResourceExt};
 
 use super::{command, pods, verdict::Progress};
-use crate::k8s::names::ClusterNames;
+use crate::k8s::{names::ClusterNames, security_context};
 
 /// Maximum number of characters of a benchmark's name in the names of its objects. The host name of an Indexed Job's pod (name,
 /// hyphen, index) must fit 63 bytes, of which the uid takes 36.
@@ -76,6 +77,10 @@ pub(crate) struct ValidatedRun {
     pub(crate) pull_secrets: Vec<LocalObjectReference>,
     /// `spec.commonLabels` of the FelixCluster.
     pub(crate) common_labels: BTreeMap<String, String>,
+    /// The pods' security context, from the FelixCluster.
+    pub(crate) security_context: PodSecurityContext,
+    /// `spec.serviceAccount` of the FelixCluster.
+    pub(crate) service_account: ServiceAccountSpec,
     /// Where the load pods may run.
     pub(crate) scheduling: SchedulingSpec,
     /// The address on which the Job serves metrics.
@@ -146,6 +151,8 @@ pub(crate) fn validate(
             .unwrap_or_default(),
         pull_secrets: pull_secrets(cluster),
         common_labels: cluster.spec.common_labels.clone(),
+        security_context: security_context::of_benchmark(&cluster.spec),
+        service_account: cluster.spec.service_account.clone().unwrap_or_default(),
         scheduling: spec
             .scheduling
             .clone()

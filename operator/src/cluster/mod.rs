@@ -5,6 +5,7 @@ mod authentication;
 mod budget;
 mod build;
 mod ca_replacement;
+mod claim_annotations;
 mod deletion;
 mod diagnostics;
 mod disruption;
@@ -13,6 +14,7 @@ mod growth;
 mod kept_streams;
 mod material;
 mod membership;
+mod network_policy;
 mod objects;
 mod observed;
 mod reconcile;
@@ -35,6 +37,7 @@ use felix_crds::{FelixCluster, FelixStream, StreamClass};
 use k8s_openapi::api::{
     apps::v1::StatefulSet,
     core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, Service, ServiceAccount},
+    networking::v1::NetworkPolicy,
     policy::v1::PodDisruptionBudget,
     rbac::v1::{Role, RoleBinding},
 };
@@ -104,8 +107,15 @@ pub(crate) async fn run(context: Arc<Context>, target: &WatchTarget, stop: Cance
     let clusters = Clusters {
         context: context.clone(),
     };
-    let controller = controller(&context, target);
+    let mut controller = controller(&context, target);
     context.metrics.ready.clusters.add(controller.store());
+    if stop
+        .run_until_cancelled(network_policy::may_watch(&context, target))
+        .await
+        == Some(true)
+    {
+        controller = watch(controller, context.api_in(target), cluster_of::<NetworkPolicy>);
+    }
     controllers::run(controller, clusters, context, stop).await;
 }
 

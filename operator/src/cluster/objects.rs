@@ -13,7 +13,7 @@ use time::OffsetDateTime;
 
 use super::{
     build::{self, ClaimTemplate, Objects},
-    material,
+    material, network_policy,
     observed::Observed,
     restart,
     storage::{self, Correction, FOREIGN_CLAIM},
@@ -60,7 +60,11 @@ pub(super) async fn apply_all(
         publish_events(context, observed, made).await;
     }
     let token = apply_if_unchanged(client, &objects.admin_token, observed.admin_token.as_ref()).await;
+    let policy = failures.record(network_policy::sync(context, observed, cluster).await)?;
+    let is_new = observed.workload.stateful_set.is_none() && observed.workload.pods.is_empty();
     let needed_by_pods = [
+        // No broker starts without its policy. Holding back changes of running brokers would protect nothing.
+        if is_new { policy } else { Some(()) },
         certificates,
         failures.record(token)?.map(drop),
         failures.record(apply_in_order(context, &objects.identity).await)?,

@@ -62,6 +62,14 @@ pub(crate) fn plan_for(observed: &Observed, cluster: &ValidatedCluster) -> Resul
     if is_due && made_for(&observed.workload) != Some(&requested_text(&wanted)) {
         return Err(Correction::Orphan);
     }
+    // A provisioner or an admission policy may need the annotations when a claim is created.
+    let annotations = &cluster.claim_annotations;
+    if annotations.in_template != annotations.wanted
+        && needs_claim
+        && (claims.is_empty() || is_reproducible(observed, cluster))
+    {
+        return Err(Correction::Orphan);
+    }
     Ok(live)
 }
 

@@ -25,12 +25,14 @@ use crate::k8s::{
 };
 
 /// Fields of the spec that do not affect pods. Whether `replicas` gives them peers is read from the template.
-const NOT_ABOUT_PODS: [&str; 7] = [
+const NOT_ABOUT_PODS: [&str; 9] = [
     "authentication",
     "clientService",
     "external",
+    "networkPolicy",
     "paused",
     "replicas",
+    "serviceAccount",
     "storage",
     "tls",
 ];

@@ -9,15 +9,18 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource as _, ResourceExt};
 
 use super::{
-    build,
+    build, claim_annotations,
     external::reported_names,
     observed::Observed,
     template,
-    validated::{Image, Resources, StopTimes, StorageRequest, ValidatedCluster},
+    validated::{ClaimAnnotations, Image, Resources, StopTimes, StorageRequest, ValidatedCluster},
 };
 use crate::{
     brokers::SMALLEST_CLUSTER,
-    k8s::names::{CLUSTER_ID_LABEL, MIN_REPLICAS, RESTARTED_AT},
+    k8s::{
+        names::{CLUSTER_ID_LABEL, MIN_REPLICAS, RESTARTED_AT},
+        security_context,
+    },
 };
 
 /// Maximum number of brokers that the CRD allows.
@@ -102,6 +105,10 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
         service_annotations: service.annotations,
         pod_labels: spec.pod_labels.clone(),
         pod_annotations: spec.pod_annotations.clone(),
+        claim_annotations: claim_annotations(observed),
+        security_context: security_context::of_broker(spec),
+        service_account: spec.service_account.clone().unwrap_or_default(),
+        network_policy: spec.network_policy.clone(),
         scheduling: spec.scheduling.clone().unwrap_or_default(),
         stop: stop_times(&spec.config),
         config: spec.config.clone(),
@@ -262,6 +269,15 @@ fn storage(spec: &FelixClusterSpec) -> Result<StorageRequest, InvalidCluster> {
         size_bytes: spec.storage.size.bytes().map_err(quantity)?,
         class: spec.storage.class_name.clone(),
     })
+}
+
+fn claim_annotations(observed: &Observed) -> ClaimAnnotations {
+    let wanted = observed.cluster.spec.storage.annotations.clone();
+    let live = observed.workload.stateful_set.as_ref();
+    ClaimAnnotations {
+        in_template: live.map_or_else(|| wanted.clone(), claim_annotations::in_template),
+        wanted,
+    }
 }
 
 /// The names of the client Service and of the pods behind the headless one, in short and long forms, the names from the spec, and

@@ -3,10 +3,10 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use felix_crds::{
-    AuthenticationSpec, BrokerConfigSpec, DeletionPolicy, ExternalSpec, PullPolicy, SchedulingSpec,
-    UdpBufferSpec,
+    AuthenticationSpec, BrokerConfigSpec, DeletionPolicy, ExternalSpec, NetworkPolicySpec, PullPolicy,
+    SchedulingSpec, ServiceAccountSpec, UdpBufferSpec,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use k8s_openapi::{api::core::v1::PodSecurityContext, apimachinery::pkg::apis::meta::v1::OwnerReference};
 
 use crate::k8s::names::ClusterNames;
 
@@ -48,6 +48,10 @@ pub(crate) struct ValidatedCluster {
     pub(crate) service_annotations: BTreeMap<String, String>,
     pub(crate) pod_labels: BTreeMap<String, String>,
     pub(crate) pod_annotations: BTreeMap<String, String>,
+    pub(crate) claim_annotations: ClaimAnnotations,
+    pub(crate) security_context: PodSecurityContext,
+    pub(crate) service_account: ServiceAccountSpec,
+    pub(crate) network_policy: Option<NetworkPolicySpec>,
     pub(crate) scheduling: SchedulingSpec,
     pub(crate) config: BrokerConfigSpec,
     /// What the brokers listen on.
@@ -101,6 +105,15 @@ pub(crate) struct StorageRequest {
     pub(crate) size_bytes: i64,
     /// Absent: the default class. Empty: none.
     pub(crate) class: Option<String>,
+}
+
+/// The user's annotations for claims.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ClaimAnnotations {
+    /// Those of the spec.
+    pub(crate) wanted: BTreeMap<String, String>,
+    /// Those of the claim template, which is immutable. They are the wanted ones while there is no StatefulSet.
+    pub(crate) in_template: BTreeMap<String, String>,
 }
 
 /// How long stopping takes, in seconds.

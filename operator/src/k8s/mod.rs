@@ -7,6 +7,7 @@ pub(crate) mod events;
 pub(crate) mod names;
 pub(crate) mod nodes;
 pub(crate) mod pods;
+pub(crate) mod security_context;
 pub(crate) mod signing_keys;
 pub(crate) mod stores;
 pub(crate) mod timeout;

@@ -46,6 +46,8 @@ pub(crate) const ACCEPT_LOSS: &str = "felix.dev/accept-loss";
 pub(crate) const MIN_REPLICAS: &str = "felix.dev/min-replicas";
 /// The class and size that a claim was created with. It is on the claim template, and so on each claim.
 pub(crate) const REQUESTED_STORAGE: &str = "felix.dev/requested-storage";
+/// On the claim template and on each claim: `spec.storage.annotations` as JSON, as they were last written there.
+pub(crate) const REQUESTED_ANNOTATIONS: &str = "felix.dev/requested-annotations";
 /// On the external Service: the load balancer class that it was created with.
 pub(crate) const REQUESTED_CLASS: &str = "felix.dev/requested-class";
 /// The ConfigMap with the largest UDP buffers that any FelixCluster asks for, in the namespace of the node tuner.
@@ -91,7 +93,7 @@ impl ClusterNames {
         &self.namespace
     }
 
-    /// StatefulSet, PodDisruptionBudget, ServiceAccount, Role and RoleBinding of the brokers.
+    /// StatefulSet, PodDisruptionBudget, NetworkPolicy, ServiceAccount, Role and RoleBinding of the brokers.
     pub(crate) fn broker(&self) -> String {
         format!("{}-broker", self.cluster)
     }

@@ -318,7 +318,9 @@ spec:
                 - message: 'config: lower initialMtu to at most mtuUpperBound'
                   rule: '!has(self.initialMtu) || !has(self.mtuUpperBound) || self.initialMtu <= self.mtuUpperBound'
               external:
-                description: A second Service, NAME-outside, for clients outside of Kubernetes. It needs authentication.type Token.
+                description: |-
+                  A second Service, NAME-outside, for clients outside of Kubernetes. It needs authentication.type Token. Three brokers with the
+                  default memory take about 250 such clients; the number grows with the memory budget.
                 properties:
                   annotations:
                     additionalProperties:
@@ -451,6 +453,266 @@ spec:
                   type: object
                 maxItems: 8
                 type: array
+              networkPolicy:
+                description: |-
+                  Asks for a NetworkPolicy, NAME-broker. It also admits the other brokers, the operator, benchmarks, kubectl felix and the
+                  clients of `external`. A change restarts nothing.
+                properties:
+                  clients:
+                    description: |-
+                      Who may connect to port 5000, written like `from` in a NetworkPolicy. By default the pods of this namespace. An empty list
+                      admits nobody.
+                    items:
+                      description: Pods or addresses, as in a NetworkPolicy.
+                      properties:
+                        ipBlock:
+                          description: Selects addresses.
+                          properties:
+                            cidr:
+                              description: The network, such as 192.0.2.0/24.
+                              maxLength: 49
+                              minLength: 1
+                              type: string
+                              x-kubernetes-validations:
+                              - message: 'ipBlock.cidr: write a network with the length of its prefix, such as 192.0.2.0/24'
+                                rule: isCIDR(self)
+                            except:
+                              description: Networks within it that are left out.
+                              items:
+                                maxLength: 49
+                                minLength: 1
+                                type: string
+                              maxItems: 16
+                              type: array
+                              x-kubernetes-validations:
+                              - message: 'ipBlock.except: write networks with the length of their prefix, such as 192.0.2.0/28'
+                                rule: self.all(r, isCIDR(r))
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          description: Selects namespaces. Without podSelector, all their pods are meant.
+                          properties:
+                            matchExpressions:
+                              description: Requirements that must all hold.
+                              items:
+                                description: A requirement on a label.
+                                properties:
+                                  key:
+                                    description: Key of the label.
+                                    maxLength: 317
+                                    minLength: 1
+                                    type: string
+                                  operator:
+                                    description: How the label is compared with the values.
+                                    enum:
+                                    - In
+                                    - NotIn
+                                    - Exists
+                                    - DoesNotExist
+                                    type: string
+                                  values:
+                                    description: Values of the label, for In and NotIn.
+                                    items:
+                                      maxLength: 63
+                                      type: string
+                                    maxItems: 64
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                                x-kubernetes-validations:
+                                - message: 'values: give In and NotIn at least one value, Exists and DoesNotExist none'
+                                  rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values) > 0)
+                              maxItems: 8
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                maxLength: 63
+                                type: string
+                              description: Labels that must all be there.
+                              maxProperties: 32
+                              type: object
+                          type: object
+                        podSelector:
+                          description: Selects pods. Without namespaceSelector, they are those of the FelixCluster's namespace.
+                          properties:
+                            matchExpressions:
+                              description: Requirements that must all hold.
+                              items:
+                                description: A requirement on a label.
+                                properties:
+                                  key:
+                                    description: Key of the label.
+                                    maxLength: 317
+                                    minLength: 1
+                                    type: string
+                                  operator:
+                                    description: How the label is compared with the values.
+                                    enum:
+                                    - In
+                                    - NotIn
+                                    - Exists
+                                    - DoesNotExist
+                                    type: string
+                                  values:
+                                    description: Values of the label, for In and NotIn.
+                                    items:
+                                      maxLength: 63
+                                      type: string
+                                    maxItems: 64
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                                x-kubernetes-validations:
+                                - message: 'values: give In and NotIn at least one value, Exists and DoesNotExist none'
+                                  rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values) > 0)
+                              maxItems: 8
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                maxLength: 63
+                                type: string
+                              description: Labels that must all be there.
+                              maxProperties: 32
+                              type: object
+                          type: object
+                      type: object
+                      x-kubernetes-validations:
+                      - message: 'networkPolicy: give each entry podSelector, namespaceSelector or both, or else ipBlock alone'
+                        rule: has(self.ipBlock) != (has(self.podSelector) || has(self.namespaceSelector))
+                    maxItems: 32
+                    type: array
+                  metrics:
+                    description: Who may read metrics and probes at port 8080, in the same form. By default everybody. An empty list admits nobody.
+                    items:
+                      description: Pods or addresses, as in a NetworkPolicy.
+                      properties:
+                        ipBlock:
+                          description: Selects addresses.
+                          properties:
+                            cidr:
+                              description: The network, such as 192.0.2.0/24.
+                              maxLength: 49
+                              minLength: 1
+                              type: string
+                              x-kubernetes-validations:
+                              - message: 'ipBlock.cidr: write a network with the length of its prefix, such as 192.0.2.0/24'
+                                rule: isCIDR(self)
+                            except:
+                              description: Networks within it that are left out.
+                              items:
+                                maxLength: 49
+                                minLength: 1
+                                type: string
+                              maxItems: 16
+                              type: array
+                              x-kubernetes-validations:
+                              - message: 'ipBlock.except: write networks with the length of their prefix, such as 192.0.2.0/28'
+                                rule: self.all(r, isCIDR(r))
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          description: Selects namespaces. Without podSelector, all their pods are meant.
+                          properties:
+                            matchExpressions:
+                              description: Requirements that must all hold.
+                              items:
+                                description: A requirement on a label.
+                                properties:
+                                  key:
+                                    description: Key of the label.
+                                    maxLength: 317
+                                    minLength: 1
+                                    type: string
+                                  operator:
+                                    description: How the label is compared with the values.
+                                    enum:
+                                    - In
+                                    - NotIn
+                                    - Exists
+                                    - DoesNotExist
+                                    type: string
+                                  values:
+                                    description: Values of the label, for In and NotIn.
+                                    items:
+                                      maxLength: 63
+                                      type: string
+                                    maxItems: 64
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                                x-kubernetes-validations:
+                                - message: 'values: give In and NotIn at least one value, Exists and DoesNotExist none'
+                                  rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values) > 0)
+                              maxItems: 8
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                maxLength: 63
+                                type: string
+                              description: Labels that must all be there.
+                              maxProperties: 32
+                              type: object
+                          type: object
+                        podSelector:
+                          description: Selects pods. Without namespaceSelector, they are those of the FelixCluster's namespace.
+                          properties:
+                            matchExpressions:
+                              description: Requirements that must all hold.
+                              items:
+                                description: A requirement on a label.
+                                properties:
+                                  key:
+                                    description: Key of the label.
+                                    maxLength: 317
+                                    minLength: 1
+                                    type: string
+                                  operator:
+                                    description: How the label is compared with the values.
+                                    enum:
+                                    - In
+                                    - NotIn
+                                    - Exists
+                                    - DoesNotExist
+                                    type: string
+                                  values:
+                                    description: Values of the label, for In and NotIn.
+                                    items:
+                                      maxLength: 63
+                                      type: string
+                                    maxItems: 64
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                                x-kubernetes-validations:
+                                - message: 'values: give In and NotIn at least one value, Exists and DoesNotExist none'
+                                  rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values) > 0)
+                              maxItems: 8
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                maxLength: 63
+                                type: string
+                              description: Labels that must all be there.
+                              maxProperties: 32
+                              type: object
+                          type: object
+                      type: object
+                      x-kubernetes-validations:
+                      - message: 'networkPolicy: give each entry podSelector, namespaceSelector or both, or else ipBlock alone'
+                        rule: has(self.ipBlock) != (has(self.podSelector) || has(self.namespaceSelector))
+                    maxItems: 32
+                    type: array
+                type: object
               paused:
                 default: false
                 description: |-
@@ -473,6 +735,95 @@ spec:
                 description: Additional labels for broker pods. They cannot replace those of the operator. A change restarts the brokers.
                 maxProperties: 32
                 type: object
+              podSecurityContext:
+                description: |-
+                  The security context of brokers, benchmarks and kubectl felix. By default user, group and fsGroup are 65532; what you set
+                  replaces all three, so `{}` lets OpenShift choose them. A change restarts the brokers.
+                properties:
+                  fsGroup:
+                    description: The group that Kubernetes lets write to the volume. Without it, the volume must be writable for the user already.
+                    format: int64
+                    maximum: 2147483647.0
+                    minimum: 0.0
+                    type: integer
+                  fsGroupChangePolicy:
+                    description: When Kubernetes gives the volume's files to fsGroup. By default Always, which lets a new user open them.
+                    enum:
+                    - Always
+                    - OnRootMismatch
+                    type: string
+                  runAsGroup:
+                    description: The primary group ID.
+                    format: int64
+                    maximum: 2147483647.0
+                    minimum: 0.0
+                    type: integer
+                  runAsNonRoot:
+                    default: true
+                    description: Whether the kubelet refuses to run the pod as root.
+                    type: boolean
+                  runAsUser:
+                    description: The user ID. It needs no entry in /etc/passwd.
+                    format: int64
+                    maximum: 2147483647.0
+                    minimum: 0.0
+                    type: integer
+                  seLinuxOptions:
+                    description: The SELinux label, as in a pod.
+                    properties:
+                      level:
+                        description: The SELinux level, such as s0:c26,c5.
+                        maxLength: 253
+                        type: string
+                      role:
+                        description: The SELinux role.
+                        maxLength: 253
+                        type: string
+                      type:
+                        description: The SELinux type.
+                        maxLength: 253
+                        type: string
+                      user:
+                        description: The SELinux user.
+                        maxLength: 253
+                        type: string
+                    type: object
+                  seccompProfile:
+                    default:
+                      type: RuntimeDefault
+                    description: The seccomp profile, as in a pod. By default RuntimeDefault.
+                    properties:
+                      localhostProfile:
+                        description: The profile's file, relative to the kubelet's folder of profiles.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      type:
+                        description: Where the profile comes from.
+                        enum:
+                        - RuntimeDefault
+                        - Localhost
+                        - Unconfined
+                        type: string
+                    required:
+                    - type
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'podSecurityContext.seccompProfile: set localhostProfile with the type Localhost, and only with that'
+                      rule: (self.type == 'Localhost') == has(self.localhostProfile)
+                  supplementalGroups:
+                    description: Further group IDs.
+                    items:
+                      format: int64
+                      maximum: 2147483647.0
+                      minimum: 0.0
+                      type: integer
+                    maxItems: 16
+                    type: array
+                type: object
+                x-kubernetes-validations:
+                - message: 'podSecurityContext.runAsUser: choose another user than 0, or set runAsNonRoot to false'
+                  rule: '!has(self.runAsUser) || self.runAsUser != 0 || !self.runAsNonRoot'
               replicas:
                 default: 1
                 description: |-
@@ -749,9 +1100,33 @@ spec:
                     maxItems: 16
                     type: array
                 type: object
+              serviceAccount:
+                description: The ServiceAccounts that the operator creates for the brokers and for each benchmark.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: Additional annotations. A change restarts nothing.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'serviceAccount.annotations: write keys such as example.com/owner, and none that begins with felix.dev/'
+                      rule: self.all(k, !k.startsWith('felix.dev/') && k.matches('^([a-zA-Z0-9]([-a-zA-Z0-9.]*[a-zA-Z0-9])?/)?[a-zA-Z0-9]([-a-zA-Z0-9_.]{0,61}[a-zA-Z0-9])?$'))
+                type: object
               storage:
                 description: The volume of each broker.
                 properties:
+                  annotations:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: Additional annotations for the claims, existing ones too. A change restarts nothing.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'storage.annotations: write keys such as example.com/backup, and none that begins with felix.dev/'
+                      rule: self.all(k, !k.startsWith('felix.dev/') && k.matches('^([a-zA-Z0-9]([-a-zA-Z0-9.]*[a-zA-Z0-9])?/)?[a-zA-Z0-9]([-a-zA-Z0-9_.]{0,61}[a-zA-Z0-9])?$'))
                   className:
                     description: |-
                       The StorageClass. By default that of this Kubernetes cluster; an empty string means volumes without a class. A change

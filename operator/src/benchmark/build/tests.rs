@@ -87,6 +87,23 @@ fn several_pods_run_at_once_and_prefer_nodes_of_their_own() {
 }
 
 #[test]
+fn a_run_has_the_security_context_and_the_account_annotations_of_its_cluster() {
+    let (run, mut found) = (benchmark("nightly", json!({ "preset": "quick" })), found());
+    let spec = &mut found.cluster.as_mut().unwrap().spec;
+    spec.pod_security_context = serde_json::from_value(json!({ "runAsUser": 1_000_660_000 })).unwrap();
+    spec.service_account = serde_json::from_value(json!({ "annotations": { "owner": "a" } })).unwrap();
+    let objects = build(&validate(&run, &found, &DEFAULTS).unwrap());
+    assert_eq!(
+        json!(objects.job)["spec"]["template"]["spec"]["securityContext"],
+        json!({ "runAsUser": 1_000_660_000, "runAsNonRoot": true, "seccompProfile": { "type": "RuntimeDefault" } })
+    );
+    assert_eq!(
+        json!(objects.account.metadata.annotations),
+        json!({ "owner": "a" })
+    );
+}
+
+#[test]
 fn scheduling_of_its_own_replaces_that_of_the_brokers() {
     let term = json!({ "matchExpressions": [{ "key": "pool", "operator": "Exists" }] });
     let prefers =

@@ -6,8 +6,8 @@ use k8s_openapi::{
 };
 
 use crate::{
-    cluster::validated::ValidatedCluster,
-    k8s::names::{CLAIM_TEMPLATE, REQUESTED_STORAGE, string_map},
+    cluster::{claim_annotations, validated::ValidatedCluster},
+    k8s::names::{CLAIM_TEMPLATE, REQUESTED_STORAGE},
 };
 
 /// The text before the class in the annotation `felix.dev/requested-storage`.
@@ -42,11 +42,13 @@ pub(crate) fn requested_text(template: &ClaimTemplate) -> String {
 /// An absent class stays absent: the API server then puts in the default one, if there is one.
 pub(super) fn template(cluster: &ValidatedCluster, claims: &ClaimTemplate) -> PersistentVolumeClaim {
     let size = [("storage".to_owned(), Quantity(claims.size.clone()))];
+    let mut annotations = claim_annotations::with_record(&cluster.claim_annotations.in_template);
+    annotations.insert(REQUESTED_STORAGE.to_owned(), requested_text(claims));
     PersistentVolumeClaim {
         metadata: ObjectMeta {
             name: Some(CLAIM_TEMPLATE.to_owned()),
             labels: Some(cluster.names.retained_labels(&cluster.cluster_id)),
-            annotations: Some(string_map([(REQUESTED_STORAGE, requested_text(claims).as_str())])),
+            annotations: Some(annotations),
             ..ObjectMeta::default()
         },
         spec: Some(PersistentVolumeClaimSpec {

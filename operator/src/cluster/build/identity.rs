@@ -10,8 +10,10 @@ use crate::cluster::validated::ValidatedCluster;
 
 /// Its token is not mounted: the brokers do not talk to the API server yet.
 pub(super) fn service_account(cluster: &ValidatedCluster) -> ServiceAccount {
+    let mut metadata = owned(cluster, cluster.names.broker());
+    metadata.annotations = Some(cluster.service_account.annotations.clone()).filter(|all| !all.is_empty());
     ServiceAccount {
-        metadata: owned(cluster, cluster.names.broker()),
+        metadata,
         automount_service_account_token: Some(false),
         ..ServiceAccount::default()
     }

@@ -5,6 +5,7 @@ mod config;
 mod disruption_budget;
 mod identity;
 mod metadata;
+mod network_policy;
 mod peers;
 mod pod;
 mod secrets;
@@ -17,6 +18,7 @@ use k8s_openapi::api::core::v1::PodTemplateSpec;
 pub(crate) use self::{
     claims::{CLASS_MARK, ClaimTemplate, requested_text},
     disruption_budget::{disruption_budget, evictions_of},
+    network_policy::network_policy,
     peers::{PEER_FLAG, has_peers},
     services::external as external_service,
     stateful_set::{Change, Template},

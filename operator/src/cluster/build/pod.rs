@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use k8s_openapi::{
     api::core::v1::{
         Capabilities, ConfigMap, ConfigMapProjection, Container, ContainerPort, EnvVar, HTTPGetAction,
-        KeyToPath, Lifecycle, LifecycleHandler, LocalObjectReference, PodSecurityContext, PodSpec,
-        PodTemplateSpec, Probe, ProjectedVolumeSource, ResourceRequirements, SeccompProfile,
-        SecretProjection, SecurityContext, SleepAction, Volume, VolumeMount, VolumeProjection,
+        KeyToPath, Lifecycle, LifecycleHandler, LocalObjectReference, PodSpec, PodTemplateSpec, Probe,
+        ProjectedVolumeSource, ResourceRequirements, SecretProjection, SecurityContext, SleepAction, Volume,
+        VolumeMount, VolumeProjection,
     },
     apimachinery::pkg::{api::resource::Quantity, util::intstr::IntOrString},
 };
@@ -28,8 +28,6 @@ use crate::{
     },
 };
 
-/// User and group of the images.
-const UID: i64 = 65532;
 /// The volume with configuration, certificate and token.
 const CONFIG_VOLUME: &str = "config";
 /// Passes `spec.holdFormatsAt`, the release that must stay able to read the broker's data. Brokers of 0.2.0 refuse unknown settings
@@ -66,19 +64,7 @@ fn pod(cluster: &ValidatedCluster) -> PodSpec {
         containers: vec![container(cluster)],
         enable_service_links: Some(false),
         image_pull_secrets: not_empty(secrets.collect()),
-        security_context: Some(PodSecurityContext {
-            fs_group: Some(UID),
-            // Checks only the root of the volume, because a walk over all files would delay each start.
-            fs_group_change_policy: Some("OnRootMismatch".to_owned()),
-            run_as_group: Some(UID),
-            run_as_non_root: Some(true),
-            run_as_user: Some(UID),
-            seccomp_profile: Some(SeccompProfile {
-                type_: "RuntimeDefault".to_owned(),
-                localhost_profile: None,
-            }),
-            ..PodSecurityContext::default()
-        }),
+        security_context: Some(cluster.security_context.clone()),
         service_account_name: Some(cluster.names.broker()),
         termination_grace_period_seconds: Some(cluster.stop.grace),
         volumes: Some(vec![config_volume(cluster)]),
@@ -183,10 +169,12 @@ fn config_volume(cluster: &ValidatedCluster) -> Volume {
     };
     let mut certificate = vec![file("tls.crt", "tls/tls.crt"), file("tls.key", "tls/tls.key")];
     certificate.extend(cluster.has_peers().then(|| file("ca.crt", "tls/ca.crt")));
+    // The files belong to root, and to fsGroup if there is one. No other process shares the container.
+    let has_group = cluster.security_context.fs_group.is_some();
     Volume {
         name: CONFIG_VOLUME.to_owned(),
         projected: Some(ProjectedVolumeSource {
-            default_mode: Some(0o440),
+            default_mode: Some(if has_group { 0o440 } else { 0o444 }),
             sources: Some(vec![
                 settings,
                 secret(cluster.names.server_certificate(), certificate),

@@ -7,7 +7,7 @@ use super::plan::{Inputs, Step};
 use crate::{
     cluster::{
         authentication::{self, Limits},
-        budget, external, growth, membership,
+        budget, claim_annotations, external, growth, membership,
         observed::Observed,
         restart::RestartStep,
         state::ClusterState,
@@ -47,6 +47,10 @@ pub(super) async fn execute(
         }
         Step::GrowVolumes { refused_before } => {
             state.refusals = growth::grow(context, cluster, &mut state.workload, *refused_before).await?;
+        }
+        Step::AnnotateClaims => {
+            claim_annotations::annotate(context, &state.workload.claims, &cluster.claim_annotations.wanted)
+                .await?;
         }
         Step::RestartPod(pod) => {
             let restarted = restart_pod(context, observed, pod).await;

@@ -10,7 +10,7 @@ use time::OffsetDateTime;
 
 use crate::cluster::{
     ca_replacement::{self, PendingStep},
-    disruption, growth,
+    claim_annotations, disruption, growth,
     membership::{self, MemberChange},
     objects::Applied,
     observed::Observed,
@@ -64,6 +64,8 @@ pub(super) enum Step {
     /// Expand the volume claims to the size in the spec. `refused_before` says whether the API server has already refused that for
     /// this generation of the spec.
     GrowVolumes { refused_before: bool },
+    /// Give the volume claims the annotations of the spec.
+    AnnotateClaims,
     /// Delete this pod. The StatefulSet recreates it from the current template.
     RestartPod(Box<Pod>),
     /// Restart no pod yet, for this reason.
@@ -140,6 +142,16 @@ fn kubernetes_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
         if obstacle.is_none_or(|obstacle| obstacle.reason != FOREIGN_CLAIM) {
             let refused_before = growth::refused_before(object);
             steps.push(Step::GrowVolumes { refused_before });
+            let is_outdated =
+                |claim| !claim_annotations::changes(claim, &cluster.claim_annotations.wanted).is_empty();
+            steps.extend(
+                state
+                    .workload
+                    .claims
+                    .iter()
+                    .any(is_outdated)
+                    .then_some(Step::AnnotateClaims),
+            );
         }
     }
     match restart {
@@ -227,7 +239,7 @@ impl Step {
             },
             // A node drain may be waiting for the budget to open again.
             Self::ApplyBudget { wanted, .. } => (*wanted == Evictions::Forbidden).then_some(FAST),
-            Self::GrowVolumes { .. } => None,
+            Self::GrowVolumes { .. } | Self::AnnotateClaims => None,
             Self::RestartPod(_) | Self::DeferRestart(_) => Some(PENDING),
             Self::SyncExternalService { .. } => {
                 let is_pending = state.external.finding.as_ref()?.status != ConditionStatus::True;

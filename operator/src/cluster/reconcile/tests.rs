@@ -12,6 +12,7 @@ mod membership;
 mod races;
 mod refusals;
 mod restarts;
+mod strict;
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,6 @@
-//! The quick start with `kubectl felix` alone. The plugin must be on the PATH.
+//! The quick start with `kubectl felix` alone, in the end under an arbitrary user ID. The plugin must be on the PATH.
+
+mod strict;
 
 use std::process::{Output, Stdio};
 
@@ -15,7 +17,8 @@ use tokio::{
 #[test]
 fn the_quick_start_needs_no_program() -> Result<()> {
     scenario("cli", async |space| {
-        space.install_operator(&[]).await?;
+        let user = format!("operator.podSecurityContext.runAsUser={}", strict::USER);
+        space.install_operator(&[&user]).await?;
         let streams = [
             stream("orders", "demo", &json!({})),
             stream("photos", "demo", &json!({ "class": "durable" })),
@@ -43,7 +46,13 @@ fn the_quick_start_needs_no_program() -> Result<()> {
         only_one_pod_has_the_admin_token(space).await?;
         streams_and_subscriptions(space).await?;
 
+        strict::tighten(space).await?;
+        // The former user has written this log.
+        expect(space, "publish photos later", 0, "at offset 1").await?;
+        let read = expect(space, "tail photos --count 1 --from earliest --raw", 0, "").await?;
+        ensure!(read.stdout == photo(), "the new user reads another value");
         bench(space).await?;
+        strict::check_objects(space).await?;
         poll("the benchmark's stream is gone", QUICK, async || {
             let streams = space.felix(Kind::Stream).list(&ListParams::default()).await?;
             Ok((streams.items.len() == 2).then_some(()))
@@ -92,8 +101,12 @@ async fn streams_and_subscriptions(space: &Space) -> Result<()> {
     Ok(())
 }
 
+fn photo() -> Vec<u8> {
+    (0..=255).cycle().take(500_000).collect()
+}
+
 async fn binary_values(space: &Space) -> Result<()> {
-    let value: Vec<u8> = (0..=255).cycle().take(500_000).collect();
+    let value = photo();
     let mut publish = start(space, "publish photos --raw")?;
     publish
         .stdin

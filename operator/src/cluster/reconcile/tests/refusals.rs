@@ -46,7 +46,7 @@ async fn whichever_request_is_refused_the_status_says_so_and_follows_a_dying_bro
     work(lab).await;
     let mut requests = BTreeSet::from_iter(lab.api.take_requests());
     // The operator does without these, and the status has a test of its own.
-    let optional = ["/events", "/status", "/storageclasses/"];
+    let optional = ["/events", "/status", "/networkpolicies/", "/storageclasses/"];
     requests.retain(|request| !optional.iter().any(|part| request.contains(part)));
     requests.remove("GET /api/v1/namespaces/ns");
     let writes = requests.iter().filter(|request| !request.starts_with("GET"));

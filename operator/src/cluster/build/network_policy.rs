@@ -1,0 +1,171 @@
+//! Builds the NetworkPolicy of the brokers. It limits only what reaches them.
+
+use std::collections::BTreeMap;
+
+use felix_crds::{
+    ExternalSpec, ExternalTransport, LabelOperator, LabelRequirementSpec, LabelSelectorSpec, NetworkPeerSpec,
+    NetworkPolicySpec,
+};
+use k8s_openapi::{
+    api::networking::v1::{
+        self, IPBlock, NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort,
+    },
+    apimachinery::pkg::{
+        apis::meta::v1::{LabelSelector, LabelSelectorRequirement},
+        util::intstr::IntOrString,
+    },
+};
+
+use super::metadata::owned;
+use crate::{
+    cluster::validated::ValidatedCluster,
+    k8s::{
+        names::{ADMIN_PORT, CLUSTER_LABEL, METRICS_PORT, PEER_PORT, QUIC_PORT, string_map},
+        pods::not_empty,
+    },
+};
+
+/// A protocol and a port number.
+type Port = (&'static str, u16);
+
+const CLIENTS_UDP: Port = ("UDP", QUIC_PORT);
+const CLIENTS_TCP: Port = ("TCP", QUIC_PORT);
+const NAME_LABEL: &str = "app.kubernetes.io/name";
+
+/// The policy for `spec`. `external` is given while its Service exists, and so while the brokers require tokens.
+pub(crate) fn network_policy(
+    cluster: &ValidatedCluster,
+    spec: &NetworkPolicySpec,
+    external: Option<&ExternalSpec>,
+    operator_namespace: &str,
+) -> NetworkPolicy {
+    let name = cluster.names.cluster();
+    let brokers = pods(cluster.names.selector());
+    let command_line = pods(string_map([(NAME_LABEL, "felix-cli"), (CLUSTER_LABEL, name)]));
+    let benchmarks = pods(string_map([
+        ("app.kubernetes.io/component", "benchmark"),
+        (CLUSTER_LABEL, name),
+    ]));
+    let operator = NetworkPolicyPeer {
+        namespace_selector: Some(labelled(string_map([(
+            "kubernetes.io/metadata.name",
+            operator_namespace,
+        )]))),
+        ..pods(string_map([(NAME_LABEL, "felix-operator")]))
+    };
+    let listed = |specs: &Vec<NetworkPeerSpec>| specs.iter().map(peer).collect::<Vec<_>>();
+    let mut clients = vec![benchmarks, command_line.clone()];
+    clients.extend(
+        spec.clients
+            .as_ref()
+            .map_or_else(|| vec![pods(BTreeMap::new())], listed),
+    );
+    let metrics = [("TCP", METRICS_PORT)];
+    let rules = [
+        only_from(vec![brokers], &[("UDP", PEER_PORT)]),
+        only_from(vec![operator, command_line], &[("TCP", ADMIN_PORT)]),
+        only_from(clients, &[CLIENTS_UDP, CLIENTS_TCP]),
+        match &spec.metrics {
+            Some(scrapers) => only_from(listed(scrapers), &metrics),
+            None => Some(from_everybody(&metrics)),
+        },
+        external.map(from_outside),
+    ];
+    NetworkPolicy {
+        metadata: owned(cluster, cluster.names.broker()),
+        spec: Some(v1::NetworkPolicySpec {
+            pod_selector: Some(labelled(cluster.names.selector())),
+            policy_types: Some(vec!["Ingress".to_owned()]),
+            ingress: Some(rules.into_iter().flatten().collect()),
+            egress: None,
+        }),
+    }
+}
+
+/// Without source ranges this admits pods, too. A policy cannot tell them from outside clients in a way that all network plug-ins
+/// understand, and they could connect to the external address anyway.
+fn from_outside(external: &ExternalSpec) -> NetworkPolicyIngressRule {
+    let ports: &[Port] = match external.transport {
+        ExternalTransport::Udp => &[CLIENTS_UDP],
+        ExternalTransport::Tcp => &[CLIENTS_TCP],
+        ExternalTransport::Both => &[CLIENTS_UDP, CLIENTS_TCP],
+    };
+    let ranges = external.source_ranges.iter().map(|cidr| NetworkPolicyPeer {
+        ip_block: Some(IPBlock {
+            cidr: cidr.clone(),
+            except: None,
+        }),
+        ..NetworkPolicyPeer::default()
+    });
+    only_from(ranges.collect(), ports).unwrap_or_else(|| from_everybody(ports))
+}
+
+/// No peers give no rule, because a rule without peers admits everybody.
+fn only_from(peers: Vec<NetworkPolicyPeer>, ports: &[Port]) -> Option<NetworkPolicyIngressRule> {
+    Some(NetworkPolicyIngressRule {
+        from: Some(not_empty(peers)?),
+        ..from_everybody(ports)
+    })
+}
+
+fn from_everybody(ports: &[Port]) -> NetworkPolicyIngressRule {
+    let ports = ports.iter().map(|&(protocol, number)| NetworkPolicyPort {
+        protocol: Some(protocol.to_owned()),
+        port: Some(IntOrString::Int(number.into())),
+        end_port: None,
+    });
+    NetworkPolicyIngressRule {
+        from: None,
+        ports: Some(ports.collect()),
+    }
+}
+
+/// The pods with these labels in the cluster's namespace.
+fn pods(labels: BTreeMap<String, String>) -> NetworkPolicyPeer {
+    NetworkPolicyPeer {
+        pod_selector: Some(labelled(labels)),
+        ..NetworkPolicyPeer::default()
+    }
+}
+
+fn labelled(labels: BTreeMap<String, String>) -> LabelSelector {
+    LabelSelector {
+        match_labels: (!labels.is_empty()).then_some(labels),
+        match_expressions: None,
+    }
+}
+
+fn peer(spec: &NetworkPeerSpec) -> NetworkPolicyPeer {
+    NetworkPolicyPeer {
+        pod_selector: spec.pod_selector.as_ref().map(selector),
+        namespace_selector: spec.namespace_selector.as_ref().map(selector),
+        ip_block: spec.ip_block.clone().map(|block| IPBlock {
+            cidr: block.cidr,
+            except: not_empty(block.except),
+        }),
+    }
+}
+
+fn selector(spec: &LabelSelectorSpec) -> LabelSelector {
+    LabelSelector {
+        match_expressions: not_empty(spec.match_expressions.iter().map(requirement).collect()),
+        ..labelled(spec.match_labels.clone())
+    }
+}
+
+fn requirement(spec: &LabelRequirementSpec) -> LabelSelectorRequirement {
+    let operator = match spec.operator {
+        LabelOperator::In => "In",
+        LabelOperator::NotIn => "NotIn",
+        LabelOperator::Exists => "Exists",
+        LabelOperator::DoesNotExist => "DoesNotExist",
+    };
+    LabelSelectorRequirement {
+        key: spec.key.clone(),
+        operator: operator.to_owned(),
+        values: not_empty(spec.values.clone()),
+    }
+}
+
+#[cfg(test)]
+mod tests;
