@@ -36,7 +36,8 @@ pub enum Finding {
     DamagedStateFile,
     /// The state file is missing. That loses no record.
     MissingStateFile,
-    /// The number of bytes after the last intact batch that were perhaps never synced. A crash leaves such a torn write.
+    /// The number of bytes after the last intact batch that were perhaps never synced. A crash leaves such a torn write, or the
+    /// padding and old contents of a direct segment.
     IncompleteWrite(u64),
 }
 
@@ -128,7 +129,7 @@ fn check_log(
     let rest = folder
         .segments
         .last()
-        .map_or(0, |(_, last)| last.length - scan.location.position);
+        .map_or(0, |(_, last)| scan.torn_bytes(last.length));
     if rest > 0 && !scan.ends_in_damage() {
         findings.push(Finding::IncompleteWrite(rest));
     }

@@ -17,7 +17,7 @@ use felix_wire::Offset;
 
 use crate::{
     direct::DirectSegments,
-    frame::FramedBatch,
+    frame::{FramedBatch, SegmentKey},
     hard_states::HardStates,
     lock,
     machine::{Access, File, Instrumented, Machine, is_out_of_files},
@@ -225,9 +225,15 @@ pub(crate) fn write_with_headers<const N: usize>(
     file.write_at(position, &mut parts)
 }
 
-/// Writes batches to their locations in a segment. Adjacent batches are written with one call.
-pub(crate) fn write_at_locations(segment: &dyn File, batches: &[FramedBatch]) -> io::Result<()> {
+/// Writes batches to their locations in a segment with this key. Adjacent batches are written with one call.
+pub(crate) fn write_at_locations(
+    segment: &dyn File,
+    key: Option<SegmentKey>,
+    batches: &[FramedBatch],
+) -> io::Result<()> {
     batches
         .chunk_by(|one, next| one.after() == next.location)
-        .try_for_each(|run| write_with_headers(segment, run[0].location.position, run, FramedBatch::frame))
+        .try_for_each(|run| {
+            write_with_headers(segment, run[0].location.position, run, |framed| framed.frame(key))
+        })
 }

@@ -16,6 +16,19 @@ const CHECKSUM_AT: usize = 4 + 4 + 8;
 const KIND_BATCH: u32 = 1;
 /// Only the journal has frames of this kind.
 const KIND_HARD_STATE: u32 = 2;
+/// Only the header of a direct segment has frames of this kind.
+const KIND_KEY: u32 = 3;
+
+/// The random number that the frames of a direct segment depend on. No client knows it, and a recycled file gets a new one. So
+/// neither a record nor the old contents of a file can pass for a frame.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SegmentKey(pub(crate) u64);
+
+/// In a direct segment the kind holds 30 bits of the key. The checksum alone has only 32 bits, and the records in one file could
+/// try 400,000 of its values. The first byte is never 0, so a frame never looks like padding.
+fn kind_of_batch(key: Option<SegmentKey>) -> u32 {
+    key.map_or(KIND_BATCH, |key| (key.0 >> 32) as u32 | 0x8000_0001)
+}
 
 /// The location of a frame in the log of a shard: a segment and a byte position in it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,30 +84,52 @@ impl FramedBatch {
         self.location.plus(FRAME_LEN + self.batch.len())
     }
 
-    pub(crate) fn frame(&self) -> [u8; FRAME_LEN] {
-        encode(KIND_BATCH, self.location, self.index, self.batch.bytes())
+    /// Its frame in a segment with this key. Frames in the journal have no key.
+    pub(crate) fn frame(&self, key: Option<SegmentKey>) -> [u8; FRAME_LEN] {
+        encode(
+            kind_of_batch(key),
+            self.location,
+            key,
+            self.index,
+            self.batch.bytes(),
+        )
     }
 }
 
 /// The frame of a hard state. A hard state is shorter than a batch header, so the frame's checksum covers all of it.
 pub(crate) fn of_hard_state(hard_state: &[u8]) -> [u8; FRAME_LEN] {
-    encode(KIND_HARD_STATE, Location::default(), 0, hard_state)
+    encode(KIND_HARD_STATE, Location::default(), None, 0, hard_state)
 }
 
-fn encode(kind: u32, location: Location, index: u64, body: &[u8]) -> [u8; FRAME_LEN] {
+/// The frame before a copy of the key in a segment's header. Release 0.2.0 refuses a log in which it meets this frame.
+pub(crate) fn of_key(location: Location, key: SegmentKey) -> [u8; FRAME_LEN] {
+    encode(KIND_KEY, location, None, 0, &key.0.to_le_bytes())
+}
+
+fn encode(
+    kind: u32,
+    location: Location,
+    key: Option<SegmentKey>,
+    index: u64,
+    body: &[u8],
+) -> [u8; FRAME_LEN] {
     let mut frame = [0; FRAME_LEN];
     let mut out = &mut frame[..];
     out.put_u32_le(kind);
     out.put_u32_le(body.len() as u32);
     out.put_u64_le(index);
-    let checksum = frame_checksum(location, &frame, body);
+    let checksum = frame_checksum(location, key, &frame, body);
     frame[CHECKSUM_AT..].copy_from_slice(&checksum.to_le_bytes());
     frame
 }
 
-/// Returns the log index and the length of the batch if `bytes` begin with a frame that was written for `location`. A frame of a
-/// later format is an error, so that recovery does not truncate it as a torn write.
-pub(crate) fn decode(location: Location, bytes: &[u8]) -> io::Result<Option<(u64, usize)>> {
+/// Returns the log index and the length of the batch if `bytes` begin with a frame that was written for `location` and `key`. A
+/// frame of a later format is an error, so that recovery does not truncate it as a torn write.
+pub(crate) fn decode(
+    location: Location,
+    key: Option<SegmentKey>,
+    bytes: &[u8],
+) -> io::Result<Option<(u64, usize)>> {
     let Some((frame, body)) = bytes.split_at_checked(FRAME_LEN) else {
         return Ok(None);
     };
@@ -109,10 +144,18 @@ pub(crate) fn decode(location: Location, bytes: &[u8]) -> io::Result<Option<(u64
     let Some(body) = body.get(..length.min(HEADER_LEN)) else {
         return Ok(None);
     };
-    if kind == 0 || length > MAX_BATCH_BYTES || fields.get_u32_le() != frame_checksum(location, frame, body) {
+    let is_possible_kind = if key.is_some() {
+        kind == kind_of_batch(key)
+    } else {
+        kind != 0
+    };
+    if !is_possible_kind
+        || length > MAX_BATCH_BYTES
+        || fields.get_u32_le() != frame_checksum(location, key, frame, body)
+    {
         return Ok(None);
     }
-    if kind != KIND_BATCH {
+    if kind != kind_of_batch(key) {
         let message =
             format!("a frame of kind {kind} was written by a later version of the broker; use that version");
         return Err(io::Error::new(io::ErrorKind::Unsupported, message));
@@ -121,13 +164,15 @@ pub(crate) fn decode(location: Location, bytes: &[u8]) -> io::Result<Option<(u64
 }
 
 /// The checksum covers the location, so that a copy of a frame (inside a record, or from a misdirected write) is not valid.
-fn frame_checksum(location: Location, frame: &[u8], body: &[u8]) -> u32 {
-    let mut covered = [0; size_of::<Location>() + CHECKSUM_AT + HEADER_LEN];
+fn frame_checksum(location: Location, key: Option<SegmentKey>, frame: &[u8], body: &[u8]) -> u32 {
+    const KEY_LEN: usize = size_of::<SegmentKey>();
+    let mut covered = [0; KEY_LEN + size_of::<Location>() + CHECKSUM_AT + HEADER_LEN];
     let mut out = &mut covered[..];
+    out.put_u64_le(key.map_or(0, |key| key.0));
     location.encode(&mut out);
     out.put_slice(&frame[..CHECKSUM_AT]);
     out.put_slice(&body[..body.len().min(HEADER_LEN)]);
-    checksum(&covered)
+    checksum(&covered[if key.is_some() { 0 } else { KEY_LEN }..])
 }
 
 /// CRC-32C.
@@ -146,7 +191,7 @@ mod tests {
         bytes.put_u32_le(kind);
         bytes.put_u32_le(4);
         bytes.put_u64_le(9);
-        bytes.put_u32_le(frame_checksum(location, &bytes, b"body"));
+        bytes.put_u32_le(frame_checksum(location, None, &bytes, b"body"));
         bytes.put_slice(b"body, and the next frame");
         bytes
     }
@@ -155,14 +200,38 @@ mod tests {
     fn a_frame_is_valid_only_at_its_own_location() {
         let location = Location::start_of(Offset(5));
         let bytes = frame_of_kind(KIND_BATCH, location);
-        assert_eq!(decode(location, &bytes).unwrap(), Some((9, 4)));
-        assert_eq!(decode(location.plus(1), &bytes).unwrap(), None);
-        assert_eq!(decode(Location::start_of(Offset(6)), &bytes).unwrap(), None);
+        assert_eq!(decode(location, None, &bytes).unwrap(), Some((9, 4)));
+        assert_eq!(decode(location.plus(1), None, &bytes).unwrap(), None);
+        assert_eq!(decode(Location::start_of(Offset(6)), None, &bytes).unwrap(), None);
+    }
+
+    #[test]
+    fn a_frame_is_valid_only_under_its_own_key() {
+        let location = Location::start_of(Offset(5));
+        let keys = [
+            None,
+            Some(SegmentKey(0)),
+            Some(SegmentKey(1)),
+            Some(SegmentKey(1 << 40)),
+        ];
+        for own in keys {
+            let bytes = [
+                &encode(kind_of_batch(own), location, own, 9, b"body")[..],
+                b"body",
+            ]
+            .concat();
+            for key in keys {
+                assert_eq!(
+                    decode(location, key, &bytes).unwrap(),
+                    (key == own).then_some((9, 4))
+                );
+            }
+        }
     }
 
     #[test]
     fn a_frame_of_a_later_version_is_not_taken_for_a_torn_one() {
-        let error = decode(Location::default(), &frame_of_kind(2, Location::default())).unwrap_err();
+        let error = decode(Location::default(), None, &frame_of_kind(2, Location::default())).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::Unsupported);
     }
 }

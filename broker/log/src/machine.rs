@@ -71,6 +71,9 @@ pub enum Access {
     Write,
     /// Creates the file or truncates an existing one, for reading and writing.
     Create,
+    /// Writes an existing file with `O_DIRECT`: positions, lengths and addresses must be multiples of 4,096. If the file system
+    /// refuses that, the open or a write fails with [`io::ErrorKind::InvalidInput`].
+    Direct,
 }
 
 /// The metadata of a file.

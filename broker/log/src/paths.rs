@@ -7,6 +7,8 @@ use std::{
 
 use felix_wire::{Batch, Incarnation, Offset, ShardId};
 
+const SPARE: &str = "spare-";
+
 /// Identifies the log of one shard. It is displayed as the name of the log's folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ShardKey {
@@ -42,6 +44,11 @@ impl ShardKey {
         self.folder(root).join(segment_name(base))
     }
 
+    /// The file of a removed segment that is kept for recycling, or of a direct segment that is being created.
+    pub(crate) fn spare(self, root: &Path, base: Offset) -> PathBuf {
+        self.folder(root).join(format!("{SPARE}{}", base.0))
+    }
+
     pub(crate) fn state_file(self, root: &Path) -> PathBuf {
         self.folder(root).join("state")
     }
@@ -61,6 +68,11 @@ fn segment_name(base: Offset) -> String {
 pub(crate) fn segment_base(name: &str) -> Option<Offset> {
     let base = Offset(name.strip_suffix(".log")?.parse().ok()?);
     (segment_name(base) == name).then_some(base)
+}
+
+/// Like [`segment_base`], for the name of a spare file.
+pub(crate) fn spare_base(name: &str) -> Option<Offset> {
+    name.strip_prefix(SPARE)?.parse().ok().map(Offset)
 }
 
 #[cfg(test)]

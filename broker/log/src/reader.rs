@@ -115,7 +115,7 @@ impl Reader {
         else {
             return Ok(Err(span.end_offset));
         };
-        let mut scanner = Scanner::new(file, self.log.key, span.from, span.end_position);
+        let mut scanner = Scanner::open(file, self.log.key, span.from, span.end_position)?;
         let (mut batches, mut next, mut left) = (Vec::new(), from, bytes);
         scanner.read_ahead_at_most(left);
         while next < span.end_offset
@@ -144,6 +144,8 @@ impl Reader {
             }
         }
         Ok(if batches.is_empty() {
+            // A repair may have moved the batch.
+            self.known = None;
             Err(span.end_offset)
         } else {
             Ok(batches)

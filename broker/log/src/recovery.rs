@@ -9,12 +9,13 @@ use felix_wire::Offset;
 
 use crate::{
     disk::{Disk, write_at_locations},
-    frame::Location,
+    frame::{Location, SegmentKey},
     listener::{LogListener, Replayed},
     machine::{Access, FileInfo, if_found},
     paths::ShardKey,
     retention::Age,
     scanner::Scanner,
+    segment_header::read_key,
     segments::{Segment, Segments},
     state_file::{Loaded, StateFile},
 };
@@ -25,6 +26,8 @@ use scan::{LogFolder, Scan};
 /// A log that is synced up to its end.
 pub(crate) struct Recovered {
     pub(crate) segments: Segments,
+    /// The key of the last segment, if that is a direct one.
+    pub(crate) key: Option<SegmentKey>,
     /// Whether the state file is up to date.
     pub(crate) is_saved: bool,
     pub(crate) saved_to: Offset,
@@ -47,10 +50,14 @@ pub(crate) fn recover(
         listener.replay(Replayed::Hole);
         return Ok(Recovered {
             segments: Segments::default(),
+            key: None,
             is_saved: true,
             saved_to: Offset::ZERO,
         });
     };
+    for base in &folder.spares {
+        if_found(disk.machine.remove(&shard.spare(&disk.root, *base)))?;
+    }
     let mut state = load_state(disk, shard)?;
     if state.location == Location::NOWHERE {
         reset_segments(disk, shard, &mut folder, &mut state)?;
@@ -81,8 +88,13 @@ pub(crate) fn recover(
         tracing::error!(%shard, from = range.start.0, to = range.end.0, "records of the log are damaged");
         segments.record_damage(range);
     }
+    let key = match segments.last() {
+        Some(last) => read_key(&*disk.open_segment(shard, last.base, Access::Read)?, last.base)?,
+        None => None,
+    };
     Ok(Recovered {
         segments,
+        key,
         is_saved,
         saved_to: state.end.offset,
     })
@@ -98,7 +110,7 @@ fn truncate_torn_write(
         return Ok(());
     };
     rewrite_tail(disk, shard, scan)?;
-    let torn_bytes = last.length - scan.location.position;
+    let torn_bytes = scan.torn_bytes(last.length);
     if torn_bytes > 0 {
         tracing::info!(%shard, offset = scan.end.offset.0, torn_bytes, "an incomplete write was truncated from the log");
     }
@@ -197,18 +209,18 @@ fn replay(
 }
 
 /// Rewrites the batches above the watermark, truncates the segment after them, and syncs. A sync alone would prove nothing: after
-/// a failed sync, the kernel marks pages as clean that never reached the disk.
+/// a failed sync, the kernel marks pages as clean that never reached the disk. A direct segment without batches loses its
+/// header here, and becomes an empty one of format 1.
 fn rewrite_tail(disk: &Disk, shard: ShardKey, scan: &Scan) -> io::Result<()> {
     let file = disk.open_segment(shard, scan.location.segment, Access::Write)?;
-    let mut location = scan.unsynced_from().unwrap_or(scan.location);
-    let mut scanner = Scanner::new(file.clone(), shard, location, scan.location.position);
-    while location < scan.location {
+    let from = scan.unsynced().next().unwrap_or(scan.location);
+    let mut scanner = Scanner::open(file.clone(), shard, from, scan.location.position)?;
+    for location in scan.unsynced() {
         // The kernel may have dropped such pages since the scan read them.
         let framed = scanner.next()?.filter(|framed| framed.location == location);
         let framed =
             framed.ok_or_else(|| io::Error::other("the end of the log changed while it was read"))?;
-        location = framed.after();
-        write_at_locations(&*file, &[framed])?;
+        write_at_locations(&*file, scanner.key(), &[framed])?;
     }
     file.truncate(scan.location.position)?;
     file.sync()
@@ -240,7 +252,7 @@ fn with_ages(disk: &Disk, shard: ShardKey, found: &[(Offset, FileInfo)]) -> io::
         });
     }
     let file = disk.open_segment(shard, last, Access::Read)?;
-    let mut scanner = Scanner::new(file, shard, Location::start_of(last), last_info.length);
+    let mut scanner = Scanner::open(file, shard, Location::start_of(last), last_info.length)?;
     scanner.read_ahead_at_most(0);
     let age = scanner
         .next()?

@@ -3,6 +3,7 @@
 //!
 //! Replicas have the same committed batches under the same log indexes, but not the same segments. So a batch is written back to
 //! exactly the location that it had in this replica, and its frame (length, log index and checksum) is built anew for that location.
+//! In a direct segment it is unknown where the hole had padding, so the batches are written there without any.
 //! A crash during a repair leaves no more damage than there was before.
 
 mod hole;

@@ -7,9 +7,10 @@ use felix_wire::Batch;
 use memchr::memmem;
 
 use crate::{
-    frame::{self, CHECKED_LEN, FRAME_LEN, FramedBatch, Location},
+    frame::{self, CHECKED_LEN, FRAME_LEN, FramedBatch, Location, SegmentKey},
     machine::File,
     paths::ShardKey,
+    segment_header::{ZEROS, first_position, padding_after, read_key},
 };
 
 /// Maximum number of bytes for one read call, unless a batch is larger. A batch keeps the whole buffer of its read in memory.
@@ -21,6 +22,7 @@ const BATCH_MAGIC: &[u8] = b"FLXB";
 pub(crate) struct Scanner {
     file: Arc<dyn File>,
     shard: ShardKey,
+    key: Option<SegmentKey>,
     location: Location,
     /// Nothing is read from this position on.
     end: u64,
@@ -30,22 +32,36 @@ pub(crate) struct Scanner {
 }
 
 impl Scanner {
-    pub(crate) fn new(file: Arc<dyn File>, shard: ShardKey, from: Location, end: u64) -> Self {
-        Self {
+    /// Reads the header of the segment, if it has one.
+    pub(crate) fn open(
+        file: Arc<dyn File>,
+        shard: ShardKey,
+        mut from: Location,
+        end: u64,
+    ) -> io::Result<Self> {
+        let key = read_key(&*file, from.segment)?;
+        from.position = from.position.max(first_position(key));
+        Ok(Self {
             file,
             shard,
+            key,
             location: from,
             end,
             ahead: Bytes::new(),
             piece: PIECE,
-        }
+        })
+    }
+
+    /// The key, if the segment is a direct one.
+    pub(crate) const fn key(&self) -> Option<SegmentKey> {
+        self.key
     }
 
     /// The next intact batch.
     pub(crate) fn next(&mut self) -> io::Result<Option<FramedBatch>> {
-        while self.fill(CHECKED_LEN, CHECKED_LEN)? {
+        while self.fill_frame()? {
             let location = self.location;
-            let Some((index, length)) = frame::decode(location, &self.ahead)? else {
+            let Some((index, length)) = frame::decode(location, self.key, &self.ahead)? else {
                 self.search()?;
                 continue;
             };
@@ -56,6 +72,11 @@ impl Scanner {
                 break;
             }
             let batch = Batch::check(self.ahead.slice(FRAME_LEN..whole));
+            if batch.is_err() && self.key.is_some() {
+                // A repair may have placed a batch within this one. Only the key makes it safe to search among records.
+                self.search()?;
+                continue;
+            }
             self.advance(whole);
             if let Some(batch) = batch.ok().filter(|batch| ShardKey::of(batch) == self.shard) {
                 return Ok(Some(FramedBatch {
@@ -75,10 +96,26 @@ impl Scanner {
 
     /// The length of the next batch, if a valid frame comes next.
     pub(crate) fn peek_length(&mut self) -> io::Result<Option<usize>> {
-        if !self.fill(CHECKED_LEN, CHECKED_LEN)? {
+        if !self.fill_frame()? {
             return Ok(None);
         }
-        Ok(frame::decode(self.location, &self.ahead)?.map(|(_, length)| length))
+        Ok(frame::decode(self.location, self.key, &self.ahead)?.map(|(_, length)| length))
+    }
+
+    /// Skips padding, and returns whether the buffer has enough bytes to check a frame.
+    fn fill_frame(&mut self) -> io::Result<bool> {
+        if !self.fill(CHECKED_LEN, CHECKED_LEN)? {
+            return Ok(false);
+        }
+        let padding = padding_after(self.location.position);
+        if self.ahead[0] == 0
+            && self.fill(padding + CHECKED_LEN, padding + CHECKED_LEN)?
+            && self.ahead[..padding] == ZEROS[..padding]
+        {
+            self.advance(padding);
+        }
+        // The second read may have found the file shorter.
+        Ok(self.ahead.len() >= CHECKED_LEN)
     }
 
     /// Moves to the next position at which a frame might begin.

@@ -245,8 +245,10 @@ impl Segments {
         })
     }
 
-    /// Records that a repair has written a segment up to `location`, which may lie beyond its former end.
-    pub(crate) fn lengthen(&mut self, location: Location) {
+    /// Records that a repair has written a segment up to `location`, which may lie beyond its former end. Its hints are dropped,
+    /// because a repair leaves out padding.
+    pub(crate) fn record_repair(&mut self, location: Location) {
+        self.hints.retain(|(_, hint, _)| hint.segment != location.segment);
         if let Some(segment) = self
             .list
             .iter_mut()

@@ -6,6 +6,7 @@ mod damage;
 mod inbox;
 mod maintenance;
 mod seal;
+mod spares;
 mod stall;
 mod truncate;
 mod unwritten;
@@ -29,6 +30,7 @@ pub use commit::PendingCommit;
 pub(crate) use commit::SegmentCommit;
 pub use inbox::{BatchKind, ReserveError};
 use inbox::{Inbox, Tasks};
+use spares::Spares;
 use stall::Stall;
 use truncate::PendingTruncation;
 pub use truncate::Truncation;
@@ -73,6 +75,7 @@ struct Shared {
     removing: Option<Offset>,
     inbox: Inbox,
     segments: Segments,
+    spares: Spares,
     unwritten: Unwritten,
     retention: Retention,
     is_sealed: bool,
@@ -179,6 +182,7 @@ impl ShardLog {
             removing: None,
             inbox: Inbox::default(),
             segments: Segments::default(),
+            spares: Spares::default(),
             unwritten: Unwritten::new(Arc::clone(&disk.unwritten_bytes)),
             retention,
             is_sealed: false,

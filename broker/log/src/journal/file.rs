@@ -175,7 +175,7 @@ fn write_progress(file: &dyn File, salt: Salt, position: u64) -> io::Result<()> 
 
 fn write_entries(file: &dyn File, salt: Salt, position: u64, batches: &[FramedBatch]) -> io::Result<()> {
     write_with_headers(file, position, batches, |framed| {
-        entry_header(salt, framed.location, framed.frame())
+        entry_header(salt, framed.location, framed.frame(None))
     })
 }
 

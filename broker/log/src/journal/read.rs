@@ -3,18 +3,20 @@
 use std::{io, path::Path};
 
 use bytes::Bytes;
-use felix_wire::Batch;
+use felix_wire::{Batch, Offset};
 use memchr::memmem;
 
 use super::{
     file::{ENTRY_CHECKSUM_LEN, ENTRY_HEADER_LEN, MAX_LEN, has_valid_checksum},
     header::{HEADER_LEN, Header, SALT_LEN, STOPPED, commit_marker, is_torn},
+    replay::FILES,
 };
 use crate::{
     audit::Fault,
+    disk::Disk,
     frame::{self, FRAME_LEN, FramedBatch, Location},
     hard_states::{HARD_STATE_LEN, HardStateEntry},
-    machine::{Access, Machine},
+    machine::{Access, Machine, if_found},
     paths::ShardKey,
 };
 
@@ -84,6 +86,19 @@ pub(crate) fn read(machine: &dyn Machine, path: &Path, trusts_spare: bool) -> io
     Ok(contents)
 }
 
+/// The batches of one segment that the journal has now, sorted by their location.
+pub(crate) fn batches_of(disk: &Disk, shard: ShardKey, segment: Offset) -> io::Result<Vec<FramedBatch>> {
+    let mut batches = Vec::new();
+    for name in FILES {
+        let contents = if_found(read(&*disk.machine, &disk.root.join(name), true))?.unwrap_or_default();
+        let is_own =
+            |entry: &FramedBatch| ShardKey::of(&entry.batch) == shard && entry.location.segment == segment;
+        batches.extend(contents.batches.into_iter().filter(is_own));
+    }
+    batches.sort_by_key(|entry| entry.location);
+    Ok(batches)
+}
+
 impl Contents {
     fn record_fault(&mut self, fault: Fault, loses_entries: bool) {
         self.fault.get_or_insert(fault);
@@ -147,7 +162,7 @@ fn decode_entry(file: &Bytes, mut rest: &[u8]) -> io::Result<Option<FramedBatch>
     let Some(location) = Location::decode(&mut rest) else {
         return Ok(None);
     };
-    Ok(frame::decode(location, rest)?.and_then(|(index, length)| {
+    Ok(frame::decode(location, None, rest)?.and_then(|(index, length)| {
         let batch = Batch::check(file.slice_ref(rest.get(FRAME_LEN..FRAME_LEN + length)?)).ok()?;
         Some(FramedBatch {
             location,

@@ -22,6 +22,7 @@ use crate::{
     machine::{Access, File, clone_error, if_found, is_out_of_space, is_resource_exhausted},
     markers,
     paths::ShardKey,
+    segment_header::read_key,
 };
 
 /// The two files that commits alternate between.
@@ -164,7 +165,8 @@ fn write_again(disk: &Disk, shard: ShardKey, batches: &[FramedBatch]) -> io::Res
         .machine
         .info(&shard.segment(&disk.root, batches[0].location.segment))?
         .modified;
-    write_at_locations(&*segment, batches)?;
+    let key = read_key(&*segment, batches[0].location.segment)?;
+    write_at_locations(&*segment, key, batches)?;
     // After a restart, the age of a closed segment comes from its modification time, which a power loss may have set back. An
     // error is ignored: the segment is then only kept for longer.
     let times = batches.iter().map(|framed| framed.batch.append_time());

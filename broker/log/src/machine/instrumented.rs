@@ -1,9 +1,10 @@
-//! A wrapper around a [`Machine`] that adds the file's name to each error, and times each file operation.
+//! A wrapper around a [`Machine`] that adds the file's name to each error, times each file operation, and knows which
+//! files are open.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashMap},
     io::{self, ErrorKind, IoSlice},
-    path::{Path, PathBuf},
+    path::Path,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -18,6 +19,8 @@ use crate::lock;
 pub(crate) struct Instrumented {
     machine: Arc<dyn Machine>,
     running: Arc<Mutex<Running>>,
+    /// How often each path is open, or being opened.
+    open: Arc<Mutex<HashMap<Arc<Path>, usize>>>,
 }
 
 /// The operations in progress. Each thread has at most one.
@@ -32,6 +35,7 @@ impl Instrumented {
         Self {
             machine,
             running: Arc::default(),
+            open: Arc::default(),
         }
     }
 
@@ -41,6 +45,11 @@ impl Instrumented {
         oldest.map_or(Duration::ZERO, |began| {
             self.monotonic_time().saturating_sub(began)
         })
+    }
+
+    /// Whether a file that was opened under this path is still open, or an open of the path is in progress.
+    pub(crate) fn is_open(&self, path: &Path) -> bool {
+        lock(&self.open).contains_key(path)
     }
 
     fn run<T>(&self, verb: &str, path: &Path, operation: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
@@ -67,10 +76,10 @@ fn name(error: &io::Error, verb: &str, path: &Path) -> io::Error {
 
 impl Machine for Instrumented {
     fn open(&self, path: &Path, access: Access) -> io::Result<Arc<dyn File>> {
+        let open = OpenPath::new(self, path);
         Ok(Arc::new(InstrumentedFile {
             file: self.run("open", path, || self.machine.open(path, access))?,
-            path: path.to_owned(),
-            machine: self.clone(),
+            open,
         }))
     }
 
@@ -119,16 +128,42 @@ impl Machine for Instrumented {
     }
 }
 
+/// Counts a path as open until it is dropped.
+#[derive(Debug)]
+struct OpenPath {
+    path: Arc<Path>,
+    machine: Instrumented,
+}
+
+impl OpenPath {
+    fn new(machine: &Instrumented, path: &Path) -> Self {
+        let (path, machine) = (Arc::from(path), machine.clone());
+        *lock(&machine.open).entry(Arc::clone(&path)).or_default() += 1;
+        Self { path, machine }
+    }
+}
+
+impl Drop for OpenPath {
+    fn drop(&mut self) {
+        let mut open = lock(&self.machine.open);
+        match open.get_mut(&self.path) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => drop(open.remove(&self.path)),
+        }
+    }
+}
+
 #[derive(Debug)]
 struct InstrumentedFile {
     file: Arc<dyn File>,
-    path: PathBuf,
-    machine: Instrumented,
+    open: OpenPath,
 }
 
 impl InstrumentedFile {
     fn run<T>(&self, verb: &str, operation: impl FnOnce(&dyn File) -> io::Result<T>) -> io::Result<T> {
-        self.machine.run(verb, &self.path, || operation(&*self.file))
+        self.open
+            .machine
+            .run(verb, &self.open.path, || operation(&*self.file))
     }
 }
 

@@ -21,7 +21,14 @@ pub struct RealMachine;
 
 impl Machine for RealMachine {
     fn open(&self, path: &Path, access: Access) -> io::Result<Arc<dyn File>> {
-        let file = fs::OpenOptions::new()
+        let mut options = fs::OpenOptions::new();
+        if access == Access::Direct {
+            #[cfg(target_os = "linux")]
+            options.custom_flags(rustix::fs::OFlags::DIRECT.bits().cast_signed());
+            #[cfg(not(target_os = "linux"))]
+            return Err(io::ErrorKind::InvalidInput.into());
+        }
+        let file = options
             .read(true)
             .write(access != Access::Read)
             .create(access == Access::Create)

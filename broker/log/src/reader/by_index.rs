@@ -106,7 +106,7 @@ impl Reader {
         else {
             return Ok(None);
         };
-        let mut scanner = Scanner::new(file, self.log.key, span.from, span.end_position);
+        let mut scanner = Scanner::open(file, self.log.key, span.from, span.end_position)?;
         while let Some(framed) = scanner.next()?
             && framed.batch.next_offset() <= span.end_offset
         {

@@ -14,8 +14,9 @@ use crate::{
     machine::{Access, FileInfo, Machine},
     markers,
     offset_epoch::start_of_offset_epoch,
-    paths::{ShardKey, segment_base},
+    paths::{ShardKey, segment_base, spare_base},
     scanner::Scanner,
+    segment_header::first_position,
     state_file::StateFile,
 };
 
@@ -26,6 +27,7 @@ pub(crate) struct LogFolder<'a> {
     shard: ShardKey,
     /// Oldest first, each with its first offset.
     pub(crate) segments: Vec<(Offset, FileInfo)>,
+    pub(crate) spares: Vec<Offset>,
     /// The first segment, according to its marker.
     pub(crate) marked_first: Option<Offset>,
     /// The watermark from the hard state, if the log is a replica. The field `synced` of its batches is then ignored, because
@@ -39,6 +41,8 @@ pub(crate) struct Scan {
     /// The end of the last batch that is kept, or the beginning of the last segment.
     pub(crate) location: Location,
     pub(crate) damaged: Vec<Range<Offset>>,
+    /// Where the header of the last segment ends.
+    first_position: u64,
     watermark: Offset,
     trusts_batches: bool,
     /// The end offsets and locations of the batches that are kept above the watermark.
@@ -57,6 +61,7 @@ impl<'a> LogFolder<'a> {
             root,
             shard,
             segments,
+            spares: names.iter().filter_map(|name| spare_base(name)).collect(),
             marked_first: markers::first_offset(&names),
             replica_watermark: None,
         })
@@ -110,6 +115,7 @@ impl<'a> LogFolder<'a> {
             end,
             location,
             damaged: Vec::new(),
+            first_position: 0,
             watermark: watermark.max(self.replica_watermark.unwrap_or_default()),
             trusts_batches: self.replica_watermark.is_none(),
             unsynced: VecDeque::new(),
@@ -126,7 +132,8 @@ impl<'a> LogFolder<'a> {
             let file = self
                 .machine
                 .open(&self.shard.segment(self.root, base), Access::Read)?;
-            let mut scanner = Scanner::new(file, self.shard, scan.location, info.length);
+            let mut scanner = Scanner::open(file, self.shard, scan.location, info.length)?;
+            scan.first_position = first_position(scanner.key());
             while let Some(framed) = scanner.next()?
                 && framed.batch.next_offset() <= limit
                 && scan.take(&framed, &scanner)?
@@ -140,9 +147,14 @@ impl<'a> LogFolder<'a> {
 }
 
 impl Scan {
-    /// The location of the first batch that is kept but was perhaps never synced.
-    pub(crate) fn unsynced_from(&self) -> Option<Location> {
-        self.unsynced.front().map(|(_, location)| *location)
+    /// The locations of the batches that are kept but were perhaps never synced.
+    pub(crate) fn unsynced(&self) -> impl Iterator<Item = Location> {
+        self.unsynced.iter().map(|(_, location)| *location)
+    }
+
+    /// The bytes after the end of the log, if the file of the last segment has this length.
+    pub(crate) fn torn_bytes(&self, length: u64) -> u64 {
+        length.saturating_sub(self.location.position.max(self.first_position))
     }
 
     /// Whether the last batches of the last segment are damaged.

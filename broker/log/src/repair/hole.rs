@@ -9,10 +9,12 @@ use super::RepairResponse;
 use crate::{
     disk::write_at_locations,
     frame::{FRAME_LEN, FramedBatch, Location},
+    journal::read::batches_of,
     machine::{Access, if_found},
     paths::ShardKey,
     reader::before_unwritten,
     scanner::Scanner,
+    segment_header::{first_position, read_key},
     segments::Segments,
     shard_log::ShardLog,
 };
@@ -29,6 +31,7 @@ pub struct Hole {
     end_position: u64,
     /// Whether the repair may write beyond `end_position`. A closed segment may have lost its end, or the segment after it.
     may_grow: bool,
+    is_in_direct_segment: bool,
     before: Option<Boundary>,
     after: Option<Boundary>,
     /// Set after batches that no replica has, whose length is therefore unknown. The batches that follow are fetched once only to
@@ -46,7 +49,10 @@ impl Hole {
             .awaits_repair_from(from)
             .filter(|suspect| *suspect < committed)
         {
-            let hole = Self::scan(log, suspect)?;
+            let mut hole = Self::scan(log, suspect)?;
+            if hole.is_in_direct_segment && hole.offsets.contains(&suspect) && hole.fill_from_journal()? {
+                hole = Self::scan(log, suspect)?;
+            }
             log.change_damage(|segments| segments.clear_damage(suspect..hole.offsets.start));
             if hole.offsets.contains(&suspect) {
                 log.record_damage(hole.offsets.clone())?;
@@ -76,6 +82,7 @@ impl Hole {
             location: Location::start_of(base),
             end_position: written.end_position,
             may_grow: base != last,
+            is_in_direct_segment: false,
             before: None,
             after: None,
             measured: None,
@@ -83,7 +90,9 @@ impl Hole {
         if suspect >= written.end_offset {
             hole.offsets = end..end;
         } else if let Some(file) = if_found(log.disk.open_segment(log.key, base, Access::Read))? {
-            let mut scanner = Scanner::new(file, log.key, hole.location, hole.end_position);
+            let mut scanner = Scanner::open(file, log.key, hole.location, hole.end_position)?;
+            hole.is_in_direct_segment = scanner.key().is_some();
+            hole.location.position = first_position(scanner.key());
             while let Some(good) = scanner.next()?
                 && good.batch.next_offset() <= written.end_offset
             {
@@ -97,6 +106,17 @@ impl Hole {
             }
         }
         Ok(hole)
+    }
+
+    /// Writes the batches of the hole that the journal still has, and returns whether there were any. Their locations must stay
+    /// free of other batches, because the journal writes to them again.
+    fn fill_from_journal(&self) -> io::Result<bool> {
+        let mut batches = batches_of(&self.log.disk, self.log.key, self.location.segment)?;
+        batches.retain(|framed| self.offsets.contains(&framed.batch.base_offset()));
+        if !batches.is_empty() {
+            self.write(&batches).inspect_err(|error| self.log.fail(error))?;
+        }
+        Ok(!batches.is_empty())
     }
 
     /// The offsets to request from the other replicas. The range is empty when the repair is finished.
@@ -173,7 +193,7 @@ impl Hole {
         }
         self.write(&row).inspect_err(|error| self.log.fail(error))?;
         self.log.change_damage(|segments| {
-            segments.lengthen(self.location);
+            segments.record_repair(self.location);
             segments.clear_damage(from..self.offsets.start);
         });
         Ok(row.len() as u64)
@@ -209,7 +229,7 @@ impl Hole {
             Access::Write
         };
         let file = disk.open_segment(key, base, access)?;
-        write_at_locations(&*file, row)?;
+        write_at_locations(&*file, read_key(&*file, base)?, row)?;
         if base != self.log.segments(Segments::end_location).segment {
             // After a restart, the age of a closed segment comes from its modification time. An error is ignored: the segment is
             // then only kept for longer.

@@ -55,7 +55,9 @@ impl RepairSource {
         };
         let file = if_found(log.disk.open_segment(log.key, span.from.segment, Access::Read))?;
         let written = before_unwritten(span, &unwritten).end_position;
-        let mut scanner = file.map(|file| Scanner::new(file, log.key, span.from, written));
+        let mut scanner = file
+            .map(|file| Scanner::open(file, log.key, span.from, written))
+            .transpose()?;
         let in_file = std::iter::from_fn(|| scanner.as_mut()?.next().transpose());
         let (mut batches, mut next, mut taken, mut next_good) = (Vec::new(), from, 0, span.end_offset);
         for framed in in_file.chain(unwritten.into_iter().map(Ok)) {

@@ -6,11 +6,13 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use felix_wire::Batch;
+
 use super::{ShardLog, WriteSlot};
 use crate::{
     commit_order::{Decision, Progress},
     disk::{CommitFile, write_at_locations},
-    frame::FramedBatch,
+    frame::{FramedBatch, SegmentKey},
     machine::{Access, File, clone_error, is_resource_exhausted},
 };
 
@@ -19,6 +21,9 @@ use crate::{
 pub(crate) struct SegmentCommit {
     /// Never empty.
     batches: Vec<FramedBatch>,
+    key: Option<SegmentKey>,
+    /// Whether the commit has its blocks to itself, and is written with `O_DIRECT`.
+    is_direct: bool,
     written: OnceLock<io::Result<Arc<dyn File>>>,
     synced: OnceLock<io::Result<()>>,
 }
@@ -28,8 +33,11 @@ impl SegmentCommit {
     /// one, the sync of one commit could take the error that is meant for the other.
     fn open_and_write(&self, log: &ShardLog) -> io::Result<Arc<dyn File>> {
         let base = self.batches[0].location.segment;
+        if self.is_direct {
+            return log.disk.write_direct(log.key, base, self.key, &self.batches);
+        }
         let file = log.disk.open_segment(log.key, base, Access::Write)?;
-        write_at_locations(&*file, &self.batches)?;
+        write_at_locations(&*file, self.key, &self.batches)?;
         Ok(file)
     }
 
@@ -110,18 +118,49 @@ impl WriteSlot<'_> {
         if self.writer()?.in_flight.is_full() {
             return Ok(None);
         }
-        let batches = self.log.shared().inbox.take_batches();
+        let mut shared = self.log.shared();
+        let is_large = shared.inbox.journal_bytes() > self.log.disk.sizes.small_commit;
+        let batches = shared.inbox.take_batches();
+        drop(shared);
         if batches.is_empty() {
             return Ok(None);
         }
+        let is_direct = is_large && self.align(&batches)?;
+        let writer = self.writer()?;
+        let batches = writer.frame(batches, is_large);
+        if is_direct {
+            writer.skip_padding();
+        }
         let commit = Arc::new(SegmentCommit {
-            batches: self.writer()?.frame(batches),
+            batches,
+            key: writer.key(),
+            is_direct,
             written: OnceLock::new(),
             synced: OnceLock::new(),
         });
-        self.writer()?.in_flight.push(Arc::clone(&commit));
+        writer.in_flight.push(Arc::clone(&commit));
         let log = Arc::clone(self.log);
         Ok(Some(PendingCommit { log, commit }))
+    }
+
+    /// Reserves the padding of a direct commit, and moves to the block where it begins. Returns false if the commit has to go
+    /// through the page cache instead. That needs no padding, so a full disk never fails an accepted batch.
+    fn align(&mut self, batches: &[Batch]) -> io::Result<bool> {
+        let (log, writer) = (self.log, self.writer()?);
+        let Some(padding) = writer.padding_for(batches) else {
+            return Ok(false);
+        };
+        let is_reserved = log.shared().inbox.take_capacity(padding);
+        let mut align = || {
+            let has_space =
+                is_reserved || (log.disk.has_space_for(padding)? && writer.reserve(&log.disk, padding)?);
+            if has_space {
+                writer.pad(&log.disk)?;
+            }
+            io::Result::Ok(has_space)
+        };
+        // If the disk has failed, the commit notices that itself.
+        Ok(align().unwrap_or(false))
     }
 
     /// Writes all accepted batches to the segment. Afterwards they are confirmed, and no commit is in flight.

@@ -41,6 +41,8 @@ struct Request {
 pub(super) struct Tasks {
     pub(super) reserve: bool,
     pub(super) close_segment: bool,
+    /// The old contents of a recycled file are due to be removed.
+    pub(super) trim: bool,
     pub(super) save: bool,
     /// The journal is full, so the next commit is synced in its segment.
     pub(super) sync_segment: bool,
@@ -81,18 +83,23 @@ impl Inbox {
     }
 
     pub(super) fn push(&mut self, batch: Batch) {
-        let bytes = (FRAME_LEN + batch.len()) as u64;
-        assert!(
-            bytes <= self.capacity,
-            "space is reserved before a batch is accepted"
-        );
-        self.capacity -= bytes;
-        if self.capacity < self.low_capacity {
-            (self.low_capacity, self.tasks.reserve) = (0, true);
-        }
+        let fits = self.take_capacity((FRAME_LEN + batch.len()) as u64);
+        assert!(fits, "space is reserved before a batch is accepted");
         self.journal_bytes += (ENTRY_HEADER_LEN + batch.len()) as u64;
         self.first_time.get_or_insert_with(|| batch.append_time());
         self.batches.push(batch);
+    }
+
+    /// Takes `bytes` of the reserved space, and returns whether there were that many.
+    pub(super) const fn take_capacity(&mut self, bytes: u64) -> bool {
+        let Some(left) = self.capacity.checked_sub(bytes) else {
+            return false;
+        };
+        self.capacity = left;
+        if left < self.low_capacity {
+            (self.low_capacity, self.tasks.reserve) = (0, true);
+        }
+        true
     }
 
     /// Accepts no more batches for the current segment.

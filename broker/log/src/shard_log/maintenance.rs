@@ -4,10 +4,10 @@ use std::{io, mem, ops::Range, sync::Arc};
 
 use felix_wire::Offset;
 
-use super::{ShardLog, ShardState};
+use super::{ShardLog, ShardState, Spares};
 use crate::{
     lock,
-    machine::{if_found, is_resource_exhausted},
+    machine::is_resource_exhausted,
     recovery::{Recovered, recover},
     retention::ClockReading,
     segment_age::AgeProbe,
@@ -35,10 +35,12 @@ impl ShardLog {
         let last = shared.segments.last();
         let closes = last.is_some_and(|last| last.bytes > 0 && shared.retention.closes(last.first.at(now)));
         shared.inbox.tasks.close_segment |= closes;
+        shared.inbox.tasks.trim |= shared.spares.is_trim_due(now);
         shared.inbox.tasks.reserve |= shared.inbox.is_full();
         let is_due = shared.segments.expired(&shared.retention, now).is_some()
             || shared.segments.needs_age_probe(&shared.retention, now).is_some();
-        let is_unfinished = shared.to_save.is_some() || shared.removing.is_some();
+        let is_unfinished =
+            shared.to_save.is_some() || shared.removing.is_some() || !shared.spares.is_empty();
         self.request_write_slot(shared);
         self.save_end();
         if is_unfinished || is_due {
@@ -67,9 +69,10 @@ impl ShardLog {
         let state = self.shared().state;
         let done = match state {
             ShardState::Opening => self.open(),
-            ShardState::Open | ShardState::Full => {
-                self.write_state_file().and_then(|()| self.remove_expired())
-            }
+            ShardState::Open | ShardState::Full => self
+                .remove_unused_spares()
+                .and_then(|()| self.write_state_file())
+                .and_then(|()| self.remove_expired()),
             ShardState::Failed | ShardState::Unreadable => Ok(()),
         };
         match done {
@@ -90,19 +93,20 @@ impl ShardLog {
         self.finish_truncation()?;
         let Recovered {
             mut segments,
+            key,
             is_saved,
             saved_to,
         } = recover(&self.disk, self.key, &*listener, || {
             self.queues.maintenance.is_closed() || self.state() != ShardState::Opening
         })?;
         segments.opened = ClockReading::now(&*self.disk.machine);
-        *write_slot.writer = Some(Writer::new(self.key, &segments));
+        *write_slot.writer = Some(Writer::new(self.key, &segments, key));
         // Clear the stall first: the listener may save a hard state at once, which may stall the log again.
         self.shared().stall = None;
         listener.opened(segments.end());
         let mut shared = self.shared();
         (shared.state, shared.segments) = (ShardState::Open, segments);
-        (shared.saved_to, shared.removing) = (saved_to, None);
+        (shared.saved_to, shared.removing, shared.spares) = (saved_to, None, Spares::default());
         shared.unsaved_for = (!is_saved).then_some(0);
         drop(shared);
         self.save_end();
@@ -122,6 +126,9 @@ impl ShardLog {
             let closed = write_slot.commit_to_segment().and_then(|()| {
                 if !saves {
                     return Ok(());
+                }
+                if write_slot.writer()?.key().is_some() {
+                    write_slot.trim()?;
                 }
                 if self.shared().unsaved_for.is_some() {
                     write_slot.prepare_state_file();
@@ -211,9 +218,7 @@ impl ShardLog {
         };
         let first = self.segments(Segments::first_offset);
         self.disk.move_first_marker(self.key, base, first)?;
-        if_found(self.disk.machine.remove(&self.key.segment(&self.disk.root, base)))?;
-        // Sync each removal. If a crash brought back this segment but not the next one, that would look like damage too.
-        self.disk.sync_folder(self.key)?;
+        self.remove_or_keep_segment(base)?;
         self.shared().removing = None;
         Ok(())
     }

@@ -91,6 +91,9 @@ impl WriteSlot<'_> {
         if tasks.close_segment && has_batches {
             self.begin_segment()?;
         }
+        if tasks.trim && self.log.shared().spares.has_old_contents {
+            self.trim()?;
+        }
         if tasks.reserve {
             self.serve_requests()?;
         }
@@ -128,7 +131,7 @@ impl WriteSlot<'_> {
         }
         let batches = shared.inbox.take_batches();
         drop(shared);
-        Ok(self.writer()?.frame(batches))
+        Ok(self.writer()?.frame(batches, false))
     }
 
     /// Writes the batches that only the journal has to the segment, if that is due.
@@ -152,8 +155,8 @@ impl WriteSlot<'_> {
 
     /// Queues the batches of a failed commit again. A later commit rewrites them at the same locations.
     pub(crate) fn put_back(&mut self, taken: &[FramedBatch]) {
-        if let (Some(writer), Some(first)) = (&mut *self.writer, taken.first()) {
-            writer.rewind(first);
+        if let Some(writer) = &mut *self.writer {
+            writer.put_back(taken);
             self.log.shared().inbox.put_back(taken);
         }
     }
@@ -272,19 +275,37 @@ impl WriteSlot<'_> {
         shared.retention.segment_bytes(closed_bytes, &self.log.disk.sizes)
     }
 
+    /// Syncs all accepted batches, and truncates the segment's file after them.
+    pub(super) fn trim(&mut self) -> io::Result<()> {
+        let log = self.log;
+        // No batch is accepted from here on, so after the commit the whole segment is synced.
+        log.shared().inbox.capacity = 0;
+        self.commit_to_segment()?;
+        let end = log.segments(|segments| segments.end_location().position);
+        self.writer()?.trim(&log.disk, end)?;
+        log.shared().spares.has_old_contents = false;
+        Ok(())
+    }
+
     /// Closes the current segment and begins a new one. Returns whether the disk had space for that.
     fn begin_segment(&mut self) -> io::Result<bool> {
         let log = self.log;
-        // No batch is accepted from here on, so after the commit the whole segment is synced.
         log.shared().inbox.end_segment();
-        self.commit_to_segment()?;
+        self.trim()?;
         let base = log.segments(|segments| segments.end().offset);
-        if !self.writer()?.begin_segment(&log.disk, base)? {
+        let writer = self.writer()?;
+        let is_direct = writer.wants_direct_segment(&log.disk) && log.disk.direct.request();
+        let spare = is_direct.then(|| log.shared().spares.take()).flatten();
+        if !writer.begin_segment(&log.disk, base, is_direct, spare)? {
             return Ok(false);
         }
         let is_first = log.segments(|segments| segments.last().is_none());
         let now = log.disk.machine.monotonic_time();
-        log.shared().segments.begin_segment(now);
+        let mut shared = log.shared();
+        shared.segments.begin_segment(now);
+        shared.spares.direct_since = writer.key().map(|_| now);
+        shared.spares.has_old_contents = writer.key().and(spare).is_some();
+        drop(shared);
         if base.0 > 0 {
             self.prepare_state_file();
         }
@@ -331,6 +352,8 @@ impl WriteSlot<'_> {
         self.log.shared().inbox.drop_batches();
         self.log.disk.close_last_segment(self.log.key);
         self.log.notify(|listener| listener.failed());
+        // If the removal fails, the next start tries again.
+        self.log.remove_spares(|_| true).ok();
     }
 
     pub(super) fn writer(&mut self) -> io::Result<&mut Writer> {

@@ -2,12 +2,13 @@
 
 use std::{io, sync::Arc};
 
+use felix_wire::Offset;
+
 use super::{Content, Header};
 use crate::{
     frame::{FramedBatch, Location},
-    journal::{read::read, replay::FILES},
+    journal::read::batches_of,
     machine::{Access, if_found},
-    paths::ShardKey,
     scanner::Scanner,
     segments::Segments,
     shard_log::ShardLog,
@@ -20,6 +21,8 @@ pub struct Export {
     piece_bytes: u64,
     /// Where the next piece begins, unless retention removes that segment first.
     next: Location,
+    /// The offset after the last intact batch that was read.
+    next_offset: Offset,
     /// Whether a piece of the segment of `next` was returned. Even an empty segment needs one piece.
     has_begun: bool,
     is_complete: bool,
@@ -32,6 +35,7 @@ impl Export {
             log,
             piece_bytes,
             next: Location::default(),
+            next_offset: Offset::ZERO,
             has_begun: false,
             is_complete: false,
         }
@@ -119,59 +123,73 @@ impl Export {
     }
 
     /// Reads consecutive intact batches, or else the damaged bytes up to the next intact batch.
-    fn read(&self, from: Location, mut end: u64) -> io::Result<Vec<u8>> {
-        let (disk, key) = (&self.log.disk, self.log.key);
-        let mut bytes = Vec::new();
+    fn read(&mut self, from: Location, end: u64) -> io::Result<Vec<u8>> {
+        let (disk, key) = (Arc::clone(&self.log.disk), self.log.key);
         let file = if_found(disk.open_segment(key, from.segment, Access::Read))?;
-        if let Some(file) = &file {
-            let mut scanner = Scanner::new(Arc::clone(file), key, from, end);
-            while (bytes.len() as u64) < self.piece_bytes
-                && let Some(framed) = scanner.next()?
-            {
-                if framed.location != from.plus(bytes.len()) {
-                    end = framed.location.position;
-                    break;
-                }
-                append(&mut bytes, &framed);
-            }
-        }
+        let scanner = file
+            .clone()
+            .map(|file| Scanner::open(file, key, from, end))
+            .transpose()?;
+        let (mut bytes, end) = self.read_intact(scanner.clone(), from, end)?;
         if !bytes.is_empty() || from.position == end {
             return Ok(bytes);
         }
         // The kernel may have dropped pages of batches that are synced only in the journal. Read the journal before the segment:
         // whatever the journal drops meanwhile is then in the segment.
-        end = end.min(from.position + self.piece_bytes);
-        for name in FILES {
-            let contents = if_found(read(&*disk.machine, &disk.root.join(name), true))?.unwrap_or_default();
-            for entry in contents
-                .batches
-                .iter()
-                .filter(|entry| ShardKey::of(&entry.batch) == key)
-            {
-                if entry.location.segment != from.segment
-                    || !(from.position..end).contains(&entry.location.position)
-                {
-                    continue;
-                }
-                if entry.location == from.plus(bytes.len()) {
-                    append(&mut bytes, entry);
-                } else {
-                    end = entry.location.position;
-                }
+        let mut end = end.min(from.position + self.piece_bytes);
+        for entry in batches_of(&disk, key, from.segment)? {
+            if entry.location == from.plus(bytes.len()) && entry.location.position < end {
+                append(&mut bytes, &entry);
+            } else if entry.location > from.plus(bytes.len()) {
+                end = end.min(entry.location.position);
             }
         }
-        if bytes.is_empty() {
-            let length = (end - from.position) as usize;
-            if let Some(file) = file {
-                bytes = file.read_at(from.position, length)?.into();
-            }
-            bytes.resize(length, 0);
+        if !bytes.is_empty() {
+            return Ok(bytes);
         }
+        if scanner.as_ref().is_some_and(|scanner| scanner.key().is_some()) {
+            // The bytes of a direct segment are not copied as they are, because its frames are valid only under its key.
+            (bytes, end) = self.read_intact(scanner, from, end)?;
+            if !bytes.is_empty() {
+                return Ok(bytes);
+            }
+        } else if let Some(file) = file {
+            bytes = file
+                .read_at(from.position, (end - from.position) as usize)?
+                .into();
+        }
+        bytes.resize((end - from.position) as usize, 0);
         Ok(bytes)
+    }
+
+    /// Reads the batches from `from` on, with the padding before each, until one is missing. Also returns where the damage ends,
+    /// which is `end` at most.
+    fn read_intact(
+        &mut self,
+        scanner: Option<Scanner>,
+        from: Location,
+        end: u64,
+    ) -> io::Result<(Vec<u8>, u64)> {
+        let mut bytes = Vec::new();
+        let Some(mut scanner) = scanner else {
+            return Ok((bytes, end));
+        };
+        self.next_offset = self.next_offset.max(from.segment);
+        while (bytes.len() as u64) < self.piece_bytes
+            && let Some(framed) = scanner.next()?
+        {
+            if framed.location != from.plus(bytes.len()) && framed.batch.base_offset() != self.next_offset {
+                return Ok((bytes, end.min(framed.location.position)));
+            }
+            bytes.resize((framed.location.position - from.position) as usize, 0);
+            append(&mut bytes, &framed);
+            self.next_offset = framed.batch.next_offset();
+        }
+        Ok((bytes, end))
     }
 }
 
 fn append(bytes: &mut Vec<u8>, framed: &FramedBatch) {
-    bytes.extend_from_slice(&framed.frame());
+    bytes.extend_from_slice(&framed.frame(None));
     bytes.extend_from_slice(framed.batch.bytes());
 }

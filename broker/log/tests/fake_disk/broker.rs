@@ -13,7 +13,7 @@ use felix_wire::{Incarnation, ShardId};
 
 use crate::{
     dice::Dice,
-    file_system::Loss,
+    file_system::{BLOCK, Loss},
     machine::FakeMachine,
     shard::{Clients, PRODUCERS, Served},
     threads::Threads,
@@ -41,6 +41,7 @@ pub(crate) struct Broker {
     deleted: Arc<Mutex<BTreeSet<Incarnation>>>,
     last_incarnation: u128,
     sizes: Sizes,
+    pub(crate) allows_direct_segments: bool,
     volume: Option<Volume>,
     pub(crate) threads: RefCell<Threads>,
 }
@@ -54,11 +55,18 @@ impl Broker {
             deleted: Arc::default(),
             last_incarnation: 0,
             sizes,
+            allows_direct_segments: false,
             volume: None,
             threads: RefCell::default(),
         };
         assert!(broker.start());
         broker
+    }
+
+    /// Call this before a stream is created.
+    pub(crate) fn allow_direct_segments(&mut self) {
+        self.allows_direct_segments = true;
+        self.volume().allow_direct_segments();
     }
 
     pub(crate) fn volume(&self) -> &Volume {
@@ -80,6 +88,9 @@ impl Broker {
         let Ok(volume) = Volume::new(config) else {
             return false;
         };
+        if self.allows_direct_segments {
+            volume.allow_direct_segments();
+        }
         self.volume = Some(volume);
         for (key, clients) in self.catalogue.clone() {
             self.serve(key, clients);
@@ -139,6 +150,9 @@ impl Broker {
     }
 
     pub(crate) fn serve(&mut self, key: ShardKey, clients: Arc<Mutex<Clients>>) {
+        if self.allows_direct_segments {
+            clients.lock().unwrap().model.padding = 4 * BLOCK;
+        }
         self.catalogue.insert(key, clients.clone());
         self.shards
             .push(Served::open(self.volume(), self.machine.clone(), key, clients));

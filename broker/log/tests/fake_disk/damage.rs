@@ -10,6 +10,7 @@ use memchr::memmem;
 use crate::{
     broker::{Broker, ProcessExit, ROOT},
     corruption::Corruption,
+    direct::is_direct_segment,
     file_system::Loss,
     machine::{Fault, FaultKind},
     model::FRAME,
@@ -28,6 +29,8 @@ impl Broker {
         state.lose_power(Loss::Nothing);
         let bytes = state.files.inodes[state.files.names[path]].cached.clone();
         corruption.apply(&mut state.files, path);
+        let has_key = |inode: &usize| is_direct_segment(&state.files.inodes[*inode].cached);
+        let loses_key = is_direct_segment(&bytes) && !state.files.names.get(path).is_some_and(has_key);
         drop(state);
         if matches!(corruption, Corruption::Missing) {
             self.record_missing_segment(path);
@@ -39,6 +42,9 @@ impl Broker {
             Corruption::TruncatedAt(length) => *length..usize::MAX,
             Corruption::Missing => 0..usize::MAX,
         };
+        if loses_key {
+            lost = 0..usize::MAX;
+        }
         let looks_torn = if is_journal {
             corruption.hits_last_commit(&bytes)
         } else {

@@ -12,6 +12,8 @@ use crate::dice::Dice;
 
 /// The unit in which bytes reach the disk. Every batch is longer, so every batch can be torn.
 const PAGE: usize = 128;
+/// The unit of writes with `O_DIRECT`.
+pub(crate) const BLOCK: usize = 4096;
 
 /// How much of the unsynced data is lost.
 #[derive(Clone, Copy, Debug)]
@@ -41,6 +43,8 @@ pub(crate) struct Inode {
     pub(crate) cached: Vec<u8>,
     stored: Vec<u8>,
     dirty_pages: BTreeSet<usize>,
+    /// The blocks that were written with `O_DIRECT` since the last sync. If such a write tears, it may destroy the whole block.
+    pub(crate) direct_blocks: BTreeSet<usize>,
     /// The shortest length that the file was truncated to, until that reaches the disk.
     cut_to: Option<usize>,
     /// The bytes that are written or reserved.
@@ -63,6 +67,7 @@ impl Inode {
         self.cached.resize(length, 0);
         self.cut_to = Some(self.cut_to.unwrap_or(length).min(length));
         self.allocated = length as u64;
+        self.direct_blocks.retain(|block| block * BLOCK < length);
     }
 
     /// Writes the dirty pages to the disk. All pages count as clean afterwards, including those that were lost. Linux does the
@@ -81,6 +86,12 @@ impl Inode {
             let bytes = page * PAGE..length.min((page + 1) * PAGE);
             if !bytes.is_empty() && loss.spares(dice) {
                 self.stored[bytes.clone()].copy_from_slice(&self.cached[bytes]);
+            }
+        }
+        for block in mem::take(&mut self.direct_blocks) {
+            let bytes = block * BLOCK..length.min((block + 1) * BLOCK);
+            if !bytes.is_empty() && !loss.spares(dice) && dice.one_in(4) {
+                self.stored[bytes].fill(0xa5);
             }
         }
     }

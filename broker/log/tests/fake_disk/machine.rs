@@ -18,7 +18,7 @@ use felix_wire::Nanos;
 
 use crate::{
     dice::Dice,
-    file_system::{FileSystem, Loss, parent},
+    file_system::{BLOCK, FileSystem, Loss, parent},
 };
 
 /// Bytes of the volume, unless a test fills it.
@@ -83,6 +83,27 @@ impl Resource {
     }
 }
 
+/// What the file system does about `O_DIRECT`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DirectIo {
+    Works,
+    RefusedAtOpen,
+    RefusedAtWrite,
+}
+
+impl DirectIo {
+    pub(crate) fn pick(dice: &mut Dice) -> Self {
+        dice.pick(&[
+            Self::Works,
+            Self::Works,
+            Self::Works,
+            Self::Works,
+            Self::RefusedAtOpen,
+            Self::RefusedAtWrite,
+        ])
+    }
+}
+
 pub(crate) struct State {
     pub(crate) files: FileSystem,
     pub(crate) fault: Option<Fault>,
@@ -99,6 +120,11 @@ pub(crate) struct State {
     wall_time: Nanos,
     pub(crate) clock_has_jumped: bool,
     pub(crate) monotonic_time: Duration,
+    pub(crate) direct_io: DirectIo,
+    pub(crate) direct_writes: usize,
+    pub(crate) direct_refusals: usize,
+    /// How often a spare file was opened to be overwritten.
+    pub(crate) recycled_files: usize,
     pub(crate) syncs: u64,
     pub(crate) read_bytes: usize,
     pub(crate) most_open_files: usize,
@@ -163,6 +189,34 @@ impl State {
             .take_if(|fault| matches!(fault.kind, FaultKind::Exhausted(..)));
     }
 
+    fn refuse_direct_io_if(&mut self, when: DirectIo) -> io::Result<()> {
+        if self.direct_io != when {
+            return Ok(());
+        }
+        self.direct_refusals += 1;
+        Err(ErrorKind::InvalidInput.into())
+    }
+
+    fn begin_direct_write(&mut self, inode: usize, position: usize, parts: &[IoSlice<'_>]) -> io::Result<()> {
+        self.refuse_direct_io_if(DirectIo::RefusedAtWrite)?;
+        let mut numbers = parts
+            .iter()
+            .flat_map(|part| [position, part.len(), part.as_ptr().addr()]);
+        assert!(
+            numbers.all(|number| number.is_multiple_of(BLOCK)),
+            "a direct write is not aligned"
+        );
+        let end = position + parts.iter().map(|part| part.len()).sum::<usize>();
+        let inode = &mut self.files.inodes[inode];
+        assert!(
+            end as u64 <= inode.allocated,
+            "a direct write has no reserved space"
+        );
+        inode.direct_blocks.extend(position / BLOCK..end / BLOCK);
+        self.direct_writes += 1;
+        Ok(())
+    }
+
     fn find(&self, path: &str) -> io::Result<usize> {
         Ok(*self.files.names.get(path).ok_or(ErrorKind::NotFound)?)
     }
@@ -203,6 +257,10 @@ impl FakeMachine {
             wall_time: Nanos(1 << 60),
             clock_has_jumped: false,
             monotonic_time: Duration::ZERO,
+            direct_io: DirectIo::Works,
+            direct_writes: 0,
+            direct_refusals: 0,
+            recycled_files: 0,
             syncs: 0,
             read_bytes: 0,
             most_open_files: 0,
@@ -252,6 +310,10 @@ impl Machine for FakeMachine {
             state.exhausted_calls += 1;
             return Err(Resource::Files.error());
         }
+        if access == Access::Direct {
+            state.refuse_direct_io_if(DirectIo::RefusedAtOpen)?;
+        }
+        state.recycled_files += usize::from(access == Access::Write && path.contains("/spare-"));
         if access == Access::Create {
             state.find(parent(&path))?;
             let inode = state.files.create(&path);
@@ -264,6 +326,7 @@ impl Machine for FakeMachine {
             machine: self.clone(),
             path,
             inode,
+            is_direct: access == Access::Direct,
             known_failures: state.files.inodes[inode].failed_write_backs.into(),
         }))
     }
@@ -348,6 +411,7 @@ struct FakeFile {
     machine: FakeMachine,
     path: String,
     inode: usize,
+    is_direct: bool,
     /// The failed write-backs of the inode that this open file will not report any more.
     known_failures: AtomicU64,
 }
@@ -373,6 +437,9 @@ impl File for FakeFile {
     fn write_at(&self, position: u64, parts: &mut [IoSlice<'_>]) -> io::Result<()> {
         let mut state = self.machine.wait();
         let had_crashed = state.has_crashed;
+        if self.is_direct && !had_crashed {
+            state.begin_direct_write(self.inode, position as usize, parts)?;
+        }
         let attempt = state.attempt("write", &self.path);
         if !had_crashed {
             let mut bytes = Vec::new();

@@ -37,6 +37,8 @@ pub(crate) struct Model {
     /// Retention has removed the records below this offset.
     pub(crate) removed: Offset,
     pub(crate) retention: Retention,
+    /// The most bytes of header and padding that a batch can bring with it. Retention counts them too.
+    pub(crate) padding: usize,
     /// Whether a start has followed a jump of the clock. The log cannot know the age of its segments then.
     pub(crate) ages_are_unknown: bool,
 }
@@ -52,6 +54,7 @@ impl Model {
             resumed_at: None,
             removed: Offset::ZERO,
             retention,
+            padding: 0,
             ages_are_unknown: false,
         }
     }
@@ -187,7 +190,10 @@ impl Model {
         let is_old =
             self.ages_are_unknown || newest.is_none_or(|newest| now - newest.taken_at >= self.retention.age);
         let later = self.within(offset..self.end());
-        let bytes: usize = later.iter().map(|entry| FRAME + entry.batch.len()).sum();
+        let bytes: usize = later
+            .iter()
+            .map(|entry| self.padding + FRAME + entry.batch.len())
+            .sum();
         // A segment that ends in damage keeps the torn write after it, and those bytes count too.
         let is_surplus = self
             .retention

@@ -71,10 +71,14 @@ fn work(broker: &Broker, dice: &mut Dice) {
 
 #[test]
 fn a_log_that_moves_under_load_keeps_each_record_once() {
-    let (mut done, mut cancelled) = (0, 0);
+    let (mut done, mut cancelled, mut direct_writes) = (0, 0, 0);
     for seed in 0..50 {
         let dice = &mut Dice::new(seed);
         let (mut source, mut target) = (empty_broker(seed, SIZES), empty_broker(!seed, SIZES));
+        if seed % 2 == 1 {
+            source.allow_direct_segments();
+            target.allow_direct_segments();
+        }
         source.create(
             1,
             Retention {
@@ -119,7 +123,9 @@ fn a_log_that_moves_under_load_keeps_each_record_once() {
             assert!(source.flush(), "seed {seed}");
             read_all(&source);
         }
+        direct_writes += source.machine.state().direct_writes;
     }
+    assert!(direct_writes > 0);
     assert!(done > 150 && cancelled > 50, "{done} and {cancelled}");
 }
 

@@ -8,7 +8,7 @@ use felix_wire::Offset;
 use crate::{
     broker::{Broker, ProcessExit},
     dice::Dice,
-    file_system::Loss,
+    file_system::{BLOCK, Loss},
     machine::{Fault, FaultKind},
     scenarios::{LARGE, POWER_LOSS, SIZES, SMALL, broker, is_kept_after, publish},
 };
@@ -17,15 +17,22 @@ const RECORDS: u64 = 20;
 const END: Offset = Offset(RECORDS);
 
 fn replicas() -> [Broker; 3] {
+    replicas_with(false)
+}
+
+fn replicas_with(direct_segments: bool) -> [Broker; 3] {
     [8000, 5000, 50_000].map(|bytes| {
         let mut replica = broker(
             1,
             Sizes {
                 smallest_segment: bytes,
-                largest_segment: bytes,
+                largest_segment: if direct_segments { 50_000 } else { bytes },
                 ..SIZES
             },
         );
+        if direct_segments {
+            replica.allow_direct_segments();
+        }
         assert!((0..RECORDS as usize).all(|record| publish(
             &replica,
             0..1,
@@ -90,7 +97,7 @@ fn repair([own, others @ ..]: &[Broker; 3], committed: [Offset; 2]) -> io::Resul
 #[test]
 fn only_what_no_replica_has_stays_missing_also_if_a_crash_tears_the_repair() {
     for seed in 0..60 {
-        let (dice, mut replicas) = (&mut Dice::new(seed), replicas());
+        let (dice, mut replicas) = (&mut Dice::new(seed), replicas_with(seed % 2 == 1));
         let ranges = replicas.each_ref().map(|replica| {
             let from = dice.below(RECORDS / 2);
             let range = from..from + 1 + dice.below(RECORDS - from);
@@ -133,6 +140,39 @@ fn only_what_no_replica_has_stays_missing_also_if_a_crash_tears_the_repair() {
         replicas[0].restart(POWER_LOSS);
         assert_eq!(missing(&replicas[0]), lost, "seed {seed}");
     }
+}
+
+#[test]
+fn the_journal_overwrites_no_batch_that_a_repair_has_placed_without_its_padding() {
+    let sizes = Sizes {
+        smallest_segment: 20_000,
+        largest_segment: 20_000,
+        ..SIZES
+    };
+    let mut replicas = [true, false, false].map(|is_direct| {
+        let mut replica = broker(1, sizes);
+        if is_direct {
+            replica.allow_direct_segments();
+        }
+        let length = |record| if record == 11 || record > 13 { SMALL } else { LARGE };
+        assert!((0..RECORDS).all(|record| publish(&replica, 0..1, length(record))));
+        replica
+    });
+    let mut state = replicas[0].machine.state();
+    let (last, _) = state
+        .files
+        .names
+        .iter()
+        .rfind(|(path, _)| path.ends_with(".log"))
+        .unwrap();
+    let inode = state.files.names[last];
+    assert!(last.ends_with("09.log") && state.direct_writes > 0, "{last}");
+    state.files.inodes[inode].write(2 * BLOCK, &[0; 4 * BLOCK]);
+    drop(state);
+    assert_eq!(missing(&replicas[0]), [9, 10, 11, 12]);
+    assert_eq!(repair(&replicas, [END; 2]).unwrap(), 3);
+    replicas[0].restart(POWER_LOSS);
+    assert_eq!(missing(&replicas[0]), []);
 }
 
 #[test]

@@ -21,7 +21,7 @@ use crate::{
     corruption::{Corruption, pick_file},
     dice::Dice,
     file_system::Loss,
-    machine::{FakeMachine, Fault, FaultKind, Resource, VOLUME},
+    machine::{DirectIo, FakeMachine, Fault, FaultKind, Resource, VOLUME},
     model::FRAME,
     shard::{PRODUCERS, Served},
 };
@@ -68,6 +68,10 @@ struct Counts {
     corrupted_files: usize,
     named_by_check: usize,
     second_commits: usize,
+    direct_writes: usize,
+    direct_refusals: usize,
+    recycled_files: usize,
+    forged_frames: usize,
 }
 
 impl Counts {
@@ -83,6 +87,10 @@ impl Counts {
             self.corrupted_files,
             self.named_by_check,
             self.second_commits,
+            self.direct_writes,
+            self.direct_refusals,
+            self.recycled_files,
+            self.forged_frames,
         ];
         assert!(!counts.contains(&0), "the seeds miss a case: {self:?}");
     }
@@ -105,20 +113,26 @@ struct Run {
 impl Run {
     fn new(seed: u64, traces: bool, counts: Counts) -> Self {
         let mut dice = Dice::new(seed);
+        let is_direct = seed % 2 == 1;
         let sizes = Sizes {
             smallest_segment: dice.pick(&[300, 1000, 4000]),
-            largest_segment: 4000,
+            largest_segment: if is_direct { 30_000 } else { 4000 },
             smallest_reservation: dice.pick(&[100, 1000]),
-            largest_reservation: 2000,
+            largest_reservation: if is_direct { 10_000 } else { 2000 },
             margin: dice.pick(&[0, 1000]),
             journal_file: dice.pick(&[2000, 3000, 6000]),
-            small_commit: dice.pick(&[0, 400, 900, 900]),
+            small_commit: dice.pick(&[0, 400, if is_direct { 250 } else { 900 }, 900]),
             open_segments: dice.pick(&[1, 2, 8]),
         };
         let machine = FakeMachine::new(dice.any());
         machine.state().traces = traces;
+        machine.state().direct_io = DirectIo::pick(&mut dice);
+        let mut broker = Broker::new(machine, sizes);
+        if is_direct {
+            broker.allow_direct_segments();
+        }
         Self {
-            broker: Broker::new(machine, sizes),
+            broker,
             damages_state_files: dice.one_in(2),
             has_flipped_journal: false,
             has_corrupted_file: false,
@@ -129,7 +143,7 @@ impl Run {
 
     fn run(mut self) -> Counts {
         let usual: [(usize, Action); 6] = [
-            (self.dice.pick(&[0, 10]), Self::publish_steadily),
+            (self.dice.pick(&[0, 10, 10]), Self::publish_steadily),
             (30, Self::act_as_client),
             (25, Self::step),
             (10, Self::settle),
@@ -267,6 +281,9 @@ impl Run {
             let end = shard.clients().model.promised;
             self.flip_batch_below(&shard, end);
         }
+        if self.dice.one_in(2) {
+            self.counts.forged_frames += self.broker.forge_old_contents();
+        }
         self.start();
     }
 
@@ -368,7 +385,10 @@ impl Run {
         match self.dice.below(4) {
             0 if self.damages_state_files => {
                 let position = self.dice.index(80);
-                self.flip_in(&format!("{ROOT}/{}/state", shard.key), position);
+                // Until the log is recovered, the state file may be the only evidence that another file is damaged.
+                if shard.is_served() || !self.has_corrupted_file {
+                    self.flip_in(&format!("{ROOT}/{}/state", shard.key), position);
+                }
             }
             1 => {
                 let (file, in_first_salt) = (self.dice.below(2), self.dice.index(8));
@@ -475,9 +495,14 @@ impl Run {
     }
 
     fn retention(&mut self) -> Retention {
+        let limits = if self.broker.allows_direct_segments {
+            [None, Some(500), Some(30_000), Some(100_000)]
+        } else {
+            [None, None, Some(500), Some(3000)]
+        };
         Retention {
             age: Duration::from_secs(self.dice.pick(&[60, 400, 1 << 30])),
-            bytes: self.dice.pick(&[None, None, Some(500), Some(3000)]),
+            bytes: self.dice.pick(&limits),
         }
     }
 
@@ -541,6 +566,10 @@ impl Run {
             .unwrap();
         assert!(left.is_empty(), "deleted streams have left {left:?}");
         self.counts.second_commits += self.broker.threads.borrow().second_commits;
+        let state = self.broker.machine.state();
+        self.counts.direct_writes += state.direct_writes;
+        self.counts.direct_refusals += state.direct_refusals;
+        self.counts.recycled_files += state.recycled_files;
         self.counts
     }
 

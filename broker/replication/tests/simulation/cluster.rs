@@ -64,6 +64,7 @@ pub(crate) struct Cluster {
     pub(crate) traces: bool,
     /// Whether large commits take several steps, so that two can be in flight.
     pub(crate) splits_commits: bool,
+    pub(crate) allows_direct_segments: bool,
     pub(crate) sizes: Sizes,
     pub(crate) limits: Limits,
 }
@@ -89,6 +90,7 @@ impl Cluster {
             counts: Counts::default(),
             traces: false,
             splits_commits: false,
+            allows_direct_segments: false,
             sizes: Sizes {
                 smallest_segment: dice.pick(&[300, 1000, 4000]),
                 largest_segment: 4000,
@@ -153,6 +155,9 @@ impl Cluster {
         let Some(process) = &mut broker.process else {
             return;
         };
+        if self.allows_direct_segments {
+            process.volume.allow_direct_segments();
+        }
         let ticks = (self.now + number as u64).is_multiple_of(STEPS_PER_TICK);
         if ticks {
             for shard in self.shards.iter().filter(|_| broker.stale_until <= self.now) {

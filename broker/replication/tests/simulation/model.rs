@@ -30,6 +30,8 @@ pub(crate) struct Counts {
     pub(crate) repaired_batches: u64,
     pub(crate) stored_group_acks: usize,
     pub(crate) second_commits: usize,
+    pub(crate) direct_writes: usize,
+    pub(crate) recycled_files: usize,
 }
 
 pub(crate) struct Shard {

@@ -18,7 +18,7 @@ use crate::{
     file_system::Loss,
     files::corrupt_file,
     groups::Group,
-    machine::{Fault, FaultKind, Resource, VOLUME},
+    machine::{DirectIo, Fault, FaultKind, Resource, VOLUME},
     model::Counts,
 };
 
@@ -51,7 +51,8 @@ fn replicas_and_logs_agree_with_the_model() {
     );
     println!("{runs} seeds in {:.1?}: {counts:?}", began.elapsed());
     if runs >= DEFAULT_SEEDS {
-        assert!(counts.second_commits > 0, "the seeds miss a case: {counts:?}");
+        let cases = [counts.second_commits, counts.direct_writes, counts.recycled_files];
+        assert!(!cases.contains(&0), "the seeds miss a case: {counts:?}");
     }
 }
 
@@ -114,6 +115,12 @@ fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
     }
     add_groups(&mut cluster, seed);
     cluster.splits_commits = true;
+    if cluster.dice.one_in(2) {
+        (cluster.allows_direct_segments, cluster.sizes.largest_segment) = (true, 30_000);
+        for broker in &cluster.brokers {
+            broker.machine.state().direct_io = DirectIo::pick(&mut cluster.dice);
+        }
+    }
     (cluster.traces, cluster.counts) = (traces, counts);
     cluster.network.failure = cluster.dice.pick(&[None, Some(50), Some(15), Some(4)]);
     for _ in 0..STEPS {
@@ -182,6 +189,11 @@ fn finish(mut cluster: Cluster) -> Counts {
     }
     cluster.brokers[away].sleeps_until = 0;
     cluster.check_history();
+    for broker in &cluster.brokers {
+        let state = broker.machine.state();
+        cluster.counts.direct_writes += state.direct_writes;
+        cluster.counts.recycled_files += state.recycled_files;
+    }
     for shard in &cluster.shards {
         cluster.counts.acks += shard.outcomes.acks.len();
         cluster.counts.not_stored += shard.outcomes.not_stored.len();

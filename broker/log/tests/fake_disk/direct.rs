@@ -1,0 +1,258 @@
+//! Tests of direct segments: when a log begins them, their header, and the recycling of their files.
+
+use std::{
+    sync::{
+        Arc, Barrier,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
+    thread,
+    time::Duration,
+};
+
+use crc_fast::CrcAlgorithm;
+use felix_log::{Access, Machine, Retention};
+use felix_wire::{HEADER_LEN, IncomingBatch, Nanos, Offset, Stamp};
+use memchr::memmem;
+
+use crate::{
+    broker::{Broker, ProcessExit, ROOT},
+    corruption::Corruption,
+    file_system::{BLOCK, Loss},
+    machine::{DirectIo, FakeMachine, Fault, FaultKind, Resource},
+    scenarios::{HOUR, LARGE, POWER_LOSS, SIZES, SMALL, broker, publish, read_all},
+};
+
+/// Whether a file has an intact copy of a direct segment's header.
+pub(crate) fn is_direct_segment(file: &[u8]) -> bool {
+    let is_copy = |at: usize| file.len() >= at + 28 && file[at..].starts_with(&[3, 0, 0, 0, 8, 0, 0, 0]);
+    is_copy(0) || is_copy(BLOCK)
+}
+
+impl Broker {
+    /// Appends to each last segment that is a direct one what a client could have left in a recycled file: the next batch of the
+    /// log, with a frame that lacks only the key. Returns the number of these frames.
+    pub(crate) fn forge_old_contents(&self) -> usize {
+        let mut forged = 0;
+        for (key, clients) in &self.catalogue {
+            let (folder, files) = (format!("{ROOT}/{key}"), &mut self.machine.state().files);
+            let names = files.list(&folder);
+            let Some(base) = names.iter().rev().find_map(|name| name.strip_suffix(".log")) else {
+                continue;
+            };
+            let inode = &mut files.inodes[files.names[&format!("{folder}/{base}.log")]];
+            if !is_direct_segment(&inode.cached) || inode.cached.len() < 2 * BLOCK {
+                continue;
+            }
+            let end = clients.lock().unwrap().model.end();
+            let stamp = Stamp {
+                incarnation: key.incarnation,
+                shard: key.shard,
+                base_offset: end,
+                synced: end,
+                ..Stamp::default()
+            };
+            let batch = IncomingBatch::control(Nanos(1), b"forged", b"")
+                .unwrap()
+                .stamp(&stamp);
+            let location = [base.parse().unwrap(), inode.cached.len() as u64].map(u64::to_le_bytes);
+            let fields = [1, batch.len() as u32, 1, 0].map(u32::to_le_bytes);
+            let covered = [
+                location.as_flattened(),
+                fields.as_flattened(),
+                &batch.bytes()[..HEADER_LEN],
+            ];
+            let checksum = crc_fast::checksum(CrcAlgorithm::Crc32Iscsi, &covered.concat()) as u32;
+            let frame = [fields.as_flattened(), &checksum.to_le_bytes(), &batch.bytes()[..]].concat();
+            inode.write(inode.cached.len(), &frame);
+            forged += 1;
+        }
+        forged
+    }
+}
+
+/// The paths and contents of the files whose path contains `part`.
+fn files(broker: &Broker, part: &str) -> Vec<(String, Vec<u8>)> {
+    let files = &broker.machine.state().files;
+    let found = files.names.iter().filter(|(path, _)| path.contains(part));
+    found
+        .map(|(path, inode)| (path.clone(), files.inodes[*inode].cached.clone()))
+        .collect()
+}
+
+fn formats(broker: &Broker) -> Vec<bool> {
+    files(broker, ".log")
+        .iter()
+        .map(|(_, bytes)| is_direct_segment(bytes))
+        .collect()
+}
+
+fn publish_large(broker: &Broker, batches: usize) {
+    assert!((0..batches).all(|_| publish(broker, 0..1, LARGE)));
+}
+
+/// A broker whose log has just begun a segment in a recycled file, and has a spare file. Each segment takes two large batches.
+fn recycling() -> Broker {
+    let mut broker = Broker::new(FakeMachine::new(0), SIZES);
+    broker.allow_direct_segments();
+    broker.create(
+        1,
+        Retention {
+            age: HOUR,
+            bytes: Some(20_000),
+        },
+    );
+    broker.settle();
+    publish_large(&broker, 14);
+    broker.tick_after(Duration::ZERO);
+    broker.settle();
+    assert!(broker.machine.state().recycled_files > 0 && !files(&broker, "spare-").is_empty());
+    broker
+}
+
+/// The number of batches below `removed` that a file still has.
+fn lingering(broker: &Broker, removed: Offset) -> usize {
+    let (files, model) = (files(broker, "-0/"), &broker.shards[0].clients().model);
+    let removed = model.entries.iter().filter(|entry| entry.offsets.end <= removed);
+    let is_stored = |batch: &[u8]| {
+        files
+            .iter()
+            .any(|(_, bytes)| memmem::find(bytes, batch).is_some())
+    };
+    removed.filter(|entry| is_stored(entry.batch.bytes())).count()
+}
+
+#[test]
+fn only_large_commits_lead_to_direct_segments_and_only_when_they_are_allowed() {
+    let mut broker = broker(1, SIZES);
+    assert!((0..50).all(|_| publish(&broker, 0..1, SMALL)) && !broker.volume().wants_direct_segments());
+    publish_large(&broker, 4);
+    assert!(broker.volume().wants_direct_segments());
+    assert_eq!(formats(&broker), [false; 3]);
+    broker.allow_direct_segments();
+    publish_large(&broker, 3);
+    assert!((0..30).all(|_| publish(&broker, 0..1, SMALL)));
+    assert_eq!(formats(&broker), [false, false, false, true, false]);
+    broker.allows_direct_segments = false;
+    broker.restart(POWER_LOSS);
+    read_all(&broker);
+}
+
+#[test]
+fn the_format_is_the_same_with_and_without_direct_io() {
+    for direct_io in [DirectIo::Works, DirectIo::RefusedAtOpen, DirectIo::RefusedAtWrite] {
+        let mut broker = broker(1, SIZES);
+        broker.allow_direct_segments();
+        broker.machine.state().direct_io = direct_io;
+        publish_large(&broker, 5);
+        let works = direct_io == DirectIo::Works;
+        assert_eq!(broker.volume().is_direct_io_refused(), !works);
+        assert_eq!(broker.machine.state().direct_writes, if works { 2 } else { 0 });
+        broker.restart(POWER_LOSS);
+        assert_eq!(formats(&broker), [false, true]);
+        read_all(&broker);
+    }
+}
+
+#[test]
+fn either_block_of_a_header_may_be_lost() {
+    for block in [0..BLOCK, BLOCK..2 * BLOCK] {
+        let mut broker = recycling();
+        assert!(publish(&broker, 0..1, SMALL));
+        broker.end(POWER_LOSS);
+        for (path, _) in files(&broker, ".log") {
+            Corruption::Zeros(block.clone()).apply(&mut broker.machine.state().files, &path);
+        }
+        assert!(broker.start());
+        broker.settle();
+        publish_large(&broker, 1);
+        read_all(&broker);
+    }
+}
+
+#[test]
+fn expired_records_leave_the_files_although_records_trickle_in() {
+    let mut broker = recycling();
+    let removed = broker.shards[0].log.status().offsets.start;
+    let before = lingering(&broker, removed);
+    assert!(before > 2, "{before}");
+    for _ in 0..20 {
+        broker.tick_after(Duration::from_secs(1));
+        assert!(publish(&broker, 0..1, SMALL));
+    }
+    assert_eq!(lingering(&broker, removed), 0);
+    broker.restart(POWER_LOSS);
+    read_all(&broker);
+}
+
+#[test]
+fn expired_records_leave_the_files_at_a_stop_and_at_a_start() {
+    let mut broker = recycling();
+    let removed = broker.shards[0].log.status().offsets.start;
+    broker.volume().stop(Duration::MAX);
+    assert_eq!(lingering(&broker, removed), 0);
+    broker = recycling();
+    broker.restart(POWER_LOSS);
+    assert_eq!(lingering(&broker, removed), 0);
+}
+
+#[test]
+fn recycling_survives_a_crash_or_exhaustion_at_any_call() {
+    for call in 0.. {
+        for kind in [FaultKind::Crash, FaultKind::Exhausted(Resource::Space, 2)] {
+            println!("{kind:?} at call {call}");
+            let mut broker = recycling();
+            broker.machine.state().fault = Some(Fault {
+                operation: "",
+                path: "",
+                after: call,
+                kind,
+                loss: Loss::Half,
+            });
+            let _ = [SMALL, LARGE, LARGE].map(|length| publish(&broker, 0..1, length));
+            if broker.machine.state().fault.is_some_and(|fault| fault.after > 0) {
+                return assert!(call > 30, "only {call} calls");
+            }
+            if kind == FaultKind::Crash {
+                broker.machine.state().fault = None;
+                broker.restart(ProcessExit::PowerLoss(Loss::Half));
+            }
+            broker.end_exhaustion();
+            assert!(broker.flush() && publish(&broker, 0..1, SMALL));
+            broker.restart(POWER_LOSS);
+            read_all(&broker);
+        }
+    }
+}
+
+#[test]
+fn spare_files_give_way_when_space_is_short() {
+    let broker = recycling();
+    let used = broker.machine.state().files.used();
+    broker.machine.state().capacity = used + SIZES.largest_segment;
+    broker.tick_after(Duration::from_secs(1));
+    broker.settle();
+    assert_eq!(files(&broker, "spare-").len(), 0);
+}
+
+#[test]
+fn a_file_that_a_reader_has_open_is_not_recycled() {
+    let broker = recycling();
+    let (shard, (path, before)) = (broker.shards[0].clone(), files(&broker, ".log").remove(0));
+    let file = broker.machine.open(path.as_ref(), Access::Read).unwrap();
+    // The reader stops at its second operation, when its file is open.
+    let barrier = Arc::new(Barrier::new(2));
+    let (calls, stop) = (AtomicU32::new(0), barrier.clone());
+    broker.machine.state().meanwhile = Some(Arc::new(move || {
+        if calls.fetch_add(1, Relaxed) == 1 {
+            stop.wait();
+            stop.wait();
+        }
+    }));
+    let first = shard.log.status().offsets.start;
+    let reader = thread::spawn(move || shard.read_log(first, 0).unwrap());
+    barrier.wait();
+    publish_large(&broker, 10);
+    assert!(file.read_at(0, before.len()).unwrap() == before);
+    barrier.wait();
+    assert_eq!(reader.join().unwrap().0, first.0 + 1);
+}
