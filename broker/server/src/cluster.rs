@@ -223,7 +223,11 @@ pub(crate) fn contact(settings: &Settings, identity: &Identity, (clients, peers)
         name: settings.broker_name.clone().unwrap_or_else(machine),
         address: at(clients),
         peer_address: at(peers),
-        tls_name: settings.advertised_tls_name.clone().unwrap_or(host),
+        // No one name suits the clients of two certificates. With an empty name, each checks the one that it connected with.
+        tls_name: match settings.extra_tls_cert {
+            Some(_) => String::new(),
+            None => settings.advertised_tls_name.clone().unwrap_or(host),
+        },
     }
 }
 

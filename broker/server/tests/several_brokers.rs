@@ -7,6 +7,7 @@ mod checked_load;
 mod client_failover;
 mod direct_routes;
 mod durable_moves;
+mod extra_certificate;
 mod failures;
 mod forwarding;
 mod group_admin;

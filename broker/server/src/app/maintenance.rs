@@ -161,7 +161,7 @@ pub(super) async fn files(broker: Arc<Broker>, token: Arc<AdminToken>, stop: Can
             () = time::sleep(RELOAD_INTERVAL) => {}
             () = stop.cancelled() => return,
         }
-        let (certificate, admin_token) = (Arc::clone(&broker.certificate), Arc::clone(&token));
+        let (certificate, admin_token) = (Arc::clone(&broker.certificates), Arc::clone(&token));
         let reloaded = spawn_blocking(move || {
             essential_blocking("certificates", || (certificate.reload(), admin_token.reload()))
         })

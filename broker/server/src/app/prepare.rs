@@ -10,7 +10,7 @@ use crate::{
     base::{
         data_dir::{DataDir, QuicKeys, damage, restores::Restores},
         settings::Settings,
-        tls::{self, CA_FILE, Certificate, CertificateFiles},
+        tls::{self, CA_FILE, Certificate, CertificateFiles, Certificates},
     },
     cluster::disk::{Disk, StoredState},
     net::mtu::{DatagramSizes, Interfaces},
@@ -22,7 +22,7 @@ pub(super) struct Prepared {
     pub(super) data_dir: DataDir,
     pub(super) restores: Restores,
     pub(super) keys: QuicKeys,
-    pub(super) certificate: Arc<Certificate>,
+    pub(super) certificates: Arc<Certificates>,
     pub(super) ca_file: Option<PathBuf>,
     pub(super) token: Arc<AdminToken>,
     pub(super) sizes: DatagramSizes,
@@ -71,10 +71,18 @@ pub(super) fn prepare(settings: &Settings) -> Result<(Prepared, StoredCatalogue)
         Some(tls) => StoredCatalogue::WithPeers(Box::new(Disk::new(data_dir.path()).open(cluster_id)?), tls),
         None => StoredCatalogue::Alone(FileStore::open(data_dir.path(), cluster_id)?),
     };
+    let extra = settings
+        .extra_tls_cert
+        .clone()
+        .zip(settings.extra_tls_key.clone());
+    let extra = extra.map(|(certificate, key)| Certificate::load(CertificateFiles { certificate, key }));
     let prepared = Prepared {
         restores: Restores::read(data_dir.path(), settings.restores)?,
         keys,
-        certificate: Certificate::load(files)?,
+        certificates: Arc::new(Certificates {
+            main: Certificate::load(files)?,
+            extra: extra.transpose()?,
+        }),
         ca_file,
         token: Arc::new(AdminToken::load(token_file)?),
         sizes: DatagramSizes::new(settings, Interfaces::of_this_machine()).tested(settings.quic_bind.ip()),

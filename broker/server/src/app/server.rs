@@ -105,13 +105,13 @@ impl Server {
         let handle = BufferHandle::new(&sockets, settings.udp_recv_buffer.0, settings.udp_send_buffer.0)?;
         let buffers = handle.ask()?;
         let configs = ServerConfigs::new(
-            Arc::clone(&prepared.certificate),
+            Arc::clone(&prepared.certificates),
             &prepared.keys,
             prepared.sizes,
             settings.ack_eliciting_threshold,
         )?;
         let admin_tls =
-            tls::server_config(Arc::clone(&prepared.certificate), HTTP_1_1).map_err(ConfigError::from)?;
+            tls::server_config(prepared.certificates.main.clone(), HTTP_1_1).map_err(ConfigError::from)?;
         let reset_sender = reset_sender(&sockets, &prepared.keys)?;
         let mut port = QuicPort::open((sockets, tcp), lanes, configs, &prepared.keys)?;
         let addresses = Addresses {

@@ -103,6 +103,12 @@ settings! {
     tls_cert: Option<PathBuf> = None;
     /// PEM file with the private key of tls_cert.
     tls_key: Option<PathBuf> = None;
+    /// PEM file with a second certificate chain, for the clients that ask for one of its names. Peers and the admin API
+    /// never get it. Clients that are sent to this broker then check the name that they connected with, in place of
+    /// advertised_tls_name. The variable EXTRA_FELIX_TLS_CERT sets it too, and 0.2.0 ignores that one.
+    extra_tls_cert: Option<PathBuf> = None;
+    /// PEM file with the private key of extra_tls_cert. The variable EXTRA_FELIX_TLS_KEY sets it too.
+    extra_tls_key: Option<PathBuf> = None;
     /// File with the bearer token of the admin API. Unset: the broker creates one in data_dir/admin/token.
     admin_token_file: Option<PathBuf> = None;
     /// Peer ports of the cluster's brokers, as host:port with commas between them. The list may include this broker, and a
@@ -246,17 +252,7 @@ impl Settings {
         if !DRAIN_RANGE.contains(&self.shutdown_drain_timeout_ms.0) {
             return Err(("shutdown_drain_timeout_ms", "0 to 3600000".to_owned()));
         }
-        if self.tls_cert.is_some() != self.tls_key.is_some() {
-            let missing = if self.tls_cert.is_some() {
-                "tls_key"
-            } else {
-                "tls_cert"
-            };
-            return Err((
-                missing,
-                "to be set, because tls_cert and tls_key belong together".to_owned(),
-            ));
-        }
+        self.check_certificates()?;
         let valid_id = |id: &String| {
             (1..=63).contains(&id.len())
                 && id
@@ -265,6 +261,28 @@ impl Settings {
         };
         if !self.cluster_id.as_ref().is_none_or(valid_id) {
             return Err(("cluster_id", "1 to 63 letters, digits and dashes".to_owned()));
+        }
+        Ok(())
+    }
+
+    fn check_certificates(&self) -> Result<(), (&'static str, String)> {
+        let pairs = [
+            ("tls_cert", &self.tls_cert, "tls_key", &self.tls_key),
+            (
+                "extra_tls_cert",
+                &self.extra_tls_cert,
+                "extra_tls_key",
+                &self.extra_tls_key,
+            ),
+        ];
+        for (certificate, certificate_file, key, key_file) in pairs {
+            if certificate_file.is_some() != key_file.is_some() {
+                let missing = if key_file.is_none() { key } else { certificate };
+                return Err((
+                    missing,
+                    format!("to be set, because {certificate} and {key} belong together"),
+                ));
+            }
         }
         Ok(())
     }

@@ -1,5 +1,6 @@
-//! TLS of clients and of the admin API: one certificate for both, read from files and read again when they change.
+//! TLS of clients and of the admin API: certificates that are read from files and read again when they change.
 
+mod by_name;
 mod own_ca;
 
 use std::{
@@ -16,6 +17,7 @@ use rustls::{
     sign::CertifiedKey,
 };
 
+pub(crate) use by_name::Certificates;
 pub(crate) use own_ca::{CA_FILE, CA_KEY_FILE, write_own_certificate};
 
 /// Interval at which certificate files are polled. Kubernetes itself may take a minute to update a mounted Secret.
@@ -25,7 +27,9 @@ pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// A file cannot be read or written.
-    #[error("TLS: {path}: {source}; set tls_cert and tls_key to PEM files that the broker may read")]
+    #[error(
+        "TLS: {path}: {source}; set tls_cert and tls_key, or their extra_ forms, to PEM files that the broker may read"
+    )]
     File {
         /// The file.
         path: PathBuf,
@@ -118,7 +122,7 @@ impl ResolvesServerCert for Certificate {
 /// A TLS 1.3 server configuration that offers one protocol. Sessions of 0-RTT are never accepted: data that an attacker
 /// can replay would be published twice.
 pub(crate) fn server_config(
-    certificate: Arc<Certificate>,
+    certificate: Arc<dyn ResolvesServerCert>,
     protocol: &[u8],
 ) -> Result<rustls::ServerConfig, rustls::Error> {
     let builder = rustls::ServerConfig::builder_with_provider(felix_tls::server_provider())

@@ -14,7 +14,7 @@ use crate::{
     base::{
         data_dir::QuicKeys,
         settings::{LARGEST_MTU, SAFE_MTU},
-        tls::{self, Certificate},
+        tls::{self, Certificates},
     },
     net::{
         lanes::{Lane, LaneIds},
@@ -79,12 +79,12 @@ pub(crate) struct ServerConfigs {
 impl ServerConfigs {
     /// `ack_threshold` is how many packets a peer may receive before it must acknowledge at once.
     pub(crate) fn new(
-        certificate: Arc<Certificate>,
+        certificates: Arc<Certificates>,
         keys: &QuicKeys,
         sizes: DatagramSizes,
         ack_threshold: u32,
     ) -> Result<Self, ConfigError> {
-        let mut tls = tls::server_config(certificate, felix_wire::ALPN)?;
+        let mut tls = tls::server_config(certificates, felix_wire::ALPN)?;
         tls.send_tls13_tickets = 0;
         let crypto = Arc::new(QuicServerConfig::try_from(tls)?);
         let token_key = Arc::new(hkdf::Salt::new(hkdf::HKDF_SHA256, &[]).extract(&keys.token));

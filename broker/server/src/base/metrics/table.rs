@@ -126,7 +126,7 @@ metrics! {
     UPTIME = "gauge" "felix_uptime_seconds" [""] "Seconds since the broker started";
     READY = "gauge" "felix_ready" [""] "Whether the broker serves clients, 1 or 0";
     CERTIFICATE_EXPIRY = "gauge" "felix_tls_certificate_expiry_seconds" [""]
-        "Seconds until the server certificate expires, negative afterwards";
+        "Seconds until the server certificate expires, or the earlier of two; negative afterwards";
     RELOAD_FAILURES = "counter" "felix_reload_failures_total" ["file"]
         "Times that a changed certificate or token file was unusable; the previous one stays in use";
 }

@@ -17,6 +17,12 @@ const CONFIG_VARIABLE: &str = "FELIX_CONFIG";
 /// A second variable for `hold_formats_at`. 0.2.0 refuses unknown variables that begin with `FELIX_`, but ignores this one,
 /// so it can be set before an upgrade and stay during a rollback.
 const HOLD_VARIABLE: &str = "HOLD_FELIX_FORMATS_AT";
+/// The variables that 0.2.0 ignores, with their settings. The operator uses them where it cannot know the broker's version.
+const SECOND_VARIABLES: [(&str, &str); 3] = [
+    (HOLD_VARIABLE, "hold_formats_at"),
+    ("EXTRA_FELIX_TLS_CERT", "extra_tls_cert"),
+    ("EXTRA_FELIX_TLS_KEY", "extra_tls_key"),
+];
 const PRINT_CONFIG: &str = "print-config";
 
 /// What a command line asks for.
@@ -126,12 +132,14 @@ fn build(given: &BTreeMap<&'static str, Given>) -> Result<Settings, SettingsErro
 const BUILD_VARIABLES: [&str; 3] = ["FELIX_CACHE", "FELIX_COMMIT", "FELIX_KUBE_BIN"];
 
 /// What the program `felix` reads, which is often run in the same shell as a broker.
-const CLIENT_VARIABLES: [&str; 8] = [
+const CLIENT_VARIABLES: [&str; 10] = [
     "FELIX_ADDRESS",
     "FELIX_ADMIN_API",
+    "FELIX_ADMIN_API_CA",
     "FELIX_ADMIN_API_TOKEN_FILE",
     "FELIX_CA",
     "FELIX_SERVER_NAME",
+    "FELIX_SYSTEM_CAS",
     "FELIX_TOKEN",
     "FELIX_TOKEN_FILE",
     "FELIX_TRANSPORT",
@@ -146,7 +154,8 @@ fn from_environment(
     let mut config = None;
     for (name, value) in environment {
         let name = name.to_string_lossy().into_owned();
-        let ours = (name.starts_with("FELIX_") || name == HOLD_VARIABLE)
+        let second = SECOND_VARIABLES.iter().find(|(variable, _)| *variable == name);
+        let ours = (name.starts_with("FELIX_") || second.is_some())
             && !is_service_link(&name)
             && !BUILD_VARIABLES.contains(&name.as_str())
             && !CLIENT_VARIABLES.contains(&name.as_str());
@@ -162,10 +171,8 @@ fn from_environment(
             config = Some(text);
             continue;
         }
-        if name == HOLD_VARIABLE {
-            given
-                .entry("hold_formats_at")
-                .or_insert(Given { text, place: name });
+        if let Some((_, setting)) = second {
+            given.entry(*setting).or_insert(Given { text, place: name });
             continue;
         }
         let Some(entry) = Settings::TABLE.iter().find(|entry| entry.variable() == name) else {
@@ -316,6 +323,19 @@ mod tests {
             error.contains(HOLD_VARIABLE) && error.contains("from 0.2.0"),
             "{error}"
         );
+    }
+
+    #[test]
+    fn the_extra_certificate_has_second_variables_and_needs_its_key() {
+        let both = [
+            ("EXTRA_FELIX_TLS_CERT", "a.crt"),
+            ("EXTRA_FELIX_TLS_KEY", "a.key"),
+        ];
+        let settings = read_with(&[], &both).unwrap().settings;
+        assert_eq!(settings.extra_tls_cert, Some("a.crt".into()));
+        assert_eq!(settings.extra_tls_key, Some("a.key".into()));
+        let error = read_with(&[], &both[..1]).unwrap_err().to_string();
+        assert!(error.contains("extra_tls_key"), "{error}");
     }
 
     #[test]
