@@ -89,7 +89,7 @@ impl From<Error> for Failure {
                 Setting::ServerName => {
                     return Self::usage("--server-name must be a DNS name or an IP address");
                 }
-                Setting::CaPem => "the file of --ca holds no certificate in PEM".to_owned(),
+                Setting::CaPem => "the file of --admin-api-ca or --ca holds no certificate in PEM".to_owned(),
                 Setting::Token => "the file of --admin-api-token-file must hold the token alone".to_owned(),
             },
             Error::Tls { host, message } => {

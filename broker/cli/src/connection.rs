@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use clap::Args;
+use clap::{Args, builder::BoolishValueParser};
 use felix_client::{Builder, Client, ConnectError, ErrorCode, Transport};
 
 use crate::{command::Options, exit::Failure};
@@ -31,6 +31,9 @@ pub(crate) struct Connection {
     /// PEM file with the certificate of the broker's CA [default: DIR/tls/ca.crt]
     #[arg(long, global = true, env = "FELIX_CA", value_name = "FILE")]
     ca: Option<PathBuf>,
+    /// Trust the CAs of this system on the port for clients, beside any of --ca
+    #[arg(long, global = true, env = "FELIX_SYSTEM_CAS", value_parser = BoolishValueParser::new())]
+    system_cas: bool,
     /// A name in the broker's certificate [default: the host of the address]
     #[arg(long, global = true, env = "FELIX_SERVER_NAME", value_name = "NAME")]
     server_name: Option<String>,
@@ -43,6 +46,9 @@ pub(crate) struct Connection {
     /// Address of the admin API [default: the broker's host, port 8443]
     #[arg(long, global = true, env = "FELIX_ADMIN_API", value_name = "HOST:PORT", value_parser = address)]
     admin_api: Option<String>,
+    /// PEM file with the CA of the admin API [default: that of --ca]
+    #[arg(long, global = true, env = "FELIX_ADMIN_API_CA", value_name = "FILE")]
+    admin_api_ca: Option<PathBuf>,
     // FELIX_ADMIN_TOKEN_FILE is a setting of the broker, which would then no longer create its token.
     /// File with the token of the admin API [default: DIR/admin/token]
     #[arg(long, global = true, env = "FELIX_ADMIN_API_TOKEN_FILE", value_name = "FILE")]
@@ -71,9 +77,13 @@ impl Connection {
 
     /// Address, transport, CA and token, with the client's own defaults for all else.
     pub(crate) fn builder(&self) -> Result<Builder, Failure> {
-        let mut builder = Client::builder(&self.address)
-            .transport(self.transport)
-            .ca_pem(self.ca_pem()?);
+        let mut builder = Client::builder(&self.address).transport(self.transport);
+        if self.system_cas {
+            builder = builder.system_cas();
+        }
+        if self.ca.is_some() || !self.system_cas {
+            builder = builder.ca_pem(self.ca_pem()?);
+        }
         if let Some(name) = &self.server_name {
             builder = builder.server_name(name);
         }
@@ -117,7 +127,7 @@ impl Connection {
         Ok(felix_admin::Client::new(felix_admin::Config {
             address: &address,
             server_name: self.server_name.as_deref().unwrap_or(host),
-            ca_pem: self.ca_pem()?.as_bytes(),
+            ca_pem: self.admin_ca_pem()?.as_bytes(),
             token: &read(
                 &self.admin_token_file(),
                 "the admin token",
@@ -142,7 +152,7 @@ impl Connection {
 
     /// Whether the files exist that [`Self::admin`] reads.
     pub(crate) fn has_admin_files(&self) -> bool {
-        self.ca_file().exists() && self.admin_token_file().exists()
+        (self.admin_api_ca.is_some() || self.ca_file().exists()) && self.admin_token_file().exists()
     }
 
     pub(crate) fn admin_address(&self) -> String {
@@ -161,6 +171,13 @@ impl Connection {
         self.ca
             .clone()
             .unwrap_or_else(|| self.data_dir.join("tls/ca.crt"))
+    }
+
+    fn admin_ca_pem(&self) -> Result<String, Failure> {
+        match &self.admin_api_ca {
+            Some(path) => read(path, "the CA certificate of the admin API", "--admin-api-ca"),
+            None => self.ca_pem(),
+        }
     }
 
     fn ca_pem(&self) -> Result<String, Failure> {

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use felix_wire::shard_of_key;
+use rustls::RootCertStore;
 use rustls::pki_types::ServerName;
 
 use crate::client::Client;
-use crate::connect::{Authorities, Dialer, tls_config};
+use crate::connect::{Authorities, Dialer, system_roots, tls_config};
 use crate::credit;
 use crate::error::ConnectError;
 use crate::token::{RENEWAL_INTERVAL, Source, Tokens};
@@ -40,6 +41,7 @@ pub struct Builder {
     address: String,
     ca_pem: Option<Bytes>,
     ca_file: Option<PathBuf>,
+    system_cas: bool,
     server_name: Option<String>,
     token: Option<Source>,
     renewal_interval: Duration,
@@ -58,6 +60,7 @@ impl Builder {
             address: address.to_owned(),
             ca_pem: None,
             ca_file: None,
+            system_cas: false,
             server_name: None,
             token: None,
             renewal_interval: RENEWAL_INTERVAL,
@@ -71,8 +74,8 @@ impl Builder {
         }
     }
 
-    /// The certificate authorities that the broker's certificate must chain to, as PEM. This or [`ca_file`](Self::ca_file) is
-    /// required: without one no broker would be trusted.
+    /// The certificate authorities that the broker's certificate must chain to, as PEM. This, [`ca_file`](Self::ca_file) or
+    /// [`system_cas`](Self::system_cas) is required: without one no broker would be trusted.
     #[must_use]
     pub fn ca_pem(mut self, pem: impl AsRef<[u8]>) -> Self {
         self.ca_pem = Some(Bytes::copy_from_slice(pem.as_ref()));
@@ -87,6 +90,15 @@ impl Builder {
     pub fn ca_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.ca_file = Some(path.into());
         self.ca_pem = None;
+        self
+    }
+
+    /// Trusts the certificate authorities of the operating system, beside any of [`ca_pem`](Self::ca_pem) or
+    /// [`ca_file`](Self::ca_file). They are read once, by [`connect`](Self::connect). The variables `SSL_CERT_FILE` and
+    /// `SSL_CERT_DIR` replace them.
+    #[must_use]
+    pub fn system_cas(mut self) -> Self {
+        self.system_cas = true;
         self
     }
 
@@ -216,9 +228,14 @@ impl Builder {
         let server_name = ServerName::try_from(name.to_owned()).map_err(|_| ConnectError::ServerName {
             name: name.to_owned(),
         })?;
+        let roots = if self.system_cas {
+            system_roots()?
+        } else {
+            RootCertStore::empty()
+        };
         let authorities = match self.ca_file {
-            Some(path) => Authorities::File(path),
-            None => Authorities::Given(tls_config(&self.ca_pem.unwrap_or_default())?),
+            Some(path) => Authorities::File(path, Arc::new(roots)),
+            None => Authorities::Given(tls_config(&self.ca_pem.unwrap_or_default(), roots)?),
         };
         // Without a ready timeout, the CA file has to exist now.
         if self.ready_timeout.is_zero() {

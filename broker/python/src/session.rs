@@ -82,6 +82,7 @@ struct Options {
     transport: String,
     ca_file: Option<PathBuf>,
     ca_pem: Option<Vec<u8>>,
+    system_cas: bool,
     server_name: Option<String>,
     token_file: Option<PathBuf>,
     asks_for_tokens: bool,
@@ -111,6 +112,9 @@ impl Options {
         }
         if let Some(pem) = self.ca_pem {
             builder = builder.ca_pem(pem);
+        }
+        if self.system_cas {
+            builder = builder.system_cas();
         }
         if let Some(name) = self.server_name {
             builder = builder.server_name(&name);

@@ -134,6 +134,7 @@ def test_wrong_arguments_are_named(broker: Broker, client: felix.Client) -> None
                 "on_gap": ["ignore"],
             },
         ),
+        (broker.client, {"system_cas": ["yes"]}),
         (broker.client, {"ca_pem": ["too"], "token_file": [5], "token_from": ["text"], "ready_timeout": [None]}),
     ]
     for call, arguments in calls:

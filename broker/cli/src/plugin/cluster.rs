@@ -32,6 +32,8 @@ pub(super) struct Broker {
     /// The spec of its pod, which is known to be admitted and to get its image.
     pub(super) pod: Value,
     pub(super) ca_pem: String,
+    /// The CAs of the admin API, if `ca_pem` also has the issuer of `tls.secretName`.
+    pub(super) admin_ca_pem: Option<String>,
 }
 
 impl Cluster {
@@ -95,6 +97,9 @@ impl Cluster {
         Ok(Broker {
             pod: found["items"][0]["spec"]["template"]["spec"].clone(),
             ca_pem: text(&found["items"][1]["data"]["ca.crt"]).to_owned(),
+            admin_ca_pem: found["items"][1]["data"]["admin-ca.crt"]
+                .as_str()
+                .map(str::to_owned),
         })
     }
 

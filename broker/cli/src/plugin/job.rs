@@ -156,7 +156,10 @@ pub(super) fn build(cluster: &Cluster, broker: &Broker, identity: &Identity) -> 
     // The proxy of a service mesh does not carry QUIC.
     labels["sidecar.istio.io/inject"] = json!("false");
     labels["istio.io/dataplane-mode"] = json!("none");
-    let annotations = json!({ "felix.dev/ca": broker.ca_pem, "linkerd.io/inject": "disabled" });
+    let mut annotations = json!({ "felix.dev/ca": broker.ca_pem, "linkerd.io/inject": "disabled" });
+    if let Some(pem) = &broker.admin_ca_pem {
+        annotations["felix.dev/admin-ca"] = json!(pem);
+    }
     // An owner must be in the same namespace.
     let owners = (*namespace == cluster.namespace).then(|| {
         json!([{ "apiVersion": "felix.dev/v1alpha1", "kind": "FelixCluster", "name": cluster.name, "uid": cluster.uid }])
@@ -196,7 +199,12 @@ fn pod(cluster: &Cluster, broker: &Broker, identity: &Identity) -> Value {
     ];
     // The certificate comes from an annotation, because its ConfigMap cannot be mounted in another namespace.
     let ca = json!({ "path": "ca.crt", "fieldRef": { "fieldPath": "metadata.annotations['felix.dev/ca']" } });
-    let mut sources = vec![json!({ "downwardAPI": { "items": [ca] } })];
+    let mut cas = vec![ca];
+    if broker.admin_ca_pem.is_some() {
+        variables.push(json!({ "name": "FELIX_ADMIN_API_CA", "value": "/etc/felix/admin-ca.crt" }));
+        cas.push(json!({ "path": "admin-ca.crt", "fieldRef": { "fieldPath": "metadata.annotations['felix.dev/admin-ca']" } }));
+    }
+    let mut sources = vec![json!({ "downwardAPI": { "items": cas } })];
     for (variable, source) in identity.tokens(name, &host) {
         variables.push(variable);
         sources.push(source);
@@ -247,6 +255,7 @@ mod tests {
                 "affinity": { "nodeAffinity": { PREFERRED: [{ "weight": 1 }] } },
             }),
             ca_pem: String::new(),
+            admin_ca_pem: None,
         };
         build(
             &Cluster {

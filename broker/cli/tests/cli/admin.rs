@@ -86,6 +86,36 @@ async fn failures_name_the_flag() {
 }
 
 #[tokio::test]
+async fn the_systems_cas_are_trusted_on_request_and_never_for_the_admin_api() {
+    let (broker, other) = (Broker::start().await, Broker::start().await);
+    let [right, wrong] = [&broker, &other].map(|broker| broker.0.data_dir().join("tls/ca.crt"));
+    let (right, wrong) = (right.display(), wrong.display());
+    for (system, line, code) in [
+        (
+            &right,
+            "publish orders a --system-cas --data-dir /nowhere".to_owned(),
+            0,
+        ),
+        (
+            &right,
+            format!("FELIX_SYSTEM_CAS=1 publish orders a --ca {wrong}"),
+            0,
+        ),
+        (&right, format!("publish orders a --ca {wrong}"), 1),
+        (&wrong, "publish orders a --system-cas".to_owned(), 1),
+        (&wrong, format!("publish orders a --system-cas --ca {right}"), 0),
+        (&right, format!("streams --system-cas --ca {wrong}"), 1),
+        (&wrong, format!("streams --ca {wrong} --admin-api-ca {right}"), 0),
+        (&right, format!("streams --ca {right} --admin-api-ca {wrong}"), 1),
+    ] {
+        let line = format!("SSL_CERT_FILE={system} {line}");
+        broker.felix_with_variables(&line).ends(code).await;
+    }
+    let without_any = broker.felix_with_variables("SSL_CERT_FILE=/dev/null publish orders a --system-cas");
+    without_any.ends(1).await.noted("ca-certificates");
+}
+
+#[tokio::test]
 async fn a_benchmark_measures_on_a_stream_that_it_deletes_again() {
     let broker = Broker::start().await;
     broker.felix("bench nowhere").ends(1).await.noted("UnknownStream");

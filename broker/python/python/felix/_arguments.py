@@ -31,6 +31,12 @@ def text(name: str, value: object) -> str | None:
     raise TypeError(f"{name} must be str, not {type(value).__name__}")
 
 
+def boolean(name: str, value: object) -> bool:
+    if not isinstance(value, bool):
+        raise TypeError(f"{name} must be True or False, not {type(value).__name__}")
+    return value
+
+
 def path(name: str, value: object) -> str | None:
     return text(name, os.fspath(value) if isinstance(value, os.PathLike) else value)
 

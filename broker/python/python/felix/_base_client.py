@@ -30,6 +30,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, MemberT, Req
         *,
         ca_file: str | PathLike[str] | None = None,
         ca_pem: str | bytes | None = None,
+        system_cas: bool = False,
         server_name: str | None = None,
         token_file: str | PathLike[str] | None = None,
         token_from: TokenFrom | None = None,
@@ -42,7 +43,8 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, MemberT, Req
         """Takes the broker's address as `host:port`.
 
         Args:
-            ca_file: The certificate authorities of the broker, read for each connection. This or `ca_pem` is required.
+            ca_file: The certificate authorities of the broker, read for each connection. Or give `ca_pem` or `system_cas`.
+            system_cas: Whether to trust the certificate authorities of the operating system too.
             server_name: The name in the broker's certificate, if it is not the host.
             token_file: A file with the token, read for each connection and each minute.
             token_from: A function that returns the token within 10 s. It is called as often, on a thread of its own.
@@ -52,8 +54,10 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, MemberT, Req
             agent: Program and version, for the broker's log.
             transport: How QUIC is carried. `"auto"` uses UDP, and also tries TCP if UDP has not answered within 300 ms.
         """
-        if (ca_file is None) == (ca_pem is None):
-            raise ValueError("give either ca_file or ca_pem, with the certificate authority of the broker")
+        if ca_file is not None and ca_pem is not None:
+            raise ValueError("give either ca_file or ca_pem, not both")
+        if ca_file is None and ca_pem is None and not system_cas:
+            raise ValueError("give either ca_file or ca_pem, with the certificate authority of the broker, or system_cas=True")
         if token_file is not None and token_from is not None:
             raise ValueError("give token_file or token_from, not both")
         check.function("token_from", token_from)
@@ -61,6 +65,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, MemberT, Req
             "address": check.text("address", address),
             "ca_file": check.path("ca_file", ca_file),
             "ca_pem": None if ca_pem is None else check.data("ca_pem", ca_pem),
+            "system_cas": check.boolean("system_cas", system_cas),
             "server_name": check.text("server_name", server_name),
             "token_file": check.path("token_file", token_file),
             "connect_timeout": check.seconds("connect_timeout", connect_timeout),
