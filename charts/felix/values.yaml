@@ -54,6 +54,9 @@ rbac:
   # Also create a ClusterRole to read Nodes and PersistentVolumes. With it the operator knows the brokers' zones, and can
   # replace lost local volumes (spec.storage.replaceLostVolumes).
   readNodes: false
+  # Namespaces in which the operator may keep the CA of these FelixClusters (spec.tls.caNamespaces), such as {shop: [demo]}.
+  # Each must exist, and gets a Role to create ConfigMaps and to change the one named CLUSTER-ca.
+  caNamespaces: {}
 
 serviceAccount:
   create: true

@@ -22,7 +22,7 @@ pub use self::{
     broker_config::{BrokerConfigSpec, LogFormat, LogLevel},
     external::{ExternalKind, ExternalSpec, ExternalTransport},
     image::{ImageSpec, PullPolicy, SecretReference},
-    network::{ClientServiceSpec, ManagedTls, TlsSpec, UdpBufferSpec},
+    network::{ClientServiceSpec, MAX_CA_NAMESPACES, ManagedTls, TlsSpec, UdpBufferSpec},
     network_policy::{
         IpBlockSpec, LabelOperator, LabelRequirementSpec, LabelSelectorSpec, NetworkPeerSpec,
         NetworkPolicySpec,

@@ -232,6 +232,9 @@ fn bad_clusters_are_refused_with_what_to_do() {
             "below resources.limits.memory",
         ),
         ("/tls", json!({ "extraNames": ["a"] }), "managed: {}"),
+        ("/tls", json!({ "secretName": "shop/Felix" }), "tls.secretName"),
+        ("/tls", json!({ "caNamespaces": ["*"] }), "tls.caNamespaces"),
+        ("/tls", json!({ "caNamespaces": [] }), "managed: {}"),
         (
             "/tls",
             json!({ "managed": {}, "extraNames": ["a b"] }),

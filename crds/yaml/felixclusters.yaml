@@ -1156,6 +1156,17 @@ spec:
                   managed: {}
                 description: The server certificate and the CA that signs it.
                 properties:
+                  caNamespaces:
+                    description: Other namespaces in which the operator keeps a copy of the ConfigMap NAME-ca. It needs the right to write there.
+                    items:
+                      maxLength: 63
+                      minLength: 1
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-validations:
+                    - message: 'tls.caNamespaces: write names of namespaces, in lower case and without wildcards'
+                      rule: self.all(n, n.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'))
                   extraNames:
                     description: |-
                       Additional DNS names (also with a leading `*.`) and IP addresses for the server certificate, beside those of
@@ -1171,13 +1182,24 @@ spec:
                       rule: self.all(n, n.matches(r'^([*][.])?[a-zA-Z0-9]([a-zA-Z0-9.-]*[a-zA-Z0-9])?$') || n.matches('^[0-9a-fA-F:.]+$'))
                   managed:
                     description: |-
-                      The operator creates a CA for this cluster and renews the server certificate. Write `managed: {}`; there is no
-                      other source of certificates yet.
+                      The operator creates a CA for this cluster and renews the server certificate. Write `managed: {}`. Peers and the
+                      admin API use that certificate also with secretName.
                     type: object
+                  secretName:
+                    description: |-
+                      A Secret of this namespace with your own certificate for clients: tls.crt, tls.key and optionally ca.crt. It must have
+                      extraNames and external.names, or NAME.NAMESPACE.svc if there are none. Adding or removing the field restarts the
+                      brokers; a renewal does not. Needs brokers of 0.3.0 or later.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'tls.secretName: write the name of a Secret in this namespace, in lower case'
+                      rule: self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
                 type: object
                 x-kubernetes-validations:
-                - message: 'tls: add `managed: {}`; certificates from a CA that the operator keeps are the only source for now'
-                  rule: has(self.managed)
+                - message: 'tls: add `managed: {}` for certificates from the operator''s CA, or secretName for your own'
+                  rule: has(self.managed) || has(self.secretName) || (has(self.caNamespaces) && size(self.caNamespaces) > 0)
               udpBuffers:
                 default:
                   receiveBytes: 8388608
@@ -1302,6 +1324,14 @@ spec:
                 x-kubernetes-list-map-keys:
                 - pod
                 x-kubernetes-list-type: map
+              caNamespaces:
+                description: The namespaces in which the operator has made a copy of the CA bundle. Condition CaCopied says what is missing.
+                items:
+                  maxLength: 63
+                  minLength: 1
+                  type: string
+                maxItems: 128
+                type: array
               clusterID:
                 description: ID of the cluster. It is on the volumes, too, and outlives this object.
                 maxLength: 63
@@ -1313,6 +1343,7 @@ spec:
                   LogsIntact, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, with several
                   brokers BrokersConnected, and with quorum streams ShardsReplicated. BudgetApplied appears while a policy
                   keeps the disruption budget from forbidding evictions.
+                  tls.secretName adds CertificateAccepted, and tls.caNamespaces adds CaCopied.
                 items:
                   description: One aspect of an object's state.
                   properties:
@@ -1356,7 +1387,7 @@ spec:
                   - status
                   - type
                   type: object
-                maxItems: 16
+                maxItems: 24
                 type: array
                 x-kubernetes-list-map-keys:
                 - type

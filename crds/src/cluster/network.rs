@@ -11,6 +11,9 @@ use crate::{
     quantity::{byte_count, byte_count_schema},
 };
 
+/// Maximum number of namespaces in `tls.caNamespaces`. Each costs a request in every reconcile.
+pub const MAX_CA_NAMESPACES: usize = 64;
+
 /// The UDP socket buffer sizes that a broker requests, in bytes.
 ///
 /// There is no field for sysctls: no pod can raise net.core.rmem_max. The node must be tuned.
@@ -39,14 +42,28 @@ impl Default for UdpBufferSpec {
 /// Where the certificates of a cluster come from, and which names they carry.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("has(self.managed)").message(
-    "tls: add `managed: {}`; certificates from a CA that the operator keeps are the only source for now"
+#[x_kube(validation = Rule::new("has(self.managed) || has(self.secretName) || (has(self.caNamespaces) && size(self.caNamespaces) > 0)").message(
+    "tls: add `managed: {}` for certificates from the operator's CA, or secretName for your own"
 ))]
 pub struct TlsSpec {
-    /// The operator creates a CA for this cluster and renews the server certificate. Write `managed: {}`; there is no
-    /// other source of certificates yet.
+    /// The operator creates a CA for this cluster and renews the server certificate. Write `managed: {}`. Peers and the
+    /// admin API use that certificate also with secretName.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub managed: Option<ManagedTls>,
+    /// A Secret of this namespace with your own certificate for clients: tls.crt, tls.key and optionally ca.crt. It must have
+    /// extraNames and external.names, or NAME.NAMESPACE.svc if there are none. Adding or removing the field restarts the
+    /// brokers; a renewal does not. Needs brokers of 0.3.0 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')")
+        .message("tls.secretName: write the name of a Secret in this namespace, in lower case"))]
+    pub secret_name: Option<String>,
+    /// Other namespaces in which the operator keeps a copy of the ConfigMap NAME-ca. It needs the right to write there.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = MAX_CA_NAMESPACES), inner(length(min = 1, max = 63)))]
+    #[x_kube(validation = Rule::new("self.all(n, n.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$'))")
+        .message("tls.caNamespaces: write names of namespaces, in lower case and without wildcards"))]
+    pub ca_namespaces: Vec<String>,
     /// Additional DNS names (also with a leading `*.`) and IP addresses for the server certificate, beside those of
     /// the Services.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -61,6 +78,8 @@ impl Default for TlsSpec {
     fn default() -> Self {
         Self {
             managed: Some(ManagedTls {}),
+            secret_name: None,
+            ca_namespaces: Vec::new(),
             extra_names: Vec::new(),
         }
     }

@@ -3,7 +3,7 @@
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
-use super::AuthenticationStatus;
+use super::{AuthenticationStatus, MAX_CA_NAMESPACES};
 use crate::condition::Condition;
 
 /// Observed state of a cluster.
@@ -18,8 +18,9 @@ pub struct FelixClusterStatus {
     /// LogsIntact, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, with several
     /// brokers BrokersConnected, and with quorum streams ShardsReplicated. BudgetApplied appears while a policy
     /// keeps the disruption budget from forbidding evictions.
+    /// tls.secretName adds CertificateAccepted, and tls.caNamespaces adds CaCopied.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 16))]
+    #[schemars(length(max = 24))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
     pub conditions: Vec<Condition>,
     /// ID of the cluster. It is on the volumes, too, and outlives this object.
@@ -72,6 +73,10 @@ pub struct FelixClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100), inner(length(min = 1, max = 253)))]
     pub kept_streams: Vec<String>,
+    /// The namespaces in which the operator has made a copy of the CA bundle. Condition CaCopied says what is missing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 2 * MAX_CA_NAMESPACES), inner(length(min = 1, max = 63)))]
+    pub ca_namespaces: Vec<String>,
     /// State of each broker.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 99))]

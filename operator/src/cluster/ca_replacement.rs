@@ -20,7 +20,7 @@ use super::{
 use crate::{
     brokers::api::{BrokerApi, BrokerApiError, Endpoint},
     k8s::names::{REPLACE_CA, REPLACE_CA_DELAY},
-    runtime::context::Context,
+    runtime::{context::Context, status::timestamp},
 };
 
 /// Whether only the newest CA is trusted. A cluster has it while its CA is replaced, and while it has the annotation.
@@ -71,7 +71,7 @@ async fn ask(context: &Context, pod: &Pod, endpoint: Endpoint, newest: &str) -> 
     };
     match response {
         Ok(info) => BrokerTrust::Answered {
-            // The admin API presents the same certificate as the ports for clients and peers.
+            // The admin API presents the managed certificate, as the ports for clients and peers do.
             shows_newest: broker_info(only_newest).await.is_ok(),
             has_peers: has_peers(pod.spec.as_ref()),
             peer_cas: info.peer_cas,
@@ -108,7 +108,7 @@ pub(super) fn finding(observed: &Observed, now: &str) -> Option<Finding> {
             return no("InvalidDelay", format!("annotation {REPLACE_CA_DELAY}: {error}"));
         }
         Step::WaitingForClients { until } => {
-            let until = jiff::Timestamp::from_second(until.unix_timestamp()).unwrap_or(jiff::Timestamp::MAX);
+            let until = timestamp(*until);
             let earlier = if authority.has_previous_key() {
                 ""
             } else {

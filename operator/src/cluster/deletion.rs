@@ -18,6 +18,7 @@ use kube::{
 };
 
 use super::{
+    ca_copies,
     observed::{Observed, Workload},
     restart,
     validate::identify_to_delete,
@@ -111,6 +112,7 @@ pub(crate) async fn finish(context: &Context, observed: &Observed) -> Result<Del
         for claim in claims_of(&observed.workload, &id) {
             delete_if_same_uid(&claims, claim, PropagationPolicy::Background).await?;
         }
+        ca_copies::remove_all(context, observed).await;
         if let Some(ca) = &observed.ca {
             let secrets: Api<Secret> = context.api(namespace);
             delete_if_same_uid(&secrets, ca, PropagationPolicy::Background).await?;

@@ -129,7 +129,7 @@ fn why_none(spec: &ExternalSpec, service: Option<&Service>, applied: &Applied) -
         .then_some("the Service is made again for another spec.external.className")
 }
 
-/// The admin API presents the same certificate as the port for clients. The request goes to the pod, not to `host`.
+/// The admin API presents the managed certificate, as the port for clients does. The request goes to the pod, not to `host`.
 async fn has_certificate_for(broker: &BrokerApi, host: &str) -> bool {
     let endpoint = Endpoint {
         host: host.to_owned(),

@@ -6,15 +6,17 @@
 
 mod authority;
 mod certificate;
+pub(crate) mod own;
 
 use k8s_openapi::api::core::v1::Secret;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use time::{Duration, OffsetDateTime};
 
-pub(crate) use self::authority::{Authority, Replacement, Step, requested};
+pub(crate) use self::authority::{Authority, Replacement, Step, grace_period, requested};
 use self::{
     authority::Signer,
     certificate::{Parsed, issue, new_ca},
+    own::OwnCertificate,
 };
 use super::{
     observed::{Observed, secret_text},
@@ -43,6 +45,8 @@ pub(crate) struct Material {
     pub(crate) bundle: Vec<String>,
     pub(crate) replacement: Replacement,
     pub(crate) server: KeyPairPem,
+    /// The copy of the certificate of `tls.secretName`, while the spec names one or a broker mounts it.
+    pub(crate) own: Option<OwnCertificate>,
     pub(crate) admin_token: String,
 }
 
@@ -50,6 +54,11 @@ impl Material {
     /// The bundle as one file.
     pub(crate) fn bundle_pem(&self) -> String {
         self.bundle.concat()
+    }
+
+    /// The bundle with the CAs of an own certificate, which only the port for clients may be checked with.
+    pub(crate) fn client_bundle_pem(&self) -> String {
+        self.bundle_pem() + &self.own.as_ref().map(OwnCertificate::cas_pem).unwrap_or_default()
     }
 }
 
@@ -60,6 +69,7 @@ pub(crate) struct Kept {
     /// The CA that signs instead of the newest one.
     older_signer: Option<KeyPairPem>,
     server: Option<KeyPairPem>,
+    own: Option<OwnCertificate>,
     admin_token: Option<String>,
 }
 
@@ -90,6 +100,7 @@ pub(crate) fn keep(observed: &Observed, names: &[String], now: OffsetDateTime) -
     Kept {
         older_signer: authority.replacement.previous.clone().filter(|_| as_before),
         server: server.filter(|server| as_before && is_good_server(server, names, &authority.bundle, now)),
+        own: OwnCertificate::advance(observed, now),
         admin_token: secret_text(observed.admin_token.as_ref(), "token").filter(|token| token.len() >= 32),
         authority,
     }
@@ -148,6 +159,7 @@ pub(crate) fn make(
             bundle,
             replacement,
             server,
+            own: kept.own,
             admin_token,
         },
         made,

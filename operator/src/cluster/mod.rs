@@ -4,6 +4,7 @@ mod admin_connection;
 mod authentication;
 mod budget;
 mod build;
+mod ca_copies;
 mod ca_replacement;
 mod claim_annotations;
 mod deletion;
@@ -126,6 +127,12 @@ fn controller(context: &Arc<Context>, target: &WatchTarget) -> Controller<Guarde
     let roots = roots.watches(streams, watcher::Config::default(), move |stream| {
         with_first_log(&clusters, &stream.0.ok()?)
     });
+    // Secrets of other types are only polled, so that the operator is not woken for every Secret of a namespace.
+    let tls_secrets = watcher::Config::default().fields("type=kubernetes.io/tls");
+    let (clusters, secrets) = (roots.store(), context.api_in::<PartialObjectMeta<Secret>>(target));
+    let roots = roots.watches(secrets, tls_secrets, move |secret| {
+        naming_secret(&clusters, &secret)
+    });
     let roots = watch(roots, context.api_in(target), cluster_of::<StatefulSet>);
     let roots = watch(roots, context.api_in(target), reached_through::<Pod>(context));
     let roots = watch(roots, context.api_in(target), cluster_of::<PersistentVolumeClaim>);
@@ -164,6 +171,21 @@ fn with_first_log(
                 .any(|c| c.kind == status::SHARDS_REPLICATED),
         });
     (has_log && !knows).then_some(name)
+}
+
+/// The clusters whose `tls.secretName` names this Secret.
+fn naming_secret(
+    clusters: &Store<Guarded<FelixCluster>>,
+    secret: &PartialObjectMeta<Secret>,
+) -> Vec<ObjectRef<Guarded<FelixCluster>>> {
+    let names_it = |cluster: &FelixCluster| {
+        cluster.metadata.namespace == secret.metadata.namespace
+            && cluster.spec.tls.secret_name == secret.metadata.name
+    };
+    let all = clusters.state().into_iter();
+    all.filter(|cluster| cluster.0.as_ref().is_ok_and(names_it))
+        .map(|cluster| ObjectRef::from_obj(&*cluster))
+        .collect()
 }
 
 /// Maps a changed pod, Secret or ConfigMap to its cluster, and drops the cached broker connection, which may depend on it.

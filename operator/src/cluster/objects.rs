@@ -13,7 +13,8 @@ use time::OffsetDateTime;
 
 use super::{
     build::{self, ClaimTemplate, Objects},
-    material, network_policy,
+    material::{self, own::OwnCertificate},
+    network_policy,
     observed::Observed,
     restart,
     storage::{self, Correction, FOREIGN_CLAIM},
@@ -37,6 +38,10 @@ pub(super) struct Applied {
     pub(super) has_stateful_set: bool,
     /// Why the claims keep the StatefulSet from being applied.
     pub(super) obstacle: Option<Obstacle>,
+    /// The CA bundle for clients, if the certificates were written.
+    pub(super) ca_bundle: Option<String>,
+    /// What was written about the certificate of `tls.secretName`.
+    pub(super) own_certificate: Option<OwnCertificate>,
 }
 
 /// Applies everything but the disruption budget and the external Service, which depend on the state of the brokers.
@@ -56,7 +61,10 @@ pub(super) async fn apply_all(
     let owner = Owner::new(context, cluster.names.namespace(), &cluster.owner);
     let client = &context.client;
     let certificates = failures.record(apply_certificates(context, &owner, observed, &objects).await)?;
+    let mut applied = Applied::default();
     if certificates.is_some() {
+        applied.ca_bundle = Some(material.client_bundle_pem());
+        applied.own_certificate = material.own;
         publish_events(context, observed, made).await;
     }
     let token = apply_if_unchanged(client, &objects.admin_token, observed.admin_token.as_ref()).await;
@@ -74,7 +82,6 @@ pub(super) async fn apply_all(
             .map(drop),
     ];
     failures.record(apply(client, &objects.client_service).await)?;
-    let mut applied = Applied::default();
     match plan {
         Err(Correction::Foreign(message)) => {
             let reason = FOREIGN_CLAIM;
@@ -182,10 +189,15 @@ pub(super) async fn renew_certificate(context: &Context, observed: &Observed) ->
         },
         ..before.clone()
     };
-    secret.data.get_or_insert_default().extend([
-        ("tls.crt".to_owned(), ByteString(renewed.certificate.into_bytes())),
-        ("tls.key".to_owned(), ByteString(renewed.key.into_bytes())),
-    ]);
+    // The managed certificate may also stand in for an own one.
+    let own = OwnCertificate::read(observed).map(|own| own.entries(&renewed));
+    let entries = [("tls.crt", renewed.certificate), ("tls.key", renewed.key)];
+    for (key, text) in entries.into_iter().chain(own.into_iter().flatten()) {
+        secret
+            .data
+            .get_or_insert_default()
+            .insert(key.to_owned(), ByteString(text.into_bytes()));
+    }
     apply_if_unchanged(&context.client, &Desired::new(&secret)?, Some(before)).await?;
     let made = material::Made {
         server: true,

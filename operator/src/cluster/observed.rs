@@ -29,6 +29,8 @@ pub(crate) struct Observed {
     pub(crate) ca: Option<Secret>,
     /// Server certificate and key.
     pub(crate) server_certificate: Option<Secret>,
+    /// The user's Secret that `tls.secretName` names.
+    pub(crate) own_certificate: Option<Secret>,
     /// Token of the admin API.
     pub(crate) admin_token: Option<Secret>,
     /// The CA bundle for clients. The operator never trusts its content.
@@ -87,6 +89,10 @@ pub(crate) async fn read_cluster(
         ca: ours(secrets.get_opt(&names.ca()).await?, name)
             .filter(|ca| !retained::has_other_owner(ca, cluster.metadata.uid.as_deref().unwrap_or_default())),
         server_certificate: ours(secrets.get_opt(&names.server_certificate()).await?, name),
+        own_certificate: match &cluster.spec.tls.secret_name {
+            Some(name) => secrets.get_opt(name).await?,
+            None => None,
+        },
         admin_token: ours(secrets.get_opt(&names.admin_token()).await?, name),
         ca_bundle: ours(
             context.api::<ConfigMap>(namespace).get_opt(&names.ca()).await?,

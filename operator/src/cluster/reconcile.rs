@@ -112,6 +112,7 @@ async fn reconcile_valid(
         failures.record(kept_streams::delete_requested(context, &mut observed.cluster).await)?;
     }
     let mut state = Box::pin(observe(context, observed)).await?;
+    state.own_certificate = applied.own_certificate.take();
     let inputs = Inputs {
         observed,
         cluster,

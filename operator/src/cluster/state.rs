@@ -3,8 +3,9 @@
 use felix_crds::Finding;
 
 use super::{
-    authentication::Applied, diagnostics::Explanations, external::ExternalStatus, growth::Refusal,
-    membership::Views, observed::Workload, reports::Reports, restart::RestartStep, validated::Evictions,
+    authentication::Applied, ca_copies::Copies, diagnostics::Explanations, external::ExternalStatus,
+    growth::Refusal, material::own::OwnCertificate, membership::Views, observed::Workload, reports::Reports,
+    restart::RestartStep, validated::Evictions,
 };
 use crate::runtime::failure::Obstacle;
 
@@ -31,6 +32,10 @@ pub(crate) struct ClusterState {
     pub(crate) restart: RestartStep,
     /// How clients reach the brokers from outside Kubernetes.
     pub(crate) external: ExternalStatus,
+    /// What this reconcile has written about the certificate of `tls.secretName`.
+    pub(crate) own_certificate: Option<OwnCertificate>,
+    /// The copies of the CA bundle in other namespaces, if this reconcile has looked at them.
+    pub(crate) ca_copies: Option<Copies>,
     /// What Kubernetes reports about missing volumes and pods.
     pub(crate) explanations: Explanations,
     /// The failures of this reconcile, if any.

@@ -4,6 +4,7 @@ mod authentication;
 mod health;
 mod logs;
 mod membership;
+mod own_certificate;
 mod shards;
 mod storage;
 mod workload;
@@ -17,7 +18,7 @@ use self::{health::Health, storage::storage_bound, workload::diagnose};
 pub(crate) use self::{health::is_planned, logs::has_log_conditions, shards::SHARDS_REPLICATED};
 use super::{
     build::Change,
-    ca_replacement,
+    ca_copies, ca_replacement,
     observed::{Observed, Workload},
     reports::Reports,
     restart::{self, RestartStep},
@@ -77,6 +78,8 @@ pub(crate) fn status(
     findings.extend(logs);
     findings.extend(applied);
     findings.extend(ca_replacement::finding(observed, now));
+    findings.extend(own_certificate::finding(observed, state, now));
+    findings.extend(ca_copies::finding(observed, state.ca_copies.as_ref()));
     findings.extend(state.external.finding.clone());
     findings.extend(state.budget.clone());
     let live = state.workload.stateful_set.as_ref();
@@ -95,6 +98,7 @@ pub(crate) fn status(
         address: Some(cluster.names.client_address()),
         external_address: state.external.address.clone(),
         authentication: authentication::column(observed, cluster, state),
+        ca_namespaces: ca_copies::namespaces(observed, state.ca_copies.as_ref()),
         brokers: state.reports.brokers.clone(),
         ..with_findings(&observed.cluster, &findings, now)
     }

@@ -12,7 +12,7 @@ use kube::ResourceExt;
 use serde_json::{Value, json};
 
 use super::{
-    build::{Change, Template, has_peers, pod_template},
+    build::{Change, Template, has_extra_certificate, has_peers, pod_template},
     observed::Observed,
     validated::ValidatedCluster,
 };
@@ -24,7 +24,8 @@ use crate::k8s::{
     },
 };
 
-/// Fields of the spec that do not affect pods. Whether `replicas` gives them peers is read from the template.
+/// Fields of the spec that do not affect pods. Whether `replicas` gives them peers, and `tls` a second certificate,
+/// is read from the template.
 const NOT_ABOUT_PODS: [&str; 9] = [
     "authentication",
     "clientService",
@@ -76,6 +77,7 @@ pub(crate) fn choose(live: Option<&StatefulSet>, cluster: &ValidatedCluster) -> 
                 && image(live) == image(&pod)
                 && restarted_at(live) == restarted_at(&pod)
                 && super::restores::in_template(live) >= cluster.restores
+                && has_extra_certificate(live.spec.as_ref()) == cluster.has_own_certificate
                 && has_peers(live.spec.as_ref()) == cluster.has_peers() =>
         {
             origin.insert(TEMPLATE_HASH.to_owned(), hash.clone());

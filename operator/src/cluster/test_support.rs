@@ -39,6 +39,7 @@ pub(super) fn observed(spec: &Value) -> Observed {
         names: ClusterNames::new("ns", "demo"),
         ca: None,
         server_certificate: None,
+        own_certificate: None,
         admin_token: None,
         ca_bundle: None,
         broker_trust: None,

@@ -42,6 +42,8 @@ pub(crate) struct ValidatedCluster {
     pub(crate) external: Option<ExternalSpec>,
     /// Every name that the server certificate carries.
     pub(crate) certificate_names: Vec<String>,
+    /// Whether `tls.secretName` is set.
+    pub(crate) has_own_certificate: bool,
     /// Labels for every object but the claims.
     pub(crate) common_labels: BTreeMap<String, String>,
     pub(crate) service_labels: BTreeMap<String, String>,

@@ -13,6 +13,8 @@ pub(crate) const FINALIZER: &str = "felix.dev/operator";
 pub(crate) const CLUSTER_LABEL: &str = "felix.dev/cluster";
 /// The label with a cluster's ID, on the objects that outlive the FelixCluster.
 pub(crate) const CLUSTER_ID_LABEL: &str = "felix.dev/cluster-id";
+/// On a copy of a cluster's CA bundle in another namespace: the namespace of the FelixCluster.
+pub(crate) const COPIED_FROM_LABEL: &str = "felix.dev/copied-from";
 /// The label that names the instance of an application, here the FelixCluster.
 pub(crate) const INSTANCE_LABEL: &str = "app.kubernetes.io/instance";
 /// The label that names who manages an object.
@@ -176,9 +178,14 @@ impl ClusterNames {
         format!("{}.{}.svc:{PEER_PORT}", self.headless_service(), self.namespace)
     }
 
+    /// The host that clients in this Kubernetes connect to.
+    pub(crate) fn client_host(&self) -> String {
+        format!("{}.{}.svc", self.client_service(), self.namespace)
+    }
+
     /// Host and port that clients in this Kubernetes connect to.
     pub(crate) fn client_address(&self) -> String {
-        format!("{}.{}.svc:{QUIC_PORT}", self.client_service(), self.namespace)
+        format!("{}:{QUIC_PORT}", self.client_host())
     }
 
     /// The labels that select the broker pods. They must never change, because a StatefulSet's selector is immutable. Kubernetes

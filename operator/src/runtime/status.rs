@@ -21,6 +21,11 @@ pub(crate) fn now() -> String {
     jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
+/// A time as messages show it, in whole seconds.
+pub(crate) fn timestamp(time: time::OffsetDateTime) -> jiff::Timestamp {
+    jiff::Timestamp::from_second(time.unix_timestamp()).unwrap_or(jiff::Timestamp::MAX)
+}
+
 /// Writes `status` to the object unless it equals `before`, the status that was read. Returns whether it wrote.
 ///
 /// The request names the resource version that was read. A uid would not do: the API server ignores it when it writes the

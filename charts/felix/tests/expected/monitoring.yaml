@@ -490,7 +490,7 @@ spec:
           annotations:
             runbook_url: docs/src/alerts.md#felixcertificateexpires
             summary: The certificate of {{ $labels.pod }} in {{ $labels.namespace }} expires within 14 days
-            description: The operator renews it long before. Is it running, and is the FelixCluster not paused?
+            description: The operator renews its own long before. Is it running, and is the FelixCluster not paused? With tls.secretName, see condition CertificateAccepted.
         - alert: FelixIssuerKeysOld
           expr: felix_issuer_keys_age_seconds > 3600
           labels:

@@ -3,6 +3,7 @@
 mod claims;
 mod config;
 mod disruption_budget;
+mod extra_certificate;
 mod identity;
 mod metadata;
 mod network_policy;
@@ -18,8 +19,10 @@ use k8s_openapi::api::core::v1::PodTemplateSpec;
 pub(crate) use self::{
     claims::{CLASS_MARK, ClaimTemplate, requested_text},
     disruption_budget::{disruption_budget, evictions_of},
+    extra_certificate::has_extra_certificate,
     network_policy::network_policy,
     peers::{PEER_FLAG, has_peers},
+    secrets::ca_copy,
     services::external as external_service,
     stateful_set::{Change, Template},
 };

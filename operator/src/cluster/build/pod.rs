@@ -14,6 +14,7 @@ use k8s_openapi::{
 
 use super::{
     config::{CONFIG_FILE, CONFIG_FOLDER, DATA_FOLDER, digest},
+    extra_certificate,
     metadata::with_common,
     peers, spread,
 };
@@ -141,7 +142,9 @@ fn variables(cluster: &ValidatedCluster) -> Vec<EnvVar> {
         value: Some(release.clone()),
         value_from: None,
     });
-    hold.chain(cluster.restores.map(restores::variable)).collect()
+    hold.chain(cluster.restores.map(restores::variable))
+        .chain(extra_certificate::variables(cluster))
+        .collect()
 }
 
 /// One projected volume: certificate and token change in it without a restart. The CA's key is not part of it.
@@ -169,6 +172,7 @@ fn config_volume(cluster: &ValidatedCluster) -> Volume {
     };
     let mut certificate = vec![file("tls.crt", "tls/tls.crt"), file("tls.key", "tls/tls.key")];
     certificate.extend(cluster.has_peers().then(|| file("ca.crt", "tls/ca.crt")));
+    certificate.extend(extra_certificate::items(cluster));
     // The files belong to root, and to fsGroup if there is one. No other process shares the container.
     let has_group = cluster.security_context.fs_group.is_some();
     Volume {

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use k8s_openapi::{
     ByteString,
     api::core::v1::{ConfigMap, Secret},
+    apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 
-use super::metadata::{owned, retained};
+use super::metadata::{owned, retained, with_common};
 use crate::{
     cluster::{material::Material, validated::ValidatedCluster},
-    k8s::names::{MIN_REPLICAS, string_map},
+    k8s::names::{COPIED_FROM_LABEL, FIELD_MANAGER, MANAGED_BY_LABEL, MIN_REPLICAS, string_map},
 };
 
 /// The CA with its key, and all CAs of the bundle. No pod of the cluster mounts it.
@@ -34,17 +35,41 @@ pub(super) fn ca(cluster: &ValidatedCluster, material: &Material) -> Secret {
     }
 }
 
-/// The CAs that clients should trust.
+/// The CAs that clients should trust. With an own certificate, the managed CAs also stand alone, for the admin API.
 pub(super) fn ca_bundle(cluster: &ValidatedCluster, material: &Material) -> ConfigMap {
+    let mut data = string_map([("ca.crt", material.client_bundle_pem().as_str())]);
+    if material.own.is_some() {
+        data.insert("admin-ca.crt".to_owned(), material.bundle_pem());
+    }
     ConfigMap {
         metadata: owned(cluster, cluster.names.ca()),
-        data: Some(string_map([("ca.crt", material.bundle_pem().as_str())])),
+        data: Some(data),
+        ..ConfigMap::default()
+    }
+}
+
+/// The clients' bundle for another namespace. It lacks the cluster's label, so that a FelixCluster of the same name there does not
+/// take it for its own.
+pub(crate) fn ca_copy(cluster: &ValidatedCluster, namespace: &str, bundle: &str) -> ConfigMap {
+    let labels = string_map([
+        (MANAGED_BY_LABEL, FIELD_MANAGER),
+        (COPIED_FROM_LABEL, cluster.names.namespace()),
+    ]);
+    ConfigMap {
+        metadata: ObjectMeta {
+            name: Some(cluster.names.ca()),
+            namespace: Some(namespace.to_owned()),
+            labels: Some(with_common(cluster, labels)),
+            ..ObjectMeta::default()
+        },
+        data: Some(string_map([("ca.crt", bundle)])),
         ..ConfigMap::default()
     }
 }
 
 /// The server certificate with its key. The bundle is in it so that its issuer is known whatever else is deleted.
 pub(super) fn server_certificate(cluster: &ValidatedCluster, material: &Material) -> Secret {
+    let own = material.own.iter().flat_map(|own| own.entries(&material.server));
     Secret {
         metadata: owned(cluster, cluster.names.server_certificate()),
         type_: Some("kubernetes.io/tls".to_owned()),
@@ -54,7 +79,7 @@ pub(super) fn server_certificate(cluster: &ValidatedCluster, material: &Material
                 ("tls.crt", &material.server.certificate),
                 ("tls.key", &material.server.key),
             ],
-            material.replacement.request_entry(),
+            own.chain(material.replacement.request_entry()),
         )),
         ..Secret::default()
     }

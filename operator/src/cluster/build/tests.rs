@@ -24,6 +24,7 @@ fn material() -> Material {
         bundle: vec!["CA certificate\n".to_owned(), "older CA certificate\n".to_owned()],
         replacement: Replacement::default(),
         server: pair("server"),
+        own: None,
         admin_token: "token".to_owned(),
     }
 }

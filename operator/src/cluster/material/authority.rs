@@ -15,6 +15,7 @@ use super::{
     KeyPairPem,
     certificate::{Parsed, split},
     key_pair,
+    own::OwnCertificate,
 };
 use crate::{
     cluster::observed::{BrokerTrust, Observed, secret_text},
@@ -199,11 +200,7 @@ impl Authority {
         if !self.replacement.is_requested() {
             return Ok(RENEWAL_DELAY);
         }
-        let Some(text) = observed.cluster.annotations().get(REPLACE_CA_DELAY) else {
-            return Ok(REQUESTED_DELAY);
-        };
-        let delay = DurationText::new(text).duration()?;
-        Ok(delay.try_into().unwrap_or(Duration::MAX))
+        grace_period(observed)
     }
 
     /// Whether this broker has done its part of the step.
@@ -278,8 +275,9 @@ impl Authority {
         let for_clients = observed.ca_bundle.as_ref();
         let for_clients = for_clients.and_then(|map| map.data.as_ref()?.get("ca.crt").cloned());
         let for_brokers = secret_text(observed.server_certificate.as_ref(), "ca.crt");
-        let bundle = Some(self.bundle.concat());
-        for_clients == bundle && for_brokers == bundle
+        let own = OwnCertificate::read(observed).unwrap_or_default();
+        let bundle = self.bundle.concat();
+        for_clients == Some(bundle.clone() + &own.cas_pem()) && for_brokers == Some(bundle)
     }
 }
 
@@ -296,6 +294,15 @@ pub(super) enum Signer {
 pub(crate) fn requested(observed: &Observed) -> Option<&String> {
     let annotations = observed.cluster.annotations();
     annotations.get(REPLACE_CA).filter(|value| !value.is_empty())
+}
+
+/// The time that clients get to learn of a CA that the user has asked for.
+pub(crate) fn grace_period(observed: &Observed) -> Result<Duration, DurationError> {
+    let Some(text) = observed.cluster.annotations().get(REPLACE_CA_DELAY) else {
+        return Ok(REQUESTED_DELAY);
+    };
+    let delay = DurationText::new(text).duration()?;
+    Ok(delay.try_into().unwrap_or(Duration::MAX))
 }
 
 fn signing_pair(

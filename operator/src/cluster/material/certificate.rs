@@ -87,9 +87,9 @@ pub(super) fn split(pem: &str) -> Vec<String> {
 
 /// The fields of a certificate that the operator checks.
 pub(super) struct Parsed {
-    is_ca: bool,
-    not_before: OffsetDateTime,
-    not_after: OffsetDateTime,
+    pub(super) is_ca: bool,
+    pub(super) not_before: OffsetDateTime,
+    pub(super) not_after: OffsetDateTime,
     pub(super) names: BTreeSet<String>,
     public_key: Vec<u8>,
     der: Vec<u8>,

@@ -7,7 +7,7 @@ use super::plan::{Inputs, Step};
 use crate::{
     cluster::{
         authentication::{self, Limits},
-        budget, claim_annotations, external, growth, membership,
+        budget, ca_copies, claim_annotations, external, growth, membership,
         observed::Observed,
         restart::RestartStep,
         state::ClusterState,
@@ -65,6 +65,9 @@ pub(super) async fn execute(
             let broker = state.reports.reached.as_ref().map(|broker| &broker.api);
             let broker = broker.zip(state.authentication.as_ref());
             state.external = external::sync(context, observed, cluster, broker, *dry_run).await?;
+        }
+        Step::SyncCaCopies { bundle } => {
+            state.ca_copies = Some(ca_copies::sync(context, observed, cluster, bundle).await?);
         }
         Step::Poll(_) => {}
     }

@@ -9,8 +9,10 @@ use kube::ResourceExt;
 use time::OffsetDateTime;
 
 use crate::cluster::{
+    ca_copies,
     ca_replacement::{self, PendingStep},
     claim_annotations, disruption, growth,
+    material::own::OwnCertificate,
     membership::{self, MemberChange},
     objects::Applied,
     observed::Observed,
@@ -72,6 +74,8 @@ pub(super) enum Step {
     DeferRestart(String),
     /// Apply the external Service and check its address. A dry run only checks.
     SyncExternalService { dry_run: bool },
+    /// Keep this CA bundle in the namespaces of `tls.caNamespaces`, and remove it from others.
+    SyncCaCopies { bundle: String },
     /// Write nothing, and reconcile again in time to see this change.
     Poll(Poll),
 }
@@ -91,6 +95,8 @@ pub(super) enum Poll {
     Logs,
     /// The replacement of the CA waits for this.
     Ca(PendingStep),
+    /// The certificate of `tls.secretName` may expire or become valid, or the grace period for its CA may end.
+    OwnCertificate,
 }
 
 /// The steps of a stage, in the order in which they run.
@@ -163,6 +169,10 @@ fn kubernetes_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
         let dry_run = object.spec.paused;
         steps.push(Step::SyncExternalService { dry_run });
     }
+    if ca_copies::has_work(inputs.observed) {
+        let bundle = inputs.applied.ca_bundle.clone();
+        steps.extend(bundle.map(|bundle| Step::SyncCaCopies { bundle }));
+    }
     steps
 }
 
@@ -199,6 +209,7 @@ fn polls(inputs: Inputs<'_>, state: &ClusterState) -> impl Iterator<Item = Poll>
         reports.lacks_buffers(cluster).then_some(Poll::UdpBuffers),
         (!reports.storage.is_empty()).then_some(Poll::Logs),
         ca_replacement::awaited(inputs.observed, inputs.now).map(Poll::Ca),
+        cluster.has_own_certificate.then_some(Poll::OwnCertificate),
     ]
     .into_iter()
     .flatten()
@@ -244,6 +255,17 @@ impl Step {
             Self::SyncExternalService { .. } => {
                 let is_pending = state.external.finding.as_ref()?.status != ConditionStatus::True;
                 (is_pending && state.reports.reached.is_some()).then_some(PENDING)
+            }
+            Self::SyncCaCopies { .. } => {
+                let is_done = state.ca_copies.as_ref()?.obstacles.is_empty();
+                Some(if is_done { SLOW } else { PENDING })
+            }
+            Self::Poll(Poll::OwnCertificate) => {
+                let is_waiting = state
+                    .own_certificate
+                    .as_ref()
+                    .is_some_and(OwnCertificate::is_waiting);
+                Some(if is_waiting { PENDING } else { SLOW })
             }
             Self::Poll(Poll::PeersBusy | Poll::Ca(PendingStep::Brokers)) => Some(FAST),
             Self::Poll(Poll::Pods) => Some(PENDING),

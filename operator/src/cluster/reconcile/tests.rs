@@ -3,12 +3,14 @@
 mod authentication;
 mod backoff;
 mod ca;
+mod ca_copies;
 mod claims;
 mod external;
 mod growth;
 mod health;
 mod maintenance;
 mod membership;
+mod own_certificate;
 mod races;
 mod refusals;
 mod restarts;

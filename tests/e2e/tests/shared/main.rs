@@ -15,6 +15,7 @@ mod idle;
 mod life;
 mod on_call;
 mod outside;
+mod own_certificate;
 mod refusals;
 mod replaced;
 mod rollout;

@@ -43,7 +43,7 @@ fn healthy(mut spec: Value) -> Case {
     state.workload.stateful_set = Some(set);
     let applied = Applied {
         has_stateful_set: !observed.cluster.spec.paused,
-        obstacle: None,
+        ..Applied::default()
     };
     let mut case = Case {
         observed,

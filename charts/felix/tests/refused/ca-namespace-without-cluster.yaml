@@ -1,0 +1,2 @@
+# expect: caNamespaces
+rbac: {caNamespaces: {shop: []}}

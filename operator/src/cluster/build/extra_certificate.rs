@@ -1,0 +1,48 @@
+//! Gives a pod the copy of the certificate that `tls.secretName` names.
+//!
+//! The pod depends only on whether the spec names a Secret, so a renewal, other names or another Secret restart nothing. The settings
+//! are variables that brokers before 0.3.0 ignore, so these go on serving with the managed certificate.
+
+use k8s_openapi::api::core::v1::{EnvVar, KeyToPath, PodSpec};
+
+use super::config::CONFIG_FOLDER;
+use crate::cluster::{
+    material::own::{EXTRA_CERTIFICATE, EXTRA_KEY},
+    validated::ValidatedCluster,
+};
+
+const CERTIFICATE_VARIABLE: &str = "EXTRA_FELIX_TLS_CERT";
+/// Each variable with its key in the Secret of the server certificate.
+const FILES: [(&str, &str); 2] = [
+    (CERTIFICATE_VARIABLE, EXTRA_CERTIFICATE),
+    ("EXTRA_FELIX_TLS_KEY", EXTRA_KEY),
+];
+
+/// Whether a pod, or the template of one, mounts the copy.
+pub(crate) fn has_extra_certificate(pod: Option<&PodSpec>) -> bool {
+    let containers = pod.into_iter().flat_map(|pod| &pod.containers);
+    let mut variables = containers.flat_map(|container| container.env.iter().flatten());
+    variables.any(|variable| variable.name == CERTIFICATE_VARIABLE)
+}
+
+/// The variables that name the files.
+pub(super) fn variables(cluster: &ValidatedCluster) -> impl Iterator<Item = EnvVar> {
+    files(cluster).map(|(variable, key)| EnvVar {
+        name: variable.to_owned(),
+        value: Some(format!("{CONFIG_FOLDER}/tls/{key}")),
+        value_from: None,
+    })
+}
+
+/// The keys to mount.
+pub(super) fn items(cluster: &ValidatedCluster) -> impl Iterator<Item = KeyToPath> {
+    files(cluster).map(|(_, key)| KeyToPath {
+        key: key.to_owned(),
+        path: format!("tls/{key}"),
+        mode: None,
+    })
+}
+
+fn files(cluster: &ValidatedCluster) -> impl Iterator<Item = (&'static str, &'static str)> {
+    FILES.into_iter().filter(|_| cluster.has_own_certificate)
+}

@@ -1,0 +1,94 @@
+//! Computes the condition CertificateAccepted, which only clusters with `tls.secretName` have. Pure.
+
+use felix_crds::Finding;
+use kube::ResourceExt;
+use time::OffsetDateTime;
+
+use crate::{
+    cluster::{
+        build::has_extra_certificate,
+        material::{
+            grace_period,
+            own::{Checked, OwnCertificate, check, expiry},
+        },
+        observed::Observed,
+        state::ClusterState,
+    },
+    k8s::names::REPLACE_CA_DELAY,
+    runtime::status::timestamp,
+};
+
+/// Whether the brokers are given the certificate that is in the Secret of `tls.secretName` now.
+const CERTIFICATE_ACCEPTED: &str = "CertificateAccepted";
+
+/// `now` is an RFC 3339 time stamp.
+pub(super) fn finding(observed: &Observed, state: &ClusterState, now: &str) -> Option<Finding> {
+    let secret = observed.cluster.spec.tls.secret_name.as_ref()?;
+    let now = OffsetDateTime::from_unix_timestamp(now.parse::<jiff::Timestamp>().ok()?.as_second()).ok()?;
+    let own = state
+        .own_certificate
+        .clone()
+        .or_else(|| OwnCertificate::read(observed));
+    let own = own.unwrap_or_default();
+    let expires = own.in_use.as_ref().and_then(expiry).map(timestamp);
+    let (reason, obstacle) = match check(observed, now)? {
+        Err(refusal) => (refusal.reason, refusal.message),
+        Ok(good) if own.in_use.as_ref() != Some(&good.pair) => waiting(observed, &own, &good),
+        Ok(_) => {
+            let message = format!(
+                "the certificate of Secret {secret} expires at {}. Kubernetes brings a new one to the brokers within two minutes",
+                expires.unwrap_or_default()
+            );
+            return lagging_broker(state)
+                .or_else(|| Some(Finding::yes(CERTIFICATE_ACCEPTED, "Accepted", message)));
+        }
+    };
+    let meanwhile = match expires {
+        Some(expires) => {
+            format!("The brokers keep the last good certificate, which is valid until {expires}")
+        }
+        None => "The brokers show the managed certificate meanwhile".to_owned(),
+    };
+    let message = format!("spec.tls.secretName: Secret {secret} {obstacle}. {meanwhile}");
+    Some(Finding::no(CERTIFICATE_ACCEPTED, reason, message))
+}
+
+/// Why a good certificate has not been copied.
+fn waiting(observed: &Observed, own: &OwnCertificate, good: &Checked) -> (&'static str, String) {
+    match (own.published_at(&good.ca), grace_period(observed)) {
+        (None, _) => ("Pending", "is taken next, unless spec.paused is true".to_owned()),
+        (Some(_), Err(error)) => (
+            "InvalidDelay",
+            format!("waits for a valid {REPLACE_CA_DELAY}: {error}"),
+        ),
+        (Some(since), Ok(period)) => {
+            let (bundle, until) = (observed.names.ca(), timestamp(since.saturating_add(period)));
+            let message = format!(
+                "has a new CA, which is now in ConfigMap {bundle}. Clients have until {until} to learn of it"
+            );
+            ("WaitingForClients", message)
+        }
+    }
+}
+
+/// A broker that cannot show the certificate although it is copied.
+fn lagging_broker(state: &ClusterState) -> Option<Finding> {
+    let is_too_old = |version: &str| version.starts_with("0.1.") || version.starts_with("0.2.");
+    if let Some(broker) = state
+        .reports
+        .brokers
+        .iter()
+        .find(|broker| is_too_old(&broker.version))
+    {
+        let message = format!(
+            "spec.tls.secretName: pod {} runs version {}, which shows only the managed certificate. Upgrade the brokers: set \
+             spec.image to 0.3.0 or later",
+            broker.pod, broker.version
+        );
+        return Some(Finding::no(CERTIFICATE_ACCEPTED, "BrokerTooOld", message));
+    }
+    let mut pods = state.workload.pods.iter();
+    let pod = pods.find(|pod| !has_extra_certificate(pod.spec.as_ref()))?;
+    let message = format!("pod {} shows the certificate after its restart", pod.name_any());
+    Some(Finding::no(CERTIFICATE_ACCEPTED, "Restarting", message))
+}
