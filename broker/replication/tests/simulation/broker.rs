@@ -6,11 +6,11 @@ use std::{
 };
 
 use felix_core::ShardConfig;
-use felix_log::{Sizes, Volume, VolumeConfig, is_resource_exhausted};
+use felix_log::{Sizes, Volume, VolumeConfig, Worker, is_resource_exhausted};
 use felix_replication::{Driver, Limits, PeerStatus, ReplicaConfig, ReplicationBudget, TickSchedule};
 use felix_wire::{Nanos, Offset, Reached, Term};
 
-use crate::{machine::FakeMachine, model::Shard, replica::SimReplica, threads::Threads};
+use crate::{dice::Dice, machine::FakeMachine, model::Shard, replica::SimReplica, threads::Threads};
 
 const SILENT_TICKS: u32 = 9;
 
@@ -111,6 +111,18 @@ impl Process {
             };
             self.replicas
                 .insert(number, SimReplica::open(&self.volume, shard, config));
+        }
+    }
+
+    /// Lets random threads of the volume do a step each.
+    pub(crate) fn step_threads(&mut self, steps: usize, splits_commits: bool, dice: &mut Dice) {
+        for _ in 0..steps {
+            let worker = dice.pick(&Worker::ALL);
+            if splits_commits {
+                self.threads.step(&self.volume, worker, dice);
+            } else {
+                self.volume.step(worker);
+            }
         }
     }
 

@@ -3,7 +3,7 @@
 use std::{mem, sync::Arc, time::Duration};
 
 use felix_core::Effect;
-use felix_log::{Hole, Machine, RepairResponse, RepairSource, Sizes, Worker};
+use felix_log::{Hole, Machine, RepairResponse, RepairSource, Sizes};
 use felix_replication::{Cause, Event, Limits, Message, Role};
 use felix_wire::Offset;
 
@@ -169,14 +169,8 @@ impl Cluster {
             process.volume.tick();
         }
         if broker.disk_hangs_until <= self.now {
-            for _ in 0..self.dice.index(6 * self.shards.len() + 6) {
-                let worker = self.dice.pick(&Worker::ALL);
-                if self.splits_commits {
-                    process.threads.step(&process.volume, worker, &mut self.dice);
-                } else {
-                    process.volume.step(worker);
-                }
-            }
+            let steps = self.dice.index(6 * self.shards.len() + 6);
+            process.step_threads(steps, self.splits_commits, &mut self.dice);
             self.counts.second_commits += mem::take(&mut process.threads.second_commits);
         }
         if broker.machine.state().has_crashed {
