@@ -33,6 +33,9 @@ pub struct ClusterStatus {
     /// Number of shards that are being moved to another broker, or are about to be.
     #[serde(default)]
     pub shards_moving: usize,
+    /// Number of quorum shards with a majority of their replicas in one zone. Brokers that know no zones leave it out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shards_with_zone_majority: Option<usize>,
     /// All members, including those that are down, ordered by name.
     #[serde(default)]
     pub brokers: Vec<Member>,
@@ -71,6 +74,9 @@ pub struct Member {
     /// Its address for other brokers.
     #[serde(default)]
     pub peer_address: String,
+    /// The zone that it runs in, if the catalogue has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
     /// Whether it votes in the catalogue's Raft group. Otherwise it is a learner.
     pub voter: bool,
     /// Whether it is reachable and may serve its shards.
@@ -99,6 +105,14 @@ impl Member {
     pub const fn has_logs(&self) -> bool {
         self.durable_shards > 0 || self.replicas > 0
     }
+}
+
+/// The body of `PUT /api/v1/cluster/brokers/{id}/zone`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PutZone {
+    /// The name of the zone.
+    pub zone: String,
 }
 
 /// The response of `GET /api/v1/cluster/may-stop`.

@@ -31,7 +31,7 @@ pub use self::{
     },
     broker::{BrokerInfo, Storage, UdpBuffer, UdpBuffers},
     client::{Client, Config},
-    cluster::{ClusterStatus, MayStop, Member, MemberState},
+    cluster::{ClusterStatus, MayStop, Member, MemberState, PutZone},
     error::{Error, ErrorBody, Setting},
     group::{Group, GroupKind, GroupList, GroupShard, ResetGroup},
     shard::{OffsetRange, Placement, Shard, ShardList, ShardOffset, Subscription, SubscriptionList},

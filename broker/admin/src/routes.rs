@@ -7,8 +7,8 @@ use serde::{Serialize, de::IgnoredAny};
 
 use crate::{
     AuthenticationResponse, BrokerInfo, CatalogueVersion, Client, ClientList, ClusterStatus, Error,
-    GroupList, MayStop, PutAuthentication, PutStream, ResetGroup, ShardList, StreamList, StreamResponse,
-    SubscriptionList,
+    GroupList, MayStop, PutAuthentication, PutStream, PutZone, ResetGroup, ShardList, StreamList,
+    StreamResponse, SubscriptionList,
     paths::{self, encode},
 };
 
@@ -136,6 +136,16 @@ impl Client {
         let method = if draining { Method::PUT } else { Method::DELETE };
         self.call_without_result(method, &(paths::member(id) + "/drain"))
             .await
+    }
+
+    /// Sets the zone of a member. The first one ends the possibility of a rollback to 0.2.0, which responds with 404.
+    pub async fn set_zone(&self, id: &str, zone: &str) -> Result<(), Error> {
+        let request = PutZone {
+            zone: zone.to_owned(),
+        };
+        self.call_with(Method::PUT, &(paths::member(id) + "/zone"), &request)
+            .await
+            .map(|IgnoredAny| ())
     }
 
     /// Removes a member that has no logs.

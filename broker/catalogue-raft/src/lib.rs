@@ -13,6 +13,8 @@ mod voters;
 
 use std::collections::BTreeMap;
 
+use felix_catalogue::Zones;
+
 pub use codec::FileError;
 pub use log::Log;
 pub use node::{Halt, Output, RaftNode};
@@ -32,6 +34,11 @@ pub trait Document: Clone {
 
     /// The node ids of the desired members, none of which is 0. The leader changes the group's membership to match.
     fn members(&self) -> BTreeMap<u64, Availability>;
+
+    /// The zones of the members, over which the leader spreads the votes.
+    fn zones(&self) -> Zones {
+        Zones::default()
+    }
 }
 
 /// Whether a member is fit to be a voter.

@@ -1,8 +1,9 @@
 //! Decides which members are voters: one in a group of one or two, three in a group of three or four, and five in a larger one.
-//! The others are learners. The membership changes by one member at a time.
+//! The others are learners. The voters are spread over zones. The membership changes by one member at a time.
 
-use std::collections::BTreeMap;
+use std::{cmp::Reverse, collections::BTreeMap};
 
+use felix_catalogue::Zones;
 use raft::eraftpb::{ConfChange, ConfChangeType, ConfState};
 
 use crate::{
@@ -25,6 +26,7 @@ impl MembershipChange {
         leader: u64,
         now: &ConfState,
         wanted: &BTreeMap<u64, Availability>,
+        zones: &Zones,
         is_caught_up: impl Fn(u64) -> bool,
     ) -> Option<Self> {
         let others = || now.voters.iter().copied().filter(|id| *id != leader);
@@ -42,43 +44,42 @@ impl MembershipChange {
         {
             return Some(Self::MakeLearner(*new));
         }
-        let staying = wanted
-            .values()
-            .filter(|availability| **availability != Availability::Leaving)
-            .count();
-        let size = if staying >= 5 {
-            5
-        } else if wanted.len() >= 3 {
-            3
-        } else {
-            1
-        };
-        let spare = || learners().filter(|id| wanted[id] == Availability::Available && is_caught_up(*id));
-        let voters = now.voters.len();
+        let (voters, size) = (now.voters.len(), number_of_voters(wanted, zones));
         let is_unfit = |id: &u64| wanted.get(id) != Some(&Availability::Available);
+        let mut spare: Vec<_> = learners()
+            .filter(|id| !is_unfit(id) && is_caught_up(*id))
+            .collect();
+        spare.sort_unstable();
+        let fit: Vec<_> = now.voters.iter().copied().filter(|id| !is_unfit(id)).collect();
+        let best = zones.choose(&fit, spare.iter().copied());
         let leaves_a_majority = |id: &u64| {
             1 + others()
                 .filter(|other| other != id && is_caught_up(*other))
                 .count()
                 > (voters - 1) / 2
         };
+        let in_zone_of = |id: u64| zones.count_in_zone_of(id, &fit);
         let weakest = others()
             .filter(leaves_a_majority)
-            .min_by_key(|id| (!is_unfit(id), is_caught_up(*id), *id));
+            .min_by_key(|id| (!is_unfit(id), Reverse(in_zone_of(*id)), is_caught_up(*id), *id));
         if voters > size {
             return weakest.map(Self::MakeLearner);
         }
         // An even number of voters tolerates no more failures than one voter fewer, so it is only a transitional state.
         if voters.is_multiple_of(2) {
-            return spare()
-                .min()
+            return best
                 .map(Self::Promote)
                 .or_else(|| weakest.filter(is_unfit).map(Self::MakeLearner));
         }
-        let grows = voters < size && spare().count() >= 2;
-        spare()
-            .min()
-            .filter(|_| grows || others().any(|id| is_unfit(&id)))
+        let grows = voters < size && spare.len() >= 2;
+        // The next change demotes a voter of the fullest zone. That must be certain to leave a majority, or another voter would be
+        // demoted, and promoted again for ever.
+        let spreads = |new: u64| {
+            voters == size
+                && others().all(&is_caught_up)
+                && others().any(|id| in_zone_of(id) > in_zone_of(new))
+        };
+        best.filter(|new| grows || others().any(|id| is_unfit(&id)) || spreads(*new))
             .map(Self::Promote)
     }
 
@@ -116,6 +117,23 @@ impl MembershipChange {
     }
 }
 
+/// Five voters survive the loss of two brokers. But three are chosen if only they survive the loss of any zone, for example with
+/// one broker in each of two zones and all others in a third.
+fn number_of_voters(wanted: &BTreeMap<u64, Availability>, zones: &Zones) -> usize {
+    let staying = wanted
+        .iter()
+        .filter(|(_, availability)| **availability != Availability::Leaving);
+    let staying: Vec<_> = staying.map(|(id, _)| *id).collect();
+    let survives = |size| !zones.has_majority_in_one(&zones.choose_group(size, &staying));
+    if staying.len() >= 5 && (survives(5) || !survives(3)) {
+        5
+    } else if wanted.len() >= 3 {
+        3
+    } else {
+        1
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -140,8 +158,26 @@ mod tests {
             }
         };
         let wanted = (1..=members).map(|id| (id, availability(id))).collect();
-        let mut now = ConfState::from((1..=voters, []));
-        while let Some(step) = MembershipChange::next(1, &now, &wanted, |id| !down.contains(&id)) {
+        settle_in_zones(
+            ConfState::from((1..=voters, [])),
+            &wanted,
+            &Zones::default(),
+            down,
+        )
+        .voters
+    }
+
+    fn settle_in_zones(
+        mut now: ConfState,
+        wanted: &BTreeMap<u64, Availability>,
+        zones: &Zones,
+        down: &[u64],
+    ) -> ConfState {
+        for _ in 0..40 {
+            let Some(step) = MembershipChange::next(1, &now, wanted, zones, |id| !down.contains(&id)) else {
+                assert_eq!(now.voters.len() + now.learners.len(), wanted.len());
+                return now;
+            };
             now.voters.retain(|id| *id != step.change().node_id);
             now.learners.retain(|id| *id != step.change().node_id);
             match step {
@@ -151,8 +187,61 @@ mod tests {
             }
             assert!(2 * now.voters.iter().filter(|id| down.contains(id)).count() < now.voters.len());
         }
-        assert_eq!(now.voters.len() + now.learners.len(), wanted.len());
-        now.voters
+        panic!("the changes do not end in {zones:?}");
+    }
+
+    /// Checks the voters against every other choice among the members 1 to `members`.
+    fn assert_spread(voters: &[u64], members: u64, zone_of: impl Fn(u64) -> usize) {
+        let count =
+            |ids: &[u64]| [0, 1, 2, 3].map(|zone| ids.iter().filter(|id| zone_of(**id) == zone).count());
+        let (have, votes) = (count(&Vec::from_iter(1..=members)), count(voters));
+        let fullest = *votes.iter().max().unwrap();
+        let seen = format!("{votes:?} of {have:?}");
+        assert!(
+            (0..4).all(|zone| votes[zone] == have[zone] || votes[zone] + 1 >= fullest),
+            "{seen}"
+        );
+        let has_three_zones = have.iter().filter(|count| **count > 0).count() >= 3;
+        assert!(!has_three_zones || 2 * fullest < voters.len(), "{seen}");
+        let five_fit = !has_three_zones || have.iter().map(|count| *count.min(&2)).sum::<usize>() >= 5;
+        assert_eq!(
+            voters.len(),
+            if members >= 5 && five_fit { 5 } else { 3 },
+            "{seen}"
+        );
+    }
+
+    #[test]
+    fn votes_are_spread_over_zones_also_after_an_outage_and_a_drain() {
+        use Availability::{Available, Leaving, Silent};
+        for members in 3..=9_u64 {
+            // Each layout has two bits for the zone of each member. The step is a prime, so that all bits vary.
+            for layout in (0..1_usize << (2 * members)).step_by(if members <= 5 { 1 } else { 211 }) {
+                let zone_of = |id: u64| (layout >> (2 * (id - 1))) & 3;
+                let zones = Zones::new((1..=members).map(|id| (id, ["a", "b", "c", "d"][zone_of(id)])));
+                let with = |marked: &[u64], mark| {
+                    let availability = |id| if marked.contains(&id) { mark } else { Available };
+                    BTreeMap::from_iter((1..=members).map(|id| (id, availability(id))))
+                };
+                let all = with(&[], Available);
+                let before = settle_in_zones(ConfState::from(([1], [])), &all, &Zones::default(), &[]);
+                // A voter that lags must not make the changes go on for ever.
+                let lagging = settle_in_zones(before, &all, &zones, &[2]);
+                let mut now = settle_in_zones(lagging, &all, &zones, &[]);
+                assert_spread(&now.voters, members, zone_of);
+
+                let down = Vec::from_iter((1..=members).filter(|id| zone_of(*id) == zone_of(members)));
+                if !down.contains(&1) && !zones.has_majority_in_one(&now.voters) {
+                    now = settle_in_zones(now, &with(&down, Silent), &zones, &down);
+                    now = settle_in_zones(now, &all, &zones, &[]);
+                    assert_spread(&now.voters, members, zone_of);
+                }
+                if members > 3 {
+                    now = settle_in_zones(now, &with(&[members], Leaving), &zones, &[]);
+                    assert_spread(&now.voters, members - 1, zone_of);
+                }
+            }
+        }
     }
 
     #[test]

@@ -11,6 +11,7 @@ mod removal;
 mod replicas;
 mod shard;
 mod upgrade;
+mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,6 +27,7 @@ pub(crate) use replicas::MAJORITY;
 pub use replicas::{REPLICATION_FACTOR, ReplicaEntry, Replicas};
 pub use shard::{ShardEntry, ShardRef};
 pub use upgrade::{Announcement, UpgradeError};
+pub use zones::{ZONE_GRAMMAR, is_zone};
 
 /// Maximum number of streams. The document is rewritten as a whole on each change.
 const MAX_STREAMS: usize = 10_000;

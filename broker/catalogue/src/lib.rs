@@ -11,11 +11,12 @@ mod reserve;
 mod spec;
 mod status;
 mod store;
+mod zones;
 
 pub use catalogue::{
     Announcement, Catalogue, Change, ChangeError, Contact, GROUPS_LEVEL, MAX_BROKERS, Member, Move,
     PutAuthentication, PutOutcome, PutStream, REPLICATION_FACTOR, REPLICATION_LEVEL, ReplicaEntry, Replicas,
-    ShardEntry, ShardRef, StreamEntry, UpgradeError,
+    ShardEntry, ShardRef, StreamEntry, UpgradeError, ZONE_GRAMMAR, is_zone,
 };
 pub use file::{FileStore, OpenError};
 pub use release::Release;
@@ -26,3 +27,4 @@ pub use spec::{
 };
 pub use status::{BrokerStatus, BrokerStatuses, LeaderStatus, ReplicaStatus, Voters};
 pub use store::{CatchUpFuture, Store, SwapError, SwapFuture};
+pub use zones::Zones;

@@ -8,6 +8,7 @@ mod isolation;
 mod member_status;
 pub(crate) mod membership;
 pub(crate) mod moves;
+pub(crate) mod own_zone;
 mod raft_driver;
 pub(crate) mod rebalancer;
 pub(crate) mod repair;
@@ -55,6 +56,8 @@ pub(crate) struct Cluster {
     level: u32,
     pub(crate) started: SyncCounter,
     join: Vec<String>,
+    /// The setting `zone`.
+    zone: Option<String>,
     pub(crate) raft: Arc<RaftDriver>,
     pub(crate) status: MemberStatus,
 }
@@ -99,6 +102,7 @@ impl Cluster {
             level: settings.formats().level(),
             started,
             join: settings.peers_to_join().map(str::to_owned).collect(),
+            zone: settings.zone.clone(),
         })
     }
 

@@ -32,3 +32,4 @@ mod stored_replicas;
 mod upgrade_gate;
 mod versions;
 mod volumes;
+mod zones;

@@ -71,6 +71,9 @@ pub struct Member {
     /// Whether its shards and its vote are being moved to others.
     #[serde(default, skip_serializing_if = "is_default")]
     pub draining: bool,
+    /// The zone that it runs in, if that is known.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub zone: Option<String>,
 }
 
 impl Catalogue {

@@ -101,21 +101,24 @@ impl Catalogue {
         }
     }
 
-    /// Assigns the replicas of a new quorum stream round-robin, beginning with the brokers that have the fewest.
+    /// Assigns the replicas of a new quorum stream round-robin, beginning with the brokers that have the fewest. A broker
+    /// whose zone has a replica of the shard already keeps its turn for the next shard.
     pub(super) fn place_replicas(
         &self,
         shards: &mut [ShardEntry],
         version: u64,
         unreachable: &[u64],
     ) -> Result<(), SpecError> {
-        let mut brokers = self.brokers_for_replicas(unreachable)?.into_iter().cycle();
+        let (mut queue, zones) = (self.brokers_for_replicas(unreachable)?, self.zones());
         let (mut of_stream, mut of_class) = (
             Counts::default(),
             Counts::leaders(self.shards_of(StreamClass::Quorum)),
         );
         for shard in shards {
+            let group = zones.choose_group(REPLICATION_FACTOR, &queue);
+            queue.sort_by_key(|node_id| group.contains(node_id));
             let mut chosen: [u64; REPLICATION_FACTOR] =
-                std::array::from_fn(|_| brokers.next().unwrap_or_default());
+                std::array::from_fn(|index| group.get(index).copied().unwrap_or_default());
             chosen.sort_by_key(|node_id| (of_stream.of(*node_id), of_class.of(*node_id)));
             (shard.broker, shard.placed) = (chosen[0], version);
             shard.replicas = Some(Replicas::initial(chosen, version));

@@ -1,11 +1,11 @@
-//! The rebalancing planner, which decides which shards move next. It empties draining brokers, and balances replicas, durable
-//! shards and preferred leaders among the others. Each step makes the counts more even, so the moves come to an end. Memory
-//! shards never move.
+//! The rebalancing planner, which decides which shards move next. It empties draining brokers, spreads the replicas of each
+//! shard over zones, and balances replicas, durable shards and preferred leaders. Each step spreads a shard better, or makes the
+//! counts more even and spreads no shard worse, so the moves come to an end. Memory shards never move.
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use super::{Catalogue, REPLICATION_LEVEL, ReplicaEntry, ShardEntry, ShardRef, placement::Counts};
-use crate::StreamClass;
+use crate::{StreamClass, Zones};
 
 /// Maximum number of concurrent moves for each class. All moves share one rate limit, so this bounds only the memory and the open
 /// files.
@@ -19,12 +19,28 @@ struct Brokers<'a> {
     up: &'a BTreeSet<u64>,
     /// The brokers that are up and not draining.
     targets: Vec<u64>,
+    /// The brokers that are neither silent nor draining. Unlike `targets`, this includes those that are just restarting.
+    accepting: Vec<u64>,
     draining: Vec<u64>,
+    zones: Zones,
     /// The brokers that have had no space for a replica of a quorum shard.
     full: &'a BTreeSet<u64>,
     /// Whether all brokers that stay are up. Otherwise balancing pauses: a new broker may be the replacement of the missing one,
     /// and should get that broker's shards and not those of the others.
     are_all_up: bool,
+}
+
+impl Brokers<'_> {
+    /// Whether the replica on `from` would be in no better zone on any other broker than on `to`. If the better broker is full or
+    /// is restarting, the move waits for it, because zones count before balance and before a quick drain.
+    fn is_best_zone(&self, shard: &ShardEntry, from: u64, to: u64) -> bool {
+        let candidates = [to].into_iter().chain(self.accepting.iter().copied());
+        self.zones.choose(&shard.brokers_beside(from), candidates) == Some(to)
+    }
+
+    fn is_full(&self, class: StreamClass, broker: u64) -> bool {
+        class == StreamClass::Quorum && self.full.contains(&broker)
+    }
 }
 
 impl Catalogue {
@@ -47,16 +63,17 @@ impl Catalogue {
             .collect::<BTreeSet<_>>();
         let (draining, staying): (Vec<u64>, Vec<u64>) =
             members.keys().partition(|node_id| members[*node_id].draining);
-        let targets: Vec<_> = staying
-            .iter()
-            .copied()
-            .filter(|node_id| up.contains(node_id) && members[node_id].accepts_shards())
-            .collect();
+        let mut accepting = staying.clone();
+        accepting.retain(|node_id| members[node_id].accepts_shards());
+        let mut targets = accepting.clone();
+        targets.retain(|node_id| up.contains(node_id));
         let brokers = Brokers {
             up,
             are_all_up: targets == staying,
             targets,
+            accepting,
             draining,
+            zones: self.zones(),
             full,
         };
         self.redirect_moves(&brokers);
@@ -113,7 +130,12 @@ impl Catalogue {
                         || brokers.full.contains(&replica.broker))
             };
             for replica in replicas.wanted.iter().filter(needs_new_target) {
-                match self.choose_target(&at, &with_space, &mut counts) {
+                let mut targets = with_space.clone();
+                let latest = self.shard(&at);
+                targets.retain(|to| {
+                    latest.is_some_and(|shard| brokers.is_best_zone(shard, replica.broker, *to))
+                });
+                match self.choose_target(&at, replica.broker, &targets, &mut counts) {
                     Some(to) => self.begin_move(&at, replica.broker, to),
                     None => self.revert_move(&at, replica.broker, &brokers.targets),
                 }
@@ -121,45 +143,107 @@ impl Catalogue {
         }
     }
 
-    /// Chooses the emptiest of the brokers that can take a replica of the shard, and adds that replica to `counts`.
-    pub(super) fn choose_target(&self, at: &ShardRef, targets: &[u64], counts: &mut Counts) -> Option<u64> {
-        let entry = self.streams.get(&at.stream)?;
-        let free = targets
-            .iter()
-            .copied()
-            .filter(|node_id| self.is_free_of(*node_id, entry, at.shard));
-        free.min_by_key(|node_id| counts.of(*node_id))
-            .inspect(|node_id| counts.add(*node_id, 1))
+    /// Chooses the broker that takes a shard's replica from `from`: the emptiest in the best zone. Adds that replica to `counts`.
+    pub(super) fn choose_target(
+        &self,
+        at: &ShardRef,
+        from: u64,
+        targets: &[u64],
+        counts: &mut Counts,
+    ) -> Option<u64> {
+        let (entry, shard) = (self.streams.get(&at.stream)?, self.shard(at)?);
+        let mut free = targets.to_vec();
+        free.retain(|node_id| self.is_free_of(*node_id, entry, at.shard));
+        free.sort_by_key(|node_id| counts.of(*node_id));
+        let chosen = self.zones().choose(&shard.brokers_beside(from), free);
+        chosen.inspect(|node_id| counts.add(*node_id, 1))
     }
 
-    /// The next move: the shard, the source broker and the target broker.
+    /// The next move: the shard, the source broker and the target broker. Drains come first, then zones, then balance.
     fn next_move(&self, class: StreamClass, brokers: &Brokers<'_>) -> Option<(ShardRef, u64, u64)> {
         let counts = Counts::replicas(self.shards_of(class));
         let mut targets = brokers.targets.clone();
-        let is_full = |node_id: &u64| class == StreamClass::Quorum && brokers.full.contains(node_id);
-        targets.sort_by_key(|node_id| (is_full(node_id), counts.of(*node_id)));
-        let emptied = brokers.draining.iter().filter(|node_id| counts.of(**node_id) > 0);
-        let mut pairs: Vec<_> = emptied
-            .flat_map(|from| targets.iter().map(|to| (*from, *to)))
-            .collect();
-        if pairs.is_empty() && brokers.are_all_up {
-            // Move only from the fullest broker to the emptiest. After any other move the replica might have to move a second
-            // time.
-            let from = *targets.iter().max_by_key(|node_id| counts.of(**node_id))?;
-            let to = *targets.first().filter(|node_id| !is_full(node_id))?;
-            pairs.extend((counts.of(from) > counts.of(to) + 1).then_some((from, to)));
+        targets.sort_by_key(|node_id| (brokers.is_full(class, *node_id), counts.of(*node_id)));
+        let between = |(from, to)| Some((self.shard_to_move(class, from, to, brokers)?, from, to));
+        let emptied = || brokers.draining.iter().filter(|node_id| counts.of(**node_id) > 0);
+        let mut drains = emptied().flat_map(|from| targets.iter().map(move |to| (*from, *to)));
+        let urgent = drains.find_map(between);
+        let urgent = urgent.or_else(|| self.move_to_spread(class, &targets, &counts, brokers));
+        if urgent.is_some() || emptied().next().is_some() || !brokers.are_all_up {
+            return urgent;
         }
-        pairs
-            .into_iter()
-            .find_map(|(from, to)| Some((self.shard_to_move(class, from, to, brokers.up)?, from, to)))
+        between(self.pair_to_balance(class, &targets, &counts, brokers)?)
+    }
+
+    /// A move that takes a replica out of a zone with the majority of its shard. `targets` begins with the emptiest broker.
+    fn move_to_spread(
+        &self,
+        class: StreamClass,
+        targets: &[u64],
+        counts: &Counts,
+        brokers: &Brokers<'_>,
+    ) -> Option<(ShardRef, u64, u64)> {
+        let mut streams = self.streams.iter().filter(|(_, entry)| entry.spec.class == class);
+        streams.find_map(|(name, entry)| {
+            (0..).zip(&entry.shards).find_map(|(number, shard)| {
+                let mut sources = shard.replicas.as_ref()?.brokers();
+                let can_move =
+                    || !shard.is_moving() && shard.holders().all(|node_id| brokers.up.contains(&node_id));
+                if !brokers.zones.has_majority_in_one(&sources) || !can_move() {
+                    return None;
+                }
+                let is_free = |to: &u64| !brokers.is_full(class, *to) && self.is_free_of(*to, entry, number);
+                sources.sort_by_key(|node_id| Reverse(counts.of(*node_id)));
+                sources.into_iter().find_map(|from| {
+                    // The source is the first candidate, so only a better zone wins.
+                    let candidates = [from].into_iter().chain(targets.iter().copied().filter(is_free));
+                    let to = brokers.zones.choose(&shard.brokers_beside(from), candidates)?;
+                    (to != from).then(|| (ShardRef::new(name, entry, number), from, to))
+                })
+            })
+        })
+    }
+
+    /// The fullest broker and the emptiest one between which the zones allow a move. After a move between any others, the replica
+    /// might have to move a second time. `targets` begins with the emptiest broker.
+    fn pair_to_balance(
+        &self,
+        class: StreamClass,
+        targets: &[u64],
+        counts: &Counts,
+        brokers: &Brokers<'_>,
+    ) -> Option<(u64, u64)> {
+        let mut sources = targets.to_vec();
+        sources.sort_by_key(|node_id| counts.of(*node_id));
+        let mut pairs = sources
+            .iter()
+            .rev()
+            .flat_map(|from| targets.iter().map(move |to| (*from, *to)));
+        pairs.find(|&(from, to)| {
+            let may_move =
+                |shard: &ShardEntry| shard.is_held_by(from) && brokers.is_best_zone(shard, from, to);
+            counts.of(from) > counts.of(to) + 1
+                && !brokers.is_full(class, to)
+                && self.shards_of(class).any(may_move)
+        })
     }
 
     /// Chooses a shard that can move, from the stream that is spread most unevenly over the two brokers.
-    fn shard_to_move(&self, class: StreamClass, from: u64, to: u64, up: &BTreeSet<u64>) -> Option<ShardRef> {
+    fn shard_to_move(
+        &self,
+        class: StreamClass,
+        from: u64,
+        to: u64,
+        brokers: &Brokers<'_>,
+    ) -> Option<ShardRef> {
         let can_move = |shard: &ShardEntry| {
             // The source of a quorum shard need not be up, because the other two replicas have a majority.
-            let is_there = |node_id| up.contains(&node_id) || (node_id == from && shard.replicas.is_some());
-            !shard.is_moving() && shard.is_held_by(from) && shard.holders().all(is_there)
+            let is_there =
+                |node_id| brokers.up.contains(&node_id) || (node_id == from && shard.replicas.is_some());
+            !shard.is_moving()
+                && shard.is_held_by(from)
+                && shard.holders().all(is_there)
+                && brokers.is_best_zone(shard, from, to)
         };
         let streams = self.streams.iter().filter(|(_, entry)| entry.spec.class == class);
         let candidates = streams.filter_map(|(name, entry)| {

@@ -10,7 +10,7 @@ use crate::{BrokerStatuses, SpecError, StreamClass};
 
 const MAX_STREAMS_NAMED: usize = 10;
 
-fn refusal(message: impl Into<String>) -> ChangeError {
+pub(super) fn refusal(message: impl Into<String>) -> ChangeError {
     SpecError {
         field: "broker",
         message: message.into(),
@@ -162,7 +162,7 @@ impl Catalogue {
             let replaced = if shard.replicas.is_some() {
                 self.replace_replica_on(&at, lost, &targets, &mut replicas)
             } else {
-                self.restart_empty(&at, &targets, &mut durable)
+                self.restart_empty(&at, lost, &targets, &mut durable)
             };
             replaced.ok_or_else(|| refusal(format!("no running broker can take its replica of {at}; start a new broker in its place, and try again")))?;
         }
@@ -197,7 +197,7 @@ impl Catalogue {
         let new = staying.or_else(|| {
             Some(ReplicaEntry {
                 id: self.version + 1,
-                broker: self.choose_target(at, targets, counts)?,
+                broker: self.choose_target(at, lost, targets, counts)?,
             })
         })?;
         self.change_shard(at, |shard, version| {
@@ -205,8 +205,14 @@ impl Catalogue {
         })
     }
 
-    fn restart_empty(&mut self, at: &ShardRef, targets: &[u64], counts: &mut Counts) -> Option<()> {
-        let target = self.choose_target(at, targets, counts)?;
+    fn restart_empty(
+        &mut self,
+        at: &ShardRef,
+        lost: u64,
+        targets: &[u64],
+        counts: &mut Counts,
+    ) -> Option<()> {
+        let target = self.choose_target(at, lost, targets, counts)?;
         self.change_shard(at, |shard, version| {
             (shard.broker, shard.placed) = (target, version);
             shard.term += 1;
@@ -248,7 +254,7 @@ impl Catalogue {
         held.map(|(name, _)| name.as_str())
     }
 
-    fn member(&self, broker: u64) -> Result<&Member, ChangeError> {
+    pub(super) fn member(&self, broker: u64) -> Result<&Member, ChangeError> {
         self.members()
             .get(&broker)
             .ok_or_else(|| refusal("no broker has this id; GET /api/v1/cluster lists them"))

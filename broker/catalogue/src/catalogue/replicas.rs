@@ -67,6 +67,11 @@ impl Replicas {
         self.wanted.iter().chain(&self.leaving).copied()
     }
 
+    /// The brokers of the wanted replicas.
+    pub(super) fn brokers(&self) -> [u64; REPLICATION_FACTOR] {
+        self.wanted.map(|replica| replica.broker)
+    }
+
     /// The replica on a broker.
     pub fn on(&self, broker: u64) -> Option<ReplicaEntry> {
         self.all().find(|replica| replica.broker == broker)
@@ -91,6 +96,12 @@ impl Replicas {
 }
 
 impl ShardEntry {
+    /// The brokers of the wanted replicas that stay if the one on `from` moves. Only a quorum shard has any.
+    pub(super) fn brokers_beside(&self, from: u64) -> Vec<u64> {
+        let brokers = self.replicas.iter().flat_map(Replicas::brokers);
+        brokers.filter(|broker| *broker != from).collect()
+    }
+
     /// Makes `new` a wanted replica in place of the one on the broker `from`, and returns the replaced one.
     pub(super) fn replace_replica(
         &mut self,

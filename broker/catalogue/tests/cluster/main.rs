@@ -7,3 +7,4 @@ mod losses;
 mod planning;
 mod stopping;
 mod world;
+mod zones;

@@ -33,7 +33,7 @@ pub(crate) async fn list(connection: &Connection, options: Options) -> Result<()
     let printed = if options.json {
         brokers.iter().map(escape::json_line).collect()
     } else {
-        table::render(&HEADINGS, brokers.iter().map(row))
+        render(&brokers)
     };
     output::write(printed).await?;
     if let Some(note) = note {
@@ -72,6 +72,7 @@ fn problem(cluster: &Value) -> Option<String> {
         ("shardsWithoutLeader", "without a leader"),
         ("shardsShortOfCopies", "short of copies"),
         ("shardsMoving", "moving"),
+        ("shardsWithZoneMajority", "with a majority in one zone"),
     ];
     let counts: Vec<_> = counts
         .iter()
@@ -79,6 +80,18 @@ fn problem(cluster: &Value) -> Option<String> {
         .map(|(field, words)| format!("{} {words}", cluster[field]))
         .collect();
     (!counts.is_empty()).then(|| format!("shards: {}", counts.join(", ")))
+}
+
+/// The column ZONE comes last, and only if a broker has one, so that scripts find the other columns in their places.
+fn render(brokers: &[Value]) -> String {
+    if brokers.iter().all(|broker| broker["zone"].is_null()) {
+        return table::render(&HEADINGS, brokers.iter().map(row));
+    }
+    let with_zone = |broker: &Value| [row(broker), vec![cell(&broker["zone"])]].concat();
+    table::render(
+        &[&HEADINGS[..], &["ZONE"]].concat(),
+        brokers.iter().map(with_zone),
+    )
 }
 
 fn row(broker: &Value) -> Vec<String> {
@@ -128,5 +141,21 @@ mod tests {
         assert_eq!(problem(&cluster).unwrap(), "shards: 4 moving");
         cluster["leader"] = Value::Null;
         assert!(problem(&cluster).unwrap().contains("no majority"));
+    }
+
+    #[test]
+    fn zones_are_shown_if_there_are_any() {
+        let last_column = |brokers: &[Value]| {
+            let last = |line: &str| line.split_whitespace().last().unwrap().to_owned();
+            Vec::from_iter(render(brokers).lines().map(last))
+        };
+        let brokers = [json!({"id": "a"}), json!({"id": "b", "zone": "west"})];
+        assert_eq!(last_column(&brokers[..1]), ["ID", "a"]);
+        assert_eq!(last_column(&brokers), ["ZONE", "-", "west"]);
+        let cluster = json!({"leader": "a", "shardsWithZoneMajority": 2});
+        assert_eq!(
+            problem(&cluster).unwrap(),
+            "shards: 2 with a majority in one zone"
+        );
     }
 }

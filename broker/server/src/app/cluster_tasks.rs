@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     app::{broker::Broker, peer_listener},
     base::{fatal, request_error::close_code},
-    cluster::{Cluster, dial, membership, moves, rebalancer, repair},
+    cluster::{Cluster, dial, membership, moves, own_zone, rebalancer, repair},
     peers::{
         protocol::{Request, SHORT_TIMEOUT},
         rejection::PeerRejection,
@@ -40,6 +40,7 @@ pub(super) async fn run(
             repair::run(&cluster, service, metrics),
             membership::keep_registered(&cluster, service),
             membership::watch_peers(&cluster, service),
+            own_zone::store(&cluster, &broker.admin.subscription_context.upgrade_gate),
             rebalancer::run(&cluster, service),
         )
     };

@@ -128,6 +128,9 @@ settings! {
     advertised_tls_name: Option<String> = None;
     /// Name of this broker in the lists and messages of its cluster. Unset: the host name.
     broker_name: Option<String> = None;
+    /// Zone or rack of a broker with peers, such as eu-west-1a. Replicas and votes are spread over zones. It ends the
+    /// possibility of a rollback to 0.2.0. Unset: the zone in the catalogue stays, if there is one.
+    zone: Option<String> = None;
     /// Bytes per second that this broker sends to replicas that catch up and to shards that move, beyond what is newly
     /// published.
     catch_up_bytes_per_second: Bytes = Some("64MiB");

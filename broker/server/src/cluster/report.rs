@@ -31,6 +31,7 @@ pub(crate) async fn status(cluster: &Cluster, service: &CatalogueService) -> Clu
         .shards_of(StreamClass::Quorum)
         .count()
         .saturating_sub(whole);
+    report.shards_with_zone_majority = Some(catalogue.shards_with_zone_majority());
     if report.shards_moving == 0 && catalogue.has_logs() {
         let mut next = Catalogue::clone(&catalogue);
         next.plan_moves(&cluster.serving());
@@ -66,6 +67,7 @@ fn local_status(cluster: &Cluster, catalogue: &Catalogue) -> ClusterStatus {
         name: member.contact.name.clone(),
         address: member.contact.address.clone(),
         peer_address: member.contact.peer_address.clone(),
+        zone: member.zone.clone(),
         voter: status.voters.contains(key),
         up: cluster.serves(*key),
         shards: held(StreamClass::Memory, *key) + held(StreamClass::Durable, *key) + led_by(Some(*key)),
@@ -97,6 +99,7 @@ fn local_status(cluster: &Cluster, catalogue: &Catalogue) -> ClusterStatus {
         shards_under_replicated: 0,
         shards_without_leader: led_by(None),
         shards_moving: catalogue.moving_shards(),
+        shards_with_zone_majority: None,
         brokers,
     }
 }

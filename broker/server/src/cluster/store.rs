@@ -51,6 +51,10 @@ impl Document for CatalogueState {
             .map(|(node_id, member)| (*node_id, availability(member)))
             .collect()
     }
+
+    fn zones(&self) -> felix_catalogue::Zones {
+        self.0.zones()
+    }
 }
 
 /// Stores each change of the catalogue through its Raft group.

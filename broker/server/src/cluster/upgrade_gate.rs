@@ -14,6 +14,7 @@ pub(crate) enum Feature {
     Filters,
     Groups,
     Requests,
+    Zones,
 }
 
 pub(crate) struct UpgradeGate {
@@ -86,6 +87,7 @@ impl Feature {
             Self::Filters => "key filters",
             Self::Groups => "groups",
             Self::Requests => "requests",
+            Self::Zones => "zones",
         }
     }
 }

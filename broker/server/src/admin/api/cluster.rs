@@ -7,14 +7,14 @@ use axum::{
     middleware::Next,
     response::{IntoResponse, Response},
 };
-use felix_admin::{ClusterStatus, MayStop};
+use felix_admin::{ClusterStatus, MayStop, PutZone};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time;
 
 use super::{Api, body::JsonBody, error::ApiError};
 use crate::{
-    cluster::{Cluster, rebalancer, replica_status, report, trust},
+    cluster::{Cluster, rebalancer, replica_status, report, trust, upgrade_gate::Feature},
     peers::protocol::{SHORT_TIMEOUT, node_id_of},
 };
 
@@ -88,6 +88,33 @@ pub(super) async fn drain(
     api.broker
         .catalogue
         .change(|next| next.set_draining(node_id_of(&id), method == Method::PUT))
+        .await?;
+    show(api).await
+}
+
+pub(super) async fn put_zone(
+    api: State<Api>,
+    Path(id): Path<String>,
+    JsonBody(body): JsonBody<PutZone>,
+) -> Result<Json<ClusterStatus>, ApiError> {
+    api.cluster()?;
+    let (service, key, zone) = (&api.broker.catalogue, node_id_of(&id), Some(body.zone.as_str()));
+    // This changes nothing, but unlike a read it sees a broker that has only just joined.
+    service.change(|next| next.check_zone(key, zone)).await?;
+    let gate = &api.broker.subscription_context.upgrade_gate;
+    gate.finalize_upgrade(Feature::Zones).await?;
+    service.change(|next| next.set_zone(key, zone)).await?;
+    show(api).await
+}
+
+pub(super) async fn delete_zone(
+    api: State<Api>,
+    Path(id): Path<String>,
+) -> Result<Json<ClusterStatus>, ApiError> {
+    api.cluster()?;
+    let service = &api.broker.catalogue;
+    service
+        .change(|next| next.set_zone(node_id_of(&id), None))
         .await?;
     show(api).await
 }

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use felix_catalogue::{ZONE_GRAMMAR, is_zone};
 use rustls::pki_types::ServerName;
 
 use super::{MIN_MEMORY_BUDGET, Settings};
@@ -65,6 +66,7 @@ impl Settings {
                 self.broker_name.as_deref().is_none_or(is_name),
                 "1 to 253 printable ASCII characters without spaces",
             ),
+            ("zone", self.zone.as_deref().is_none_or(is_zone), ZONE_GRAMMAR),
             (
                 "memory_budget",
                 self.memory_budget
