@@ -351,14 +351,18 @@ spec:
                     description: How several brokers are spread over nodes and zones. Condition Spread tells the result. Not for benchmarks.
                     properties:
                       nodes:
-                        description: How strictly brokers are kept apart.
+                        description: |-
+                          How strictly brokers are kept apart. Required leaves a pod pending until it has such a place, and needs three zones for zones.
+                          Unset, nodes is Preferred and zones has no rule.
                         enum:
                         - Required
                         - Preferred
                         - None
                         type: string
                       zones:
-                        description: How strictly brokers are kept apart.
+                        description: |-
+                          How strictly brokers are kept apart. Required leaves a pod pending until it has such a place, and needs three zones for zones.
+                          Unset, nodes is Preferred and zones has no rule.
                         enum:
                         - Required
                         - Preferred

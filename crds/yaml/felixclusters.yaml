@@ -1038,14 +1038,18 @@ spec:
                     description: How several brokers are spread over nodes and zones. Condition Spread tells the result. Not for benchmarks.
                     properties:
                       nodes:
-                        description: How strictly brokers are kept apart.
+                        description: |-
+                          How strictly brokers are kept apart. Required leaves a pod pending until it has such a place, and needs three zones for zones.
+                          Unset, nodes is Preferred and zones has no rule.
                         enum:
                         - Required
                         - Preferred
                         - None
                         type: string
                       zones:
-                        description: How strictly brokers are kept apart.
+                        description: |-
+                          How strictly brokers are kept apart. Required leaves a pod pending until it has such a place, and needs three zones for zones.
+                          Unset, nodes is Preferred and zones has no rule.
                         enum:
                         - Required
                         - Preferred
@@ -1341,7 +1345,7 @@ spec:
                 description: |-
                   Ready, Available, Progressing, StorageBound and UdpBuffersGranted. With durable streams also StorageWritable and
                   LogsIntact, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, with several
-                  brokers BrokersConnected, and with quorum streams ShardsReplicated. BudgetApplied appears while a policy
+                  brokers BrokersConnected and Spread, and with quorum streams ShardsReplicated. BudgetApplied appears while a policy
                   keeps the disruption budget from forbidding evictions.
                   tls.secretName adds CertificateAccepted, and tls.caNamespaces adds CaCopied.
                 items:

@@ -45,7 +45,8 @@ pub struct SpreadSpec {
     pub zones: Option<SpreadPolicy>,
 }
 
-/// How strictly brokers are kept apart.
+/// How strictly brokers are kept apart. Required leaves a pod pending until it has such a place, and needs three zones for zones.
+/// Unset, nodes is Preferred and zones has no rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum SpreadPolicy {
     /// A pod stays pending until it can be placed so.

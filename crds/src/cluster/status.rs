@@ -16,7 +16,7 @@ pub struct FelixClusterStatus {
     pub observed_generation: Option<i64>,
     /// Ready, Available, Progressing, StorageBound and UdpBuffersGranted. With durable streams also StorageWritable and
     /// LogsIntact, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, with several
-    /// brokers BrokersConnected, and with quorum streams ShardsReplicated. BudgetApplied appears while a policy
+    /// brokers BrokersConnected and Spread, and with quorum streams ShardsReplicated. BudgetApplied appears while a policy
     /// keeps the disruption budget from forbidding evictions.
     /// tls.secretName adds CertificateAccepted, and tls.caNamespaces adds CaCopied.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

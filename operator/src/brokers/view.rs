@@ -31,6 +31,19 @@ impl ClusterView {
         self.level >= 2
     }
 
+    /// Whether this broker is new enough to store zones.
+    pub(crate) fn knows_zones(&self) -> bool {
+        self.shards_with_zone_majority.is_some()
+    }
+
+    /// Whether one zone has a majority of a quorum shard's replicas, or of the catalogue's voters.
+    pub(crate) fn has_zone_majority(&self) -> bool {
+        let voters = || self.brokers.iter().filter(|member| member.voter);
+        let votes_in = |zone: &String| voters().filter(|voter| voter.zone.as_ref() == Some(zone)).count();
+        let mut zones = voters().filter_map(|voter| voter.zone.as_ref());
+        self.shards_with_zone_majority > Some(0) || zones.any(|zone| 2 * votes_in(zone) > voters().count())
+    }
+
     /// Whether half of the pods or more have another volume than before.
     pub(crate) fn has_lost_most(&self) -> bool {
         let pods: BTreeSet<_> = self.replaced().map(|member| &member.name).collect();

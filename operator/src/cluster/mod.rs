@@ -31,6 +31,7 @@ mod test_support;
 mod udp_buffers;
 mod validate;
 mod validated;
+mod zones;
 
 use std::sync::Arc;
 

@@ -3,13 +3,22 @@
 use felix_crds::Finding;
 
 use super::{
-    authentication::Applied, ca_copies::Copies, diagnostics::Explanations, external::ExternalStatus,
-    growth::Refusal, material::own::OwnCertificate, membership::Views, observed::Workload, reports::Reports,
-    restart::RestartStep, validated::Evictions,
+    authentication::Applied,
+    ca_copies::Copies,
+    diagnostics::Explanations,
+    external::ExternalStatus,
+    growth::Refusal,
+    material::own::OwnCertificate,
+    membership::Views,
+    observed::Workload,
+    reports::Reports,
+    restart::RestartStep,
+    validated::Evictions,
+    zones::{Locations, ZoneRefusal},
 };
 use crate::runtime::failure::Obstacle;
 
-/// The first four fields are observed after the objects were applied. The steps of the plan update them, and fill in the rest.
+/// The first five fields are observed after the objects were applied. The steps of the plan update them, and fill in the rest.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClusterState {
     /// The StatefulSet, pods and claims.
@@ -20,6 +29,10 @@ pub(crate) struct ClusterState {
     pub(crate) views: Views,
     /// Whether the external Service exists.
     pub(crate) is_exposed: bool,
+    /// The nodes and zones of the pods.
+    pub(crate) locations: Locations,
+    /// Why the brokers have not stored their zones.
+    pub(crate) zone_refusal: Option<ZoneRefusal>,
     /// The brokers' authentication mode, if a broker has responded.
     pub(crate) authentication: Option<Applied>,
     /// What the disruption budget should allow.

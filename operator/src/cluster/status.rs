@@ -6,6 +6,7 @@ mod logs;
 mod membership;
 mod own_certificate;
 mod shards;
+mod spread;
 mod storage;
 mod workload;
 
@@ -75,6 +76,7 @@ pub(crate) fn status(
     ];
     findings.extend(connected);
     findings.extend(shards::replicated(state));
+    findings.extend(spread::finding(cluster, state));
     findings.extend(logs);
     findings.extend(applied);
     findings.extend(ca_replacement::finding(observed, now));

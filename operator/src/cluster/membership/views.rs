@@ -39,6 +39,11 @@ impl Views {
             .min_by_key(|(_, view)| Reverse(view.catalogue_version))
     }
 
+    /// The admin API of the broker that [`Self::of_majority`] returns.
+    pub(crate) fn api_of_majority(&self) -> Option<&BrokerApi> {
+        self.apis.get(self.of_majority()?.0)
+    }
+
     /// Whether the broker in this pod reports that it is not a member yet.
     pub(crate) fn waits(&self, pod: &str) -> bool {
         self.by_pod

@@ -11,6 +11,7 @@ use crate::{
         observed::Observed,
         restart::RestartStep,
         state::ClusterState,
+        zones,
     },
     k8s::apply::delete_if_same_uid,
     runtime::{context::Context, retry::ReconcileError},
@@ -27,6 +28,11 @@ pub(super) async fn execute(
         observed, cluster, ..
     } = inputs;
     match step {
+        Step::SendZones(changes) => {
+            if let Some(broker) = state.views.api_of_majority() {
+                state.zone_refusal = zones::send(broker, changes).await.err();
+            }
+        }
         Step::ChangeMembers { pod, changes } => {
             membership::change_members(context, observed, pod, changes, &mut state.views).await;
         }

@@ -7,6 +7,7 @@ use crate::{
         observed::{Observed, workload},
         reports,
         state::ClusterState,
+        zones,
     },
     runtime::context::Context,
 };
@@ -20,6 +21,7 @@ pub(super) async fn observe(context: &Context, observed: &Observed) -> Result<Cl
         ..ClusterState::default()
     };
     let pods = &state.workload.pods;
+    state.locations = zones::observe(&context.client, pods).await;
     reports::reset_backoff_for_new_spec(context, &observed.cluster, pods);
     if let Some(credentials) = credentials(context, names).await? {
         state.views = membership::observe(context, names, pods, &credentials).await;

@@ -21,6 +21,7 @@ use crate::cluster::{
     status::{READY, STOPPED},
     storage::FOREIGN_CLAIM,
     validated::{Evictions, ValidatedCluster},
+    zones::{self, ZoneChange},
 };
 
 /// Requeue time while the operator waits for brokers: to bootstrap, catch up, move shards or load a certificate.
@@ -53,6 +54,8 @@ pub(super) enum Stage {
 /// One step of a plan. Each may be repeated, so the operator may crash between any two.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Step {
+    /// Store the zones of these brokers in the catalogue.
+    SendZones(Vec<ZoneChange>),
     /// Send these changes to the broker in `pod`, until one is not refused.
     ChangeMembers { pod: String, changes: Vec<MemberChange> },
     /// Let the broker in `pod` bootstrap a cluster of several brokers.
@@ -117,6 +120,9 @@ fn broker_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
     let mut steps = Vec::new();
     // The StatefulSet of a paused cluster is not applied, so its members stay, too.
     if inputs.applied.has_stateful_set {
+        // Zones come first, because a change of members places replicas.
+        let zones = zones::due(cluster, &state.locations, views);
+        steps.extend((!zones.is_empty()).then_some(Step::SendZones(zones)));
         let changes = membership::due(cluster, views);
         if let Some((pod, _)) = views.of_majority().filter(|_| !changes.is_empty()) {
             let pod = pod.clone();
@@ -242,6 +248,10 @@ impl Step {
     pub(super) fn requeue_after(&self, state: &ClusterState) -> Option<Duration> {
         match self {
             Self::ChangeMembers { .. } | Self::Bootstrap { .. } => Some(FAST),
+            Self::SendZones(_) => match &state.zone_refusal {
+                Some(refusal) if refusal.awaits_upgrade => Some(SLOW),
+                Some(_) | None => Some(FAST),
+            },
             Self::DeleteExternalService => state.is_exposed.then_some(PENDING),
             Self::SyncAuthentication { .. } => match state.authentication.as_ref()? {
                 applied if applied.trouble.is_some() => Some(PENDING),

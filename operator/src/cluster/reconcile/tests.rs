@@ -15,6 +15,7 @@ mod races;
 mod refusals;
 mod restarts;
 mod strict;
+mod zones;
 
 use std::collections::BTreeMap;
 

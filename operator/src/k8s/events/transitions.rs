@@ -51,7 +51,9 @@ pub(super) fn events<'a>(
             continue;
         }
         let warns = match (new.kind.as_str(), new.reason.as_str()) {
-            ("Progressing", _) => false,
+            ("Progressing", _) | ("Spread", "Moving") => false,
+            // Each restart of a pod makes this condition Unknown for a moment.
+            ("Spread", _) if planned => false,
             // With all brokers connected, shards are electing their first leader or catching up. A disk failure has its own
             // condition.
             ("Available", "Degraded") | ("ShardsReplicated", _) if are_connected => false,

@@ -5,6 +5,7 @@
 //! `dev/failover` sets FAILOVER_ROUNDS, and names its cases in FAILOVER_CASES.
 
 mod brokers;
+mod zones;
 
 use std::{
     env,
@@ -12,7 +13,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use felix_e2e::{SLOW, Space, USUAL, cluster, poll, run, scenario_within, stream};
+use felix_e2e::{Kind, SLOW, Space, USUAL, cluster, poll, run, scenario_within, stream};
 use felix_load::{Load, Pace, Times};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::{ResourceExt, api::ListParams};
@@ -121,6 +122,10 @@ async fn start(space: &Space, streams: usize, shards: usize) -> Result<(Brokers<
         interval: Duration::from_millis(800),
         bytes: 16,
     };
+    // The operator may not read Nodes here, so it reports only on nodes.
+    space
+        .await_condition((Kind::Cluster, "demo"), "Spread", ("True", Some("Nodes")), USUAL)
+        .await?;
     let brokers = Brokers::find(space, streams * shards).await?;
     let names = Vec::from_iter(names.iter().map(String::as_str));
     let load = Load::start(&[brokers.client().await?], &names, pace).await?;

@@ -112,7 +112,7 @@ impl<'a> Brokers<'a> {
     }
 }
 
-async fn scrape(address: &str) -> Result<Samples> {
+pub(super) async fn scrape(address: &str) -> Result<Samples> {
     let url = format!("http://{address}:8080/metrics");
     Samples::parse(
         &run(

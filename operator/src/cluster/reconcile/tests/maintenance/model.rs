@@ -19,6 +19,7 @@ pub(crate) struct Member {
     ordinal: usize,
     draining: bool,
     empty: bool,
+    zone: Option<String>,
     /// Number of steps until its replicas have caught up.
     pub(crate) behind: u32,
 }
@@ -33,6 +34,10 @@ pub(crate) struct Brokers {
     pub(crate) mute: Option<usize>,
     /// Whether changes of members are refused.
     pub(crate) refuses: bool,
+    /// The number of shards with a majority in one zone. `None`: the brokers are too old for zones.
+    pub(crate) zone_majorities: Option<usize>,
+    /// Whether zones are refused, because formats are held.
+    pub(crate) holds_formats: bool,
     /// The changes of members and the restarts.
     pub(crate) history: Vec<String>,
 }
@@ -77,18 +82,22 @@ impl Brokers {
             json!({
                 "id": member.id.to_string(), "name": format!("demo-broker-{}", member.ordinal), "up": self.is_up(member),
                 "voter": self.is_up(member) && !member.empty, "durableShards": 0, "copies": u32::from(!member.empty),
-                "draining": member.draining, "empty": member.empty,
+                "draining": member.draining, "empty": member.empty, "zone": member.zone,
             })
         });
         json!({
             "brokerId": self.volumes[&ordinal].to_string(), "state": "serving", "leader": "0", "level": 2, "quorumStreams": 1,
             "shardsShortOfCopies": self.lagging().count(), "brokers": members.collect::<Vec<_>>(),
+            "shardsWithZoneMajority": self.zone_majorities,
         })
     }
 
     fn answer(&mut self, asked: &AdminRequest<'_>) -> (u16, Value) {
         if let Some(rest) = asked.path.strip_prefix("/api/v1/cluster/brokers/") {
-            return self.change(asked.method, rest);
+            return match rest.strip_suffix("/zone") {
+                Some(id) => self.set_zone(id, asked.body["zone"].as_str().unwrap()),
+                None => self.change(asked.method, rest),
+            };
         }
         match asked.path {
             _ if self.mute == Some(asked.ordinal) => (500, json!({})),
@@ -97,6 +106,19 @@ impl Brokers {
             "/api/v1/cluster/may-stop" => (200, json!({ "mayStop": self.may_stop(asked.ordinal) })),
             _ => (200, self.view(asked.ordinal)),
         }
+    }
+
+    fn set_zone(&mut self, id: &str, zone: &str) -> (u16, Value) {
+        if self.holds_formats {
+            return (
+                409,
+                json!({ "code": "UpgradeInProgress", "message": "remove hold_formats_at" }),
+            );
+        }
+        self.history.push(format!("{id} in {zone}"));
+        let member = self.members.iter_mut().find(|member| member.id.to_string() == id);
+        member.unwrap().zone = Some(zone.to_owned());
+        (200, json!({}))
     }
 
     fn change(&mut self, method: &str, rest: &str) -> (u16, Value) {

@@ -1,0 +1,100 @@
+//! The condition Spread, and the zones that the operator sends to the brokers.
+
+use super::{maintenance::model::Model, membership::pod, *};
+
+/// Puts the pods on nodes, in the order of their ordinals. Node `a1` is in zone `a`, and `x1` is in none.
+fn schedule(model: &Model, nodes: &str) {
+    for (ordinal, node) in nodes.split(' ').enumerate() {
+        let mut object = model.lab.api.get(&pod(ordinal)).unwrap();
+        object["spec"]["nodeName"] = json!(node);
+        model.lab.api.put(&pod(ordinal), object);
+        let labels = match node.split_at(1).0 {
+            "x" => json!({}),
+            zone => json!({ "topology.kubernetes.io/zone": zone }),
+        };
+        let object = json!({ "metadata": { "name": node, "labels": labels } });
+        model.lab.api.put(&format!("/api/v1/nodes/{node}"), object);
+    }
+}
+
+/// Checks the condition once the operator is idle, and returns what it has sent. The cluster must stay Ready.
+async fn expect(model: &Model, state: &str, words: &str) -> Vec<String> {
+    let history = model.finish().await;
+    let message = model.lab.condition("Spread").message;
+    assert_eq!(model.lab.state("Spread"), state, "{message}");
+    assert!(message.contains(words), "{message}");
+    history
+}
+
+#[tokio::test]
+async fn three_brokers_get_a_condition_and_no_zones() {
+    let model = Model::of(3).await;
+    model.brokers().zone_majorities = Some(0);
+    expect(&model, "Unknown Unscheduled", "").await;
+    for (nodes, state, words) in [
+        ("a1 b1 c1", "True Zones", "in a, b, c"),
+        (
+            "a1 b1 a1",
+            "False SharedNode",
+            "demo-broker-0 and demo-broker-2 share node a1",
+        ),
+        ("a1 a2 b1", "False TooFewZones", "in a and b"),
+        ("a1 b1 x1", "True Nodes", "node x1 lacks the label"),
+    ] {
+        schedule(&model, nodes);
+        assert_eq!(expect(&model, state, words).await, [""; 0]);
+    }
+    model.lab.api.refuse("GET /api/v1/nodes/a1", 403, "forbidden");
+    expect(&model, "True Nodes", "rbac.readNodes").await;
+    schedule(&model, "a1 b1 b1");
+    expect(&model, "False SharedNode", "rbac.readNodes").await;
+}
+
+#[tokio::test]
+async fn the_spec_says_whether_zones_are_missed() {
+    for (zones, nodes, state) in [
+        ("None", "a1 a2 a3", "True Nodes"),
+        ("Preferred", "a1 a2 a3", "False TooFewZones"),
+        ("Required", "a1 b1 x1", "Unknown ZonesUnknown"),
+    ] {
+        let model = Model::of(3).await;
+        let mut spec = model.lab.api.get(CLUSTER).unwrap()["spec"].take();
+        spec["scheduling"] = json!({ "spread": { "zones": zones } });
+        model.lab.edit(CLUSTER, "/spec", spec);
+        model.finish().await;
+        schedule(&model, nodes);
+        expect(&model, state, "").await;
+    }
+}
+
+#[tokio::test]
+async fn five_brokers_get_their_zones_once_they_can_store_them_and_never_lose_them() {
+    let model = Model::of(5).await;
+    schedule(&model, "a1 a1 b1 b1 c1");
+    assert_eq!(
+        expect(&model, "False ZonesNotStored", "upgrade the brokers").await,
+        [""; 0]
+    );
+    model.brokers().zone_majorities = Some(2);
+    model.brokers().holds_formats = true;
+    expect(&model, "False ZonesNotStored", "remove hold_formats_at").await;
+
+    model.brokers().holds_formats = false;
+    schedule(&model, "a1 a2 a3 a4 a5");
+    assert_eq!(expect(&model, "False TooFewZones", "").await, [""; 0]);
+    schedule(&model, "a1 a1 b1 b1 c1");
+    let sent = expect(&model, "False Moving", "").await;
+    assert_eq!(sent, ["0 in a", "1 in a", "2 in b", "3 in b", "4 in c"]);
+    model.brokers().zone_majorities = Some(0);
+    assert_eq!(expect(&model, "True Zones", "").await, [""; 0]);
+
+    model.lab.api.refuse("GET /api/v1/nodes/b1", 500, "etcd is slow");
+    assert_eq!(
+        expect(&model, "Unknown ZonesUnknown", "etcd is slow").await,
+        [""; 0]
+    );
+    model.lab.api.refuse_no_more();
+    // All five brokers of the model vote.
+    schedule(&model, "a1 a1 a2 b1 c1");
+    assert_eq!(expect(&model, "False Moving", "").await, ["2 in a"]);
+}

@@ -1,0 +1,117 @@
+//! Computes the condition Spread: whether the loss of one node or one zone can cost a majority. Pure.
+
+use felix_crds::{Finding, SpreadPolicy};
+
+use super::ClusterState;
+use crate::{
+    brokers::SMALLEST_CLUSTER,
+    cluster::{
+        validated::ValidatedCluster,
+        zones::{Locations, UnknownZone},
+    },
+    k8s::nodes::ZONE_LABEL,
+};
+
+const SPREAD: &str = "Spread";
+/// With fewer zones, one of them has two of a shard's three replicas.
+const ENOUGH_ZONES: usize = 3;
+const STAYS: &str =
+    "A broker whose volume is tied to its node or zone stays there until it gets a new volume";
+
+/// The condition, if there are several brokers. It never affects Ready.
+pub(super) fn finding(cluster: &ValidatedCluster, state: &ClusterState) -> Option<Finding> {
+    if cluster.replicas < 2 {
+        return None;
+    }
+    let locations = &state.locations;
+    if !cluster.pods().all(|pod| locations.nodes.contains_key(&pod)) {
+        let message = "not every broker has a node yet; if that lasts, condition Ready says why";
+        return Some(Finding::unknown(SPREAD, "Unscheduled", message));
+    }
+    let zones = Vec::from_iter(locations.distinct_zones());
+    let policy = cluster.scheduling.spread.and_then(|spread| spread.zones);
+    let why_unknown = match &locations.unknown {
+        None if zones.len() >= ENOUGH_ZONES => return Some(over_zones(cluster, state, &zones.join(", "))),
+        None => None,
+        Some(UnknownZone::Unreadable(why)) => return Some(Finding::unknown(SPREAD, "ZonesUnknown", why)),
+        Some(UnknownZone::Forbidden) => Some(
+            "zones are unknown, because the operator may not read Nodes: set the chart's rbac.readNodes"
+                .to_owned(),
+        ),
+        Some(UnknownZone::NoLabel(node)) => Some(format!(
+            "zones are unknown, because node {node} lacks the label {ZONE_LABEL}: add it"
+        )),
+    };
+    let finding = shared_node(locations, why_unknown.as_deref());
+    Some(finding.unwrap_or_else(|| on_own_nodes(policy, &zones.join(" and "), why_unknown)))
+}
+
+fn shared_node(locations: &Locations, why_unknown: Option<&str>) -> Option<Finding> {
+    let (pod, other, node) = locations.nodes.iter().find_map(|(pod, node)| {
+        let mut others = locations.nodes.iter();
+        let (other, _) = others.find(|(other, there)| *other != pod && *there == node)?;
+        Some((pod, other, node))
+    })?;
+    let zones = why_unknown
+        .map(|why| format!(". Also, {why}"))
+        .unwrap_or_default();
+    let message = format!(
+        "pods {pod} and {other} share node {node}, whose loss can stop quorum shards and the catalogue: add nodes, and set \
+         spec.scheduling.spread.nodes to Required. {STAYS}{zones}"
+    );
+    Some(Finding::no(SPREAD, "SharedNode", message))
+}
+
+/// Each broker has a node of its own, and there are too few zones or they are unknown.
+fn on_own_nodes(policy: Option<SpreadPolicy>, zones: &str, why_unknown: Option<String>) -> Finding {
+    let own_nodes = |more: &str| format!("each broker has a node of its own; {more}");
+    match (why_unknown, policy) {
+        (Some(why), Some(SpreadPolicy::Required | SpreadPolicy::Preferred)) => {
+            Finding::unknown(SPREAD, "ZonesUnknown", own_nodes(&why))
+        }
+        (Some(why), Some(SpreadPolicy::None) | None) => Finding::yes(SPREAD, "Nodes", own_nodes(&why)),
+        (None, Some(SpreadPolicy::None)) => {
+            Finding::yes(SPREAD, "Nodes", own_nodes(&format!("all are in {zones}")))
+        }
+        (None, Some(SpreadPolicy::Required | SpreadPolicy::Preferred) | None) => {
+            let message = format!(
+                "all brokers are in {zones}, so the loss of a zone can stop quorum shards and the catalogue: add nodes in three \
+                 zones and set spec.scheduling.spread.zones to Required, or set it to None to accept this. {STAYS}"
+            );
+            Finding::no(SPREAD, "TooFewZones", message)
+        }
+    }
+}
+
+/// There are enough zones. With more than three brokers, it also matters which of them have a shard's replicas and the votes.
+fn over_zones(cluster: &ValidatedCluster, state: &ClusterState, zones: &str) -> Finding {
+    let message = format!(
+        "the brokers are in {zones}, and no zone has a majority of a quorum shard or of the catalogue"
+    );
+    let spread = Finding::yes(SPREAD, "Zones", message);
+    if cluster.replicas <= SMALLEST_CLUSTER {
+        return spread;
+    }
+    let Some((_, view)) = state.views.of_majority() else {
+        let message = "no majority of the brokers responds; see condition BrokersConnected";
+        return Finding::unknown(SPREAD, "NoAnswer", message);
+    };
+    let not_stored = |why: &str| {
+        let message = format!("replicas are placed without regard to zones: {why}");
+        Finding::no(SPREAD, "ZonesNotStored", message)
+    };
+    if !view.knows_zones() {
+        return not_stored("upgrade the brokers to 0.3.0 or later");
+    }
+    if let Some(refusal) = &state.zone_refusal {
+        return not_stored(&refusal.message);
+    }
+    let has_all_zones = state.locations.not_stored(view).is_empty()
+        && view.brokers.iter().all(|member| member.zone.is_some());
+    if has_all_zones && !view.has_zone_majority() {
+        return spread;
+    }
+    let message = "a zone may still have a majority of a quorum shard or of the catalogue. The brokers repair that once they have \
+                   their zones; if it lasts, check that all run, that their volumes have space, and that spec.paused is false";
+    Finding::no(SPREAD, "Moving", message)
+}
