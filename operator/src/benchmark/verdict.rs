@@ -206,7 +206,7 @@ fn failed(failure: &JobCondition, evidence: &Evidence<'_>) -> Progress {
     {
         return Progress::failed(
             "PodLost",
-            format!("pod {index} was deleted, perhaps with its node"),
+            format!("pod {index} left the run: it was deleted, lost its node, or could not reach the broker"),
         );
     }
     // The first pod writes the summary. If another pod has ended before it, its rows failed only because they were cut short.
