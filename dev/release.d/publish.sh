@@ -8,6 +8,7 @@
 export SYFT_CHECK_FOR_APP_UPDATE=false SYFT_FILE_METADATA_SELECTION=none
 
 prepare_to_publish() { # registry signing...
+  [[ $commit != *-dirty && $commit != unknown ]] || fail "the checkout is '$commit', and a release needs a commit; commit or remove your changes"
   use_registry "$1"
   use_signing "${@:2}"
   command -v jq >/dev/null || need_packages "publishing a release" jq
