@@ -56,7 +56,8 @@ kube_up() { # number of nodes
   done
   await_component kube-apiserver
   for name in "${control_components[@]:2}"; do launch_if_dead "$name"; done
-  offer_volumes
+  # shellcheck disable=SC2046 # one argument per node
+  offer_volumes $(nodes)
   for n in $(nodes); do
     launch_if_dead "kubelet-$n"
     launch_if_dead "kube-proxy-$n"
@@ -140,7 +141,7 @@ kube_down() {
   local n namespace
   for ((n = 1; n <= most_nodes; n++)); do end_processes_of_node "$n"; done
   end_processes_of_fabric
-  unmount_all
+  unmount_below "$state" "$run"
   ip link del felix-host 2>/dev/null || true
   for namespace in /run/netns/felix-node-[1-9] /run/netns/felix-fabric; do
     [ ! -e "$namespace" ] || ip netns del "${namespace##*/}" 2>/dev/null || rm -f "$namespace"
@@ -170,10 +171,10 @@ end_processes_of_fabric() {
 }
 
 # Unmounts the deepest mounts first, and repeats because mounts may be stacked. Busy ones are unmounted lazily.
-unmount_all() {
+unmount_below() { # folder [folder]
   local tries mounts
   for ((tries = 0; tries < 20; tries++)); do
-    mounts=$(awk -v a="$state/" -v b="$run/" 'index($2, a) == 1 || index($2, b) == 1 {print $2}' /proc/mounts | sort -r)
+    mounts=$(awk -v a="$1/" -v b="${2:-$1}/" 'index($2, a) == 1 || index($2, b) == 1 {print $2}' /proc/mounts | sort -r)
     [ -n "$mounts" ] || return 0
     xargs -r -d '\n' umount 2>/dev/null <<<"$mounts" || xargs -r -d '\n' umount -l 2>/dev/null <<<"$mounts" || sleep 0.1
   done

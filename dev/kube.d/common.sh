@@ -22,6 +22,8 @@ node_components=(containerd kubelet kube-proxy)
 node_ip() { echo "10.123.0.1$1"; }
 node_pods() { echo "10.244.$1.0/24"; }
 node_dir() { echo "$state/node-$1"; }
+# The name of the Node object: node-N, unless replace-node has given it another.
+node_name() { cat "$(node_dir "$1")/name" 2>/dev/null || echo "node-$1"; }
 
 # The nodes that `up` made, dead or alive, as numbers.
 nodes() {

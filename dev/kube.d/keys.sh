@@ -74,6 +74,6 @@ DNS:kubernetes,DNS:kubernetes.default,DNS:kubernetes.default.svc,DNS:kubernetes.
 
 make_node_keys() {
   cd "$state/pki"
-  certificate "node-$1" "/O=system:nodes/CN=system:node:node-$1" clientAuth,serverAuth "IP:$(node_ip "$1"),DNS:node-$1"
+  certificate "node-$1" "/O=system:nodes/CN=system:node:$(node_name "$1")" clientAuth,serverAuth "IP:$(node_ip "$1"),DNS:$(node_name "$1")"
   kubeconfig "node-$1"
 }

@@ -71,7 +71,7 @@ featureGates: {KubeletCrashLoopBackOffMax: true}
 crashLoopBackOff: {maxContainerRestartPeriod: 1s}
 Y
   start "kubelet-$n" "$bin/kubelet" --config "$dir/kubelet.yaml" --kubeconfig "$state/node-$n.kubeconfig" \
-    --root-dir "$dir/kubelet" --hostname-override "node-$n" --node-ip "$(node_ip "$n")" \
+    --root-dir "$dir/kubelet" --hostname-override "$(node_name "$n")" --node-ip "$(node_ip "$n")" \
     --node-labels "topology.kubernetes.io/zone=zone-$n"
 }
 
@@ -83,7 +83,7 @@ launch_kube-proxy() {
 apiVersion: kubeproxy.config.k8s.io/v1alpha1
 kind: KubeProxyConfiguration
 clientConnection: {kubeconfig: $state/kube-proxy.kubeconfig}
-hostnameOverride: node-$n
+hostnameOverride: $(node_name "$n")
 clusterCIDR: $pods_net
 mode: iptables
 conntrack: {maxPerCore: 0, min: 0}
@@ -107,7 +107,7 @@ load_into() {
 }
 
 node_is_ready() {
-  [ "$(kubectl get node "node-$1" -o 'jsonpath={.status.conditions[?(@.type=="Ready")].status}')" = True ]
+  [ "$(kubectl get node "$(node_name "$1")" -o 'jsonpath={.status.conditions[?(@.type=="Ready")].status}')" = True ]
 }
 
 # The status in the API may still come from the previous kubelet, so the node itself is checked too.
@@ -116,7 +116,7 @@ node_serves_its_pods() { kubelet_knows_its_pods "$1" && reported_containers_run 
 # Asks through the API server, as `kubectl exec` and `kubectl logs` do.
 kubelet_knows_its_pods() { # node
   local known
-  known=$(kubectl get --request-timeout 20s --raw "/api/v1/nodes/node-$1/proxy/pods") &&
+  known=$(kubectl get --request-timeout 20s --raw "/api/v1/nodes/$(node_name "$1")/proxy/pods") &&
     names_running_pods "$1" .metadata.uid "$known"
 }
 
@@ -129,7 +129,7 @@ reported_containers_run() { # node
 # names_running_pods NODE FIELD TEXT: whether the text has that field of each pod that, according to the API, runs on the node.
 names_running_pods() {
   local values value
-  values=$(kubectl get pods --all-namespaces --field-selector "spec.nodeName=node-$1,status.phase=Running" -o "jsonpath={.items[*]$2}") || return 1
+  values=$(kubectl get pods --all-namespaces --field-selector "spec.nodeName=$(node_name "$1"),status.phase=Running" -o "jsonpath={.items[*]$2}") || return 1
   for value in $values; do [[ $3 == *"$value"* ]] || return 1; done
 }
 

@@ -19,6 +19,12 @@ in_use() { # path
 
 reclaim() { # volume path
   [[ $2 == "$state"/node-*/volumes/*/data ]] || return 0
+  # Its node was replaced by one of another name.
+  local name=${1%-volume-*} file=${2%/volumes/*}/name
+  if [ -s "$file" ] && [ "$(<"$file")" != "$name" ]; then
+    "$kubectl" delete pv "$1" --ignore-not-found --wait=false
+    return
+  fi
   ! in_use "$2" || return 1
   find "$2" -mindepth 1 -delete
   chown 0:0 "$2"
