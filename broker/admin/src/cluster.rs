@@ -115,11 +115,11 @@ pub struct PutZone {
     pub zone: String,
 }
 
-/// The response of `GET /api/v1/cluster/may-stop`.
+/// The response of `GET /api/v1/cluster/may-stop` and `GET /api/v1/cluster/brokers/{id}/may-stop`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MayStop {
-    /// Whether the catalogue and all quorum shards keep a majority without the broker that responds.
+    /// Whether the catalogue and all quorum shards keep a majority without the broker.
     pub may_stop: bool,
     /// Why not.
     pub reason: Option<String>,

@@ -131,6 +131,11 @@ impl Client {
         self.get(&format!("{}/may-stop", paths::CLUSTER)).await
     }
 
+    /// The same for any member, also for one that is down. A broker before 0.3.0 responds with 404.
+    pub async fn member_may_stop(&self, id: &str) -> Result<MayStop, Error> {
+        self.get(&(paths::member(id) + "/may-stop")).await
+    }
+
     /// Starts to move the shards of a member to the others, or cancels that.
     pub async fn set_draining(&self, id: &str, draining: bool) -> Result<(), Error> {
         let method = if draining { Method::PUT } else { Method::DELETE };

@@ -84,6 +84,10 @@ pub(crate) fn router(broker: Arc<AdminContext>, token: Arc<AdminToken>) -> Route
             "/api/v1/cluster/brokers/{id}/zone",
             put(cluster::put_zone).delete(cluster::delete_zone),
         )
+        .route(
+            "/api/v1/cluster/brokers/{id}/may-stop",
+            get(cluster::member_may_stop),
+        )
         .route("/api/v1/cluster/recover-shards", post(cluster::recover_shards))
         .route_layer(middleware::from_fn_with_state(
             api.clone(),

@@ -39,12 +39,24 @@ pub(crate) async fn reason_not_to_stop(cluster: &Cluster, service: &CatalogueSer
     if cluster.state() != MemberState::Serving {
         return None;
     }
+    reason_to_keep(cluster, service, cluster.node_id).await
+}
+
+/// Returns why the cluster cannot do without a member now, if there is a reason. The member may be down already.
+pub(crate) async fn reason_to_keep(
+    cluster: &Cluster,
+    service: &CatalogueService,
+    member: u64,
+) -> Option<String> {
     if let Err(error) = service.catch_up().await {
         return Some(error.to_string());
     }
     let catalogue = cluster.catalogue();
+    if member != cluster.node_id && !catalogue.members().contains_key(&member) {
+        return Some("no member has this id; GET /api/v1/cluster lists them".to_owned());
+    }
     let statuses = broker_statuses(cluster, service, &catalogue).await;
-    statuses.reason_not_to_stop(&catalogue, &cluster.voters(), cluster.node_id)
+    statuses.reason_not_to_stop(&catalogue, &cluster.voters(), member)
 }
 
 /// Removes the `lost` brokers, and restarts the quorum shards without a majority from their best remaining replica. Returns the number of

@@ -134,6 +134,21 @@ async fn only_one_of_three_brokers_may_be_away() {
     })
     .await;
     assert_eq!(site.metric(1, "felix_quorum_copies").await, 3);
+    // The cluster can do without the broker that is down, and without no other.
+    let members = site.get(1, "cluster").await["brokers"].take();
+    let id = |number: usize| members[number]["id"].as_str().unwrap();
+    for (id, words) in [
+        (id(0), r#""mayStop":true"#),
+        (id(2), "wait for b0"),
+        ("nobody", "no member"),
+    ] {
+        let path = format!("cluster/brokers/{id}/may-stop");
+        until(
+            async || site.get(1, &path).await.to_string(),
+            |response| response.contains(words),
+        )
+        .await;
+    }
     site.start(0).await;
     until_response(&site, 1, r#""mayStop":true"#).await;
 }

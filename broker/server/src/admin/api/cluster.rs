@@ -78,6 +78,17 @@ pub(super) async fn may_stop(api: State<Api>) -> Result<Json<MayStop>, ApiError>
     }))
 }
 
+pub(super) async fn member_may_stop(
+    api: State<Api>,
+    Path(id): Path<String>,
+) -> Result<Json<MayStop>, ApiError> {
+    let reason = replica_status::reason_to_keep(api.cluster()?, &api.broker.catalogue, node_id_of(&id)).await;
+    Ok(Json(MayStop {
+        may_stop: reason.is_none(),
+        reason,
+    }))
+}
+
 /// `PUT` starts to drain a broker, and `DELETE` cancels that.
 pub(super) async fn drain(
     api: State<Api>,
