@@ -36,8 +36,8 @@ pub use self::{
         FsGroupChangePolicy, PodSecurityContextSpec, SeLinuxOptionsSpec, SeccompKind, SeccompProfileSpec,
         ServiceAccountSpec,
     },
-    status::{BrokerStatus, BufferStatus, FelixClusterStatus, UdpBufferStatus},
-    storage::StorageSpec,
+    status::{BrokerStatus, BufferStatus, FelixClusterStatus, MissingNode, UdpBufferStatus},
+    storage::{ReplaceLostVolumesSpec, StorageSpec},
 };
 use crate::{
     bounds,

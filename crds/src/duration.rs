@@ -28,6 +28,11 @@ impl DurationText {
         Self(text.into())
     }
 
+    /// CEL rule: the duration is at least `least`. An invalid one passes, because it has its own rule.
+    pub(crate) fn at_least(least: &str) -> String {
+        format!("self == '' || !self.matches('{PATTERN}') || duration(self) >= duration('{least}')")
+    }
+
     /// The value.
     ///
     /// # Errors

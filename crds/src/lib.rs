@@ -32,10 +32,10 @@ pub use cluster::{
     AuthenticationKind, AuthenticationSpec, AuthenticationStatus, BrokerConfigSpec, BrokerStatus,
     BufferStatus, ClientServiceSpec, ExternalKind, ExternalSpec, ExternalTransport, FelixCluster,
     FelixClusterSpec, FelixClusterStatus, ImageSpec, IssuerSpec, LogFormat, LogLevel, MAX_CA_NAMESPACES,
-    MAX_CLUSTER_NAME, ManagedTls, NodeAffinitySpec, NodeOperator, NodeRequirementSpec, NodeSelectorSpec,
-    NodeSelectorTermSpec, PreferredNodesSpec, PullPolicy, SchedulingSpec, SecretReference, SpreadPolicy,
-    SpreadSpec, StorageSpec, TaintEffect, TlsSpec, TolerationOperator, TolerationSpec, UdpBufferSpec,
-    UdpBufferStatus,
+    MAX_CLUSTER_NAME, ManagedTls, MissingNode, NodeAffinitySpec, NodeOperator, NodeRequirementSpec,
+    NodeSelectorSpec, NodeSelectorTermSpec, PreferredNodesSpec, PullPolicy, ReplaceLostVolumesSpec,
+    SchedulingSpec, SecretReference, SpreadPolicy, SpreadSpec, StorageSpec, TaintEffect, TlsSpec,
+    TolerationOperator, TolerationSpec, UdpBufferSpec, UdpBufferStatus,
 };
 pub use cluster::{
     FsGroupChangePolicy, IpBlockSpec, LabelOperator, LabelRequirementSpec, LabelSelectorSpec,

@@ -770,3 +770,23 @@ fn only_brokers_can_be_spread() {
         "only for brokers",
     );
 }
+
+#[test]
+fn a_lost_volume_is_not_replaced_at_once() {
+    let after = |time: &str| {
+        cluster(&with(
+            small(),
+            "/storage/replaceLostVolumes",
+            json!({ "after": time }),
+        ))
+    };
+    for time in ["10s", "10m", "1h30m"] {
+        check(&after(time)).unwrap();
+    }
+    for time in ["0s", "0m", "9s"] {
+        refused(&after(time), "at least 10s");
+    }
+    for time in ["10", "10 min", "1d"] {
+        refused(&after(time), "for example 1h30m");
+    }
+}

@@ -1141,6 +1141,27 @@ spec:
                     - Retain
                     - Delete
                     type: string
+                  replaceLostVolumes:
+                    description: |-
+                      Lets the operator delete the claim of a local volume whose Node no longer exists, so that a new broker takes its place. It
+                      needs three brokers or more, and the chart's rbac.readNodes. Off unless it is set; {} turns it on.
+                    properties:
+                      after:
+                        default: 10m
+                        description: How long the Node must have been missing, for example 10m or 1h; at least 10s.
+                        maxLength: 20
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: write a duration as hours, minutes and seconds, for example 1h30m, 20m or 45s
+                          rule: self.matches('^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,6}s)?$')
+                        - message: 'replaceLostVolumes.after: wait for at least 10s; a Node that was deleted by mistake needs time to register again'
+                          rule: self == '' || !self.matches('^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,6}s)?$') || duration(self) >= duration('10s')
+                      allowDurableLoss:
+                        default: false
+                        description: Whether a volume with durable shards is given up too. Their records are then lost.
+                        type: boolean
+                    type: object
                   size:
                     description: |-
                       Size of the volume, for example 10Gi; at least 16Mi. All durable streams share it.
@@ -1346,7 +1367,7 @@ spec:
                   Ready, Available, Progressing, StorageBound and UdpBuffersGranted. With durable streams also StorageWritable and
                   LogsIntact, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, with several
                   brokers BrokersConnected and Spread, and with quorum streams ShardsReplicated. BudgetApplied appears while a policy
-                  keeps the disruption budget from forbidding evictions.
+                  keeps the disruption budget from forbidding evictions. VolumesReplaceable comes with storage.replaceLostVolumes.
                   tls.secretName adds CertificateAccepted, and tls.caNamespaces adds CaCopied.
                 items:
                   description: One aspect of an object's state.
@@ -1436,6 +1457,27 @@ spec:
                 maximum: 99.0
                 minimum: 0.0
                 type: integer
+              missingNodes:
+                description: The Nodes of local volumes that do not exist, if spec.storage.replaceLostVolumes is set.
+                items:
+                  description: A Node that had a broker's volume.
+                  properties:
+                    hostName:
+                      description: The value of kubernetes.io/hostname to which the volume is pinned.
+                      maxLength: 63
+                      minLength: 1
+                      type: string
+                    since:
+                      description: Since when the API server has said that there is no such Node.
+                      format: date-time
+                      maxLength: 40
+                      type: string
+                  required:
+                  - hostName
+                  - since
+                  type: object
+                maxItems: 99
+                type: array
               observedGeneration:
                 description: metadata.generation of the spec that this status describes.
                 format: int64

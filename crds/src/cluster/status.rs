@@ -4,7 +4,7 @@ use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{AuthenticationStatus, MAX_CA_NAMESPACES};
-use crate::condition::Condition;
+use crate::{bounds, condition::Condition};
 
 /// Observed state of a cluster.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -17,7 +17,7 @@ pub struct FelixClusterStatus {
     /// Ready, Available, Progressing, StorageBound and UdpBuffersGranted. With durable streams also StorageWritable and
     /// LogsIntact, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, with several
     /// brokers BrokersConnected and Spread, and with quorum streams ShardsReplicated. BudgetApplied appears while a policy
-    /// keeps the disruption budget from forbidding evictions.
+    /// keeps the disruption budget from forbidding evictions. VolumesReplaceable comes with storage.replaceLostVolumes.
     /// tls.secretName adds CertificateAccepted, and tls.caNamespaces adds CaCopied.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 24))]
@@ -49,6 +49,10 @@ pub struct FelixClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 99))]
     pub min_replicas: Option<i32>,
+    /// The Nodes of local volumes that do not exist, if spec.storage.replaceLostVolumes is set.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 99))]
+    pub missing_nodes: Vec<MissingNode>,
     /// Label selector of the broker pods, for the scale subresource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
@@ -82,6 +86,18 @@ pub struct FelixClusterStatus {
     #[schemars(length(max = 99))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["pod".to_string()]))]
     pub brokers: Vec<BrokerStatus>,
+}
+
+/// A Node that had a broker's volume.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct MissingNode {
+    /// The value of kubernetes.io/hostname to which the volume is pinned.
+    #[schemars(length(min = 1, max = 63))]
+    pub host_name: String,
+    /// Since when the API server has said that there is no such Node.
+    #[schemars(schema_with = "bounds::time")]
+    pub since: String,
 }
 
 /// The state that one broker reports.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     bounds,
+    duration::DurationText,
     quantity::{ByteQuantity, at_least},
     shared::DeletionPolicy,
 };
@@ -36,4 +37,27 @@ pub struct StorageSpec {
     /// Whether volumes and CA key are kept or deleted with this FelixCluster.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
+    /// Lets the operator delete the claim of a local volume whose Node no longer exists, so that a new broker takes its place. It
+    /// needs three brokers or more, and the chart's rbac.readNodes. Off unless it is set; {} turns it on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replace_lost_volumes: Option<ReplaceLostVolumesSpec>,
+}
+
+/// When the operator gives up a local volume.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ReplaceLostVolumesSpec {
+    /// How long the Node must have been missing, for example 10m or 1h; at least 10s.
+    #[serde(default = "ten_minutes")]
+    #[x_kube(validation = Rule::new(DurationText::at_least("10s")).message(
+        "replaceLostVolumes.after: wait for at least 10s; a Node that was deleted by mistake needs time to register again"
+    ))]
+    pub after: DurationText,
+    /// Whether a volume with durable shards is given up too. Their records are then lost.
+    #[serde(default)]
+    pub allow_durable_loss: bool,
+}
+
+fn ten_minutes() -> DurationText {
+    DurationText::new("10m")
 }

@@ -13,6 +13,7 @@ mod disruption;
 mod external;
 mod growth;
 mod kept_streams;
+mod lost_volumes;
 mod material;
 mod membership;
 mod network_policy;

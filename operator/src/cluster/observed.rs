@@ -72,6 +72,18 @@ pub(crate) struct Workload {
     pub(crate) claims: Vec<PersistentVolumeClaim>,
 }
 
+impl Workload {
+    /// The pod with this name.
+    pub(crate) fn pod(&self, name: &str) -> Option<&Pod> {
+        self.pods.iter().find(|pod| pod.name_any() == name)
+    }
+
+    /// The claim with this name.
+    pub(crate) fn claim(&self, name: &str) -> Option<&PersistentVolumeClaim> {
+        self.claims.iter().find(|claim| claim.name_any() == name)
+    }
+}
+
 /// Reads a cluster. `None`: the object is gone.
 pub(crate) async fn read_cluster(
     context: &Context,

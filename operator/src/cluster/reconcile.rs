@@ -111,7 +111,7 @@ async fn reconcile_valid(
         applied = failures.record(result)?.unwrap_or_default();
         failures.record(kept_streams::delete_requested(context, &mut observed.cluster).await)?;
     }
-    let mut state = Box::pin(observe(context, observed)).await?;
+    let mut state = Box::pin(observe(context, observed, cluster)).await?;
     state.own_certificate = applied.own_certificate.take();
     let inputs = Inputs {
         observed,

@@ -8,6 +8,7 @@ use super::{
     diagnostics::Explanations,
     external::ExternalStatus,
     growth::Refusal,
+    lost_volumes::VolumeFacts,
     material::own::OwnCertificate,
     membership::Views,
     observed::Workload,
@@ -41,6 +42,8 @@ pub(crate) struct ClusterState {
     pub(crate) budget: Option<Finding>,
     /// The claims that cannot be expanded, with the reasons.
     pub(crate) refusals: Vec<Refusal>,
+    /// The nodes of the volumes, if the spec asks for lost ones to be replaced. They are observed too.
+    pub(crate) volumes: VolumeFacts,
     /// The progress of the rolling restart.
     pub(crate) restart: RestartStep,
     /// How clients reach the brokers from outside Kubernetes.

@@ -19,7 +19,7 @@ use self::{health::Health, storage::storage_bound, workload::diagnose};
 pub(crate) use self::{health::is_planned, logs::has_log_conditions, shards::SHARDS_REPLICATED};
 use super::{
     build::Change,
-    ca_copies, ca_replacement,
+    ca_copies, ca_replacement, lost_volumes,
     observed::{Observed, Workload},
     reports::Reports,
     restart::{self, RestartStep},
@@ -78,6 +78,7 @@ pub(crate) fn status(
     findings.extend(shards::replicated(state));
     findings.extend(spread::finding(cluster, state));
     findings.extend(logs);
+    findings.extend(lost_volumes::decide(&observed.cluster, cluster, state).map(|decision| decision.finding));
     findings.extend(applied);
     findings.extend(ca_replacement::finding(observed, now));
     findings.extend(own_certificate::finding(observed, state, now));
@@ -96,6 +97,7 @@ pub(crate) fn status(
         replicas: count(state.workload.pods.len()),
         ready_replicas: ready_pods(&state.workload),
         min_replicas: state.views.min_replicas(cluster),
+        missing_nodes: lost_volumes::missing_nodes(&observed.cluster, &state.volumes),
         selector: Some(selector_text(&cluster.names.selector())),
         address: Some(cluster.names.client_address()),
         external_address: state.external.address.clone(),
@@ -191,6 +193,8 @@ fn not_kept(
         observed_generation: findings.observed_generation,
         replicas: workload.map_or(known.replicas, |workload| count(workload.pods.len())),
         ready_replicas: workload.map_or(known.ready_replicas, ready_pods),
+        // No Node was read, so their time starts again.
+        missing_nodes: Vec::new(),
         ..known
     }
 }

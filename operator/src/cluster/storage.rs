@@ -157,7 +157,8 @@ pub(crate) fn other_class(claim: &PersistentVolumeClaim, wanted: &StorageRequest
     ))
 }
 
-fn foreign(cluster: &ValidatedCluster, workload: &Workload) -> Option<String> {
+/// A message if a claim belongs to another cluster.
+pub(crate) fn foreign(cluster: &ValidatedCluster, workload: &Workload) -> Option<String> {
     let other = |claim: &&PersistentVolumeClaim| {
         claim
             .labels()

@@ -18,7 +18,12 @@ const STATUS_MANAGER: &str = "felix-operator-status";
 
 /// The current time as conditions need it: RFC 3339 in whole seconds.
 pub(crate) fn now() -> String {
-    jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+    time_stamp(jiff::Timestamp::now())
+}
+
+/// Another time in that form.
+pub(crate) fn time_stamp(time: jiff::Timestamp) -> String {
+    time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
 /// A time as messages show it, in whole seconds.

@@ -158,6 +158,18 @@ impl FakeApi {
         self.lock().objects.clone()
     }
 
+    /// A function that resets all objects and their field managers to what they are now, and forgets the requests so far.
+    pub(crate) fn snapshot(&self) -> impl Fn() {
+        let state = self.lock();
+        let (objects, applied) = (state.objects.clone(), state.applied.clone());
+        move || {
+            let mut state = self.lock();
+            (state.objects, state.applied) = (objects.clone(), applied.clone());
+            state.requests.clear();
+            state.writes.clear();
+        }
+    }
+
     /// The paths of all objects except events.
     pub(crate) fn paths(&self) -> Vec<String> {
         self.lock()

@@ -3,11 +3,14 @@
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, ResourceExt, api::PropagationPolicy};
 
-use super::plan::{Inputs, Step};
+use super::{
+    observe::observe,
+    plan::{Inputs, Step},
+};
 use crate::{
     cluster::{
         authentication::{self, Limits},
-        budget, ca_copies, claim_annotations, external, growth, membership,
+        budget, ca_copies, claim_annotations, external, growth, lost_volumes, membership,
         observed::Observed,
         restart::RestartStep,
         state::ClusterState,
@@ -67,6 +70,15 @@ pub(super) async fn execute(
             restarted?;
         }
         Step::DeferRestart(why) => state.restart = RestartStep::Wait(why.clone()),
+        Step::ReplaceLostVolume(planned) => {
+            // The earlier steps may have taken seconds, and a deleted volume cannot be brought back.
+            let fresh = Box::pin(observe(context, observed, cluster)).await?;
+            let decision = lost_volumes::decide(&observed.cluster, cluster, &fresh);
+            state.volumes = fresh.volumes;
+            if decision.and_then(|decision| decision.deletion).as_ref() == Some(planned) {
+                lost_volumes::delete(context, observed, planned).await?;
+            }
+        }
         Step::SyncExternalService { dry_run } => {
             let broker = state.reports.reached.as_ref().map(|broker| &broker.api);
             let broker = broker.zip(state.authentication.as_ref());

@@ -3,17 +3,22 @@
 use crate::{
     cluster::{
         admin_connection::credentials,
-        membership,
+        lost_volumes, membership,
         observed::{Observed, workload},
         reports,
         state::ClusterState,
+        validated::ValidatedCluster,
         zones,
     },
     runtime::context::Context,
 };
 
 /// Reads the workload again, because applying the objects may have changed it, and queries the brokers.
-pub(super) async fn observe(context: &Context, observed: &Observed) -> Result<ClusterState, kube::Error> {
+pub(super) async fn observe(
+    context: &Context,
+    observed: &Observed,
+    cluster: &ValidatedCluster,
+) -> Result<ClusterState, kube::Error> {
     let names = &observed.names;
     let mut state = ClusterState {
         workload: workload(context, names).await?,
@@ -27,5 +32,6 @@ pub(super) async fn observe(context: &Context, observed: &Observed) -> Result<Cl
         state.views = membership::observe(context, names, pods, &credentials).await;
         state.reports = reports::observe(context, observed, pods, &state.views, &credentials).await;
     }
+    state.volumes = lost_volumes::observe(context, observed, cluster, &state).await;
     Ok(state)
 }

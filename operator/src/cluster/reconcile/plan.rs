@@ -12,6 +12,7 @@ use crate::cluster::{
     ca_copies,
     ca_replacement::{self, PendingStep},
     claim_annotations, disruption, growth,
+    lost_volumes::{self, Deletion},
     material::own::OwnCertificate,
     membership::{self, MemberChange},
     objects::Applied,
@@ -75,6 +76,8 @@ pub(super) enum Step {
     RestartPod(Box<Pod>),
     /// Restart no pod yet, for this reason.
     DeferRestart(String),
+    /// Delete the claim of a lost local volume, or the pod that has used it, if a second observation confirms that.
+    ReplaceLostVolume(Deletion),
     /// Apply the external Service and check its address. A dry run only checks.
     SyncExternalService { dry_run: bool },
     /// Keep this CA bundle in the namespaces of `tls.caNamespaces`, and remove it from others.
@@ -171,6 +174,11 @@ fn kubernetes_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
         RestartStep::Wait(why) => steps.push(Step::DeferRestart(why)),
         RestartStep::Settled => {}
     }
+    // Only the StatefulSet can create the new claim.
+    if inputs.applied.has_stateful_set {
+        let deletion = lost_volumes::decide(object, cluster, state).and_then(|decision| decision.deletion);
+        steps.extend(deletion.map(Step::ReplaceLostVolume));
+    }
     if cluster.external.is_some() {
         let dry_run = object.spec.paused;
         steps.push(Step::SyncExternalService { dry_run });
@@ -247,7 +255,7 @@ impl Step {
     /// The longest time until the next reconcile, given the state after this step. `None`: a watch reports all that matters.
     pub(super) fn requeue_after(&self, state: &ClusterState) -> Option<Duration> {
         match self {
-            Self::ChangeMembers { .. } | Self::Bootstrap { .. } => Some(FAST),
+            Self::ChangeMembers { .. } | Self::Bootstrap { .. } | Self::ReplaceLostVolume(_) => Some(FAST),
             Self::SendZones(_) => match &state.zone_refusal {
                 Some(refusal) if refusal.awaits_upgrade => Some(SLOW),
                 Some(_) | None => Some(FAST),

@@ -38,6 +38,8 @@ pub(crate) struct Brokers {
     pub(crate) zone_majorities: Option<usize>,
     /// Whether zones are refused, because formats are held.
     pub(crate) holds_formats: bool,
+    /// Whether the brokers cannot be asked about other members, like those of 0.2.0.
+    pub(crate) is_old: bool,
     /// The changes of members and the restarts.
     pub(crate) history: Vec<String>,
 }
@@ -94,6 +96,13 @@ impl Brokers {
 
     fn answer(&mut self, asked: &AdminRequest<'_>) -> (u16, Value) {
         if let Some(rest) = asked.path.strip_prefix("/api/v1/cluster/brokers/") {
+            if let Some(id) = rest.strip_suffix("/may-stop") {
+                if self.is_old {
+                    return (404, json!({ "code": "NotFound", "message": "no such path" }));
+                }
+                let may_stop = self.lagging().all(|member| member.id.to_string() == id);
+                return (200, json!({ "mayStop": may_stop }));
+            }
             return match rest.strip_suffix("/zone") {
                 Some(id) => self.set_zone(id, asked.body["zone"].as_str().unwrap()),
                 None => self.change(asked.method, rest),

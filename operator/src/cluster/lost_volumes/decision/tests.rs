@@ -1,0 +1,295 @@
+//! Each fact that forbids the deletion of a claim, alone in a cluster where all other facts allow it.
+
+use std::time::Duration;
+
+use felix_admin::{ClusterStatus, MemberState};
+use felix_crds::FelixClusterStatus;
+use kube::ResourceExt;
+use serde_json::json;
+
+use super::*;
+use crate::cluster::{
+    test_support::{defaults, observed},
+    validate::validate,
+};
+
+const NOON: &str = "2026-01-01T12:00:00Z";
+const LOST: &str = "demo-broker-1";
+
+/// The node of the second broker has been missing for exactly ten minutes, and the other brokers are healthy.
+struct World {
+    object: FelixCluster,
+    cluster: ValidatedCluster,
+    state: ClusterState,
+    /// What all brokers that respond report.
+    view: ClusterStatus,
+    /// The ordinals of those.
+    responding: Vec<i32>,
+}
+
+fn at(seconds_after_noon: u64) -> Timestamp {
+    NOON.parse::<Timestamp>().unwrap() + Duration::from_secs(seconds_after_noon)
+}
+
+impl World {
+    fn of(replicas: i32) -> Self {
+        let storage = json!({ "size": "1Gi", "replaceLostVolumes": {} });
+        let mut observed = observed(&json!({ "replicas": replicas, "storage": storage }));
+        observed.cluster.status = Some(FelixClusterStatus {
+            min_replicas: Some(replicas),
+            missing_nodes: vec![MissingNode {
+                host_name: "b".to_owned(),
+                since: NOON.to_owned(),
+            }],
+            ..FelixClusterStatus::default()
+        });
+        let mut state = ClusterState::default();
+        let mut members = Vec::new();
+        for ordinal in 0..replicas {
+            let (name, is_up) = (format!("demo-broker-{ordinal}"), ordinal != 1);
+            let pod = json!({
+                "metadata": { "name": name, "creationTimestamp": NOON },
+                "spec": { "containers": [], "nodeName": is_up.then_some("a") },
+            });
+            let claim = json!({ "metadata": { "name": format!("data-{name}") } });
+            state.workload.pods.push(serde_json::from_value(pod).unwrap());
+            state.workload.claims.push(serde_json::from_value(claim).unwrap());
+            state.volumes.locations.insert(ordinal, Location::Node);
+            members.push(
+                json!({ "id": ordinal.to_string(), "name": name, "voter": true, "up": is_up, "durableShards": 0, "copies": 4 }),
+            );
+        }
+        state
+            .volumes
+            .locations
+            .insert(1, Location::MissingNode("b".to_owned()));
+        state.volumes.consents.insert("1".to_owned(), Consent::Given);
+        state.volumes.read_at = at(600);
+        let view = json!({ "state": "serving", "leader": "0", "shardsShortOfCopies": 4, "brokers": members });
+        Self {
+            cluster: validate(&observed, &defaults()).unwrap(),
+            object: observed.cluster,
+            state,
+            view: serde_json::from_value(view).unwrap(),
+            responding: (0..replicas).filter(|ordinal| *ordinal != 1).collect(),
+        }
+    }
+
+    fn locate(&mut self, ordinal: i32, location: Location) {
+        self.state.volumes.locations.insert(ordinal, location);
+    }
+
+    fn consent(&mut self, consent: Consent) {
+        self.state.volumes.consents.insert("1".to_owned(), consent);
+    }
+
+    fn pod(&mut self) -> &mut Pod {
+        &mut self.state.workload.pods[1]
+    }
+
+    fn known(&mut self) -> &mut Vec<MissingNode> {
+        &mut self.object.status.as_mut().unwrap().missing_nodes
+    }
+
+    /// Adds a member that is down to the pod with this ordinal.
+    fn add_former_member(&mut self, ordinal: usize, durable_shards: usize) {
+        self.view.brokers.push(Member {
+            id: "former".to_owned(),
+            up: false,
+            durable_shards,
+            ..self.view.brokers[ordinal].clone()
+        });
+    }
+
+    /// Status and reason of the condition, and the name of what is deleted.
+    fn outcome(mut self) -> String {
+        for ordinal in &self.responding {
+            let (pod, view) = (self.cluster.names.pod(*ordinal), self.view.clone().into());
+            self.state.views.by_pod.entry(pod).or_insert(view);
+        }
+        let Decision { finding, deletion } = decide(&self.object, &self.cluster, &self.state).unwrap();
+        let deleted = deletion.map(|deletion| match deletion {
+            Deletion::Claim { claim, .. } => claim.name_any(),
+            Deletion::Pod(pod) => pod.name_any(),
+        });
+        let outcome = format!(
+            "{:?} {} {}",
+            finding.status,
+            finding.reason,
+            deleted.unwrap_or_default()
+        );
+        outcome.trim_end().to_owned()
+    }
+}
+
+type Change = fn(&mut World);
+
+#[track_caller]
+fn each_gives(expected: &str, changes: &[Change]) {
+    for replicas in [3, 5] {
+        for (number, change) in changes.iter().enumerate() {
+            let mut world = World::of(replicas);
+            change(&mut world);
+            assert_eq!(world.outcome(), expected, "change {number}, {replicas} brokers");
+        }
+    }
+}
+
+#[test]
+fn the_claim_is_deleted_if_all_checks_pass() {
+    each_gives(
+        "True Replacing data-demo-broker-1",
+        &[
+            |_| {},
+            |w| w.locate(0, Location::NotPinned),
+            |w| w.view.brokers[0].durable_shards = 1,
+            // The pod lost its node before it could join.
+            |w| {
+                w.view.brokers.remove(1);
+                w.view.shards_under_replicated = 0;
+            },
+            |w| {
+                w.view.brokers[1].durable_shards = 1;
+                let policy = w.object.spec.storage.replace_lost_volumes.as_mut();
+                policy.unwrap().allow_durable_loss = true;
+            },
+        ],
+    );
+}
+
+#[test]
+fn the_spec_can_forbid_it() {
+    each_gives("Unknown Paused", &[|w| w.object.spec.paused = true]);
+    each_gives("Unknown Stopped", &[|w| w.cluster.replicas = 0]);
+    each_gives("False SingleBroker", &[|w| w.cluster.replicas = 1]);
+    each_gives("False ScalingDown", &[|w| w.cluster.final_replicas = 1]);
+    let mut world = World::of(3);
+    world.object.spec.storage.replace_lost_volumes = None;
+    assert!(decide(&world.object, &world.cluster, &world.state).is_none());
+}
+
+#[test]
+fn exactly_one_volume_must_be_known_to_have_lost_its_node() {
+    each_gives(
+        "True NodesPresent",
+        &[
+            |w| w.locate(1, Location::Node),
+            |w| w.locate(1, Location::NoVolume),
+        ],
+    );
+    each_gives("False NotPinned", &[|w| w.locate(1, Location::NotPinned)]);
+    each_gives(
+        "Unknown NodeRecreated",
+        &[|w| w.locate(1, Location::NewerNode("b".to_owned()))],
+    );
+    each_gives(
+        "False Forbidden",
+        &[
+            |w| w.locate(1, Location::Forbidden),
+            |w| w.locate(2, Location::Forbidden),
+        ],
+    );
+    each_gives(
+        "Unknown NoAnswer",
+        &[
+            |w| w.locate(1, Location::Unknown("timeout".to_owned())),
+            |w| w.locate(2, Location::Unknown("timeout".to_owned())),
+        ],
+    );
+    each_gives(
+        "False SeveralVolumesLost",
+        &[
+            |w| w.locate(2, Location::MissingNode("c".to_owned())),
+            |w| w.locate(0, Location::MissingNode("b".to_owned())),
+        ],
+    );
+}
+
+#[test]
+fn the_node_must_have_been_missing_and_the_pod_unscheduled_for_the_whole_time() {
+    each_gives(
+        "True Waiting",
+        &[
+            |w| w.state.volumes.read_at = at(599),
+            |w| w.known().clear(),
+            |w| w.known()[0].host_name = "c".to_owned(),
+            |w| w.known()[0].since = "yesterday".to_owned(),
+            |w| w.known()[0].since = time_stamp(at(9000)),
+            |w| w.pod().metadata.creation_timestamp = Some(at(1).into()),
+            |w| w.pod().metadata.creation_timestamp = None,
+            |w| w.pod().metadata.deletion_timestamp = Some(at(1).into()),
+            |w| w.pod().spec.as_mut().unwrap().node_name = Some("b".to_owned()),
+            |w| drop(w.state.workload.pods.remove(1)),
+        ],
+    );
+}
+
+#[test]
+fn durable_shards_are_kept_and_reported_at_once() {
+    each_gives(
+        "False DurableShards",
+        &[
+            |w| w.view.brokers[1].durable_shards = 1,
+            |w| w.add_former_member(1, 1),
+            |w| {
+                w.view.brokers[1].durable_shards = 1;
+                w.known().clear();
+            },
+        ],
+    );
+}
+
+#[test]
+fn all_other_brokers_must_be_up_and_have_caught_up() {
+    each_gives(
+        "False ClusterDegraded",
+        &[
+            |w| w.responding.clear(),
+            |w| w.responding.retain(|ordinal| *ordinal != 2),
+            |w| w.view.leader = None,
+            |w| {
+                let refused = ClusterStatus {
+                    state: MemberState::Refused,
+                    ..w.view.clone()
+                };
+                w.state
+                    .views
+                    .by_pod
+                    .insert("demo-broker-2".to_owned(), refused.into());
+            },
+            |w| w.view.brokers[2].up = false,
+            |w| drop(w.view.brokers.remove(2)),
+            |w| w.view.brokers[1].up = true,
+            |w| w.add_former_member(2, 0),
+            // The brokers were not asked about this one.
+            |w| w.add_former_member(1, 0),
+            |w| w.view.shards_without_leader = 1,
+            |w| w.view.shards_under_replicated = 5,
+            |w| w.consent(Consent::Refused("shard 0 would have no majority".to_owned())),
+            |w| w.state.volumes.consents.clear(),
+        ],
+    );
+    each_gives("False BrokerTooOld", &[|w| w.consent(Consent::BrokerTooOld)]);
+}
+
+#[test]
+fn only_an_unscheduled_pod_is_deleted_after_its_claim() {
+    fn without_claim(world: &mut World) {
+        world.state.workload.claims.remove(1);
+        world.locate(1, Location::NoVolume);
+    }
+    each_gives(
+        &format!("True Replacing {LOST}"),
+        &[without_claim, |w| {
+            w.state.workload.claims[1].metadata.deletion_timestamp = Some(at(1).into());
+            w.locate(1, Location::NoVolume);
+        }],
+    );
+    each_gives(
+        "True NodesPresent",
+        &[|w| {
+            without_claim(w);
+            w.pod().spec.as_mut().unwrap().node_name = Some("b".to_owned());
+        }],
+    );
+}
