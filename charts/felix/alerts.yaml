@@ -116,6 +116,16 @@ groups:
           runbook_url: docs/src/alerts.md#felixshardsstopped
           summary: Broker {{ $labels.pod }} in {{ $labels.namespace }} has {{ $value }} {{ $labels.state }} shards, which take no records
           description: A write, sync or read has failed; kubectl logs shows the error. Repair the volume, then restart the broker.
+      # A broker that hardly syncs has too few samples: one slow sync would be its 99th percentile.
+      - alert: FelixSlowSyncs
+        expr: histogram_quantile(0.99, sum by (namespace, pod, le) (rate(felix_log_sync_seconds_bucket[5m]))) > 0.1 and on (namespace, pod) rate(felix_log_sync_seconds_count[5m]) > 0.1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: docs/src/alerts.md#felixslowsyncs
+          summary: One in a hundred syncs of {{ $labels.pod }} in {{ $labels.namespace }} takes {{ $value | humanizeDuration }} or more
+          description: Acknowledgements wait for these syncs. The disk is saturated, throttled, shared or failing; check it and its node.
       - alert: FelixLogsDamaged
         expr: felix_log_damaged_shards > 0
         labels:
