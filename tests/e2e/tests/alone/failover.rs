@@ -19,7 +19,8 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::{ResourceExt, api::ListParams};
 use serde_json::json;
 
-use brokers::{Brokers, kube};
+use brokers::Brokers;
+pub(crate) use brokers::kube;
 
 /// The p99 of the time without acks stays below this.
 const PROMISE: Duration = Duration::from_secs(2);
@@ -133,7 +134,7 @@ async fn start(space: &Space, streams: usize, shards: usize) -> Result<(Brokers<
 }
 
 /// A node that an earlier run has cut off or killed keeps its taints for a while, and the scheduler would put its broker elsewhere.
-async fn until_nodes_take_pods(space: &Space) -> Result<()> {
+pub(crate) async fn until_nodes_take_pods(space: &Space) -> Result<()> {
     let nodes = kube::Api::<Node>::all(space.client.clone());
     poll("all nodes take pods", USUAL, async || {
         for node in nodes.list(&ListParams::default()).await? {

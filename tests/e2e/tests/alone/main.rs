@@ -8,6 +8,7 @@ mod children;
 mod every_namespace;
 mod failover;
 mod kube_proxy;
+mod local_volumes;
 mod node_tuner;
 
 /// Held by the one scenario that runs.

@@ -150,13 +150,13 @@ async fn check_reported(space: &Space, cluster: &Value, asked: &Limits, granted:
 
 /// The machine's limits, in bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Limits {
+pub(crate) struct Limits {
     receive: u64,
     send: u64,
 }
 
 impl Limits {
-    fn read() -> Result<Self> {
+    pub(crate) fn read() -> Result<Self> {
         let value = |path: &str| -> Result<u64> { Ok(fs::read_to_string(path)?.trim().parse()?) };
         Ok(Self {
             receive: value(RECEIVE)?,
@@ -164,7 +164,7 @@ impl Limits {
         })
     }
 
-    async fn restore(&self) -> Result<()> {
+    pub(crate) async fn restore(&self) -> Result<()> {
         as_root(&[
             "sysctl",
             "-qw",
@@ -176,12 +176,12 @@ impl Limits {
 }
 
 /// The machine's first network namespace, bound to a file.
-struct MachineNamespace {
+pub(crate) struct MachineNamespace {
     file: PathBuf,
 }
 
 impl MachineNamespace {
-    async fn bind(space: &Space) -> Result<Self> {
+    pub(crate) async fn bind(space: &Space) -> Result<Self> {
         let file = PathBuf::from(format!("/run/{}-netns", space.name));
         let namespace = Self { file };
         as_root(&["touch", namespace.path()?]).await?;
@@ -189,12 +189,12 @@ impl MachineNamespace {
         Ok(namespace)
     }
 
-    async fn release(&self) -> Result<()> {
+    pub(crate) async fn release(&self) -> Result<()> {
         as_root(&["umount", self.path()?]).await?;
         as_root(&["rm", self.path()?]).await
     }
 
-    fn path(&self) -> Result<&str> {
+    pub(crate) fn path(&self) -> Result<&str> {
         self.file.to_str().context("not UTF-8")
     }
 }

@@ -8,7 +8,7 @@ use felix_e2e::{Samples, Space, USUAL, poll, run};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
 
-pub(super) async fn kube(arguments: &[&str]) -> Result<()> {
+pub(crate) async fn kube(arguments: &[&str]) -> Result<()> {
     ask_kube(arguments).await.map(drop)
 }
 
