@@ -4,6 +4,7 @@ mod authentication;
 mod broker_config;
 mod external;
 mod image;
+mod limits;
 mod network;
 mod network_policy;
 mod node_affinity;
@@ -22,6 +23,7 @@ pub use self::{
     broker_config::{BrokerConfigSpec, LogFormat, LogLevel},
     external::{ExternalKind, ExternalSpec, ExternalTransport},
     image::{ImageSpec, PullPolicy, SecretReference},
+    limits::LimitsSpec,
     network::{ClientServiceSpec, MAX_CA_NAMESPACES, ManagedTls, TlsSpec, UdpBufferSpec},
     network_policy::{
         IpBlockSpec, LabelOperator, LabelRequirementSpec, LabelSelectorSpec, NetworkPeerSpec,
@@ -192,6 +194,10 @@ pub struct FelixClusterSpec {
     /// Authentication and authorization of clients. A change restarts nothing.
     #[serde(default)]
     pub authentication: AuthenticationSpec,
+    /// Limits that keep streams and clients from harming each other. A change restarts nothing. They need brokers of 0.3.0, and
+    /// the first one ends the possibility of a rollback to 0.2.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limits: Option<LimitsSpec>,
     /// The Service that clients connect to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_service: Option<ClientServiceSpec>,

@@ -28,7 +28,8 @@ pub struct RetentionSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "age")]
     pub age: Option<String>,
-    /// Maximum number of bytes that each shard keeps on the volume, for example 10Gi; at least 1Mi. No limit by default.
+    /// Maximum number of bytes that each shard keeps on the volume, for example 10Gi; at least 1Mi. By default the
+    /// FelixCluster's limits.defaultRetentionBytes when the stream was created, or no limit.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -69,6 +70,6 @@ fn age(_: &mut SchemaGenerator) -> Schema {
     })
 }
 
-fn bytes(_: &mut SchemaGenerator) -> Schema {
+pub(crate) fn bytes(_: &mut SchemaGenerator) -> Schema {
     byte_count_schema(1 << 20, 1 << 50)
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     access::{AccessRule, Right},
     condition::Condition,
-    quantity::{at_most, byte_count, byte_count_schema},
+    quantity::{at_most, byte_count, byte_count_schema, optional_byte_count},
     retention::RetentionSpec,
     shared::{ClusterReference, DeletionPolicy},
 };
@@ -119,8 +119,17 @@ pub struct FelixStreamSpec {
     #[serde(default = "sixty_four_mebibytes", deserialize_with = "byte_count")]
     #[schemars(schema_with = "ring")]
     pub ring_bytes: i64,
-    /// What happens to publishers when the broker is out of memory. pace (the default): they wait (backpressure). shed: their
-    /// records are refused with a retryable error.
+    /// Maximum number of bytes that each shard takes from all its publishers in a second, for example 10Mi; at least 1Ki. No limit
+    /// by default. It can change at any time, and needs brokers of 0.3.0; the first limit ends the possibility of a rollback to 0.2.0.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "optional_byte_count"
+    )]
+    #[schemars(schema_with = "rate")]
+    pub publish_bytes_per_second: Option<i64>,
+    /// What happens to publishers when the broker is out of memory, or when they reach publishBytesPerSecond. pace (the default):
+    /// they wait (backpressure). shed: their records are refused with a retryable error.
     #[serde(default)]
     pub overload: OverloadPolicy,
     /// What happens to subscribers that cannot keep up. A subscription can override it. Only for memory streams.
@@ -164,7 +173,7 @@ pub enum StreamClass {
     Quorum,
 }
 
-/// What happens to publishers when memory is used up.
+/// What happens to publishers when memory is used up, or the rate limit is reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum OverloadPolicy {
@@ -266,6 +275,11 @@ pub struct FelixStreamStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub lost_incarnation: Option<String>,
+    /// The FelixCluster's limits.defaultRetentionBytes when the stream was created, while it applies in place of
+    /// spec.retention.bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
+    pub default_retention_bytes: Option<i64>,
 }
 
 /// CEL rule: the window fits into the ring. Only memory streams are checked, because the API server also fills in a default
@@ -289,6 +303,10 @@ fn sixty_four_mebibytes() -> i64 {
 
 fn ring(_: &mut SchemaGenerator) -> Schema {
     byte_count_schema(64 << 10, 64 << 30)
+}
+
+fn rate(_: &mut SchemaGenerator) -> Schema {
+    byte_count_schema(1 << 10, 1 << 40)
 }
 
 fn window(_: &mut SchemaGenerator) -> Schema {

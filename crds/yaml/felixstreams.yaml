@@ -138,12 +138,23 @@ spec:
               overload:
                 default: pace
                 description: |-
-                  What happens to publishers when the broker is out of memory. pace (the default): they wait (backpressure). shed: their
-                  records are refused with a retryable error.
+                  What happens to publishers when the broker is out of memory, or when they reach publishBytesPerSecond. pace (the default):
+                  they wait (backpressure). shed: their records are refused with a retryable error.
                 enum:
                 - pace
                 - shed
                 type: string
+              publishBytesPerSecond:
+                description: |-
+                  Maximum number of bytes that each shard takes from all its publishers in a second, for example 10Mi; at least 1Ki. No limit
+                  by default. It can change at any time, and needs brokers of 0.3.0; the first limit ends the possibility of a rollback to 0.2.0.
+                maxLength: 24
+                maximum: 1099511627776.0
+                minimum: 1024.0
+                x-kubernetes-int-or-string: true
+                x-kubernetes-validations:
+                - message: write bytes from 1Ki to 1Ti, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
+                  rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('1Ki')) >= 0 && quantity(self).compareTo(quantity('1Ti')) <= 0)
               retention:
                 description: |-
                   When the oldest records of a durable or quorum stream are deleted: beyond either limit, by whole segments, so somewhat
@@ -161,7 +172,9 @@ spec:
                     - message: 'retention.age: use at least 1m (one minute) and at most 36500d (100 years), or leave it out for 7 days'
                       rule: '!self.matches(''^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$'') || [int(''0'' + self.find(''[0-9]+d'').replace(''d'', '''')) * 86400 + int(''0'' + self.find(''[0-9]+h'').replace(''h'', '''')) * 3600 + int(''0'' + self.find(''[0-9]+m'').replace(''m'', '''')) * 60 + int(''0'' + self.find(''[0-9]+s'').replace(''s'', '''')) * 1].all(s, s >= 60 && s <= 3153600000)'
                   bytes:
-                    description: Maximum number of bytes that each shard keeps on the volume, for example 10Gi; at least 1Mi. No limit by default.
+                    description: |-
+                      Maximum number of bytes that each shard keeps on the volume, for example 10Gi; at least 1Mi. By default the
+                      FelixCluster's limits.defaultRetentionBytes when the stream was created, or no limit.
                     maxLength: 24
                     maximum: 1125899906842624.0
                     minimum: 1048576.0
@@ -304,6 +317,14 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              defaultRetentionBytes:
+                description: |-
+                  The FelixCluster's limits.defaultRetentionBytes when the stream was created, while it applies in place of
+                  spec.retention.bytes.
+                format: int64
+                maximum: 9007199254740991.0
+                minimum: 0.0
+                type: integer
               incarnation:
                 description: |-
                   ID of this incarnation of the stream. It changes when the stream starts empty again, as a memory stream does when its

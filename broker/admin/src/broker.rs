@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::Mode;
+use crate::{Limits, Mode};
 
 /// The response of `GET /api/v1/broker`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +22,9 @@ pub struct BrokerInfo {
     pub catalogue_version: u64,
     /// Whether clients need tokens. `None` from a broker that is too old to check tokens.
     pub authentication: Option<Mode>,
+    /// The limits of its cluster. `None` from a broker before 0.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limits: Option<Limits>,
     /// The buffers of its UDP sockets.
     #[serde(default)]
     pub udp_buffers: UdpBuffers,

@@ -96,6 +96,11 @@ impl Error {
         matches!(self, Self::Rejected { status: 404, .. })
     }
 
+    /// Whether the broker has rejected the request because it is too old to know this field.
+    pub fn is_unknown_field(&self, field: &str) -> bool {
+        matches!(self, Self::Rejected { body, .. } if body.message.contains(&format!("unknown field `{field}`")))
+    }
+
     /// Whether the same request may succeed later.
     pub fn is_retryable(&self) -> bool {
         match self {

@@ -15,6 +15,7 @@ mod client;
 mod cluster;
 mod error;
 mod group;
+mod limits;
 pub mod paths;
 mod routes;
 mod shard;
@@ -34,6 +35,7 @@ pub use self::{
     cluster::{ClusterStatus, MayStop, Member, MemberState, PutZone},
     error::{Error, ErrorBody, Setting},
     group::{Group, GroupKind, GroupList, GroupShard, ResetGroup},
+    limits::{Limits, LimitsResponse, PutLimits},
     shard::{OffsetRange, Placement, Shard, ShardList, ShardOffset, Subscription, SubscriptionList},
     stream::{
         CatalogueVersion, Overload, PutStream, Retention, SlowSubscriber, SlowSubscriberPolicy, Stream,

@@ -16,6 +16,8 @@ pub const STREAMS: &str = "/api/v1/streams";
 pub const CLIENTS: &str = "/api/v1/clients";
 /// The configuration of authentication.
 pub const AUTHENTICATION: &str = "/api/v1/authentication";
+/// The limits of the cluster.
+pub const LIMITS: &str = "/api/v1/limits";
 
 /// Everything but the unreserved characters of RFC 3986.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC

@@ -7,8 +7,8 @@ use serde::{Serialize, de::IgnoredAny};
 
 use crate::{
     AuthenticationResponse, BrokerInfo, CatalogueVersion, Client, ClientList, ClusterStatus, Error,
-    GroupList, MayStop, PutAuthentication, PutStream, PutZone, ResetGroup, ShardList, StreamList,
-    StreamResponse, SubscriptionList,
+    GroupList, LimitsResponse, MayStop, PutAuthentication, PutLimits, PutStream, PutZone, ResetGroup,
+    ShardList, StreamList, StreamResponse, SubscriptionList,
     paths::{self, encode},
 };
 
@@ -113,6 +113,16 @@ impl Client {
         request: &PutAuthentication,
     ) -> Result<AuthenticationResponse, Error> {
         self.call_with(Method::PUT, paths::AUTHENTICATION, request).await
+    }
+
+    /// The limits of the cluster. A broker before 0.3.0 responds with 404.
+    pub async fn limits(&self) -> Result<LimitsResponse, Error> {
+        self.get(paths::LIMITS).await
+    }
+
+    /// Replaces the limits of the cluster.
+    pub async fn put_limits(&self, request: &PutLimits) -> Result<LimitsResponse, Error> {
+        self.call_with(Method::PUT, paths::LIMITS, request).await
     }
 
     /// The cluster as this broker sees it. A broker without peers responds with 404.

@@ -47,6 +47,9 @@ pub struct Stream<Spec: Default = StreamSpec> {
     pub owner: Option<String>,
     /// Its configuration.
     pub spec: Spec,
+    /// The cluster's default at the stream's creation, while it applies in place of `spec.retention.bytes`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub default_retention_bytes: Option<u64>,
     /// RFC 3339, UTC.
     pub created_at: String,
     /// The health of its logs, as lists of shard numbers. `None` for a memory stream.
@@ -58,6 +61,13 @@ pub struct Stream<Spec: Default = StreamSpec> {
     /// How often one of its shards has continued without records that were lost with volumes. `None` if never.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub losses: Option<u64>,
+}
+
+impl Stream {
+    /// The maximum size of each shard that applies. `None` if there is no limit.
+    pub fn retention_bytes(&self) -> Option<u64> {
+        self.spec.retention.bytes.or(self.default_retention_bytes)
+    }
 }
 
 /// The body of `PUT /api/v1/streams/{name}`.
@@ -83,7 +93,7 @@ pub struct StreamSpec {
     /// Bytes of recent batches that each shard keeps in memory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ring_bytes: Option<u64>,
-    /// What happens to publishers when the broker's memory budget is used up.
+    /// What happens to publishers when the broker's memory budget is used up, or when they reach the rate limit.
     #[serde(skip_serializing_if = "is_default")]
     pub overload: Overload,
     /// The default for subscriptions that do not keep up.
@@ -94,6 +104,9 @@ pub struct StreamSpec {
     /// Who may use the stream. Only a broker that checks tokens accepts the field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access: Option<Vec<Rule>>,
+    /// The rate limit of each shard; no limit unless set. Brokers before 0.3.0 reject the field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub publish_bytes_per_second: Option<u64>,
 }
 
 impl Default for StreamSpec {
@@ -106,6 +119,7 @@ impl Default for StreamSpec {
             slow_subscriber: SlowSubscriber::default(),
             retention: Retention::default(),
             access: None,
+            publish_bytes_per_second: None,
         }
     }
 }
@@ -130,7 +144,7 @@ pub enum StreamClass {
     Unknown(String),
 }
 
-/// What happens to publishers when the broker's memory budget is used up.
+/// What happens to publishers when the broker's memory budget is used up, or when they reach the rate limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Overload {

@@ -4,6 +4,7 @@
 mod access;
 mod change;
 mod cluster;
+mod limits;
 mod moves;
 mod placement;
 mod planner;
@@ -22,6 +23,7 @@ use crate::spec::{SpecError, StreamClass, StreamSpec};
 pub use access::PutAuthentication;
 pub use change::Change;
 pub use cluster::{Contact, GROUPS_LEVEL, MAX_BROKERS, Member, REPLICATION_LEVEL};
+pub use limits::Limits;
 pub use moves::Move;
 pub(crate) use replicas::MAJORITY;
 pub use replicas::{REPLICATION_FACTOR, ReplicaEntry, Replicas};
@@ -66,6 +68,8 @@ pub struct Catalogue {
     /// In a cluster, 0.2.0 checks neither `format` nor `level` of its own document. It refuses this field because it is unknown.
     #[serde(rename = "storesGroups", default, skip_serializing_if = "is_default")]
     is_finalized: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    limits: Limits,
 }
 
 /// The catalogue's entry for one stream.
@@ -76,8 +80,11 @@ pub struct StreamEntry {
     pub incarnation: String,
     /// Who may change the stream; `None` after the owner has released it.
     pub owner: Option<String>,
-    /// The stream's configuration.
+    /// The stream's configuration as it applies.
     pub spec: StreamSpec,
+    /// Set while `spec.retention.bytes` is the default that the cluster had when the stream was created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_retention_bytes: Option<u64>,
     /// When the stream was first created, in milliseconds since 1970.
     pub created_at_ms: u64,
     /// One entry for each shard, in order.
@@ -152,6 +159,9 @@ pub enum ChangeError {
     /// The catalogue is full.
     #[error("the catalogue holds {MAX_STREAMS} streams, its limit; delete some first")]
     Full,
+    /// The change sets a limit, which 0.2.0 could not read. It succeeds after [`Catalogue::finalize_upgrade`].
+    #[error("limits need all brokers at 0.3.0 or later, without held formats; finish the upgrade")]
+    NotFinalized,
 }
 
 impl Catalogue {
@@ -167,6 +177,7 @@ impl Catalogue {
             cluster: None,
             changes: BTreeMap::new(),
             is_finalized: false,
+            limits: Limits::default(),
         }
     }
 
@@ -246,14 +257,16 @@ impl Catalogue {
             self.check_access(put.name, rules)?;
         }
         let full = self.streams.len() + self.deleted.len() >= MAX_STREAMS;
+        let finalized = self.check_finalized(put.spec.publish_bytes_per_second.is_some());
         let Some(entry) = self.streams.get_mut(put.name) else {
             if full {
                 return Err(ChangeError::Full);
             }
-            let mut entry = StreamEntry::new(&put);
+            let mut entry = StreamEntry::new(&put, self.limits);
             if put.spec.class == StreamClass::Quorum {
                 self.place_replicas(&mut entry.shards, self.version + 1, unreachable)?;
             }
+            finalized?;
             self.streams.insert(put.name.to_owned(), entry);
             if put.spec.class == StreamClass::Durable {
                 self.format = self.format.max(LOGS_FORMAT);
@@ -266,11 +279,13 @@ impl Catalogue {
         if let Some(field) = entry.spec.immutable_difference(&put.spec) {
             return Err(ChangeError::Immutable { field });
         }
-        if entry.owner.is_some() && entry.spec == put.spec {
+        finalized?;
+        let before = entry.clone();
+        entry.owner = Some(put.owner.to_owned());
+        entry.set_spec(put.spec);
+        if *entry == before {
             return Ok(PutOutcome::Same);
         }
-        entry.owner = Some(put.owner.to_owned());
-        entry.spec = put.spec;
         self.version += 1;
         Ok(PutOutcome::Changed)
     }
@@ -386,14 +401,17 @@ impl Catalogue {
 }
 
 impl StreamEntry {
-    fn new(put: &PutStream<'_>) -> Self {
-        Self {
+    fn new(put: &PutStream<'_>, limits: Limits) -> Self {
+        let mut entry = Self {
             incarnation: put.incarnation.to_owned(),
             owner: Some(put.owner.to_owned()),
-            spec: put.spec.clone(),
+            spec: StreamSpec::default(),
+            default_retention_bytes: limits.default_retention_bytes,
             created_at_ms: put.now_ms,
             shards: vec![ShardEntry::NEW; usize::from(put.spec.shards)],
-        }
+        };
+        entry.set_spec(put.spec.clone());
+        entry
     }
 
     fn check_owner(&self, caller: &str) -> Result<(), ChangeError> {

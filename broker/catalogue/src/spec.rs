@@ -18,8 +18,10 @@ const DAY_SECONDS: u64 = 24 * 60 * 60;
 const DEFAULT_AGE_SECONDS: u64 = 7 * DAY_SECONDS;
 /// A shorter age, or fewer bytes, is more likely a mistaken unit than intended.
 const MIN_AGE_SECONDS: u64 = 60;
-const MIN_RETENTION_BYTES: u64 = 1024 * 1024;
+pub(crate) const MIN_RETENTION_BYTES: u64 = 1024 * 1024;
 const MAX_AGE_SECONDS: u64 = 36_600 * DAY_SECONDS;
+/// A lower rate is more likely a mistaken unit than intended.
+const MIN_PUBLISH_BYTES_PER_SECOND: u64 = 1024;
 
 const DEFAULT_RING_BYTES: u64 = 64 * 1024 * 1024;
 const DEFAULT_WINDOW_BYTES: u64 = 8 * 1024 * 1024;
@@ -90,14 +92,14 @@ impl SlowSubscriberPolicy {
     }
 }
 
-/// What happens to a stream's publishers when the broker's memory budget is used up.
+/// What happens to a stream's publishers when the broker's memory budget is used up, or when they reach the rate limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OverloadPolicy {
-    /// They are slowed down: the broker stops reading until there is memory.
+    /// They are slowed down: the broker stops reading until it may go on.
     #[default]
     Pace,
-    /// Their batches are refused with `Overloaded`, and what follows them with `SequenceGap`, so that order is kept.
+    /// Their batches are refused with `Overloaded` or `RateLimited`, and what follows them with `SequenceGap`, so that order is kept.
     Shed,
 }
 
@@ -133,7 +135,7 @@ pub struct StreamSpec {
     pub shards: u16,
     /// Bytes of recent batches kept in memory for each shard.
     pub ring_bytes: u64,
-    /// What happens to publishers when the broker's memory budget is used up.
+    /// What happens to publishers when the broker's memory budget is used up, or when they reach the rate limit.
     pub overload: OverloadPolicy,
     /// The default for subscriptions that do not keep up.
     pub slow_subscriber: SlowSubscriberSpec,
@@ -143,6 +145,9 @@ pub struct StreamSpec {
     /// Who may use the stream, in addition to the rules for all streams. Only for brokers that check tokens.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access: Option<Vec<Rule>>,
+    /// The rate limit of each shard, for all its publishers together. `None` means no limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub publish_bytes_per_second: Option<u64>,
 }
 
 impl Default for StreamSpec {
@@ -155,6 +160,7 @@ impl Default for StreamSpec {
             slow_subscriber: SlowSubscriberSpec::default(),
             retention: None,
             access: None,
+            publish_bytes_per_second: None,
         }
     }
 }
@@ -171,6 +177,16 @@ pub struct SpecError {
 
 fn out(field: &'static str, message: String) -> Result<(), SpecError> {
     Err(SpecError { field, message })
+}
+
+/// Checks the lower bound of an optional limit.
+pub(crate) fn check_at_least(field: &'static str, limit: Option<u64>, least: u64) -> Result<(), SpecError> {
+    limit.filter(|limit| *limit < least).map_or(Ok(()), |limit| {
+        out(
+            field,
+            format!("is {limit}, must be at least {least}; leave it out for no limit"),
+        )
+    })
 }
 
 impl StreamSpec {
@@ -192,6 +208,11 @@ impl StreamSpec {
             );
             return out("spec.ringBytes", message);
         }
+        check_at_least(
+            "spec.publishBytesPerSecond",
+            self.publish_bytes_per_second,
+            MIN_PUBLISH_BYTES_PER_SECOND,
+        )?;
         match self.class {
             StreamClass::Memory => self.check_memory(),
             StreamClass::Durable | StreamClass::Quorum => self.check_durable(),
@@ -211,12 +232,7 @@ impl StreamSpec {
             let message = format!("is {age}, must be {MIN_AGE_SECONDS} to {MAX_AGE_SECONDS}");
             return out("spec.retention.ageSeconds", message);
         }
-        if let Some(bytes) = bytes.filter(|bytes| *bytes < MIN_RETENTION_BYTES) {
-            let message =
-                format!("is {bytes}, must be at least {MIN_RETENTION_BYTES}; leave it out for no limit");
-            return out("spec.retention.bytes", message);
-        }
-        Ok(())
+        check_at_least("spec.retention.bytes", bytes, MIN_RETENTION_BYTES)
     }
 
     fn check_memory(&self) -> Result<(), SpecError> {

@@ -5,6 +5,7 @@
 pub(crate) mod brokers;
 pub(crate) mod clients;
 pub(crate) mod groups;
+pub(crate) mod limits;
 pub(crate) mod reset;
 pub(crate) mod stream_changes;
 pub(crate) mod streams;

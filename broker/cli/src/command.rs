@@ -3,6 +3,7 @@
 //! The plugin sends these types to the `felix` of the broker's image, which may be of another version. So a new field needs a
 //! default, and must be left out of the JSON while it has that.
 
+mod limits;
 mod line;
 mod requests;
 mod settings;
@@ -16,6 +17,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::exit::Failure;
+pub(crate) use limits::{ClusterLimits, LimitStream, NewLimit};
 pub(crate) use line::{CommandLine, Line};
 pub(crate) use requests::{Reply, SendRequest};
 pub(crate) use settings::Settings;
@@ -52,6 +54,7 @@ pub(crate) enum Command {
     Shards(String),
     CreateStream(CreateStream),
     DeleteStream(DeleteStream),
+    LimitStream(LimitStream),
     /// Lists the named subscriptions of this stream.
     Subscriptions(String),
     ResetSubscription(ResetSubscription),
@@ -62,6 +65,7 @@ pub(crate) enum Command {
     DeleteGroup(DeleteGroup),
     Brokers,
     Clients,
+    Limits(ClusterLimits),
     Bench(Bench),
 }
 

@@ -78,6 +78,8 @@ fn unconfirmed_action(command: &Command) -> Option<String> {
         | Command::Groups(_)
         | Command::Brokers
         | Command::Clients
+        | Command::Limits(_)
+        | Command::LimitStream(_)
         | Command::Bench(_) => None,
     }
 }

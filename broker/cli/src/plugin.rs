@@ -91,6 +91,16 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
             stop.guard(streams::delete(&kubectl, &cluster, &flags.name, options))
                 .await?
         }
+        Command::Limits(flags) if flags.is_change() => {
+            return Err(Failure::usage(format!(
+                "the operator would undo the change; set spec.limits of {target}"
+            )));
+        }
+        Command::LimitStream(_) => {
+            return Err(Failure::usage(
+                "the operator would undo the change; set spec.publishBytesPerSecond of the FelixStream",
+            ));
+        }
         Command::Publish(_)
         | Command::Tail(_)
         | Command::Request(_)
@@ -104,6 +114,7 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
         | Command::ResetGroup(_)
         | Command::DeleteGroup(_)
         | Command::Brokers
+        | Command::Limits(_)
         | Command::Clients => return run_in_pod(kubectl, &cluster, &identity, &request, stop).await,
     }
     Ok(Exit::Done)

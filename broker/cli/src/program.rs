@@ -10,7 +10,7 @@ use std::{
 use clap::{Parser, Subcommand};
 
 use crate::{
-    admin::{brokers, clients, groups, reset, stream_changes, streams, subscriptions},
+    admin::{brokers, clients, groups, limits, reset, stream_changes, streams, subscriptions},
     bench,
     command::{Command, CommandLine, Line, Options, Request},
     completions, confirm,
@@ -74,11 +74,13 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
                 request.command,
                 Command::CreateStream(_)
                     | Command::DeleteStream(_)
+                    | Command::LimitStream(_)
                     | Command::ResetSubscription(_)
                     | Command::DeleteSubscription(_)
                     | Command::ResetGroup(_)
                     | Command::DeleteGroup(_)
-            ) {
+            ) || matches!(&request.command, Command::Limits(flags) if flags.is_change())
+            {
                 connection.check_admin_is_known()?;
             }
             confirm::ask(&request.command, &connection.admin_address(), stop).await?;
@@ -138,6 +140,14 @@ async fn execute(
         Command::DeleteGroup(flags) => stop.guard(groups::delete(&flags, &connection, options)).await?,
         Command::Brokers => stop.guard(brokers::list(&connection, options)).await?,
         Command::Clients => stop.guard(clients::list(&connection, options)).await?,
+        Command::Limits(flags) => {
+            stop.guard(limits::of_cluster(&flags, &connection, options))
+                .await?
+        }
+        Command::LimitStream(flags) => {
+            stop.guard(limits::of_stream(&flags, &connection, options))
+                .await?
+        }
         Command::Bench(bench) => bench::run(&bench, &connection, options, stop).await?,
     }
     Ok(Exit::Done)

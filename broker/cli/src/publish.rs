@@ -4,7 +4,7 @@ mod line_set;
 pub(crate) mod lines;
 mod summary;
 
-use std::{collections::VecDeque, os::unix::ffi::OsStrExt, time::Duration};
+use std::{collections::VecDeque, convert::Infallible, os::unix::ffi::OsStrExt, time::Duration};
 
 use felix_client::{Ack, PublishError, Publisher, Record};
 
@@ -27,6 +27,8 @@ const MAX_IN_FLIGHT_BYTES: usize = 4 << 20;
 
 /// If the last acks take longer than this after Ctrl-C, the program prints what it is waiting for.
 const SILENT_WAIT: Duration = Duration::from_millis(500);
+/// How often the command checks whether a rate limit slows it down.
+const THROTTLING_POLL: Duration = Duration::from_millis(200);
 
 pub(crate) async fn run(
     flags: &Publish,
@@ -47,8 +49,11 @@ pub(crate) async fn run(
         };
         let ended = match stop.guard(open).await {
             Ok(publisher) => {
-                let mut sender = Sender::new(flags, publisher, &mut summary);
-                let ended = sender.run(input, stop).await;
+                let mut sender = Sender::new(flags, publisher.clone(), &mut summary);
+                let ended = tokio::select! {
+                    ended = sender.run(input, stop) => ended,
+                    never = report_throttling(&publisher) => match never {},
+                };
                 lines_done = sender.lines_done;
                 ended
             }
@@ -247,6 +252,19 @@ impl<'a> Sender<'a> {
         self.summary.count(sent.line, &outcome);
         self.in_flight.pop_front();
         outcome.map(drop)
+    }
+}
+
+/// Says once that the stream's rate limit slows the command down.
+async fn report_throttling(publisher: &Publisher) -> Infallible {
+    loop {
+        tokio::time::sleep(THROTTLING_POLL).await;
+        if let Some(limit) = publisher.throttled() {
+            output::note(&format!(
+                "slowed down: the stream limits each shard to {limit} bytes a second"
+            ));
+            return std::future::pending().await;
+        }
     }
 }
 

@@ -334,6 +334,12 @@ impl Publisher {
         })
     }
 
+    /// The stream's rate limit, in bytes a second for each shard, if it has delayed this publisher within the last three seconds.
+    /// A stream that sheds refuses records with `RateLimited` instead.
+    pub fn throttled(&self) -> Option<u64> {
+        self.inner.shards.iter().find_map(|shard| shard.throttled())
+    }
+
     /// Accepts no more records, and waits for the outcome of all sent ones, as [`flush`](Self::flush) does.
     pub async fn close(self) -> Result<(), PublishError> {
         self.begin_close();

@@ -59,6 +59,10 @@ impl Publisher {
         }))
     }
 
+    fn throttled(&self) -> PyResult<Option<u64>> {
+        Ok(self.0.get()?.0.throttled())
+    }
+
     fn begin_close(&self) -> PyResult<()> {
         let (publisher, _) = self.0.get()?;
         publisher.begin_close();

@@ -2,6 +2,7 @@
 
 import pickle
 from collections.abc import Callable
+import time
 from datetime import datetime, timezone
 from itertools import islice
 from typing import Any
@@ -34,6 +35,18 @@ def test_pipelined_records_of_a_key_keep_their_order(broker: Broker, client: fel
     records = list(islice(client.subscribe("wide", start="earliest"), 2000))
     assert all(acks[int(record.value)].result(0) == felix.Receipt(record.shard, record.offset) for record in records)
     assert [int(record.value) for record in records if record.key == b"3"] == list(range(3, 2000, 10))
+
+
+def test_a_publisher_knows_the_rate_limit_that_delays_it(broker: Broker, client: felix.Client) -> None:
+    broker.put_stream("slow", {"publishBytesPerSecond": 1024})
+    with client.publisher("slow") as publisher:
+        publisher.publish(bytes(200 << 10))
+        assert publisher.throttled() is None
+        ack = publisher.send("late")
+        while publisher.throttled() != 1024:
+            time.sleep(0.01)
+        broker.put_stream("slow", {})
+        assert ack.result().offset == 1
 
 
 def test_one_shard_may_be_read_alone(broker: Broker, client: felix.Client) -> None:

@@ -2,6 +2,7 @@
 //! the keys of identity providers.
 
 pub(crate) mod audit;
+mod identities;
 pub(crate) mod metrics;
 pub(crate) mod policy;
 pub(crate) mod providers;

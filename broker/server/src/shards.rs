@@ -16,3 +16,4 @@ mod slot;
 pub(crate) mod storage;
 pub(crate) mod storage_report;
 pub(crate) mod streams;
+pub(crate) mod token_bucket;

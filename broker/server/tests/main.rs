@@ -24,6 +24,7 @@ mod named_subscriptions_survive_kills;
 mod paths_carry_small_datagrams;
 mod paths_lose_reorder_and_double;
 mod poison_records_become_dead_letters;
+mod quotas;
 mod records_go_through;
 mod reference_pages_agree;
 mod requests;

@@ -20,6 +20,7 @@ mod lost_durable_shards;
 mod lost_replicas;
 mod new_ca;
 mod outside_clients;
+mod quotas;
 mod records;
 mod released_volumes;
 mod repairs;

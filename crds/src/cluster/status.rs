@@ -14,8 +14,8 @@ pub struct FelixClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub observed_generation: Option<i64>,
-    /// Ready, Available, Progressing, StorageBound and UdpBuffersGranted. With durable streams also StorageWritable and
-    /// LogsIntact, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, with several
+    /// Ready, Available, Progressing, StorageBound and UdpBuffersGranted. With durable streams also StorageWritable, LogsIntact
+    /// and RetentionFits, with spec.limits LimitsApplied, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, with several
     /// brokers BrokersConnected and Spread, and with quorum streams ShardsReplicated. BudgetApplied appears while a policy
     /// keeps the disruption budget from forbidding evictions. VolumesReplaceable comes with storage.replaceLostVolumes.
     /// tls.secretName adds CertificateAccepted, and tls.caNamespaces adds CaCopied.

@@ -44,6 +44,8 @@ pub(crate) struct SharedBroker {
     pub(crate) is_terminating: bool,
     /// The broker's memory budget in bytes, if it is known.
     pub(crate) memory: Option<i64>,
+    /// `spec.limits.defaultRetentionBytes` of its cluster.
+    pub(crate) default_retention_bytes: Option<u64>,
     /// How many brokers its cluster should have.
     pub(crate) replicas: u32,
     /// `spec.authentication` of its cluster.
@@ -95,6 +97,8 @@ pub(crate) struct Lookup {
     pub(crate) is_open: bool,
     /// See [`SharedBroker`].
     pub(crate) replicas: u32,
+    /// See [`SharedBroker`].
+    pub(crate) default_retention_bytes: Option<u64>,
     /// Whether its brokers start or restart as planned.
     pub(crate) is_planned: bool,
     /// The broker's admin API, or why none is reachable.
@@ -158,6 +162,7 @@ impl Lookup {
                 is_terminating: self.is_terminating,
                 memory: self.memory,
                 replicas: self.replicas,
+                default_retention_bytes: self.default_retention_bytes,
                 authentication: self.authentication.clone(),
                 is_open: self.is_open,
                 list: self.list.clone(),

@@ -1,11 +1,11 @@
 //! Converts between the types of the custom resources and those of the admin API. Pure.
 
 use felix_admin::{
-    Mode, Overload, Retention, Right, Rule, SlowSubscriber, SlowSubscriberPolicy, StreamClass, StreamSpec,
-    UdpBuffer, UdpBuffers,
+    Limits, Mode, Overload, Retention, Right, Rule, SlowSubscriber, SlowSubscriberPolicy, StreamClass,
+    StreamSpec, UdpBuffer, UdpBuffers,
 };
 use felix_crds::{
-    self as crds, AccessRule, AuthenticationKind, BufferStatus, FelixStreamSpec, UdpBufferStatus,
+    self as crds, AccessRule, AuthenticationKind, BufferStatus, FelixStreamSpec, LimitsSpec, UdpBufferStatus,
 };
 
 /// The spec to request for a FelixStream, without its rules. The definition's schema excludes negative numbers.
@@ -37,6 +37,16 @@ pub(crate) fn stream_spec(spec: &FelixStreamSpec) -> StreamSpec {
         },
         retention: retention.unwrap_or_default(),
         access: None,
+        publish_bytes_per_second: spec.publish_bytes_per_second.map(i64::unsigned_abs),
+    }
+}
+
+/// The limits to request for `spec.limits` of a FelixCluster.
+pub(crate) fn limits(spec: Option<LimitsSpec>) -> Limits {
+    let spec = spec.unwrap_or_default();
+    Limits {
+        default_retention_bytes: spec.default_retention_bytes.map(i64::unsigned_abs),
+        connections_per_identity: spec.connections_per_identity.map(i32::unsigned_abs),
     }
 }
 

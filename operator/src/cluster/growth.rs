@@ -86,7 +86,7 @@ fn is_requested_by_operator(claim: &PersistentVolumeClaim) -> bool {
 }
 
 /// The size of a claim's volume, in bytes.
-fn capacity(claim: &PersistentVolumeClaim) -> Option<i64> {
+pub(super) fn capacity(claim: &PersistentVolumeClaim) -> Option<i64> {
     let amounts = claim.status.as_ref()?.capacity.as_ref()?;
     bytes(&amounts.get("storage")?.0)
 }

@@ -13,6 +13,7 @@ mod disruption;
 mod external;
 mod growth;
 mod kept_streams;
+mod limits;
 mod lost_volumes;
 mod material;
 mod membership;

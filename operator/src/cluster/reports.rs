@@ -1,6 +1,6 @@
 //! Asks the ready brokers for their version, UDP buffers, log health and streams. It only reads.
 
-use felix_admin::{Mode, Storage, StreamList};
+use felix_admin::{Limits, Mode, Storage, StreamList};
 use felix_crds::{BrokerStatus, FelixCluster, UdpBufferSpec};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
@@ -53,6 +53,8 @@ pub(crate) struct Reached {
     pub(crate) api: BrokerApi,
     /// Its authentication mode, unless it is too old to support tokens.
     pub(crate) mode: Option<Mode>,
+    /// The limits of its cluster, unless it is too old to have any.
+    pub(crate) limits: Option<Limits>,
 }
 
 /// A new spec may revoke a permission, which must not wait for a back-off.
@@ -132,8 +134,8 @@ async fn ask(
             version: info.version,
             udp_buffers: convert::udp_buffers(info.udp_buffers),
         };
-        let mode = info.authentication;
-        (status, info.storage, Reached { api, mode })
+        let (mode, limits) = (info.authentication, info.limits);
+        (status, info.storage, Reached { api, mode, limits })
     });
     Some(status.map_err(|error| {
         tracing::warn!(pod = name, %error, "a broker does not respond");

@@ -36,6 +36,8 @@ pub(crate) struct ClusterState {
     pub(crate) zone_refusal: Option<ZoneRefusal>,
     /// The brokers' authentication mode, if a broker has responded.
     pub(crate) authentication: Option<Applied>,
+    /// Why the brokers have not taken `spec.limits`.
+    pub(crate) limits_refusal: Option<String>,
     /// What the disruption budget should allow.
     pub(crate) evictions: Evictions,
     /// The condition BudgetApplied, while an admission policy prevents that budget.

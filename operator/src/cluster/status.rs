@@ -5,6 +5,7 @@ mod health;
 mod logs;
 mod membership;
 mod own_certificate;
+mod retention;
 mod shards;
 mod spread;
 mod storage;
@@ -19,7 +20,7 @@ use self::{health::Health, storage::storage_bound, workload::diagnose};
 pub(crate) use self::{health::is_planned, logs::has_log_conditions, shards::SHARDS_REPLICATED};
 use super::{
     build::Change,
-    ca_copies, ca_replacement, lost_volumes,
+    ca_copies, ca_replacement, limits, lost_volumes,
     observed::{Observed, Workload},
     reports::Reports,
     restart::{self, RestartStep},
@@ -79,7 +80,9 @@ pub(crate) fn status(
     findings.extend(spread::finding(cluster, state));
     findings.extend(logs);
     findings.extend(lost_volumes::decide(&observed.cluster, cluster, state).map(|decision| decision.finding));
+    findings.extend(retention::finding(&observed.cluster, cluster, state));
     findings.extend(applied);
+    findings.extend(limits::finding(&observed.cluster.spec, state));
     findings.extend(ca_replacement::finding(observed, now));
     findings.extend(own_certificate::finding(observed, state, now));
     findings.extend(ca_copies::finding(observed, state.ca_copies.as_ref()));

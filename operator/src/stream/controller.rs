@@ -162,6 +162,10 @@ impl StreamReconciler {
         {
             return Ok(outcome);
         }
+        if found.is_none() && lacks_default_retention(wanted, shared).await? {
+            let why = "this stream waits until its brokers have limits.defaultRetentionBytes; the condition LimitsApplied there says why they do not";
+            return Ok(not_ready(stream, why));
+        }
         let wanted = &wanted.with_rules(stream, is_enforced);
         match plan::plan(wanted, found.as_ref()) {
             Plan::Keep(held) => Ok(ready(stream, wanted, held, shared)),
@@ -186,7 +190,7 @@ impl StreamReconciler {
                     {
                         Ok(release_immutable(stream, shared, &found, &refusal).await?)
                     }
-                    (Err(error @ BrokerApiError::Rejected { status: 422, .. }), Some(found)) => {
+                    (Err(error), Some(found)) if refuses_a_field(&error) => {
                         if let Some(request) = plan::rules_only_request(wanted, &found) {
                             broker.put_stream(&wanted.name, &request).await?;
                         }
@@ -304,6 +308,27 @@ async fn enforces_rules(
     Ok(broker.api.broker().await?.authentication.unwrap_or_default() != Mode::None)
 }
 
+/// Whether a new stream would miss its cluster's default retention, because the brokers do not have that yet. They apply it only
+/// when they create a stream.
+async fn lacks_default_retention(
+    wanted: &ValidatedStream,
+    broker: &SharedBroker,
+) -> Result<bool, BrokerApiError> {
+    let takes_default = wanted.class != StreamClass::Memory && wanted.settings.retention.bytes.is_none();
+    if !takes_default || broker.default_retention_bytes.is_none() {
+        return Ok(false);
+    }
+    let held = broker.api.broker().await?.limits.unwrap_or_default();
+    Ok(held.default_retention_bytes != broker.default_retention_bytes)
+}
+
+/// Whether the broker may take the same request without one of its fields. The two codes refuse a first rate limit while another
+/// broker is older or away.
+fn refuses_a_field(error: &BrokerApiError) -> bool {
+    matches!(error, BrokerApiError::Rejected { status: 422, .. })
+        || matches!(error.code(), Some("UpgradeInProgress" | "NotLeader"))
+}
+
 /// The outcome if too few brokers have joined to place a new stream. It does not matter whether a member is down at present.
 async fn not_placeable(
     stream: &FelixStream,
@@ -374,6 +399,10 @@ fn refused(wanted: &ValidatedStream, error: BrokerApiError) -> Result<Outcome, R
         }),
         // This is the error of older brokers, which cannot parse the class. Their version number does not reveal that.
         ("Invalid", _) if refusal.message.contains("unknown variant `durable`") => Ok(Outcome::BrokerTooOld),
+        _ if error.is_unknown_field("publishBytesPerSecond") => Ok(Outcome::Refused(
+            "spec.publishBytesPerSecond needs brokers of 0.3.0: upgrade the brokers with spec.image of the FelixCluster, or remove the field"
+                .to_owned(),
+        )),
         _ if matches!(status, 409 | 422) => Ok(Outcome::Refused(refusal_message(refusal))),
         _ => Ok(Outcome::ClusterNotReady(error.to_string())),
     }
@@ -417,6 +446,7 @@ fn ready(stream: &FelixStream, wanted: &ValidatedStream, held: Stream, broker: &
         unchecked: rules::unchecked(stream, &held),
         incarnation: held.incarnation,
         losses: held.losses,
+        default_retention_bytes: held.default_retention_bytes,
         storage: Box::new(held.storage.unwrap_or_default()),
         waiting: logs::waiting(stream, &held.waiting_shards),
         too_much,

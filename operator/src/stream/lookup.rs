@@ -9,7 +9,7 @@ use kube::ResourceExt;
 use tokio::time::Instant;
 
 use crate::{
-    brokers::{Broker, CachePolicy, Lookup, api::BrokerApi},
+    brokers::{Broker, CachePolicy, Lookup, api::BrokerApi, convert},
     cluster::{any_broker, is_planned},
     k8s::names::ClusterNames,
     runtime::{
@@ -57,6 +57,7 @@ pub(crate) async fn find(
         is_terminating: cluster.metadata.deletion_timestamp.is_some(),
         memory: memory(&cluster),
         replicas: cluster.spec.replicas.unsigned_abs(),
+        default_retention_bytes: convert::limits(cluster.spec.limits).default_retention_bytes,
         is_open: is_open(&cluster),
         is_planned: cluster
             .status

@@ -26,6 +26,8 @@ pub(crate) enum Outcome {
         incarnation: String,
         /// Rises whenever some of its shards lose records with a volume.
         losses: Option<u64>,
+        /// The cluster's default, if that applies in place of `spec.retention.bytes`.
+        default_retention_bytes: Option<u64>,
         /// Why the broker cannot keep as many records as the spec allows, if so.
         too_much: Option<String>,
         /// What is wrong with its logs.
@@ -140,6 +142,7 @@ pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) ->
         name,
         incarnation,
         losses,
+        default_retention_bytes,
         too_much,
         storage,
         unchecked,
@@ -148,6 +151,7 @@ pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) ->
     {
         status.stream_name = Some(name.clone());
         status.incarnation = Some(incarnation.clone());
+        status.default_retention_bytes = default_retention_bytes.and_then(|bytes| bytes.try_into().ok());
         lost_shards = losses.map(|count| format!("{incarnation}{}{count}", logs::IN_PART));
         troubles = logs::troubles(stream, storage);
         let fits_memory = too_much
@@ -209,6 +213,7 @@ mod tests {
             unchecked: None,
             waiting: None,
             losses: None,
+            default_retention_bytes: None,
             storage: Box::default(),
         }
     }

@@ -2,6 +2,7 @@
 
 mod access;
 mod durable;
+mod limits;
 mod several_brokers;
 
 use std::{

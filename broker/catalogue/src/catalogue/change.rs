@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use felix_access::Trust;
 use serde::{Deserialize, Serialize};
 
-use super::{Catalogue, StreamEntry, cluster::Cluster, is_default};
+use super::{Catalogue, Limits, StreamEntry, cluster::Cluster, is_default};
 
 /// Maximum number of change ids that the document remembers. A broker needs them if it learns the outcome of its own proposal
 /// from a later snapshot.
@@ -25,6 +25,8 @@ pub struct Change {
     cluster: Option<Cluster>,
     #[serde(rename = "storesGroups", default, skip_serializing_if = "is_default")]
     is_finalized: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    limits: Limits,
 }
 
 impl Catalogue {
@@ -48,6 +50,7 @@ impl Catalogue {
             authentication: next.authentication,
             cluster: next.cluster,
             is_finalized: next.is_finalized,
+            limits: next.limits,
         }
     }
 
@@ -65,6 +68,7 @@ impl Catalogue {
         (self.version, self.authentication, self.cluster) =
             (change.to, change.authentication, change.cluster);
         self.is_finalized = change.is_finalized;
+        self.limits = change.limits;
         self.changes.insert(change.from, change.id);
         if self.changes.len() > MAX_REMEMBERED_CHANGES {
             self.changes.pop_first();

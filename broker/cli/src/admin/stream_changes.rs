@@ -13,10 +13,10 @@ use crate::{
 };
 
 /// The catalogue records an owner for each stream. Streams that this command creates get this owner.
-const OWNER: &str = "felix-cli";
+pub(super) const OWNER: &str = "felix-cli";
 
 /// The prefix of the owner of every stream that the operator manages.
-const OPERATOR_OWNER: &str = "FelixStream/";
+pub(super) const OPERATOR_OWNER: &str = "FelixStream/";
 
 /// Creates the stream unless it exists. Retries until the timeout while the broker is starting, as after `felix-broker &` in a
 /// script, and when another change of the catalogue conflicts with this one.
@@ -64,11 +64,14 @@ async fn create_once(api: &Client, flags: &CreateStream) -> Result<bool, Failure
 }
 
 /// If the broker has rejected a field, returns a usage error that names the flag for that field.
-fn to_usage_error(error: Error) -> Failure {
+pub(super) fn to_usage_error(error: Error) -> Failure {
     if let Error::Rejected { body, .. } = &error
         && let Some(flag) = body.field.as_deref().and_then(Settings::flag_of)
     {
         return Failure::usage(format!("{flag}: {}", body.message));
+    }
+    if error.is_unknown_field("publishBytesPerSecond") {
+        return Failure::permanent("this broker has no rate limits; upgrade it");
     }
     error.into()
 }

@@ -5,8 +5,8 @@ use std::{env, ffi::OsStr};
 use clap::{Args, Subcommand};
 
 use super::{
-    Bench, Command, CreateStream, DeleteGroup, DeleteStream, DeleteSubscription, Publish, Reply, ResetGroup,
-    ResetSubscription, SendRequest, Tail, values,
+    Bench, ClusterLimits, Command, CreateStream, DeleteGroup, DeleteStream, DeleteSubscription, LimitStream,
+    Publish, Reply, ResetGroup, ResetSubscription, SendRequest, Tail, values,
 };
 use crate::{completions::Shell, exit::Failure};
 
@@ -36,7 +36,7 @@ pub(crate) enum CommandLine {
     Request(SendRequest),
     /// Print the requests of a stream, and reply to each
     Reply(Reply),
-    /// List the streams, show the shards of one, or create or delete one
+    /// List the streams, show the shards of one, or create, limit or delete one
     Streams(Streams),
     /// List the named subscriptions of a stream with their lag, or reset or delete one
     Subscriptions(Subscriptions),
@@ -46,6 +46,8 @@ pub(crate) enum CommandLine {
     Brokers,
     /// List who is connected, from where, and how far behind: the slowest 100
     Clients,
+    /// Show or change the default retention, and the limit of connections for each identity
+    Limits(ClusterLimits),
     /// Measure latency and throughput for about a minute, at full load
     Bench(Bench),
 }
@@ -64,6 +66,8 @@ pub(crate) struct Streams {
 enum StreamChange {
     /// Create a stream; an existing one is never changed
     Create(CreateStream),
+    /// Set or lift the rate limit of a stream
+    Limit(LimitStream),
     /// Delete a stream with all its records
     Delete(DeleteStream),
 }
@@ -128,10 +132,11 @@ impl CommandLine {
                 (None, None) => Command::Streams,
                 (Some(name), None) => Command::Shards(name),
                 (None, Some(StreamChange::Create(flags))) => Command::CreateStream(flags),
+                (None, Some(StreamChange::Limit(flags))) => Command::LimitStream(flags),
                 (None, Some(StreamChange::Delete(flags))) => Command::DeleteStream(flags),
                 (Some(_), Some(_)) => {
                     return Err(Failure::usage(
-                        "write streams create NAME, or streams delete NAME",
+                        "write streams create NAME, streams limit NAME, or streams delete NAME",
                     ));
                 }
             },
@@ -157,6 +162,7 @@ impl CommandLine {
             },
             Self::Brokers => Command::Brokers,
             Self::Clients => Command::Clients,
+            Self::Limits(flags) => Command::Limits(flags),
             Self::Bench(bench) => Command::Bench(bench),
         })
     }

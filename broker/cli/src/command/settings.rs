@@ -28,12 +28,16 @@ pub(crate) struct Settings {
     /// How long a durable or quorum stream keeps records, for example 36h [default: 7d]
     #[arg(long, value_name = "DURATION", value_parser = values::seconds)]
     retention_age: Option<u64>,
-    /// How much each shard of a durable or quorum stream keeps, for example 10Gi [default: no limit]
+    /// How much each shard of a durable or quorum stream keeps, for example 10Gi [default: that of the command limits, or no limit]
     #[arg(long, value_name = "SIZE", value_parser = values::bytes)]
     retention_bytes: Option<u64>,
     /// How much each shard keeps in memory [default: 64Mi]
     #[arg(long, value_name = "SIZE", value_parser = values::bytes)]
     ring_bytes: Option<u64>,
+    /// How much each shard takes from its publishers in a second, for example 10Mi [default: no limit]
+    #[arg(long, value_name = "SIZE", value_parser = values::rate)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    publish_bytes_per_second: Option<u64>,
 }
 
 impl Settings {
@@ -59,6 +63,7 @@ impl Settings {
                 age_seconds: self.retention_age,
                 bytes: self.retention_bytes,
             },
+            publish_bytes_per_second: self.publish_bytes_per_second,
             ..StreamSpec::default()
         }
     }
@@ -74,6 +79,10 @@ impl Settings {
             ("--retention-age", differs(self.retention_age, age_seconds)),
             ("--retention-bytes", differs(self.retention_bytes, bytes)),
             ("--ring-bytes", differs(self.ring_bytes, existing.ring_bytes)),
+            (
+                "--publish-bytes-per-second",
+                differs(self.publish_bytes_per_second, existing.publish_bytes_per_second),
+            ),
         ];
         flags.iter().find(|(_, differs)| *differs).map_or(Ok(()), |(flag, _)| {
             Err(Failure::permanent(format!(
@@ -90,6 +99,9 @@ impl Settings {
             "spec.retention.ageSeconds" => Some("--retention-age"),
             "spec.retention.bytes" => Some("--retention-bytes"),
             "spec.ringBytes" => Some("--ring-bytes"),
+            "spec.publishBytesPerSecond" => Some("--publish-bytes-per-second"),
+            "spec.defaultRetentionBytes" => Some("--default-retention-bytes"),
+            "spec.connectionsPerIdentity" => Some("--connections-per-identity"),
             _ => None,
         }
     }

@@ -55,6 +55,12 @@ pub(crate) fn bytes(text: &str) -> Result<u64, &'static str> {
     parse_size::parse_size(text.trim()).map_err(|_| "write a size such as 64Mi, 1.5GiB or 10GB")
 }
 
+/// Bytes a second, with or without `/s`.
+pub(super) fn rate(text: &str) -> Result<u64, &'static str> {
+    let size = text.trim().strip_suffix("/s").unwrap_or(text);
+    bytes(size).map_err(|_| "write the bytes of one second, such as 10Mi or 5MB/s")
+}
+
 pub(super) fn origin(text: &str) -> Result<Origin, &'static str> {
     let text = text.trim();
     let age = text.strip_suffix(" ago").unwrap_or(text);

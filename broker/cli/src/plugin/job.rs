@@ -86,6 +86,8 @@ impl Identity {
             | Command::DeleteGroup(_)
             | Command::Brokers
             | Command::Clients
+            | Command::Limits(_)
+            | Command::LimitStream(_)
             | Command::Bench(_) => account.map_or(Ok(Self::Admin), |_| {
                 Err(Failure::usage(
                     "--service-account is for publish, tail, request, reply, port-forward and subscriptions reset only; leave it out",

@@ -252,6 +252,9 @@ fn manifest(cluster: &Cluster, stream: &str, wanted: &StreamSpec, others: &[Valu
     if let Some(bytes) = wanted.retention.bytes {
         spec["retention"]["bytes"] = json!(bytes);
     }
+    if let Some(bytes) = wanted.publish_bytes_per_second {
+        spec["publishBytesPerSecond"] = json!(bytes);
+    }
     if let Some(bytes) = wanted.ring_bytes {
         spec["ringBytes"] = json!(bytes);
     }
@@ -281,6 +284,7 @@ fn spec_of(object: &Value) -> StreamSpec {
         class: serde_json::from_value(spec["class"].clone()).unwrap_or_default(),
         shards: serde_json::from_value(spec["shards"].clone()).unwrap_or(1),
         ring_bytes: bytes(&spec["ringBytes"]),
+        publish_bytes_per_second: bytes(&spec["publishBytesPerSecond"]),
         retention: Retention {
             age_seconds: values::seconds(text(&spec["retention"]["age"])).ok(),
             bytes: bytes(&spec["retention"]["bytes"]),
@@ -309,6 +313,7 @@ mod tests {
             class: StreamClass::Durable,
             shards: 4,
             ring_bytes: Some(1 << 30),
+            publish_bytes_per_second: Some(1 << 20),
             retention: Retention {
                 age_seconds: Some(86_400 + 90),
                 bytes: Some(1 << 40),

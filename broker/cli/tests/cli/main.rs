@@ -5,6 +5,7 @@
 mod admin;
 mod completions;
 mod groups;
+mod limits;
 mod patterns;
 mod plugin;
 mod port_forward;

@@ -181,7 +181,7 @@ impl Outbox {
     /// for a new epoch.
     ///
     /// Also seals the open batch when it has accepted records for long enough. `connect_error` returns why the broker is
-    /// unreachable, if that is known.
+    /// unreachable or slow, if that is known.
     pub(crate) fn expire(
         &mut self,
         now: Instant,

@@ -15,7 +15,7 @@ use felix_wire::{
 };
 use tokio::time::Sleep;
 
-use super::{ShardPublisher, State, Task};
+use super::{ShardPublisher, State, THROTTLED_FOR, Task};
 use crate::backoff::Backoff;
 use crate::error::{ConnectError, PublishError, is_missing};
 use crate::frames::{FrameReader, ReadEnd};
@@ -369,7 +369,11 @@ impl ShardPublisher {
         }
         while timer.as_mut().poll(cx).is_ready() {
             let now = Instant::now();
-            if state.outbox.expire(now, self.delivery_timeout, || None) {
+            let throttled = state.throttled.filter(|(_, since)| now < *since + THROTTLED_FOR);
+            let reason = || {
+                throttled.map(|(limit, _)| format!("the stream limits each shard to {limit} bytes a second"))
+            };
+            if state.outbox.expire(now, self.delivery_timeout, reason) {
                 // Later batches belong to the next epoch, which this QUIC stream was not opened for.
                 state.stream = None;
                 return true;
@@ -412,6 +416,10 @@ impl ShardPublisher {
                 }
                 self.unlock_and_wake(state);
                 next
+            }
+            Ok(Frame::Throttled(throttled)) => {
+                self.record_throttled(throttled.bytes_per_second);
+                Next::Continue
             }
             Ok(Frame::Reply(reply)) if self.destination.request_timeout.is_some() => {
                 self.lock().replies.reply(reply);

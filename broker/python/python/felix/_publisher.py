@@ -24,6 +24,10 @@ class BasePublisher:
         self._native = native
         self._lease = Lease(self, native, connection)
 
+    def throttled(self) -> int | None:
+        """The stream's rate limit, in bytes a second for each shard, if it has delayed this publisher in the last three seconds."""
+        return self._native.throttled()
+
 
 class Ack(BaseAck):
     """The pending acknowledgement of a record. If nobody reads it, `Publisher.flush` and `close` report a failure."""

@@ -8,6 +8,7 @@ mod broker;
 mod cluster;
 mod error;
 mod groups;
+mod limits;
 pub(crate) mod log_health;
 mod peers;
 mod shards;
@@ -60,6 +61,7 @@ pub(crate) fn router(broker: Arc<AdminContext>, token: Arc<AdminToken>) -> Route
                 .layer(DefaultBodyLimit::max(access::MAX_BODY_BYTES)),
         )
         .route("/api/v1/clients", get(access::list_clients))
+        .route("/api/v1/limits", get(limits::show).put(limits::put))
         .route("/api/v1/streams", get(streams::list))
         .route(
             "/api/v1/streams/{name}",

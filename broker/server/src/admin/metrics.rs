@@ -53,6 +53,8 @@ pub(crate) struct Snapshot {
     pub(crate) lanes: Vec<LaneTotals>,
     pub(crate) certificate_expiry_seconds: i64,
     pub(crate) dropped: Vec<Dropped>,
+    /// By stream, the batches that its rate limit has delayed or refused.
+    pub(crate) throttled: Vec<(String, u64)>,
     pub(crate) storage: StorageReport,
     pub(crate) cluster: ClusterGauges,
     pub(crate) access: AccessMetrics,
@@ -124,6 +126,7 @@ impl Metrics {
         register_sizes(&mut registry, snapshot.sizes);
         register_lanes(&mut registry, &snapshot.lanes);
         register_dropped(&mut registry, &snapshot.dropped);
+        register_throttled(&mut registry, &snapshot.throttled);
         register_lags(&mut registry, &snapshot.lags);
         groups::register_groups(&mut registry, &snapshot.groups);
         register_access(&mut registry, &snapshot.access, &snapshot.key_ages);
@@ -294,6 +297,16 @@ fn register_dropped(registry: &mut Registry, dropped: &[Dropped]) {
     register(registry, &DROPPED, series);
 }
 
+fn register_throttled(registry: &mut Registry, throttled: &[(String, u64)]) {
+    let series = Family::<[(&str, String); 1], Counter>::default();
+    for (stream, batches) in throttled {
+        series
+            .get_or_create(&[("stream", stream.clone())])
+            .inc_by(*batches);
+    }
+    register(registry, &THROTTLED, series);
+}
+
 /// The registry adds the suffix `_total` of a counter's name itself.
 fn register(registry: &mut Registry, row: &Row, metric: impl Metric) {
     registry.register(
@@ -404,6 +417,7 @@ mod tests {
                 },
             ],
             certificate_expiry_seconds: -10,
+            throttled: vec![("s".into(), 4)],
             dropped: vec![Dropped {
                 stream: "s".into(),
                 policy: SlowSubscriberPolicy::DropOld,

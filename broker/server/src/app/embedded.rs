@@ -10,6 +10,7 @@ use std::{
 };
 
 use felix_access::Authentication;
+use felix_catalogue::ChangeError;
 use felix_catalogue::PutAuthentication;
 use felix_wire::{NameError, StreamName};
 use tokio::runtime::Handle;
@@ -164,7 +165,7 @@ impl EmbeddedBroker {
         self.put_stream(name, spec.full()).await
     }
 
-    /// Does the same as [`Self::create_stream`], with a spec that can also set the retention and the rules of access.
+    /// Does the same as [`Self::create_stream`], with a spec that can also set the retention, the rate limit and the rules of access.
     ///
     /// # Errors
     /// [`EmbeddedError::Name`] or [`EmbeddedError::Catalogue`].
@@ -177,7 +178,10 @@ impl EmbeddedBroker {
             spec,
             away: Vec::new(),
         };
-        self.server.broker().catalogue.put(new).await?;
+        let broker = self.server.broker();
+        let gate = &broker.admin.subscription_context.upgrade_gate;
+        let changed = gate.change_limits(|| broker.catalogue.put(new.clone())).await;
+        changed.unwrap_or_else(|_| Err(ChangeError::NotFinalized.into()))?;
         Ok(())
     }
 

@@ -18,6 +18,7 @@ use tokio::sync::oneshot;
 
 use super::{
     audit::Subject,
+    identities::IdentityPermit,
     policy::{Action, Policy},
     report::{self, Detail},
     sessions::Sessions,
@@ -41,6 +42,8 @@ struct State {
     last_logged: Option<Result<(), &'static str>>,
     /// The version of the catalogue whose rules were last applied to `open` with this token.
     reviewed: Option<u64>,
+    /// A connection counts for the first identity that it shows, so a renewal cannot free its place.
+    identity_permit: Option<IdentityPermit>,
     open: HashMap<u64, Open>,
     next_id: u64,
 }
@@ -115,11 +118,18 @@ impl Session {
                 token: Token::new(sessions, token, &sessions.policies.current())?,
                 last_logged: None,
                 reviewed: None,
+                identity_permit: None,
                 open: HashMap::new(),
                 next_id: 0,
             }),
         });
         let (mut state, policy) = session.lock_with_policy();
+        let limit = policy.catalogue.limits().connections_per_identity;
+        session.count_identity(
+            &mut state,
+            &policy,
+            limit.filter(|_| policy.mode() == Mode::Token),
+        )?;
         session.authenticate(&mut state, &policy)?;
         drop(state);
         sessions.add(connection.stable_id(), &session);
@@ -240,11 +250,36 @@ impl Session {
         report
     }
 
+    /// Counts the connection for its identity, once it has one. A forwarded client is counted by the broker that forwards it.
+    fn count_identity(
+        &self,
+        state: &mut State,
+        policy: &Policy,
+        limit: Option<u32>,
+    ) -> Result<(), RequestError> {
+        if state.identity_permit.is_some() || self.forwarded_for.is_some() {
+            return Ok(());
+        }
+        let Ok(who) = state.token.checked.at(policy.now).map(ToString::to_string) else {
+            return Ok(());
+        };
+        state.identity_permit = self.sessions.by_identity.try_acquire(&who, limit);
+        limit.filter(|_| state.identity_permit.is_none()).map_or(Ok(()), |limit| {
+            let message = format!(
+                "{} has reached the limit of {limit} connections at this broker; close some, or raise limits.connectionsPerIdentity",
+                printable(&who)
+            );
+            Err(RequestError::new(ErrorCode::TooManyConnections, message))
+        })
+    }
+
     /// Checks the token, and logs the outcome if it has changed. In the mode `token`, a bad token closes the connection.
     fn authenticate(&self, state: &mut State, policy: &Policy) -> Result<(), RequestError> {
         if policy.mode() == Mode::None {
             return Ok(());
         }
+        // An open connection is never refused, even if its token only counts now.
+        self.count_identity(state, policy, None)?;
         let verdict = state.token.checked.at(policy.now);
         let outcome = Some(verdict.as_ref().map(|_| ()).map_err(TokenRefusal::kind));
         let is_new = std::mem::replace(&mut state.last_logged, outcome) != outcome;

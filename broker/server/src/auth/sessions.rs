@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     audit::Audit,
+    identities::ConnectionsByIdentity,
     policy::Policies,
     providers::{self, UnknownKeys},
     session::Session,
@@ -35,6 +36,7 @@ pub(crate) struct Sessions {
     pub(super) unknown_keys: UnknownKeys,
     /// The permits for open QUIC streams. Long tokens take some of them to account for their memory.
     pub(super) stream_permits: Limiter,
+    pub(super) by_identity: Arc<ConnectionsByIdentity>,
     /// By the ID of the connection.
     by_connection: Mutex<HashMap<usize, Weak<Session>>>,
 }
@@ -50,6 +52,7 @@ impl Sessions {
             audit: Audit::new(metrics),
             unknown_keys: UnknownKeys::default(),
             stream_permits,
+            by_identity: Arc::default(),
             by_connection: Mutex::default(),
         })
     }

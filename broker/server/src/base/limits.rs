@@ -85,6 +85,9 @@ const fn advice(limit: Limit) -> &'static str {
         Limit::Connections => {
             "clients are refused; raise max_connections, and memory_budget, which bounds it"
         }
+        Limit::ConnectionsPerIdentity => {
+            "further clients of an identity are refused; close some of its connections, or raise limits.connectionsPerIdentity"
+        }
         Limit::TcpSockets => {
             "clients over TCP are refused; raise memory_budget or the limit of open files, or connect over UDP, which needs less of both"
         }

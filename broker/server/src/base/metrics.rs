@@ -97,6 +97,7 @@ pub(crate) enum Limit {
     Retry,
     Handshakes,
     Connections,
+    ConnectionsPerIdentity,
     TcpSockets,
     Unauthenticated,
     Streams,
@@ -105,10 +106,11 @@ pub(crate) enum Limit {
 }
 
 impl Limit {
-    pub(crate) const ALL: [Self; 8] = [
+    pub(crate) const ALL: [Self; 9] = [
         Self::Retry,
         Self::Handshakes,
         Self::Connections,
+        Self::ConnectionsPerIdentity,
         Self::TcpSockets,
         Self::Unauthenticated,
         Self::Streams,
@@ -121,6 +123,7 @@ impl Limit {
             Self::Retry => "retry",
             Self::Handshakes => "handshakes",
             Self::Connections => "connections",
+            Self::ConnectionsPerIdentity => "connections_per_identity",
             Self::TcpSockets => "tcp_sockets",
             Self::Unauthenticated => "unauthenticated",
             Self::Streams => "streams",

@@ -50,7 +50,12 @@ pub(super) async fn handshake(
     };
     let version = agree(&hello)?;
     tracing::debug!(peer = %connection.remote_address(), agent = hello.agent, version, "a client says hello");
-    let session = Session::begin(&broker.sessions, connection, &hello, forwarded_for)?;
+    let session =
+        Session::begin(&broker.sessions, connection, &hello, forwarded_for).inspect_err(|refused| {
+            if refused.refusal.code == ErrorCode::TooManyConnections {
+                broker.limits.record_refusal(Limit::ConnectionsPerIdentity);
+            }
+        })?;
     if !admission.keep() {
         return Err(displaced(broker));
     }

@@ -4,6 +4,7 @@
 mod acks;
 mod reading;
 mod replies;
+mod throttling;
 
 use std::{
     sync::{
@@ -26,6 +27,7 @@ use acks::{PendingAcks, Sent};
 use reading::Incoming;
 pub(super) use reading::read_body;
 use replies::Requests;
+use throttling::RateWaits;
 
 use crate::{
     auth::{report::Detail, session::Grant},
@@ -166,6 +168,7 @@ struct Publisher {
     max_record_bytes: usize,
     /// Whether a part of a batch has been read. The batch holds memory, or waits for some.
     begun: AtomicBool,
+    rate_waits: RateWaits,
     /// Set for a requester.
     requests: Option<Box<Requests>>,
 }
@@ -197,6 +200,7 @@ impl Publisher {
             max_record_bytes: broker.max_record_bytes.min(max_batch_bytes - HEADER_LEN),
             stream,
             begun: AtomicBool::new(false),
+            rate_waits: RateWaits::default(),
             requests: None,
         }
     }
@@ -225,6 +229,7 @@ impl Publisher {
         let woken = self.mailbox.woken.notified();
         // These futures are made once for the QUIC stream, not for each batch.
         tokio::pin!(leaving, woken);
+        let mut throttling = None;
         loop {
             let incoming = {
                 let next = self.next(reader);
@@ -243,6 +248,11 @@ impl Publisher {
                                 Box::pin(self.write_replies(send, pending)).await?;
                             }
                             if let Some(refused) = self.reason_to_reopen() {
+                                break Err(refused);
+                            }
+                        }
+                        () = self.throttling_is_due(&mut throttling) => {
+                            if let Some(refused) = Box::pin(self.update_throttling(send, &mut throttling)).await? {
                                 break Err(refused);
                             }
                         }

@@ -2,17 +2,21 @@
 
 use std::sync::Arc;
 
-use felix_catalogue::{Announcement, GROUPS_LEVEL, Release, UpgradeError};
+use felix_catalogue::{Announcement, ChangeError, GROUPS_LEVEL, Release, UpgradeError};
 use felix_wire::ErrorCode;
 
 use super::Cluster;
-use crate::{base::request_error::RequestError, shards::catalogue::CatalogueService};
+use crate::{
+    base::request_error::RequestError,
+    shards::catalogue::{CatalogueError, CatalogueService},
+};
 
 /// A feature that release 0.2.0 lacks.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Feature {
     Filters,
     Groups,
+    Limits,
     Requests,
     Zones,
 }
@@ -71,6 +75,23 @@ impl UpgradeGate {
         Ok(())
     }
 
+    /// Makes a change of the catalogue that may set a limit, and finalizes the upgrade if that is all that the change lacks. The
+    /// outer error is the refusal of this gate.
+    pub(crate) async fn change_limits<T, F>(
+        &self,
+        change: impl Fn() -> F,
+    ) -> Result<Result<T, CatalogueError>, RequestError>
+    where
+        F: Future<Output = Result<T, CatalogueError>>,
+    {
+        match change().await {
+            Err(CatalogueError::Change(ChangeError::NotFinalized)) => {}
+            outcome => return Ok(outcome),
+        }
+        self.finalize_upgrade(Feature::Limits).await?;
+        Ok(change().await)
+    }
+
     fn announcement(&self, broker: u64) -> Option<Announcement> {
         let cluster = self.cluster.as_ref()?;
         if broker == cluster.node_id {
@@ -86,6 +107,7 @@ impl Feature {
         match self {
             Self::Filters => "key filters",
             Self::Groups => "groups",
+            Self::Limits => "limits",
             Self::Requests => "requests",
             Self::Zones => "zones",
         }

@@ -35,6 +35,7 @@ pub(crate) struct CatalogueService {
 }
 
 /// A request to create or change a stream.
+#[derive(Clone)]
 pub(crate) struct NewStream<'a> {
     pub(crate) name: &'a StreamName,
     pub(crate) owner: &'a str,

@@ -14,13 +14,14 @@ use felix_wire::{
     AckEntry, BatchHeader, ErrorCode, Incarnation, IncomingBatch, Nanos, Offset, OpenPublish, ProducerId,
     Refusal,
 };
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 use crate::shards::{
     backend::Backend,
     memory_account::Holder,
     replies::Replies,
     slot::{Caller, Leadership, Locked, ShardSlot},
+    token_bucket::RateLimited,
 };
 pub(crate) use crate::shards::{
     mailbox::{Mailbox, WakeGroup},
@@ -86,9 +87,26 @@ impl ShardHandle {
     /// Says whether a publisher may read its next batch. If not, it waits for [`Self::publishers`]. Once the shard has ended it may,
     /// and learns of the end when it publishes.
     pub(crate) fn admit(&self) -> Admission {
-        let Some(locked) = self.lock().ok().filter(|_| !self.has_ended()) else {
-            return Admission::Open;
+        let locked = self.lock().ok().filter(|_| !self.has_ended());
+        locked.map_or(Admission::Open, |locked| self.admit_locked(locked))
+    }
+
+    /// Charges a batch to the rate limit, and then does the same as [`Self::admit`]. A publisher that is refused may try again at
+    /// the given time, or when [`Self::publishers`] is notified.
+    pub(crate) fn charge_and_admit(&self, bytes: u32) -> Result<Admission, RateLimited> {
+        let Some(mut locked) = self.lock().ok().filter(|_| !self.has_ended()) else {
+            return Ok(Admission::Open);
         };
+        locked.charge(bytes)?;
+        Ok(self.admit_locked(locked))
+    }
+
+    /// Publishers that wait for the rate limit take its one permit in turn.
+    pub(crate) fn rate_queue(&self) -> &Semaphore {
+        &self.slot.rate_queue
+    }
+
+    fn admit_locked(&self, locked: Locked<'_>) -> Admission {
         // Only a shard with unsynced batches waits here, because their sync wakes its publishers.
         if locked.core().unsynced_bytes() > 0
             && (self.slot.memory.disk_is_behind() || locked.backend().links_are_behind())
@@ -143,7 +161,7 @@ impl ShardHandle {
         now: Nanos,
         out: &mut Vec<AckEntry>,
     ) -> Publish {
-        self.offer((own, out), now, |backend| {
+        self.offer((own, out), batch.len(), now, |backend| {
             backend.publish(own.publisher, batch, now)
         })
     }
@@ -156,7 +174,7 @@ impl ShardHandle {
         now: (Nanos, Duration),
         out: &mut Vec<AckEntry>,
     ) -> Publish {
-        self.offer((own, out), now.0, |backend| match backend {
+        self.offer((own, out), batch.len(), now.0, |backend| match backend {
             Backend::Memory(memory) => memory.publish_requests(requester, batch, now),
             Backend::Durable(_) | Backend::Quorum(_) => {
                 backend
@@ -170,6 +188,7 @@ impl ShardHandle {
     fn offer(
         &self,
         (own, out): Caller<'_>,
+        bytes: usize,
         now: Nanos,
         publish: impl FnOnce(&mut Backend) -> Publish,
     ) -> Publish {
@@ -181,7 +200,7 @@ impl ShardHandle {
             }
         };
         self.slot.record_publish(now);
-        let published = locked.update_as((own, out), publish);
+        let published = locked.publish_as((own, out), bytes, publish);
         self.slot.memory.reclaim();
         if let Publish::Wait(_) = published {
             self.slot.signals.backpressure.notify_waiters();

@@ -13,13 +13,16 @@ use std::{
         Arc, Mutex, MutexGuard, OnceLock, Weak,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
+    time::Instant,
 };
 
 use felix_catalogue::StreamSpec;
-use felix_core::{Admission, AttachError, ConsumerId, CursorId, FilterId, PublisherId, Shard, ShardConfig};
+use felix_core::{
+    Admission, AttachError, ConsumerId, CursorId, FilterId, Publish, PublisherId, Shard, ShardConfig,
+};
 use felix_log::{Reader, Retention, ShardKey, ShardLog, Volume};
 use felix_wire::{AckEntry, Incarnation, KeyFilter, Nanos, SubscriptionName, Term};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 use crate::{
     base::fatal,
@@ -27,6 +30,7 @@ use crate::{
         backend::{Backend, memory::MemoryBackend, quorum::QuorumBackend},
         mailbox::{Mailbox, wake},
         memory_account::MemoryAccount,
+        token_bucket::{RateLimited, TokenBucket},
     },
 };
 use state::{State, WakeUps};
@@ -78,6 +82,8 @@ pub(crate) struct ShardSlot {
     /// Whether the backend is a replica. The log asks that while the slot may be locked.
     pub(super) is_replicated: bool,
     pub(super) signals: Signals,
+    /// Has one permit. Publishers that wait for the rate limit take it in turn, so that none of them starves.
+    pub(super) rate_queue: Semaphore,
     pub(super) memory: MemoryAccount,
     /// When the last batch was published, in nanoseconds since 1970.
     last_published: AtomicU64,
@@ -106,6 +112,7 @@ impl ShardSlot {
         });
         let log = made.expect("new_cyclic has run the closure");
         memory.register(Arc::<Self>::downgrade(&slot));
+        slot.set_rate_limit(spec);
         volume.open(&log);
         (slot, log)
     }
@@ -117,6 +124,7 @@ impl ShardSlot {
             state: Mutex::new(State::new(backend)),
             log,
             signals: Signals::default(),
+            rate_queue: Semaphore::new(1),
             memory: memory.clone(),
             last_published: AtomicU64::new(0),
         }
@@ -144,11 +152,22 @@ impl ShardSlot {
         })
     }
 
-    /// Applies a changed retention and size of the ring. Publishers are woken, because their largest batch depends on that size.
+    /// Another rate begins with a full bucket, because a debt from the former rate could last very long at the new one.
+    pub(super) fn set_rate_limit(&self, spec: &StreamSpec) {
+        let (limit, mut locked) = (spec.publish_bytes_per_second, self.lock());
+        if locked.state.bucket.as_ref().map(TokenBucket::bytes_per_second) != limit {
+            locked.state.bucket = limit.map(|limit| TokenBucket::new(limit, Instant::now()));
+            drop(locked);
+            self.signals.publishers.notify_waiters();
+        }
+    }
+
+    /// Applies a changed retention, rate limit and size of the ring. Publishers are woken, because their largest batch depends on that size.
     pub(super) fn change_spec(&self, spec: &StreamSpec) {
         if let Some(log) = &self.log {
             log.set_retention(retention(spec));
         }
+        self.set_rate_limit(spec);
         let mut locked = self.lock();
         locked.state.ring_bytes = spec.ring_bytes;
         locked
@@ -211,6 +230,33 @@ impl Locked<'_> {
     /// See [`Shard::admit`]. It runs for each batch, and causes no ack, wake-up or change of memory, so it skips [`Self::unlock`].
     pub(super) fn admit(mut self) -> Admission {
         self.state.backend.client_access().admit()
+    }
+
+    /// Charges a batch to the rate limit, if there is one.
+    pub(super) fn charge(&mut self, bytes: u32) -> Result<(), RateLimited> {
+        let bucket = self.state.bucket.as_mut();
+        bucket.map_or(Ok(()), |bucket| bucket.take(bytes.into(), Instant::now()))
+    }
+
+    /// Like [`Self::update_as`], for a batch of `bytes` that was charged. A batch that the core does not append is refunded. Otherwise
+    /// the batches behind a refused one, which all fail with a sequence gap, could use up the rate.
+    pub(super) fn publish_as(
+        mut self,
+        caller: Caller<'_>,
+        bytes: usize,
+        publish: impl FnOnce(&mut Backend) -> Publish,
+    ) -> Publish {
+        let state = &mut *self.state;
+        let end = state.backend.core().end();
+        let published = publish(&mut state.backend);
+        if let Some(bucket) = &mut state.bucket
+            && state.backend.core().end() == end
+            && !matches!(published, Publish::Wait(_))
+        {
+            bucket.refund(bytes as u64);
+        }
+        self.unlock(Some(caller), WakeUps::default());
+        published
     }
 
     /// Changes the backend, and unlocks.

@@ -453,6 +453,31 @@ spec:
                   type: object
                 maxItems: 8
                 type: array
+              limits:
+                description: |-
+                  Limits that keep streams and clients from harming each other. A change restarts nothing. They need brokers of 0.3.0, and
+                  the first one ends the possibility of a rollback to 0.2.0.
+                properties:
+                  connectionsPerIdentity:
+                    description: |-
+                      Maximum number of connections that one service account or user may have at each broker. It applies with
+                      authentication.type Token, and closes no open connection. No limit by default.
+                    format: int32
+                    maximum: 1000000.0
+                    minimum: 1.0
+                    type: integer
+                  defaultRetentionBytes:
+                    description: |-
+                      The retention.bytes of durable and quorum streams that are created from now on without one, for example 10Gi; at least
+                      1Mi. Streams that exist keep what they have.
+                    maxLength: 24
+                    maximum: 1125899906842624.0
+                    minimum: 1048576.0
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: write bytes from 1Mi to 1Pi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
+                      rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('1Mi')) >= 0 && quantity(self).compareTo(quantity('1Pi')) <= 0)
+                type: object
               networkPolicy:
                 description: |-
                   Asks for a NetworkPolicy, NAME-broker. It also admits the other brokers, the operator, benchmarks, kubectl felix and the
@@ -1367,8 +1392,8 @@ spec:
                 type: string
               conditions:
                 description: |-
-                  Ready, Available, Progressing, StorageBound and UdpBuffersGranted. With durable streams also StorageWritable and
-                  LogsIntact, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, with several
+                  Ready, Available, Progressing, StorageBound and UdpBuffersGranted. With durable streams also StorageWritable, LogsIntact
+                  and RetentionFits, with spec.limits LimitsApplied, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, with several
                   brokers BrokersConnected and Spread, and with quorum streams ShardsReplicated. BudgetApplied appears while a policy
                   keeps the disruption budget from forbidding evictions. VolumesReplaceable comes with storage.replaceLostVolumes.
                   tls.secretName adds CertificateAccepted, and tls.caNamespaces adds CaCopied.

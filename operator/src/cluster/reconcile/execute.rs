@@ -10,7 +10,7 @@ use super::{
 use crate::{
     cluster::{
         authentication::{self, Limits},
-        budget, ca_copies, claim_annotations, external, growth, lost_volumes, membership,
+        budget, ca_copies, claim_annotations, external, growth, limits, lost_volumes, membership,
         observed::Observed,
         restart::RestartStep,
         state::ClusterState,
@@ -50,6 +50,7 @@ pub(super) async fn execute(
                 state.authentication = Some(authentication::sync(context, cluster, broker, limits).await);
             }
         }
+        Step::PutLimits(wanted) => limits::put(*wanted, state).await,
         Step::ApplyBudget { wanted, fallback } => {
             state.evictions = wanted.clone();
             state.budget = budget::sync(context, observed, cluster, wanted, fallback).await?;

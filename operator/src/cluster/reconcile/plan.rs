@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use felix_admin::Mode;
+use felix_admin::{Limits, Mode};
 use felix_crds::{AuthenticationKind, Condition, ConditionStatus};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
@@ -11,7 +11,7 @@ use time::OffsetDateTime;
 use crate::cluster::{
     ca_copies,
     ca_replacement::{self, PendingStep},
-    claim_annotations, disruption, growth,
+    claim_annotations, disruption, growth, limits,
     lost_volumes::{self, Deletion},
     material::own::OwnCertificate,
     membership::{self, MemberChange},
@@ -65,6 +65,8 @@ pub(super) enum Step {
     DeleteExternalService,
     /// Give the brokers their keys and access rules. A dry run only compares them.
     SyncAuthentication { dry_run: bool },
+    /// Give the brokers these limits.
+    PutLimits(Limits),
     /// Apply the disruption budget, or `fallback` if an admission policy prevents `wanted`.
     ApplyBudget { wanted: Evictions, fallback: Evictions },
     /// Expand the volume claims to the size in the spec. `refused_before` says whether the API server has already refused that for
@@ -140,6 +142,7 @@ fn broker_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
     if state.reports.reached.is_some() {
         steps.push(Step::SyncAuthentication { dry_run: paused });
     }
+    steps.extend(limits::due(&inputs.observed.cluster.spec, state).map(Step::PutLimits));
     steps
 }
 
@@ -266,6 +269,7 @@ impl Step {
                 // The API server may rotate its signing keys.
                 applied => (applied.mode != Mode::None).then_some(SLOW),
             },
+            Self::PutLimits(_) => state.limits_refusal.is_some().then_some(PENDING),
             // A node drain may be waiting for the budget to open again.
             Self::ApplyBudget { wanted, .. } => (*wanted == Evictions::Forbidden).then_some(FAST),
             Self::GrowVolumes { .. } | Self::AnnotateClaims => None,

@@ -52,6 +52,8 @@ pub(super) fn events<'a>(
         }
         let warns = match (new.kind.as_str(), new.reason.as_str()) {
             ("Progressing", _) | ("Spread", "Moving") => false,
+            // Streams without a limit are the default, and may well be intended.
+            ("RetentionFits", "Unlimited") => false,
             // Each restart of a pod makes this condition Unknown for a moment.
             ("Spread", _) if planned => false,
             // With all brokers connected, shards are electing their first leader or catching up. A disk failure has its own

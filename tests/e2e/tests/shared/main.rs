@@ -13,6 +13,7 @@ mod draining;
 mod durable;
 mod idle;
 mod life;
+mod limits;
 mod on_call;
 mod outside;
 mod own_certificate;

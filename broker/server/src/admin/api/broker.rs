@@ -4,7 +4,7 @@ use axum::{Json, extract::State};
 use felix_access::Mode;
 use felix_admin::{BrokerInfo, UdpBuffer, UdpBuffers};
 
-use super::{Api, log_health};
+use super::{Api, limits, log_health};
 use crate::net::udp::Buffer;
 
 pub(super) async fn show(State(Api { broker, .. }): State<Api>) -> Json<BrokerInfo> {
@@ -24,6 +24,7 @@ pub(super) async fn show(State(Api { broker, .. }): State<Api>) -> Json<BrokerIn
             Mode::Audit => felix_admin::Mode::Audit,
             Mode::Token => felix_admin::Mode::Token,
         }),
+        limits: Some(limits::describe(&catalogue)),
         udp_buffers: UdpBuffers {
             receive: buffer(buffers.receive),
             send: buffer(buffers.send),

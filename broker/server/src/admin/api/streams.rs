@@ -66,7 +66,10 @@ pub(super) async fn put(
             .map(|cluster| cluster.without_heartbeat())
             .unwrap_or_default(),
     };
-    let (outcome, catalogue) = api.broker.catalogue.put(request).await?;
+    let (gate, change) = (&api.broker.subscription_context.upgrade_gate, || {
+        api.broker.catalogue.put(request.clone())
+    });
+    let (outcome, catalogue) = gate.change_limits(change).await??;
     let status = match outcome {
         PutOutcome::Created => StatusCode::CREATED,
         PutOutcome::Changed | PutOutcome::Same => StatusCode::OK,
@@ -149,7 +152,8 @@ fn describe(
         name: name.to_owned(),
         incarnation: entry.incarnation.clone(),
         owner: entry.owner.clone(),
-        spec: entry.spec.clone(),
+        spec: entry.requested_spec(),
+        default_retention_bytes: entry.default_retention_bytes,
         storage: entry.spec.class.has_logs().then(|| health.take(name)),
         waiting_shards: waiting.map(|(number, _)| number).collect(),
         losses: Some(entry.shards.iter().map(|shard| u64::from(shard.losses)).sum())

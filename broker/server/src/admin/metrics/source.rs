@@ -46,8 +46,13 @@ impl MetricsSource {
         let held = clients.memory.used();
         let beside_rings = clients.catalogue.streams().bytes_beside_rings() + clients.memory.held_by_writes();
         let now_seconds = i64::try_from(clients.clock.now().0 / 1_000_000_000).unwrap_or(i64::MAX);
-        let streams = clients.catalogue.streams().all().into_iter();
-        let groups = streams.map(|stream| (stream.name().to_string(), group_admin::list(&stream)));
+        let streams = clients.catalogue.streams().all();
+        let groups = streams
+            .iter()
+            .map(|stream| (stream.name().to_string(), group_admin::list(stream)));
+        let throttled = streams
+            .iter()
+            .filter_map(|stream| Some((stream.name().to_string(), stream.throttled()?)));
         clients.metrics.render(&Snapshot {
             cluster_id: clients.identity.cluster_id.clone(),
             broker_id: clients.identity.broker_id.clone(),
@@ -67,6 +72,7 @@ impl MetricsSource {
             lanes: self.lanes.iter().zip(totals.lanes).map(with_busy_time).collect(),
             certificate_expiry_seconds: self.certificates.not_after().saturating_sub(now_seconds),
             dropped: clients.catalogue.streams().dropped(),
+            throttled: throttled.collect(),
             key_ages: providers::key_ages(&catalogue, clients.sessions.policies.now()),
             cluster: ClusterGauges {
                 forwarded_streams: clients.forwarding.streams.count(),

@@ -1,4 +1,4 @@
-//! Reads a publisher's next batch, after waiting for backpressure to end and for a memory permit.
+//! Reads a publisher's next batch, after waiting for the rate limit, for backpressure to end and for a memory permit.
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
@@ -66,7 +66,17 @@ impl Publisher {
             let code = ErrorCode::BatchTooLarge;
             return self.skip_batch(reader, length, Refusal { code, detail }).await;
         }
-        let Some(permit) = self.admit(head.length).await? else {
+        let charged = self.shard.charge_and_admit(head.length);
+        let admission = match charged.inspect_err(|_| self.stream.record_throttled()) {
+            Ok(admission) => admission,
+            Err(limited) if self.stream.sheds() => {
+                let (code, detail) = (ErrorCode::RateLimited, limited.bytes_per_second);
+                return self.skip_batch(reader, length, Refusal { code, detail }).await;
+            }
+            // Boxed, so that the tasks of other publishers stay small.
+            Err(_) => Box::pin(self.wait_for_rate(head.length)).await,
+        };
+        let Some(permit) = self.admit(head.length, admission).await? else {
             return self
                 .skip_batch(reader, length, ErrorCode::Overloaded.into())
                 .await;
@@ -81,10 +91,10 @@ impl Publisher {
 
     /// Waits until subscriptions, the log and the memory budget admit a batch. Meanwhile the publisher holds no memory. Returns
     /// `None` if memory is full and the stream then refuses batches. Fails if waiting would block other QUIC streams of the
-    /// connection.
-    async fn admit(&self, length: u32) -> Result<Option<InFlightPermit>, RequestError> {
+    /// connection. `admission` is what the shard has just said.
+    async fn admit(&self, length: u32, admission: Admission) -> Result<Option<InFlightPermit>, RequestError> {
         if !self.broker.memory.is_full()
-            && self.shard.admit() == Admission::Open
+            && admission == Admission::Open
             && let Some(permit) = self.connection.in_flight().try_take(length)
         {
             return Ok(Some(permit));

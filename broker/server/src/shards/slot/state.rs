@@ -12,7 +12,9 @@ use felix_wire::SubscriptionName;
 use tokio::sync::Notify;
 
 use super::{Caller, Ended, Leadership};
-use crate::shards::{backend::Backend, mailbox::Mailbox, memory_account::MemoryAccount};
+use crate::shards::{
+    backend::Backend, mailbox::Mailbox, memory_account::MemoryAccount, token_bucket::TokenBucket,
+};
 
 #[derive(Debug)]
 pub(super) struct State {
@@ -29,6 +31,8 @@ pub(super) struct State {
     pub(super) group_readers: BTreeMap<SubscriptionName, Reader>,
     /// The size of the ring in the stream's spec. The core's own is smaller while memory is reclaimed, and after the end.
     pub(super) ring_bytes: u64,
+    /// `None` unless the stream has a rate limit.
+    pub(super) bucket: Option<TokenBucket>,
     counted: Counted,
 }
 
@@ -63,6 +67,7 @@ impl State {
             filters: BTreeMap::new(),
             members: BTreeMap::new(),
             group_readers: BTreeMap::new(),
+            bucket: None,
             counted: Counted::default(),
         };
         state.follow_term(&mut WakeUps::default());

@@ -1,6 +1,9 @@
 //! One live stream: its spec, the locations of its shards, and handles for those that this broker serves.
 
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::{
+    Arc, Mutex, RwLock,
+    atomic::{AtomicU64, Ordering::Relaxed},
+};
 
 use arc_swap::ArcSwap;
 use felix_catalogue::{OverloadPolicy, ShardEntry, SlowSubscriberPolicy, StreamEntry, StreamSpec};
@@ -31,6 +34,8 @@ pub(crate) struct Stream {
     formerly_dropped: Mutex<Dropped>,
     /// Which policies a subscription has had, in the order of [`SlowSubscriberPolicy::ALL`].
     policies_seen: Mutex<[bool; 3]>,
+    /// Batches that the rate limit has delayed or refused here.
+    throttled: AtomicU64,
 }
 
 /// Where a shard is, and in which incarnation.
@@ -63,7 +68,9 @@ impl Logs<'_> {
 
     fn open_slot(self, config: ShardConfig, spec: &StreamSpec, memory: &MemoryAccount) -> Arc<ShardSlot> {
         let Self::On(volume) = self else {
-            return ShardSlot::in_memory(config, memory);
+            let slot = ShardSlot::in_memory(config, memory);
+            slot.set_rate_limit(spec);
+            return slot;
         };
         let key = ShardKey {
             incarnation: config.incarnation,
@@ -91,6 +98,7 @@ impl Stream {
                 .cloned(),
             formerly_dropped: Mutex::default(),
             policies_seen: Mutex::default(),
+            throttled: AtomicU64::new(0),
         }
     }
 
@@ -114,9 +122,19 @@ impl Stream {
         self.spec.load_full()
     }
 
-    /// Whether batches are refused, rather than delayed, when memory is used up.
+    /// Whether batches are refused, rather than delayed, when memory is used up or the rate limit is reached.
     pub(crate) fn sheds(&self) -> bool {
         self.spec.load().overload == OverloadPolicy::Shed
+    }
+
+    pub(crate) fn record_throttled(&self) {
+        self.throttled.fetch_add(1, Relaxed);
+    }
+
+    /// How many batches the rate limit has delayed or refused here. `None` if there is no limit, and none was reached.
+    pub(crate) fn throttled(&self) -> Option<u64> {
+        let batches = self.throttled.load(Relaxed);
+        (batches > 0 || self.spec.load().publish_bytes_per_second.is_some()).then_some(batches)
     }
 
     pub(crate) fn shard_count(&self) -> u32 {

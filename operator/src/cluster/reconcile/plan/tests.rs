@@ -70,6 +70,7 @@ fn reached() -> Reached {
     Reached {
         api: BrokerApi::new(endpoint).unwrap(),
         mode: Some(Mode::None),
+        limits: None,
     }
 }
 

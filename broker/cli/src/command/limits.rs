@@ -1,0 +1,70 @@
+//! The flags of `limits` and `streams limit`.
+
+use clap::Args;
+use serde::{Deserialize, Serialize};
+
+use super::values;
+
+/// The new value of a limit.
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+pub(crate) enum NewLimit<T> {
+    Lifted,
+    At(T),
+}
+
+impl<T> NewLimit<T> {
+    pub(crate) fn value(self) -> Option<T> {
+        match self {
+            Self::Lifted => None,
+            Self::At(value) => Some(value),
+        }
+    }
+}
+
+#[derive(Args, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ClusterLimits {
+    /// How much each shard keeps in streams that are created from now on without --retention-bytes, for example 10Gi, or none
+    #[arg(long, value_name = "SIZE", value_parser = size)]
+    pub(crate) default_retention_bytes: Option<NewLimit<u64>>,
+    /// How many connections one identity may have at each broker while clients need tokens, or none
+    #[arg(long, value_name = "NUMBER", value_parser = count)]
+    pub(crate) connections_per_identity: Option<NewLimit<u32>>,
+}
+
+impl ClusterLimits {
+    pub(crate) const fn is_change(&self) -> bool {
+        self.default_retention_bytes.is_some() || self.connections_per_identity.is_some()
+    }
+}
+
+#[derive(Args, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct LimitStream {
+    /// Name of the stream
+    #[arg(value_parser = values::stream)]
+    pub(crate) name: String,
+    /// How much each shard takes from its publishers in a second, for example 10Mi, or none
+    #[arg(long, value_name = "SIZE", value_parser = rate)]
+    pub(crate) publish_bytes_per_second: NewLimit<u64>,
+}
+
+fn limit<T>(text: &str, parse: impl FnOnce(&str) -> Option<T>) -> Option<NewLimit<T>> {
+    if text.trim().eq_ignore_ascii_case("none") {
+        return Some(NewLimit::Lifted);
+    }
+    parse(text.trim()).map(NewLimit::At)
+}
+
+fn size(text: &str) -> Result<NewLimit<u64>, &'static str> {
+    limit(text, |text| values::bytes(text).ok()).ok_or("write a size such as 64Mi, 1.5GiB or 10GB, or none")
+}
+
+fn rate(text: &str) -> Result<NewLimit<u64>, &'static str> {
+    limit(text, |text| values::rate(text).ok())
+        .ok_or("write the bytes of one second, such as 10Mi or 5MB/s, or none")
+}
+
+fn count(text: &str) -> Result<NewLimit<u32>, &'static str> {
+    limit(text, |text| text.parse().ok()).ok_or("write a whole number, or none")
+}

@@ -1,0 +1,6 @@
+//! The limits that keep streams and clients from harming each other, at one broker. They change while it runs.
+
+mod connections;
+mod flood;
+pub(crate) mod rate;
+mod stored;

@@ -1,0 +1,150 @@
+//! Beside a publisher that floods a limited durable stream, that stream's log stays bounded and another stream keeps its rate.
+//!
+//! The ratio is always printed. With `LONG=1`, on a quiet machine, it has to reach 0.8.
+
+use std::{
+    fs,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+use felix_client::{Client, Publisher, Record};
+use hyper::Method;
+use serde_json::json;
+
+use crate::{
+    authentication::setup::until,
+    support::{
+        metric, numbered,
+        process::{self, Process},
+        publish_with, within,
+    },
+};
+
+const MIB: u64 = 1 << 20;
+const RATE: u64 = 4 * MIB;
+const RETENTION: u64 = MIB;
+/// The retention, and a few segments of 1 MiB: the open one, one that retention keeps in part, and spare ones.
+const LOG_BOUND: u64 = RETENTION + 5 * MIB;
+/// The flood goes on until it has stored this much.
+const FLOODED: u64 = 2 * LOG_BOUND;
+const RECORD_BYTES: usize = 4096;
+
+/// Returns the folder of the flooded stream's log.
+async fn create_streams(broker: &Process, directory: &Path) -> PathBuf {
+    let put = async |path: &str, body| {
+        let (status, response) = broker
+            .api()
+            .call(Method::PUT, &format!("/api/v1/{path}"), Some(body))
+            .await;
+        assert!(status < 300, "{response}");
+        response
+    };
+    let good = json!({"class": "durable", "retention": {"bytes": 64 * MIB}});
+    put("streams/good", json!({"owner": "test", "spec": good})).await;
+    put("limits", json!({"spec": {"defaultRetentionBytes": RETENTION}})).await;
+    let flood = json!({"class": "durable", "publishBytesPerSecond": RATE});
+    let created = put("streams/flood", json!({"owner": "test", "spec": flood})).await;
+    directory.join(format!(
+        "logs/{}-0",
+        created["stream"]["incarnation"].as_str().unwrap()
+    ))
+}
+
+/// The records a second that a publisher gets acknowledged, with 1 MiB in flight.
+async fn throughput(publisher: &Publisher, duration: Duration) -> f64 {
+    let (began, mut records) = (Instant::now(), 0_u32);
+    while began.elapsed() < duration {
+        publish_with(publisher, 0..256, RECORD_BYTES).await;
+        records += 256;
+    }
+    f64::from(records) / began.elapsed().as_secs_f64()
+}
+
+/// Sends as fast as the client takes records while `work` runs, and waits for their acks. Returns the bytes that were stored.
+async fn beside_flood<T>(client: &Client, work: impl Future<Output = T>) -> (T, u64) {
+    let publisher = client.publisher("flood").buffer_bytes(2 << 20);
+    let (publisher, mut bytes) = (within(publisher.open()).await.unwrap(), 0);
+    let flooding = async {
+        loop {
+            drop(
+                publisher
+                    .send(Record::new(numbered(0, RECORD_BYTES)))
+                    .await
+                    .unwrap(),
+            );
+            bytes += RECORD_BYTES as u64;
+            tokio::task::consume_budget().await;
+        }
+    };
+    let outcome = tokio::select! {
+        outcome = work => outcome,
+        () = flooding => panic!("the flood has ended"),
+    };
+    within(publisher.close()).await.unwrap();
+    (outcome, bytes)
+}
+
+/// The space that a log takes on the volume. Retention may remove a file at any moment.
+fn size_of(folder: &Path) -> u64 {
+    let files = fs::read_dir(folder).unwrap();
+    files
+        .filter_map(|file| Some(file.ok()?.metadata().ok()?.blocks() * 512))
+        .sum()
+}
+
+#[tokio::test]
+async fn beside_a_flood_the_log_stays_bounded_and_another_stream_keeps_its_rate() {
+    let is_long = std::env::var_os("LONG").is_some();
+    let (pairs, trial) = if is_long {
+        (9, Duration::from_secs(4))
+    } else {
+        (3, Duration::from_millis(300))
+    };
+    let directory = tempfile::tempdir().unwrap();
+    let broker = process::start(directory.path(), None).await;
+    let log = create_streams(&broker, directory.path()).await;
+    let (client, flooder) = (broker.client().await, broker.client().await);
+    let good = within(client.publisher("good").open()).await.unwrap();
+
+    // This also uses up the burst, and warms the broker up.
+    let began = Instant::now();
+    let stored = async || metric(&broker.metrics_text().await, "felix_publish_bytes_total").unwrap();
+    let ((), mut flooded) = beside_flood(&flooder, until(async || stored().await >= FLOODED)).await;
+    let mut ratios = Vec::new();
+    for pair in 0..pairs {
+        // The order alternates, so that a drift of the machine favours neither.
+        let before = if pair % 2 == 0 {
+            Some(throughput(&good, trial).await)
+        } else {
+            None
+        };
+        let (beside, bytes) = beside_flood(&flooder, throughput(&good, trial)).await;
+        let alone = match before {
+            Some(alone) => alone,
+            None => throughput(&good, trial).await,
+        };
+        flooded += bytes;
+        ratios.push(beside / alone);
+    }
+    // The burst is one second, and one batch is less than another.
+    let allowed = RATE as f64 * (began.elapsed().as_secs_f64() + 2.0);
+    assert!(
+        flooded as f64 <= allowed,
+        "{flooded} bytes were stored, {allowed} are allowed"
+    );
+    until(async || size_of(&log) <= LOG_BOUND).await;
+
+    ratios.sort_by(f64::total_cmp);
+    let median = ratios[ratios.len() / 2];
+    eprintln!(
+        "flood: {} MiB stored, {} KiB kept; the other stream kept {median:.2} of its rate (pairs: {ratios:.2?})",
+        flooded / MIB,
+        size_of(&log) >> 10
+    );
+    assert!(
+        !is_long || median >= 0.8,
+        "the other stream kept only {median:.2} of its rate"
+    );
+}

@@ -1,0 +1,163 @@
+//! Computes the condition RetentionFits: whether the logs of all streams together may outgrow a broker's volume. Pure.
+
+use felix_admin::{Stream, StreamClass};
+use felix_crds::{FelixCluster, Finding};
+use kube::ResourceExt;
+
+use crate::cluster::{growth::capacity, state::ClusterState, validated::ValidatedCluster};
+
+const RETENTION_FITS: &str = "RetentionFits";
+const MIB: u64 = 1 << 20;
+/// Maximum number of streams that a message names.
+const MAX_NAMES: usize = 10;
+
+/// A cluster without durable and quorum streams has none.
+pub(super) fn finding(
+    object: &FelixCluster,
+    cluster: &ValidatedCluster,
+    state: &ClusterState,
+) -> Option<Finding> {
+    let Some(list) = &state.reports.streams else {
+        let mut before = object.status.iter().flat_map(|status| &status.conditions);
+        let unknown = Finding::unknown(RETENTION_FITS, "NoAnswer", "no broker can be asked at present");
+        return before
+            .any(|condition| condition.kind == RETENTION_FITS)
+            .then_some(unknown);
+    };
+    // Claims of former brokers stay after scaling down.
+    let claims = state.workload.claims.iter();
+    let smallest = claims
+        .filter(|claim| cluster.pods().any(|pod| claim.name_any().ends_with(&pod)))
+        .filter_map(capacity)
+        .min();
+    let volume = smallest.unwrap_or(cluster.storage.size_bytes).unsigned_abs();
+    fits(&list.streams, cluster.final_replicas.unsigned_abs(), volume)
+}
+
+fn fits(streams: &[Stream], brokers: u32, volume: u64) -> Option<Finding> {
+    let with_logs = || {
+        streams
+            .iter()
+            .filter(|stream| stream.spec.class != StreamClass::Memory)
+    };
+    with_logs().next()?;
+    let needed = with_logs()
+        .filter_map(|stream| bytes_on_a_broker(stream, brokers, volume))
+        .fold(0, u64::saturating_add);
+    // The two files of the journal and the margin take up to a thirty-second of the volume each.
+    let usable = volume - (volume / 32).min(64 * MIB) - 2 * (volume / 32).min(16 * MIB);
+    let sizes = format!(
+        "may take {} MiB of the {} MiB that a broker's volume has for logs",
+        needed.div_ceil(MIB),
+        usable / MIB
+    );
+    let unlimited: Vec<_> = with_logs()
+        .filter(|stream| stream.retention_bytes().is_none())
+        .map(|stream| stream.name.as_str())
+        .collect();
+    let named = (!unlimited.is_empty()).then(|| {
+        format!(
+            "streams without retention.bytes may fill the volume, which stops all others; set it for {}",
+            names(&unlimited)
+        )
+    });
+    Some(if needed > usable {
+        let also = named.map(|named| format!(". Also, {named}")).unwrap_or_default();
+        let message =
+            format!("streams {sizes}: lower their retention.bytes, or raise spec.storage.size{also}");
+        Finding::no(RETENTION_FITS, "VolumeTooSmall", message)
+    } else if let Some(named) = named {
+        Finding::no(RETENTION_FITS, "Unlimited", named)
+    } else {
+        Finding::yes(RETENTION_FITS, "Fits", format!("streams {sizes}"))
+    })
+}
+
+/// The most that a stream takes on one broker if its shards are spread evenly. `None` if it has no limit.
+fn bytes_on_a_broker(stream: &Stream, brokers: u32, volume: u64) -> Option<u64> {
+    let limit = stream.retention_bytes()?;
+    let replicas = if stream.spec.class == StreamClass::Quorum {
+        3
+    } else {
+        1
+    };
+    let logs = stream
+        .spec
+        .shards
+        .saturating_mul(replicas)
+        .div_ceil(brokers.max(1))
+        .min(stream.spec.shards);
+    // Retention removes whole segments, so a log keeps one more. A second one stands for the space that the log reserves ahead.
+    let segment = (limit / 8).min(volume / 16).clamp(MIB, 64 * MIB);
+    Some(limit.saturating_add(2 * segment).saturating_mul(logs.into()))
+}
+
+fn names(all: &[&str]) -> String {
+    let named: Vec<_> = all.iter().take(MAX_NAMES).copied().collect();
+    match all.len() - named.len() {
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn stream(name: &str, class: &str, shards: u32, mebibytes: Option<u64>) -> Stream {
+        let retention = json!({ "bytes": mebibytes.map(|size| size * MIB) });
+        let spec = json!({ "class": class, "shards": shards, "retention": retention });
+        serde_json::from_value(json!({ "name": name, "spec": spec })).unwrap()
+    }
+
+    #[test]
+    fn each_broker_counts_its_share_of_the_replicas() {
+        // A shard of 320 MiB takes 400 MiB, and a volume of 1 GiB has room for two.
+        for (class, shards, brokers, reason) in [
+            ("memory", 64, 1, None),
+            ("durable", 2, 1, Some("Fits")),
+            ("durable", 3, 1, Some("VolumeTooSmall")),
+            ("durable", 6, 3, Some("Fits")),
+            ("durable", 7, 3, Some("VolumeTooSmall")),
+            ("quorum", 2, 3, Some("Fits")),
+            ("quorum", 3, 3, Some("VolumeTooSmall")),
+            ("quorum", 4, 6, Some("Fits")),
+        ] {
+            let found = fits(&[stream("a", class, shards, Some(320))], brokers, 1024 * MIB);
+            assert_eq!(
+                found.map(|found| found.reason),
+                reason,
+                "{shards} {class} shards on {brokers}"
+            );
+        }
+    }
+
+    #[test]
+    fn streams_add_up_and_those_without_a_limit_are_named() {
+        let defaulted = Stream {
+            default_retention_bytes: Some(320 * MIB),
+            ..stream("defaulted", "durable", 1, None)
+        };
+        let mut streams = vec![
+            defaulted,
+            stream("prices", "memory", 1, None),
+            stream("open", "durable", 1, None),
+        ];
+        let found = fits(&streams, 1, 1024 * MIB).unwrap();
+        assert!(
+            found.reason == "Unlimited" && found.message.ends_with("for open"),
+            "{found:?}"
+        );
+
+        streams.push(stream("own", "durable", 2, Some(320)));
+        streams.extend((0..11).map(|number| stream(&format!("s{number}"), "quorum", 1, None)));
+        let found = fits(&streams, 1, 1024 * MIB).unwrap();
+        assert_eq!(found.reason, "VolumeTooSmall");
+        assert!(
+            found.message.contains("1200 MiB of the 960 MiB") && found.message.ends_with("s8 and 2 more"),
+            "{found:?}"
+        );
+    }
+}
