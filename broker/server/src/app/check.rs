@@ -184,7 +184,7 @@ fn describe(finding: &Finding) -> String {
         }
         Finding::IncompleteWrite(bytes) => {
             format!(
-                "the last {bytes} bytes are an incomplete write; the next start repairs them from the journal or cuts them off"
+                "the last {bytes} bytes are an incomplete write or unused space of a direct segment; the next start repairs them from the journal or cuts them off"
             )
         }
     }
