@@ -22,6 +22,7 @@ use crate::{
     lock,
     machine::{Access, File, Instrumented, Machine, is_out_of_files},
     paths::ShardKey,
+    segment_header::guard_against_imitation,
     sizes::Sizes,
 };
 
@@ -231,6 +232,9 @@ pub(crate) fn write_at_locations(
     key: Option<SegmentKey>,
     batches: &[FramedBatch],
 ) -> io::Result<()> {
+    if key.is_none() {
+        guard_against_imitation(segment, batches)?;
+    }
     batches
         .chunk_by(|one, next| one.after() == next.location)
         .try_for_each(|run| {

@@ -106,6 +106,11 @@ pub(crate) fn of_key(location: Location, key: SegmentKey) -> [u8; FRAME_LEN] {
     encode(KIND_KEY, location, None, 0, &key.0.to_le_bytes())
 }
 
+/// Whether `bytes` begin like [`of_key`], for any location and key.
+pub(crate) fn begins_like_key(bytes: &[u8]) -> bool {
+    bytes.starts_with(&of_key(Location::default(), SegmentKey(0))[..CHECKSUM_AT])
+}
+
 fn encode(
     kind: u32,
     location: Location,

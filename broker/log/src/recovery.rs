@@ -15,7 +15,7 @@ use crate::{
     paths::ShardKey,
     retention::Age,
     scanner::Scanner,
-    segment_header::read_key,
+    segment_header::{HEADER_BYTES, read_key},
     segments::{Segment, Segments},
     state_file::{Loaded, StateFile},
 };
@@ -69,14 +69,16 @@ pub(crate) fn recover(
     let is_end_lost = scan.ends_in_damage()
         || folder.missing_last(&state).is_some()
         || (hard_state.is_end_lost() && !folder.segments.is_empty());
-    if !scan.ends_in_damage() {
+    if scan.ends_in_damage() {
+        truncate_old_contents(disk, shard, &mut folder, scan.location)?;
+    } else {
         truncate_torn_write(disk, shard, &mut folder, &scan)?;
     }
     if is_end_lost && !listener.is_replicated() {
         jump_offsets(disk, shard, &mut folder, &mut scan)?;
         listener.replay(Replayed::Hole);
     } else if scan.ends_in_damage() {
-        // The damaged bytes stay where they are. The name of a new segment prevents their offsets from being used again.
+        // The name of a new segment prevents the damaged offsets from being used again.
         add_segment(disk, shard, &mut folder, scan.end.offset)?;
     }
     scan.damaged
@@ -116,6 +118,38 @@ fn truncate_torn_write(
     }
     last.length = scan.location.position;
     Ok(())
+}
+
+/// Truncates a last segment that ends in damage after its last intact batch, if it is a direct one. It is about to be closed, and
+/// may hold the old contents of a recycled file, which cannot be told from damaged bytes. A repair makes it grow again.
+fn truncate_old_contents(
+    disk: &Disk,
+    shard: ShardKey,
+    folder: &mut LogFolder<'_>,
+    from: Location,
+) -> io::Result<()> {
+    let Some((base, last)) = folder.segments.last_mut() else {
+        return Ok(());
+    };
+    let mut scanner = Scanner::open(
+        disk.open_segment(shard, *base, Access::Read)?,
+        shard,
+        from,
+        last.length,
+    )?;
+    if scanner.key().is_none() {
+        return Ok(());
+    }
+    let mut end = from.position.max(HEADER_BYTES);
+    while let Some(framed) = scanner.next()? {
+        end = framed.after().position;
+    }
+    last.length = last.length.min(end);
+    let file = disk.open_segment(shard, *base, Access::Write)?;
+    file.truncate(last.length)?;
+    // The age of a closed segment comes from this time. An error is ignored: the segment is then only kept for longer.
+    file.set_modified(last.modified).ok();
+    file.sync()
 }
 
 /// Syncs the folder, and makes sure that the marker names the first segment.
@@ -177,11 +211,7 @@ fn replay(
 ) -> io::Result<Scan> {
     listener.replay(Replayed::Summary(&state.summary));
     let mut replayed_to = state.end.offset;
-    let start = if folder.reaches(state.location) {
-        (state.end, state.location)
-    } else {
-        folder.start_for(replayed_to)
-    };
+    let start = folder.start_after(state, synced_to)?;
     let mut scan = folder.scan(start, state.end.offset.max(synced_to), |framed| {
         if stops() {
             return Err(io::Error::other("the broker stops"));

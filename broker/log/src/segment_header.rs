@@ -1,14 +1,15 @@
 //! The header of a direct segment, which holds its key. A segment of format 1 has no header.
 //!
-//! The header takes two blocks. Each begins with a copy of the key, so one damaged sector does not cost the whole segment.
+//! The header takes two blocks. Each begins with a copy of the key, so one damaged sector does not cost the whole segment. In
+//! format 1 a record can imitate the second copy, so that copy counts only if no frame is at byte 0.
 
 use std::io::{self, IoSlice};
 
-use felix_wire::Offset;
+use felix_wire::{HEADER_LEN, Offset};
 
 use crate::{
-    frame::{self, CHECKED_LEN, FRAME_LEN, Location, SegmentKey},
-    machine::File,
+    frame::{self, CHECKED_LEN, FRAME_LEN, FramedBatch, Location, SegmentKey},
+    machine::{File, is_resource_exhausted},
 };
 
 /// Direct commits begin and end at multiples of this many bytes.
@@ -44,14 +45,36 @@ pub(crate) fn write(file: &dyn File, base: Offset, key: SegmentKey) -> io::Resul
 
 /// The key of the segment that begins at `base`, or `None` if it has format 1.
 pub(crate) fn read_key(file: &dyn File, base: Offset) -> io::Result<Option<SegmentKey>> {
-    for location in copies(base) {
-        let bytes = file.read_at(location.position, CHECKED_LEN)?;
-        let key = decode_copy(location, &bytes);
-        if key.is_some() || bytes.is_empty() || frame::decode(location, None, &bytes)?.is_some() {
-            return Ok(key);
-        }
+    let [first, second] = copies(base);
+    let second_copy = || io::Result::Ok(decode_copy(second, &file.read_at(second.position, CHECKED_LEN)?));
+    let bytes = match file.read_at(first.position, CHECKED_LEN) {
+        // Without either copy the format is unknown, and a wrong guess would make all batches look damaged.
+        Err(error) if !is_resource_exhausted(&error) => return second_copy()?.map(Some).ok_or(error),
+        read => read?,
+    };
+    let key = decode_copy(first, &bytes);
+    if key.is_some() || bytes.is_empty() || frame::decode(first, None, &bytes)?.is_some() {
+        return Ok(key);
     }
-    Ok(None)
+    second_copy()
+}
+
+/// Call this before batches are written to a segment of format 1. If one of them imitates the second copy of a header, the frame
+/// at byte 0 is made durable first. Otherwise a power loss could keep only the imitation, whose key the client knows.
+pub(crate) fn guard_against_imitation(file: &dyn File, batches: &[FramedBatch]) -> io::Result<()> {
+    let imitates = |framed: &FramedBatch| {
+        let at = (BLOCK as u64).checked_sub(framed.location.plus(FRAME_LEN).position);
+        at.and_then(|at| framed.batch.bytes().get(at as usize..))
+            .is_some_and(frame::begins_like_key)
+    };
+    if !batches.iter().any(imitates) {
+        return Ok(());
+    }
+    if let Some(first) = batches.first().filter(|first| first.location.position == 0) {
+        let header = &first.batch.bytes()[..HEADER_LEN];
+        file.write_at(0, &mut [IoSlice::new(&first.frame(None)), IoSlice::new(header)])?;
+    }
+    file.sync()
 }
 
 fn decode_copy(location: Location, bytes: &[u8]) -> Option<SegmentKey> {

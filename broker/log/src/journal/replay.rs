@@ -17,12 +17,12 @@ use super::{
 use crate::{
     audit::{Audit, PossibleLoss},
     disk::{Disk, write_at_locations},
-    frame::FramedBatch,
+    frame::{FramedBatch, Location},
     hard_states::{self, HardStateEntry},
     machine::{Access, File, clone_error, if_found, is_out_of_space, is_resource_exhausted},
     markers,
     paths::ShardKey,
-    segment_header::read_key,
+    segment_header::{HEADER_BYTES, read_key},
 };
 
 /// The two files that commits alternate between.
@@ -157,15 +157,27 @@ fn replay(disk: &Disk, entries: &[FramedBatch], failures: &mut Failures) -> io::
 /// But its file may have been closed since they were written, and then a sync alone would not report that their write-back
 /// failed.
 fn write_again(disk: &Disk, shard: ShardKey, batches: &[FramedBatch]) -> io::Result<()> {
-    let Some(segment) = if_found(open_or_replace(disk, shard, batches[0].location.segment))? else {
+    let Location {
+        segment: base,
+        position,
+    } = batches[0].location;
+    // Retention may remove the segment at any time, but does not recycle a file that is open.
+    let opened = open_or_replace(disk, shard, base).and_then(|segment| {
+        Ok((
+            segment,
+            disk.machine.info(&shard.segment(&disk.root, base))?.modified,
+        ))
+    });
+    let Some((segment, modified)) = if_found(opened)? else {
         // The segment was removed. Make that durable, or a crash could bring the segment back without these batches.
         return if_found(disk.machine.sync_folder(&shard.folder(&disk.root))).map(drop);
     };
-    let modified = disk
-        .machine
-        .info(&shard.segment(&disk.root, batches[0].location.segment))?
-        .modified;
-    let key = read_key(&*segment, batches[0].location.segment)?;
+    // Only format 1 has batches there. If its first block was lost, a record might pass for the second copy of a header.
+    let key = if position < HEADER_BYTES {
+        None
+    } else {
+        read_key(&*segment, base)?
+    };
     write_at_locations(&*segment, key, batches)?;
     // After a restart, the age of a closed segment comes from its modification time, which a power loss may have set back. An
     // error is ignored: the segment is then only kept for longer.

@@ -4,7 +4,7 @@
 //! name of the last segment and each batch's field `synced` all give a lower bound for it. A missing batch below the watermark is
 //! damage. The first missing batch at or above the watermark is a torn write, and ends the log.
 
-use std::{collections::VecDeque, io, ops::Range, path::Path};
+use std::{collections::VecDeque, io, ops::Range, path::Path, sync::Arc};
 
 use felix_wire::Offset;
 
@@ -93,10 +93,40 @@ impl<'a> LogFolder<'a> {
         (end, Location::start_of(base))
     }
 
-    pub(crate) fn reaches(&self, location: Location) -> bool {
-        self.segments
-            .iter()
-            .any(|(base, info)| *base == location.segment && info.length >= location.position)
+    /// Where to scan for the batches that a state file does not cover. The log was synced at least up to `synced_to`.
+    pub(crate) fn start_after(&self, state: &StateFile, synced_to: Offset) -> io::Result<(End, Location)> {
+        let (end, mut location) = (state.end, state.location);
+        let reaches = |(base, info): &&(Offset, FileInfo)| {
+            *base == location.segment && info.length >= location.position
+        };
+        let Some(&(base, info)) = self.segments.iter().find(reaches) else {
+            return Ok(self.start_for(end.offset));
+        };
+        let file = self
+            .machine
+            .open(&self.shard.segment(self.root, base), Access::Read)?;
+        let mut scanner = Scanner::open(Arc::clone(&file), self.shard, location, info.length)?;
+        if scanner.key().is_none() {
+            return Ok((end, location));
+        }
+        let is_last = self.segments.last().is_some_and(|(last, _)| *last == base);
+        let is_as_saved = scanner
+            .next()?
+            .map_or(is_last && synced_to <= end.offset, |next| {
+                next.batch.base_offset() == end.offset
+            });
+        if is_as_saved {
+            return Ok((end, location));
+        }
+        // A repair leaves out padding, so it may have moved batches across the saved location.
+        let mut scanner = Scanner::open(file, self.shard, Location::start_of(base), info.length)?;
+        while let Some(framed) = scanner.next()? {
+            if framed.batch.base_offset() >= end.offset {
+                return Ok((end, location.min(framed.location)));
+            }
+            location = location.max(framed.after());
+        }
+        Ok((end, location))
     }
 
     /// Scans from the given point to the end of the log, which was synced at least up to `watermark`. `kept` is called for each

@@ -31,7 +31,6 @@ pub struct Hole {
     end_position: u64,
     /// Whether the repair may write beyond `end_position`. A closed segment may have lost its end, or the segment after it.
     may_grow: bool,
-    is_in_direct_segment: bool,
     before: Option<Boundary>,
     after: Option<Boundary>,
     /// Set after batches that no replica has, whose length is therefore unknown. The batches that follow are fetched once only to
@@ -50,7 +49,7 @@ impl Hole {
             .filter(|suspect| *suspect < committed)
         {
             let mut hole = Self::scan(log, suspect)?;
-            if hole.is_in_direct_segment && hole.offsets.contains(&suspect) && hole.fill_from_journal()? {
+            if hole.offsets.contains(&suspect) && hole.fill_from_journal()? {
                 hole = Self::scan(log, suspect)?;
             }
             log.change_damage(|segments| segments.clear_damage(suspect..hole.offsets.start));
@@ -82,7 +81,6 @@ impl Hole {
             location: Location::start_of(base),
             end_position: written.end_position,
             may_grow: base != last,
-            is_in_direct_segment: false,
             before: None,
             after: None,
             measured: None,
@@ -91,7 +89,6 @@ impl Hole {
             hole.offsets = end..end;
         } else if let Some(file) = if_found(log.disk.open_segment(log.key, base, Access::Read))? {
             let mut scanner = Scanner::open(file, log.key, hole.location, hole.end_position)?;
-            hole.is_in_direct_segment = scanner.key().is_some();
             hole.location.position = first_position(scanner.key());
             while let Some(good) = scanner.next()?
                 && good.batch.next_offset() <= written.end_offset
@@ -109,7 +106,8 @@ impl Hole {
     }
 
     /// Writes the batches of the hole that the journal still has, and returns whether there were any. Their locations must stay
-    /// free of other batches, because the journal writes to them again.
+    /// free of other batches, because the journal writes to them again. This is done in either format: a segment that is missing
+    /// or has lost its header may have been a direct one.
     fn fill_from_journal(&self) -> io::Result<bool> {
         let mut batches = batches_of(&self.log.disk, self.log.key, self.location.segment)?;
         batches.retain(|framed| self.offsets.contains(&framed.batch.base_offset()));

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, io, time::Duration};
 
 use felix_wire::Offset;
 
-use super::ShardLog;
+use super::{ShardLog, ShardState};
 use crate::machine::if_found;
 
 const MAX_SPARES: usize = 2;
@@ -63,9 +63,14 @@ impl ShardLog {
         }
         // Sync each removal. If a crash brought back this segment but not the next one, that would look like damage. So would a
         // segment that came back overwritten.
-        disk.sync_folder(self.key)?;
+        disk.sync_folder(self.key)
+            .inspect_err(|_| drop(disk.machine.remove(&spare)))?;
         if is_kept {
             self.shared().spares.files.push_back((base, now));
+        }
+        // A log that has failed meanwhile gets no more maintenance.
+        if self.state() == ShardState::Failed {
+            self.remove_spares(|_| true)?;
         }
         Ok(())
     }

@@ -4,7 +4,13 @@
 use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex},
+    panic::{self, AssertUnwindSafe},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU32, Ordering::Relaxed},
+        mpsc,
+    },
+    thread,
     time::Duration,
 };
 
@@ -13,7 +19,7 @@ use felix_wire::{Incarnation, ShardId};
 
 use crate::{
     dice::Dice,
-    file_system::{BLOCK, Loss},
+    file_system::Loss,
     machine::FakeMachine,
     shard::{Clients, PRODUCERS, Served},
     threads::Threads,
@@ -150,9 +156,6 @@ impl Broker {
     }
 
     pub(crate) fn serve(&mut self, key: ShardKey, clients: Arc<Mutex<Clients>>) {
-        if self.allows_direct_segments {
-            clients.lock().unwrap().model.padding = 4 * BLOCK;
-        }
         self.catalogue.insert(key, clients.clone());
         self.shards
             .push(Served::open(self.volume(), self.machine.clone(), key, clients));
@@ -182,6 +185,26 @@ impl Broker {
     /// See [`Threads::step`].
     pub(crate) fn step(&self, worker: Worker, dice: &mut Dice) -> bool {
         self.threads.borrow_mut().step(self.volume(), worker, dice)
+    }
+
+    /// Does a step of `worker`, which waits before its file operation number `call` while another thread runs `other`. Returns
+    /// whether the step had that many operations.
+    pub(crate) fn step_around(&self, worker: Worker, call: u32, other: impl FnOnce() + Send) -> bool {
+        let ((pause, paused), calls) = (mpsc::channel(), AtomicU32::new(0));
+        self.machine.state().meanwhile = Some(Arc::new(move || {
+            if calls.fetch_add(1, Relaxed) == call {
+                let (resume, resumed) = mpsc::channel::<()>();
+                pause.send(resume).unwrap();
+                resumed.recv().unwrap_err();
+            }
+        }));
+        thread::scope(|scope| {
+            let other = scope.spawn(move || paused.recv().map(|_resumes_when_dropped| other()).is_ok());
+            let step = panic::catch_unwind(AssertUnwindSafe(|| self.volume().step(worker)));
+            self.machine.state().meanwhile = None;
+            assert!(step.unwrap());
+            other.join().unwrap()
+        })
     }
 
     /// Lets the threads work until they have nothing to do.

@@ -10,7 +10,7 @@ use std::{
 };
 
 use crc_fast::CrcAlgorithm;
-use felix_log::{Access, Machine, Retention};
+use felix_log::{Access, BatchKind, End, Machine, Retention, ShardState, Truncation, Worker};
 use felix_wire::{HEADER_LEN, IncomingBatch, Nanos, Offset, Stamp};
 use memchr::memmem;
 
@@ -19,7 +19,8 @@ use crate::{
     corruption::Corruption,
     file_system::{BLOCK, Loss},
     machine::{DirectIo, FakeMachine, Fault, FaultKind, Resource},
-    scenarios::{HOUR, LARGE, POWER_LOSS, SIZES, SMALL, broker, publish, read_all},
+    model::FRAME,
+    scenarios::{HOUR, LARGE, POWER_LOSS, SIZES, SMALL, broker, fail, publish, read_all},
 };
 
 /// Whether a file has an intact copy of a direct segment's header.
@@ -166,6 +167,142 @@ fn either_block_of_a_header_may_be_lost() {
         broker.settle();
         publish_large(&broker, 1);
         read_all(&broker);
+    }
+}
+
+#[test]
+fn the_second_copy_of_a_header_is_used_if_the_first_cannot_be_read() {
+    let broker = recycling();
+    fail(&broker, "read", ".log", FaultKind::Once);
+    let first = broker.shards[0].log.status().offsets.start;
+    assert_eq!(broker.shards[0].read_log(first, 0).unwrap().0, first.0 + 1);
+    assert_eq!(broker.machine.state().failures, 1);
+}
+
+/// The second copy of a header for the segment at offset 0, as a client can compute it.
+fn forged_header() -> Vec<u8> {
+    let (fields, key) = ([3, 8, 0, 0].map(u32::to_le_bytes), [7; 8]);
+    let location = [0, BLOCK as u64].map(u64::to_le_bytes);
+    let covered = [
+        location.as_flattened(),
+        fields.as_flattened(),
+        &key,
+        &[0; HEADER_LEN - 8],
+    ];
+    let checksum = crc_fast::checksum(CrcAlgorithm::Crc32Iscsi, &covered.concat()) as u32;
+    [fields.as_flattened(), &checksum.to_le_bytes(), &key].concat()
+}
+
+#[test]
+fn the_journal_takes_no_record_for_a_header() {
+    let mut broker = broker(1, SIZES);
+    assert!((0..30).all(|_| publish(&broker, 0..1, SMALL)));
+    broker.end(POWER_LOSS);
+    let (path, mut state) = (files(&broker, ".log").remove(0).0, broker.machine.state());
+    let inode = state.files.names[&path];
+    state.files.inodes[inode].write(BLOCK, &forged_header());
+    drop(state);
+    assert!(broker.start());
+    broker.settle();
+    read_all(&broker);
+}
+
+#[test]
+fn a_record_that_looks_like_a_header_never_reaches_the_disk_before_the_first_frame() {
+    for syncs in 0..2 {
+        let mut broker = broker(1, SIZES);
+        let (log, key) = (broker.shards[0].log.clone(), broker.shards[0].key);
+        let stamp = Stamp {
+            incarnation: key.incarnation,
+            shard: key.shard,
+            ..Stamp::default()
+        };
+        let with_header_at = |at: usize| {
+            let mut value = vec![1; BLOCK + 100];
+            value[at..at + 28].copy_from_slice(&forged_header());
+            IncomingBatch::control(Nanos(1), b"key", &value)
+                .unwrap()
+                .stamp(&stamp)
+        };
+        let value_at = FRAME + memmem::find(with_header_at(0).bytes(), &forged_header()).unwrap();
+        let batch = with_header_at(BLOCK - value_at);
+        assert!(log.reserve(batch.len(), BatchKind::Control).is_err());
+        broker.settle();
+        log.reserve(batch.len(), BatchKind::Control)
+            .unwrap()
+            .append(batch);
+        fail(&broker, "sync file", ".log", FaultKind::Crash);
+        broker.machine.state().fault.as_mut().unwrap().after = syncs;
+        broker.settle();
+        let has_header = formats(&broker)[0];
+        broker.end(POWER_LOSS);
+        let has_frame = files(&broker, ".log")[0].1.starts_with(&[1, 0, 0, 0]);
+        assert_eq!([has_header, has_frame], [syncs == 1; 2]);
+    }
+}
+
+#[test]
+fn expired_records_leave_a_segment_that_a_skip_closes() {
+    let broker = recycling();
+    let (shard, before) = (&broker.shards[0], broker.shards[0].log.status());
+    shard.clients().model.may_jump = true;
+    let end = End {
+        offset: Offset(100),
+        index: 100,
+        ..End::default()
+    };
+    shard.log.truncate(Truncation::Skip(end, Vec::new()));
+    broker.settle();
+    assert!(shard.log.status().offsets.end >= end.offset);
+    assert_eq!(lingering(&broker, before.offsets.start), 0);
+    assert_eq!(shard.log.status().bytes, before.bytes);
+    read_all(&broker);
+}
+
+#[test]
+fn expired_records_leave_a_segment_that_ends_in_damage() {
+    let mut broker = recycling();
+    let before = broker.shards[0].log.status();
+    broker.end(POWER_LOSS);
+    let (last, _) = files(&broker, ".log").pop().unwrap();
+    assert!(broker.corrupt(&last, &Corruption::Zeros(2 * BLOCK..3 * BLOCK)) && broker.start());
+    broker.settle();
+    assert_eq!(lingering(&broker, before.offsets.start), 0);
+    assert!(broker.shards[0].log.status().bytes < before.bytes);
+    read_all(&broker);
+}
+
+#[test]
+fn a_log_that_fails_during_retention_keeps_no_spare_file() {
+    for call in 0.. {
+        let broker = recycling();
+        let (shard, volume, machine) = (&broker.shards[0], broker.volume(), &broker.machine);
+        shard.set_retention(Retention {
+            age: HOUR,
+            bytes: Some(1),
+        });
+        broker.tick_after(Duration::ZERO);
+        assert!(volume.step(Worker::Volume));
+        let fail_commit = || {
+            let (kind, loss) = (FaultKind::Once, Loss::All);
+            machine.state().fault = Some(Fault {
+                operation: "sync file",
+                path: ".log",
+                after: 0,
+                kind,
+                loss,
+            });
+            shard.produce(0, vec![LARGE]);
+            for _ in 0..2 {
+                shard.send(0, BatchKind::Records, false);
+                while volume.step(Worker::Segments) {}
+            }
+        };
+        if !broker.step_around(Worker::Maintenance, call, fail_commit) {
+            return assert!(call > 5, "only {call} calls");
+        }
+        assert_eq!(shard.log.state(), ShardState::Failed);
+        assert_eq!(files(&broker, "spare-").len(), 0, "at call {call}");
     }
 }
 

@@ -37,8 +37,6 @@ pub(crate) struct Model {
     /// Retention has removed the records below this offset.
     pub(crate) removed: Offset,
     pub(crate) retention: Retention,
-    /// The most bytes of header and padding that a batch can bring with it. Retention counts them too.
-    pub(crate) padding: usize,
     /// Whether a start has followed a jump of the clock. The log cannot know the age of its segments then.
     pub(crate) ages_are_unknown: bool,
 }
@@ -54,7 +52,6 @@ impl Model {
             resumed_at: None,
             removed: Offset::ZERO,
             retention,
-            padding: 0,
             ages_are_unknown: false,
         }
     }
@@ -184,16 +181,19 @@ impl Model {
         is_in_window
     }
 
-    pub(crate) fn removed_below(&mut self, offset: Offset, now: Duration) {
+    /// The bytes of the batches in a range, with their frames.
+    pub(crate) fn bytes_within(&self, range: Range<Offset>) -> usize {
+        let entries = self.within(range).iter();
+        entries.map(|entry| FRAME + entry.batch.len()).sum()
+    }
+
+    /// `padding` is the most bytes of headers and padding that the remaining segments can have. Retention counts them too.
+    pub(crate) fn removed_below(&mut self, offset: Offset, padding: usize, now: Duration) {
         let removed = self.within(self.removed.min(offset)..offset);
         let newest = removed.iter().rfind(|entry| !entry.is_missing);
         let is_old =
             self.ages_are_unknown || newest.is_none_or(|newest| now - newest.taken_at >= self.retention.age);
-        let later = self.within(offset..self.end());
-        let bytes: usize = later
-            .iter()
-            .map(|entry| self.padding + FRAME + entry.batch.len())
-            .sum();
+        let bytes = padding + self.bytes_within(offset..self.end());
         // A segment that ends in damage keeps the torn write after it, and those bytes count too.
         let is_surplus = self
             .retention

@@ -142,34 +142,75 @@ fn only_what_no_replica_has_stays_missing_also_if_a_crash_tears_the_repair() {
     }
 }
 
-#[test]
-fn the_journal_overwrites_no_batch_that_a_repair_has_placed_without_its_padding() {
+/// Three logs with values of the given lengths. The first has a direct segment from offset 9 on, and is restarted after the
+/// record `stops_after`. Also returns the path of that segment.
+fn with_direct_segment(length: fn(u64) -> usize, stops_after: Option<u64>) -> ([Broker; 3], String) {
     let sizes = Sizes {
         smallest_segment: 20_000,
         largest_segment: 20_000,
         ..SIZES
     };
-    let mut replicas = [true, false, false].map(|is_direct| {
+    let replicas = [true, false, false].map(|is_direct| {
         let mut replica = broker(1, sizes);
         if is_direct {
             replica.allow_direct_segments();
         }
-        let length = |record| if record == 11 || record > 13 { SMALL } else { LARGE };
-        assert!((0..RECORDS).all(|record| publish(&replica, 0..1, length(record))));
+        for record in 0..RECORDS {
+            assert!(publish(&replica, 0..1, length(record)));
+            if stops_after == Some(record) {
+                replica.restart(ProcessExit::Stop);
+            }
+        }
         replica
     });
+    assert!(replicas[0].machine.state().direct_writes > 0);
+    let path = format!("logs/{}/{:020}.log", replicas[0].shards[0].key, 9);
+    (replicas, path)
+}
+
+/// Three logs, of which the first has lost four batches with padding between them. The third of these is a small one.
+fn with_padded_hole(stops_after: Option<u64>) -> [Broker; 3] {
+    let length = |record| if record == 11 || record > 13 { SMALL } else { LARGE };
+    let (replicas, path) = with_direct_segment(length, stops_after);
     let mut state = replicas[0].machine.state();
-    let (last, _) = state
-        .files
-        .names
-        .iter()
-        .rfind(|(path, _)| path.ends_with(".log"))
-        .unwrap();
-    let inode = state.files.names[last];
-    assert!(last.ends_with("09.log") && state.direct_writes > 0, "{last}");
+    let inode = state.files.names[&path];
     state.files.inodes[inode].write(2 * BLOCK, &[0; 4 * BLOCK]);
     drop(state);
     assert_eq!(missing(&replicas[0]), [9, 10, 11, 12]);
+    replicas
+}
+
+#[test]
+fn recovery_finds_a_batch_that_a_repair_has_moved_before_the_location_in_the_state_file() {
+    let mut replicas = with_padded_hole(Some(11));
+    assert_eq!(repair(&replicas, [END; 2]).unwrap(), 4);
+    replicas[0].restart(POWER_LOSS);
+    assert_eq!(replicas[0].shards[0].log.status().damaged, []);
+    assert_eq!(missing(&replicas[0]), []);
+}
+
+#[test]
+fn the_journal_overwrites_no_batch_in_the_replacement_of_a_direct_segment() {
+    // Without padding, record 12 lies where the journal has record 10.
+    let length = |record| match record {
+        ..9 => LARGE,
+        9 => 3800,
+        11 => 5000,
+        12 => 3200,
+        _ => SMALL,
+    };
+    let (mut replicas, path) = with_direct_segment(length, None);
+    assert!(is_kept_after(&replicas[0], 1));
+    replicas[0].machine.state().files.change(vec![(path, None)]);
+    assert!(missing(&replicas[0]).contains(&12));
+    repair(&replicas, [END; 2]).unwrap();
+    replicas[0].restart(POWER_LOSS);
+    assert_eq!(missing(&replicas[0]), []);
+}
+
+#[test]
+fn the_journal_overwrites_no_batch_that_a_repair_has_placed_without_its_padding() {
+    let mut replicas = with_padded_hole(None);
     assert_eq!(repair(&replicas, [END; 2]).unwrap(), 3);
     replicas[0].restart(POWER_LOSS);
     assert_eq!(missing(&replicas[0]), []);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use felix_log::{
     Retention,
     ShardState::{self, Failed, Full, Open, Unreadable},
-    Sizes,
+    Sizes, Worker,
 };
 
 use crate::{
@@ -62,7 +62,7 @@ fn states(broker: &Broker) -> Vec<ShardState> {
         .collect()
 }
 
-fn fail(broker: &Broker, operation: &'static str, path: &'static str, kind: FaultKind) {
+pub(crate) fn fail(broker: &Broker, operation: &'static str, path: &'static str, kind: FaultKind) {
     broker.machine.state().fault = Some(Fault {
         operation,
         path,
@@ -91,6 +91,31 @@ pub(crate) fn with_closed_segment(length: usize) -> Broker {
     let broker = broker(1, SIZES);
     assert!(publish(&broker, 0..1, length) && is_kept_after(&broker, 1));
     broker
+}
+
+#[test]
+fn retention_may_remove_a_segment_at_any_point_of_a_checkpoint() {
+    for call in 0.. {
+        let mut broker = with_closed_segment(SMALL);
+        broker.create(
+            1,
+            Retention {
+                age: HOUR,
+                bytes: None,
+            },
+        );
+        broker.settle();
+        broker.tick_after(8 * HOUR);
+        assert!(broker.volume().step(Worker::Volume));
+        // Deleting a stream empties the journal.
+        broker.delete(broker.shards[1].key.incarnation);
+        let volume = broker.volume();
+        if !broker.step_around(Worker::Volume, call, || while volume.step(Worker::Maintenance) {}) {
+            return assert!(call > 10, "only {call} calls");
+        }
+        assert!(!is_kept_after(&broker, 0));
+        assert_eq!(states(&broker), [Open], "at call {call}");
+    }
 }
 
 #[test]

@@ -107,6 +107,8 @@ struct Run {
     /// Whether a bit of a journal's entry was flipped. Any later start may find that.
     has_flipped_journal: bool,
     has_corrupted_file: bool,
+    /// Whether some log has not been recovered since a file was last corrupted.
+    awaits_recovery: bool,
     counts: Counts,
 }
 
@@ -136,6 +138,7 @@ impl Run {
             damages_state_files: dice.one_in(2),
             has_flipped_journal: false,
             has_corrupted_file: false,
+            awaits_recovery: false,
             dice,
             counts,
         }
@@ -178,6 +181,7 @@ impl Run {
                 self.dice.pick(&actions)(&mut self);
             }
             self.allow_jumps_after_flips();
+            self.awaits_recovery &= !self.broker.shards.iter().all(|shard| shard.is_served());
         }
         self.finish()
     }
@@ -327,7 +331,7 @@ impl Run {
         drop(state);
         if let Some((path, corruption)) = file {
             self.trace(format_args!("{ending:?}, and then {corruption:?} in {path}"));
-            self.has_corrupted_file = true;
+            (self.has_corrupted_file, self.awaits_recovery) = (true, true);
             self.counts.corrupted_files += 1;
             self.counts.named_by_check += usize::from(self.broker.corrupt(&path, &corruption));
         }
@@ -386,7 +390,7 @@ impl Run {
             0 if self.damages_state_files => {
                 let position = self.dice.index(80);
                 // Until the log is recovered, the state file may be the only evidence that another file is damaged.
-                if shard.is_served() || !self.has_corrupted_file {
+                if shard.is_served() || !self.awaits_recovery {
                     self.flip_in(&format!("{ROOT}/{}/state", shard.key), position);
                 }
             }

@@ -18,7 +18,9 @@ use felix_wire::{
     ProducerId, Reached, Sequence, Term,
 };
 
-use crate::{machine::FakeMachine, model::Model};
+use crate::{
+    broker::ROOT, direct::is_direct_segment, file_system::BLOCK, machine::FakeMachine, model::Model,
+};
 
 pub(crate) const PRODUCERS: usize = 2;
 /// Maximum number of unacknowledged batches of a producer.
@@ -319,6 +321,33 @@ impl Served {
         Ok(())
     }
 
+    /// An upper bound for the headers and the padding of the direct segments from `first` on.
+    fn padding_from(&self, first: Offset) -> usize {
+        let (model, files) = (&self.clients().model, &self.machine.state().files);
+        let (folder, mut next, mut padding) = (format!("{ROOT}/{}", self.key), None, 0);
+        for name in files.list(&folder).iter().rev() {
+            let base = name
+                .strip_suffix(".log")
+                .map(|base| Offset(base.parse().unwrap()));
+            let Some(base) = base.filter(|base| *base >= first) else {
+                continue;
+            };
+            let file = &files.inodes[files.names[&format!("{folder}/{name}")]].cached;
+            // A move leaves zeros in place of the header.
+            if is_direct_segment(file) || file.starts_with(&[0; 2 * BLOCK]) {
+                // The last file may lack batches that are in the journal.
+                let written = next.map_or(0, |next| model.bytes_within(base..next));
+                let batches = model.within(base..next.unwrap_or(Offset(u64::MAX))).len();
+                padding += file
+                    .len()
+                    .saturating_sub(written)
+                    .clamp(2 * BLOCK, (2 + batches) * BLOCK);
+            }
+            next = Some(base);
+        }
+        padding
+    }
+
     fn apply_log_event(&self, report: impl FnOnce(&mut Shard, &mut Vec<Effect>)) {
         let (mut state, mut effects) = (self.state(), Vec::new());
         report(&mut state.core, &mut effects);
@@ -371,9 +400,10 @@ impl LogListener for Served {
     }
 
     fn removed_below(&self, offset: Offset) {
+        let padding = self.padding_from(offset);
         self.clients()
             .model
-            .removed_below(offset, self.machine.monotonic_time());
+            .removed_below(offset, padding, self.machine.monotonic_time());
         self.state().core.remove_below(offset);
     }
 }
