@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::support::{
-    STREAM, TIMEOUT, broker_of, client_of, metric, next_number, publish, until_metric,
+    STREAM, TIMEOUT, broker_of, client_of, metric, next_number, publish, publish_with, until_metric,
     wire::{encoded, greeted_by, narrow, read_frame, subscribe},
     within,
 };
@@ -39,14 +39,18 @@ fn rings(broker: &EmbeddedBroker, what: &str) -> u64 {
     metric(&broker.metrics_text(), &series).unwrap()
 }
 
-/// Opens subscriptions that QUIC's flow control stalls, so that the broker holds what it has read from disk for them.
-async fn stalled(broker: &EmbeddedBroker) -> impl Sized + use<> {
-    let greeted = greeted_by(broker, narrow(broker, 1000)).await;
+fn from_the_start() -> Vec<u8> {
     let Frame::Subscribe(mut request) = subscribe(None, 0) else {
         panic!("another frame")
     };
     request.start = Start::Earliest.into();
-    let request = encoded(&Frame::Subscribe(request));
+    encoded(&Frame::Subscribe(request)).to_vec()
+}
+
+/// Opens subscriptions that QUIC's flow control stalls, so that the broker holds what it has read from disk for them.
+async fn stalled(broker: &EmbeddedBroker) -> impl Sized + use<> {
+    let greeted = greeted_by(broker, narrow(broker, 1000)).await;
+    let request = from_the_start();
     let mut streams = Vec::new();
     for _ in 0..UNREAD {
         let (mut send, mut recv) = within(greeted.1.open_bi()).await.unwrap();
@@ -75,6 +79,43 @@ async fn they_leave_memory_to_a_publisher_and_a_live_reader_without_being_ended(
         assert_eq!(next_number(&mut live).await, number);
     }
     drop(stalled);
+    broker.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_chunk_that_is_read_ahead_counts_in_the_budget_and_is_delivered_in_order() {
+    const SMALL: usize = 100 << 10;
+    let broker = broker_of(
+        |settings| settings.memory_budget = Some(Bytes(32 << 20)),
+        |spec| (spec.class, spec.ring_bytes) = (StreamClass::Durable, 1 << 20),
+    )
+    .await;
+    let client = client_of(&broker).await;
+    let publisher = within(client.publisher(STREAM).open()).await.unwrap();
+    for number in 0..30 {
+        publish_with(&publisher, number..number + 1, SMALL).await;
+    }
+    let held = || {
+        let text = broker.metrics_text();
+        let used = metric(&text, "felix_memory_used_bytes{share=\"rings\"}").unwrap();
+        used.saturating_sub(metric(&text, "felix_ring_bytes").unwrap())
+    };
+
+    let greeted = greeted_by(&broker, narrow(&broker, 1000)).await;
+    let (mut send, recv) = within(greeted.1.open_bi()).await.unwrap();
+    within(send.write_all(&from_the_start())).await.unwrap();
+    // A chunk has three records. One chunk waits for QUIC, and the next is read ahead.
+    until_metric(&broker, READ, |_| held() > 5 * SMALL as u64).await;
+    assert!(metric(&broker.metrics_text(), READ).unwrap() < 4 * SMALL as u64);
+    drop((send, recv, greeted));
+    until_metric(&broker, READ, |_| held() < SMALL as u64).await;
+
+    let mut all = within(client.subscribe(STREAM).start(Start::Earliest).open())
+        .await
+        .unwrap();
+    for number in 0..30 {
+        assert_eq!(next_number(&mut all).await, number);
+    }
     broker.shutdown().await;
 }
 

@@ -1,15 +1,18 @@
 //! Runs subscriptions' reads of logs on blocking threads, a few at a time and within the memory budget.
+//!
+//! A subscription that is far behind has its next chunk read while it sends this one. The kernel's own read-ahead works beneath that.
 
 use std::{io, sync::Arc};
 
 use felix_log::{Read, Reader};
-use felix_wire::Offset;
+use felix_wire::{Batch, Offset};
 use tokio::{
     runtime::Handle,
     sync::{OwnedSemaphorePermit, Semaphore, watch},
+    task::JoinHandle,
 };
 
-use crate::shards::memory_account::MemoryAccount;
+use crate::shards::memory_account::{HeldByWrite, MemoryAccount};
 
 /// Maximum number of concurrent reads, and of concurrent searches. Each takes a thread and a file descriptor.
 const MAX_CONCURRENT: usize = 4;
@@ -20,6 +23,8 @@ const SMALL_READ: u64 = 16 << 10;
 /// What was read and waits for QUIC may take the budget divided by this. Subscriptions that read a log lose nothing by waiting, so they
 /// must not take the memory of publishers and of memory streams.
 const UNSENT_PART: u64 = 2;
+/// Chunks are read ahead only while they and all waiting writes take no more than the budget divided by this.
+const READ_AHEAD_PART: u64 = 8;
 
 pub(crate) struct DiskReads {
     reads: Arc<Semaphore>,
@@ -37,6 +42,26 @@ pub(crate) struct Unsent<'a>(&'a DiskReads, u64);
 impl Drop for Unsent<'_> {
     fn drop(&mut self) {
         self.0.unsent.send_modify(|unsent| *unsent -= self.1);
+    }
+}
+
+/// The read of a subscription's next chunk. Its bytes count in the budget until this is dropped.
+pub(crate) struct ReadAhead<'a> {
+    from: Offset,
+    reading: JoinHandle<Option<(Vec<Batch>, Reader)>>,
+    _counted: HeldByWrite<'a>,
+}
+
+impl ReadAhead<'_> {
+    /// The batches from `from` on. `None` if the caller has to read by itself: gaps and errors are never taken from a read that may
+    /// be old.
+    pub(crate) async fn finish(self, reader: &mut Reader, from: Offset) -> Option<Read> {
+        if from != self.from {
+            return None;
+        }
+        let batches;
+        (batches, *reader) = self.reading.await.ok()??;
+        Some(Read::Batches(batches))
     }
 }
 
@@ -61,11 +86,10 @@ impl DiskReads {
             .await
             .ok();
         self.wait_for_memory().await;
-        let budget = self.memory.budget();
-        let most = if self.memory.held_by_writes() > budget / 4 {
+        let most = if self.memory.held_by_writes() > self.memory.budget() / 4 {
             SMALL_READ
         } else {
-            LARGE_READ.min(budget / 32)
+            self.chunk_bytes()
         };
         let bytes = credit.min(most);
         let _counted = self.memory.hold(bytes);
@@ -76,6 +100,43 @@ impl DiskReads {
         let (read, moved, _permit) = reading.await?;
         *reader = moved;
         read
+    }
+
+    /// Begins to read the chunk after the batches `just_read`, if `credit` covers both and nobody else needs the memory or the thread.
+    pub(crate) fn read_ahead(
+        &self,
+        reader: &Reader,
+        just_read: &[Batch],
+        credit: u64,
+    ) -> Option<ReadAhead<'_>> {
+        let (from, bytes) = (just_read.last()?.next_offset(), self.chunk_bytes());
+        let has_memory = !self.memory.is_full()
+            && self.memory.held_by_writes() + bytes <= self.memory.budget() / READ_AHEAD_PART;
+        // After a batch that is larger than a chunk, the next one is probably too large as well.
+        if !has_memory || credit < 2 * LARGE_READ || bytes_of(just_read) > bytes {
+            return None;
+        }
+        let permit = Arc::clone(&self.reads).try_acquire_owned().ok()?;
+        let mut reader = reader.clone();
+        let read = move || {
+            let _permit = permit;
+            let Ok(Read::Batches(batches)) = reader.read(from, bytes as usize) else {
+                return None;
+            };
+            // A stalled subscription may keep the result for long, so it must not be larger than what is counted.
+            (1..=bytes)
+                .contains(&bytes_of(&batches))
+                .then_some((batches, reader))
+        };
+        Some(ReadAhead {
+            from,
+            _counted: self.memory.hold(bytes),
+            reading: self.threads.spawn_blocking(read),
+        })
+    }
+
+    fn chunk_bytes(&self) -> u64 {
+        LARGE_READ.min(self.memory.budget() / 32)
     }
 
     /// Counts bytes of a read that QUIC cannot take yet.
@@ -124,4 +185,8 @@ impl DiskReads {
             freed.await;
         }
     }
+}
+
+fn bytes_of(batches: &[Batch]) -> u64 {
+    batches.iter().map(|batch| batch.len() as u64).sum()
 }

@@ -23,8 +23,8 @@ use felix_wire::Nanos;
 use tokio::sync::{Notify, futures::Notified};
 
 use crate::base::clock::Clock;
-pub(crate) use writes::Batches;
 use writes::Written;
+pub(crate) use writes::{Batches, HeldByWrite};
 
 /// When the account is full, rings shrink until only this fraction of the budget is used. So memory is reclaimed rarely.
 const RECLAIM_TARGET: (u64, u64) = (7, 8);

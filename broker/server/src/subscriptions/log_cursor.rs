@@ -8,7 +8,7 @@ use felix_wire::{ErrorCode, Gap, GapReason, Lost, Offset, Subscribe};
 
 use crate::{
     base::{request_error::RequestError, shutdown::Phase},
-    shards::shard::ShardHandle,
+    shards::{disk_reads::ReadAhead, shard::ShardHandle},
     subscriptions::{context::SubscriptionContext, cursor::ReadCredit},
 };
 
@@ -17,6 +17,7 @@ pub(super) struct LogCursor<'a> {
     shard: &'a ShardHandle,
     reader: Reader,
     next: Offset,
+    read_ahead: Option<ReadAhead<'a>>,
     /// A gap for a former incarnation of the stream that has not been delivered yet.
     opening_gap: Option<Gap>,
 }
@@ -63,6 +64,7 @@ impl<'a> LogCursor<'a> {
             shard,
             reader,
             next,
+            read_ahead: None,
             opening_gap: None,
         }
     }
@@ -89,25 +91,40 @@ impl<'a> LogCursor<'a> {
     ) -> Result<Source, RequestError> {
         out.extend(self.opening_gap.take().map(Delivery::Gap));
         let source = self.shard.read(self.next, credit.ring, out)?;
+        let read_ahead = self.read_ahead.take();
         if source == Source::Log {
             // Boxed, so that the tasks of subscriptions which never read the disk stay small.
-            Box::pin(self.read_log(credit.log, out)).await?;
+            Box::pin(self.read_log(read_ahead, credit.log, out)).await?;
         }
         self.next = out.last().and_then(Delivery::end).unwrap_or(self.next);
         Ok(source)
     }
 
-    async fn read_log(&mut self, credit: u64, out: &mut Vec<Delivery>) -> Result<(), RequestError> {
+    async fn read_log(
+        &mut self,
+        read_ahead: Option<ReadAhead<'a>>,
+        credit: u64,
+        out: &mut Vec<Delivery>,
+    ) -> Result<(), RequestError> {
         // Damage in one replica is no gap, because it is repaired from the others. The repair wakes the shard's readers.
         let replica = self.shard.disk_log().filter(|log| log.is_replicated());
         if replica.is_some_and(|log| log.awaits_repair_from(self.next) == Some(self.next)) {
             return Ok(());
         }
+        let disk_reads = &self.context.disk_reads;
+        let reading = async {
+            if let Some(read_ahead) = read_ahead
+                && let Some(read) = read_ahead.finish(&mut self.reader, self.next).await
+            {
+                return Ok(read);
+            }
+            disk_reads.read(&mut self.reader, self.next, credit).await
+        };
         let read = tokio::select! {
             biased;
             // The records will still be there for the next process.
             () = self.context.stopping.reached(Phase::Draining) => return Err(RequestError::stopping()),
-            read = self.context.disk_reads.read(&mut self.reader, self.next, credit) => read,
+            read = reading => read,
         };
         self.shard.check_served()?;
         let mut read = read.map_err(unreadable)?;
@@ -122,7 +139,15 @@ impl<'a> LogCursor<'a> {
         }
         self.context.metrics.log.observe_read(&read);
         match read {
-            Read::Batches(batches) => out.extend(self.shard.deliveries_of(self.next, batches)),
+            Read::Batches(batches) => {
+                if batches
+                    .last()
+                    .is_some_and(|last| last.next_offset() < self.shard.tail())
+                {
+                    self.read_ahead = disk_reads.read_ahead(&self.reader, &batches, credit);
+                }
+                out.extend(self.shard.deliveries_of(self.next, batches));
+            }
             Read::Gap(gap) => out.push(Delivery::Gap(gap)),
         }
         Ok(())
