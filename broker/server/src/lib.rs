@@ -15,6 +15,8 @@ mod shards;
 mod subscriptions;
 
 pub use admin::api::TokenError;
+#[doc(hidden)]
+pub use app::allocator::tune_allocator;
 #[cfg(any(test, feature = "fuzzer"))]
 #[doc(hidden)]
 pub use app::fuzz::FUZZ_TARGETS;

@@ -44,6 +44,7 @@ fn main() -> ExitCode {
             Err(error) => fail(&error.into()),
         };
     }
+    felix_broker::tune_allocator(&settings);
     logging::start(settings.log_format, settings.log_level);
     felix_logging::in_background(|| match run(settings) {
         Ok(End::Stop) => ExitCode::SUCCESS,
