@@ -5,7 +5,7 @@ use std::{
     io::{self, ErrorKind, IoSlice},
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
 };
 
@@ -32,6 +32,8 @@ pub(crate) struct DirectSegments {
     is_wanted: AtomicBool,
     is_allowed: AtomicBool,
     is_direct_io_refused: AtomicBool,
+    begun_new: AtomicU64,
+    begun_recycled: AtomicU64,
     unused_buffers: Mutex<Vec<Vec<u8>>>,
 }
 
@@ -56,6 +58,15 @@ impl Volume {
     /// this call.
     pub fn allow_direct_segments(&self) {
         self.disk().direct.is_allowed.store(true, Relaxed);
+    }
+
+    /// How many direct segments this process has begun: in new files, and in recycled ones.
+    pub fn direct_segments_begun(&self) -> (u64, u64) {
+        let direct = &self.disk().direct;
+        (
+            direct.begun_new.load(Relaxed),
+            direct.begun_recycled.load(Relaxed),
+        )
     }
 
     /// Whether the file system has refused `O_DIRECT`, so that direct segments are written through the page cache.
@@ -90,6 +101,8 @@ impl Disk {
             self.machine.rename(&path, &shard.segment(&self.root, base))
         };
         let Err(error) = create() else {
+            let begun = spare.map_or(&self.direct.begun_new, |_| &self.direct.begun_recycled);
+            begun.fetch_add(1, Relaxed);
             return Ok(Some(key));
         };
         // If the removal fails, the next start tries again.

@@ -141,6 +141,8 @@ pub struct Status {
     pub offsets: Range<Offset>,
     /// The length of its segments in bytes.
     pub bytes: u64,
+    /// The number of its spare files, which `bytes` leaves out.
+    pub spare_files: usize,
     /// The offsets that recovery or a reader has found damaged.
     pub damaged: Vec<Range<Offset>>,
 }
@@ -313,6 +315,7 @@ impl ShardLog {
             stall_reason: shared.stall.as_ref().map(|stall| stall.error.to_string()),
             offsets: shared.segments.first_offset()..shared.segments.end().offset,
             bytes: shared.segments.bytes(),
+            spare_files: shared.spares.count(),
             damaged: shared.segments.damaged().to_vec(),
         }
     }

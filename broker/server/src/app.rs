@@ -6,6 +6,7 @@ pub(crate) mod check;
 pub(crate) mod client_listener;
 pub(crate) mod client_port;
 pub(crate) mod cluster_tasks;
+mod direct_segments;
 pub(crate) mod embedded;
 #[cfg(any(test, feature = "fuzzer"))]
 pub(crate) mod fuzz;

@@ -6,6 +6,7 @@ mod balancers;
 mod checked_load;
 mod client_failover;
 mod direct_routes;
+mod direct_segments;
 mod durable_moves;
 mod extra_certificate;
 mod failures;

@@ -27,6 +27,10 @@ impl Spares {
         self.files.is_empty()
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.files.len()
+    }
+
     pub(super) fn take(&mut self) -> Option<Offset> {
         self.files.pop_front().map(|(base, _)| base)
     }

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     admin::api::AdminToken,
-    app::broker::Broker,
+    app::{broker::Broker, direct_segments},
     base::{
         fatal::essential_blocking, metrics::WatchedFile, request_error::close_code, session_clock,
         shutdown::Phase, tls::RELOAD_INTERVAL,
@@ -96,7 +96,8 @@ const TICK: Duration = Duration::from_secs(1);
 /// Time between two tries to remove the logs of a deleted stream.
 const DELETION_PAUSE: Duration = Duration::from_secs(30);
 
-/// Ticks the logs, writes the committed offsets of named subscriptions to them, and removes those of deleted streams.
+/// Ticks the logs, writes the committed offsets of named subscriptions to them, removes those of deleted streams, and allows direct
+/// segments.
 pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
     let ticks = async {
         loop {
@@ -125,6 +126,7 @@ pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
         () = ticks => {}
         () = positions => {}
         () = deletions => {}
+        () = direct_segments::manage(&broker.clients) => {}
     }
 }
 

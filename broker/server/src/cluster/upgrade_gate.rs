@@ -14,6 +14,7 @@ use crate::{
 /// A feature that release 0.2.0 lacks.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Feature {
+    DirectSegments,
     Filters,
     Groups,
     Limits,
@@ -105,6 +106,7 @@ impl UpgradeGate {
 impl Feature {
     const fn name(self) -> &'static str {
         match self {
+            Self::DirectSegments => "direct segments",
             Self::Filters => "key filters",
             Self::Groups => "groups",
             Self::Limits => "limits",

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use felix_log::{ShardState, Space};
+use felix_log::{ShardState, Space, Volume};
 
 use crate::shards::streams::{LiveStreams, MAX_SERIES, OTHERS};
 
@@ -12,6 +12,10 @@ pub(crate) struct StorageReport {
     /// Whether some shard refuses records for lack of space, or would do so.
     pub(crate) is_full: bool,
     pub(crate) damaged_shards: u64,
+    /// Those in new files, and those in recycled ones.
+    pub(crate) direct_segments_begun: (u64, u64),
+    pub(crate) is_direct_io_refused: bool,
+    pub(crate) spare_files: u64,
     /// The bytes of the largest streams, and of all others together.
     pub(crate) bytes: Vec<(String, u64)>,
     shards: [u64; ShardState::ALL.len()],
@@ -19,14 +23,18 @@ pub(crate) struct StorageReport {
 
 impl StorageReport {
     pub(crate) fn of(streams: &LiveStreams) -> Self {
+        let volume = streams.storage().volume();
         let mut report = Self {
             space: streams.storage().space(),
+            direct_segments_begun: volume.map_or((0, 0), Volume::direct_segments_begun),
+            is_direct_io_refused: volume.is_some_and(Volume::is_direct_io_refused),
             ..Self::default()
         };
         for stream in streams.durable() {
             let mut bytes = 0;
             for (_, status) in stream.stored() {
                 bytes += status.bytes;
+                report.spare_files += status.spare_files as u64;
                 report.shards[status.state as usize] += 1;
                 report.damaged_shards += u64::from(!status.damaged.is_empty());
             }

@@ -51,13 +51,13 @@ async fn join_and_leave(client: &Client, stream: &str) {
     within(member.unwrap().close()).await.unwrap();
 }
 
-async fn start_alone(program: &Path, directory: &Path, flags: &[&str]) -> Process {
+pub(super) async fn start_alone(program: &Path, directory: &Path, flags: &[&str]) -> Process {
     let any = ([127, 0, 0, 1], 0).into();
     process::start_by(process::command_of(program), directory, [any; 3], flags).await
 }
 
 /// What a broker prints when it refuses to start.
-async fn start_error(program: &Path, directory: &Path, flags: &[String]) -> String {
+pub(super) async fn start_error(program: &Path, directory: &Path, flags: &[String]) -> String {
     let mut command = process::command_of(program);
     command.arg("--data-dir").arg(directory).args(flags);
     command.args(["quic", "metrics", "admin"].map(|port| format!("--{port}-bind=127.0.0.1:0")));
@@ -101,7 +101,7 @@ async fn a_single_broker_rolls_back_until_a_log_stores_a_group() {
     assert_eq!(refusals(&broker.client().await).await, [None, None, None, None]);
 }
 
-async fn restart(site: &mut Site, broker: u8, program: &Path) {
+pub(super) async fn restart(site: &mut Site, broker: u8, program: &Path) {
     site.kill(broker).await;
     site.program = program.to_owned();
     site.start(broker).await;

@@ -43,9 +43,29 @@ pub(super) fn register_storage(registry: &mut Registry, counted: &LogMetrics, re
     let states = ShardState::ALL.map(|state| ([("state", state.name())], report.shards_that_are(state)));
     register(registry, &LOG_SHARDS, gauges(states));
     register(registry, &DAMAGED_SHARDS, gauge(report.damaged_shards));
+    register_direct_segments(registry, counted, report);
     register(registry, &VOLUME_FREE, gauge(report.space.free));
     register(registry, &VOLUME_SIZE, gauge(report.space.size));
     register(registry, &VOLUME_FULL, gauge(u64::from(report.is_full)));
+}
+
+fn register_direct_segments(registry: &mut Registry, counted: &LogMetrics, report: &StorageReport) {
+    let (begun, (new, recycled)) = (Family::<_, Counter>::default(), report.direct_segments_begun);
+    for (file, count) in [("new", new), ("recycled", recycled)] {
+        begun.get_or_create(&[("file", file)]).inc_by(count);
+    }
+    register(registry, &DIRECT_SEGMENTS, begun);
+    register(
+        registry,
+        &DIRECT_SEGMENTS_WITHHELD,
+        counted.direct_segments_withheld.clone(),
+    );
+    register(
+        registry,
+        &DIRECT_IO_REFUSED,
+        gauge(u64::from(report.is_direct_io_refused)),
+    );
+    register(registry, &SPARE_FILES, gauge(report.spare_files));
 }
 
 fn counters(

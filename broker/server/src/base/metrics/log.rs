@@ -2,7 +2,7 @@
 
 use felix_log::{CommitFile, GroupCommit, Read};
 use felix_wire::GapReason;
-use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::{counter::Counter, gauge::Gauge};
 
 use super::LatencyHistogram;
 
@@ -14,6 +14,7 @@ pub(crate) struct LogMetrics {
     pub(crate) read_bytes: Counter,
     pub(crate) not_kept: Counter,
     pub(crate) damaged: Counter,
+    pub(crate) direct_segments_withheld: Gauge,
 }
 
 #[derive(Debug, Default)]

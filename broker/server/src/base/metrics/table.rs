@@ -99,6 +99,13 @@ metrics! {
     LOG_BYTES = "gauge" "felix_log_bytes" ["stream"] "Bytes in the logs of a durable stream";
     LOG_SHARDS = "gauge" "felix_log_shards" ["state"] "Durable shards by state: opening, open, full, failed or unreadable";
     DAMAGED_SHARDS = "gauge" "felix_log_damaged_shards" [""] "Durable shards in which damaged records were found";
+    DIRECT_SEGMENTS = "counter" "felix_log_direct_segments_total" ["file"]
+        "Direct segments begun, in a new or a recycled file";
+    DIRECT_SEGMENTS_WITHHELD = "gauge" "felix_log_direct_segments_withheld" [""]
+        "Whether held formats, another broker or a small memory budget prevent direct segments that a log wants, 1 or 0";
+    DIRECT_IO_REFUSED = "gauge" "felix_log_direct_io_refused" [""]
+        "Whether the file system has refused O_DIRECT, 1 or 0";
+    SPARE_FILES = "gauge" "felix_log_spare_files" [""] "Files of removed segments that wait to be recycled";
     VOLUME_FREE = "gauge" "felix_volume_free_bytes" [""] "Free space on the volume of the data directory";
     VOLUME_SIZE = "gauge" "felix_volume_size_bytes" [""] "Size of that volume";
     VOLUME_FULL = "gauge" "felix_volume_full" [""] "Whether durable streams refuse records because the volume is full, 1 or 0";

@@ -46,6 +46,7 @@ impl ShardHandle {
             stall_reason: None,
             offsets,
             bytes,
+            spare_files: 0,
             damaged: Vec::new(),
         }
     }

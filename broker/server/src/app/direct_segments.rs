@@ -1,0 +1,44 @@
+//! Allows the logs to begin direct segments. Release 0.2.0 cannot read those, so the first log that wants one finalizes the upgrade.
+
+use std::time::Duration;
+
+use felix_log::Volume;
+use tokio::time::sleep;
+
+use crate::{clients::context::ClientContext, cluster::upgrade_gate::Feature};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// With a smaller share `rings`, the buffers for direct I/O would take too much of it.
+const MIN_RING_BUDGET: u64 = 8 * Volume::DIRECT_BUFFER_BYTES;
+
+/// Never completes.
+pub(super) async fn manage(context: &ClientContext) {
+    while !poll(context).await {
+        sleep(POLL_INTERVAL).await;
+    }
+    // The threads keep their buffers until the process ends.
+    let _buffers = context.memory.hold(Volume::DIRECT_BUFFER_BYTES);
+    std::future::pending().await
+}
+
+/// Returns whether direct segments are in use.
+async fn poll(context: &ClientContext) -> bool {
+    let Some(volume) = context.catalogue.streams().storage().volume() else {
+        return false;
+    };
+    let is_wanted = volume.wants_direct_segments();
+    let is_allowed = context.memory.budget() >= MIN_RING_BUDGET
+        && if is_wanted {
+            // A refusal is no fault: the logs go on in the older format, and a metric says so.
+            let gate = &context.subscription_context.upgrade_gate;
+            gate.finalize_upgrade(Feature::DirectSegments).await.is_ok()
+        } else {
+            context.catalogue.current().is_finalized()
+        };
+    if is_allowed {
+        volume.allow_direct_segments();
+    }
+    let withheld = &context.metrics.log.direct_segments_withheld;
+    withheld.set(i64::from(is_wanted && !is_allowed));
+    is_wanted && is_allowed
+}
