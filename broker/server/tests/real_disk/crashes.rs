@@ -10,6 +10,7 @@ use tokio::{sync::mpsc, task::JoinSet};
 
 use crate::{
     admin,
+    bulk::{BULK, Bulk},
     image::Image,
     support::{
         STREAM, next, number_of, numbered,
@@ -24,6 +25,9 @@ const PRODUCERS: usize = 2 * SHARDS;
 const IN_FLIGHT: u64 = 4;
 /// A new image is made after this number of rounds, so that logs stay short and often begin a segment.
 const ROUNDS_PER_IMAGE: u64 = 20;
+
+/// Records of the stream `bulk` that go with each round. They take longer than the time until most crashes.
+const BULK_RECORDS: u64 = 150;
 
 /// Names a record, which is a batch of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -119,11 +123,12 @@ struct Counts {
     retries_of_stored_batches: u64,
     live_deliveries: u64,
     segments: usize,
+    crashes_amid_large_commits: u64,
 }
 
 #[tokio::test]
 async fn nothing_that_clients_observed_is_taken_back() {
-    let rounds = env::var("ROUNDS").map_or(20, |text| text.parse().expect("ROUNDS is a number"));
+    let rounds = env::var("ROUNDS").map_or(12, |text| text.parse().expect("ROUNDS is a number"));
     let (began, mut counts) = (Instant::now(), Counts::default());
     for first in (0..rounds).step_by(ROUNDS_PER_IMAGE as usize) {
         crash_on_new_image(ROUNDS_PER_IMAGE.min(rounds - first), &mut counts).await;
@@ -135,6 +140,8 @@ async fn crash_on_new_image(rounds: u64, counts: &mut Counts) {
     let (image, mut reported) = (Image::new(128 << 20), Observed::default());
     let mut broker = process::start(&image.data_dir(), None).await;
     admin::put(&broker, STREAM, json!({"shards": SHARDS})).await;
+    admin::put(&broker, BULK, Bulk::spec("durable")).await;
+    let mut bulk = Bulk::default();
     let (mut position, mut read): (Option<Position>, u64) = (None, 0);
     for round in 0..rounds {
         let ends = reported.check_ends(&broker, round).await;
@@ -149,8 +156,19 @@ async fn crash_on_new_image(rounds: u64, counts: &mut Counts) {
         reported.read(&mut subscription, stored - read).await;
         (position, read) = (Some(subscription.position()), stored);
 
+        bulk.check(&client).await;
+        let publisher = within(client.publisher(BULK).open()).await.unwrap();
+        bulk.until_recycled(&publisher, &[&broker]).await;
+
         let power_loss = round.is_multiple_of(2).then_some(&image);
+        let publishing = bulk.publish(&publisher, BULK_RECORDS);
         crash_under_load(broker, subscription, power_loss, &mut reported, counts).await;
+        publishing.abort();
+        match publishing.await {
+            Ok(Ok(())) => {}
+            Err(error) if error.is_panic() => panic!("{error}"),
+            Ok(Err(_)) | Err(_) => counts.crashes_amid_large_commits += 1,
+        }
         broker = process::start(&image.data_dir(), None).await;
     }
     let stored = reported.check_ends(&broker, rounds).await.iter().sum();
@@ -159,6 +177,7 @@ async fn crash_on_new_image(rounds: u64, counts: &mut Counts) {
         .await
         .unwrap();
     reported.read(&mut all, stored).await;
+    bulk.check(&client).await;
     broker.kill().await;
     counts.segments += count_segments(&image);
 }

@@ -12,7 +12,9 @@ use serde_json::json;
 
 use crate::{
     admin,
+    bulk::{BULK, Bulk, NEW_SEGMENTS, counter},
     image::Image,
+    site::until,
     support::{
         STREAM, next_number, numbered,
         process::{self, Process},
@@ -25,15 +27,16 @@ const OTHER: &str = "other";
 /// The name of the foreign file.
 pub(crate) const FOREIGN: &str = "foreign";
 
-/// A broker whose two streams have some 4 MB each.
-async fn broker() -> (Image, Process) {
+/// A broker whose two streams each take an eighth of the disk, and the number of records that each has.
+async fn broker() -> (Image, Process, u64) {
     let image = Image::new(32 << 20);
+    let records = image.bytes() / 830_000;
     let broker = process::start(&image.data_dir(), None).await;
     for name in [STREAM, OTHER] {
         admin::put(&broker, name, json!({"ringBytes": 1 << 20})).await;
-        assert_eq!(publish(&broker, name, 0..40).await, 40);
+        assert_eq!(publish(&broker, name, 0..records).await, records);
     }
-    (image, broker)
+    (image, broker, records)
 }
 
 /// Publishes small and large records that hold their offsets, until the disk is full. Returns the stream's end offset.
@@ -105,12 +108,33 @@ async fn expect_to_resume(broker: &Process, end: &mut u64) {
     .await;
 }
 
+/// Gives the volume spare files, and [`STREAM`] a direct segment.
+async fn recycle_segments(broker: &Process, end: &mut u64) -> Bulk {
+    admin::put(broker, BULK, Bulk::spec("durable")).await;
+    let (mut bulk, client) = (Bulk::default(), broker.client().await);
+    let publisher = within(client.publisher(BULK).open()).await.unwrap();
+    bulk.until_recycled(&publisher, &[broker]).await;
+    let of_bulk = counter(broker, NEW_SEGMENTS).await;
+    while counter(broker, NEW_SEGMENTS).await == of_bulk {
+        let aim = *end + 4;
+        *end = publish(broker, STREAM, *end..aim).await;
+        assert_eq!(*end, aim, "the disk is full, and {STREAM} has no direct segment");
+    }
+    bulk
+}
+
 /// `fill` is called wherever the broker may have given up space.
 async fn restart_delete_and_shorten(fill: fn(&Image)) {
-    let ((image, mut broker), mut end) = (broker().await, 40);
+    let (image, mut broker, mut end) = broker().await;
+    let bulk = recycle_segments(&broker, &mut end).await;
     for loses_power in [true, false] {
         fill(&image);
         fill_with_records(&broker, &mut end).await;
+        until(
+            async || counter(&broker, "felix_log_spare_files").await,
+            |files| *files == 0,
+        )
+        .await;
         if loses_power {
             image.lose_power();
             broker.kill().await;
@@ -135,6 +159,7 @@ async fn restart_delete_and_shorten(fill: fn(&Image)) {
     )
     .await;
     expect_to_resume(&broker, &mut end).await;
+    bulk.check(&broker.client().await).await;
 }
 
 #[tokio::test]
@@ -149,7 +174,7 @@ async fn a_broker_restarts_and_frees_space_on_a_disk_that_a_foreign_file_keeps_f
 
 #[tokio::test]
 async fn publishing_resumes_when_a_foreign_file_is_removed() {
-    let ((image, broker), mut end) = (broker().await, 40);
+    let (image, broker, mut end) = broker().await;
     fill_with_foreign_file(&image);
     fill_with_records(&broker, &mut end).await;
     fs::remove_file(image.top().join(FOREIGN)).unwrap();

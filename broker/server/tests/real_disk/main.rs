@@ -1,4 +1,4 @@
-//! Broker processes on ext4 file systems of their own, which lose power and fill up. Needs root, to mount them and to cut links.
+//! Broker processes on ext4 or XFS file systems of their own, which lose power and fill up. Needs root, to mount them and to cut links.
 
 #![allow(
     clippy::unwrap_used,
@@ -7,6 +7,7 @@
 )]
 
 mod admin;
+mod bulk;
 mod crashes;
 mod full;
 mod image;

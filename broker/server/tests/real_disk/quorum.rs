@@ -3,16 +3,18 @@
 
 use std::{collections::BTreeMap, env, fs, mem, time::Duration};
 
+use felix_client::{Client, Publisher};
 use felix_load::{Load, Pace, Times};
 use rand::{prelude::*, rngs::StdRng};
 use serde_json::json;
 use tokio::time::sleep;
 
 use crate::{
+    bulk::{BULK, Bulk},
     full::{FOREIGN, fill_with_foreign_file},
     machines::{Fault, Machines},
-    site::until,
-    support::STREAM,
+    site::{Site, until},
+    support::{STREAM, within},
 };
 
 /// Faults are dealt from this deck, so that even the short form has each of them.
@@ -32,6 +34,8 @@ const DECK: [Fault; 12] = [
 ];
 /// A cluster is checked and replaced after this number of rounds, before its disks are full.
 const ROUNDS_PER_CLUSTER: usize = 50;
+/// Records of the stream `bulk` that begin with each fault.
+const BULK_RECORDS: u64 = 24;
 
 #[derive(Debug)]
 struct Round {
@@ -54,7 +58,7 @@ impl Round {
         Self {
             needs_acks: faults.len() == 1 && random.random_bool(0.75),
             faults,
-            lasts: Duration::from_millis(random.random_range(0..3000)),
+            lasts: Duration::from_millis(random.random_range(0..2400)),
             waits_for_balance: random.random_bool(0.5),
         }
     }
@@ -74,6 +78,16 @@ impl Round {
         load.until_acks().await.unwrap();
         load.take_pauses().into_values().max().unwrap()
     }
+}
+
+/// Creates the stream `bulk`, and publishes until each broker recycles its files.
+async fn start_bulk(site: &Site) -> (Bulk, Client, Publisher) {
+    site.put_stream(0, BULK, Bulk::spec("quorum")).await;
+    let (mut bulk, client) = (Bulk::default(), site[0].client().await);
+    let publisher = within(client.publisher(BULK).open()).await.unwrap();
+    bulk.until_recycled(&publisher, &[&site[0], &site[1], &site[2]])
+        .await;
+    (bulk, client, publisher)
 }
 
 fn number(variable: &str) -> Option<u64> {
@@ -101,11 +115,16 @@ async fn random_faults_take_back_nothing_that_clients_observed() {
             .site
             .load(STREAM, json!({"class": "quorum", "shards": 9}))
             .await;
+        let (mut bulk, client, publisher) = start_bulk(&machines.site).await;
         let mut was_healthy = true;
         for round in rounds {
             played += 1;
             println!("round {played}: {round:?}");
+            let publishing = bulk.publish(&publisher, BULK_RECORDS);
+            bulk.until_next_ack().await;
             let pause = round.play(&mut machines, &load).await;
+            within(publishing).await.unwrap().unwrap();
+            bulk.check(&client).await;
             println!("round {played}: {pause:.2?} without acks");
             if mem::replace(&mut was_healthy, round.waits_for_balance) && round.needs_acks {
                 pauses.entry(round.faults[0].1).or_default().extend([pause]);
@@ -137,9 +156,14 @@ async fn a_leader_whose_disk_is_full_transfers_leadership_and_catches_up_later()
     )
     .await
     .unwrap();
+    let (mut bulk, client, publisher) = start_bulk(site).await;
     site.until_balanced(STREAM).await;
 
     fill_with_foreign_file(disk);
+    within(bulk.publish(&publisher, BULK_RECORDS))
+        .await
+        .unwrap()
+        .unwrap();
     until(
         async || site.leaders(1, STREAM).await,
         |leaders| !leaders.contains(&0),
@@ -154,5 +178,10 @@ async fn a_leader_whose_disk_is_full_transfers_leadership_and_catches_up_later()
     site.until_balanced(STREAM).await;
     // Now each ack needs the disk that was full.
     site.kill(2).await;
+    within(bulk.publish(&publisher, BULK_RECORDS))
+        .await
+        .unwrap()
+        .unwrap();
+    bulk.check(&client).await;
     load.finish().await.unwrap();
 }

@@ -1,0 +1,142 @@
+//! A stream of large records with a small retention, so that faults also hit direct segments and recycled files.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use felix_client::{Client, Delivery, PublishError, Publisher, Record, Start};
+use felix_wire::GapReason;
+use serde_json::{Value, json};
+use tokio::{task::JoinHandle, time::sleep};
+
+use crate::support::{metric, next, number_of, process::Process, within};
+
+pub(crate) const BULK: &str = "bulk";
+pub(crate) const NEW_SEGMENTS: &str = "felix_log_direct_segments_total{file=\"new\"}";
+pub(crate) const RECYCLED_SEGMENTS: &str = "felix_log_direct_segments_total{file=\"recycled\"}";
+
+/// All unacknowledged records together are smaller than the retention, so it never removes the last acknowledged one.
+const IN_FLIGHT: usize = 6;
+const RETAINED_BYTES: u64 = 2 << 20;
+
+/// What clients have observed of the stream.
+#[derive(Default)]
+pub(crate) struct Bulk {
+    sent: u64,
+    /// The number of the record at each offset.
+    observed: Arc<Mutex<BTreeMap<u64, u64>>>,
+}
+
+/// Each block of a record differs from the same block of all others, so a block that is left from an older one shows.
+fn value(number: u64) -> Vec<u8> {
+    number
+        .to_le_bytes()
+        .repeat(20_000 + number as usize * 997 % 10_000)
+}
+
+fn observe(observed: &Mutex<BTreeMap<u64, u64>>, offset: u64, number: u64) {
+    let before = *observed.lock().unwrap().entry(offset).or_insert(number);
+    assert_eq!(before, number, "offset {offset} of {BULK} has two records");
+}
+
+pub(crate) async fn counter(broker: &Process, series: &str) -> u64 {
+    metric(&broker.metrics_text().await, series).unwrap()
+}
+
+impl Bulk {
+    pub(crate) fn spec(class: &str) -> Value {
+        json!({"class": class, "ringBytes": 1 << 20, "retention": {"bytes": RETAINED_BYTES}})
+    }
+
+    /// Publishes records of some 200 KB in the background, until one fails.
+    pub(crate) fn publish(
+        &mut self,
+        publisher: &Publisher,
+        records: u64,
+    ) -> JoinHandle<Result<(), PublishError>> {
+        let (publisher, observed) = (publisher.clone(), Arc::clone(&self.observed));
+        let mut numbers = self.sent..self.sent + records;
+        self.sent = numbers.end;
+        tokio::spawn(async move {
+            let mut acks = VecDeque::new();
+            loop {
+                for number in numbers.by_ref().take(IN_FLIGHT - acks.len()) {
+                    acks.push_back((number, publisher.send(Record::new(value(number))).await?));
+                }
+                let Some((number, ack)) = acks.pop_front() else {
+                    return Ok(());
+                };
+                observe(&observed, ack.await?.offset, number);
+            }
+        })
+    }
+
+    /// Waits for an ack of the records that [`Self::publish`] has just been given, so that the others are under way.
+    pub(crate) async fn until_next_ack(&self) {
+        let count = || self.observed.lock().unwrap().len();
+        let before = count();
+        within(async {
+            while count() == before {
+                sleep(Duration::from_millis(1)).await;
+            }
+        })
+        .await;
+    }
+
+    /// Publishes until each of these processes has written to a recycled file.
+    pub(crate) async fn until_recycled(&mut self, publisher: &Publisher, brokers: &[&Process]) {
+        within(async {
+            let mut bursts = 0;
+            for broker in brokers {
+                while counter(broker, RECYCLED_SEGMENTS).await == 0 {
+                    self.publish(publisher, IN_FLIGHT as u64).await.unwrap().unwrap();
+                    bursts += 1;
+                    // The broker waits for its next tick, and the small disk must not fill meanwhile.
+                    if bursts > 4 {
+                        sleep(Duration::from_millis(200)).await;
+                    }
+                }
+            }
+        })
+        .await;
+    }
+
+    /// Checks that the stream has all observed records from some offset on, and has lost the earlier ones only to its retention.
+    pub(crate) async fn check(&self, client: &Client) {
+        let observed = self.observed.lock().unwrap().clone();
+        let Some((&last, _)) = observed.last_key_value() else {
+            return;
+        };
+        let mut subscription = within(client.subscribe(BULK).start(Start::Earliest).open())
+            .await
+            .unwrap();
+        // Unknown at the beginning and after a gap.
+        let mut expected = None;
+        loop {
+            let record = match next(&mut subscription).await {
+                Delivery::Record(record) => record,
+                Delivery::Gap(gap) => {
+                    assert_eq!(gap.reason, GapReason::NotKept, "{gap:?}");
+                    expected = None;
+                    continue;
+                }
+            };
+            let (offset, number) = (record.offset, number_of(&record.value));
+            assert!(
+                record.value == value(number),
+                "offset {offset} of {BULK} has other bytes than were sent"
+            );
+            assert!(
+                offset <= expected.unwrap_or(last),
+                "{BULK} goes on at {offset}; expected {expected:?}, and at most {last}"
+            );
+            observe(&self.observed, offset, number);
+            if offset == last {
+                return;
+            }
+            expected = observed.range(offset + 1..).next().map(|(offset, _)| *offset);
+        }
+    }
+}
