@@ -11,11 +11,16 @@ use felix_latency::engine::load::{Load, Until};
 use felix_latency::engine::publishers::{Outgoing, Publishers, Sender, Span};
 use serde_json::{Value, json};
 
+use crate::stream::Retention;
+
 /// Duration of the warm-up, unless the measurement is shorter.
 const WARMUP: Duration = Duration::from_millis(500);
 
 /// Timeout for the last acks.
 pub(crate) const ACK_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Timeout for filling the shards to their retention.
+const FILLING_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A sender that fails unless its batches are stored in the order in which they were sent.
 pub(crate) struct InOrder<S> {
@@ -45,10 +50,11 @@ impl<S: Sender> Sender for InOrder<S> {
 }
 
 /// Returns the figures as a JSON object. `pids` are the processes of the system. See [`InOrder`] for `consecutive`.
+/// Each publisher fills a shard to its `retention` first, so they must not share one.
 pub(crate) async fn measure(
     senders: Vec<impl Sender>,
     consecutive: bool,
-    load: Load,
+    (load, retention): (Load, Retention),
     pids: &[u32],
     time: Duration,
 ) -> anyhow::Result<Value> {
@@ -60,6 +66,12 @@ pub(crate) async fn measure(
     let mut publishers = Publishers::new(senders.into_iter().map(in_order), load);
     let span = |time: Duration| Span::unpaced(Until::Time(now_ns() + time.as_nanos() as u64));
     let stalled = "the last acks did not come: is the disk of --data-dir full?";
+    if let filling @ 1.. = retention.filling(load.value_bytes) {
+        let filled = publishers.publish(Span::unpaced(Until::Sequence(filling)));
+        tokio::time::timeout(FILLING_TIMEOUT, filled)
+            .await
+            .context(stalled)??;
+    }
     let warmup = publishers.publish(span(WARMUP.min(time)));
     tokio::time::timeout(WARMUP + ACK_TIMEOUT, warmup)
         .await

@@ -82,9 +82,9 @@ pub(crate) async fn run(args: &TableArgs) -> anyhow::Result<()> {
         rows.iter().for_each(|(_, row)| println!("{}", row.name));
         return Ok(());
     }
-    let needs_fio = |row: &Row| row.commands.contains(&fio::COMMAND);
+    let needs_fio = |row: &Row| row.commands.iter().copied().any(fio::is_its_command);
     if rows.iter().any(|(_, row)| needs_fio(row)) && !fio::is_installed() {
-        eprintln!("felix-bench: the disk probe is not checked, because fio is not installed");
+        eprintln!("felix-bench: the comparisons with fio are left out, because it is not installed");
         rows.retain(|(_, row)| !needs_fio(row));
     }
     if args.broker.is_none() && (!rows.is_empty() || comparisons.iter().any(|one| one.layout == 2)) {
@@ -292,7 +292,7 @@ impl<'a> Table<'a> {
         let args = self.args;
         let folder = disk::folder_in(&args.data_dir)?;
         let contenders = row.commands.iter().map(|&arguments| {
-            if arguments == fio::COMMAND {
+            if fio::is_its_command(arguments) {
                 let folder = quoted(&folder.path().display().to_string());
                 return Contender {
                     command: format!("cd {folder} && {arguments} --runtime={:.0}ms", args.seconds * 1e3),
@@ -316,11 +316,7 @@ impl<'a> Table<'a> {
                 title: row.title,
                 layout: 2,
                 mtu,
-                transport: if section == Section::Transports {
-                    Transport::Tcp
-                } else {
-                    Transport::Udp
-                },
+                transport: row.transport(),
                 against,
             },
             figures: vec![(figure, bound)],

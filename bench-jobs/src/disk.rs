@@ -1,5 +1,7 @@
 //! The folder in which a measurement keeps what it writes to the disk.
 
+pub(crate) mod direct;
+
 use std::fs::File;
 use std::path::Path;
 

@@ -2,7 +2,7 @@
 //! time of a restart. The broker is a process of its own, and the clients are in this one.
 
 mod acks;
-mod filling;
+pub(crate) mod filling;
 mod read;
 mod setup;
 mod start;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use felix_latency::engine::load::Load;
 
 use crate::acks::jetstream;
-use crate::cli::{AcksTarget, DurableArgs, Measurement};
+use crate::cli::{AcksTarget, Class, DurableArgs, Measurement};
 use crate::disk;
 use crate::plan::jetstream::JetStreamOptions;
 use crate::servers::process::broker_program;
@@ -34,13 +34,18 @@ pub(crate) async fn run(args: &DurableArgs) -> anyhow::Result<()> {
             payload,
             class,
             target,
+            retention,
         } => {
+            anyhow::ensure!(
+                retention.bytes().is_none() || (target == AcksTarget::Felix && class != Class::Memory),
+                "--retention-mib needs --target felix, and --class durable or quorum"
+            );
             let load = Load {
                 publishers: shards.into(),
                 ..Load::new(rand::random(), payload)
             };
             let mut object = match target {
-                AcksTarget::Felix => acks::measure(setup, class, load).await?,
+                AcksTarget::Felix => acks::measure(setup, class, load, retention).await?,
                 AcksTarget::JetStream => {
                     let servers = jetstream::Setup {
                         program: args.nats_server.as_deref(),

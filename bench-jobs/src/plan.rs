@@ -11,6 +11,7 @@ use felix_latency::engine::payload::HEADER_BYTES;
 use felix_latency::pods::Place;
 use serde::{Deserialize, Serialize};
 
+use crate::stream::Retention;
 use jetstream::JetStreamOptions;
 
 /// Bytes of values that the publisher may be ahead of the slowest subscriber. One figure for every target, large enough
@@ -157,6 +158,7 @@ pub(crate) struct Case {
     pub(crate) jetstream: JetStreamOptions,
     /// Bytes of values that the publisher may be ahead; `None` for the default.
     pub(crate) in_flight_bytes: Option<u64>,
+    pub(crate) retention: Retention,
     /// Run id, which distinguishes this run's records from all others.
     pub(crate) run: u32,
     /// The pod of this process, which has its share of the publishers and subscribers.
@@ -395,6 +397,7 @@ mod tests {
             ignore_acks: false,
             jetstream: JetStreamOptions::default(),
             in_flight_bytes: None,
+            retention: Retention::default(),
             run: 7,
             place: Place::ALONE,
         }

@@ -14,7 +14,7 @@ use crate::acks::jetstream;
 use crate::cli::{Class, QuorumArgs, QuorumTarget};
 use crate::servers::cluster::Cluster;
 use crate::servers::process::broker_program;
-use crate::stream::{STREAM, stream_spec};
+use crate::stream::STREAM;
 use crate::{acks, disk};
 
 /// Measures, and prints one JSON object.
@@ -25,7 +25,7 @@ pub(crate) async fn run(args: &QuorumArgs) -> anyhow::Result<()> {
     let time = Duration::from_secs_f64(args.seconds);
     let mut object = match args.target {
         QuorumTarget::Felix => felix(args, load, time, folder.path()).await?,
-        QuorumTarget::Sink => sink::measure(load, time, folder.path()).await?,
+        QuorumTarget::Sink => sink::measure(args, load, time, folder.path()).await?,
         QuorumTarget::JetStream => {
             let setup = jetstream::Setup {
                 program: args.nats_server.as_deref(),
@@ -48,14 +48,16 @@ pub(crate) async fn run(args: &QuorumArgs) -> anyhow::Result<()> {
 async fn felix(args: &QuorumArgs, load: Load, time: Duration, directory: &Path) -> anyhow::Result<Value> {
     let program = broker_program(args.broker.as_deref())?;
     let cluster = Cluster::start(&program, &args.broker_arg, directory).await?;
-    let leader = cluster.create_stream(STREAM, &stream_spec(Class::Quorum)).await?;
+    let leader = cluster
+        .create_stream(STREAM, &args.retention.spec(Class::Quorum))
+        .await?;
     let client = cluster
         .access_at(leader)
         .client(args.transport)
         .near_shard(STREAM, 0);
     let publisher = client.connect().await?.publisher(STREAM).open().await?;
     let senders = vec![FelixSender::new(publisher, false); load.publishers];
-    let mut object = acks::measure(senders, false, load, &cluster.pids(), time).await?;
+    let mut object = acks::measure(senders, false, (load, args.retention), &cluster.pids(), time).await?;
     // Unlike the sink, a leader does not wait for its third replica. So its lag is reported beside the rate.
     object["lagRecords"] = leader.counter("felix_replication_lag_records").await?.into();
     object["transport"] = serde_json::to_value(args.transport)?;

@@ -1,7 +1,9 @@
 //! The stream that is created for a measurement: its name, and what it retains.
 
+use clap::Args;
 use felix_broker::{FullStreamSpec, RetentionSpec, SlowSubscriberPolicy, SlowSubscriberSpec, StreamClass};
 use felix_latency::{Class, WINDOW_BYTES};
+use serde::{Deserialize, Serialize};
 
 /// The stream that is measured.
 pub(crate) const STREAM: &str = "felix-bench";
@@ -23,6 +25,35 @@ pub(crate) const RETAINED_BYTES: u64 = 2 << 30;
 
 /// The same for each of the three replicas of a quorum shard, which share one disk here.
 pub(crate) const RETAINED_BYTES_PER_REPLICA: u64 = 1 << 30;
+
+/// `--retention-mib`: a small retention that is at work before the measurement begins, so that segments are recycled.
+#[derive(Clone, Copy, Debug, Default, Args, Deserialize, Serialize)]
+pub struct Retention {
+    /// Felix and the sink: each shard keeps only this many MiB. Twice as much is published before the warm-up, so that retention is
+    /// at work.
+    #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u64).range(1..=1024))]
+    pub retention_mib: Option<u64>,
+}
+
+impl Retention {
+    pub(crate) fn bytes(self) -> Option<u64> {
+        self.retention_mib.map(|mib| mib << 20)
+    }
+
+    /// The number of records of this size that each shard gets before the warm-up.
+    pub(crate) fn filling(self, value_bytes: usize) -> u64 {
+        self.bytes().map_or(0, |bytes| 2 * bytes / value_bytes as u64)
+    }
+
+    /// [`stream_spec`] with this retention.
+    pub(crate) fn spec(self, class: Class) -> FullStreamSpec {
+        let mut spec = stream_spec(class);
+        if let Some(retention) = &mut spec.retention {
+            retention.bytes = self.bytes().or(retention.bytes);
+        }
+        spec
+    }
+}
 
 /// The stream of a broker that is started for a measurement. Nothing is dropped: subscribers pace the publisher, or read the log.
 pub(crate) fn stream_spec(class: Class) -> FullStreamSpec {

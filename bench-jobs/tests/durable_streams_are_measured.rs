@@ -66,9 +66,9 @@ fn latency_names_the_transport_that_it_has_used() {
 
 #[test]
 fn the_probes_sync() {
-    for probe in ["disk", "disk-append"] {
+    for (probe, bytes) in [("disk", 256), ("disk-append", 256), ("disk-append", 100_000)] {
         let found = run(&format!(
-            "limits --json --probe {probe} --write 256 --seconds 0.05"
+            "limits --json --probe {probe} --write {bytes} --seconds 0.05"
         ));
         assert!(found["syncsPerSecond"].as_f64().unwrap() > 0.0, "{found}");
     }
@@ -137,6 +137,22 @@ fn latency_starts_three_brokers_for_a_quorum_stream() {
 #[test]
 fn the_sink_acknowledges() {
     three_replicas_acknowledge("sink");
+}
+
+#[test]
+fn measurements_can_begin_with_retention_at_work() {
+    let broker = broker();
+    for command in [
+        "quorum --target sink --payload 4096 --batch 64 --batches-in-flight 4 --seconds 0.05",
+        "durable acks --shards 2 --payload 100000 --seconds 0.05",
+        // A case fails if a stall of the disk takes its whole window.
+        "case --target felix --class durable --payload 4096 --acked --warmup 0.05 --seconds 2",
+    ] {
+        let found = run(&format!(
+            "{command} --transport tcp --retention-mib 1 --broker {broker}"
+        ));
+        assert!(found["acksPerSecond"].as_f64().unwrap() > 0.0, "{found}");
+    }
 }
 
 #[cfg(feature = "nats")]

@@ -53,7 +53,14 @@ impl Setup<'_> {
             senders.push(leader.publisher(subject_of(stream), self.options.ingest).await?);
         }
         let pids: Vec<u32> = started.servers.iter().filter_map(Server::pid).collect();
-        let object = super::measure(senders, false, load, &pids, time).await?;
+        let object = super::measure(
+            senders,
+            false,
+            (load, crate::stream::Retention::default()),
+            &pids,
+            time,
+        )
+        .await?;
         Server::kill_all(started.servers).await?;
         Ok(object)
     }

@@ -13,6 +13,7 @@ use crate::disk;
 use crate::loopback::ETHERNET_MTU;
 use crate::plan::jetstream::JetStreamOptions;
 use crate::plan::{Case, Pattern, Target, Transport, Way};
+use crate::stream::Retention;
 
 /// The fastest of 0, 64, 256 and 1,024 in three rounds at 256 B over TLS, although the differences were within the noise.
 const FLUSH_EVERY: u64 = 1024;
@@ -174,6 +175,9 @@ pub struct CaseArgs {
     /// NATS: the server's program; `dev/nats/build` builds one.
     #[arg(long, value_name = "FILE", env = "FELIX_BENCH_NATS_SERVER")]
     pub nats_server: Option<PathBuf>,
+    /// What the shard keeps.
+    #[command(flatten)]
+    pub retention: Retention,
     /// How JetStream is used.
     #[command(flatten)]
     pub jetstream: JetStreamOptions,
@@ -222,6 +226,7 @@ impl CaseArgs {
             ignore_acks: self.ignore_acks,
             jetstream: self.jetstream,
             in_flight_bytes: self.in_flight,
+            retention: self.retention,
             run: rand::random(),
         }
     }
@@ -281,6 +286,14 @@ impl CaseArgs {
         }
         if self.class == Class::Quorum && (self.faults().is_some() || !self.server_ip.is_loopback()) {
             return Err("--class quorum runs on plain loopback: leave out --server-ip, --lost, --late, --twice and --through-path".into());
+        }
+        let is_one_durable_broker =
+            (self.target, self.class, self.layout, self.cluster) == (Target::Felix, Class::Durable, 2, None);
+        if self.retention.bytes().is_some() && !is_one_durable_broker {
+            return Err(
+                "--retention-mib needs --target felix, --class durable and --layout 2, without --cluster"
+                    .into(),
+            );
         }
         self.case().check(self.layout())
     }

@@ -7,6 +7,7 @@ use clap::{Args, Subcommand, ValueEnum, value_parser};
 use super::{Class, packet, seconds};
 use crate::disk;
 use crate::plan::Transport;
+use crate::stream::Retention;
 
 /// `felix-bench durable`.
 #[derive(Clone, Debug, Args)]
@@ -51,6 +52,9 @@ pub enum Measurement {
         /// What is measured.
         #[arg(long, value_enum, default_value = "felix", ignore_case = true)]
         target: AcksTarget,
+        /// What each shard keeps.
+        #[command(flatten)]
+        retention: Retention,
     },
     /// The rate at which a subscriber reads stored records, and the acks of a publisher to the same shard meanwhile.
     Read {

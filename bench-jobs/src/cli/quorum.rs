@@ -11,6 +11,7 @@ use super::{bounded, packet, seconds};
 use crate::disk;
 use crate::plan::Transport;
 use crate::plan::jetstream::JetStreamOptions;
+use crate::stream::Retention;
 
 /// Maximum number of bytes that a Felix publisher leaves unacknowledged. With more, the targets would get different loads.
 const IN_FLIGHT_BYTES_MAX: u64 = 8 << 20;
@@ -34,7 +35,7 @@ pub struct QuorumArgs {
     /// What is measured.
     #[arg(long, value_enum)]
     pub target: QuorumTarget,
-    /// Felix: what carries the publishers' QUIC packets. Brokers use UDP between them.
+    /// Felix and the sink: what carries the publishers' QUIC packets. Brokers use UDP between them.
     #[arg(long, value_enum, default_value = "udp", ignore_case = true)]
     pub transport: Transport,
     /// Bytes of a record's value. Fewer than the 32 of the verification header count as 32.
@@ -67,6 +68,9 @@ pub struct QuorumArgs {
     /// Run on a loopback with this MTU, as `case --mtu` does.
     #[arg(long, value_name = "BYTES", value_parser = packet)]
     pub mtu: Option<u32>,
+    /// What each replica keeps.
+    #[command(flatten)]
+    pub retention: Retention,
     /// How JetStream is used.
     #[command(flatten)]
     pub jetstream: JetStreamOptions,
@@ -93,8 +97,9 @@ impl QuorumArgs {
         if self.target == QuorumTarget::Sink && self.publishers > 1 {
             return Err("the sink takes one stream of bytes: leave out --publishers");
         }
-        if self.target == QuorumTarget::Sink && self.transport == Transport::Tcp {
-            return Err("the sink listens on UDP alone: leave out --transport");
+        if self.retention.bytes().is_some() && (self.target == QuorumTarget::JetStream || self.publishers > 1)
+        {
+            return Err("--retention-mib needs --target felix or sink, and one publisher");
         }
         if self.records_in_flight() as u64 * self.payload as u64 > IN_FLIGHT_BYTES_MAX {
             return Err(

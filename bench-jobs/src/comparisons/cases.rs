@@ -409,7 +409,11 @@ mod tests {
     #[test]
     fn every_row_has_the_commands_that_its_lines_need() {
         for (_, row) in all_rows() {
-            for command in row.commands.iter().filter(|&&command| command != fio::COMMAND) {
+            for command in row
+                .commands
+                .iter()
+                .filter(|command| !fio::is_its_command(command))
+            {
                 let line = format!("felix-bench {command} --seconds 1 --data-dir data");
                 let command = Cli::try_parse_from(line.split(' ')).unwrap().command;
                 if let Command::Quorum(args) = &command {

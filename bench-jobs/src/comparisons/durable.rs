@@ -2,9 +2,10 @@
 
 use super::against::Against;
 use super::figure::Figure::{AckP50, AckP99, Acks, AddedTime, Bytes, Deliveries, Start};
+use super::fio;
 use super::row::Row;
 use super::sides::MEMORY;
-use super::sides::Sides::{AddedToAck, Appending, Best, Lower, Probe, Runs};
+use super::sides::Sides::{AddedToAck, Appending, Best, Lower, LowerRun, Probe, Runs};
 
 pub(super) const ONE_RECORD: &str = "case --target felix --class durable --payload 256 --acked --near-shard";
 pub(super) const MANY_PUBLISHERS: &str = "case --target felix --class durable --payload 256 --publishers 64";
@@ -14,6 +15,8 @@ const SYNCING: Against = Against::named("jetstream", "JetStream that syncs too")
 const MEMORY_STREAMS: Against = Against::named("memory", "memory streams");
 const PROBE: Against = Against::named("probe", "bare writes and syncs");
 const THE_LOWER: Against = Against::named("the lower of both", "the lower of memory streams and bare syncs");
+const FIO: Against = Against::plain("fio");
+const LOWER_WITH_FIO: Against = Against::named("the lower of both", "the lower of a memory stream and fio");
 const FROM_CACHE: Against = Against::named(
     "ring, log in the page cache",
     "reading the ring; the log is in the page cache",
@@ -69,14 +72,14 @@ pub(super) const ROWS: &[Row] = &[
         name: "durable/64shards",
         title: "64 shards, each with one record of 256 B in flight",
         commands: &[
-            "durable acks --shards 64",
-            "durable acks --shards 64 --class memory",
+            "durable acks --shards 64 --transport tcp --retention-mib 1",
+            "durable acks --shards 64 --transport tcp --class memory",
             "limits --json --probe disk --write 16384",
         ],
         lines: &[
-            (MEMORY_STREAMS, Runs(0, MEMORY), Acks, None),
+            (MEMORY_STREAMS, Runs(0, MEMORY), Acks, Some(0.7)),
             (PROBE, Probe(Acks, 64.0), Acks, None),
-            (THE_LOWER, Lower(Acks, 64.0), Acks, Some(0.7)),
+            (THE_LOWER, Lower(Acks, 64.0), Acks, None),
         ],
     },
     Row {
@@ -106,10 +109,42 @@ pub(super) const ROWS: &[Row] = &[
         lines: &[
             (MEMORY_STREAMS, Runs(0, MEMORY), Bytes, None),
             (PROBE, Probe(Bytes, 8_388_608.0), Bytes, None),
-            (THE_LOWER, Lower(Bytes, 8_388_608.0), Bytes, Some(0.9)),
+            (THE_LOWER, Lower(Bytes, 8_388_608.0), Bytes, None),
             (
                 Against::named("probe that appends", "bare appends and syncs"),
                 Appending,
+                Bytes,
+                None,
+            ),
+        ],
+    },
+    Row {
+        name: "durable/fio/batches",
+        title: "batches of 64 records of 4 KiB, with retention at work",
+        commands: &[
+            "case --target felix --payload 4096 --batch 64 --transport tcp --class durable --retention-mib 512",
+            "case --target felix --payload 4096 --batch 64 --transport tcp",
+            fio::LARGE_COMMITS,
+        ],
+        lines: &[
+            (MEMORY_STREAMS, Runs(0, MEMORY), Bytes, None),
+            (FIO, Probe(Bytes, 8_388_608.0), Bytes, None),
+            (LOWER_WITH_FIO, Lower(Bytes, 8_388_608.0), Bytes, Some(0.95)),
+        ],
+    },
+    Row {
+        name: "durable/fio/read",
+        title: "reading the log from the device, beside a publisher",
+        commands: &[
+            "durable read --transport tcp --from disk",
+            "durable read --transport tcp --from ring",
+            fio::READS,
+        ],
+        lines: &[
+            (FIO, Runs(0, 2), Bytes, Some(0.85)),
+            (
+                Against::named("the lower of both", "the lower of reading the ring and fio"),
+                LowerRun(Bytes),
                 Bytes,
                 None,
             ),

@@ -15,12 +15,12 @@ const SINK: Against = Against::named("sink", "three processes that only write an
 pub(super) const ROWS: &[Row] = &[
     Row {
         name: "quorum/sink/batches",
-        title: "batches of 64 records of 4 KiB",
+        title: "batches of 64 records of 4 KiB, with retention at work",
         commands: &[
-            BATCHES,
-            "quorum --target sink --payload 4096 --batch 64 --batches-in-flight 32",
+            "quorum --target felix --payload 4096 --batch 64 --batches-in-flight 32 --transport tcp --retention-mib 256",
+            "quorum --target sink --payload 4096 --batch 64 --batches-in-flight 32 --transport tcp --retention-mib 256",
         ],
-        lines: &[(SINK, Runs(0, 1), AckedBytes, Some(0.85))],
+        lines: &[(SINK, Runs(0, 1), AckedBytes, Some(0.9))],
     },
     Row {
         name: "quorum/sink/ack",

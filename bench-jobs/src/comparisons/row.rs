@@ -3,6 +3,7 @@
 use super::against::Against;
 use super::figure::Figure;
 use super::sides::Sides;
+use crate::plan::Transport;
 
 /// Commands that run alternately, and the lines of the table that follow from them.
 pub(super) struct Row {
@@ -13,4 +14,16 @@ pub(super) struct Row {
     pub(super) commands: &'static [&'static str],
     /// Against what, how, which figure, and the bound of the ratio if it has one.
     pub(super) lines: &'static [(Against, Sides, Figure, Option<f64>)],
+}
+
+impl Row {
+    /// The transport of the first command, which is the one under test.
+    pub(super) fn transport(&self) -> Transport {
+        let is_over_tcp = |command: &&str| command.contains("--transport tcp");
+        if self.commands.first().is_some_and(is_over_tcp) {
+            Transport::Tcp
+        } else {
+            Transport::Udp
+        }
+    }
 }

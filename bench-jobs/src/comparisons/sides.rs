@@ -26,6 +26,8 @@ pub(super) enum Sides {
     Probe(Figure, f64),
     /// Felix divided by the lower of that and the memory stream.
     Lower(Figure, f64),
+    /// Felix divided by the lower of the next two commands, which both print this figure.
+    LowerRun(Figure),
     /// Felix divided by the probe that appends, in bytes a second.
     Appending,
     /// The time that the log adds to the median ack of a memory stream, divided by the probe's median.
@@ -43,7 +45,7 @@ impl Sides {
             Self::Spread(index) => vec![index, index],
             Self::Probe(..) => vec![0, PROBE],
             Self::Appending => vec![0, APPENDING],
-            Self::Lower(..) | Self::AddedToAck => vec![0, MEMORY, PROBE],
+            Self::Lower(..) | Self::LowerRun(_) | Self::AddedToAck => vec![0, MEMORY, PROBE],
         }
     }
 
@@ -59,6 +61,10 @@ impl Sides {
             Self::Probe(figure, each) => (run(0)?, object(figure, syncs()? * each)),
             Self::Lower(figure, each) => {
                 let lower = number(MEMORY, figure.path())?.min(syncs()? * each);
+                (run(0)?, object(figure, lower))
+            }
+            Self::LowerRun(figure) => {
+                let lower = number(MEMORY, figure.path())?.min(number(PROBE, figure.path())?);
                 (run(0)?, object(figure, lower))
             }
             Self::Appending => (

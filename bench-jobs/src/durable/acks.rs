@@ -15,7 +15,7 @@ use crate::acks;
 use crate::cli::Class;
 use crate::servers::cluster::Cluster;
 use crate::servers::felix::BrokerProcess;
-use crate::stream::stream_spec;
+use crate::stream::Retention;
 
 /// Maximum number of shards of a stream.
 const SHARDS_OF_A_STREAM: u16 = 64;
@@ -59,12 +59,30 @@ impl Brokers {
 }
 
 /// Each publisher of the load gets a shard.
-pub(super) async fn measure(setup: Setup<'_>, class: Class, load: Load) -> anyhow::Result<Value> {
+pub(super) async fn measure(
+    setup: Setup<'_>,
+    class: Class,
+    load: Load,
+    retention: Retention,
+) -> anyhow::Result<Value> {
     let brokers = Brokers::start(setup.program, setup.data, class).await?;
-    let senders = open(setup, &brokers, class, load.publishers.try_into()?).await?;
+    let senders = open(
+        setup,
+        &brokers,
+        &retention.spec(class),
+        load.publishers.try_into()?,
+    )
+    .await?;
     // Each new leader of a quorum shard skips an offset.
     let consecutive = class != Class::Quorum;
-    let object = acks::measure(senders, consecutive, load, &brokers.pids(), setup.time).await?;
+    let object = acks::measure(
+        senders,
+        consecutive,
+        (load, retention),
+        &brokers.pids(),
+        setup.time,
+    )
+    .await?;
     brokers.kill().await?;
     Ok(object)
 }
@@ -73,7 +91,7 @@ pub(super) async fn measure(setup: Setup<'_>, class: Class, load: Load) -> anyho
 async fn open(
     setup: Setup<'_>,
     brokers: &Brokers,
-    class: Class,
+    spec: &FullStreamSpec,
     all: u16,
 ) -> anyhow::Result<Vec<FelixSender>> {
     let mut senders = Vec::with_capacity(all.into());
@@ -82,7 +100,7 @@ async fn open(
         let shards = SHARDS_OF_A_STREAM.min(all - first);
         let spec = FullStreamSpec {
             shards,
-            ..stream_spec(class)
+            ..spec.clone()
         };
         let access = brokers.create_stream(&stream, &spec).await?;
         let client = setup.client(&access, &stream).connect().await?;

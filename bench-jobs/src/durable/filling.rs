@@ -6,7 +6,7 @@ use felix_latency::engine::load::{Load, UNANSWERED_BATCHES, Until};
 use felix_latency::engine::publishers::{Publishers, Span};
 
 /// What logs are filled with.
-pub(super) const FILLING: Load = Load {
+pub(crate) const FILLING: Load = Load {
     batch: 64,
     unanswered: UNANSWERED_BATCHES,
     ..Load::new(1, 4096)
@@ -16,7 +16,7 @@ pub(super) const FILLING: Load = Load {
 pub(super) const RECORDS_PER_MIB: u64 = (1 << 20) / FILLING.value_bytes as u64;
 
 /// Publishes a number of filler records and waits for their acks.
-pub(super) async fn fill(publisher: Publisher, records: u64) -> anyhow::Result<()> {
+pub(crate) async fn fill(publisher: Publisher, records: u64) -> anyhow::Result<()> {
     let mut publishers = Publishers::new([FelixSender::new(publisher, true)], FILLING);
     publishers
         .publish(Span::unpaced(Until::Sequence(records)))

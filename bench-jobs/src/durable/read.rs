@@ -38,6 +38,10 @@ pub(super) async fn measure(setup: Setup<'_>, from: Source, log_mib: u64) -> any
     disk::check_space(data, log_mib << 20)?;
     let broker = filled(setup, from, records).await?;
     let subscriber = setup.client(&broker.access(), STREAM).connect().await?;
+    if from == Source::Cache {
+        // Direct segments are written past the page cache.
+        read(&subscriber, records).await?;
+    }
     // On the subscriber's thread, acks would wait for the subscriber's work.
     let (thread, _running) = another_thread()?;
     let client = setup.client(&broker.access(), STREAM);

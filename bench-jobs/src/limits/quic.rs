@@ -10,12 +10,14 @@ use felix_latency::engine::meter::latency_histogram;
 use felix_quic::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use felix_quic::{
     AckFrequencyConfig, ClientConfig, Connection, Endpoint, EndpointConfig, Incoming, MtuDiscoveryConfig,
-    RecvStream, ServerConfig, TransportConfig,
+    RecvStream, ServerConfig, TransportConfig, tcp,
 };
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
+use tokio::net::{TcpListener, TcpStream};
 
 use super::probe::{Load, ProbeResult, WARMUP_ROUNDS};
+use crate::plan::Transport;
 
 /// Bytes of the largest datagrams that the broker and its clients send.
 const LARGEST_DATAGRAM: u16 = 6500;
@@ -39,6 +41,54 @@ pub(crate) struct Listening {
 
 /// Opens an endpoint on loopback.
 pub(crate) fn listen() -> anyhow::Result<Listening> {
+    let (config, ca_pem) = server_config()?;
+    let endpoint = endpoint(Some(config))?;
+    Ok(Listening {
+        address: endpoint.local_addr(),
+        endpoint,
+        ca_pem,
+    })
+}
+
+/// Listens on loopback for a single connection. Returns the address, the certificate that clients trust, and the future that accepts.
+pub(crate) async fn listen_for_one(
+    transport: Transport,
+) -> anyhow::Result<(
+    SocketAddr,
+    String,
+    impl Future<Output = anyhow::Result<(Endpoint, Connection)>>,
+)> {
+    enum Port {
+        Udp(Endpoint),
+        Tcp(TcpListener, Arc<ServerConfig>),
+    }
+    let (mut config, ca_pem) = server_config()?;
+    let (address, port) = match transport {
+        Transport::Udp => {
+            let endpoint = endpoint(Some(config))?;
+            (endpoint.local_addr(), Port::Udp(endpoint))
+        }
+        Transport::Tcp => {
+            config.transport_config(transport_over_tcp());
+            let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+            (listener.local_addr()?, Port::Tcp(listener, Arc::new(config)))
+        }
+    };
+    let accepting = async move {
+        let endpoint = match port {
+            Port::Udp(endpoint) => endpoint,
+            Port::Tcp(listener, config) => {
+                Endpoint::tcp_server(tcp::Greeting::read(listener.accept().await?.0).await?, config)?
+            }
+        };
+        let connection = accept_connection(endpoint.accept().await.context("nobody came")?).await?;
+        Ok((endpoint, connection))
+    };
+    Ok((address, ca_pem, accepting))
+}
+
+/// The settings for UDP with a newly generated certificate, and that certificate.
+fn server_config() -> anyhow::Result<(ServerConfig, String)> {
     let made = rcgen::generate_simple_self_signed(vec!["localhost".into()])?;
     let key = rustls::pki_types::PrivateKeyDer::try_from(made.signing_key.serialize_der());
     let key = key.map_err(anyhow::Error::msg)?;
@@ -49,12 +99,7 @@ pub(crate) fn listen() -> anyhow::Result<Listening> {
     config.alpn_protocols = vec![felix_wire::ALPN.to_vec()];
     let mut config = ServerConfig::with_crypto(Arc::new(QuicServerConfig::try_from(config)?));
     config.transport_config(transport(datagram_on_loopback()?));
-    let endpoint = endpoint(Some(config))?;
-    Ok(Listening {
-        address: endpoint.local_addr(),
-        endpoint,
-        ca_pem: made.cert.pem(),
-    })
+    Ok((config, made.cert.pem()))
 }
 
 /// Accepts a connection.
@@ -100,6 +145,22 @@ impl Dialer {
         let connecting = endpoint(None)?.connect_with(self.0.clone(), address, "localhost")?;
         connecting.established().await.context("connecting")
     }
+
+    /// The same over either transport.
+    pub(crate) async fn connect_over(
+        &self,
+        transport: Transport,
+        address: SocketAddr,
+    ) -> anyhow::Result<Connection> {
+        if transport == Transport::Udp {
+            return self.connect(address).await;
+        }
+        let mut config = self.0.clone();
+        config.transport_config(transport_over_tcp());
+        let endpoint = Endpoint::tcp_client(TcpStream::connect(address).await?)?;
+        let connecting = endpoint.connect_with(config, address, "localhost")?;
+        connecting.established().await.context("connecting")
+    }
 }
 
 fn endpoint(server: Option<ServerConfig>) -> anyhow::Result<Endpoint> {
@@ -137,17 +198,29 @@ fn transport(datagram: u16) -> Arc<TransportConfig> {
     let mut acks = AckFrequencyConfig::default();
     acks.ack_eliciting_threshold(20_u32.into())
         .max_ack_delay(Some(Duration::from_millis(2)));
-    let mut config = TransportConfig::default();
+    let mut config = large_windows();
     config
         .initial_mtu(datagram)
         .min_mtu(datagram)
         .congestion_controller_factory(felix_quic::congestion_control(datagram))
         .mtu_discovery_config(Some(discovery))
-        .ack_frequency_config(Some(acks))
+        .ack_frequency_config(Some(acks));
+    Arc::new(config)
+}
+
+fn transport_over_tcp() -> Arc<TransportConfig> {
+    let mut config = large_windows();
+    tcp::configure(&mut config);
+    Arc::new(config)
+}
+
+fn large_windows() -> TransportConfig {
+    let mut config = TransportConfig::default();
+    config
         .stream_receive_window((WINDOW_BYTES / 2).into())
         .receive_window(WINDOW_BYTES.into())
         .send_window(WINDOW_BYTES.into());
-    Arc::new(config)
+    config
 }
 
 /// Measures round trips over one QUIC stream, with both ends on this runtime.

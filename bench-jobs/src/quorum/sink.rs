@@ -3,6 +3,7 @@
 
 mod files;
 mod node;
+mod writers;
 
 use std::path::Path;
 use std::time::Duration;
@@ -15,22 +16,32 @@ use serde_json::Value;
 
 use crate::access::Access;
 use crate::acks;
+use crate::cli::QuorumArgs;
+use crate::plan::Transport;
 use crate::role::{Name, Parent, Role};
+use crate::stream::RETAINED_BYTES_PER_REPLICA;
 use node::{Node, dial, read_answer};
 
-pub(super) async fn measure(load: Load, time: Duration, directory: &Path) -> anyhow::Result<Value> {
+pub(super) async fn measure(
+    args: &QuorumArgs,
+    load: Load,
+    time: Duration,
+    directory: &Path,
+) -> anyhow::Result<Value> {
     let batch_bytes = load.value_bytes * load.batch as usize;
-    let node = |name, followers| Node {
+    let node = |name, transport, followers| Node {
         directory: directory.join(name),
         batch_bytes,
+        retained_bytes: args.retention.bytes().unwrap_or(RETAINED_BYTES_PER_REPLICA),
+        transport,
         followers,
     };
-    let (second, at_second) = start(node("second", Vec::new())).await?;
-    let (third, at_third) = start(node("third", Vec::new())).await?;
-    let (leader, at_leader) = start(node("leader", vec![at_second, at_third])).await?;
+    let (second, at_second) = start(node("second", Transport::Udp, Vec::new())).await?;
+    let (third, at_third) = start(node("third", Transport::Udp, Vec::new())).await?;
+    let (leader, at_leader) = start(node("leader", args.transport, vec![at_second, at_third])).await?;
     let processes = [leader, second, third];
     let pids: Vec<u32> = processes.iter().filter_map(Role::pid).collect();
-    let (batches, answers) = dial(&at_leader).await?;
+    let (batches, answers) = dial(&at_leader, args.transport).await?;
     let publisher = Publisher {
         batches,
         answers,
@@ -39,7 +50,7 @@ pub(super) async fn measure(load: Load, time: Duration, directory: &Path) -> any
         sent: 0,
         safe: 0,
     };
-    let object = acks::measure(vec![publisher], false, load, &pids, time).await?;
+    let object = acks::measure(vec![publisher], false, (load, args.retention), &pids, time).await?;
     for process in processes {
         process.kill().await?;
     }

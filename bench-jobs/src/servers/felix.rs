@@ -17,8 +17,9 @@ use tokio::net::TcpStream;
 
 use super::process::Server;
 use crate::access::Access;
+use crate::durable::filling::{FILLING, fill};
 use crate::plan::Case;
-use crate::stream::{stream_of, stream_spec};
+use crate::stream::stream_of;
 
 /// Maximum size of a broker's response, in bytes.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
@@ -135,9 +136,15 @@ pub(crate) async fn start(
 ) -> anyhow::Result<(Server, Access)> {
     let broker = BrokerProcess::start_at(program, ip, more, &directory.join("data")).await?;
     for copy in 0..case.copies {
+        let stream = stream_of(copy);
         broker
-            .create_stream(&stream_of(copy), &stream_spec(case.class))
+            .create_stream(&stream, &case.retention.spec(case.class))
             .await?;
+        if let records @ 1.. = case.retention.filling(FILLING.value_bytes) {
+            let client = broker.access().client(case.transport).connect().await?;
+            fill(client.publisher(&stream).open().await?, records).await?;
+            client.close().await;
+        }
     }
     let access = broker.access();
     Ok((broker.server, access))

@@ -3,7 +3,6 @@
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
-use std::sync::mpsc;
 
 use anyhow::Context;
 use bytes::{Bytes, BytesMut};
@@ -13,8 +12,10 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::files::Files;
+use super::writers::Writers;
 use crate::access::Access;
-use crate::limits::quic::{Dialer, accept_connection, listen};
+use crate::limits::quic::{Dialer, listen_for_one};
+use crate::plan::Transport;
 
 /// Maximum lag of the slowest replica in bytes: twice what a publisher has in flight. This bounds every queue here, and keeps the sink
 /// from being fast by writing only two replicas.
@@ -25,6 +26,9 @@ const BACKLOG_BYTES: usize = 16 << 20;
 pub(crate) struct Node {
     pub(super) directory: PathBuf,
     pub(super) batch_bytes: usize,
+    pub(super) retained_bytes: u64,
+    /// That of the connection which brings the batches.
+    pub(super) transport: Transport,
     pub(super) followers: Vec<Access>,
 }
 
@@ -46,38 +50,41 @@ impl Synced {
 impl Node {
     /// Serves one stream, until the returned tasks are dropped.
     pub(crate) async fn start(self) -> anyhow::Result<(Access, JoinSet<anyhow::Result<()>>)> {
-        let files = Files::create(&self.directory).context("making the files of the sink")?;
-        let listening = listen()?;
+        let files =
+            Files::create(&self.directory, self.retained_bytes).context("making the files of the sink")?;
+        let (address, ca_pem, connection) = listen_for_one(self.transport).await?;
         let access = Access {
-            address: listening.address,
+            address,
             ca: self.directory.join("ca.crt"),
         };
-        std::fs::write(&access.ca, &listening.ca_pem)?;
+        std::fs::write(&access.ca, ca_pem)?;
         let (report, synced) = watch::channel(Synced(vec![0; 1 + self.followers.len()]));
         let (mut tasks, mut followers) = (JoinSet::new(), Vec::new());
         for follower in &self.followers {
-            let (batches, answers) = dial(follower).await?;
+            let (batches, answers) = dial(follower, Transport::Udp).await?;
             followers.push(batches);
             tasks.spawn(receive_acks(answers, followers.len(), report.clone()));
         }
-        let (disk, waiting) = mpsc::channel();
-        std::thread::spawn(move || write(files, &waiting, &report));
+        let disk = Writers::start(files, move |batches| {
+            report.send_modify(|synced| synced.0[0] = batches)
+        });
         tasks.spawn(async move {
-            let connection =
-                accept_connection(listening.endpoint.accept().await.context("nobody came")?).await?;
+            let (_endpoint, connection) = connection.await?;
             let (answers, batches) = connection.accept_bi().await?;
             tokio::select! {
                 biased;
                 ended = answer(answers, synced.clone()) => ended,
-                ended = receive(batches, self.batch_bytes, followers, disk, synced) => ended,
+                ended = receive(batches, self.batch_bytes, followers, &disk, synced) => ended,
             }
         });
         Ok((access, tasks))
     }
 }
 
-pub(super) async fn dial(access: &Access) -> anyhow::Result<(SendStream, RecvStream)> {
-    let connection = Dialer::new(&access.ca_pem()?)?.connect(access.address).await?;
+pub(super) async fn dial(access: &Access, transport: Transport) -> anyhow::Result<(SendStream, RecvStream)> {
+    let connection = Dialer::new(&access.ca_pem()?)?
+        .connect_over(transport, access.address)
+        .await?;
     Ok(connection.open_bi().await?)
 }
 
@@ -101,7 +108,7 @@ async fn receive(
     mut batches: RecvStream,
     batch_bytes: usize,
     mut followers: Vec<SendStream>,
-    disk: mpsc::Sender<Bytes>,
+    disk: &Writers,
     mut synced: watch::Receiver<Synced>,
 ) -> anyhow::Result<()> {
     let backlog = BACKLOG_BYTES.div_ceil(batch_bytes) as u64;
@@ -115,24 +122,12 @@ async fn receive(
         let mut batch = free.map_or_else(|| BytesMut::zeroed(batch_bytes), BytesMut::from);
         read_exactly(&mut batches, &mut batch).await?;
         let batch = batch.freeze();
-        disk.send(batch.clone())?;
+        disk.push(batch.clone());
         for follower in &mut followers {
             follower.write_chunk(batch.clone()).await?;
         }
         buffers.push_back(batch);
         received += 1;
-    }
-}
-
-/// Writes and syncs all waiting batches as one group commit, in a loop.
-fn write(mut files: Files, waiting: &mpsc::Receiver<Bytes>, report: &watch::Sender<Synced>) {
-    while let Ok(first) = waiting.recv() {
-        let batches: Vec<Bytes> = std::iter::once(first).chain(waiting.try_iter()).collect();
-        if let Err(error) = files.commit(&batches) {
-            tracing::error!(%error, "the sink cannot write to --data-dir");
-            return;
-        }
-        report.send_modify(|synced| synced.0[0] += batches.len() as u64);
     }
 }
 
