@@ -7,6 +7,9 @@ use crc32c::{crc32c, crc32c_append};
 use felix_wire::HEADER_LEN;
 
 const FRAME_LEN: usize = 20;
+/// The length of a copy of a direct segment's key, with its frame.
+pub(super) const KEY_COPY_LEN: usize = FRAME_LEN + 8;
+pub(super) const BLOCK: usize = 4096;
 const JOURNAL_HEAD_LEN: usize = 1024;
 
 fn put(bytes: &mut [u8], at: usize, checksum: u32) -> Option<()> {
@@ -53,10 +56,11 @@ fn of_batch(bytes: &mut [u8]) -> Option<()> {
     )
 }
 
+/// `place` is the location, after the key if the segment has one.
 fn of_frame(place: &[u8], bytes: &mut [u8]) -> Option<()> {
     let body = bytes.get(FRAME_LEN..FRAME_LEN + length_at(bytes, 4)?.min(HEADER_LEN))?;
     let mut covered = [place, &bytes[..16], body].concat();
-    covered.resize(32 + HEADER_LEN, 0);
+    covered.resize(place.len() + 16 + HEADER_LEN, 0);
     put(bytes, 16, crc32c(&covered))
 }
 
@@ -71,6 +75,21 @@ pub(super) fn of_segment(bytes: &mut [u8]) {
             &mut bytes[frame..],
         );
     }
+}
+
+/// Corrects a direct segment that begins at offset `base`. Its frames get the checksums for the first copy of its key.
+pub(super) fn of_direct_segment(base: u64, bytes: &mut [u8]) -> Option<()> {
+    let key = u64::from_le_bytes(*bytes.get(FRAME_LEN..)?.first_chunk()?);
+    for copy in [0, BLOCK] {
+        let place = [base, copy as u64].map(u64::to_le_bytes);
+        of_frame(place.as_flattened(), bytes.get_mut(copy..copy + KEY_COPY_LEN)?);
+    }
+    let batches = of_batches(bytes);
+    for frame in batches.iter().filter_map(|batch| batch.checked_sub(FRAME_LEN)) {
+        let place = [key, base, frame as u64].map(u64::to_le_bytes);
+        of_frame(place.as_flattened(), &mut bytes[frame..]);
+    }
+    Some(())
 }
 
 pub(super) fn of_journal(bytes: &mut [u8]) {

@@ -27,6 +27,7 @@ type Target = fn(&[u8]);
 /// Every target with the name of its corpus.
 pub(crate) const TARGETS: &[(&str, Target)] = &[
     ("segment", segment),
+    ("direct-segment", direct_segment),
     ("journal", journal),
     ("state", state),
     ("notes", notes),
@@ -68,6 +69,20 @@ fn segment(input: &[u8]) {
         &format!("{KEY}/{SEGMENT}"),
         &corrected(input, checksums::of_segment),
     )]);
+}
+
+/// The input is a direct segment without the zeros after the two copies of its key.
+fn direct_segment(mut input: &[u8]) {
+    let mut file = Vec::new();
+    for blocks in [1, 2] {
+        let copy;
+        (copy, input) = input.split_at(input.len().min(checksums::KEY_COPY_LEN));
+        file.extend(copy);
+        file.resize(blocks * checksums::BLOCK, 0);
+    }
+    file.extend(input);
+    checksums::of_direct_segment(0, &mut file);
+    recover_files(&[(&format!("{KEY}/{SEGMENT}"), &file)]);
 }
 
 fn journal(input: &[u8]) {
@@ -286,6 +301,13 @@ mod tests {
             16,
             &checksums::of_segment,
         );
+        for checksum_at in [16, 4096 + 16, 8192 + 16] {
+            check(
+                "../log-2/logs/307df8d09ab1b17120aa3d7ce9ae35d3-0/00000000000000000002.log",
+                checksum_at,
+                &|bytes| checksums::of_direct_segment(2, bytes).unwrap(),
+            );
+        }
         check("volumes/0/logs/journal-0", 1064, &checksums::of_journal);
         check("../quorum-1/0/logs/journal-1", 1024, &checksums::of_journal);
         check("volumes/0/logs/notes", 79, &checksums::of_file);

@@ -1,19 +1,22 @@
-//! Every version opens the log in `tests/released/log-1` without loss. It has two segments with five records of producer 7, a named
+//! Every later version opens the sample logs in `tests/released` without loss.
+//!
+//! `log-1` has two segments with five records of producer 7, a named
 //! subscription that has committed the first record, and a state file. The last record is only in the journal, as after a power loss.
+//! `log-2` has a direct segment with the offsets 2 to 5. Retention has removed those before.
 
 use std::{fs, path::Path, process::Command};
 
 use crate::support::{
-    STREAM, next_number, numbered, process,
+    STREAM, next, next_number, numbered, process, publish,
     wire::{batch, greeted, publisher_again, responses},
     within,
 };
-use felix_client::Start;
+use felix_client::{Delivery, Start};
 use tempfile::TempDir;
 
-fn copy() -> TempDir {
+fn copy(sample: &str) -> TempDir {
     let directory = tempfile::tempdir().unwrap();
-    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/log-1/.");
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../tests/released/{sample}/."));
     assert!(
         Command::new("cp")
             .arg("-R")
@@ -24,6 +27,15 @@ fn copy() -> TempDir {
             .success()
     );
     directory
+}
+
+fn remove_state_file(directory: &Path) {
+    let entries = fs::read_dir(directory.join("logs")).unwrap();
+    let folder = entries
+        .map(|entry| entry.unwrap().path())
+        .find(|path| path.is_dir())
+        .unwrap();
+    fs::remove_file(folder.join("state")).unwrap();
 }
 
 async fn has_records_producer_and_name(directory: &Path) {
@@ -49,7 +61,7 @@ async fn has_records_producer_and_name(directory: &Path) {
 
 #[tokio::test]
 async fn the_first_format_opens() {
-    let (directory, mut printed) = (copy(), Vec::new());
+    let (directory, mut printed) = (copy("log-1"), Vec::new());
     assert!(felix_broker::check(directory.path(), &mut printed).unwrap());
     assert!(!String::from_utf8(printed).unwrap().contains("state file"));
     has_records_producer_and_name(directory.path()).await;
@@ -57,12 +69,35 @@ async fn the_first_format_opens() {
 
 #[tokio::test]
 async fn the_first_format_opens_without_its_state_file() {
-    let directory = copy();
-    let entries = fs::read_dir(directory.path().join("logs")).unwrap();
-    let folder = entries
-        .map(|entry| entry.unwrap().path())
-        .find(|path| path.is_dir())
-        .unwrap();
-    fs::remove_file(folder.join("state")).unwrap();
+    let directory = copy("log-1");
+    remove_state_file(directory.path());
     has_records_producer_and_name(directory.path()).await;
+}
+
+#[tokio::test]
+async fn a_direct_segment_opens_with_and_without_its_state_file_and_is_continued() {
+    for has_state_file in [true, false] {
+        let directory = copy("log-2");
+        assert!(felix_broker::check(directory.path(), &mut Vec::new()).unwrap());
+        if !has_state_file {
+            remove_state_file(directory.path());
+        }
+        let broker = process::start(directory.path(), None).await;
+        let client = broker.client().await;
+        publish(&client, 6..7, 70_000).await;
+        let mut all = within(client.subscribe(STREAM).start(Start::Earliest).open())
+            .await
+            .unwrap();
+        // Large commits are padded, and small ones are not.
+        for (offset, letter, bytes) in [(2, b'c', 66_000), (3, b'd', 20), (4, b'e', 66_000), (5, b'f', 20)] {
+            let Delivery::Record(record) = next(&mut all).await else {
+                panic!("a gap in place of offset {offset}")
+            };
+            assert!(
+                record.offset == offset && record.value == vec![letter; bytes],
+                "offset {offset}"
+            );
+        }
+        assert_eq!(next_number(&mut all).await, 6);
+    }
 }
