@@ -1,8 +1,10 @@
 //! Beside a publisher that floods a limited durable stream, that stream's log stays bounded and another stream keeps its rate.
 //!
-//! The ratio is always printed. With `LONG=1`, on a quiet machine, it has to reach 0.8.
+//! The ratio is always printed. With `LONG=1`, on a quiet machine, it has to reach 0.8, and the log has to be
+//! bounded also at its peak. On a busy machine, retention may lag behind the flood for any time.
 
 use std::{
+    cell::Cell,
     fs,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
@@ -111,7 +113,12 @@ async fn beside_a_flood_the_log_stays_bounded_and_another_stream_keeps_its_rate(
     // This also uses up the burst, and warms the broker up.
     let began = Instant::now();
     let stored = async || metric(&broker.metrics_text().await, "felix_publish_bytes_total").unwrap();
-    let ((), mut flooded) = beside_flood(&flooder, until(async || stored().await >= FLOODED)).await;
+    let peak = Cell::new(0);
+    let has_flooded = until(async || {
+        peak.set(size_of(&log).max(peak.get()));
+        stored().await >= FLOODED
+    });
+    let ((), mut flooded) = beside_flood(&flooder, has_flooded).await;
     let mut ratios = Vec::new();
     for pair in 0..pairs {
         // The order alternates, so that a drift of the machine favours neither.
@@ -139,9 +146,15 @@ async fn beside_a_flood_the_log_stays_bounded_and_another_stream_keeps_its_rate(
     ratios.sort_by(f64::total_cmp);
     let median = ratios[ratios.len() / 2];
     eprintln!(
-        "flood: {} MiB stored, {} KiB kept; the other stream kept {median:.2} of its rate (pairs: {ratios:.2?})",
+        "flood: {} MiB stored, {} KiB at the peak, {} KiB kept; the other stream kept {median:.2} of its rate (pairs: {ratios:.2?})",
         flooded / MIB,
+        peak.get() >> 10,
         size_of(&log) >> 10
+    );
+    assert!(
+        !is_long || peak.get() <= LOG_BOUND,
+        "the log grew to {} bytes",
+        peak.get()
     );
     assert!(
         !is_long || median >= 0.8,

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use felix_broker::EmbeddedBroker;
 use felix_client::{Client, PublishError, Record, Start};
-use felix_wire::ErrorCode;
+use felix_wire::{ErrorCode, Frame};
 use serde_json::{Value, json};
 
 use crate::{
@@ -75,6 +75,31 @@ async fn publishers_share_a_limit_that_is_set_while_they_are_open() {
     );
     // These are the bytes of two seconds, less the burst of one second and the last batch.
     assert!(began.elapsed().as_secs_f64() > 0.9, "{:?}", began.elapsed());
+}
+
+#[tokio::test]
+async fn a_paced_client_that_reads_nothing_stops_no_other_publisher() {
+    let broker = broker_with(limited(&json!({}), TRICKLE)).await;
+    let has_throttled =
+        async |batches| until(async || metric(&broker.metrics_text(), THROTTLED) >= Some(batches)).await;
+    let client = client_of(&broker).await;
+    let publisher = within(client.publisher(STREAM).open()).await.unwrap();
+    // This leaves a debt of minutes.
+    publish_with(&publisher, 0..1, 200 << 10).await;
+    // This client gets the first turn, and its window is too small for the notice.
+    let (_endpoint, connection, _send, _recv) = wire::greeted_by(&broker, wire::narrow(&broker, 4)).await;
+    let (mut send, mut recv) = wire::publisher(&connection).await;
+    within(send.write_all(&wire::batch(7, 0, b"stalled")))
+        .await
+        .unwrap();
+    has_throttled(1).await;
+    let lifting = async {
+        has_throttled(2).await;
+        put_stream(&broker, json!({})).await;
+    };
+    tokio::join!(publish_with(&publisher, 1..2, 8), lifting);
+    // The other publisher did not have to wait until the broker reset this QUIC stream.
+    while !matches!(wire::read_frame(&mut recv).await, Frame::Acks(_)) {}
 }
 
 #[tokio::test]

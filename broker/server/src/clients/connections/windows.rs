@@ -133,6 +133,12 @@ impl Parking {
         free
     }
 
+    /// Takes a permit only from the first half. A throttled publisher keeps it for as long as it floods, and the publishers of other
+    /// streams need some too.
+    pub(super) const fn enter_throttled(&mut self) -> bool {
+        self.taken < self.permits / 2 && self.enter()
+    }
+
     pub(super) const fn leave(&mut self) {
         self.taken = self.taken.saturating_sub(1);
     }
@@ -237,5 +243,12 @@ mod tests {
         assert!((2 << 20..=5 << 19).contains(&parking.granted()));
         parking.leave();
         assert!(parking.enter());
+    }
+
+    #[test]
+    fn throttled_publishers_leave_half_of_the_parking_to_others() {
+        let mut parking = Parking::new(5 * PARKED_WINDOW);
+        assert_eq!((0..9).filter(|_| parking.enter_throttled()).count(), 2);
+        assert_eq!((0..9).filter(|_| parking.enter()).count(), 3);
     }
 }

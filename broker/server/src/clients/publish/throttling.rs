@@ -3,7 +3,10 @@
 use std::{
     future::poll_fn,
     pin::Pin,
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     task::Poll,
     time::Duration,
 };
@@ -11,12 +14,16 @@ use std::{
 use felix_core::Admission;
 use felix_quic::SendStream;
 use felix_wire::{ErrorCode, Frame, Throttled};
-use tokio::time::{self, Sleep};
+use tokio::{
+    task::JoinSet,
+    time::{self, Sleep},
+};
 
 use super::Publisher;
 use crate::{
     base::request_error::RequestError,
     clients::{connections::Parked, refusal::encode},
+    shards::shard::ShardHandle,
 };
 
 /// Time between two notices to the client. A publisher that has not waited for this long is no longer throttled.
@@ -42,18 +49,14 @@ impl Publisher {
     pub(super) async fn wait_for_rate(&self, length: u32) -> Admission {
         self.rate_waits.is_waiting.store(true, Relaxed);
         self.rate_waits.has_waited.store(true, Relaxed);
-        let _turn = self.shard.rate_queue().acquire().await;
-        let admission = loop {
-            let changed = self.shard.publishers().notified();
-            match self.shard.charge_and_admit(length) {
-                Ok(admission) => break admission,
-                Err(limited) => time::timeout(limited.retry_after, changed)
-                    .await
-                    .unwrap_or_default(),
-            }
-        };
+        // This future is not polled while a write to the client is blocked. So the turn, for which the shard's other publishers
+        // wait, belongs to a task of its own. Dropping the set aborts that task.
+        let mut charging = JoinSet::new();
+        charging.spawn(charge_in_turn(Arc::clone(&self.shard), length));
+        let charged = charging.join_next().await.and_then(Result::ok);
         self.rate_waits.is_waiting.store(false, Relaxed);
-        admission
+        // The task has no result only if the runtime is shutting down.
+        charged.unwrap_or_else(|| self.shard.admit())
     }
 
     /// Completes when [`Self::update_throttling`] has something to do. The first wait of a batch wakes no task, so this has to be
@@ -80,7 +83,7 @@ impl Publisher {
         let has_lasted = before.is_some();
         let parked = before
             .and_then(|before| before.parked)
-            .or_else(|| self.connection.park());
+            .or_else(|| self.connection.park_throttled());
         let starves_others = has_lasted && parked.is_none() && self.connection.starves_subscriptions();
         let next_notice = Box::pin(time::sleep(NOTICE_INTERVAL));
         *throttling = Some(Throttling { parked, next_notice });
@@ -91,5 +94,19 @@ impl Publisher {
             .await?;
         let message = "there is no memory to let this publisher wait for the rate limit beside subscriptions of its connection";
         Ok(starves_others.then(|| RequestError::new(ErrorCode::Overloaded, message)))
+    }
+}
+
+/// Charges a batch to the shard's rate limit, after the batches that have waited longer.
+async fn charge_in_turn(shard: Arc<ShardHandle>, length: u32) -> Admission {
+    let _turn = shard.rate_queue().acquire().await;
+    loop {
+        let changed = shard.publishers().notified();
+        match shard.charge_and_admit(length) {
+            Ok(admission) => return admission,
+            Err(limited) => time::timeout(limited.retry_after, changed)
+                .await
+                .unwrap_or_default(),
+        }
     }
 }
