@@ -162,8 +162,8 @@ impl StreamReconciler {
         {
             return Ok(outcome);
         }
-        if found.is_none() && lacks_default_retention(wanted, shared).await? {
-            let why = "this stream waits until its brokers have limits.defaultRetentionBytes; the condition LimitsApplied there says why they do not";
+        if found.is_none() && gets_wrong_default(wanted, shared).await? {
+            let why = "this stream waits until its brokers agree with spec.limits.defaultRetentionBytes; the condition LimitsApplied there says why they do not";
             return Ok(not_ready(stream, why));
         }
         let wanted = &wanted.with_rules(stream, is_enforced);
@@ -308,14 +308,11 @@ async fn enforces_rules(
     Ok(broker.api.broker().await?.authentication.unwrap_or_default() != Mode::None)
 }
 
-/// Whether a new stream would miss its cluster's default retention, because the brokers do not have that yet. They apply it only
-/// when they create a stream.
-async fn lacks_default_retention(
-    wanted: &ValidatedStream,
-    broker: &SharedBroker,
-) -> Result<bool, BrokerApiError> {
+/// Whether a new stream would get another default retention than its cluster's spec has, because the brokers have not taken a new or
+/// removed one yet. They apply it when they create a stream, and the stream keeps it.
+async fn gets_wrong_default(wanted: &ValidatedStream, broker: &SharedBroker) -> Result<bool, BrokerApiError> {
     let takes_default = wanted.class != StreamClass::Memory && wanted.settings.retention.bytes.is_none();
-    if !takes_default || broker.default_retention_bytes.is_none() {
+    if !takes_default {
         return Ok(false);
     }
     let held = broker.api.broker().await?.limits.unwrap_or_default();

@@ -33,7 +33,7 @@ use crate::{
     },
     testing::{
         fake_api::FakeApi,
-        fake_broker::{AdminRequest, FakeBroker, certificates, in_secret},
+        fake_broker::{AdminRequest, FakeBroker, broker_info, certificates, in_secret},
     },
 };
 
@@ -63,6 +63,7 @@ impl Held {
             return (200, json!({ "catalogueVersion": 2 }));
         }
         match (asked.method, name) {
+            ("GET", None) if asked.path == "/api/v1/broker" => (200, broker_info(&json!("none"))),
             ("GET", None) => (
                 200,
                 json!({ "catalogueVersion": 1, "streams": held.values().collect::<Vec<_>>() }),

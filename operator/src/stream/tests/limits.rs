@@ -1,7 +1,6 @@
 //! The rate limit of a stream, and its cluster's default retention.
 
 use super::*;
-use crate::testing::fake_broker::broker_info;
 
 const NAME: &str = "stream-0";
 
@@ -110,4 +109,27 @@ async fn a_new_stream_waits_for_the_default_retention_and_shows_it() {
             .iter()
             .all(|request| request.starts_with("GET"))
     );
+}
+
+#[tokio::test]
+async fn a_new_stream_waits_until_the_brokers_have_dropped_a_default_that_the_spec_lacks() {
+    let limits = Arc::new(Mutex::new(json!({ "defaultRetentionBytes": 2 << 20 })));
+    let held_limits = limits.clone();
+    let lab = lab_with(1, move |asked| {
+        let mut info = broker_info(&json!("none"));
+        info["limits"] = held_limits.lock().unwrap().clone();
+        (asked.path == "/api/v1/broker").then_some((200, info))
+    })
+    .await;
+    write(&lab, NAME, json!({ "class": "durable" })).await;
+    assert!(
+        lab.message(NAME).contains("LimitsApplied"),
+        "{}",
+        lab.message(NAME)
+    );
+    assert!(lab.held.0.lock().unwrap().is_empty());
+
+    *limits.lock().unwrap() = json!({});
+    write(&lab, NAME, json!({ "class": "durable" })).await;
+    assert_eq!(lab.ready(NAME), "Serving");
 }

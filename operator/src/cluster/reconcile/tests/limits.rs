@@ -101,6 +101,19 @@ async fn limits_are_sent_once_and_lifted_without_a_restart() {
 }
 
 #[tokio::test]
+async fn a_default_that_was_set_by_hand_is_removed_or_reported() {
+    let cluster = limited(json!({}), false).await;
+    cluster.write(json!({ "paused": true })).await;
+    *cluster.held.lock().unwrap() = json!({ "defaultRetentionBytes": 2 << 20 });
+    assert_eq!(
+        cluster.write(json!({ "paused": true })).await,
+        (reason("Paused"), 0)
+    );
+    assert_eq!(cluster.write(json!({})).await, (None, 1));
+    assert_eq!(*cluster.held.lock().unwrap(), json!({}));
+}
+
+#[tokio::test]
 async fn brokers_that_cannot_take_limits_stay_ready_and_the_condition_has_the_remedy() {
     let fields = json!({ "limits": { "defaultRetentionBytes": "2Mi" } });
     let old = limited(Value::Null, false).await;
