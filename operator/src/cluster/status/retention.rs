@@ -41,9 +41,7 @@ fn fits(streams: &[Stream], brokers: u32, volume: u64) -> Option<Finding> {
             .filter(|stream| stream.spec.class != StreamClass::Memory)
     };
     with_logs().next()?;
-    let needed = with_logs()
-        .filter_map(|stream| bytes_on_a_broker(stream, brokers, volume))
-        .fold(0, u64::saturating_add);
+    let needed = bytes_on_a_broker(with_logs(), brokers.max(1).into(), volume);
     // The two files of the journal and the margin take up to a thirty-second of the volume each.
     let usable = volume - (volume / 32).min(64 * MIB) - 2 * (volume / 32).min(16 * MIB);
     let sizes = format!(
@@ -73,23 +71,28 @@ fn fits(streams: &[Stream], brokers: u32, volume: u64) -> Option<Finding> {
     })
 }
 
-/// The most that a stream takes on one broker if its shards are spread evenly. `None` if it has no limit.
-fn bytes_on_a_broker(stream: &Stream, brokers: u32, volume: u64) -> Option<u64> {
-    let limit = stream.retention_bytes()?;
-    let replicas = if stream.spec.class == StreamClass::Quorum {
-        3
-    } else {
-        1
-    };
-    let logs = stream
-        .spec
-        .shards
-        .saturating_mul(replicas)
-        .div_ceil(brokers.max(1))
-        .min(stream.spec.shards);
-    // Retention removes whole segments, so a log keeps one more. A second one stands for the space that the log reserves ahead.
-    let segment = (limit / 8).min(volume / 16).clamp(MIB, 64 * MIB);
-    Some(limit.saturating_add(2 * segment).saturating_mul(logs.into()))
+/// The most that the streams with a limit take on one broker if their shards are spread evenly.
+fn bytes_on_a_broker<'a>(streams: impl Iterator<Item = &'a Stream>, brokers: u64, volume: u64) -> u64 {
+    let (mut total, mut largest, mut rounded_up) = (0_u64, 0, 0_u64);
+    for stream in streams {
+        let Some(limit) = stream.retention_bytes() else {
+            continue;
+        };
+        // Retention removes whole segments, so a log keeps one more. A second one stands for the space that the log reserves ahead.
+        let segment = (limit / 8).min(volume / 16).clamp(MIB, 64 * MIB);
+        let log = limit.saturating_add(2 * segment);
+        let replicas = if stream.spec.class == StreamClass::Quorum {
+            brokers.min(3)
+        } else {
+            1
+        };
+        let logs = u64::from(stream.spec.shards) * replicas;
+        total = total.saturating_add(log.saturating_mul(logs));
+        largest = largest.max(log);
+        rounded_up = rounded_up.saturating_add(log.saturating_mul(logs.div_ceil(brokers)));
+    }
+    // Rounding up each stream is exact for a few streams, but would put all streams of one shard on the same broker.
+    rounded_up.min((total / brokers).saturating_add(largest))
 }
 
 fn names(all: &[&str]) -> String {
@@ -130,6 +133,20 @@ mod tests {
                 found.map(|found| found.reason),
                 reason,
                 "{shards} {class} shards on {brokers}"
+            );
+        }
+    }
+
+    #[test]
+    fn streams_of_one_shard_are_spread_over_the_brokers() {
+        for (count, reason) in [(30, "Fits"), (60, "VolumeTooSmall")] {
+            let streams: Vec<_> = (0..count)
+                .map(|number| stream(&format!("s{number}"), "durable", 1, Some(5 << 10)))
+                .collect();
+            assert_eq!(
+                fits(&streams, 3, 100 << 30).unwrap().reason,
+                reason,
+                "{count} streams"
             );
         }
     }
