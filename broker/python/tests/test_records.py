@@ -1,8 +1,8 @@
 """Records come back as they were sent, and what is lost or refused is reported."""
 
 import pickle
-from collections.abc import Callable
 import time
+from collections.abc import Callable
 from datetime import datetime, timezone
 from itertools import islice
 from typing import Any

@@ -1,8 +1,8 @@
 """A client trusts the certificate authorities of its system only on request."""
 
+import felix
 import pytest
 
-import felix
 from real_broker import Broker
 
 

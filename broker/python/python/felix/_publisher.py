@@ -25,7 +25,7 @@ class BasePublisher:
         self._lease = Lease(self, native, connection)
 
     def throttled(self) -> int | None:
-        """The stream's rate limit, in bytes a second for each shard, if it has delayed this publisher in the last three seconds."""
+        """The rate limit of each shard, in bytes a second, if it has delayed this publisher in the last three seconds."""
         return self._native.throttled()
 
 
