@@ -94,7 +94,9 @@ impl From<Error> for Failure {
                 Setting::Token => "the file of --admin-api-token-file must hold the token alone".to_owned(),
             },
             Error::Tls { host, message } => {
-                format!("the TLS handshake with {host} failed: {message}; check --ca and --server-name")
+                format!(
+                    "the TLS handshake with {host} failed: {message}; check --server-name, and --admin-api-ca or --ca"
+                )
             }
             Error::Rejected { status: 401, .. } => {
                 "the admin API refused the token; check --admin-api-token-file".to_owned()

@@ -173,9 +173,16 @@ async fn delete_waiting_pods(context: &Context, observed: &Observed) -> Result<(
     Ok(())
 }
 
-/// Renews only the server certificate, without using the spec.
+/// Renews only the server certificate and the copy of an own one, for a cluster whose spec is refused.
 pub(super) async fn renew_certificate(context: &Context, observed: &Observed) -> Result<(), ReconcileError> {
-    let renewed = material::renew(observed, OffsetDateTime::now_utc()).map_err(internal)?;
+    let now = OffsetDateTime::now_utc();
+    let managed = material::renew(observed, now).map_err(internal)?;
+    let own = OwnCertificate::renewed(observed, now);
+    let made = material::Made {
+        server: managed.is_some(),
+        ..material::Made::default()
+    };
+    let renewed = managed.or_else(|| own.as_ref()?.in_use.clone());
     let (Some(before), Some(renewed)) = (&observed.server_certificate, renewed) else {
         return Ok(());
     };
@@ -190,19 +197,18 @@ pub(super) async fn renew_certificate(context: &Context, observed: &Observed) ->
         ..before.clone()
     };
     // The managed certificate may also stand in for an own one.
-    let own = OwnCertificate::read(observed).map(|own| own.entries(&renewed));
-    let entries = [("tls.crt", renewed.certificate), ("tls.key", renewed.key)];
-    for (key, text) in entries.into_iter().chain(own.into_iter().flatten()) {
+    let own = own.or_else(|| OwnCertificate::read(observed));
+    let own = own.map(|own| own.entries(&renewed));
+    let managed = made
+        .server
+        .then_some([("tls.crt", renewed.certificate), ("tls.key", renewed.key)]);
+    for (key, text) in managed.into_iter().flatten().chain(own.into_iter().flatten()) {
         secret
             .data
             .get_or_insert_default()
             .insert(key.to_owned(), ByteString(text.into_bytes()));
     }
     apply_if_unchanged(&context.client, &Desired::new(&secret)?, Some(before)).await?;
-    let made = material::Made {
-        server: true,
-        ..material::Made::default()
-    };
     publish_events(context, observed, made).await;
     Ok(())
 }

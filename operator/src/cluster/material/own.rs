@@ -77,6 +77,14 @@ impl OwnCertificate {
         Some(own)
     }
 
+    /// The copy after a renewal by the same CA, which needs no change of the clients' ConfigMap. `None`: there is no such renewal.
+    pub(crate) fn renewed(observed: &Observed, now: OffsetDateTime) -> Option<Self> {
+        let (mut own, good) = (Self::read(observed)?, check(observed, now)?.ok()?);
+        let is_renewal = own.cas.current == Some(good.ca) && own.in_use.as_ref() != Some(&good.pair);
+        own.in_use = Some(good.pair);
+        is_renewal.then_some(own)
+    }
+
     /// When this CA was first seen in the clients' ConfigMap, if its certificate is waiting.
     pub(crate) fn published_at(&self, ca: &str) -> Option<OffsetDateTime> {
         let seconds = self

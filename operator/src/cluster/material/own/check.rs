@@ -1,6 +1,7 @@
 //! Checks the Secret that `tls.secretName` names, with the same code that brokers and clients will use on it. Pure.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use kube::ResourceExt;
 use rustls::{
     InconsistentKeys, RootCertStore,
     client::{verify_server_cert_signed_by_trust_anchor, verify_server_name},
@@ -15,6 +16,7 @@ use crate::{
         material::{KeyPairPem, certificate::Parsed},
         observed::{Observed, secret_text},
     },
+    k8s::names::{FIELD_MANAGER, MANAGED_BY_LABEL},
     runtime::{failure::Obstacle, status::timestamp},
 };
 
@@ -33,7 +35,12 @@ pub(crate) struct Checked {
 pub(crate) fn check(observed: &Observed, now: OffsetDateTime) -> Option<Result<Checked, Obstacle>> {
     let name = observed.cluster.spec.tls.secret_name.as_ref()?;
     let names = &observed.names;
-    if [names.server_certificate(), names.ca(), names.admin_token()].contains(name) {
+    // The key of another cluster would let this one pass as a broker there.
+    let labels = observed.own_certificate.iter().map(ResourceExt::labels);
+    let mut managers = labels.filter_map(|labels| labels.get(MANAGED_BY_LABEL));
+    if [names.server_certificate(), names.ca(), names.admin_token()].contains(name)
+        || managers.any(|manager| manager == FIELD_MANAGER)
+    {
         return Some(Err(invalid(
             "is one of the operator's own; give yours another name",
         )));

@@ -226,3 +226,26 @@ fn the_successor_of_an_expired_copy_does_not_wait() {
     reissue(&mut observed, &new);
     assert_ne!(advance(&mut observed, now + DAY * 2, true).in_use, expired.in_use);
 }
+
+#[test]
+fn only_a_renewal_by_the_same_ca_is_copied_without_a_valid_spec() {
+    let (old, new, now) = (Issuer::new(), Issuer::new(), OffsetDateTime::now_utc());
+    let mut observed = with_secret(&json!({ "secretName": "mine" }), old.secret(&["demo.ns.svc"], 30));
+    let first = advance(&mut observed, now, true);
+    assert_eq!(OwnCertificate::renewed(&observed, now), None);
+    reissue(&mut observed, &new);
+    assert_eq!(OwnCertificate::renewed(&observed, now), None);
+    reissue(&mut observed, &old);
+    let renewed = OwnCertificate::renewed(&observed, now).unwrap();
+    assert_ne!(renewed.in_use, first.in_use);
+    assert_eq!(renewed, advance(&mut observed, now, true));
+}
+
+#[test]
+fn the_secret_of_another_cluster_is_refused() {
+    let mut secret = Issuer::new().secret(&["demo.ns.svc"], 30);
+    secret["metadata"]["labels"] = json!({ "app.kubernetes.io/managed-by": "felix-operator" });
+    let observed = with_secret(&json!({ "secretName": "mine" }), secret);
+    let refusal = check(&observed, OffsetDateTime::now_utc()).unwrap().unwrap_err();
+    assert_eq!(refusal.reason, "InvalidSecret");
+}
