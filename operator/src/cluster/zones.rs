@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use felix_crds::SpreadPolicy;
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Client, ResourceExt};
 
@@ -10,6 +11,9 @@ use crate::{
     brokers::{ClusterView, SMALLEST_CLUSTER, api::BrokerApi},
     k8s::nodes::{self, Lookup, ZONE_LABEL},
 };
+
+/// With fewer zones, one of them has two of a shard's three replicas.
+pub(crate) const ENOUGH_ZONES: usize = 3;
 
 /// Where the pods of a cluster of several brokers run.
 #[derive(Clone, Debug, Default)]
@@ -55,6 +59,21 @@ impl Locations {
         self.zones.values().map(String::as_str).collect()
     }
 
+    /// Whether the pods that stay after scaling down are known to break `spread.zones: Required`. A zone would then hold majorities,
+    /// or a restarted pod could not be scheduled.
+    pub(crate) fn forbids_scale_down(&self, cluster: &ValidatedCluster) -> bool {
+        let mut counts = BTreeMap::new();
+        for pod in cluster.pods().filter(|pod| cluster.keeps(pod)) {
+            let Some(zone) = self.zones.get(&pod) else {
+                return false;
+            };
+            *counts.entry(zone).or_insert(0) += 1;
+        }
+        let skew = counts.values().max().zip(counts.values().min());
+        policy(cluster) == Some(SpreadPolicy::Required)
+            && skew.is_some_and(|(most, least)| most - least > 1 || counts.len() < ENOUGH_ZONES)
+    }
+
     /// The zones that the catalogue lacks. A zone that is not known stays as it is stored. So does that of a member that is down,
     /// because its pod may have another volume by now.
     pub(crate) fn not_stored(&self, view: &ClusterView) -> Vec<ZoneChange> {
@@ -68,6 +87,11 @@ impl Locations {
         });
         changes.collect()
     }
+}
+
+/// The value of `spec.scheduling.spread.zones`.
+pub(crate) fn policy(cluster: &ValidatedCluster) -> Option<SpreadPolicy> {
+    cluster.scheduling.spread?.zones
 }
 
 /// Reads the Nodes of the pods. A single broker needs none.
@@ -112,13 +136,14 @@ async fn zone_of(client: &Client, node: &str) -> Result<String, UnknownZone> {
 }
 
 /// The zones to send. The first one ends the possibility of a rollback, so none is sent where it could change no placement: three
-/// brokers each have every replica, and one zone leaves no choice.
+/// brokers each have every replica, and one zone leaves no choice. None is sent either if the spec says `zones: None`.
 pub(crate) fn due(cluster: &ValidatedCluster, locations: &Locations, views: &Views) -> Vec<ZoneChange> {
     let Some((_, view)) = views.of_majority() else {
         return Vec::new();
     };
     let has_stored_zones = view.brokers.iter().any(|member| member.zone.is_some());
-    let can_matter = locations.distinct_zones().len() > 1 || has_stored_zones;
+    let is_wanted = locations.distinct_zones().len() > 1 && policy(cluster) != Some(SpreadPolicy::None);
+    let can_matter = is_wanted || has_stored_zones;
     if cluster.replicas > SMALLEST_CLUSTER && can_matter && view.knows_zones() {
         locations.not_stored(view)
     } else {

@@ -62,6 +62,8 @@ fn over_zones(policy: SpreadPolicy, brokers: LabelSelector) -> Option<TopologySp
         label_selector: Some(brokers),
         max_skew: 1,
         min_domains,
+        // Otherwise a zone with only tainted nodes counts as an empty one, and keeps the other zones at one broker.
+        node_taints_policy: Some("Honor".to_owned()),
         topology_key: ZONE_LABEL.to_owned(),
         when_unsatisfiable: when_unsatisfiable.to_owned(),
         ..TopologySpreadConstraint::default()

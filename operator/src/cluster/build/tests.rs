@@ -243,7 +243,7 @@ fn spread_becomes_rules_for_the_scheduler_and_what_is_unset_changes_nothing() {
     );
     let mut rule = json!({
         "labelSelector": term["labelSelector"], "topologyKey": "topology.kubernetes.io/zone",
-        "maxSkew": 1, "whenUnsatisfiable": "ScheduleAnyway",
+        "maxSkew": 1, "nodeTaintsPolicy": "Honor", "whenUnsatisfiable": "ScheduleAnyway",
     });
     assert_eq!(
         pod(json!({ "zones": "Preferred" }))["topologySpreadConstraints"],

@@ -14,7 +14,7 @@ use crate::cluster::{
     claim_annotations, disruption, growth, limits,
     lost_volumes::{self, Deletion},
     material::own::OwnCertificate,
-    membership::{self, MemberChange},
+    membership::{self, Change, MemberChange},
     objects::Applied,
     observed::Observed,
     restart::{RestartStep, is_ready},
@@ -128,7 +128,10 @@ fn broker_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
         // Zones come first, because a change of members places replicas.
         let zones = zones::due(cluster, &state.locations, views);
         steps.extend((!zones.is_empty()).then_some(Step::SendZones(zones)));
-        let changes = membership::due(cluster, views);
+        let mut changes = membership::due(cluster, views);
+        if state.locations.forbids_scale_down(cluster) {
+            changes.retain(|due| due.change != Change::Drain);
+        }
         if let Some((pod, _)) = views.of_majority().filter(|_| !changes.is_empty()) {
             let pod = pod.clone();
             steps.push(Step::ChangeMembers { pod, changes });

@@ -111,6 +111,13 @@ fn scaling_down(cluster: &ValidatedCluster, state: &ClusterState) -> Option<(&'s
                 "the brokers' image is too old to move shards: set spec.image to a newer one. {way_back}"
             ),
         ),
+        (Some(member), _) if !member.draining && state.locations.forbids_scale_down(cluster) => (
+            "UnevenZones",
+            format!(
+                "spec.replicas: the pods that would stay are not spread evenly over three zones: choose another number, or set \
+                 spec.scheduling.spread.zones to Preferred. {way_back}"
+            ),
+        ),
         (Some(member), Some(refusal)) => (
             "TooFewReplicas",
             format!(

@@ -7,16 +7,13 @@ use crate::{
     brokers::SMALLEST_CLUSTER,
     cluster::{
         validated::ValidatedCluster,
-        zones::{Locations, UnknownZone},
+        zones::{self, ENOUGH_ZONES, Locations, UnknownZone},
     },
     k8s::nodes::ZONE_LABEL,
 };
 
 const SPREAD: &str = "Spread";
-/// With fewer zones, one of them has two of a shard's three replicas.
-const ENOUGH_ZONES: usize = 3;
-const STAYS: &str =
-    "A broker whose volume is tied to its node or zone stays there until it gets a new volume";
+const STAYS: &str = "A broker whose volume is tied to its node or zone moves only with a new volume, and Required would leave its pod pending";
 
 /// The condition, if there are several brokers. It never affects Ready.
 pub(super) fn finding(cluster: &ValidatedCluster, state: &ClusterState) -> Option<Finding> {
@@ -29,9 +26,12 @@ pub(super) fn finding(cluster: &ValidatedCluster, state: &ClusterState) -> Optio
         return Some(Finding::unknown(SPREAD, "Unscheduled", message));
     }
     let zones = Vec::from_iter(locations.distinct_zones());
-    let policy = cluster.scheduling.spread.and_then(|spread| spread.zones);
+    let policy = zones::policy(cluster);
+    let ignores_zones = policy == Some(SpreadPolicy::None) && cluster.replicas > SMALLEST_CLUSTER;
     let why_unknown = match &locations.unknown {
-        None if zones.len() >= ENOUGH_ZONES => return Some(over_zones(cluster, state, &zones.join(", "))),
+        None if zones.len() >= ENOUGH_ZONES && !ignores_zones => {
+            return Some(over_zones(cluster, state, &zones.join(", ")));
+        }
         None => None,
         Some(UnknownZone::Unreadable(why)) => return Some(Finding::unknown(SPREAD, "ZonesUnknown", why)),
         Some(UnknownZone::Forbidden) => Some(
@@ -56,8 +56,8 @@ fn shared_node(locations: &Locations, why_unknown: Option<&str>) -> Option<Findi
         .map(|why| format!(". Also, {why}"))
         .unwrap_or_default();
     let message = format!(
-        "pods {pod} and {other} share node {node}, whose loss can stop quorum shards and the catalogue: add nodes, and set \
-         spec.scheduling.spread.nodes to Required. {STAYS}{zones}"
+        "pods {pod} and {other} share node {node}, whose loss can stop quorum shards and the catalogue: add nodes, and \
+         see spec.scheduling.spread.nodes. {STAYS}{zones}"
     );
     Some(Finding::no(SPREAD, "SharedNode", message))
 }
@@ -76,7 +76,7 @@ fn on_own_nodes(policy: Option<SpreadPolicy>, zones: &str, why_unknown: Option<S
         (None, Some(SpreadPolicy::Required | SpreadPolicy::Preferred) | None) => {
             let message = format!(
                 "all brokers are in {zones}, so the loss of a zone can stop quorum shards and the catalogue: add nodes in three \
-                 zones and set spec.scheduling.spread.zones to Required, or set it to None to accept this. {STAYS}"
+                 zones and set spec.scheduling.spread.zones to Preferred, or set it to None to accept this. {STAYS}"
             );
             Finding::no(SPREAD, "TooFewZones", message)
         }

@@ -98,3 +98,21 @@ async fn five_brokers_get_their_zones_once_they_can_store_them_and_never_lose_th
     schedule(&model, "a1 a1 a2 b1 c1");
     assert_eq!(expect(&model, "False Moving", "").await, ["2 in a"]);
 }
+
+#[tokio::test]
+async fn scaling_down_waits_while_it_would_break_a_required_spread() {
+    let model = Model::of(5).await;
+    let mut spec = model.lab.api.get(CLUSTER).unwrap()["spec"].take();
+    spec["scheduling"] = json!({ "spread": { "zones": "Required" } });
+    model.lab.edit(CLUSTER, "/spec", spec);
+    model.finish().await;
+    schedule(&model, "a1 a2 b1 b2 c1");
+    model.scale(4);
+    for _ in 0..3 {
+        model.step().await;
+    }
+    assert_eq!(model.brokers().members.len(), 5);
+    assert_eq!(model.lab.condition("Ready").reason, "UnevenZones");
+    schedule(&model, "a1 a2 b1 c1 b2");
+    assert_eq!(model.finish().await, ["PUT 4/drain", "DELETE 4"]);
+}
