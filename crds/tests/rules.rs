@@ -231,17 +231,21 @@ fn bad_clusters_are_refused_with_what_to_do() {
             json!({ "memoryBudgetBytes": 1_i64 << 30 }),
             "below resources.limits.memory",
         ),
-        ("/tls", json!({ "extraNames": ["a"] }), "managed: {}"),
-        ("/tls", json!({ "secretName": "shop/Felix" }), "tls.secretName"),
-        ("/tls", json!({ "caNamespaces": ["*"] }), "tls.caNamespaces"),
-        ("/tls", json!({ "caNamespaces": [] }), "managed: {}"),
-        (
-            "/tls",
-            json!({ "managed": {}, "extraNames": ["a b"] }),
-            "DNS names",
-        ),
     ] {
         refused(&cluster(&with(small(), pointer, value)), message);
+    }
+}
+
+#[test]
+fn bad_certificate_fields_are_refused_with_what_to_do() {
+    for (tls, message) in [
+        (json!({ "extraNames": ["a"] }), "managed: {}"),
+        (json!({ "secretName": "shop/Felix" }), "tls.secretName"),
+        (json!({ "caNamespaces": ["*"] }), "tls.caNamespaces"),
+        (json!({ "caNamespaces": [] }), "managed: {}"),
+        (json!({ "managed": {}, "extraNames": ["a b"] }), "DNS names"),
+    ] {
+        refused(&cluster(&with(small(), "/tls", tls)), message);
     }
 }
 

@@ -162,9 +162,12 @@ mod tests {
         put(&mut catalogue, "a", json!({})).unwrap();
         let before = catalogue.clone();
         let rate = |bytes: u64, shards: u16| json!({"publishBytesPerSecond": bytes, "shards": shards});
-        let field = |error| match error {
-            ChangeError::Invalid(SpecError { field, .. }) | ChangeError::Immutable { field } => field,
-            other => panic!("{other}"),
+        let field = |error| {
+            let (ChangeError::Invalid(SpecError { field, .. }) | ChangeError::Immutable { field }) = error
+            else {
+                panic!("{error}");
+            };
+            field
         };
         for name in ["a", "b"] {
             assert_eq!(

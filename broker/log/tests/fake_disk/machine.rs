@@ -488,7 +488,7 @@ impl File for FakeFile {
         }
         let is_new = self.known_failures.swap(inode.failed_write_backs, Relaxed) < inode.failed_write_backs;
         let unreported = inode.last_error.as_ref().filter(|_| is_new);
-        attempt.and(unreported.map_or(Ok(()), |error| Err(copy_of(error))))
+        attempt.and_then(|()| unreported.map_or(Ok(()), |error| Err(copy_of(error))))
     }
 }
 
