@@ -146,12 +146,14 @@ impl Disk {
             .map(|()| self.count_sync())
     }
 
-    /// Syncs a file to which `batches` were written, and reports the group commit to the observer.
+    /// Syncs a file to which `batches` were written, and reports the group commit to the observer. `waited` is the time for which
+    /// the write has waited for the device already.
     pub(crate) fn commit(
         &self,
         file: &dyn File,
         kind: CommitFile,
         batches: &[FramedBatch],
+        waited: Duration,
     ) -> io::Result<()> {
         let began = self.machine.monotonic_time();
         file.sync()?;
@@ -160,7 +162,7 @@ impl Disk {
             file: kind,
             batches: batches.len() as u64,
             bytes: batches.iter().map(|framed| framed.batch.len() as u64).sum(),
-            sync_time: self.machine.monotonic_time().saturating_sub(began),
+            sync_time: waited + self.machine.monotonic_time().saturating_sub(began),
         });
         Ok(())
     }

@@ -11,6 +11,7 @@ use std::{
     io::{self, IoSlice},
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 use bytes::BufMut;
@@ -111,7 +112,7 @@ impl JournalFile {
             // the broker has promised something.
             return self.file.sync();
         }
-        disk.commit(&*self.file, CommitFile::Journal, batches)
+        disk.commit(&*self.file, CommitFile::Journal, batches, Duration::ZERO)
     }
 
     /// Records in the header how far the file is synced, so that damage to the last entries is not mistaken for a torn write. The

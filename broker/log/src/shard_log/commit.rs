@@ -48,8 +48,17 @@ impl SegmentCommit {
 
     fn sync(&self, log: &ShardLog) {
         self.synced.get_or_init(|| {
-            self.write(log)
-                .and_then(|file| log.disk.commit(file, CommitFile::Segment, &self.batches))
+            let began = log.disk.machine.monotonic_time();
+            let written = self.write(log);
+            // A slow device delays a direct write, not the sync after it.
+            let ended = if self.is_direct {
+                log.disk.machine.monotonic_time()
+            } else {
+                began
+            };
+            let waited = ended.saturating_sub(began);
+            written
+                .and_then(|file| log.disk.commit(file, CommitFile::Segment, &self.batches, waited))
                 // Do not wait for the write slot with this: readers must know at once that the kernel may have dropped pages.
                 .inspect_err(|error| log.stall_or_record_failure(error))
         });
