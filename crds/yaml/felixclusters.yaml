@@ -1487,6 +1487,11 @@ spec:
                 items:
                   description: A Node that had a broker's volume.
                   properties:
+                    checkedAt:
+                      description: When it last said so, to within a minute.
+                      format: date-time
+                      maxLength: 40
+                      type: string
                     hostName:
                       description: The value of kubernetes.io/hostname to which the volume is pinned.
                       maxLength: 63
@@ -1498,6 +1503,7 @@ spec:
                       maxLength: 40
                       type: string
                   required:
+                  - checkedAt
                   - hostName
                   - since
                   type: object

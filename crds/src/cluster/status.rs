@@ -98,6 +98,9 @@ pub struct MissingNode {
     /// Since when the API server has said that there is no such Node.
     #[schemars(schema_with = "bounds::time")]
     pub since: String,
+    /// When it last said so, to within a minute.
+    #[schemars(schema_with = "bounds::time")]
+    pub checked_at: String,
 }
 
 /// The state that one broker reports.

@@ -5,7 +5,7 @@
 
 use felix_admin::Member;
 use felix_crds::{FelixCluster, Finding, MissingNode, ReplaceLostVolumesSpec};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 
 use super::facts::{Consent, Location, VolumeFacts};
@@ -20,6 +20,11 @@ use crate::{
 const REPLACEABLE: &str = "VolumesReplaceable";
 /// The remedy where the operator does not act.
 const BY_HAND: &str = "see \"Lost volumes\" in the manual";
+
+/// How often the status records that a Node is still missing.
+const CHECK_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
+/// After so long without such a record the time starts again, because no Node can register while the API server is down.
+const MAX_UNCHECKED: SignedDuration = SignedDuration::from_mins(3);
 
 /// What to delete.
 #[derive(Clone, Debug, PartialEq)]
@@ -64,16 +69,20 @@ pub(crate) fn decide(
     })
 }
 
-/// The Nodes that are missing now, for the status. After any other response about a Node, its time starts again.
+/// The Node whose time is running, for the status. After any other response about it, its time starts again. No time runs while
+/// several are missing: the one that returns last would otherwise be overdue while it still starts.
 pub(crate) fn missing_nodes(object: &FelixCluster, facts: &VolumeFacts) -> Vec<MissingNode> {
-    let mut hosts: Vec<&str> = missing(facts).map(|(_, host)| host).collect();
-    hosts.sort_unstable();
-    hosts.dedup();
-    let entry = |host: &str| MissingNode {
-        host_name: host.to_owned(),
-        since: time_stamp(missing_since(object, host).unwrap_or(facts.read_at)),
+    let [(_, host)] = Vec::from_iter(missing(facts))[..] else {
+        return Vec::new();
     };
-    hosts.into_iter().map(entry).collect()
+    let now = facts.read_at;
+    let (since, checked_at) = known_times(object, host, now).unwrap_or((now, now));
+    let is_due = now.duration_since(checked_at) >= CHECK_INTERVAL;
+    vec![MissingNode {
+        host_name: host.to_owned(),
+        since: time_stamp(since),
+        checked_at: time_stamp(if is_due { now } else { checked_at }),
+    }]
 }
 
 /// Ordinal and host name of each volume whose Node is missing.
@@ -86,9 +95,12 @@ fn missing(facts: &VolumeFacts) -> impl Iterator<Item = (i32, &str)> {
     })
 }
 
-fn missing_since(object: &FelixCluster, host: &str) -> Option<Timestamp> {
+/// Since when the Node has been missing, and when that was last confirmed. `None` if the confirmations have stopped for too long.
+fn known_times(object: &FelixCluster, host: &str, now: Timestamp) -> Option<(Timestamp, Timestamp)> {
     let mut known = object.status.as_ref()?.missing_nodes.iter();
-    known.find(|node| node.host_name == host)?.since.parse().ok()
+    let node = known.find(|node| node.host_name == host)?;
+    let (since, checked_at) = (node.since.parse().ok()?, node.checked_at.parse().ok()?);
+    (now.duration_since(checked_at) <= MAX_UNCHECKED).then_some((since, checked_at))
 }
 
 fn is_unscheduled(pod: &Pod) -> bool {
@@ -218,7 +230,8 @@ impl Case<'_> {
     /// Obstacles that waiting does not remove. They are reported at once.
     fn check_replaceable(&self, pod: &str) -> Result<(), Finding> {
         if !self.cluster.keeps(pod) {
-            let message = "The pod is not replaced, because spec.replicas no longer includes it";
+            let message =
+                "The pod is not replaced, because spec.replicas no longer includes it. Raise that again";
             return Err(Finding::no(REPLACEABLE, "ScalingDown", message));
         }
         let views = self.state.views.by_pod.values();
@@ -241,7 +254,7 @@ impl Case<'_> {
         let pod = self.state.workload.pod(pod).filter(|pod| is_unscheduled(pod));
         let due = pod.and_then(|pod| {
             let created = pod.metadata.creation_timestamp.as_ref()?.0;
-            let since = missing_since(self.object, host).unwrap_or(now);
+            let since = known_times(self.object, host, now).map_or(now, |(since, _)| since);
             since.max(created).checked_add(after.duration().ok()?).ok()
         });
         match due {
@@ -277,7 +290,7 @@ impl Case<'_> {
         }
         if let Some(former) = rest.iter().find(|member| !member.up) {
             return Err(degraded(&format!(
-                "a former broker of pod {} is not replaced yet",
+                "a former broker of pod {} is not replaced yet. If that lasts, two volumes are lost: {BY_HAND}",
                 former.name
             )));
         }

@@ -79,8 +79,12 @@ async fn keeps_all_claims(space: &Space) -> Result<()> {
     kube(&["remove-node", "1"]).await?;
     kube(&["remove-node", "3"]).await?;
     is_kept("SeveralVolumesLost", 2).await?;
-    // Otherwise the node that returns second would be the only one missing for a moment, and overdue.
-    allow_reading_nodes(space, false).await?;
+    // The time of the node that returns second starts when the first is back, and it may need more than the shortest one.
+    change(
+        space,
+        json!({ "storage": { "replaceLostVolumes": { "after": "10m" } } }),
+    )
+    .await?;
     return_nodes(space, &load, &["1", "3"]).await?;
 
     let records = load.finish().await?;

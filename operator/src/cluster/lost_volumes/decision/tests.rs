@@ -40,6 +40,7 @@ impl World {
             missing_nodes: vec![MissingNode {
                 host_name: "b".to_owned(),
                 since: NOON.to_owned(),
+                checked_at: time_stamp(at(540)),
             }],
             ..FelixClusterStatus::default()
         });
@@ -212,6 +213,7 @@ fn the_node_must_have_been_missing_and_the_pod_unscheduled_for_the_whole_time() 
         &[
             |w| w.state.volumes.read_at = at(599),
             |w| w.known().clear(),
+            |w| w.known()[0].checked_at = time_stamp(at(419)),
             |w| w.known()[0].host_name = "c".to_owned(),
             |w| w.known()[0].since = "yesterday".to_owned(),
             |w| w.known()[0].since = time_stamp(at(9000)),
@@ -222,6 +224,21 @@ fn the_node_must_have_been_missing_and_the_pod_unscheduled_for_the_whole_time() 
             |w| drop(w.state.workload.pods.remove(1)),
         ],
     );
+}
+
+#[test]
+fn the_time_runs_only_while_one_node_is_missing_and_that_is_confirmed() {
+    let mut world = World::of(3);
+    for (now, since, checked_at) in [(599, 0, 540), (600, 0, 600), (721, 721, 721)] {
+        world.state.volumes.read_at = at(now);
+        let node = missing_nodes(&world.object, &world.state.volumes).remove(0);
+        assert_eq!(
+            [node.since, node.checked_at],
+            [since, checked_at].map(at).map(time_stamp)
+        );
+    }
+    world.locate(2, Location::MissingNode("c".to_owned()));
+    assert_eq!(missing_nodes(&world.object, &world.state.volumes), []);
 }
 
 #[test]
