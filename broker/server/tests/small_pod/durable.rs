@@ -1,9 +1,10 @@
-//! A small pod serves 2,000 durable streams, also after a kill.
+//! A small pod serves 2,000 durable streams, also after a kill, and large batches with many readers behind the ring.
 
 use std::{fs, os::unix::fs::MetadataExt, path::Path, time::Instant};
 
 use felix_client::{Record, Start};
 use serde_json::json;
+use tokio::task::JoinSet;
 
 use crate::{
     pod::Pod,
@@ -35,6 +36,46 @@ async fn two_thousand_durable_streams_take_a_record_each_also_after_a_kill() {
             assert_eq!(next_number(&mut subscription).await, offset * STREAMS + stream);
         }
     }
+    pod.check().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn direct_segments_are_read_by_fast_and_stalled_subscribers_within_the_memory_limit() {
+    const BEGUN: &str = "felix_log_direct_segments_total{file=\"new\"}";
+    const RECORDS_IN_64_MIB: u64 = 4096;
+    let pod = Pod::start(&[]).await;
+    pod.create_stream("large", json!({ "class": "durable" })).await;
+    let client = pod.client(64 << 20).await;
+    let publisher = within(client.publisher("large").open()).await.unwrap();
+    let (mut records, mut direct_rounds) = (0, 0);
+    while direct_rounds < 3 {
+        let mut last = None;
+        for number in records..records + RECORDS_IN_64_MIB {
+            let record = Record::new(numbered(number, 16 << 10));
+            last = Some(within(publisher.send(record)).await.unwrap());
+        }
+        within(last.unwrap()).await.unwrap();
+        records += RECORDS_IN_64_MIB;
+        direct_rounds += u64::from(pod.metric(BEGUN).await > 0);
+        assert!(records < 64 * RECORDS_IN_64_MIB, "no direct segment was begun");
+    }
+    let (mut stalled, mut readers) = (Vec::new(), JoinSet::new());
+    for number in 0..18 {
+        let client = pod.client(64 << 20).await;
+        let opened = client.subscribe("large").start(Start::Earliest).open();
+        let mut subscription = within(opened).await.unwrap();
+        if number < 16 {
+            stalled.push((client, subscription));
+            continue;
+        }
+        readers.spawn(async move {
+            for expected in 0..records {
+                assert_eq!(next_number(&mut subscription).await, expected);
+            }
+            drop(client);
+        });
+    }
+    readers.join_all().await;
     pod.check().await;
 }
 
