@@ -47,7 +47,7 @@ async fn start(space: &Space) -> Result<(Vec<Broker>, Load)> {
     until_nodes_take_pods(space).await?;
     space.install_operator(&["rbac.readNodes=true"]).await?;
     let six = json!({
-        "replicas": BROKERS, "storage": { "size": "1Gi" }, "resources": { "limits": { "memory": "1Gi" } },
+        "replicas": BROKERS, "storage": { "size": "1Gi" }, "resources": { "limits": { "memory": "768Mi" } },
         "scheduling": { "spread": { "zones": "Required" } },
     });
     let orders = stream(
