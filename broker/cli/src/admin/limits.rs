@@ -27,7 +27,7 @@ pub(crate) async fn of_cluster(
     let changed = retry_conflicts(async || change_cluster(&api, flags).await).await;
     let limits = changed.map_err(to_failure)?.spec;
     let text = format!(
-        "default retention bytes: {}\nconnections per identity: {}",
+        "default retention bytes: {}; connections per identity: {}",
         or_none(limits.default_retention_bytes),
         or_none(limits.connections_per_identity.map(u64::from)),
     );

@@ -27,7 +27,7 @@ async fn a_flag_changes_its_own_limit_and_no_other() {
             .ends(0)
             .await
             .text,
-        "default retention bytes: none\nconnections per identity: 5\n"
+        "default retention bytes: none; connections per identity: 5\n"
     );
     let too_low = broker.felix("limits --connections-per-identity 0");
     too_low.ends(2).await.noted("--connections-per-identity: is 0");
