@@ -313,8 +313,9 @@ impl Cluster {
         if shard.is_steady() || shard.placement(broker).as_ref() != Some(state.replica().placement()) {
             return;
         }
-        // A log that is not open yet may still turn out to be damaged, even if nothing was ever published.
-        if state.read_to == shard.end() && state.replica().status().role != Role::Opening {
+        // A log that is not open may still turn out to be damaged, even if nothing was ever published.
+        let is_open = !matches!(state.replica().status().role, Role::Opening | Role::Failed);
+        if state.read_to == shard.end() && is_open {
             shard
                 .damaged_replica
                 .take_if(|id| *id == state.replica().placement().id);
