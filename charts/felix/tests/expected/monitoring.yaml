@@ -491,7 +491,7 @@ spec:
           annotations:
             runbook_url: docs/src/alerts.md#felixclientsrefused
             summary: Brokers in {{ $labels.namespace }} refuse clients because of the limit {{ $labels.limit }}
-            description: Raise the memory limit of the FelixCluster, from which the limits follow, or find the client that opens so many.
+            description: Raise the FelixCluster's memory limit or its limits.connectionsPerIdentity, or find the client that opens so many.
         - alert: FelixCertificateExpires
           expr: felix_tls_certificate_expiry_seconds < 14 * 86400
           for: 1h
