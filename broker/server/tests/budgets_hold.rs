@@ -244,19 +244,28 @@ async fn closed_publishers_do_not_enlarge_the_receive_window_of_their_connection
     for producer in 0..16 {
         publishers.push(publisher_of(&connection, producer).await);
     }
+    let budget = value(&broker, "felix_memory_budget_bytes{share=\"receive\"}");
+    // The window has to grow to half of the budget. Beyond that, a write that waits is given up.
+    let timeout = |sent: u64| {
+        if sent < budget / 2 {
+            TIMEOUT
+        } else {
+            Duration::from_millis(100)
+        }
+    };
     let mut unread = 0;
     for (producer, (send, _recv)) in (0..).zip(&mut publishers) {
         let batch = batch(producer, 0, &[0; LARGE]);
         let mut rest = &batch[..];
         // A write returns at once for as many bytes as the broker's flow control allows.
         while !rest.is_empty()
-            && let Ok(taken) = tokio::time::timeout(Duration::from_millis(100), send.write(rest)).await
+            && let Ok(taken) = tokio::time::timeout(timeout(unread), send.write(rest)).await
         {
-            rest = &rest[taken.unwrap()..];
+            let taken = taken.unwrap();
+            rest = &rest[taken..];
+            unread += taken as u64;
         }
-        unread += (batch.len() - rest.len()) as u64;
     }
-    let budget = value(&broker, "felix_memory_budget_bytes{share=\"receive\"}");
     assert!((budget / 2..budget).contains(&unread), "{unread} of {budget}");
     broker.shutdown().await;
 }
@@ -369,17 +378,22 @@ async fn batches_begun(
     };
     let flight = [before, &half.to_bytes(), &[0; 1000]].concat();
     let (mut hostile, mut quiet) = (Vec::new(), Vec::new());
+    let mut waiting = Vec::new();
     for _ in 0..2 {
         let (endpoint, connection, control, responses) = greeted_by(broker, config.clone()).await;
-        // A connection may hold half of the share, so its second publisher gets nothing.
-        for _ in 0..2 {
-            let (mut send, recv) = publisher(&connection).await;
-            within(send.write_all(&flight)).await.unwrap();
-            hostile.push((send, recv));
-        }
+        let (mut send, recv) = publisher(&connection).await;
+        within(send.write_all(&flight)).await.unwrap();
+        hostile.push((send, recv));
+        waiting.push(publisher(&connection).await);
         quiet.push((endpoint, control, responses));
     }
+    // The memory stays taken only while nobody waits for it.
     until_metric(broker, IN_FLIGHT, |used| used == budget).await;
+    // A connection may hold half of the share, so its second publisher gets nothing.
+    for (send, _) in &mut waiting {
+        within(send.write_all(&flight)).await.unwrap();
+    }
+    hostile.extend(waiting);
     (hostile, quiet)
 }
 

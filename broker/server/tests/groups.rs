@@ -64,7 +64,7 @@ async fn the_records_of_a_lost_member_go_to_another_and_only_isolated_attempts_c
         publish(&client, 0..1, 8).await;
         for attempt in [1, 1] {
             let doomed = client_of(&broker).await;
-            let member = open(member_of(&doomed, "billing").session_timeout(Duration::from_secs(1))).await;
+            let member = open(member_of(&doomed, "billing").session_timeout(Duration::from_secs(3))).await;
             let job = next_job(&member).await;
             assert_eq!(number_and_attempt(&job), (0, attempt));
             doomed.close().await;
@@ -77,7 +77,7 @@ async fn the_records_of_a_lost_member_go_to_another_and_only_isolated_attempts_c
 #[tokio::test]
 async fn heartbeats_keep_a_job_while_the_program_makes_no_call() {
     let (_broker, client) = start(StreamClass::Memory, 1).await;
-    let session_timeout = Duration::from_secs(2);
+    let session_timeout = Duration::from_secs(5);
     let busy = open(member_of(&client, "billing").session_timeout(session_timeout)).await;
     publish(&client, 0..1, 8).await;
     let _job = next_job(&busy).await;

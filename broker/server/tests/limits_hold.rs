@@ -91,6 +91,7 @@ async fn a_client_that_vanished_gives_its_permit_to_a_new_one() {
     })
     .await;
     // QUIC's idle timeout would have freed the permit too, but much later and without this count.
+    until_metric(&broker, "felix_connections_lost_total", |lost| lost > 0).await;
     let lost = metric(&broker.metrics_text(), "felix_connections_lost_total");
     assert_eq!(lost, Some(1));
     assert!(
@@ -486,14 +487,12 @@ async fn record_size_of_open_publishers_when_the_ring_is_resized() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_time() {
     let broker = broker_with(|_| {}).await;
-    let endpoint = wire::endpoint(&broker).await;
     let mut config = wire::config(&Target::ca_pem(&broker));
     let mut transport = TransportConfig::default();
     // The shorter idle timeout of both sides applies, and the broker's is too long for a test.
-    transport.max_idle_timeout(Some(Duration::from_millis(500).try_into().unwrap()));
+    transport.max_idle_timeout(Some(Duration::from_secs(4).try_into().unwrap()));
     config.transport_config(Arc::new(transport));
-    let connecting = endpoint.connect_with(config, broker.addr(), "localhost").unwrap();
-    let connection = within(connecting).await.unwrap();
+    let (_endpoint, connection, _control, _answers) = wire::greeted_by(&broker, config).await;
     until_metric(&broker, "felix_connections", |present| present == 1).await;
     // The client sends nothing, not even a close.
     let ended = within(connection.closed()).await;

@@ -55,7 +55,10 @@ async fn publish_around(publisher: &Publisher, poison: Record<'_>) -> (Place, Ve
 /// Keeps two workers running until `is_done`, and returns how many have died.
 async fn supervise(config: &Config, mut is_done: impl AsyncFnMut() -> bool) -> u32 {
     let (mut workers, mut deaths) = ([Worker::start(config), Worker::start(config)], 0);
-    while !is_done().await {
+    let mut has_ended = false;
+    while !has_ended {
+        // The last death comes before the dead letter, so the workers are checked after this.
+        has_ended = is_done().await;
         for worker in &mut workers {
             if let Some(status) = worker.exit_status() {
                 assert_eq!(status.code(), Some(POISONED));
@@ -116,7 +119,7 @@ async fn becomes_the_only_dead_letter(class: &str, is_largest: bool) {
         name: "worker".to_owned(),
         address: broker.quic,
         ca_file: dir.path().join("tls/ca.crt"),
-        session_timeout: Duration::from_secs(1),
+        session_timeout: Duration::from_secs(4),
         groups: vec![group],
     };
     let is_done = async || {

@@ -75,6 +75,10 @@ async fn ten_subscriptions_get_every_record_of_many() {
     for reader in readers {
         within(reader).await.unwrap();
     }
+    until_metric(&broker, "felix_subscribe_records_total", |sent| {
+        sent >= 10 * RECORDS
+    })
+    .await;
     let text = broker.metrics_text();
     assert_eq!(metric(&text, "felix_publish_records_total"), Some(RECORDS));
     assert_eq!(metric(&text, "felix_subscribe_records_total"), Some(10 * RECORDS));

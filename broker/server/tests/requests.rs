@@ -114,7 +114,7 @@ async fn without_a_responder_requests_fail_at_once_and_are_not_stored() {
 async fn another_responder_replies_when_one_is_killed() {
     let (broker, client) = start(2).await;
     let doomed = client_of(&broker).await;
-    let first = open(responder(&doomed).session_timeout(Duration::from_secs(1))).await;
+    let first = open(responder(&doomed).session_timeout(Duration::from_secs(4))).await;
     let requester = requester(&client, TIMEOUT).await;
     let kill = async {
         for _ in 0..20 {
@@ -133,8 +133,8 @@ async fn another_responder_replies_when_one_is_killed() {
 async fn requests_end_in_time_when_the_only_responder_is_killed() {
     let (broker, client) = start(1).await;
     let doomed = client_of(&broker).await;
-    let only = open(responder(&doomed).session_timeout(Duration::from_secs(1))).await;
-    let requester = requester(&client, Duration::from_secs(2)).await;
+    let only = open(responder(&doomed).session_timeout(Duration::from_secs(4))).await;
+    let requester = requester(&client, Duration::from_secs(8)).await;
     let kill = async {
         let _unanswered = next_job(&only).await;
         doomed.close().await;

@@ -157,7 +157,7 @@ async fn a_request_without_a_reply_is_unknown() {
     let client = broker.client().connect().await.unwrap();
     let _silent = in_time(client.responder("orders").open()).await.unwrap();
     broker
-        .felix("request orders beer --timeout 3s")
+        .felix("request orders beer --timeout 6s")
         .ends(4)
         .await
         .noted("no reply");

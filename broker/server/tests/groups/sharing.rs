@@ -35,7 +35,9 @@ async fn slow_jobs_spread_over_new_workers_at_once() {
         jobs as f64 / began.elapsed().as_secs_f64()
     };
     add(&mut workers).await;
-    publish(&client, 0..80, 8).await;
+    // Short jobs must not run out while the workers join.
+    let records = if is_long { 80 } else { 400 };
+    publish(&client, 0..records, 8).await;
     workers.until_begun(1).await;
     let alone = rate_of_next(&workers, 4).await;
     for _ in 0..4 {
@@ -44,8 +46,8 @@ async fn slow_jobs_spread_over_new_workers_at_once() {
     workers.until_begun(10).await;
     let first = workers.begun();
     let together = rate_of_next(&workers, 50).await;
-    let history = workers.finish_once_each(80).await;
-    let counts = counts(&history[first..], 5);
+    let history = workers.finish_once_each(records).await;
+    let counts = counts(&history[first..history.len().min(first + 70)], 5);
     println!("jobs a second: {alone:.2} with 1 worker, {together:.2} with 5; their shares: {counts:?}");
     assert!(counts.iter().all(|count| *count >= 5), "{counts:?}");
     assert!(!is_long || together >= 4.7 * alone);
