@@ -24,7 +24,7 @@ use crate::results::{self, Header, Line};
 use crate::servers::nats::nats_program;
 use crate::servers::process::broker_program;
 use crate::{disk, latency};
-use on_stream::OnStream;
+use on_stream::StreamSweep;
 use plan::Run;
 use progress::Progress;
 
@@ -61,7 +61,7 @@ async fn run_as_job(mut session: Session<'_>, sweep: Sweep, mut job: Job) -> any
     let measure = async {
         let opened = job
             .cancel
-            .run_until_cancelled(OnStream::open(&job, args, sweep))
+            .run_until_cancelled(StreamSweep::open(&job, args, sweep))
             .await;
         let mut stream = opened.context("stopped before the first run")??;
         let ended = session.run(Some(&mut stream)).await;
@@ -135,7 +135,7 @@ impl<'a> Session<'a> {
     }
 
     /// Measures on the given stream, if there is one. Returns the number of runs that have failed.
-    async fn run(&mut self, mut stream: Option<&mut OnStream<'_>>) -> anyhow::Result<usize> {
+    async fn run(&mut self, mut stream: Option<&mut StreamSweep<'_>>) -> anyhow::Result<usize> {
         let (trials, long) = (self.args.trials, self.args.long);
         eprintln!("{}", self.progress.announcement());
         println!("{}; medians of {trials} trial(s)", self.header.environment.line());
@@ -165,7 +165,7 @@ impl<'a> Session<'a> {
     async fn measure(
         &mut self,
         runs: Vec<Run>,
-        mut stream: Option<&mut OnStream<'_>>,
+        mut stream: Option<&mut StreamSweep<'_>>,
     ) -> anyhow::Result<Vec<SweepLine>> {
         let mut lines = Vec::with_capacity(runs.len());
         for run in runs {

@@ -24,7 +24,7 @@ pub(super) fn report(runs: &Runs<'_>, note: Option<&str>) -> Report {
         title: title.into(),
         blocks,
     };
-    let sweeps = sweeps::Swept::all(&runs.sweeps);
+    let sweeps = sweeps::SweepRun::all(&runs.sweeps);
     let matrices = matrix::Matrix::all(&runs.matrices);
     let mut side_by_side = systems::blocks(&sweeps);
     side_by_side.extend(comparisons::blocks(&runs.comparisons));

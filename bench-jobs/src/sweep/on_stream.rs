@@ -41,7 +41,7 @@ pub(super) fn sweep_of(args: &SweepArgs) -> anyhow::Result<Sweep> {
 }
 
 /// What pod 0 knows about the stream, and has measured on it.
-pub(super) struct OnStream<'a> {
+pub(super) struct StreamSweep<'a> {
     job: &'a Job,
     name: String,
     class: Class,
@@ -55,7 +55,7 @@ pub(super) struct OnStream<'a> {
     measured: Vec<(SweepLine, RowSummary)>,
 }
 
-impl<'a> OnStream<'a> {
+impl<'a> StreamSweep<'a> {
     /// Asks the broker about the stream.
     pub(super) async fn open(job: &'a Job, args: &SweepArgs, sweep: Sweep) -> anyhow::Result<Self> {
         let (target, name) = (job.target.as_ref().context("no --address")?, &args.job.stream);

@@ -35,7 +35,7 @@ pub(super) struct Message {
 }
 
 /// The latest message of another pod.
-struct Heard {
+struct LastMessage {
     message: Message,
     /// When it came, in [`Protocol::delivering`].
     at: Duration,
@@ -45,7 +45,7 @@ struct Heard {
 pub(super) struct Protocol {
     own: Message,
     /// By index. Pod 0 listens to all others, and they listen only to pod 0.
-    heard: Vec<Option<Heard>>,
+    last_messages: Vec<Option<LastMessage>>,
     timeout: Duration,
     join_timeout: Duration,
     /// When a message of this pod last came back.
@@ -67,7 +67,7 @@ impl Protocol {
                 body: None,
                 failure: None,
             },
-            heard: (0..membership.place.count).map(|_| None).collect(),
+            last_messages: (0..membership.place.count).map(|_| None).collect(),
             timeout: membership.timeout,
             join_timeout: membership.join_timeout,
             last_echo: Duration::ZERO,
@@ -94,7 +94,7 @@ impl Protocol {
     pub(super) fn awaited(&self) -> Option<Vec<&str>> {
         let step = self.own.step + u64::from(self.own.pod == 0);
         let body = |pod: u32| {
-            let message = &self.heard[pod as usize].as_ref()?.message;
+            let message = &self.last_messages[pod as usize].as_ref()?.message;
             message.body.as_deref().filter(|_| message.step == step)
         };
         self.partners().map(body).collect()
@@ -118,7 +118,7 @@ impl Protocol {
                 self.own.body = None;
             }
             let (pod, at) = (message.pod as usize, self.delivering);
-            self.heard[pod] = Some(Heard { message, at });
+            self.last_messages[pod] = Some(LastMessage { message, at });
         }
     }
 
@@ -130,7 +130,7 @@ impl Protocol {
                 message.pods, self.own.pod
             ));
         }
-        let known = self.heard.get(pod as usize)?.as_ref();
+        let known = self.last_messages.get(pod as usize)?.as_ref();
         let is_second =
             pod == self.own.pod || known.is_some_and(|known| known.message.process != message.process);
         is_second.then(|| {
@@ -156,14 +156,14 @@ impl Protocol {
     }
 
     fn why_lost(&self, pod: u32, now: Duration) -> Option<String> {
-        match &self.heard[pod as usize] {
+        match &self.last_messages[pod as usize] {
             None => (now > self.join_timeout).then(|| {
                 format!(
                     "pod {pod} did not say \"ready\" within {} s: it has not started, or cannot reach the broker",
                     self.join_timeout.as_secs()
                 )
             }),
-            Some(heard) => (self.delivering - heard.at > self.timeout).then(|| {
+            Some(last) => (self.delivering - last.at > self.timeout).then(|| {
                 format!(
                     "{} has been silent for {} s: it was killed, or cannot reach the broker",
                     self.name_of(pod),
@@ -184,9 +184,9 @@ impl Protocol {
 
     /// The node of a pod; empty if this pod has not heard of it.
     pub(super) fn node_of(&self, pod: u32) -> &str {
-        match self.heard.get(pod as usize) {
+        match self.last_messages.get(pod as usize) {
             _ if pod == self.own.pod => &self.own.node,
-            Some(Some(heard)) => &heard.message.node,
+            Some(Some(last)) => &last.message.node,
             Some(None) | None => "",
         }
     }

@@ -21,18 +21,18 @@ svg { font-family: system-ui, sans-serif; }
 
 /// The whole file.
 pub(in crate::report) fn file(chart: &Chart) -> String {
-    let mut sheet = Sheet {
+    let mut canvas = Canvas {
         elements: String::new(),
         y: PADDING - 4.0,
     };
-    sheet.paragraph("title", &chart.title, INNER_WIDTH * 0.75);
-    sheet.y += 3.0;
-    sheet.paragraph("caption", &chart.caption, INNER_WIDTH);
+    canvas.paragraph("title", &chart.title, INNER_WIDTH * 0.75);
+    canvas.y += 3.0;
+    canvas.paragraph("caption", &chart.caption, INNER_WIDTH);
     match &chart.plot {
-        Plot::Lines(lines) => sheet.lines(lines),
-        Plot::Bars(bars) => sheet.bars(bars),
+        Plot::Lines(lines) => canvas.lines(lines),
+        Plot::Bars(bars) => canvas.bars(bars),
     }
-    let height = sheet.y + PADDING;
+    let height = canvas.y + PADDING;
     format!(
         r#"<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" viewBox="0 0 {WIDTH} {height}" role="img">
 <title>{}</title>
@@ -45,18 +45,18 @@ pub(in crate::report) fn file(chart: &Chart) -> String {
         draw::STYLE,
         WIDTH - 1.0,
         height - 1.0,
-        sheet.elements
+        canvas.elements
     )
 }
 
 /// Elements that are laid out from top to bottom.
-struct Sheet {
+struct Canvas {
     elements: String,
     /// The lower edge of what is there.
     y: f64,
 }
 
-impl Sheet {
+impl Canvas {
     fn text(&mut self, class: &str, x: f64, text: &str) {
         self.elements += &format!(
             "<text class=\"{class}\" x=\"{x:.0}\" y=\"{}\">{}</text>\n",

@@ -5,7 +5,7 @@ use felix_latency::outcome::ResultLine;
 use felix_latency::units::count;
 
 use super::matrix::{self, Matrix};
-use super::sweeps::{self, Swept};
+use super::sweeps::{self, SweepRun};
 use super::trials::{capitalized, setup, setup_of_sweep};
 use crate::report::figure::{Figure, Unit};
 use crate::report::model::{Block, Headline};
@@ -28,7 +28,7 @@ struct Best {
 /// The answer comes from the first matrix that has figures, else from the sweeps, else from the first comparison.
 pub(super) fn blocks(
     matrices: &[Matrix<'_>],
-    sweeps: &[Swept<'_>],
+    sweeps: &[SweepRun<'_>],
     comparisons: &[Run<'_, ComparisonLine>],
 ) -> Vec<Block> {
     let mut candidates = matrices
@@ -102,11 +102,11 @@ impl Best {
     }
 
     /// Only points with the setup of Felix's first usable one count, so that the sentence holds for all its figures.
-    fn of_sweeps(sweeps: &[Swept<'_>]) -> Option<Self> {
+    fn of_sweeps(sweeps: &[SweepRun<'_>]) -> Option<Self> {
         let points = || {
             sweeps
                 .iter()
-                .flat_map(|swept| &swept.points)
+                .flat_map(|sweep_run| &sweep_run.points)
                 .filter(|point| point.system == System::Felix)
         };
         let first = points()

@@ -3,7 +3,7 @@
 use felix_latency::outcome::ResultLine;
 use felix_latency::units::size;
 
-use super::trials::{Ending, Endings, class_name};
+use super::trials::{Outcome, Outcomes, class_name};
 use crate::report::figure::{Figure, Unit};
 use crate::report::model::{Block, Cell, Chart, Lines, Marks, Plot, Point, Scale, Series, Table};
 use crate::report::runs::{Run, grouped};
@@ -146,8 +146,8 @@ impl<'a> Commit<'a> {
         Figure::of_trials(unit, usable.map(|line| of(line) as f64))
     }
 
-    fn endings(&self) -> Endings {
-        Endings(self.trials.iter().map(|line| Ending::of_row(line)).collect())
+    fn outcomes(&self) -> Outcomes {
+        Outcomes(self.trials.iter().map(|line| Outcome::of_row(line)).collect())
     }
 }
 
@@ -216,7 +216,7 @@ impl<'a> History<'a> {
             both.map(|(figure, before)| Figure::exact(Unit::Ratio, figure.value / before.value))
                 .into(),
             Cell::text(self.changed(index).unwrap_or_default()),
-            commit.endings().verdict(),
+            commit.outcomes().verdict(),
         ]
     }
 
@@ -226,7 +226,7 @@ impl<'a> History<'a> {
         let measured = self.shown().map(|index| Point {
             x: x(index),
             y: self.commits[index].figure(metric),
-            marks: self.commits[index].endings().marks(),
+            marks: self.commits[index].outcomes().marks(),
         });
         let before = self.shown().map(|index| Point {
             x: x(index),
@@ -243,13 +243,13 @@ impl<'a> History<'a> {
             .shown()
             .skip(1)
             .filter_map(|index| Some((x(index) - 0.5, self.changed(index)?.into())));
-        let endings = Endings(shown.iter().flat_map(|commit| commit.endings().0).collect());
+        let outcomes = Outcomes(shown.iter().flat_map(|commit| commit.outcomes().0).collect());
         Chart {
             id: format!("history {} {}", self.name, metric.0),
             title: format!("{}: {}", metric.0, self.name),
             caption: format!(
                 "Median and range of each commit's trials. A vertical line marks another machine or other settings.{}",
-                endings.left_out()
+                outcomes.left_out()
             ),
             plot: Plot::Lines(Lines {
                 x_label: "commit".into(),

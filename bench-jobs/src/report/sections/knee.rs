@@ -1,6 +1,6 @@
 //! The section of the knee: the sweep `rate`, and the rate at which each system begins to fall behind. Pure.
 
-use super::sweeps::{self, Swept};
+use super::sweeps::{self, SweepRun};
 use crate::report::model::{Block, Cell, Table};
 use crate::results::sweep::points::{Knee, Point};
 use crate::results::sweep::{Figure, Sweep, System};
@@ -9,13 +9,16 @@ const EXPLANATION: &str = "Below its knee a system keeps up with the offered rat
     backlog forms. Latency counts from each record's intended send time, so it includes that wait.";
 
 /// Empty without a run of that sweep.
-pub(super) fn blocks(sweeps: &[Swept<'_>]) -> Vec<Block> {
+pub(super) fn blocks(sweeps: &[SweepRun<'_>]) -> Vec<Block> {
     let mut blocks = Vec::new();
-    let runs: Vec<_> = sweeps.iter().filter(|swept| swept.sweep == Sweep::Rate).collect();
-    for swept in &runs {
+    let runs: Vec<_> = sweeps
+        .iter()
+        .filter(|sweep_run| sweep_run.sweep == Sweep::Rate)
+        .collect();
+    for sweep_run in &runs {
         let is_first = blocks.is_empty();
-        blocks.extend((runs.len() > 1).then(|| Block::Heading(swept.title())));
-        let knee = Knee::of(System::Felix, &swept.points);
+        blocks.extend((runs.len() > 1).then(|| Block::Heading(sweep_run.title())));
+        let knee = Knee::of(System::Felix, &sweep_run.points);
         if knee.sustained.or(knee.backlog).is_some() {
             let sentence = format!(
                 "The knee of Felix lies {} ({}).",
@@ -29,17 +32,17 @@ pub(super) fn blocks(sweeps: &[Swept<'_>]) -> Vec<Block> {
         let rule =
             between.map(|(low, high)| (f64::midpoint(low as f64, high as f64), "knee of Felix".into()));
         blocks.extend([
-            Block::Charts(swept.charts(rule.as_slice())),
+            Block::Charts(sweep_run.charts(rule.as_slice())),
             Block::Text("The figures of each system are those of the highest rate that it sustained:".into()),
-            Block::Table(table(swept)),
-            Block::Table(swept.table()),
+            Block::Table(table(sweep_run)),
+            Block::Table(sweep_run.table()),
         ]);
     }
     blocks
 }
 
 /// A row for each system.
-fn table(swept: &Swept<'_>) -> Table {
+fn table(sweep_run: &SweepRun<'_>) -> Table {
     let row = |curve: &[Point<'_>]| {
         let knee = Knee::of(curve[0].system, curve);
         let sustained = curve.iter().find(|point| Some(point.x) == knee.sustained);
@@ -58,7 +61,7 @@ fn table(swept: &Swept<'_>) -> Table {
         title: "The knee of each system".into(),
         columns: columns.map(String::from).into(),
         keys: 1,
-        rows: swept.curves().map(row).collect(),
+        rows: sweep_run.curves().map(row).collect(),
         folded: false,
     }
 }

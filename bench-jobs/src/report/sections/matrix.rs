@@ -3,7 +3,7 @@
 use felix_latency::outcome::ResultLine;
 use felix_latency::units::{grouped as digits, size};
 
-use super::trials::{Ending, Endings, capitalized, class_name, setup, spread_words};
+use super::trials::{Outcome, Outcomes, capitalized, class_name, setup, spread_words};
 use crate::broker::OWN_CLUSTER;
 use crate::report::figure::{Figure, Unit};
 use crate::report::model::{Bar, Block, Cell, Chart, Lines, Plot, Point, Scale, Series, Table};
@@ -161,12 +161,12 @@ impl<'a> Matrix<'a> {
     }
 
     fn chart(&self, title: &str, rows: &[&Row<'_>], plot: Plot) -> Chart {
-        let endings = Endings(rows.iter().flat_map(|row| row.endings().0).collect());
+        let outcomes = Outcomes(rows.iter().flat_map(|row| row.outcomes().0).collect());
         let spread = spread_words(rows.iter().map(|row| row.0.len()));
         Chart {
             id: format!("matrix-{}-{title}", self.class),
             title: title.into(),
-            caption: format!("{}. {spread}{}", capitalized(&self.setup), endings.left_out()),
+            caption: format!("{}. {spread}{}", capitalized(&self.setup), outcomes.left_out()),
             plot,
         }
     }
@@ -188,8 +188,8 @@ impl Row<'_> {
         Figure::of_trials(unit, values.filter(|value| *value > 0).map(|value| value as f64))
     }
 
-    fn endings(&self) -> Endings {
-        Endings(self.0.iter().map(|trial| Ending::of_row(trial)).collect())
+    fn outcomes(&self) -> Outcomes {
+        Outcomes(self.0.iter().map(|trial| Outcome::of_row(trial)).collect())
     }
 
     fn name(&self) -> String {
@@ -201,7 +201,7 @@ impl Row<'_> {
     }
 
     fn cells(&self, figures: &[Column]) -> Vec<Cell> {
-        let (line, endings) = (self.first(), self.endings());
+        let (line, outcomes) = (self.first(), self.outcomes());
         let optional =
             |number: Option<u64>| number.map_or(Cell::Empty, |number| Cell::number(Unit::Count, number));
         let mut cells = vec![
@@ -216,9 +216,9 @@ impl Row<'_> {
                 .map(|(_, unit, value)| Cell::from(self.figure(*unit, value))),
         );
         cells.extend(
-            [line.result.records, endings.usable() as u64].map(|number| Cell::number(Unit::Count, number)),
+            [line.result.records, outcomes.usable() as u64].map(|number| Cell::number(Unit::Count, number)),
         );
-        cells.push(endings.verdict());
+        cells.push(outcomes.verdict());
         cells
     }
 
@@ -232,7 +232,7 @@ impl Row<'_> {
         let drawn = quantiles.filter(|quantile| {
             *quantile >= 0.5 && (deliveries * (1.0 - quantile)).round() >= SLOWER_DELIVERIES
         });
-        let mut marks = self.endings().marks();
+        let mut marks = self.outcomes().marks();
         let point = |x: f64| {
             let at = |trial: &ResultLine| {
                 trial
@@ -331,7 +331,7 @@ fn bars(rows: &[&Row<'_>], (_, unit, value): Column) -> Plot {
         remark: String::new(),
         colour: colour(row, rows),
         figure: row.figure(unit, value),
-        marks: row.endings().marks(),
+        marks: row.outcomes().marks(),
     };
     Plot::Bars(rows.iter().map(bar).collect())
 }

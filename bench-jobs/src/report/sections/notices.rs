@@ -1,6 +1,6 @@
 //! What a reader should know before trusting a report: failed and invalid runs, debug builds, mixed builds and machines. Pure.
 
-use super::trials::{Ending, Endings};
+use super::trials::{Outcome, Outcomes};
 use crate::report::model::{Block, Tone};
 use crate::report::runs::{Runs, distinct};
 
@@ -10,15 +10,15 @@ pub(super) fn blocks(runs: &Runs<'_>, note: Option<&str>) -> Vec<Block> {
         .matrices
         .iter()
         .flat_map(|run| &run.lines)
-        .map(|line| Ending::of_row(line));
+        .map(|line| Outcome::of_row(line));
     let points = runs
         .sweeps
         .iter()
         .flat_map(|run| &run.lines)
-        .map(|line| Ending::of_sweep(line));
-    let endings = Endings(rows.chain(points).collect());
-    let (all, failed, invalid) = (endings.0.len(), endings.failed(), endings.invalid());
-    let warned = endings
+        .map(|line| Outcome::of_sweep(line));
+    let outcomes = Outcomes(rows.chain(points).collect());
+    let (all, failed, invalid) = (outcomes.0.len(), outcomes.failed(), outcomes.invalid());
+    let warned = outcomes
         .0
         .iter()
         .filter(|trial| !trial.warnings.is_empty())

@@ -2,7 +2,7 @@
 
 use felix_latency::Class;
 
-use super::trials::{Ending, Endings, capitalized, class_name, setup_of_sweep, spread_words};
+use super::trials::{Outcome, Outcomes, capitalized, class_name, setup_of_sweep, spread_words};
 use crate::report::figure::{Figure, Unit};
 use crate::report::model::{Block, Cell, Chart, Lines, Plot, Point, Scale, Series, Table, Tone};
 use crate::report::runs::{Run, distinct, grouped};
@@ -12,36 +12,42 @@ use crate::results::sweep::{self, Sweep, SweepLine, System, points};
 const LINEAR_SPAN_MAX: u64 = 10;
 
 /// One run of one sweep.
-pub(super) struct Swept<'a> {
+pub(super) struct SweepRun<'a> {
     pub(super) sweep: Sweep,
     pub(super) run: &'a Run<'a, SweepLine>,
     pub(super) points: Vec<points::Point<'a>>,
 }
 
 /// All sweeps but `rate`, which has the section of the knee.
-pub(super) fn blocks(sweeps: &[Swept<'_>]) -> Vec<Block> {
-    let shown: Vec<_> = sweeps.iter().filter(|swept| swept.sweep != Sweep::Rate).collect();
+pub(super) fn blocks(sweeps: &[SweepRun<'_>]) -> Vec<Block> {
+    let shown: Vec<_> = sweeps
+        .iter()
+        .filter(|sweep_run| sweep_run.sweep != Sweep::Rate)
+        .collect();
     if shown.is_empty() {
         return Vec::new();
     }
     let text =
         "Each sweep varies one thing. A line joins the medians of the trials, and its band is their range.";
     let mut blocks = vec![Block::Text(text.into())];
-    let has_peers = shown.iter().any(|swept| swept.has_peers());
+    let has_peers = shown.iter().any(|sweep_run| sweep_run.has_peers());
     if has_peers {
         let text = "The systems take turns and get the same checks, but their promises differ:";
         blocks.extend([Block::Text(text.into()), Block::Table(promises(&shown))]);
     }
-    for swept in shown {
-        blocks.push(Block::Heading(swept.title()));
-        blocks.extend(swept.finding().map(Block::Text));
-        blocks.extend([Block::Charts(swept.charts(&[])), Block::Table(swept.table())]);
+    for sweep_run in shown {
+        blocks.push(Block::Heading(sweep_run.title()));
+        blocks.extend(sweep_run.finding().map(Block::Text));
+        blocks.extend([
+            Block::Charts(sweep_run.charts(&[])),
+            Block::Table(sweep_run.table()),
+        ]);
     }
     blocks
 }
 
-fn promises(sweeps: &[&Swept<'_>]) -> Table {
-    let mut systems = grouped(sweeps.iter().flat_map(|swept| &swept.run.lines), |line| {
+fn promises(sweeps: &[&SweepRun<'_>]) -> Table {
+    let mut systems = grouped(sweeps.iter().flat_map(|sweep_run| &sweep_run.run.lines), |line| {
         line.system
     });
     systems.sort_by_key(|lines| lines[0].system);
@@ -73,16 +79,16 @@ fn promises(sweeps: &[&Swept<'_>]) -> Table {
     }
 }
 
-impl<'a> Swept<'a> {
+impl<'a> SweepRun<'a> {
     /// In the order of the sweeps.
     pub(super) fn all(runs: &'a [Run<'a, SweepLine>]) -> Vec<Self> {
-        let swept = |run: &'a Run<'a, SweepLine>| Self {
+        let sweep_run = |run: &'a Run<'a, SweepLine>| Self {
             sweep: run.lines[0].sweep,
             run,
             points: points::points(run.lines.iter().copied()),
         };
-        let mut all: Vec<Self> = runs.iter().map(swept).collect();
-        all.sort_by_key(|swept| swept.sweep);
+        let mut all: Vec<Self> = runs.iter().map(sweep_run).collect();
+        all.sort_by_key(|sweep_run| sweep_run.sweep);
         all
     }
 
@@ -160,12 +166,18 @@ impl<'a> Swept<'a> {
         } else {
             format!(" Felix: {setups}.")
         };
-        let endings = Endings(self.run.lines.iter().map(|line| Ending::of_sweep(line)).collect());
+        let outcomes = Outcomes(
+            self.run
+                .lines
+                .iter()
+                .map(|line| Outcome::of_sweep(line))
+                .collect(),
+        );
         let spread = spread_words(self.points.iter().map(|point| point.trials.len()));
         format!(
             "{}.{setups} {spread}{}",
             capitalized(self.sweep.fixed()),
-            endings.left_out()
+            outcomes.left_out()
         )
     }
 
@@ -214,12 +226,12 @@ impl<'a> Swept<'a> {
     pub(super) fn table(&self) -> Table {
         let figures = self.sweep.figures();
         let row = |point: &points::Point<'_>| {
-            let endings = endings(point);
+            let outcomes = outcomes(point);
             let mut row = vec![Cell::text(name(point)), Cell::number(self.x_unit(), point.x)];
             row.extend(figures.iter().map(|one| Cell::from(figure(point, *one))));
             row.extend([
-                Cell::number(Unit::Count, endings.usable() as u64),
-                endings.verdict(),
+                Cell::number(Unit::Count, outcomes.usable() as u64),
+                outcomes.verdict(),
             ]);
             row
         };
@@ -279,7 +291,7 @@ impl<'a> Swept<'a> {
         let point = |point: &points::Point<'_>| Point {
             x: point.x as f64,
             y: figure(point, shown),
-            marks: endings(point).marks(),
+            marks: outcomes(point).marks(),
         };
         Series {
             name: name(first),
@@ -313,8 +325,14 @@ pub(super) fn colour(point: &points::Point<'_>) -> usize {
     }
 }
 
-pub(super) fn endings(point: &points::Point<'_>) -> Endings {
-    Endings(point.trials.iter().map(|trial| Ending::of_sweep(trial)).collect())
+pub(super) fn outcomes(point: &points::Point<'_>) -> Outcomes {
+    Outcomes(
+        point
+            .trials
+            .iter()
+            .map(|trial| Outcome::of_sweep(trial))
+            .collect(),
+    )
 }
 
 /// A figure of a point, over its usable trials.

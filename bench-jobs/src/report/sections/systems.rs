@@ -1,16 +1,20 @@
 //! The systems of the sweeps as bars, each at its own best point and with its promises. Pure.
 
-use super::sweeps::{self, Swept};
+use super::sweeps::{self, SweepRun};
 
 use crate::report::model::{Bar, Block, Chart, Plot};
 use crate::results::sweep::points::Point;
 use crate::results::sweep::{Figure, Sweep};
 
 /// Empty unless a sweep has measured other systems than Felix.
-pub(super) fn blocks(sweeps: &[Swept<'_>]) -> Vec<Block> {
-    let compared = sweeps.iter().filter(|swept| swept.has_peers());
+pub(super) fn blocks(sweeps: &[SweepRun<'_>]) -> Vec<Block> {
+    let compared = sweeps.iter().filter(|sweep_run| sweep_run.has_peers());
     let charts: Vec<Chart> = compared
-        .flat_map(|swept| figures(swept.sweep).iter().map(|figure| chart(swept, *figure)))
+        .flat_map(|sweep_run| {
+            figures(sweep_run.sweep)
+                .iter()
+                .map(|figure| chart(sweep_run, *figure))
+        })
         .filter(|chart| !chart.plot.figures().is_empty())
         .collect();
     if charts.is_empty() {
@@ -31,11 +35,11 @@ fn figures(sweep: Sweep) -> &'static [Figure] {
     }
 }
 
-fn chart(swept: &Swept<'_>, shown: Figure) -> Chart {
+fn chart(sweep_run: &SweepRun<'_>, shown: Figure) -> Chart {
     let bar = |curve: &[Point<'_>]| {
         let best = sweeps::peak(curve, shown)?;
         let promises = best.trials[0].promises.words();
-        let marks = sweeps::endings(best).marks();
+        let marks = sweeps::outcomes(best).marks();
         // A loss at another point must not hide behind the best one.
         let has_failed_elsewhere = !marks.failed && curve.iter().any(|point| point.failed() > 0);
         let elsewhere = if has_failed_elsewhere {
@@ -51,11 +55,11 @@ fn chart(swept: &Swept<'_>, shown: Figure) -> Chart {
             marks,
         })
     };
-    let figure = sweeps::figure_title(swept.sweep, shown).to_lowercase();
+    let figure = sweeps::figure_title(sweep_run.sweep, shown).to_lowercase();
     Chart {
-        id: format!("systems-{}-{}", swept.sweep.name(), shown.label()),
-        title: format!("{}: best {figure}", swept.title()),
-        caption: swept.caption(),
-        plot: Plot::Bars(swept.curves().filter_map(bar).collect()),
+        id: format!("systems-{}-{}", sweep_run.sweep.name(), shown.label()),
+        title: format!("{}: best {figure}", sweep_run.title()),
+        caption: sweep_run.caption(),
+        plot: Plot::Bars(sweep_run.curves().filter_map(bar).collect()),
     }
 }

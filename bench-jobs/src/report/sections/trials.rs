@@ -10,7 +10,7 @@ use crate::report::runs::{distinct, over_transport};
 use crate::results::sweep::SweepLine;
 
 /// How one trial ended.
-pub(super) struct Ending {
+pub(super) struct Outcome {
     pub(super) failure: Option<String>,
     /// Only set if it has not failed.
     pub(super) invalid: Option<String>,
@@ -18,7 +18,7 @@ pub(super) struct Ending {
     pub(super) warnings: Vec<String>,
 }
 
-impl Ending {
+impl Outcome {
     pub(super) fn of_row(line: &ResultLine) -> Self {
         let (row, detail) = (&line.result, &line.detail);
         let faults = [
@@ -54,9 +54,9 @@ impl Ending {
 }
 
 /// How all trials of a point or of a row ended.
-pub(super) struct Endings(pub(super) Vec<Ending>);
+pub(super) struct Outcomes(pub(super) Vec<Outcome>);
 
-impl Endings {
+impl Outcomes {
     pub(super) fn failed(&self) -> usize {
         self.count(|trial| trial.failure.is_some())
     }
@@ -67,7 +67,7 @@ impl Endings {
 
     /// The trials that the figures come from.
     pub(super) fn usable(&self) -> usize {
-        self.count(Ending::is_usable)
+        self.count(Outcome::is_usable)
     }
 
     /// A backlog is marked if most trials had one, which is how the knee is found.
@@ -120,7 +120,7 @@ impl Endings {
         self.count(|trial| trial.failure.is_none() && trial.backlog)
     }
 
-    fn count(&self, holds: impl Fn(&Ending) -> bool) -> usize {
+    fn count(&self, holds: impl Fn(&Outcome) -> bool) -> usize {
         self.0.iter().filter(|trial| holds(trial)).count()
     }
 }
