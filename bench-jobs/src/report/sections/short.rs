@@ -35,13 +35,13 @@ const HEADLINES: [(comparison::Section, Transport, &str); 5] = [
 
 /// The report. `note` says what the results cannot know.
 pub(in crate::report) fn report(runs: &Runs<'_>, note: Option<&str>) -> Report {
-    let sweep_run = sweeps::SweepRun::all(&runs.sweeps);
+    let sweep_runs = sweeps::SweepRun::all(&runs.sweeps);
     let matrices = matrix::Matrix::all(&runs.matrices);
     let lines = runs.comparisons.iter().flat_map(|run| run.lines.iter().copied());
     let mut compared = grouped(lines, |line| line.section);
     compared.sort_by_key(|lines| lines[0].section);
 
-    let mut top = answer::blocks(&matrices, &sweep_run, &runs.comparisons);
+    let mut top = answer::blocks(&matrices, &sweep_runs, &runs.comparisons);
     top.extend(headlines(&compared).map(Block::Table));
     top.extend(notices::blocks(runs, note));
     let mut sections: Vec<_> = compared
@@ -49,8 +49,8 @@ pub(in crate::report) fn report(runs: &Runs<'_>, note: Option<&str>) -> Report {
         .map(|lines| section(lines[0].section.title(), comparisons(lines)))
         .collect();
     sections.extend([
-        section("The knee", with_first_charts(knee::blocks(&sweep_run))),
-        section("Sweeps", with_first_charts(sweeps::blocks(&sweep_run))),
+        section("The knee", with_first_charts(knee::blocks(&sweep_runs))),
+        section("Sweeps", with_first_charts(sweeps::blocks(&sweep_runs))),
         section("The matrix", folded(with_first_charts(matrix::blocks(&matrices)))),
         section("The machine", facts(runs)),
     ]);

@@ -139,6 +139,18 @@ fn only_large_commits_lead_to_direct_segments_and_only_when_they_are_allowed() {
 }
 
 #[test]
+fn a_direct_segment_that_is_continued_after_a_restart_counts_as_wanted() {
+    let mut broker = broker(1, SIZES);
+    broker.allow_direct_segments();
+    publish_large(&broker, 4);
+    broker.restart(POWER_LOSS);
+    assert!(!broker.volume().wants_direct_segments());
+    publish_large(&broker, 1);
+    assert_eq!(formats(&broker), [false, true]);
+    assert!(broker.volume().wants_direct_segments());
+}
+
+#[test]
 fn the_format_is_the_same_with_and_without_direct_io() {
     for direct_io in [DirectIo::Works, DirectIo::RefusedAtOpen, DirectIo::RefusedAtWrite] {
         let mut broker = broker(1, SIZES);

@@ -17,7 +17,7 @@ pub(super) async fn manage(context: &ClientContext) {
         sleep(POLL_INTERVAL).await;
     }
     // The threads keep their buffers until the process ends.
-    let _buffers = context.memory.hold(Volume::DIRECT_BUFFER_BYTES);
+    context.memory.change(0, Volume::DIRECT_BUFFER_BYTES);
     std::future::pending().await
 }
 
