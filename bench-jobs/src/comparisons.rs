@@ -73,9 +73,11 @@ pub(crate) async fn run(args: &TableArgs) -> anyhow::Result<()> {
     {
         bail!("--only {wish}: no comparison has such a name; --list without --only shows them all");
     }
-    let (comparisons, mut rows) = (selection.comparisons(), selection.rows());
+    let (mut comparisons, mut rows) = (selection.comparisons(), selection.rows());
     if args.baseline.is_some() {
         rows.clear();
+        // An older broker refuses the flags that it does not know.
+        comparisons.retain(|one| !one.case.flags.contains("--broker-arg"));
     }
     if args.list {
         comparisons.iter().for_each(|one| println!("{}", one.name()));

@@ -44,8 +44,8 @@ const LATENCIES: &[(Target, Figure, f64)] = &[
     (Relay, P99, 1.5),
     (RelayEnds, P50, 1.1),
     (RelayEnds, P99, 1.3),
-    (Nats, P50, 1.0),
-    (Nats, P99, 1.0),
+    (Nats, P50, 0.9),
+    (Nats, P99, 0.9),
     (JetStream, P50, 1.0),
     (JetStream, P99, 1.0),
 ];
@@ -121,6 +121,14 @@ pub(super) const CASES: &[TableCase] = &[
     },
 ];
 
+/// Only in layout 2, where the broker has threads of its own.
+const BUSY_POLLING: &[TableCase] = &[TableCase {
+    name: "acked-busy-poll",
+    title: "one record of 256 B in flight, 1 subscriber, lanes busy poll for 200 µs",
+    flags: "--payload 256 --acked --near-shard --broker-arg=--busy-poll-us=200",
+    bounds: &[(Nats, P50, 0.9), (Nats, P99, 0.9)],
+}];
+
 /// Cases behind a proxy that loses, reorders and duplicates datagrams. Only in layout 2, where the proxy has a process of its own.
 const PATHS: &[TableCase] = &[
     TableCase {
@@ -146,7 +154,14 @@ const PATHS: &[TableCase] = &[
 const THROUGH_PATH: &[(Target, Figure, f64)] = &[(Relay, Bytes, 0.9), (RelayEnds, Bytes, 0.9)];
 
 /// Names of the main cases, which `--short` runs. Only these are also measured with small packets.
-const MAIN_CASES: [&str; 5] = ["1to1-256", "1to1-1024", "1to1-4096", "1to10-1024", "acked-1to1"];
+const MAIN_CASES: [&str; 6] = [
+    "1to1-256",
+    "1to1-1024",
+    "1to1-4096",
+    "1to10-1024",
+    "acked-1to1",
+    "acked-busy-poll",
+];
 
 /// The cases that are measured over TCP too, and their bounds against core NATS with and without TLS at an MTU of 1,500. Over UDP they
 /// have none against it there, because the cost of small packets decides.
@@ -255,7 +270,7 @@ impl Selection<'_> {
     pub(super) fn comparisons(&self) -> Vec<Comparison> {
         let mut comparisons = Vec::new();
         for &packet in &self.packets {
-            for (layout, cases) in [(1, CASES), (2, CASES), (2, PATHS)] {
+            for (layout, cases) in [(1, CASES), (2, CASES), (2, BUSY_POLLING), (2, PATHS)] {
                 let one = |case| comparisons_of(case, layout, packet);
                 comparisons.extend(cases.iter().flat_map(one).filter(|one| self.holds(one)));
             }

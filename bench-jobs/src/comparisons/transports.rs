@@ -28,8 +28,9 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         name: "transports/loss/latency",
-        title: "1 % of packets lost, 2,000 records of 256 B a second",
-        commands: both!("--packet-loss 1 --rate 2000 --warmup 0.2"),
+        title: "1 % of packets lost, one record of 256 B in flight",
+        // At a fixed rate, the forwarder delays the generator on a small machine, and the run is invalid.
+        commands: both!("--packet-loss 1 --acked --warmup 0.2"),
         lines: &[(UDP, Runs(0, 1), P50, None), (UDP, Runs(0, 1), P99, None)],
     },
     Row {
@@ -41,8 +42,9 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         name: "transports/delay/latency",
-        title: "20 ms of delay in each direction, 2,000 records of 256 B a second",
-        commands: both!("--packet-delay 20 --rate 2000"),
+        title: "20 ms of delay in each direction, 500 records of 256 B a second",
+        // Each record is a batch of its own, and only 64 batches may be in flight.
+        commands: both!("--packet-delay 20 --rate 500 --warmup 1"),
         lines: &[(UDP, Runs(0, 1), P99, None)],
     },
 ];

@@ -15,6 +15,7 @@ use felix_udp::{Alarm, GroBatch, MAX_GSO_BYTES, Socket};
 use quinn_proto::{ConnectionEvent, ConnectionHandle, VarInt};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
+use crate::busy_poll::record_traffic;
 use crate::connection::{Shared, Status};
 use crate::endpoint::Router;
 use crate::run_queue::{Priority, Queues};
@@ -82,6 +83,9 @@ impl Driver {
         let sent = self.send();
         // A busy runtime polls its sockets only now and then, and acknowledgements must not wait for that.
         let received = self.receive(cx, sent > MAX_GSO_BYTES)?;
+        if sent + received > 0 {
+            record_traffic();
+        }
         self.expire();
         if self.has_other_threads && sent == 0 {
             self.send();

@@ -8,6 +8,7 @@
 //!
 //! The socket is a UDP socket with any number of connections, or a TCP connection with one (see [`tcp`]).
 
+mod busy_poll;
 mod connection;
 mod driver;
 mod endpoint;
@@ -20,6 +21,7 @@ mod transmit;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+pub use busy_poll::busy_poll;
 pub use connection::{Connecting, Connection};
 pub use endpoint::{Endpoint, Incoming};
 pub use quinn_proto::{

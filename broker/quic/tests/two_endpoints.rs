@@ -1,6 +1,8 @@
 //! Two endpoints on loopback: what arrives, and that nobody waits for ever when a stream, a connection or a runtime ends.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+#[path = "two_endpoints/busy_polling.rs"]
+mod busy_polling;
 #[path = "two_endpoints/over_tcp.rs"]
 mod over_tcp;
 

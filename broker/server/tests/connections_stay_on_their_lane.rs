@@ -94,7 +94,9 @@ async fn the_limit_of_connections_holds_over_all_lanes() {
 async fn all_lanes_close_their_connections_when_the_broker_stops() {
     let directory = tempfile::tempdir().unwrap();
     let any = "127.0.0.1:0".parse().unwrap();
-    let process = start_with(directory.path(), [any; 3], &["--lanes", "4"]).await;
+    // Lanes that busy poll have to serve and to stop like others.
+    let flags = ["--lanes", "4", "--busy-poll-us", "10000"];
+    let process = start_with(directory.path(), [any; 3], &flags).await;
     let mut clients = Vec::new();
     for lane in 0..LANES {
         let client = RawClient::connect(process.quic, &process.ca_pem(), lane)

@@ -17,6 +17,11 @@ pub struct BrokerConfigSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 64))]
     pub lanes: Option<i32>,
+    /// Time in microseconds for which a lane keeps polling its sockets after a packet, instead of sleeping. 200 lowers the
+    /// latency of frequent records, and may keep all cores of the limit busy. Off by default. Needs brokers of 0.3.0 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 10_000))]
+    pub busy_poll_microseconds: Option<i32>,
     /// Size in bytes of the first datagrams to clients on other machines, at most mtuUpperBound. By default it follows the
     /// smallest MTU of the network interfaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -64,6 +69,7 @@ impl Default for BrokerConfigSpec {
     fn default() -> Self {
         Self {
             lanes: None,
+            busy_poll_microseconds: None,
             initial_mtu: None,
             mtu_upper_bound: None,
             ack_eliciting_threshold: None,

@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 
 use super::backlog::Backlog;
 use super::writes::Writes;
+use crate::busy_poll::record_traffic;
 use crate::lock;
 use crate::run_queue::{Priority, RunQueue};
 use crate::transmit::{Sender, Unsent, with_buffer};
@@ -129,6 +130,7 @@ impl Shared {
             && let Some(sender) = self.sender.upgrade()
             && !sender.is_full()
         {
+            record_traffic();
             state.unsent = with_buffer(|packet| {
                 let transmit = state.protocol.poll_transmit(Instant::now(), 1, packet)?;
                 (!sender.send(&transmit, packet)).then(|| (transmit, packet.clone()))

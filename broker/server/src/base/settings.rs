@@ -138,6 +138,10 @@ settings! {
     /// use, at most 16, and fewer if their sockets could use more than a quarter of the memory limit. 1 where the kernel
     /// cannot spread packets over sockets.
     lanes: Option<u32> = None;
+    /// Time in microseconds for which a lane keeps polling its sockets after a packet, instead of sleeping; at most 10000.
+    /// 200 lowers the latency of records that follow each other within that time, and keeps the lane's core busy
+    /// meanwhile. Unset or 0: an idle lane sleeps at once.
+    busy_poll_us: Option<u32> = None;
     /// UDP receive buffer to ask for, for each socket; the kernel may use twice as much memory. A metric shows what it
     /// granted.
     udp_recv_buffer: Bytes = Some("8MiB");
@@ -178,6 +182,8 @@ pub const MIN_MEMORY_BUDGET: u64 = 32 << 20;
 pub const MAX_RECORD_BYTES: u64 = 16 << 20;
 /// Maximum number of lanes. More threads gain nothing that a second broker would not, and each has its own buffers.
 pub const MAX_LANES: u8 = 64;
+/// The highest allowed value of `busy_poll_us`. After such a pause, the time to wake a core no longer matters.
+const MAX_BUSY_POLL_US: u32 = 10_000;
 /// Replicas catch up in pieces of about this many bytes, and one piece should not wait for long.
 const MIN_CATCH_UP_RATE: u64 = 1 << 20;
 /// The allowed sizes of UDP buffers.
@@ -296,6 +302,9 @@ impl Settings {
             .is_some_and(|lanes| !(1..=u32::from(MAX_LANES)).contains(&lanes))
         {
             return Err(("lanes", format!("1 to {MAX_LANES}")));
+        }
+        if self.busy_poll_us.is_some_and(|micros| micros > MAX_BUSY_POLL_US) {
+            return Err(("busy_poll_us", format!("0 to {MAX_BUSY_POLL_US}")));
         }
         let buffers = [
             ("udp_recv_buffer", self.udp_recv_buffer),

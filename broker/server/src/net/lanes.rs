@@ -3,7 +3,7 @@
 
 use std::{cell::Cell, io, num::NonZero, thread, time::Duration};
 
-use felix_quic::{ConnectionId, ConnectionIdGenerator, InvalidCid};
+use felix_quic::{ConnectionId, ConnectionIdGenerator, InvalidCid, busy_poll};
 use ring::hmac;
 use tokio::runtime::{self, Handle};
 use tokio_util::sync::CancellationToken;
@@ -188,7 +188,13 @@ impl LaneThreads {
     /// # Errors
     /// The system refuses a thread or a runtime.
     pub fn start_for(settings: &Settings) -> io::Result<Self> {
-        Self::start_named((0..count(settings)).map(|index| format!("felix-lane-{index}")))
+        let threads = Self::start_named((0..count(settings)).map(|index| format!("felix-lane-{index}")))?;
+        if let Some(micros @ 1..) = settings.busy_poll_us {
+            for lane in &threads.handles {
+                lane.spawn(busy_poll(Duration::from_micros(micros.into())));
+            }
+        }
+        Ok(threads)
     }
 
     /// Starts one thread for each name.

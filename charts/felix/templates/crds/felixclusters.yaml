@@ -239,6 +239,14 @@ spec:
                     maximum: 1000.0
                     minimum: 0.0
                     type: integer
+                  busyPollMicroseconds:
+                    description: |-
+                      Time in microseconds for which a lane keeps polling its sockets after a packet, instead of sleeping. 200 lowers the
+                      latency of frequent records, and may keep all cores of the limit busy. Off by default. Needs brokers of 0.3.0 or later.
+                    format: int32
+                    maximum: 10000.0
+                    minimum: 0.0
+                    type: integer
                   drainTimeoutSeconds:
                     default: 20
                     description: Timeout in seconds for subscribers to read the stored records when a broker stops. 20 by default.

@@ -456,6 +456,7 @@ mod tests {
             ("--memory-budget", "1MiB"),
             ("--max-record-bytes", "0"),
             ("--max-connections", "0"),
+            ("--busy-poll-us", "10001"),
             ("--shutdown-drain-timeout-ms", "3600001"),
             ("--cluster-id", "no spaces"),
         ] {
