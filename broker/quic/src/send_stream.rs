@@ -34,6 +34,11 @@ impl SendStream {
         Self { connection, id }
     }
 
+    /// The connection of the stream.
+    pub const fn connection(&self) -> &Connection {
+        &self.connection
+    }
+
     /// Takes as much of the chunks as flow control allows, without a copy, and removes that part from them.
     ///
     /// # Errors

@@ -7,6 +7,7 @@ mod replies;
 mod throttling;
 
 use std::{
+    ops::RangeInclusive,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
@@ -54,8 +55,11 @@ use crate::{
 const USUAL_BATCH_BYTES: usize = 4 << 20;
 /// When the broker stops, it still accepts batches for this long, because some are under way.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(100);
-/// Timeout for the last acks to arrive when the broker stops. It allows some retransmissions on a lossy path.
-const LAST_ACKS_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for the last acks to arrive when the broker stops, in round trips. It allows some retransmissions on a lossy path, whose
+/// pauses double.
+const LAST_ACKS_ROUND_TRIPS: u32 = 64;
+/// The bounds of that timeout. A client that has vanished delays the stop for so long.
+const LAST_ACKS_TIMEOUT: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(10);
 
 /// How a publisher's QUIC stream ends: as its client wanted, or with an error.
 type Ending = Result<(), RequestError>;
@@ -123,7 +127,9 @@ pub(crate) async fn serve(
     if is_revoked || broker.stopping.has_reached(Phase::Leaving) {
         // The last acks have to arrive before the QUIC stream is dropped, which stops the client, and before the connection is
         // closed, because QUIC retransmits nothing after that.
-        time::timeout(LAST_ACKS_TIMEOUT, send.stopped()).await.ok();
+        let round_trips = send.connection().stats().path.rtt * LAST_ACKS_ROUND_TRIPS;
+        let timeout = round_trips.clamp(*LAST_ACKS_TIMEOUT.start(), *LAST_ACKS_TIMEOUT.end());
+        time::timeout(timeout, send.stopped()).await.ok();
     }
     if is_revoked {
         // With this code a client still reads its last acks, however late they come.
