@@ -31,6 +31,7 @@ const BUFFERS: usize = 4;
 pub(crate) struct DirectSegments {
     is_wanted: AtomicBool,
     is_allowed: AtomicBool,
+    has_buffers: AtomicBool,
     is_direct_io_refused: AtomicBool,
     begun_new: AtomicU64,
     begun_recycled: AtomicU64,
@@ -49,7 +50,12 @@ impl Volume {
     /// The most memory that a volume's threads hold in aligned buffers for `O_DIRECT`, in bytes.
     pub const DIRECT_BUFFER_BYTES: u64 = (BUFFERS * BUFFER_BYTES) as u64;
 
-    /// Whether a log writes a direct segment, or would have begun one had that been allowed.
+    /// Whether the threads hold those buffers. They also need them for a direct segment that an earlier process has begun.
+    pub fn has_direct_buffers(&self) -> bool {
+        self.disk().direct.has_buffers.load(Relaxed)
+    }
+
+    /// Whether a log would have begun a direct segment, had that been allowed.
     pub fn wants_direct_segments(&self) -> bool {
         self.disk().direct.is_wanted.load(Relaxed)
     }
@@ -123,8 +129,7 @@ impl Disk {
         key: Option<SegmentKey>,
         batches: &[FramedBatch],
     ) -> io::Result<Arc<dyn File>> {
-        // A segment that an earlier process has begun needs the buffers too.
-        self.direct.is_wanted.store(true, Relaxed);
+        self.direct.has_buffers.store(true, Relaxed);
         let write = |access| -> io::Result<Arc<dyn File>> {
             let file = self.open_segment(shard, base, access)?;
             let mut buffer = lock(&self.direct.unused_buffers).pop().unwrap_or_default();

@@ -139,15 +139,15 @@ fn only_large_commits_lead_to_direct_segments_and_only_when_they_are_allowed() {
 }
 
 #[test]
-fn a_direct_segment_that_is_continued_after_a_restart_counts_as_wanted() {
+fn a_direct_segment_that_is_continued_after_a_restart_has_buffers() {
     let mut broker = broker(1, SIZES);
     broker.allow_direct_segments();
     publish_large(&broker, 4);
     broker.restart(POWER_LOSS);
-    assert!(!broker.volume().wants_direct_segments());
+    assert!(!broker.volume().has_direct_buffers());
     publish_large(&broker, 1);
     assert_eq!(formats(&broker), [false, true]);
-    assert!(broker.volume().wants_direct_segments());
+    assert!(broker.volume().has_direct_buffers());
 }
 
 #[test]

@@ -13,19 +13,21 @@ const MIN_RING_BUDGET: u64 = 8 * Volume::DIRECT_BUFFER_BYTES;
 
 /// Never completes.
 pub(super) async fn manage(context: &ClientContext) {
-    while !poll(context).await {
+    let mut are_buffers_counted = false;
+    loop {
+        if let Some(volume) = context.catalogue.streams().storage().volume() {
+            allow_if_possible(context, volume).await;
+            // The threads keep their buffers until the process ends.
+            if !are_buffers_counted && volume.has_direct_buffers() {
+                context.memory.change(0, Volume::DIRECT_BUFFER_BYTES);
+                are_buffers_counted = true;
+            }
+        }
         sleep(POLL_INTERVAL).await;
     }
-    // The threads keep their buffers until the process ends.
-    context.memory.change(0, Volume::DIRECT_BUFFER_BYTES);
-    std::future::pending().await
 }
 
-/// Returns whether direct segments are in use.
-async fn poll(context: &ClientContext) -> bool {
-    let Some(volume) = context.catalogue.streams().storage().volume() else {
-        return false;
-    };
+async fn allow_if_possible(context: &ClientContext, volume: &Volume) {
     let is_wanted = volume.wants_direct_segments();
     let is_allowed = context.memory.budget() >= MIN_RING_BUDGET
         && if is_wanted {
@@ -40,5 +42,4 @@ async fn poll(context: &ClientContext) -> bool {
     }
     let withheld = &context.metrics.log.direct_segments_withheld;
     withheld.set(i64::from(is_wanted && !is_allowed));
-    is_wanted && is_allowed
 }
