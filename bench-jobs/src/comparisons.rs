@@ -20,7 +20,7 @@ mod weaker;
 
 use std::path::Path;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use felix_latency::environment::{Environment, LONG_VERSION};
 use felix_logging::eprintln;
 use rand::{SeedableRng, rngs::StdRng};
@@ -78,6 +78,10 @@ pub(crate) async fn run(args: &TableArgs) -> anyhow::Result<()> {
         rows.clear();
         // An older broker refuses the flags that it does not know.
         comparisons.retain(|one| !one.case.flags.contains("--broker-arg"));
+        ensure!(
+            !comparisons.is_empty(),
+            "--baseline compares none of the cases that --only names; --list shows those that it does"
+        );
     }
     if args.list {
         comparisons.iter().for_each(|one| println!("{}", one.name()));

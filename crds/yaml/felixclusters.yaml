@@ -239,7 +239,7 @@ spec:
                   busyPollMicroseconds:
                     description: |-
                       Time in microseconds for which a lane keeps polling its sockets after a packet, instead of sleeping. 200 lowers the
-                      latency of frequent records, and may keep all cores of the limit busy. Off by default. Needs brokers of 0.3.0 or later.
+                      latency of frequent records, and may keep all cores of the limit busy. Off by default. Brokers of 0.2.0 ignore it.
                     format: int32
                     maximum: 10000.0
                     minimum: 0.0

@@ -298,7 +298,11 @@ impl Selection<'_> {
     fn holds(&self, comparison: &Comparison) -> bool {
         let shown = comparison.layout == 2 && MAIN_CASES.contains(&comparison.case.name);
         let wanted = if self.short {
-            shown && matches!(comparison.against, Nats | JetStream) && comparison.transport == Transport::Udp
+            let is_default = !comparison.case.flags.contains("--broker-arg");
+            shown
+                && is_default
+                && matches!(comparison.against, Nats | JetStream)
+                && comparison.transport == Transport::Udp
         } else if comparison.packet == USUAL_MTU {
             true
         } else {
@@ -451,8 +455,8 @@ mod tests {
             all.iter().filter(|it| one(it) == (packet, layout, nats)).count()
         };
         assert_eq!((of(USUAL_MTU, 1, false), of(USUAL_MTU, 2, false)), (17, 23));
-        assert_eq!((of(USUAL_MTU, 1, true), of(USUAL_MTU, 2, true)), (0, 31));
-        assert_eq!((of(ETHERNET_MTU, 1, false), of(ETHERNET_MTU, 2, true)), (0, 22));
+        assert_eq!((of(USUAL_MTU, 1, true), of(USUAL_MTU, 2, true)), (0, 32));
+        assert_eq!((of(ETHERNET_MTU, 1, false), of(ETHERNET_MTU, 2, true)), (0, 23));
     }
 
     #[test]

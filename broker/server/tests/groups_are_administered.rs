@@ -76,7 +76,7 @@ async fn metrics_begin_with_the_group_and_show_a_record_that_keeps_failing() {
     }
     let job = next_job(&member).await;
     // A record that the member has released before it began counts as redelivered too.
-    let redelivered = values()[4].max(3);
+    let redelivered = values()[4].clamp(3, 5);
     assert_eq!(values(), [1, 1, 1, 4, redelivered]);
     job.ack();
     within(member.close()).await.unwrap();

@@ -18,7 +18,7 @@ pub struct BrokerConfigSpec {
     #[schemars(range(min = 1, max = 64))]
     pub lanes: Option<i32>,
     /// Time in microseconds for which a lane keeps polling its sockets after a packet, instead of sleeping. 200 lowers the
-    /// latency of frequent records, and may keep all cores of the limit busy. Off by default. Needs brokers of 0.3.0 or later.
+    /// latency of frequent records, and may keep all cores of the limit busy. Off by default. Brokers of 0.2.0 ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 10_000))]
     pub busy_poll_microseconds: Option<i32>,

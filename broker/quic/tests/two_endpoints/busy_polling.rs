@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use felix_quic::busy_poll;
 
-use super::{Server, endpoint, stream, within};
+use super::{Server, endpoint, stream};
 
-/// Sends ten bytes with pauses between them, and returns how often the runtime went to sleep meanwhile.
-fn sleeps_between_packets(duration: Duration) -> u64 {
+/// Connects, pauses, sends a byte, and returns how often the runtime went to sleep meanwhile.
+fn sleeps_after_a_handshake(duration: Duration) -> u64 {
     let sleeps = Arc::new(AtomicU64::new(0));
     let counted = Arc::clone(&sleeps);
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -23,19 +23,17 @@ fn sleeps_between_packets(duration: Duration) -> u64 {
     runtime.block_on(async {
         let server = Server::start(|config| config);
         let (near, far) = server.connect(endpoint(None)).await;
-        let (mut send, mut recv) = stream(&near, &far).await;
         sleeps.store(0, Relaxed);
         for _ in 0..10 {
             tokio::time::sleep(Duration::from_millis(50)).await;
-            within(send.write_chunk("b".into())).await.unwrap();
-            assert_eq!(within(recv.read_chunk(1)).await, Ok(Some("b".into())));
         }
+        stream(&near, &far).await;
         sleeps.load(Relaxed)
     })
 }
 
 #[test]
 fn a_runtime_sleeps_only_after_a_pause_that_is_longer_than_the_busy_polling() {
-    assert_eq!(sleeps_between_packets(Duration::from_secs(3600)), 0);
-    assert!(sleeps_between_packets(Duration::from_micros(200)) > 0);
+    assert_eq!(sleeps_after_a_handshake(Duration::from_secs(3600)), 0);
+    assert!(sleeps_after_a_handshake(Duration::from_micros(200)) > 0);
 }

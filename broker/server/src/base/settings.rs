@@ -140,7 +140,8 @@ settings! {
     lanes: Option<u32> = None;
     /// Time in microseconds for which a lane keeps polling its sockets after a packet, instead of sleeping; at most 10000.
     /// 200 lowers the latency of records that follow each other within that time, and keeps the lane's core busy
-    /// meanwhile. Unset or 0: an idle lane sleeps at once.
+    /// meanwhile. The variable BUSY_POLL_FELIX_US sets it too, and 0.2.0 ignores that one. Unset or 0: an idle lane sleeps at
+    /// once.
     busy_poll_us: Option<u32> = None;
     /// UDP receive buffer to ask for, for each socket; the kernel may use twice as much memory. A metric shows what it
     /// granted.

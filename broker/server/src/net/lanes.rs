@@ -239,6 +239,23 @@ mod tests {
     }
 
     #[test]
+    fn each_lane_busy_polls_only_if_that_is_asked_for() {
+        for (busy_poll_us, tasks) in [(None, 0), (Some(0), 0), (Some(200), 1)] {
+            let settings = Settings {
+                lanes: Some(2),
+                busy_poll_us,
+                ..Settings::defaults()
+            };
+            let threads = LaneThreads::start_for(&settings).unwrap();
+            let alive = threads
+                .handles()
+                .iter()
+                .map(|lane| lane.metrics().num_alive_tasks());
+            assert_eq!(alive.collect::<Vec<_>>(), [tasks; 2]);
+        }
+    }
+
+    #[test]
     fn ids_lead_to_their_lane_whatever_the_number_of_lanes() {
         for of in [1, 2, 3, 5, 16, MAX_LANES] {
             for lane in Lane::all(of) {

@@ -57,7 +57,6 @@ fn config_file(cluster: &ValidatedCluster) -> String {
     // Absent settings are left to the broker's defaults, so that the file of a cluster without them does not change.
     for (name, value) in [
         ("ack_eliciting_threshold", config.ack_eliciting_threshold),
-        ("busy_poll_us", config.busy_poll_microseconds),
         ("initial_mtu", config.initial_mtu),
         ("lanes", config.lanes),
         ("mtu_upper_bound", config.mtu_upper_bound),
@@ -128,14 +127,12 @@ mod tests {
         let smallest = config_file(&cluster);
         cluster.config.memory_budget_bytes = Some(1 << 26);
         cluster.config.ack_eliciting_threshold = Some(0);
-        cluster.config.busy_poll_microseconds = Some(200);
         cluster.config.initial_mtu = Some(1400);
         cluster.config.lanes = Some(2);
         cluster.config.mtu_upper_bound = Some(6500);
         let full = config_file(&cluster);
         for line in [
             "ack_eliciting_threshold: 0",
-            "busy_poll_us: 200",
             "initial_mtu: 1400",
             "lanes: 2",
             "mtu_upper_bound: 6500",

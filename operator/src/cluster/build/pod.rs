@@ -34,6 +34,8 @@ const CONFIG_VOLUME: &str = "config";
 /// Passes `spec.holdFormatsAt`, the release that must stay able to read the broker's data. Brokers of 0.2.0 refuse unknown settings
 /// and flags, but ignore this variable, so it can stay set during a rollback.
 const HOLD_VARIABLE: &str = "HOLD_FELIX_FORMATS_AT";
+/// Passes `spec.config.busyPollMicroseconds`. Brokers of 0.2.0 ignore this variable too.
+const BUSY_POLL_VARIABLE: &str = "BUSY_POLL_FELIX_US";
 
 /// Builds the pod template. It carries a hash of `config`, so that a change of the settings restarts the brokers.
 pub(super) fn template(cluster: &ValidatedCluster, config: &ConfigMap) -> PodTemplateSpec {
@@ -137,12 +139,18 @@ fn container(cluster: &ValidatedCluster) -> Container {
 /// The environment variables. They carry the settings that must not reach pods of an older template, because all pods share one
 /// configuration file.
 fn variables(cluster: &ValidatedCluster) -> Vec<EnvVar> {
-    let hold = cluster.hold_formats_at.iter().map(|release| EnvVar {
-        name: HOLD_VARIABLE.to_owned(),
-        value: Some(release.clone()),
+    let variable = |name: &str, value| EnvVar {
+        name: name.to_owned(),
+        value: Some(value),
         value_from: None,
-    });
-    hold.chain(cluster.restores.map(restores::variable))
+    };
+    let hold = cluster
+        .hold_formats_at
+        .iter()
+        .map(|release| variable(HOLD_VARIABLE, release.clone()));
+    let busy_poll = cluster.config.busy_poll_microseconds;
+    hold.chain(busy_poll.map(|micros| variable(BUSY_POLL_VARIABLE, micros.to_string())))
+        .chain(cluster.restores.map(restores::variable))
         .chain(extra_certificate::variables(cluster))
         .collect()
 }

@@ -359,6 +359,19 @@ fn labels_of_the_user_never_win_over_ours() {
 }
 
 #[test]
+fn busy_polling_is_set_by_a_variable_that_older_brokers_ignore() {
+    let cluster =
+        checked(&json!({ "storage": { "size": "1Gi" }, "config": { "busyPollMicroseconds": 200 } }));
+    let variable = json!({ "name": "BUSY_POLL_FELIX_US", "value": "200" });
+    assert_eq!(template(&cluster)["spec"]["containers"][0]["env"][0], variable);
+    assert!(
+        !serde_json::to_string(&objects(&cluster))
+            .unwrap()
+            .contains("busy_poll_us")
+    );
+}
+
+#[test]
 fn formats_are_held_by_a_variable_that_older_brokers_ignore() {
     for replicas in [1, 3] {
         let spec = json!({ "replicas": replicas, "storage": { "size": "1Gi" }, "holdFormatsAt": "0.2.0" });

@@ -18,7 +18,8 @@ const CONFIG_VARIABLE: &str = "FELIX_CONFIG";
 /// so it can be set before an upgrade and stay during a rollback.
 const HOLD_VARIABLE: &str = "HOLD_FELIX_FORMATS_AT";
 /// The variables that 0.2.0 ignores, with their settings. The operator uses them where it cannot know the broker's version.
-const SECOND_VARIABLES: [(&str, &str); 3] = [
+const SECOND_VARIABLES: [(&str, &str); 4] = [
+    ("BUSY_POLL_FELIX_US", "busy_poll_us"),
     (HOLD_VARIABLE, "hold_formats_at"),
     ("EXTRA_FELIX_TLS_CERT", "extra_tls_cert"),
     ("EXTRA_FELIX_TLS_KEY", "extra_tls_key"),
@@ -323,6 +324,12 @@ mod tests {
             error.contains(HOLD_VARIABLE) && error.contains("from 0.2.0"),
             "{error}"
         );
+    }
+
+    #[test]
+    fn busy_polling_has_a_second_variable() {
+        let settings = read_with(&[], &[("BUSY_POLL_FELIX_US", "200")]).unwrap().settings;
+        assert_eq!(settings.busy_poll_us, Some(200));
     }
 
     #[test]
