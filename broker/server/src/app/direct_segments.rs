@@ -13,14 +13,11 @@ const MIN_RING_BUDGET: u64 = 8 * Volume::DIRECT_BUFFER_BYTES;
 
 /// Never completes.
 pub(super) async fn manage(context: &ClientContext) {
-    let mut are_buffers_counted = false;
     loop {
         if let Some(volume) = context.catalogue.streams().storage().volume() {
             allow_if_possible(context, volume).await;
-            // The threads keep their buffers until the process ends.
-            if !are_buffers_counted && volume.has_direct_buffers() {
-                context.memory.change(0, Volume::DIRECT_BUFFER_BYTES);
-                are_buffers_counted = true;
+            if volume.has_direct_buffers() {
+                context.memory.set_log_buffers(Volume::DIRECT_BUFFER_BYTES);
             }
         }
         sleep(POLL_INTERVAL).await;

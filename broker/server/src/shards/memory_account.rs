@@ -66,6 +66,8 @@ struct Inner {
     used: AtomicU64,
     /// The part of `used` that waiting writes hold.
     in_writes: AtomicU64,
+    /// The part of `used` that the log's buffers for direct I/O take.
+    in_log_buffers: AtomicU64,
     /// The part of `used` that control state takes.
     in_control_state: AtomicU64,
     /// The part of `used` that is not synced yet.
@@ -87,6 +89,7 @@ impl MemoryAccount {
             budget,
             used: AtomicU64::new(0),
             in_writes: AtomicU64::new(0),
+            in_log_buffers: AtomicU64::new(0),
             in_control_state: AtomicU64::new(0),
             unsynced: AtomicU64::new(0),
             written: Mutex::default(),
@@ -131,6 +134,16 @@ impl MemoryAccount {
             holders.retain(|known| known.strong_count() > 0);
         }
         holders.push(holder);
+    }
+
+    /// Bytes that the log's buffers for direct I/O take.
+    pub(crate) fn log_buffers(&self) -> u64 {
+        self.0.in_log_buffers.load(Relaxed)
+    }
+
+    /// Sets [`Self::log_buffers`].
+    pub(crate) fn set_log_buffers(&self, bytes: u64) {
+        self.change(self.0.in_log_buffers.swap(bytes, Relaxed), bytes);
     }
 
     /// Whether control state may take `bytes` more.

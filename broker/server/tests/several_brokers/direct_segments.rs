@@ -77,6 +77,9 @@ async fn a_single_broker_rolls_back_until_it_writes_a_direct_segment() {
 
     let broker = start_alone(&current, volume.path(), &[]).await;
     publish_until(&broker, &mut end, BEGUN).await;
+    // The segment may still be empty, and only a write needs the buffers.
+    publish(&broker.client().await, end..end + 2, 300_000).await;
+    end += 2;
     until(
         async || {
             let text = broker.metrics_text().await;

@@ -44,7 +44,9 @@ impl MetricsSource {
         let catalogue = clients.catalogue.current();
         let totals = self.connections.totals();
         let held = clients.memory.used();
-        let beside_rings = clients.catalogue.streams().bytes_beside_rings() + clients.memory.held_by_writes();
+        let beside_rings = clients.catalogue.streams().bytes_beside_rings()
+            + clients.memory.held_by_writes()
+            + clients.memory.log_buffers();
         let now_seconds = i64::try_from(clients.clock.now().0 / 1_000_000_000).unwrap_or(i64::MAX);
         let streams = clients.catalogue.streams().all();
         let groups = streams
