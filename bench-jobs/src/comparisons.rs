@@ -77,7 +77,7 @@ pub(crate) async fn run(args: &TableArgs) -> anyhow::Result<()> {
     if args.baseline.is_some() {
         rows.clear();
         // An older broker refuses the flags that it does not know.
-        comparisons.retain(|one| !one.case.flags.contains("--broker-arg"));
+        comparisons.retain(|one| one.case.has_default_broker());
         ensure!(
             !comparisons.is_empty(),
             "--baseline compares none of the cases that --only names; --list shows those that it does"

@@ -23,6 +23,13 @@ pub(super) struct TableCase {
     bounds: &'static [(Target, Figure, f64)],
 }
 
+impl TableCase {
+    /// Whether the broker runs with its default settings.
+    pub(super) fn has_default_broker(&self) -> bool {
+        !self.flags.contains("--broker-arg")
+    }
+}
+
 use Figure::{Bytes, Deliveries, P50, P99};
 use Target::{JetStream, Nats, NatsPlain, Relay, RelayEnds};
 
@@ -298,9 +305,8 @@ impl Selection<'_> {
     fn holds(&self, comparison: &Comparison) -> bool {
         let shown = comparison.layout == 2 && MAIN_CASES.contains(&comparison.case.name);
         let wanted = if self.short {
-            let is_default = !comparison.case.flags.contains("--broker-arg");
             shown
-                && is_default
+                && comparison.case.has_default_broker()
                 && matches!(comparison.against, Nats | JetStream)
                 && comparison.transport == Transport::Udp
         } else if comparison.packet == USUAL_MTU {
