@@ -1,5 +1,5 @@
 # Every target is a script, which can be run by hand as well. What is built once is kept outside the checkout, in
-# $$FELIX_CACHE (~/.cache/felix), by content. Root is asked for by dev/kube and dev/small-pod, and to install missing
+# $$FELIX_CACHE (~/.cache/felix), by content. Root is asked for by dev/kube and dev/check/small-pod, and to install missing
 # Debian packages.
 
 .DEFAULT_GOAL := help
@@ -40,10 +40,10 @@ e2e: ## the tests on a real Kubernetes (needs root for dev/kube)
 	@dev/e2e
 
 bench: ## compares Felix with NATS and with plain relays, more than an hour on a quiet machine (ARGS=--short takes 12 minutes)
-	@dev/bench $(ARGS)
+	@dev/measure/bench $(ARGS)
 
 figures: ## measures, and writes the manual's page of figures in 20 quiet minutes (ARGS=--long takes hours)
-	@dev/figures $(ARGS)
+	@dev/measure/figures $(ARGS)
 
 kube-up: ## a real Kubernetes of three nodes on this machine (NODES=0..3)
 	@dev/kube up $(or $(NODES),3)

@@ -115,7 +115,10 @@ fn script(name: &str, arguments: &[&str]) -> (i32, String) {
 #[test]
 #[cfg(target_os = "linux")]
 fn the_broker_that_burns_processor_time_is_measured() {
-    let (code, printed) = script("test-compare", &["0", "1", "--pairs", "1", "--case", "latency"]);
+    let (code, printed) = script(
+        "check/test-compare",
+        &["0", "1", "--pairs", "1", "--case", "latency"],
+    );
     // One pair is too little data for the verdict that the script demands.
     assert_eq!(code, 1, "{printed}");
     assert!(

@@ -120,7 +120,7 @@ fn behind_a_proxy_that_loses_reorders_and_duplicates() {
 #[test]
 fn nats_with_and_without_tls() {
     let server = std::env::var_os("FELIX_BENCH_NATS_SERVER")
-        .expect("set FELIX_BENCH_NATS_SERVER to what dev/nats/build prints");
+        .expect("set FELIX_BENCH_NATS_SERVER to what dev/measure/nats/build prints");
     assert!(std::path::Path::new(&server).is_file(), "{server:?} is no file");
     for target in ["nats", "nats-plain"] {
         measured(&format!("--target {target} --batch 64 --fanout 2"));

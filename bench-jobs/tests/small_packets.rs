@@ -1,5 +1,5 @@
 //! Every target of `felix-bench case` on a loopback whose packets are as small as those of pods' networks. Each case runs in a
-//! network namespace of its own, which needs root: `dev/small-packets` runs these tests.
+//! network namespace of its own, which needs root: `dev/check/small-packets` runs these tests.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

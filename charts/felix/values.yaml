@@ -123,7 +123,7 @@ monitoring:
   prometheusRule:
     enabled: false
     labels: {}
-    # Address of the manual's page of alerts: docs/src/alerts.md on your Git server, or alerts.html of the book that dev/book builds.
+    # Address of the manual's page of alerts: docs/src/alerts.md on your Git server, or alerts.html of the book that dev/check/book builds.
     # Each alert's runbook_url links to its section there. Empty gives the page's path in the checkout.
     runbookUrl: ""
 

@@ -1,4 +1,4 @@
-# What dev/test-kube runs: two web servers on different nodes, each on a volume of its own.
+# What dev/check/test-kube runs: two web servers on different nodes, each on a volume of its own.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -9,14 +9,14 @@ need_python() {
   local dir
   python3 -c 'import ensurepip' 2>/dev/null || need_packages "the Python client" python3 python3-venv
   python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))' || fail "the tools for Python need 3.11 or later as python3, not $(python3 -V)"
-  dir=$cache/python/$(python3 -V | cut -d ' ' -f 2)-$(content_hash "$root/dev/python.d/requirements.txt")
+  dir=$cache/python/$(python3 -V | cut -d ' ' -f 2)-$(content_hash "$root/dev/check/python.d/requirements.txt")
   [ -d "$dir" ] || step "install the tools for Python" cached "$dir" install_python_tools
   python_tools=$dir/bin
 }
 
 install_python_tools() { # folder
   python3 -m venv "$1"
-  pip_install "$1/bin" --only-binary :all: --requirement "$root/dev/python.d/requirements.txt"
+  pip_install "$1/bin" --only-binary :all: --requirement "$root/dev/check/python.d/requirements.txt"
 }
 
 pip_install() { # folder-of-programs argument...

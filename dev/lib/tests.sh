@@ -31,7 +31,7 @@ test_program() {
 # Tests that compare with NATS find its server in a variable.
 need_nats_server() {
   if command -v go >/dev/null; then
-    FELIX_BENCH_NATS_SERVER=$(dev/nats/build)
+    FELIX_BENCH_NATS_SERVER=$(dev/measure/nats/build)
     export FELIX_BENCH_NATS_SERVER
   else
     say "SKIPPED: the tests with NATS, since Go is missing"

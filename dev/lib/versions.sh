@@ -16,7 +16,7 @@ coredns_build=1.8.4
 helm_build=4.2.0
 prometheus_build=2.34.0
 
-# conda-forge's builds for dev/book.
+# conda-forge's builds for dev/check/book.
 mdbook_build=0.5.2
 lychee_build=0.23.0
 

@@ -172,7 +172,7 @@ pub struct CaseArgs {
         conflicts_with = "mtu"
     )]
     pub clients_network: Option<PathBuf>,
-    /// NATS: the server's program; `dev/nats/build` builds one.
+    /// NATS: the server's program; `dev/measure/nats/build` builds one.
     #[arg(long, value_name = "FILE", env = "FELIX_BENCH_NATS_SERVER")]
     pub nats_server: Option<PathBuf>,
     /// What the shard keeps.

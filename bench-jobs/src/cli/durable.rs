@@ -27,7 +27,7 @@ pub struct DurableArgs {
     /// The broker's program. Without it, `felix-broker` beside this one.
     #[arg(long, global = true, value_name = "FILE")]
     pub broker: Option<PathBuf>,
-    /// The NATS server's program; `dev/nats/build` builds one.
+    /// The NATS server's program; `dev/measure/nats/build` builds one.
     #[arg(long, global = true, value_name = "FILE", env = "FELIX_BENCH_NATS_SERVER")]
     pub nats_server: Option<PathBuf>,
     /// Run on a loopback with this MTU, as `case --mtu` does.

@@ -62,7 +62,7 @@ pub struct QuorumArgs {
     /// A further flag for the brokers. May be repeated.
     #[arg(long, value_name = "FLAG", allow_hyphen_values = true)]
     pub broker_arg: Vec<String>,
-    /// The NATS server's program; `dev/nats/build` builds one.
+    /// The NATS server's program; `dev/measure/nats/build` builds one.
     #[arg(long, value_name = "FILE", env = "FELIX_BENCH_NATS_SERVER")]
     pub nats_server: Option<PathBuf>,
     /// Run on a loopback with this MTU, as `case --mtu` does.

@@ -67,7 +67,7 @@ pub struct SweepArgs {
     /// The broker's program. Without it, `felix-broker` beside this one.
     #[arg(long, value_name = "FILE")]
     pub broker: Option<PathBuf>,
-    /// The NATS server's program; `dev/nats/build` builds one.
+    /// The NATS server's program; `dev/measure/nats/build` builds one.
     #[arg(long, value_name = "FILE", env = "FELIX_BENCH_NATS_SERVER")]
     pub nats_server: Option<PathBuf>,
     /// With an address, Felix alone is measured, on a stream of that broker.

@@ -147,7 +147,7 @@ cluster {{
 /// The NATS server's program, which the user must have named.
 pub(crate) fn nats_program(named: Option<&Path>) -> anyhow::Result<&Path> {
     anyhow::ensure!(cfg!(feature = "nats"), WITHOUT_NATS);
-    named.context("--nats-server names no program; dev/nats/build builds one")
+    named.context("--nats-server names no program; dev/measure/nats/build builds one")
 }
 
 /// Makes a certificate, and returns its file and that of its key.

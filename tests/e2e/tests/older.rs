@@ -1,4 +1,4 @@
-//! A client from before tokens works through the upgrade of operator and broker, with None and with Audit. `dev/upgrade-felix`
+//! A client from before tokens works through the upgrade of operator and broker, with None and with Audit. `dev/check/upgrade-felix`
 //! runs this: it loads the images with the tag `older`, and names their chart in FELIX_OLDER_CHART.
 
 use anyhow::{Context, Result, ensure};
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 #[test]
 fn an_older_client_works_through_the_upgrade() -> Result<()> {
-    let chart = std::env::var("FELIX_OLDER_CHART").context("run dev/upgrade-felix")?;
+    let chart = std::env::var("FELIX_OLDER_CHART").context("run dev/check/upgrade-felix")?;
     scenario("older", async |space| {
         install(space, &chart, "older").await?;
         let streams = ["orders", "ledger"].map(|name| stream(name, "demo", &json!({ "class": "durable" })));

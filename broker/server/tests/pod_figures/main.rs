@@ -1,4 +1,4 @@
-//! Prints a table of the resource use and throughput of a small pod. Run it by hand with `dev/pod-figures` on an idle machine. The table
+//! Prints a table of the resource use and throughput of a small pod. Run it by hand with `dev/measure/pod-figures` on an idle machine. The table
 //! says whether each bound holds, but nothing fails, because a busy machine would break the bounds. The tests in `small_pod` check memory
 //! and records.
 

@@ -31,7 +31,7 @@ const HOLD: &str = "HOLD_FELIX_FORMATS_AT";
 
 /// The broker of a commit, or `None` in a checkout without that commit.
 pub(super) fn broker_of(commit: &str) -> Option<PathBuf> {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../dev/older-broker");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../dev/check/older-broker");
     // The script says why a test is skipped, and its standard error is not captured.
     let output = Command::new(script)
         .arg(commit)

@@ -2,7 +2,7 @@
 //! server. Needs `dev/kube` (FELIX_KUBE names it).
 //!
 //! The short form has each case once, with 48 shards. The long form has 1,000 shards and holds the brokers to the promised time:
-//! `dev/failover` sets FAILOVER_ROUNDS, and names its cases in FAILOVER_CASES.
+//! `dev/measure/failover` sets FAILOVER_ROUNDS, and names its cases in FAILOVER_CASES.
 
 mod brokers;
 mod zones;

@@ -1,4 +1,4 @@
-// For LD_PRELOAD, by dev/test-compare: each thread that sends datagrams uses 15 % more processor time than it would.
+// For LD_PRELOAD, by dev/check/test-compare: each thread that sends datagrams uses 15 % more processor time than it would.
 // The time is burnt on the way of the records, where a real regression would spend it.
 #define _GNU_SOURCE
 #include <dlfcn.h>

@@ -1,4 +1,4 @@
-module felix.dev/dev/nats
+module felix.dev/dev/measure/nats
 
 go 1.26.0
 
