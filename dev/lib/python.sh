@@ -1,4 +1,4 @@
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2034 # not every script uses it
 # The pinned tools for Python, in a virtual environment in the cache.
 
 export PYTHONPYCACHEPREFIX=$cache/python/bytecode
