@@ -1,11 +1,15 @@
 //! Everything that the documents refer to exists: the targets of links, the paths in ARCHITECTURE.md, and the chapters of the
-//! book.
+//! book. The book's manifests can be applied one after the other.
 
 use std::{
+    collections::BTreeMap,
     fs,
     io::Result,
     path::{Path, PathBuf},
 };
+
+use serde::Deserialize;
+use serde_json::{Value, json};
 
 fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -112,4 +116,61 @@ fn the_quick_start_shows_the_first_program() {
         page.contains(&program),
         "copy examples/hello/src/main.rs to docs/src/quick-start.md"
     );
+}
+
+/// The YAML blocks of a page, and the examples that it applies, in their order.
+fn manifests(page: &str) -> Result<Vec<String>> {
+    let mut found = Vec::new();
+    for block in page.split("```").skip(1).step_by(2) {
+        found.extend(block.strip_prefix("yaml\n").map(str::to_owned));
+        for (_, command) in block.lines().filter_map(|line| line.split_once("kubectl apply")) {
+            for file in command.split(' ').filter(|word| word.starts_with("examples/")) {
+                found.push(fs::read_to_string(root().join(file))?);
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Why Kubernetes would refuse `new` in place of the object `old`, if it would.
+fn refusal(old: &Value, new: &Value) -> Option<&'static str> {
+    let field = |object: &Value, name, default| object["spec"].get(name).cloned().unwrap_or(default);
+    let fixed = [
+        ("class", json!("memory")),
+        ("shards", json!(1)),
+        ("clusterRef", Value::Null),
+        ("streamName", Value::Null),
+    ];
+    for (name, default) in fixed {
+        if field(old, name, default.clone()) != field(new, name, default) {
+            return Some(name);
+        }
+    }
+    let is_single = |object| field(object, "replicas", json!(1)) == 1;
+    (is_single(new) && !is_single(old)).then_some("replicas")
+}
+
+#[test]
+fn the_manifests_of_the_book_can_be_applied_in_its_order() {
+    let source = root().join("docs/src");
+    let summary = fs::read_to_string(source.join("SUMMARY.md")).unwrap();
+    let mut applied = BTreeMap::new();
+    for page in links(&summary) {
+        let mut texts = manifests(&fs::read_to_string(source.join(page)).unwrap()).unwrap();
+        if page == "quick-start.md" {
+            // The reader may have run `make demo` instead.
+            texts.push(fs::read_to_string(root().join("dev/demo.d/felix.yaml")).unwrap());
+        }
+        let whole = texts
+            .iter()
+            .filter(|text| text.contains("apiVersion: felix.dev/"));
+        for document in whole.flat_map(|text| serde_yaml::Deserializer::from_str(text)) {
+            let new = Value::deserialize(document).unwrap();
+            let name = format!("{} {}", new["kind"], new["metadata"]["name"]);
+            if let Some(old) = applied.insert(name.clone(), new.clone()) {
+                assert_eq!(refusal(&old, &new), None, "{page} changes this field of {name}");
+            }
+        }
+    }
+    assert!(applied.len() >= 5, "only {:?} were found", applied.keys());
 }
