@@ -77,7 +77,7 @@ pub struct FelixBenchmarkSpec {
         "streamRef cannot change: make another FelixBenchmark instead"
     ))]
     pub stream_ref: StreamReference,
-    /// The rows of the latency matrix to measure: a preset or rows of your own. Set either latency or sweep. It cannot change.
+    /// The latency matrix: a preset or rows of your own. Set either latency or sweep. It cannot change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new(unchanged::latency()).message(
         "latency cannot change: make another FelixBenchmark instead"
@@ -151,7 +151,7 @@ pub struct StreamReference {
     "latency: set either preset or rows"
 ))]
 pub struct LatencySpec {
-    /// Rows that come with the benchmark: quick takes about a minute, full measures everything.
+    /// Built-in rows: quick takes about a minute, full measures everything.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preset: Option<LatencyPreset>,
     /// Rows of your own, measured one after the other.
@@ -160,7 +160,7 @@ pub struct LatencySpec {
     pub rows: Option<Vec<LatencyRow>>,
 }
 
-/// Rows that come with the benchmark: quick takes about a minute, full measures everything.
+/// Built-in rows: quick takes about a minute, full measures everything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum LatencyPreset {
@@ -193,11 +193,11 @@ pub struct LatencyRow {
     /// Records in a batch. With 1, each record waits for the acknowledgement of the one before.
     #[schemars(range(min = 1, max = 1024))]
     pub batch: i32,
-    /// Number of records that are measured. 5000 by default.
+    /// Records to measure. 5000 by default.
     #[serde(default = "five_thousand")]
     #[schemars(range(min = 1, max = 100_000_000))]
     pub records: i32,
-    /// Number of warm-up records, which are not measured. 500 by default.
+    /// Warm-up records, which are not measured. 500 by default.
     #[serde(default = "five_hundred")]
     #[schemars(range(min = 0, max = 10_000_000))]
     pub warmup_records: i32,

@@ -166,7 +166,7 @@ pub struct FelixClusterSpec {
     /// (status.defaultImage).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<ImageSpec>,
-    /// A release that the brokers must be able to roll back to, such as 0.2.0. They then write no newer formats. Set it before or
+    /// A release that the brokers must be able to roll back to, such as 0.3.0. They then write no newer formats. Set it before or
     /// with an upgrade, and remove it when you trust the new version. A change restarts the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
@@ -178,9 +178,8 @@ pub struct FelixClusterSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     pub image_pull_secrets: Vec<SecretReference>,
-    /// CPU and memory of a broker, as in a pod; at least 64Mi. By default it requests 250m and 512Mi, and is limited to 2 cores
-    /// and 1Gi; what you set replaces all of that. A broker has one thread for each core of its limit, and half of its memory
-    /// limit is its memory budget.
+    /// CPU and memory of a broker, as in a pod; at least 64Mi. By default it requests 250m and 512Mi, and is limited to 2 cores and
+    /// 1Gi; what you set replaces all of that. The limits give the defaults of config.lanes and config.memoryBudgetBytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceSpec>,
     /// The volume of each broker.
@@ -194,8 +193,7 @@ pub struct FelixClusterSpec {
     /// Authentication and authorization of clients. A change restarts nothing.
     #[serde(default)]
     pub authentication: AuthenticationSpec,
-    /// Limits that keep streams and clients from harming each other. A change restarts nothing. They need brokers of 0.3.0, and
-    /// the first one ends the possibility of a rollback to 0.2.0.
+    /// Limits for streams and clients. A change restarts nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<LimitsSpec>,
     /// The Service that clients connect to.
@@ -208,9 +206,8 @@ pub struct FelixClusterSpec {
     /// Where the brokers may run, and benchmarks that have no scheduling of their own. A change restarts the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduling: Option<SchedulingSpec>,
-    /// Labels for everything that the operator creates for this cluster except volume claims, for example those that
-    /// an admission policy demands. Keys that begin with app.kubernetes.io/ or felix.dev/ are not allowed. A change
-    /// restarts the brokers.
+    /// Labels for all that the operator creates for this cluster, except volume claims. Keys may not begin with app.kubernetes.io/ or
+    /// felix.dev/. A change restarts the brokers.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "bounds::labels")]
     #[x_kube(validation = Rule::new(
@@ -221,8 +218,7 @@ pub struct FelixClusterSpec {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "bounds::labels")]
     pub pod_labels: BTreeMap<String, String>,
-    /// Additional annotations for broker pods, for example cluster-autoscaler.kubernetes.io/safe-to-evict. They
-    /// cannot replace those of the operator. A change restarts the brokers.
+    /// Additional annotations for broker pods. They cannot replace those of the operator. A change restarts the brokers.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "bounds::annotations")]
     pub pod_annotations: BTreeMap<String, String>,

@@ -23,13 +23,12 @@ const MAX_AGE_SECONDS: u64 = 36_500 * 86_400;
 /// The limits beyond which the oldest records of a durable stream are deleted.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetentionSpec {
-    /// How long records are kept, in days, hours, minutes and seconds: for example 7d, 36h or 1h30m. From 1m (one
-    /// minute) to 36500d. The broker keeps them for 7 days unless this is set, also if bytes is set.
+    /// How long records are kept, in d, h, m and s, such as 7d or 1h30m; from 1m to 36500d. 7 days by default, also if bytes is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "age")]
     pub age: Option<String>,
-    /// Maximum number of bytes that each shard keeps on the volume, for example 10Gi; at least 1Mi. By default the
-    /// FelixCluster's limits.defaultRetentionBytes when the stream was created, or no limit.
+    /// Bytes that each shard keeps on the volume, for example 10Gi; at least 1Mi. By default the FelixCluster's
+    /// limits.defaultRetentionBytes when the stream was created, or no limit.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",

@@ -114,13 +114,13 @@ pub struct FelixStreamSpec {
     /// more is kept. It can change at any time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<RetentionSpec>,
-    /// Size in bytes of each shard's ring, the buffer in memory with its newest records. 64 MiB by default, less while the broker
-    /// is short of memory. Durable and quorum streams read older records from the disk.
+    /// Size of each shard's ring, which holds its newest records in memory. 64 MiB by default, less while the broker is short of
+    /// memory. Durable and quorum streams read older records from the disk.
     #[serde(default = "sixty_four_mebibytes", deserialize_with = "byte_count")]
     #[schemars(schema_with = "ring")]
     pub ring_bytes: i64,
-    /// Maximum number of bytes that each shard takes from all its publishers in a second, for example 10Mi; at least 1Ki. No limit
-    /// by default. It can change at any time, and needs brokers of 0.3.0; the first limit ends the possibility of a rollback to 0.2.0.
+    /// Bytes per second that each shard takes from all its publishers, for example 10Mi; at least 1Ki. No limit by default. It can
+    /// change at any time.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -204,7 +204,7 @@ pub struct SlowSubscriberSpec {
     /// Policy of subscriptions that name none. drop_new by default; block also needs allowBlock.
     #[serde(default)]
     pub policy: SlowPolicy,
-    /// Number of bytes that a subscription may lag behind, at most ringBytes. 8 MiB by default.
+    /// Bytes that a subscription may lag behind, at most ringBytes. 8 MiB by default.
     #[serde(default = "eight_mebibytes", deserialize_with = "byte_count")]
     #[schemars(schema_with = "window")]
     pub window_bytes: i64,

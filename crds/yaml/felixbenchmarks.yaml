@@ -69,10 +69,10 @@ spec:
                 - message: 'deadline cannot change: make another FelixBenchmark instead'
                   rule: self == oldSelf
               latency:
-                description: 'The rows of the latency matrix to measure: a preset or rows of your own. Set either latency or sweep. It cannot change.'
+                description: 'The latency matrix: a preset or rows of your own. Set either latency or sweep. It cannot change.'
                 properties:
                   preset:
-                    description: 'Rows that come with the benchmark: quick takes about a minute, full measures everything.'
+                    description: 'Built-in rows: quick takes about a minute, full measures everything.'
                     enum:
                     - quick
                     - full
@@ -101,13 +101,13 @@ spec:
                           minimum: 0.0
                           type: integer
                         records:
-                          description: Number of records that are measured. 5000 by default.
+                          description: Records to measure. 5000 by default.
                           format: int32
                           maximum: 100000000.0
                           minimum: 1.0
                           type: integer
                         warmupRecords:
-                          description: Number of warm-up records, which are not measured. 500 by default.
+                          description: Warm-up records, which are not measured. 500 by default.
                           format: int32
                           maximum: 10000000.0
                           minimum: 0.0
@@ -561,7 +561,7 @@ spec:
                     maxLength: 128
                     type: string
                   mtuBytes:
-                    description: Size in bytes of the largest datagram that was used.
+                    description: Size of the largest datagram used.
                     format: int32
                     maximum: 65535.0
                     minimum: 0.0
@@ -579,13 +579,13 @@ spec:
                     maxLength: 64
                     type: string
                   udpReceiveGrantedBytes:
-                    description: UDP receive buffer in bytes that the kernel granted the Job.
+                    description: UDP receive buffer that the Job got.
                     format: int64
                     maximum: 1099511627776.0
                     minimum: 0.0
                     type: integer
                   udpSendGrantedBytes:
-                    description: UDP send buffer in bytes that the kernel granted the Job.
+                    description: UDP send buffer that the Job got.
                     format: int64
                     maximum: 1099511627776.0
                     minimum: 0.0
@@ -703,19 +703,19 @@ spec:
                       minimum: 0.0
                       type: integer
                     p50Nanoseconds:
-                      description: Median time from publish to delivery, in nanoseconds.
+                      description: Median time from publish to delivery.
                       format: int64
                       maximum: 9007199254740991.0
                       minimum: 0.0
                       type: integer
                     p999Nanoseconds:
-                      description: 99.9th percentile of this time, in nanoseconds.
+                      description: 99.9th percentile of that time.
                       format: int64
                       maximum: 9007199254740991.0
                       minimum: 0.0
                       type: integer
                     p99Nanoseconds:
-                      description: 99th percentile of this time, in nanoseconds.
+                      description: 99th percentile of that time.
                       format: int64
                       maximum: 9007199254740991.0
                       minimum: 0.0
@@ -736,7 +736,7 @@ spec:
                       minimum: 0.0
                       type: integer
                     records:
-                      description: Number of records that were measured.
+                      description: Records measured.
                       format: int64
                       maximum: 9007199254740991.0
                       minimum: 0.0

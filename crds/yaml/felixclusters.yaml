@@ -213,9 +213,8 @@ spec:
                   maxLength: 63
                   type: string
                 description: |-
-                  Labels for everything that the operator creates for this cluster except volume claims, for example those that
-                  an admission policy demands. Keys that begin with app.kubernetes.io/ or felix.dev/ are not allowed. A change
-                  restarts the brokers.
+                  Labels for all that the operator creates for this cluster, except volume claims. Keys may not begin with app.kubernetes.io/ or
+                  felix.dev/. A change restarts the brokers.
                 maxProperties: 32
                 type: object
                 x-kubernetes-validations:
@@ -231,23 +230,23 @@ spec:
                 description: Settings of the brokers. A change restarts them, one at a time, which empties their memory streams.
                 properties:
                   ackElicitingThreshold:
-                    description: Number of packets that a client may receive before it must acknowledge them at once. 20 by default.
+                    description: Packets that a client may receive before it must acknowledge them. 20 by default.
                     format: int32
                     maximum: 1000.0
                     minimum: 0.0
                     type: integer
                   busyPollMicroseconds:
                     description: |-
-                      Time in microseconds for which a lane keeps polling its sockets after a packet, instead of sleeping. 200 lowers the
-                      latency of frequent records, and may keep all cores of the limit busy. Off by default. Brokers of 0.2.0 ignore it.
+                      How long a lane polls its sockets after a packet, instead of sleeping. 200 lowers the latency of frequent records, and may
+                      keep all cores of the limit busy. Off by default.
                     format: int32
                     maximum: 10000.0
                     minimum: 0.0
                     type: integer
                   catchUpBytesPerSecond:
                     description: |-
-                      Bytes per second that each broker sends to replicas that catch up and to shards that move, beyond what is newly
-                      published. It decides how long the rebuild of a lost volume takes. 64 MiB by default. It needs brokers of 0.2.0 or later.
+                      Bytes per second that each broker sends to replicas that catch up and to shards that move, beyond what is newly published. It
+                      decides how long the rebuild of a lost volume takes. 64 MiB by default.
                     maxLength: 24
                     maximum: 68719476736.0
                     minimum: 1048576.0
@@ -257,21 +256,21 @@ spec:
                       rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('1Mi')) >= 0 && quantity(self).compareTo(quantity('64Gi')) <= 0)
                   drainTimeoutSeconds:
                     default: 20
-                    description: Timeout in seconds for subscribers to read the stored records when a broker stops. 20 by default.
+                    description: How long a stopping broker lets subscribers read the stored records. 20 by default.
                     format: int32
                     maximum: 600.0
                     minimum: 1.0
                     type: integer
                   initialMtu:
                     description: |-
-                      Size in bytes of the first datagrams to clients on other machines, at most mtuUpperBound. By default it follows the
-                      smallest MTU of the network interfaces.
+                      Size of the first datagrams to clients on other machines, at most mtuUpperBound. By default it follows the smallest MTU of the
+                      network interfaces.
                     format: int32
                     maximum: 6500.0
                     minimum: 1200.0
                     type: integer
                   lanes:
-                    description: 'Number of lanes: threads that serve clients. By default one for each core of the limit, at most 16.'
+                    description: Threads that serve clients. By default one for each core of the limit, at most 16.
                     format: int32
                     maximum: 64.0
                     minimum: 1.0
@@ -302,7 +301,7 @@ spec:
                     type: integer
                   maxRecordBytes:
                     default: 1048576
-                    description: Maximum size of a record in bytes, with key and headers. 1 MiB by default.
+                    description: Maximum size of a record, with key and headers. 1 MiB by default.
                     maxLength: 24
                     maximum: 16777216.0
                     minimum: 1024.0
@@ -311,9 +310,7 @@ spec:
                     - message: write bytes from 1Ki to 16Mi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
                       rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('1Ki')) >= 0 && quantity(self).compareTo(quantity('16Mi')) <= 0)
                   memoryBudgetBytes:
-                    description: |-
-                      Memory in bytes that the broker may use for streams and clients. It must be below the memory limit, and is
-                      half of that by default.
+                    description: Memory for streams and clients. It must be below the memory limit, and is half of that by default.
                     maxLength: 24
                     maximum: 1099511627776.0
                     minimum: 33554432.0
@@ -406,7 +403,7 @@ spec:
                   rule: self.type == 'LoadBalancer' || !(has(self.className) || has(self.sourceRanges))
               holdFormatsAt:
                 description: |-
-                  A release that the brokers must be able to roll back to, such as 0.2.0. They then write no newer formats. Set it before or
+                  A release that the brokers must be able to roll back to, such as 0.3.0. They then write no newer formats. Set it before or
                   with an upgrade, and remove it when you trust the new version. A change restarts the brokers.
                 maxLength: 16
                 type: string
@@ -470,14 +467,12 @@ spec:
                 maxItems: 8
                 type: array
               limits:
-                description: |-
-                  Limits that keep streams and clients from harming each other. A change restarts nothing. They need brokers of 0.3.0, and
-                  the first one ends the possibility of a rollback to 0.2.0.
+                description: Limits for streams and clients. A change restarts nothing.
                 properties:
                   connectionsPerIdentity:
                     description: |-
-                      Maximum number of connections that one service account or user may have at each broker. It applies with
-                      authentication.type Token, and closes no open connection. No limit by default.
+                      Connections that one service account or user may have at each broker. It applies with authentication.type Token, and closes no
+                      open connection. No limit by default.
                     format: int32
                     maximum: 1000000.0
                     minimum: 1.0
@@ -764,9 +759,7 @@ spec:
                 additionalProperties:
                   maxLength: 4096
                   type: string
-                description: |-
-                  Additional annotations for broker pods, for example cluster-autoscaler.kubernetes.io/safe-to-evict. They
-                  cannot replace those of the operator. A change restarts the brokers.
+                description: Additional annotations for broker pods. They cannot replace those of the operator. A change restarts the brokers.
                 maxProperties: 32
                 type: object
               podLabels:
@@ -879,9 +872,8 @@ spec:
                   rule: self != 2 && self <= 9
               resources:
                 description: |-
-                  CPU and memory of a broker, as in a pod; at least 64Mi. By default it requests 250m and 512Mi, and is limited to 2 cores
-                  and 1Gi; what you set replaces all of that. A broker has one thread for each core of its limit, and half of its memory
-                  limit is its memory budget.
+                  CPU and memory of a broker, as in a pod; at least 64Mi. By default it requests 250m and 512Mi, and is limited to 2 cores and
+                  1Gi; what you set replaces all of that. The limits give the defaults of config.lanes and config.memoryBudgetBytes.
                 properties:
                   limits:
                     description: The most that may be used. Requests must not be higher.
@@ -1258,8 +1250,8 @@ spec:
                   secretName:
                     description: |-
                       A Secret of this namespace with your own certificate for clients: tls.crt, tls.key and optionally ca.crt. It must have
-                      extraNames and external.names, or NAME.NAMESPACE.svc if there are none. Adding or removing the field restarts the
-                      brokers; a renewal does not. Needs brokers of 0.3.0 or later.
+                      extraNames and external.names, or NAME.NAMESPACE.svc if there are none. Adding or removing the field restarts the brokers; a
+                      renewal does not.
                     maxLength: 253
                     minLength: 1
                     type: string

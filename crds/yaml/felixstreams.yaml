@@ -146,8 +146,8 @@ spec:
                 type: string
               publishBytesPerSecond:
                 description: |-
-                  Maximum number of bytes that each shard takes from all its publishers in a second, for example 10Mi; at least 1Ki. No limit
-                  by default. It can change at any time, and needs brokers of 0.3.0; the first limit ends the possibility of a rollback to 0.2.0.
+                  Bytes per second that each shard takes from all its publishers, for example 10Mi; at least 1Ki. No limit by default. It can
+                  change at any time.
                 maxLength: 24
                 maximum: 1099511627776.0
                 minimum: 1024.0
@@ -161,9 +161,7 @@ spec:
                   more is kept. It can change at any time.
                 properties:
                   age:
-                    description: |-
-                      How long records are kept, in days, hours, minutes and seconds: for example 7d, 36h or 1h30m. From 1m (one
-                      minute) to 36500d. The broker keeps them for 7 days unless this is set, also if bytes is set.
+                    description: How long records are kept, in d, h, m and s, such as 7d or 1h30m; from 1m to 36500d. 7 days by default, also if bytes is set.
                     maxLength: 40
                     type: string
                     x-kubernetes-validations:
@@ -173,8 +171,8 @@ spec:
                       rule: '!self.matches(''^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$'') || [int(''0'' + self.find(''[0-9]+d'').replace(''d'', '''')) * 86400 + int(''0'' + self.find(''[0-9]+h'').replace(''h'', '''')) * 3600 + int(''0'' + self.find(''[0-9]+m'').replace(''m'', '''')) * 60 + int(''0'' + self.find(''[0-9]+s'').replace(''s'', '''')) * 1].all(s, s >= 60 && s <= 3153600000)'
                   bytes:
                     description: |-
-                      Maximum number of bytes that each shard keeps on the volume, for example 10Gi; at least 1Mi. By default the
-                      FelixCluster's limits.defaultRetentionBytes when the stream was created, or no limit.
+                      Bytes that each shard keeps on the volume, for example 10Gi; at least 1Mi. By default the FelixCluster's
+                      limits.defaultRetentionBytes when the stream was created, or no limit.
                     maxLength: 24
                     maximum: 1125899906842624.0
                     minimum: 1048576.0
@@ -186,8 +184,8 @@ spec:
               ringBytes:
                 default: 67108864
                 description: |-
-                  Size in bytes of each shard's ring, the buffer in memory with its newest records. 64 MiB by default, less while the broker
-                  is short of memory. Durable and quorum streams read older records from the disk.
+                  Size of each shard's ring, which holds its newest records in memory. 64 MiB by default, less while the broker is short of
+                  memory. Durable and quorum streams read older records from the disk.
                 maxLength: 24
                 maximum: 68719476736.0
                 minimum: 65536.0
@@ -226,7 +224,7 @@ spec:
                     type: string
                   windowBytes:
                     default: 8388608
-                    description: Number of bytes that a subscription may lag behind, at most ringBytes. 8 MiB by default.
+                    description: Bytes that a subscription may lag behind, at most ringBytes. 8 MiB by default.
                     maxLength: 24
                     maximum: 68719476736.0
                     minimum: 4096.0

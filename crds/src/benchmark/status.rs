@@ -100,16 +100,16 @@ pub struct LatencyResult {
     /// Records in a batch.
     #[schemars(range(min = 0, max = 1_000_000))]
     pub batch: i32,
-    /// Number of records that were measured.
+    /// Records measured.
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub records: i64,
-    /// Median time from publish to delivery, in nanoseconds.
+    /// Median time from publish to delivery.
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub p50_nanoseconds: i64,
-    /// 99th percentile of this time, in nanoseconds.
+    /// 99th percentile of that time.
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub p99_nanoseconds: i64,
-    /// 99.9th percentile of this time, in nanoseconds.
+    /// 99.9th percentile of that time.
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub p999_nanoseconds: i64,
     /// Records delivered per second, to all subscribers together.
@@ -179,15 +179,15 @@ pub struct BenchmarkEnvironment {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub node: Option<String>,
-    /// UDP receive buffer in bytes that the kernel granted the Job.
+    /// UDP receive buffer that the Job got.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 1_099_511_627_776_i64))]
     pub udp_receive_granted_bytes: Option<i64>,
-    /// UDP send buffer in bytes that the kernel granted the Job.
+    /// UDP send buffer that the Job got.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 1_099_511_627_776_i64))]
     pub udp_send_granted_bytes: Option<i64>,
-    /// Size in bytes of the largest datagram that was used.
+    /// Size of the largest datagram used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 65_535))]
     pub mtu_bytes: Option<i32>,

@@ -13,17 +13,17 @@ use crate::quantity::{byte_count, byte_count_schema, optional_byte_count};
     "!has(self.initialMtu) || !has(self.mtuUpperBound) || self.initialMtu <= self.mtuUpperBound"
 ).message("config: lower initialMtu to at most mtuUpperBound"))]
 pub struct BrokerConfigSpec {
-    /// Number of lanes: threads that serve clients. By default one for each core of the limit, at most 16.
+    /// Threads that serve clients. By default one for each core of the limit, at most 16.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 64))]
     pub lanes: Option<i32>,
-    /// Time in microseconds for which a lane keeps polling its sockets after a packet, instead of sleeping. 200 lowers the
-    /// latency of frequent records, and may keep all cores of the limit busy. Off by default. Brokers of 0.2.0 ignore it.
+    /// How long a lane polls its sockets after a packet, instead of sleeping. 200 lowers the latency of frequent records, and may
+    /// keep all cores of the limit busy. Off by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 10_000))]
     pub busy_poll_microseconds: Option<i32>,
-    /// Size in bytes of the first datagrams to clients on other machines, at most mtuUpperBound. By default it follows the
-    /// smallest MTU of the network interfaces.
+    /// Size of the first datagrams to clients on other machines, at most mtuUpperBound. By default it follows the smallest MTU of the
+    /// network interfaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1200, max = 6500))]
     pub initial_mtu: Option<i32>,
@@ -32,12 +32,11 @@ pub struct BrokerConfigSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1200, max = 6500))]
     pub mtu_upper_bound: Option<i32>,
-    /// Number of packets that a client may receive before it must acknowledge them at once. 20 by default.
+    /// Packets that a client may receive before it must acknowledge them. 20 by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 1000))]
     pub ack_eliciting_threshold: Option<i32>,
-    /// Memory in bytes that the broker may use for streams and clients. It must be below the memory limit, and is
-    /// half of that by default.
+    /// Memory for streams and clients. It must be below the memory limit, and is half of that by default.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -45,8 +44,8 @@ pub struct BrokerConfigSpec {
     )]
     #[schemars(schema_with = "memory_budget")]
     pub memory_budget_bytes: Option<i64>,
-    /// Bytes per second that each broker sends to replicas that catch up and to shards that move, beyond what is newly
-    /// published. It decides how long the rebuild of a lost volume takes. 64 MiB by default. It needs brokers of 0.2.0 or later.
+    /// Bytes per second that each broker sends to replicas that catch up and to shards that move, beyond what is newly published. It
+    /// decides how long the rebuild of a lost volume takes. 64 MiB by default.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -54,7 +53,7 @@ pub struct BrokerConfigSpec {
     )]
     #[schemars(schema_with = "catch_up_rate")]
     pub catch_up_bytes_per_second: Option<i64>,
-    /// Maximum size of a record in bytes, with key and headers. 1 MiB by default.
+    /// Maximum size of a record, with key and headers. 1 MiB by default.
     #[serde(default = "one_mebibyte", deserialize_with = "byte_count")]
     #[schemars(schema_with = "record")]
     pub max_record_bytes: i64,
@@ -62,7 +61,7 @@ pub struct BrokerConfigSpec {
     #[serde(default = "ten_thousand")]
     #[schemars(range(min = 1, max = 1_000_000))]
     pub max_connections: i32,
-    /// Timeout in seconds for subscribers to read the stored records when a broker stops. 20 by default.
+    /// How long a stopping broker lets subscribers read the stored records. 20 by default.
     #[serde(default = "twenty")]
     #[schemars(range(min = 1, max = 600))]
     pub drain_timeout_seconds: i32,

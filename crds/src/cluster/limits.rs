@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::quantity::optional_byte_count;
 
-/// Limits that keep streams and clients from harming each other.
+/// Limits for streams and clients.
 #[derive(KubeSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LimitsSpec {
@@ -18,8 +18,8 @@ pub struct LimitsSpec {
     )]
     #[schemars(schema_with = "crate::retention::bytes")]
     pub default_retention_bytes: Option<i64>,
-    /// Maximum number of connections that one service account or user may have at each broker. It applies with
-    /// authentication.type Token, and closes no open connection. No limit by default.
+    /// Connections that one service account or user may have at each broker. It applies with authentication.type Token, and closes no
+    /// open connection. No limit by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000_000))]
     pub connections_per_identity: Option<i32>,

@@ -51,8 +51,8 @@ pub struct TlsSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub managed: Option<ManagedTls>,
     /// A Secret of this namespace with your own certificate for clients: tls.crt, tls.key and optionally ca.crt. It must have
-    /// extraNames and external.names, or NAME.NAMESPACE.svc if there are none. Adding or removing the field restarts the
-    /// brokers; a renewal does not. Needs brokers of 0.3.0 or later.
+    /// extraNames and external.names, or NAME.NAMESPACE.svc if there are none. Adding or removing the field restarts the brokers; a
+    /// renewal does not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')")
