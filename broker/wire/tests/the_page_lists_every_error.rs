@@ -6,14 +6,10 @@ const PAGE: &str = include_str!("../../../docs/src/wire.md");
 
 #[test]
 fn the_page_lists_every_error() {
-    let mut table = String::from("| number | error | kind | meaning |\n|---|---|---|---|\n");
+    let mut table = String::from("| number | error | meaning |\n|---|---|---|\n");
     for code in ErrorCode::ALL {
         let meaning = code.meaning().trim();
-        table += &format!(
-            "| {:#06x} | `{code}` | {} | {meaning} |\n",
-            code.to_wire(),
-            code.kind()
-        );
+        table += &format!("| {:#06x} | `{code}` | {meaning} |\n", code.to_wire());
     }
     assert!(
         PAGE.ends_with(&table),
