@@ -18,9 +18,9 @@ use kube::{
 };
 
 use super::{
-    ca_copies,
+    certificates::ca_copies,
     observed::{Observed, Workload},
-    restart,
+    restarts::restart,
     validate::identify_to_delete,
 };
 use crate::{

@@ -5,10 +5,12 @@ use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim};
 use kube::{ResourceExt, api::ListParams};
 
 use super::{
-    growth::{Class, Size, class, size},
     observed::Workload,
-    storage::is_bound,
     validated::ValidatedCluster,
+    volumes::{
+        growth::{Class, Size, class, size},
+        storage::is_bound,
+    },
 };
 use crate::{k8s::api_error::is_forbidden, runtime::context::Context};
 

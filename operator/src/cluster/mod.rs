@@ -1,39 +1,22 @@
 //! The controller of FelixClusters, with its watches. `reconcile.rs` has the order of the steps.
 
-mod admin_connection;
-mod authentication;
-mod budget;
+mod admin;
 mod build;
-mod ca_copies;
-mod ca_replacement;
-mod claim_annotations;
+mod certificates;
 mod deletion;
 mod diagnostics;
-mod disruption;
-mod external;
-mod growth;
-mod kept_streams;
-mod limits;
-mod lost_volumes;
-mod material;
-mod membership;
-mod network_policy;
+mod network;
 mod objects;
 mod observed;
 mod reconcile;
-mod reports;
-mod restart;
-mod restores;
+mod restarts;
 mod state;
 mod status;
-mod storage;
-mod template;
 #[cfg(test)]
 mod test_support;
-mod udp_buffers;
 mod validate;
 mod validated;
-mod zones;
+mod volumes;
 
 use std::sync::Arc;
 
@@ -58,12 +41,14 @@ use kube::{
 use tokio_util::sync::CancellationToken;
 
 #[cfg(test)]
-pub(crate) use self::kept_streams::delete_requested as delete_requested_streams;
+pub(crate) use self::admin::kept_streams::delete_requested as delete_requested_streams;
 pub(crate) use self::{
-    admin_connection::any_broker,
-    kept_streams::{how_to_delete as how_to_delete_streams, refresh as refresh_kept_streams},
+    admin::{
+        admin_connection::any_broker,
+        kept_streams::{how_to_delete as how_to_delete_streams, refresh as refresh_kept_streams},
+    },
+    network::udp_buffers::sync as sync_udp_buffers,
     status::{CERTIFICATE_EXPIRED, is_planned},
-    udp_buffers::sync as sync_udp_buffers,
 };
 use crate::{
     k8s::{
@@ -114,7 +99,7 @@ pub(crate) async fn run(context: Arc<Context>, target: &WatchTarget, stop: Cance
     let mut controller = controller(&context, target);
     context.metrics.ready.clusters.add(controller.store());
     if stop
-        .run_until_cancelled(network_policy::may_watch(&context, target))
+        .run_until_cancelled(network::network_policy::may_watch(&context, target))
         .await
         == Some(true)
     {

@@ -13,13 +13,12 @@ use time::OffsetDateTime;
 
 use super::{
     build::{self, ClaimTemplate, Objects},
-    material::{self, own::OwnCertificate},
-    network_policy,
+    certificates::material::{self, own::OwnCertificate},
+    network::network_policy,
     observed::Observed,
-    restart,
-    storage::{self, Correction, FOREIGN_CLAIM},
-    template,
+    restarts::{restart, template},
     validated::ValidatedCluster,
+    volumes::storage::{self, Correction, FOREIGN_CLAIM},
 };
 use crate::{
     k8s::apply::{Desired, apply, apply_if_unchanged, delete_if_same_uid, delete_unchanged},

@@ -16,10 +16,10 @@ use self::{
     plan::{Inputs, Stage, plan, requeue_when_blocked, requeue_when_not_ready},
 };
 use super::{
-    ca_replacement,
+    admin::kept_streams,
+    certificates::{ca_replacement, material::own::OwnCertificate},
     deletion::{self, DeletionProgress},
-    diagnostics, kept_streams,
-    material::own::OwnCertificate,
+    diagnostics,
     objects::{self, Applied},
     observed::{Observed, read_cluster, workload},
     state::ClusterState,

@@ -3,19 +3,19 @@
 use felix_crds::{FelixCluster, Finding};
 
 use super::{
-    authentication::Applied,
-    ca_copies::Copies,
+    admin::{
+        authentication::Applied,
+        membership::{LossConsent, Views},
+        reports::Reports,
+        zones::{Locations, ZoneRefusal},
+    },
+    certificates::{ca_copies::Copies, material::own::OwnCertificate},
     diagnostics::Explanations,
-    external::ExternalStatus,
-    growth::Refusal,
-    lost_volumes::VolumeFacts,
-    material::own::OwnCertificate,
-    membership::{LossConsent, Views},
+    network::external::ExternalStatus,
     observed::Workload,
-    reports::Reports,
-    restart::RestartStep,
+    restarts::restart::RestartStep,
     validated::{Evictions, ValidatedCluster},
-    zones::{Locations, ZoneRefusal},
+    volumes::{growth::Refusal, lost_volumes::VolumeFacts},
 };
 use crate::runtime::failure::Obstacle;
 

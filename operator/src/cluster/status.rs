@@ -24,14 +24,17 @@ pub(crate) use self::{
 };
 use self::{health::Health, storage::storage_bound, workload::diagnose};
 use super::{
+    admin::{limits, reports::Reports},
     build::Change,
-    ca_copies, ca_replacement, limits, lost_volumes,
+    certificates::{ca_copies, ca_replacement},
     observed::{Observed, Workload},
-    reports::Reports,
-    restart::{self, RestartStep},
+    restarts::{
+        restart::{self, RestartStep},
+        template,
+    },
     state::ClusterState,
-    template,
     validated::ValidatedCluster,
+    volumes::lost_volumes,
 };
 use crate::{
     brokers::log_conditions::with_warning,

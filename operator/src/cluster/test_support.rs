@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{
     observed::{Observed, Workload},
-    template,
+    restarts::template,
     validate::{Defaults, validate},
     validated::ValidatedCluster,
 };

@@ -9,11 +9,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource as _, ResourceExt};
 
 use super::{
-    build, claim_annotations,
-    external::reported_names,
+    build,
+    network::external::reported_names,
     observed::Observed,
-    template,
+    restarts::template,
     validated::{ClaimAnnotations, Image, Resources, StopTimes, StorageRequest, ValidatedCluster},
+    volumes::{claim_annotations, restores},
 };
 use crate::{
     brokers::SMALLEST_CLUSTER,
@@ -79,7 +80,7 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
         pods_hash: template::pods_hash(spec),
         restarted_at: restarted_at(observed),
         hold_formats_at: spec.hold_formats_at.clone(),
-        restores: super::restores::requested(observed).map_err(InvalidCluster::Annotation)?,
+        restores: restores::requested(observed).map_err(InvalidCluster::Annotation)?,
         replicas: at_least(min_replicas),
         final_replicas: at_least(min_replicas.and(Some(SMALLEST_CLUSTER))),
         evictions: build::evictions_of(observed.budget.as_ref()),

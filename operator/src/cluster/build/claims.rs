@@ -6,7 +6,7 @@ use k8s_openapi::{
 };
 
 use crate::{
-    cluster::{claim_annotations, validated::ValidatedCluster},
+    cluster::{validated::ValidatedCluster, volumes::claim_annotations},
     k8s::names::{CLAIM_TEMPLATE, REQUESTED_STORAGE},
 };
 

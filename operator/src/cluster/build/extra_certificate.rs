@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{EnvVar, KeyToPath, PodSpec};
 
 use super::config::CONFIG_FOLDER;
 use crate::cluster::{
-    material::own::{EXTRA_CERTIFICATE, EXTRA_KEY},
+    certificates::material::own::{EXTRA_CERTIFICATE, EXTRA_KEY},
     validated::ValidatedCluster,
 };
 

@@ -26,7 +26,7 @@ pub(crate) use self::{
     services::external as external_service,
     stateful_set::{Change, Template},
 };
-use super::{material::Material, validated::ValidatedCluster};
+use super::{certificates::material::Material, validated::ValidatedCluster};
 use crate::k8s::apply::{ApplyError, Desired};
 
 /// The objects of a cluster that do not depend on the state of its brokers, in the order in which they are applied.

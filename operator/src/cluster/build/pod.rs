@@ -19,7 +19,7 @@ use super::{
     peers, spread,
 };
 use crate::{
-    cluster::{restores, validated::ValidatedCluster},
+    cluster::{validated::ValidatedCluster, volumes::restores},
     k8s::{
         names::{
             ADMIN_PORT, BROKER_CONTAINER, CLAIM_TEMPLATE, CONFIG_HASH, METRICS_PORT, PEER_PORT, QUIC_PORT,

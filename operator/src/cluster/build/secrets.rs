@@ -10,7 +10,7 @@ use k8s_openapi::{
 
 use super::metadata::{owned, retained, with_common};
 use crate::{
-    cluster::{material::Material, validated::ValidatedCluster},
+    cluster::{certificates::material::Material, validated::ValidatedCluster},
     k8s::names::{COPIED_FROM_LABEL, FIELD_MANAGER, MANAGED_BY_LABEL, MIN_REPLICAS, string_map},
 };
 

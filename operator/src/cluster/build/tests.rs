@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use super::{build, services};
 use crate::cluster::{
     build::ClaimTemplate,
-    material::{KeyPairPem, Material, Replacement},
-    template::choose,
+    certificates::material::{KeyPairPem, Material, Replacement},
+    restarts::template::choose,
     test_support::{defaults, observed, validated},
     validate::validate,
     validated::ValidatedCluster,

@@ -9,12 +9,16 @@ use super::{
 };
 use crate::{
     cluster::{
-        authentication::{self, Limits},
-        budget, ca_copies, claim_annotations, external, growth, limits, lost_volumes, membership,
+        admin::{
+            authentication::{self, Limits},
+            limits, membership, zones,
+        },
+        certificates::ca_copies,
+        network::external,
         observed::Observed,
-        restart::RestartStep,
+        restarts::{budget, restart::RestartStep},
         state::ClusterState,
-        zones,
+        volumes::{claim_annotations, growth, lost_volumes},
     },
     k8s::apply::delete_if_same_uid,
     runtime::{context::Context, retry::ReconcileError},

@@ -2,13 +2,11 @@
 
 use crate::{
     cluster::{
-        admin_connection::credentials,
-        lost_volumes, membership,
+        admin::{admin_connection::credentials, membership, reports, zones},
         observed::{Observed, workload},
-        reports,
         state::ClusterState,
         validated::ValidatedCluster,
-        zones,
+        volumes::lost_volumes,
     },
     runtime::context::Context,
 };

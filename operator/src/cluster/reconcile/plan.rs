@@ -9,20 +9,30 @@ use kube::ResourceExt;
 use time::OffsetDateTime;
 
 use crate::cluster::{
-    ca_copies,
-    ca_replacement::{self, PendingStep},
-    claim_annotations, disruption, growth, limits,
-    lost_volumes::{self, Deletion},
-    material::own::OwnCertificate,
-    membership::{self, Change, MemberChange},
+    admin::{
+        limits,
+        membership::{self, Change, MemberChange},
+        zones::{self, ZoneChange},
+    },
+    certificates::{
+        ca_copies,
+        ca_replacement::{self, PendingStep},
+        material::own::OwnCertificate,
+    },
     objects::Applied,
     observed::Observed,
-    restart::{RestartStep, is_ready},
+    restarts::{
+        disruption,
+        restart::{RestartStep, is_ready},
+    },
     state::ClusterState,
     status::{READY, STOPPED},
-    storage::FOREIGN_CLAIM,
     validated::{Evictions, ValidatedCluster},
-    zones::{self, ZoneChange},
+    volumes::{
+        claim_annotations, growth,
+        lost_volumes::{self, Deletion},
+        storage::FOREIGN_CLAIM,
+    },
 };
 
 /// Requeue time while the operator waits for brokers: to bootstrap, catch up, move shards or load a certificate.

@@ -31,7 +31,8 @@ use super::*;
 use crate::{
     cluster::{
         build::{self, ClaimTemplate},
-        material, template,
+        certificates::material,
+        restarts::template,
         test_support::validated,
     },
     config::{Cli, Command},

@@ -6,7 +6,7 @@ use felix_crds::{AuthenticationKind, AuthenticationStatus, ConditionStatus, Find
 use super::{ClusterState, READY};
 use crate::{
     cluster::{
-        authentication::{Applied, MAX_CA_BYTES, Trouble},
+        admin::authentication::{Applied, MAX_CA_BYTES, Trouble},
         observed::Observed,
         validated::ValidatedCluster,
     },

@@ -6,7 +6,7 @@ use time::OffsetDateTime;
 use super::{READY, health::AVAILABLE};
 use crate::{
     cluster::{
-        material::own::{OwnCertificate, expiry},
+        certificates::material::own::{OwnCertificate, expiry},
         observed::{Observed, secret_text},
         state::ClusterState,
     },

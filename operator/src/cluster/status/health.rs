@@ -11,7 +11,7 @@ use super::{ClusterState, PROGRESSING, READY, STOPPED, membership::SEVERE, shard
 use crate::{
     cluster::{
         observed::{Observed, Workload},
-        restart::{self, RestartStep, is_ready, is_terminating},
+        restarts::restart::{self, RestartStep, is_ready, is_terminating},
         validated::ValidatedCluster,
     },
     runtime::failure::Obstacle,

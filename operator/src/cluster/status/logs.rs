@@ -5,7 +5,7 @@ use felix_crds::{FelixClusterStatus, Finding};
 
 use crate::{
     brokers::log_conditions::{LOGS_INTACT, STORAGE_WRITABLE, Troubles},
-    cluster::{observed::Observed, reports::Reports},
+    cluster::{admin::reports::Reports, observed::Observed},
 };
 
 /// Whether a status has these conditions.

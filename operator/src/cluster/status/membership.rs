@@ -8,8 +8,8 @@ use super::{ClusterState, READY, workload};
 use crate::{
     brokers::ClusterView,
     cluster::{
+        admin::membership::{Change, LossConsent, Views},
         build::{PEER_FLAG, has_peers},
-        membership::{Change, LossConsent, Views},
         observed::Observed,
         validated::ValidatedCluster,
     },

@@ -7,7 +7,7 @@ use time::OffsetDateTime;
 use crate::{
     cluster::{
         build::has_extra_certificate,
-        material::{
+        certificates::material::{
             grace_period,
             own::{Checked, OwnCertificate, check},
         },

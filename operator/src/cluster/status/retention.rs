@@ -4,7 +4,7 @@ use felix_admin::{Stream, StreamClass, state_allowance};
 use felix_crds::{FelixCluster, Finding};
 use kube::ResourceExt;
 
-use crate::cluster::{growth::capacity, state::ClusterState, validated::ValidatedCluster};
+use crate::cluster::{state::ClusterState, validated::ValidatedCluster, volumes::growth::capacity};
 
 const RETENTION_FITS: &str = "RetentionFits";
 const MIB: u64 = 1 << 20;

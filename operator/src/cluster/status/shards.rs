@@ -8,7 +8,7 @@ use kube::ResourceExt;
 
 use super::{ClusterState, PROGRESSING, READY};
 use crate::cluster::{
-    membership::{Change, next_to_leave},
+    admin::membership::{Change, next_to_leave},
     observed::Observed,
     validated::{Evictions, ValidatedCluster},
 };

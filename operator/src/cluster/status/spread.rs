@@ -6,8 +6,8 @@ use super::ClusterState;
 use crate::{
     brokers::SMALLEST_CLUSTER,
     cluster::{
+        admin::zones::{self, ENOUGH_ZONES, Locations, UnknownZone},
         validated::ValidatedCluster,
-        zones::{self, ENOUGH_ZONES, Locations, UnknownZone},
     },
     k8s::nodes::ZONE_LABEL,
 };

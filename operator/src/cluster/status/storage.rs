@@ -6,9 +6,11 @@ use kube::ResourceExt;
 
 use super::{ClusterState, workload::unscheduled};
 use crate::cluster::{
-    growth::{CANNOT_GROW, Size, size},
-    storage::{FOREIGN_CLAIM, STORAGE_BOUND, is_bound, is_lost, is_terminating, other_class},
     validated::ValidatedCluster,
+    volumes::{
+        growth::{CANNOT_GROW, Size, size},
+        storage::{FOREIGN_CLAIM, STORAGE_BOUND, is_bound, is_lost, is_terminating, other_class},
+    },
 };
 
 /// Whether every broker has its volume, with the requested class and size.

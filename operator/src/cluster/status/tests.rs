@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 
 use super::{ClusterState, Obstacle, refused, status};
 use crate::cluster::{
+    admin::reports::Reports,
     diagnostics::Explanations,
-    growth::Refusal,
     observed::Workload,
-    reports::Reports,
-    restart::RestartStep,
+    restarts::restart::RestartStep,
     test_support::{defaults, observed, stateful_set},
     validate::validate,
+    volumes::growth::Refusal,
 };
 
 const NOW: &str = "2026-01-01T00:00:00Z";

@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::{ContainerStateWaiting, Pod};
 use kube::ResourceExt;
 
 use super::{ClusterState, READY};
-use crate::cluster::{restart, validated::ValidatedCluster};
+use crate::cluster::{restarts::restart, validated::ValidatedCluster};
 
 /// Reasons of a waiting container that are transient.
 const TRANSIENT: [&str; 2] = ["ContainerCreating", "PodInitializing"];

@@ -8,10 +8,12 @@ use super::*;
 use crate::{
     brokers::api::{BrokerApi, Endpoint},
     cluster::{
-        authentication::{self, Trouble},
-        material::own::tests::Issuer,
-        membership::Change,
-        reports::Reached,
+        admin::{
+            authentication::{self, Trouble},
+            membership::Change,
+            reports::Reached,
+        },
+        certificates::material::own::tests::Issuer,
         test_support::{defaults, observed, stateful_set},
         validate::validate,
     },

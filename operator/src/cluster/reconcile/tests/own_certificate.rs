@@ -2,7 +2,7 @@
 
 use super::{authentication::served, *};
 use crate::{
-    cluster::material::own::tests::Issuer,
+    cluster::certificates::material::own::tests::Issuer,
     k8s::names::{REPLACE_CA, REPLACE_CA_DELAY},
 };
 

@@ -1,7 +1,7 @@
 //! What strict Kubernetes clusters demand: a security context, annotations of claims and ServiceAccount, and a NetworkPolicy.
 
 use super::*;
-use crate::{cluster::network_policy::may_watch, runtime::context::WatchTarget};
+use crate::{cluster::network::network_policy::may_watch, runtime::context::WatchTarget};
 
 const POLICIES: &str = "/apis/networking.k8s.io/v1/namespaces/ns/networkpolicies";
 const POLICY: &str = "/apis/networking.k8s.io/v1/namespaces/ns/networkpolicies/demo-broker";

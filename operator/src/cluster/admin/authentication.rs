@@ -1,0 +1,197 @@
+//! Sends `spec.authentication` and the API server's signing keys to a broker through its admin API, so that no pod has to
+//! restart.
+
+mod document;
+
+use std::collections::BTreeMap;
+
+use felix_admin::{Authentication, Mode, PutAuthentication, Rule};
+use felix_crds::FelixStream;
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::{Api, ResourceExt, api::ListParams};
+use rustls::{
+    RootCertStore,
+    pki_types::{CertificateDer, pem::PemObject as _},
+};
+
+use self::document::Sources;
+use super::reports::Reached;
+use crate::{
+    brokers::{api::BrokerApi, convert},
+    cluster::validated::ValidatedCluster,
+    k8s::{
+        names::{ClusterNames, owner_of, stream_name},
+        stores::Guarded,
+    },
+    runtime::{context::Context, retry::ReconcileError},
+};
+
+/// Maximum size in bytes of an issuer's CA certificates that a broker accepts.
+pub(crate) const MAX_CA_BYTES: usize = 512 << 10;
+
+/// The state of a broker's authentication after a reconcile.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Applied {
+    /// The mode that the broker reports.
+    pub(crate) mode: Mode,
+    /// Why the broker does not fully match the spec.
+    pub(crate) trouble: Option<Trouble>,
+}
+
+/// Why a broker does not match `spec.authentication`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Trouble {
+    /// Its image does not support tokens.
+    BrokerTooOld,
+    /// The cluster is paused.
+    Paused,
+    /// It keeps requiring tokens while the external Service exists.
+    StillExposed,
+    /// The API server's keys cannot be read.
+    KeysUnreadable { failure: String, refuses_all_pods: bool },
+    /// The ConfigMap of the issuer with this index holds no valid CA.
+    CaMissing { index: usize, config_map: String },
+    /// A request has failed.
+    Failed(String),
+}
+
+/// What limits the changes to a broker.
+#[derive(Clone, Copy)]
+pub(crate) struct Limits {
+    /// Nothing may be written.
+    pub(crate) paused: bool,
+    /// The external Service exists.
+    pub(crate) exposed: bool,
+}
+
+/// Makes a broker's authentication match the spec. An open broker (one that needs no token) that stays open gets no request.
+pub(crate) async fn sync(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    broker: &Reached,
+    limits: Limits,
+) -> Applied {
+    let asked = convert::mode(cluster.authentication.kind);
+    let mode = broker.mode.unwrap_or_default();
+    let unchanged = |trouble| Applied { mode, trouble };
+    if asked == Mode::None && mode == Mode::None {
+        return unchanged(None);
+    }
+    if broker.mode.is_none() {
+        return unchanged(Some(Trouble::BrokerTooOld));
+    }
+    let wanted = if limits.exposed { Mode::Token } else { asked };
+    match push(context, cluster, &broker.api, wanted, limits).await {
+        Ok(mut applied) => {
+            if wanted != asked && !limits.paused {
+                applied.trouble = Some(Trouble::StillExposed);
+            }
+            applied
+        }
+        Err(error) => unchanged(Some(Trouble::Failed(error.to_string()))),
+    }
+}
+
+async fn push(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    broker: &BrokerApi,
+    mode: Mode,
+    limits: Limits,
+) -> Result<Applied, ReconcileError> {
+    let held = broker.authentication().await?.spec;
+    let (spec, trouble) = match mode {
+        Mode::None => (Authentication::default(), None),
+        Mode::Audit | Mode::Token | Mode::Unknown => wanted(context, cluster, mode, &held).await?,
+    };
+    if spec == held {
+        return Ok(Applied { mode, trouble });
+    }
+    if limits.paused {
+        return Ok(Applied {
+            mode: held.mode,
+            trouble: Some(Trouble::Paused),
+        });
+    }
+    // The streams' rules are sent together with a new mode, or clients would be cut off in between. An open broker has no rules.
+    let streams = if mode == held.mode || mode == Mode::None {
+        BTreeMap::new()
+    } else {
+        rules_of_streams(context, &cluster.names, broker).await?
+    };
+    tracing::info!(cluster = cluster.names.cluster(), ?mode, "putting keys and rules");
+    let request = PutAuthentication {
+        catalogue_version: None,
+        spec,
+        streams,
+    };
+    let response = broker.put_authentication(&request).await?;
+    Ok(Applied {
+        mode: response.spec.mode,
+        trouble,
+    })
+}
+
+/// Reads keys and CAs, and builds the settings from those that are available.
+async fn wanted(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    mode: Mode,
+    held: &Authentication,
+) -> Result<(Authentication, Option<Trouble>), kube::Error> {
+    let spec = &cluster.authentication;
+    let config_maps: Api<ConfigMap> = context.api(cluster.names.namespace());
+    let (mut cas, mut missing_ca) = (BTreeMap::new(), None);
+    for (index, issuer) in spec.issuers.iter().enumerate() {
+        let Some(config_map) = issuer.ca_config_map.clone() else {
+            continue;
+        };
+        if let Some(ca) = config_maps.get_opt(&config_map).await?.and_then(ca_in) {
+            cas.insert(config_map, ca);
+        } else {
+            missing_ca.get_or_insert(Trouble::CaMissing { index, config_map });
+        }
+    }
+    let reading = context.signing_keys.read(&context.client).await;
+    let sources = Sources {
+        audience: cluster.names.audience(),
+        signer: reading.last_good,
+        cas,
+    };
+    let document = document::document(mode, spec, sources, held);
+    let missing_keys = reading.failure.map(|failure| Trouble::KeysUnreadable {
+        failure,
+        refuses_all_pods: document::refuses_all_pods(&document),
+    });
+    Ok((document, missing_keys.or(missing_ca)))
+}
+
+/// The CA in a ConfigMap, if it is valid. It is checked here, because the broker would refuse all settings for one bad CA.
+fn ca_in(config_map: ConfigMap) -> Option<String> {
+    let pem = felix_text::decode_to_string(config_map.data?.get("ca.crt")?.as_bytes())?;
+    let mut roots = RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
+        roots.add(certificate.ok()?).ok()?;
+    }
+    (!roots.is_empty() && pem.len() <= MAX_CA_BYTES).then_some(pem)
+}
+
+/// The access rules of the broker's streams. A FelixStream that does not own the stream of its name is ignored.
+async fn rules_of_streams(
+    context: &Context,
+    names: &ClusterNames,
+    broker: &BrokerApi,
+) -> Result<BTreeMap<String, Vec<Rule>>, ReconcileError> {
+    let streams = broker.streams().await?.streams.into_iter();
+    let owners: BTreeMap<_, _> = streams.map(|stream| (stream.name, stream.owner)).collect();
+    let api: Api<Guarded<FelixStream>> = context.api(names.namespace());
+    let objects = api.list(&ListParams::default()).await?.items;
+    let rules = objects.into_iter().filter_map(|object| {
+        let stream = object.0.ok()?;
+        let name = stream_name(&stream);
+        let owner = owner_of(names.namespace(), &stream.name_any());
+        let owns = stream.spec.cluster_ref.name == names.cluster() && *owners.get(&name)? == Some(owner);
+        owns.then(|| (name, convert::rules(stream.rules())))
+    });
+    Ok(rules.collect())
+}

@@ -1,0 +1,149 @@
+//! Asks the ready brokers for their version, UDP buffers, log health and streams. It only reads.
+
+use felix_admin::{Limits, Mode, Storage, StreamList};
+use felix_crds::{BrokerStatus, FelixCluster, UdpBufferSpec};
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+
+use super::{
+    admin_connection::{Credentials, endpoint},
+    membership::Views,
+};
+use crate::{
+    brokers::{api::BrokerApi, convert},
+    cluster::{observed::Observed, restarts::restart::is_ready, validated::ValidatedCluster},
+    k8s::names::ClusterNames,
+    runtime::context::Context,
+};
+
+/// What the ready brokers report about themselves.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Reports {
+    /// A ready broker that does not respond keeps its entry from the previous status.
+    pub(crate) brokers: Vec<BrokerStatus>,
+    /// The state of the logs, from each broker that has responded and has any.
+    pub(crate) storage: Vec<Storage<u64>>,
+    /// Why a broker did not respond.
+    pub(crate) failure: Option<String>,
+    /// All streams, if they could be listed.
+    pub(crate) streams: Option<StreamList>,
+    /// A broker that has responded, if possible on the side of the majority.
+    pub(crate) reached: Option<Reached>,
+}
+
+impl Reports {
+    /// A broker whose node grants smaller UDP buffers than it requests.
+    pub(crate) fn clamped(&self) -> Option<&BrokerStatus> {
+        let mut brokers = self.brokers.iter();
+        brokers.find(|broker| broker.udp_buffers.receive.is_clamped() || broker.udp_buffers.send.is_clamped())
+    }
+
+    /// Whether the spec sets a buffer size that a broker does not get.
+    pub(crate) fn lacks_buffers(&self, cluster: &ValidatedCluster) -> bool {
+        cluster.udp_buffers != UdpBufferSpec::default() && self.clamped().is_some()
+    }
+}
+
+/// A broker that has just responded.
+#[derive(Clone, Debug)]
+pub(crate) struct Reached {
+    /// Its admin API.
+    pub(crate) api: BrokerApi,
+    /// Its authentication mode, unless it is too old to support tokens.
+    pub(crate) mode: Option<Mode>,
+    /// The limits of its cluster, unless it is too old to have any.
+    pub(crate) limits: Option<Limits>,
+    /// The release that its stored formats need, unless it is too old to tell.
+    pub(crate) finalized_release: Option<String>,
+}
+
+/// A new spec may revoke a permission, which must not wait for a back-off.
+pub(crate) fn reset_backoff_for_new_spec(context: &Context, cluster: &FelixCluster, pods: &[Pod]) {
+    let observed_generation = cluster
+        .status
+        .as_ref()
+        .and_then(|status| status.observed_generation);
+    if observed_generation != cluster.metadata.generation {
+        for pod in pods {
+            context.backoff.record(&pod.uid().unwrap_or_default(), None);
+        }
+    }
+}
+
+/// Queries each ready broker, and lists the streams at one of them.
+pub(crate) async fn observe(
+    context: &Context,
+    observed: &Observed,
+    pods: &[Pod],
+    views: &Views,
+    credentials: &Credentials,
+) -> Reports {
+    let (cluster, names) = (&observed.cluster, &observed.names);
+    let previous_report = |pod: &str| {
+        cluster
+            .status
+            .as_ref()
+            .and_then(|status| status.brokers.iter().find(|broker| broker.pod == pod))
+            .cloned()
+    };
+    let mut reports = Reports::default();
+    for pod in pods.iter().filter(|pod| is_ready(pod)) {
+        let name = pod.name_any();
+        match ask(context, pod, names, credentials).await {
+            Some(Ok((broker, storage, reached))) => {
+                reports.storage.extend(storage);
+                reports.brokers.push(broker);
+                if reports.reached.is_none() || views.of_majority().is_some_and(|(pod, _)| *pod == name) {
+                    reports.reached = Some(reached);
+                }
+            }
+            Some(Err(error)) => {
+                reports.failure = Some(error);
+                reports.brokers.extend(previous_report(&name));
+            }
+            None => reports.brokers.extend(previous_report(&name)),
+        }
+    }
+    if let Some(reached) = &reports.reached {
+        reports.streams = reached.api.streams().await.ok();
+    }
+    reports
+}
+
+/// `None`: the pod has no address yet.
+async fn ask(
+    context: &Context,
+    pod: &Pod,
+    names: &ClusterNames,
+    credentials: &Credentials,
+) -> Option<Result<(BrokerStatus, Option<Storage<u64>>, Reached), String>> {
+    let endpoint = endpoint(pod, context.admin_port, names, credentials)?;
+    let (name, uid) = (pod.name_any(), pod.uid().unwrap_or_default());
+    if let Some(error) = context.backoff.last_error(&uid) {
+        return Some(Err(error));
+    }
+    let response = match BrokerApi::new(endpoint) {
+        Ok(api) => api.broker().await.map(|info| (info, api)),
+        Err(error) => Err(error),
+    };
+    context.backoff.record(&uid, response.as_ref().err());
+    let status = response.map(|(info, api)| {
+        let status = BrokerStatus {
+            id: info.broker_id,
+            pod: name.clone(),
+            version: info.version,
+            udp_buffers: convert::udp_buffers(info.udp_buffers),
+        };
+        let reached = Reached {
+            api,
+            mode: info.authentication,
+            limits: info.limits,
+            finalized_release: info.finalized_release,
+        };
+        (status, info.storage, reached)
+    });
+    Some(status.map_err(|error| {
+        tracing::warn!(pod = name, %error, "a broker does not respond");
+        error.to_string()
+    }))
+}

@@ -1,0 +1,58 @@
+//! Applies or deletes the NetworkPolicy of a cluster. Roles that were written for 0.2.0 have no rule for that kind, so a cluster
+//! without `spec.networkPolicy` must work without the permission.
+
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+use kube::{Api, ResourceExt, api::PropagationPolicy};
+
+use crate::{
+    cluster::{build, observed::Observed, validated::ValidatedCluster},
+    k8s::{
+        api_error::is_forbidden,
+        apply::{Desired, apply, delete_if_same_uid},
+    },
+    runtime::{
+        context::{Context, WatchTarget},
+        controllers::check_access,
+        retry::ReconcileError,
+    },
+};
+
+/// Applies the policy that the spec asks for, or deletes the one that an earlier spec has asked for.
+pub(crate) async fn sync(
+    context: &Context,
+    observed: &Observed,
+    cluster: &ValidatedCluster,
+) -> Result<(), ReconcileError> {
+    let Some(spec) = &cluster.network_policy else {
+        return Ok(delete(context, cluster).await?);
+    };
+    // The Service exists only while the brokers require tokens.
+    let external = observed.external_service.as_ref().and(cluster.external.as_ref());
+    let policy = build::network_policy(cluster, spec, external, &context.operator_namespace);
+    apply(&context.client, &Desired::new(&policy)?).await?;
+    Ok(())
+}
+
+async fn delete(context: &Context, cluster: &ValidatedCluster) -> Result<(), kube::Error> {
+    let api: Api<NetworkPolicy> = context.api(cluster.names.namespace());
+    let live = match api.get_opt(&cluster.names.broker()).await {
+        Err(error) if is_forbidden(&error) => None,
+        result => result?,
+    };
+    // Users may have a policy of their own with this name.
+    let is_ours = |policy: &NetworkPolicy| {
+        let mut owners = policy.owner_references().iter();
+        owners.any(|owner| owner.uid == cluster.owner.uid && owner.controller == Some(true))
+    };
+    match live.filter(|policy| is_ours(policy) && policy.metadata.deletion_timestamp.is_none()) {
+        Some(policy) => delete_if_same_uid(&api, &policy, PropagationPolicy::Background).await,
+        None => Ok(()),
+    }
+}
+
+/// Whether to watch the policies of a target. A forbidden watch would fail forever, and raise an alert. If the permission comes
+/// later, the resync repairs a changed policy.
+pub(crate) async fn may_watch(context: &Context, target: &WatchTarget) -> bool {
+    let listed = check_access::<NetworkPolicy>(context.api_in(target)).await;
+    !listed.is_err_and(|error| is_forbidden(&error))
+}

@@ -1,0 +1,88 @@
+//! Decides which of several brokers may stop now, by a restart or by an eviction. Pure.
+//!
+//! Kubernetes sees only whether a pod is ready. Only the brokers know whether its replicas have caught up.
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+
+use super::restart::{self, RestartStep, is_ready, is_terminating};
+use crate::cluster::{
+    admin::membership::Views,
+    build::has_peers,
+    observed::Workload,
+    validated::{Evictions, ValidatedCluster},
+};
+
+/// The next step of the rolling restart that the cluster can tolerate.
+pub(crate) fn restart(cluster: &ValidatedCluster, workload: &Workload, views: &Views) -> RestartStep {
+    if views.min_replicas(cluster).is_none() {
+        // New brokers cannot become ready before the single one has restarted. It keeps serving until they are known to run.
+        let has_started = |pod: &Pod| is_ready(pod) || views.waits(&pod.name_any());
+        return restart::next(workload, cluster.replicas, has_started);
+    }
+    if !cluster.has_peers() {
+        return RestartStep::Wait("the cluster was bootstrapped while spec.replicas was lowered".to_owned());
+    }
+    // Scaling down was reverted after this broker had been removed. After a restart it joins as a new member.
+    let is_wanted_back = |pod: &&Pod| {
+        !is_terminating(pod) && cluster.keeps(&pod.name_any()) && views.is_removed(&pod.name_any())
+    };
+    if let Some(pod) = workload.pods.iter().find(is_wanted_back) {
+        return RestartStep::Restart(Box::new(pod.clone()));
+    }
+    match restart::next(workload, cluster.replicas, is_ready) {
+        RestartStep::Restart(pod) if is_ready(&pod) && has_peers(pod.spec.as_ref()) => {
+            with_consent(cluster, workload, views)
+        }
+        step @ (RestartStep::Restart(_) | RestartStep::Wait(_) | RestartStep::Settled) => step,
+    }
+}
+
+fn with_consent(cluster: &ValidatedCluster, workload: &Workload, views: &Views) -> RestartStep {
+    let once = |what: &str| RestartStep::Wait(format!("the next pod is restarted once {what}"));
+    let Some(pod) = next_to_restart(workload, views) else {
+        return once("all brokers reach each other and have caught up");
+    };
+    // The budget was read before the pods. If it protected the others then, no eviction can have slipped in between.
+    if [Evictions::Forbidden, Evictions::Only(pod.name_any())].contains(&cluster.evictions) {
+        RestartStep::Restart(Box::new(pod.clone()))
+    } else {
+        once("the others cannot be evicted")
+    }
+}
+
+/// Any outdated broker will do. While one lags, it is the only one that may stop, and the restart may repair it.
+fn next_to_restart<'a>(workload: &'a Workload, views: &Views) -> Option<&'a Pod> {
+    restart::outdated(workload).find(|pod| views.may_stop(&pod.name_any()))
+}
+
+/// The fallback for `Forbidden` under an admission policy against `maxUnavailable: 0`. Such a policy wants one broker to be
+/// evictable, so a restart reserves that one eviction for its pod, until the pod has caught up.
+pub(crate) fn without_zero(cluster: &ValidatedCluster, workload: &Workload, views: &Views) -> Evictions {
+    let serves = |name: &str| {
+        workload
+            .pods
+            .iter()
+            .any(|pod| pod.name_any() == name && is_ready(pod))
+    };
+    // The budget does not protect this pod, even when another one fails.
+    let others_serve = |pod: &String| cluster.pods().all(|other| other == *pod || serves(&other));
+    let before = match &cluster.evictions {
+        Evictions::Only(pod) => Some(pod.clone()),
+        Evictions::OneAtATime | Evictions::Forbidden => None,
+    };
+    let next = next_to_restart(workload, views).map(ResourceExt::name_any);
+    let pod = next.into_iter().chain(before).find(others_serve);
+    pod.map_or(Evictions::OneAtATime, Evictions::Only)
+}
+
+/// Allows an eviction only while every broker may stop.
+pub(crate) fn evictions(cluster: &ValidatedCluster, views: &Views, step: &RestartStep) -> Evictions {
+    let has_majority_to_lose = cluster.replicas > 1 && views.min_replicas(cluster).is_some();
+    let is_calm = *step == RestartStep::Settled && cluster.pods().all(|pod| views.may_stop(&pod));
+    if has_majority_to_lose && !is_calm {
+        Evictions::Forbidden
+    } else {
+        Evictions::OneAtATime
+    }
+}

@@ -1,0 +1,192 @@
+//! Decides which pod template the StatefulSet gets, so that an upgrade of the operator restarts no broker. Pure.
+//!
+//! Another version of the operator may render another template for the same spec. A new template restarts every broker, which
+//! empties its memory streams. So it waits for a restart that the user causes, by the spec or by an annotation.
+
+use felix_crds::FelixClusterSpec;
+use k8s_openapi::api::{
+    apps::v1::StatefulSet,
+    core::v1::{Pod, PodTemplateSpec},
+};
+use kube::ResourceExt;
+use serde_json::{Value, json};
+
+use crate::{
+    cluster::{
+        build::{Change, Template, has_extra_certificate, has_peers, pod_template},
+        observed::Observed,
+        validated::ValidatedCluster,
+        volumes::restores,
+    },
+    k8s::{
+        difference::{difference, hex_digest, without_nulls},
+        names::{
+            BROKER_CONTAINER, RESTARTED_AT, ROLLOUT_RESTART, SPEC_GENERATION, SPEC_HASH, TEMPLATE_HASH,
+            string_map,
+        },
+    },
+};
+
+/// Fields of the spec that do not affect pods. Whether `replicas` gives them peers, and `tls` a second certificate,
+/// is read from the template.
+const NOT_ABOUT_PODS: [&str; 9] = [
+    "authentication",
+    "clientService",
+    "external",
+    "networkPolicy",
+    "paused",
+    "replicas",
+    "serviceAccount",
+    "storage",
+    "tls",
+];
+
+/// Decides between the template that the StatefulSet has and a new one.
+pub(crate) fn choose(live: Option<&StatefulSet>, cluster: &ValidatedCluster) -> Template {
+    let mut pod = pod_template(cluster);
+    let hash = hex_digest(&json!(pod));
+    let metadata = pod.metadata.get_or_insert_default();
+    let annotations = metadata.annotations.get_or_insert_default();
+    annotations.insert(TEMPLATE_HASH.to_owned(), hash.clone());
+    let mut origin = string_map([
+        (SPEC_GENERATION, cluster.generation.to_string().as_str()),
+        (SPEC_HASH, &cluster.pods_hash),
+        (TEMPLATE_HASH, &hash),
+    ]);
+    let same = |key: &str| live.is_some_and(|set| set.annotations().get(key) == origin.get(key));
+    if same(TEMPLATE_HASH) {
+        // A template of an older operator has no hash in it. Adding one would change the template.
+        if live
+            .and_then(template_of)
+            .is_some_and(|template| hash_in(template).is_none())
+            && let Some(annotations) = pod
+                .metadata
+                .as_mut()
+                .and_then(|metadata| metadata.annotations.as_mut())
+        {
+            annotations.remove(TEMPLATE_HASH);
+        }
+        let change = Change::Nothing;
+        return Template { pod, origin, change };
+    }
+    // The generation is compared too, because the default of a field that is new in this version changes the hash.
+    let same_spec = same(SPEC_GENERATION) || same(SPEC_HASH);
+    let before = live.and_then(|set| Some((set.annotations().get(TEMPLATE_HASH)?, template_of(set)?)));
+    match before {
+        // The image is compared, because the default image of a cluster that has never served changes with the operator's
+        // settings.
+        Some((hash, live))
+            if same_spec
+                && image(live) == image(&pod)
+                && restarted_at(live) == restarted_at(&pod)
+                && restores::in_template(live) >= cluster.restores
+                && has_extra_certificate(live.spec.as_ref()) == cluster.has_own_certificate
+                && has_peers(live.spec.as_ref()) == cluster.has_peers() =>
+        {
+            origin.insert(TEMPLATE_HASH.to_owned(), hash.clone());
+            Template {
+                pod: live.clone(),
+                origin,
+                change: Change::Postponed,
+            }
+        }
+        Some(_) | None => Template {
+            pod,
+            origin,
+            change: Change::Wanted,
+        },
+    }
+}
+
+/// Whether the StatefulSet can be recreated without an unrequested restart. It may hold the only copy of an older operator's
+/// template, or of a restart request.
+pub(crate) fn is_reproducible(observed: &Observed, cluster: &ValidatedCluster) -> bool {
+    let live = observed.workload.stateful_set.as_ref();
+    let is_from_spec = |template: &PodTemplateSpec| {
+        hash_in(template).is_some()
+            && rollout_restart(template).is_none()
+            && restarted_at(template) == observed.cluster.annotations().get(RESTARTED_AT)
+    };
+    match choose(live, cluster).change {
+        Change::Wanted => true,
+        Change::Nothing => live.and_then(template_of).is_some_and(is_from_spec),
+        Change::Postponed => false,
+    }
+}
+
+/// A hash of the fields of a spec that affect pods.
+pub(crate) fn pods_hash(spec: &FelixClusterSpec) -> String {
+    let mut spec = json!(spec);
+    if let Some(fields) = spec.as_object_mut() {
+        fields.retain(|field, _| !NOT_ABOUT_PODS.contains(&field.as_str()));
+    }
+    hex_digest(&spec)
+}
+
+/// The template that a StatefulSet has.
+pub(crate) fn template_of(stateful_set: &StatefulSet) -> Option<&PodTemplateSpec> {
+    Some(&stateful_set.spec.as_ref()?.template)
+}
+
+/// Whether a pod was created from the StatefulSet's template, ignoring what Kubernetes adds to either. The hash that a pod
+/// inherits decides. A template of an older operator has none, so the pod is compared with it field by field.
+pub(crate) fn is_made_from_template(pod: &Pod, stateful_set: &StatefulSet) -> bool {
+    let Some(template) = template_of(stateful_set) else {
+        return false;
+    };
+    if let Some(hash) = hash_in(template) {
+        return pod.annotations().get(TEMPLATE_HASH) == Some(hash)
+            && pod.annotations().get(ROLLOUT_RESTART) == rollout_restart(template);
+    }
+    let mut expected = json!({ "metadata": template.metadata, "spec": template.spec });
+    // Kubernetes appends tolerations to those of the template.
+    let tolerations = |spec: &Value| spec["tolerations"].as_array().cloned().unwrap_or_default();
+    let pod = json!(pod);
+    let has = tolerations(&pod["spec"]);
+    if tolerations(&expected["spec"])
+        .iter()
+        .all(|toleration| has.contains(toleration))
+    {
+        expected["spec"]["tolerations"] = json!(has);
+    }
+    expected["spec"].is_object() && difference(&pod, &without_nulls(expected)).is_none()
+}
+
+/// When `kubectl rollout restart` was last run.
+fn rollout_restart(template: &PodTemplateSpec) -> Option<&String> {
+    template
+        .metadata
+        .as_ref()?
+        .annotations
+        .as_ref()?
+        .get(ROLLOUT_RESTART)
+}
+
+/// The hash that an operator has written into a template.
+fn hash_in(template: &PodTemplateSpec) -> Option<&String> {
+    template
+        .metadata
+        .as_ref()?
+        .annotations
+        .as_ref()?
+        .get(TEMPLATE_HASH)
+}
+
+/// The image of the brokers in a template.
+pub(crate) fn image(template: &PodTemplateSpec) -> Option<&String> {
+    let mut containers = template.spec.as_ref()?.containers.iter();
+    containers
+        .find(|container| container.name == BROKER_CONTAINER)?
+        .image
+        .as_ref()
+}
+
+/// The value of the annotation that last requested a restart.
+pub(crate) fn restarted_at(template: &PodTemplateSpec) -> Option<&String> {
+    template
+        .metadata
+        .as_ref()?
+        .annotations
+        .as_ref()?
+        .get(RESTARTED_AT)
+}
