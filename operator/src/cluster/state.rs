@@ -19,7 +19,7 @@ use super::{
 };
 use crate::runtime::failure::Obstacle;
 
-/// The first five fields are observed after the objects were applied. The steps of the plan update them, and fill in the rest.
+/// What is observed after the objects were applied. The steps of the plan keep it up to date, and record their outcomes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClusterState {
     /// The StatefulSet, pods and claims.
@@ -32,6 +32,21 @@ pub(crate) struct ClusterState {
     pub(crate) is_exposed: bool,
     /// The nodes and zones of the pods.
     pub(crate) locations: Locations,
+    /// The nodes of the volumes, if the spec asks for lost ones to be replaced.
+    pub(crate) volumes: VolumeFacts,
+    /// What is stored about the certificate of `tls.secretName`, after the writes of this reconcile.
+    pub(crate) own_certificate: Option<OwnCertificate>,
+    /// What Kubernetes reports about missing volumes and pods.
+    pub(crate) explanations: Explanations,
+    /// The failures of this reconcile, if any.
+    pub(crate) obstacle: Option<Obstacle>,
+    /// What the steps of the plan have found.
+    pub(crate) outcomes: Outcomes,
+}
+
+/// The results of the steps. Each field has its default until its step has run.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Outcomes {
     /// Why the brokers have not stored their zones.
     pub(crate) zone_refusal: Option<ZoneRefusal>,
     /// The brokers' authentication mode, if a broker has responded.
@@ -43,21 +58,13 @@ pub(crate) struct ClusterState {
     /// The condition BudgetApplied, while an admission policy prevents that budget.
     pub(crate) budget: Option<Finding>,
     /// The claims that cannot be expanded, with the reasons.
-    pub(crate) refusals: Vec<Refusal>,
-    /// The nodes of the volumes, if the spec asks for lost ones to be replaced. They are observed too.
-    pub(crate) volumes: VolumeFacts,
+    pub(crate) growth_refusals: Vec<Refusal>,
     /// The progress of the rolling restart.
     pub(crate) restart: RestartStep,
     /// How clients reach the brokers from outside Kubernetes.
     pub(crate) external: ExternalStatus,
-    /// What is stored about the certificate of `tls.secretName`, after the writes of this reconcile.
-    pub(crate) own_certificate: Option<OwnCertificate>,
     /// The copies of the CA bundle in other namespaces, if this reconcile has looked at them.
     pub(crate) ca_copies: Option<Copies>,
-    /// What Kubernetes reports about missing volumes and pods.
-    pub(crate) explanations: Explanations,
-    /// The failures of this reconcile, if any.
-    pub(crate) obstacle: Option<Obstacle>,
 }
 
 impl ClusterState {

@@ -103,9 +103,9 @@ pub(crate) fn status(
         findings.extend(own_certificate::finding(observed, state, now));
         expiry::correct(&mut findings, observed, state, now);
     }
-    findings.extend(ca_copies::finding(observed, state.ca_copies.as_ref()));
-    findings.extend(state.external.finding.clone());
-    findings.extend(state.budget.clone());
+    findings.extend(ca_copies::finding(observed, state.outcomes.ca_copies.as_ref()));
+    findings.extend(state.outcomes.external.finding.clone());
+    findings.extend(state.outcomes.budget.clone());
     let live = state.workload.stateful_set.as_ref();
     let image = live.and_then(|set| template::image(template::template_of(set)?));
     // The default image is only stored once a broker was ready with it. Until then, a mistake in the operator's settings can be
@@ -122,9 +122,9 @@ pub(crate) fn status(
         broker_claims: consent.broker_claims(&state.views),
         selector: Some(selector_text(&cluster.names.selector())),
         address: Some(cluster.names.client_address()),
-        external_address: state.external.address.clone(),
+        external_address: state.outcomes.external.address.clone(),
         authentication: authentication::column(observed, cluster, state),
-        ca_namespaces: ca_copies::namespaces(observed, state.ca_copies.as_ref()),
+        ca_namespaces: ca_copies::namespaces(observed, state.outcomes.ca_copies.as_ref()),
         brokers: state.reports.brokers.clone(),
         ..with_findings(&observed.cluster, &findings, now)
     }
@@ -268,7 +268,7 @@ fn readiness(cluster: &ValidatedCluster, state: &ClusterState, health: &Health) 
     if let Some(finding) = health.unready() {
         return finding;
     }
-    match &state.restart {
+    match &state.outcomes.restart {
         RestartStep::Restart(pod) => {
             return Finding::no(
                 READY,
@@ -311,7 +311,7 @@ fn progress(observed: &Observed, state: &ClusterState, health: &Health, change: 
     if let Some(finding) = health.progress() {
         return finding;
     }
-    match &state.restart {
+    match &state.outcomes.restart {
         RestartStep::Restart(pod) => Finding::yes(
             PROGRESSING,
             "Restarting",
@@ -404,7 +404,7 @@ fn was_kept(observed: &Observed) -> bool {
 /// Whether every broker has the current template and is ready.
 fn all_serve(state: &ClusterState) -> bool {
     let pods = &state.workload.pods;
-    state.restart == RestartStep::Settled && !pods.is_empty() && pods.iter().all(restart::is_ready)
+    state.outcomes.restart == RestartStep::Settled && !pods.is_empty() && pods.iter().all(restart::is_ready)
 }
 
 fn ready_pods(workload: &Workload) -> i32 {

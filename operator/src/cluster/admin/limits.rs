@@ -31,8 +31,8 @@ pub(crate) async fn put(spec: Limits, state: &mut ClusterState) {
     match broker.api.put_limits(&request).await {
         Ok(response) => broker.limits = Some(response.spec),
         // The host is left out, so that the status stays the same whichever broker is asked.
-        Err(BrokerApiError::Rejected { body, .. }) => state.limits_refusal = Some(body.message),
-        Err(error) => state.limits_refusal = Some(error.to_string()),
+        Err(BrokerApiError::Rejected { body, .. }) => state.outcomes.limits_refusal = Some(body.message),
+        Err(error) => state.outcomes.limits_refusal = Some(error.to_string()),
     }
 }
 
@@ -45,7 +45,7 @@ pub(crate) fn finding(spec: &FelixClusterSpec, state: &ClusterState) -> Option<F
     }
     let no = |reason, message: &str| Finding::no(LIMITS_APPLIED, reason, message);
     let has_identities = spec.authentication.kind == AuthenticationKind::Token;
-    Some(match (held, &state.limits_refusal) {
+    Some(match (held, &state.outcomes.limits_refusal) {
         (None, _) => Finding::unknown(LIMITS_APPLIED, "NoAnswer", "no broker can be asked at present"),
         (Some(None), _) => no(
             "BrokerTooOld",

@@ -37,7 +37,7 @@ pub(super) async fn execute(
     match step {
         Step::SendZones(changes) => {
             if let Some(broker) = state.views.api_of_majority() {
-                state.zone_refusal = zones::send(broker, changes).await.err();
+                state.outcomes.zone_refusal = zones::send(broker, changes).await.err();
             }
         }
         Step::ChangeMembers { pod, changes } => {
@@ -51,16 +51,18 @@ pub(super) async fn execute(
                 exposed: state.is_exposed,
             };
             if let Some(broker) = &state.reports.reached {
-                state.authentication = Some(authentication::sync(context, cluster, broker, limits).await);
+                state.outcomes.authentication =
+                    Some(authentication::sync(context, cluster, broker, limits).await);
             }
         }
         Step::PutLimits(wanted) => limits::put(*wanted, state).await,
         Step::ApplyBudget { wanted, fallback } => {
-            state.evictions = wanted.clone();
-            state.budget = budget::sync(context, observed, cluster, wanted, fallback).await?;
+            state.outcomes.evictions = wanted.clone();
+            state.outcomes.budget = budget::sync(context, observed, cluster, wanted, fallback).await?;
         }
         Step::GrowVolumes { refused_before } => {
-            state.refusals = growth::grow(context, cluster, &mut state.workload, *refused_before).await?;
+            state.outcomes.growth_refusals =
+                growth::grow(context, cluster, &mut state.workload, *refused_before).await?;
         }
         Step::AnnotateClaims => {
             claim_annotations::annotate(context, &state.workload.claims, &cluster.claim_annotations.wanted)
@@ -68,13 +70,13 @@ pub(super) async fn execute(
         }
         Step::RestartPod(pod) => {
             let restarted = restart_pod(context, observed, pod).await;
-            state.restart = match restarted {
+            state.outcomes.restart = match restarted {
                 Ok(()) => RestartStep::Restart(pod.clone()),
                 Err(_) => RestartStep::Wait("a pod cannot be deleted".to_owned()),
             };
             restarted?;
         }
-        Step::DeferRestart(why) => state.restart = RestartStep::Wait(why.clone()),
+        Step::DeferRestart(why) => state.outcomes.restart = RestartStep::Wait(why.clone()),
         Step::ReplaceLostVolume(planned) => {
             // The earlier steps may have taken seconds, and a deleted volume cannot be brought back.
             let fresh = Box::pin(observe(context, observed, cluster)).await?;
@@ -86,11 +88,11 @@ pub(super) async fn execute(
         }
         Step::SyncExternalService { dry_run } => {
             let broker = state.reports.reached.as_ref().map(|broker| &broker.api);
-            let broker = broker.zip(state.authentication.as_ref());
-            state.external = external::sync(context, observed, cluster, broker, *dry_run).await?;
+            let broker = broker.zip(state.outcomes.authentication.as_ref());
+            state.outcomes.external = external::sync(context, observed, cluster, broker, *dry_run).await?;
         }
         Step::SyncCaCopies { bundle } => {
-            state.ca_copies = Some(ca_copies::sync(context, observed, cluster, bundle).await?);
+            state.outcomes.ca_copies = Some(ca_copies::sync(context, observed, cluster, bundle).await?);
         }
         Step::Poll(_) => {}
     }

@@ -216,7 +216,7 @@ fn next_restart(inputs: Inputs<'_>, state: &ClusterState) -> RestartStep {
     if !matches!(step, RestartStep::Restart(_)) {
         return step;
     }
-    let authentication = state.authentication.as_ref();
+    let authentication = state.outcomes.authentication.as_ref();
     let checks_tokens = authentication.is_some_and(|applied| applied.mode != Mode::None);
     let why =
         if checks_tokens && !cluster.has_peers() && cluster.authentication.kind == AuthenticationKind::None {
@@ -282,27 +282,27 @@ impl Step {
     pub(super) fn requeue_after(&self, state: &ClusterState) -> Option<Duration> {
         match self {
             Self::ChangeMembers { .. } | Self::Bootstrap { .. } | Self::ReplaceLostVolume(_) => Some(FAST),
-            Self::SendZones(_) => match &state.zone_refusal {
+            Self::SendZones(_) => match &state.outcomes.zone_refusal {
                 Some(refusal) if refusal.awaits_upgrade => Some(SLOW),
                 Some(_) | None => Some(FAST),
             },
             Self::DeleteExternalService => state.is_exposed.then_some(PENDING),
-            Self::SyncAuthentication { .. } => match state.authentication.as_ref()? {
+            Self::SyncAuthentication { .. } => match state.outcomes.authentication.as_ref()? {
                 applied if applied.trouble.is_some() => Some(PENDING),
                 // The API server may rotate its signing keys.
                 applied => (applied.mode != Mode::None).then_some(SLOW),
             },
-            Self::PutLimits(_) => state.limits_refusal.is_some().then_some(PENDING),
+            Self::PutLimits(_) => state.outcomes.limits_refusal.is_some().then_some(PENDING),
             // A node drain may be waiting for the budget to open again.
             Self::ApplyBudget { wanted, .. } => (*wanted == Evictions::Forbidden).then_some(FAST),
             Self::GrowVolumes { .. } | Self::AnnotateClaims => None,
             Self::RestartPod(_) | Self::DeferRestart(_) => Some(PENDING),
             Self::SyncExternalService { .. } => {
-                let is_pending = state.external.finding.as_ref()?.status != ConditionStatus::True;
+                let is_pending = state.outcomes.external.finding.as_ref()?.status != ConditionStatus::True;
                 (is_pending && state.reports.reached.is_some()).then_some(PENDING)
             }
             Self::SyncCaCopies { .. } => {
-                let is_done = state.ca_copies.as_ref()?.obstacles.is_empty();
+                let is_done = state.outcomes.ca_copies.as_ref()?.obstacles.is_empty();
                 Some(if is_done { SLOW } else { PENDING })
             }
             Self::Poll(Poll::OwnCertificate) => {

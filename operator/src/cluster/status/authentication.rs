@@ -22,7 +22,7 @@ pub(super) fn column(
     cluster: &ValidatedCluster,
     state: &ClusterState,
 ) -> Option<AuthenticationStatus> {
-    let Some(applied) = &state.authentication else {
+    let Some(applied) = &state.outcomes.authentication else {
         let known = observed
             .cluster
             .status
@@ -49,7 +49,7 @@ pub(super) fn finding(
     if is_open && cluster.authentication.kind == AuthenticationKind::None {
         return None;
     }
-    Some(match (&state.authentication, &state.reports.failure) {
+    Some(match (&state.outcomes.authentication, &state.reports.failure) {
         (
             Some(Applied {
                 trouble: Some(trouble),
@@ -80,6 +80,7 @@ pub(super) fn finding(
 /// A cluster is ready only once its broker has confirmed the rules, so that a user can wait for a revocation.
 pub(super) fn readiness(ready: Finding, applied: Option<&Finding>, state: &ClusterState) -> Finding {
     let trouble = state
+        .outcomes
         .authentication
         .as_ref()
         .and_then(|applied| applied.trouble.as_ref());

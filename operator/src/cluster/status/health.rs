@@ -163,14 +163,14 @@ impl Health {
         // A restart that is held back affects no client.
         let is_held = is_over
             && (paused || state.obstacle.is_some())
-            && !matches!(state.restart, RestartStep::Restart(_));
+            && !matches!(state.outcomes.restart, RestartStep::Restart(_));
         is_due && is_explained && !is_held && !pods.iter().any(workload::is_stuck)
     }
 
     fn restart_progress(&self, state: &ClusterState) -> String {
         let starting = self.away.iter().filter(|pod| !self.outdated.contains(pod));
         let restarted = self.wanted - self.outdated.len() - starting.count();
-        let step = match (self.away.first(), &state.restart) {
+        let step = match (self.away.first(), &state.outcomes.restart) {
             (Some(pod), _) => format!("pod {pod} is restarting"),
             (None, RestartStep::Restart(pod)) => format!("pod {} is restarting", pod.name_any()),
             (None, RestartStep::Wait(why)) => why.clone(),

@@ -76,8 +76,8 @@ pub(super) fn progress(
             "shards move to other brokers while they serve",
         );
     }
-    if state.evictions == Evictions::Forbidden {
-        let what = if state.budget.is_none() {
+    if state.outcomes.evictions == Evictions::Forbidden {
+        let what = if state.outcomes.budget.is_none() {
             "evictions are forbidden"
         } else {
             "an eviction can pause shards"

@@ -103,7 +103,7 @@ fn over_zones(cluster: &ValidatedCluster, state: &ClusterState, zones: &str) -> 
     if !view.knows_zones() {
         return not_stored("upgrade the brokers to 0.3.0 or later");
     }
-    if let Some(refusal) = &state.zone_refusal {
+    if let Some(refusal) = &state.outcomes.zone_refusal {
         return not_stored(&refusal.message);
     }
     let has_all_zones = state.locations.not_stored(view).is_empty()

@@ -83,7 +83,11 @@ fn trouble(
         }
         Size::Short { has } => {
             let keeps = format!("claim {name} keeps {has} bytes, spec.storage.size asks for {wanted}");
-            let refusal = state.refusals.iter().find(|refusal| refusal.claim == name);
+            let refusal = state
+                .outcomes
+                .growth_refusals
+                .iter()
+                .find(|refusal| refusal.claim == name);
             Some(match refusal {
                 Some(refusal) => {
                     Finding::yes(STORAGE_BOUND, CANNOT_GROW, format!("{keeps}: {}", refusal.why))

@@ -208,14 +208,14 @@ fn a_bound_volume_that_is_too_small_is_reported_and_serves() {
     claim.status.as_mut().unwrap().capacity = serde_json::from_value(json!({ "storage": "512Mi" })).unwrap();
     let sizes = "keeps 536870912 bytes, spec.storage.size asks for 1073741824";
     expect(&state, "StorageBound", True, "Differs", sizes);
-    state.refusals = vec![Refusal {
+    state.outcomes.growth_refusals = vec![Refusal {
         claim: "data-demo-broker-0".to_owned(),
         why: "the class says no".to_owned(),
     }];
     expect(&state, "StorageBound", True, "CannotGrow", sizes);
     expect(&state, "StorageBound", True, "CannotGrow", "the class says no");
     expect(&state, "Ready", True, "Serving", "");
-    state.refusals.clear();
+    state.outcomes.growth_refusals.clear();
     state.explanations.claim_event = Some("waiting for a driver".to_owned());
     let spec = state.workload.claims[0].spec.as_mut().unwrap();
     spec.resources = serde_json::from_value(json!({ "requests": { "storage": "1Gi" } })).unwrap();
@@ -310,7 +310,7 @@ fn trouble_of_pods_is_named_in_words_that_stay_the_same() {
 fn a_pod_that_is_not_made_is_reported_with_what_kubernetes_says() {
     let mut state = serving();
     state.workload.pods.clear();
-    state.restart = RestartStep::Wait("a pod is missing".to_owned());
+    state.outcomes.restart = RestartStep::Wait("a pod is missing".to_owned());
     state.explanations.pod_refused = Some("exceeded quota".to_owned());
     expect(&state, "Ready", False, "NoPod", "exceeded quota");
     state.workload.claims = vec![claim("Pending", "late")];
@@ -321,10 +321,11 @@ fn a_pod_that_is_not_made_is_reported_with_what_kubernetes_says() {
 #[test]
 fn a_change_under_way_is_not_ready_although_the_old_pod_serves() {
     let mut state = serving();
-    state.restart = RestartStep::Restart(Box::new(ready_pod()));
+    state.outcomes.restart = RestartStep::Restart(Box::new(ready_pod()));
     expect(&state, "Ready", False, "Updating", "demo-broker-0");
     expect(&state, "Progressing", True, "Restarting", "demo-broker-0");
-    state.restart = RestartStep::Wait("the StatefulSet controller has not seen the change yet".to_owned());
+    state.outcomes.restart =
+        RestartStep::Wait("the StatefulSet controller has not seen the change yet".to_owned());
     expect(&state, "Ready", False, "Starting", "has not seen");
 }
 

@@ -97,7 +97,7 @@ impl Case {
     }
 
     fn authenticates(&mut self, mode: Mode, trouble: Option<Trouble>) {
-        self.state.authentication = Some(authentication::Applied { mode, trouble });
+        self.state.outcomes.authentication = Some(authentication::Applied { mode, trouble });
     }
 
     fn steps(&self) -> Vec<Step> {
@@ -285,7 +285,7 @@ fn the_requeue_time_of_a_single_broker_is_the_shortest_that_a_step_asks_for() {
     let buffers = || json!({ "udpBuffers": { "receiveBytes": 65_536 } });
     let clamp: Edit = |case| case.state.reports.brokers = vec![with_small_buffers()];
     let pending: Edit =
-        |case| case.state.external.finding = Some(Finding::no("ExternalReady", "Pending", ""));
+        |case| case.state.outcomes.external.finding = Some(Finding::no("ExternalReady", "Pending", ""));
     let mut stopped = external();
     stopped["replicas"] = json!(0);
     let cases: [(&str, Value, Edit, Option<u64>); 9] = [
