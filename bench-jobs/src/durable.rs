@@ -2,7 +2,6 @@
 //! time of a restart. The broker is a process of its own, and the clients are in this one.
 
 mod acks;
-pub(crate) mod filling;
 mod read;
 mod setup;
 mod start;

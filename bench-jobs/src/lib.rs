@@ -2,6 +2,7 @@
 
 mod access;
 mod acks;
+mod bare_quic;
 mod broker;
 mod case;
 pub mod cli;
@@ -9,6 +10,7 @@ mod compare;
 mod comparisons;
 mod disk;
 mod durable;
+mod filling;
 mod job;
 mod latency;
 mod limits;
@@ -16,6 +18,7 @@ mod loopback;
 mod pairs;
 mod plan;
 mod quorum;
+mod relay;
 mod report;
 mod results;
 mod role;

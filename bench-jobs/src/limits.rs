@@ -5,8 +5,8 @@
 
 mod disk;
 mod probe;
-pub(crate) mod quic;
-pub(crate) mod relay;
+mod quic;
+mod relay;
 mod udp;
 
 use std::time::Duration;

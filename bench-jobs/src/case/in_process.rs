@@ -7,10 +7,10 @@ use tokio::task::JoinHandle;
 
 use super::forwarder;
 use crate::access::Access;
+use crate::bare_quic::{Listening, listen};
 use crate::broker::Broker;
-use crate::limits::quic::{Listening, listen};
-use crate::limits::relay;
 use crate::plan::{Case, Target};
+use crate::relay;
 use crate::stream::STREAM;
 
 /// It runs until this is dropped or stopped.

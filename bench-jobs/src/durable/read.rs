@@ -17,11 +17,11 @@ use serde_json::{Value, json};
 use tokio::runtime::{self, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::filling::{FILLING, RECORDS_PER_MIB, fill};
 use super::setup::Setup;
 use crate::acks::InOrder;
 use crate::cli::{Class, Source};
 use crate::disk;
+use crate::filling::{FILLING, RECORDS_PER_MIB, fill};
 use crate::servers::felix::BrokerProcess;
 use crate::stream::STREAM;
 use crate::stream::stream_spec;

@@ -6,10 +6,10 @@ use felix_client::{Publisher, Record};
 use felix_latency::clock::now_ns;
 use serde_json::{Value, json};
 
-use super::filling::{FILLING, RECORDS_PER_MIB, fill};
 use super::setup::Setup;
 use crate::cli::Class;
 use crate::disk;
+use crate::filling::{FILLING, RECORDS_PER_MIB, fill};
 use crate::servers::felix::BrokerProcess;
 use crate::stream::STREAM;
 use crate::stream::stream_spec;

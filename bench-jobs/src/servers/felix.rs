@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 
 use super::process::Server;
 use crate::access::Access;
-use crate::durable::filling::{FILLING, fill};
+use crate::filling::{FILLING, fill};
 use crate::plan::Case;
 use crate::stream::stream_of;
 

@@ -9,9 +9,9 @@ use felix_latency::engine::subscribers::{Consume, Subscriber};
 use felix_quic::{Connection, RecvStream, SendStream};
 
 use crate::access::Access;
-use crate::limits::quic::{Dialer, skip};
-use crate::limits::relay;
+use crate::bare_quic::{Dialer, skip};
 use crate::plan::Case;
+use crate::relay;
 
 /// A message of the latency case begins with its send time.
 const STAMP_BYTES: usize = 8;

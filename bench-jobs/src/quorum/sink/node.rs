@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use super::files::Files;
 use super::writers::Writers;
 use crate::access::Access;
-use crate::limits::quic::{Dialer, listen_for_one};
+use crate::bare_quic::{Dialer, listen_for_one};
 use crate::plan::Transport;
 
 /// Maximum lag of the slowest replica in bytes: twice what a publisher has in flight. This bounds every queue here, and keeps the sink

@@ -13,7 +13,7 @@ pub(crate) const FILLING: Load = Load {
 };
 
 /// Records of the filling in one MiB.
-pub(super) const RECORDS_PER_MIB: u64 = (1 << 20) / FILLING.value_bytes as u64;
+pub(crate) const RECORDS_PER_MIB: u64 = (1 << 20) / FILLING.value_bytes as u64;
 
 /// Publishes a number of filler records and waits for their acks.
 pub(crate) async fn fill(publisher: Publisher, records: u64) -> anyhow::Result<()> {
