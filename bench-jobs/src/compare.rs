@@ -1,8 +1,8 @@
 //! `felix-bench compare`: did a change make Felix slower? Runs cases with the programs of two builds, in pairs and in random order.
 
-mod judge;
 mod output;
 mod sample;
+mod verdicts;
 
 use std::io::IsTerminal;
 use std::path::Path;
@@ -67,7 +67,7 @@ async fn prepare(args: &CompareArgs) -> anyhow::Result<[Build; 2]> {
 async fn compare(args: &CompareArgs, builds: &[Build; 2]) -> anyhow::Result<u8> {
     let header = Header::new(KIND);
     let seed = args.seed.unwrap_or_else(rand::random);
-    let changes = judge::judge(&measure(args, builds, seed).await);
+    let changes = verdicts::judge(&measure(args, builds, seed).await);
     let [baseline, candidate] = builds.each_ref().map(|build| &build.version);
     let conditions = format!(
         "Baseline {baseline}, candidate {candidate}; {} pairs of {} s, seed {seed}; {} x {}.",
