@@ -6,17 +6,18 @@ mod verdicts;
 
 use std::io::IsTerminal;
 use std::path::Path;
-use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use felix_logging::{eprint, eprintln, println};
 use rand::{SeedableRng, rngs::StdRng};
 
+use crate::child::{self, quoted};
 use crate::cli::{CompareArgs, CompareCase};
-use crate::latency::{BAD_INPUT, FAILED};
+use crate::exit::{FAILED, Failure, bad_input};
+use crate::printed;
 use crate::results::change::{Change, ChangeLine, KIND, Verdict};
 use crate::results::{self, Header};
-use crate::rounds::{self, Contender, Rounds, quoted};
+use crate::rounds::{Contender, Rounds};
 use sample::Sample;
 
 /// Exit code where a figure is worse.
@@ -39,16 +40,10 @@ struct Build {
     version: String,
 }
 
-/// Compares two builds; the exit code tells the verdict.
-pub(crate) async fn run(args: &CompareArgs) -> ExitCode {
-    let compared = match prepare(args).await {
-        Ok(builds) => compare(args, &builds).await.map_err(|error| (error, FAILED)),
-        Err(error) => Err((error, BAD_INPUT)),
-    };
-    ExitCode::from(compared.unwrap_or_else(|(error, code)| {
-        eprintln!("felix-bench: {error:#}");
-        code
-    }))
+/// Compares two builds, and returns the exit code that tells the verdict.
+pub(crate) async fn run(args: &CompareArgs) -> Result<u8, Failure> {
+    let builds = prepare(args).await.map_err(bad_input)?;
+    Ok(compare(args, &builds).await?)
 }
 
 /// Checks folders and files before anything is measured.
@@ -155,10 +150,10 @@ impl Build {
                 "{} does not exist: name a folder with felix-bench and felix-broker, such as target/release",
                 path.display()
             );
-            Ok(quoted(&std::path::absolute(path)?.display().to_string()))
+            Ok(quoted(&std::path::absolute(path)?))
         };
         let programs = [program("felix-bench")?, program("felix-broker")?];
-        let version = rounds::output_of(&format!("{} --version", programs[0])).await?;
+        let version = child::shell(&format!("{} --version", programs[0])).await?;
         Ok(Self {
             version: version.trim().trim_start_matches("felix-bench ").to_owned(),
             programs,
@@ -174,7 +169,7 @@ impl Build {
                 "{bench} case --target felix --broker {broker} {flags} --warmup {warmup} --seconds {seconds} || true"
             ),
             read: |output| {
-                let run = rounds::last_object(output)?;
+                let run = printed::last_object(output)?;
                 ensure!(
                     run["verified"] == true,
                     "records were lost or damaged: {}",

@@ -3,26 +3,18 @@
 mod in_process;
 mod trials;
 
-use std::process::ExitCode;
-
 use anyhow::Context;
 use felix_latency::row::Row;
 use felix_latency::{Options, Results, follow_latency, open_json_file};
-// This macro does not panic when the output is closed, so a run still writes its results.
-use felix_logging::eprintln;
 
+use crate::child;
 use crate::cli::LatencyArgs;
+use crate::exit::{FAILED, Failure, bad_input};
 use crate::job::Job;
 use crate::job::summary::{Outcome, SummaryRow};
 use crate::results::Line;
 use in_process::{measure, measure_trial, options};
 use trials::Trials;
-
-/// Exit code where a row failed, or results could not be written.
-pub(crate) const FAILED: u8 = 1;
-
-/// Exit code where the flags do not describe a run.
-pub(crate) const BAD_INPUT: u8 = 2;
 
 /// What the flags describe, checked before anything starts.
 struct Plan {
@@ -33,26 +25,13 @@ struct Plan {
     trials: Option<Trials>,
 }
 
-/// Runs everything; the exit code says how it went.
-pub(crate) async fn run(args: LatencyArgs) -> ExitCode {
+/// Runs everything, and returns the exit code.
+pub(crate) async fn run(args: LatencyArgs) -> Result<u8, Failure> {
     let passed = match args.trial_of_row {
-        Some(index) => run_trial(args, index).await,
-        None => match Plan::new(args) {
-            Ok(plan) => plan.run().await,
-            Err(error) => {
-                eprintln!("felix-bench: {error:#}");
-                return ExitCode::from(BAD_INPUT);
-            }
-        },
+        Some(index) => run_trial(args, index).await?,
+        None => Plan::new(args).map_err(bad_input)?.run().await?,
     };
-    match passed {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::from(FAILED),
-        Err(error) => {
-            eprintln!("felix-bench: {error:#}");
-            ExitCode::from(FAILED)
-        }
-    }
+    Ok(if passed { 0 } else { FAILED })
 }
 
 impl Plan {
@@ -128,7 +107,7 @@ async fn run_trial(args: LatencyArgs, index: usize) -> anyhow::Result<bool> {
     // The parent serves the metrics, watches the broker and stores the results.
     let mut job = Job::new(&args.job)?;
     job.watch_for_the_end()?;
-    trials::cancel_with_parent(job.cancel.clone());
+    child::cancel_with_parent(job.cancel.clone());
     let line = measure_trial(&args, &job, row).await?;
     if let Some(line) = &line {
         felix_logging::println!("{}", serde_json::to_string(line)?);

@@ -5,18 +5,22 @@ mod acks;
 mod bare_quic;
 mod broker;
 mod case;
+mod child;
 pub mod cli;
 mod compare;
 mod comparisons;
 mod disk;
 mod durable;
+mod exit;
 mod filling;
 mod job;
+mod judge;
 mod latency;
 mod limits;
 mod loopback;
 mod pairs;
 mod plan;
+mod printed;
 mod quorum;
 mod relay;
 mod report;
@@ -32,67 +36,93 @@ mod text_table;
 
 use std::process::ExitCode;
 
+use anyhow::{Context, bail};
+use clap::Parser;
+use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
+use tracing_subscriber::EnvFilter;
 
-use cli::Command;
+use cli::{Cli, Command};
+use exit::{FAILED, Failure, bad_input};
 use role::{Name, Parent};
 
-/// Moves this process into the network namespace that the command needs. Call it before any thread has started.
-///
-/// # Errors
-/// The user may not have a network namespace.
-pub fn enter_network(command: &Command) -> anyhow::Result<()> {
-    let mtu = if let Command::Case(args) = command {
-        args.namespace_mtu()
-    } else if let Command::Durable(args) = command {
-        args.mtu
-    } else if let Command::Quorum(args) = command {
-        args.mtu
-    } else {
-        None
+/// Runs the command that this process was started with. Call it before any thread has started.
+pub fn main() -> ExitCode {
+    let command = Cli::parse().command;
+    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("warn"));
+    tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(felix_logging::stderr)
+        .log_internal_errors(false)
+        .init();
+    let report = |Failure { error, code }| {
+        felix_logging::eprintln!("felix-bench: {error:#}");
+        code
     };
-    mtu.map_or(Ok(()), loopback::move_to)
+    ExitCode::from(match prepare(&command) {
+        Ok(runtime) => {
+            // Spawned on a worker, because a task on the main thread would be woken across threads for every acknowledgement.
+            let running = runtime.spawn(run(command));
+            runtime
+                .block_on(running)
+                .map_or(FAILED, |ended| ended.unwrap_or_else(report))
+        }
+        Err(error) => report(error.into()),
+    })
 }
 
-/// Builds the runtime for a command: two workers if everything runs in one process, the requested number for a role, one thread for
-/// `durable` and `quorum`, and otherwise one worker per core.
-///
-/// # Errors
-/// The system refuses a thread.
-pub fn runtime(command: &Command) -> std::io::Result<tokio::runtime::Runtime> {
-    let mut builder = match command {
-        Command::Role(role) if role.workers <= 1 => tokio::runtime::Builder::new_current_thread(),
-        Command::Durable(_) | Command::Quorum(_) => tokio::runtime::Builder::new_current_thread(),
-        Command::Role(_)
-        | Command::Case(_)
-        | Command::Compare(_)
+/// Moves this process into the network namespace that the command needs, and builds its runtime.
+fn prepare(command: &Command) -> anyhow::Result<tokio::runtime::Runtime> {
+    let workers = |count| {
+        let mut builder = Builder::new_multi_thread();
+        builder.worker_threads(count);
+        builder
+    };
+    let (mtu, mut builder) = match command {
+        Command::Case(args) => (args.namespace_mtu(), workers(2)),
+        Command::Durable(args) => (args.mtu, Builder::new_current_thread()),
+        Command::Quorum(args) => (args.mtu, Builder::new_current_thread()),
+        Command::Role(role) if role.workers <= 1 => (None, Builder::new_current_thread()),
+        Command::Role(role) => (None, workers(role.workers)),
+        Command::Compare(_)
         | Command::Latency(_)
         | Command::Limits(_)
         | Command::Pairs(_)
         | Command::Sweep(_)
         | Command::Table(_)
-        | Command::Report(_) => tokio::runtime::Builder::new_multi_thread(),
+        | Command::Report(_) => (None, Builder::new_multi_thread()),
     };
-    if let Command::Role(role) = command {
-        builder.worker_threads(role.workers);
+    mtu.map_or(Ok(()), loopback::move_to)?;
+    builder.enable_all().build().context("starting the runtime")
+}
+
+/// Returns the exit code.
+async fn run(command: Command) -> Result<u8, Failure> {
+    match command {
+        Command::Latency(args) => return latency::run(*args).await,
+        Command::Compare(args) => return compare::run(&args).await,
+        Command::Limits(args) => limits::run(&args).await?,
+        Command::Pairs(args) => pairs::run(&args).await?,
+        Command::Case(args) => until_stopped(case::run(&args)).await?,
+        Command::Durable(args) => until_stopped(durable::run(&args)).await?,
+        Command::Quorum(args) => until_stopped(quorum::run(&args)).await?,
+        Command::Table(args) => until_stopped(comparisons::run(&args)).await?,
+        Command::Sweep(args) => sweep::run(&args).await?,
+        Command::Role(_) => run_role().await?,
+        Command::Report(args) => report::run(&args).map_err(bad_input)?,
     }
-    if let Command::Case(_) = command {
-        builder.worker_threads(2);
-    }
-    builder.enable_all().build()
+    Ok(0)
 }
 
 /// Drops a measurement on SIGINT or SIGTERM, so that its folders are removed: they may hold gigabytes.
-async fn until_stopped(work: impl Future<Output = anyhow::Result<()>>) -> Result<(), (anyhow::Error, u8)> {
-    let watch = |kind| signal(kind).map_err(|error| (anyhow::Error::new(error), latency::FAILED));
-    let mut interrupt = watch(SignalKind::interrupt())?;
-    let mut terminate = watch(SignalKind::terminate())?;
-    let done = tokio::select! {
+async fn until_stopped(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    tokio::select! {
         done = work => done,
-        _ = interrupt.recv() => Err(anyhow::anyhow!("stopped by SIGINT")),
-        _ = terminate.recv() => Err(anyhow::anyhow!("stopped by SIGTERM")),
-    };
-    done.map_err(|error| (error, latency::FAILED))
+        _ = interrupt.recv() => bail!("stopped by SIGINT"),
+        _ = terminate.recv() => bail!("stopped by SIGTERM"),
+    }
 }
 
 /// Runs the role that the parent process names, and tells the parent if it fails.
@@ -108,29 +138,4 @@ async fn run_role() -> anyhow::Result<()> {
         parent.respond(Err::<(), _>(format!("{error:#}")))?;
     }
     done
-}
-
-/// Runs a command. 0: all passed; 1: a row failed or results could not be written; 2: the flags do not describe a run.
-/// `compare` has further codes for its verdicts.
-pub async fn run(command: Command) -> ExitCode {
-    let done = match command {
-        Command::Latency(args) => return latency::run(*args).await,
-        Command::Compare(args) => return compare::run(&args).await,
-        Command::Limits(args) => limits::run(&args).await.map_err(|error| (error, latency::FAILED)),
-        Command::Pairs(args) => pairs::run(&args).await.map_err(|error| (error, latency::FAILED)),
-        Command::Case(args) => until_stopped(case::run(&args)).await,
-        Command::Durable(args) => until_stopped(durable::run(&args)).await,
-        Command::Quorum(args) => until_stopped(quorum::run(&args)).await,
-        Command::Table(args) => until_stopped(comparisons::run(&args)).await,
-        Command::Sweep(args) => sweep::run(&args).await,
-        Command::Role(_) => run_role().await.map_err(|error| (error, latency::FAILED)),
-        Command::Report(args) => report::run(&args).map_err(|error| (error, latency::BAD_INPUT)),
-    };
-    match done {
-        Ok(()) => ExitCode::SUCCESS,
-        Err((error, code)) => {
-            felix_logging::eprintln!("felix-bench: {error:#}");
-            ExitCode::from(code)
-        }
-    }
 }

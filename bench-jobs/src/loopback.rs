@@ -29,7 +29,7 @@ pub(crate) fn move_to(mtu: u32) -> anyhow::Result<()> {
         return Ok(());
     }
     let options = usable_options(mtu)?;
-    let program = std::env::current_exe().context("finding this program")?;
+    let program = crate::child::this_program()?;
     let error = in_namespace(options, mtu)
         .arg(program)
         .args(std::env::args_os().skip(1))

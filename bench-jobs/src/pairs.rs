@@ -3,15 +3,16 @@
 //! Both run shortly after one another, in random order, many times. The figure is the median of the pairs' ratios with a
 //! confidence interval: what changes from minute to minute hits both of a pair. Ratios of medians mislead on such a machine.
 
-use anyhow::{Context, bail};
+use anyhow::{Context, ensure};
 use rand::{SeedableRng, rngs::StdRng};
 use serde::Serialize;
 use serde_json::Value;
 
 use crate::cli::PairsArgs;
+use crate::judge::{Pairs, Ratio};
+use crate::printed::{figure, is_invalid};
 use crate::results;
-use crate::rounds::{Contender, Rounds, figure, is_invalid, last_object};
-use crate::statistics::{self, Spread, USUAL_CONFIDENCE};
+use crate::rounds::{Contender, Rounds};
 
 /// What is read of one run.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
@@ -35,75 +36,57 @@ struct Pair {
 
 /// Runs the pairs and prints the verdict.
 pub(crate) async fn run(args: &PairsArgs) -> anyhow::Result<()> {
-    let seed = args.seed.unwrap_or_else(rand::random);
-    let mut random = StdRng::seed_from_u64(seed);
-    let mut pairs = Vec::with_capacity(args.pairs);
-    for number in 1..=args.pairs {
-        let pair = run_pair(args, &mut random)
-            .await
-            .with_context(|| format!("pair {number}"))?;
-        eprintln!(
-            "pair {number} of {}: {:.4} / {:.4} = {:.3}",
-            args.pairs,
-            pair.a.figure,
-            pair.b.figure,
-            ratio(&pair)
-        );
+    let (seed, all) = (args.seed.unwrap_or_else(rand::random), args.pairs);
+    let (mut random, mut pairs) = (StdRng::seed_from_u64(seed), Pairs::default());
+    for number in 1..=all {
+        let pair = run_pair(args, &mut random, &mut pairs).await;
+        let pair = pair.with_context(|| format!("pair {number}"))?;
+        let (a, b) = (pair.a.figure, pair.b.figure);
+        eprintln!("pair {number} of {all}: {a:.4} / {b:.4} = {:.3}", a / b);
         if let Some(path) = &args.json {
             results::append(path, &pair)?;
         }
-        pairs.push(pair);
     }
-    pairs.retain(|pair| !pair.a.invalid && !pair.b.invalid);
-    if pairs.is_empty() {
-        bail!("every pair has an invalid run: give the benchmark more processor time, or lower --rate");
-    }
-    if pairs.len() < args.pairs {
+    let pairs = pairs.valid();
+    let valid = pairs.0.len();
+    ensure!(
+        valid > 0,
+        "every pair has an invalid run: give the benchmark more processor time, or lower --rate"
+    );
+    if valid < all {
         println!(
-            "{} of {} pairs have an invalid run and are left out",
-            args.pairs - pairs.len(),
-            args.pairs
+            "{} of {all} pairs have an invalid run and are left out",
+            all - valid
         );
     }
-    let ratios: Vec<_> = pairs.iter().map(ratio).collect();
-    println!("{} over {}: {}", args.a, args.b, describe(&ratios));
-    let costs: Option<Vec<_>> = pairs
-        .iter()
-        .map(|pair| Some(pair.a.cost? / pair.b.cost?))
-        .collect();
-    if let Some(costs) = costs {
-        println!("cost: {}", describe(&costs));
-    }
     println!(
-        "{} pairs, {} ({}), seed {seed}",
-        pairs.len(),
-        args.field,
-        if args.json.is_some() {
-            "runs kept"
-        } else {
-            "runs not kept"
-        }
+        "{} over {}: {}",
+        args.a,
+        args.b,
+        describe(pairs.ratio(&args.field)?)
     );
+    if let Some(cost) = &args.cost {
+        println!("cost: {}", describe(pairs.ratio(cost)?));
+    }
+    let kept = if args.json.is_some() { "kept" } else { "not kept" };
+    println!("{valid} pairs, {} (runs {kept}), seed {seed}", args.field);
     Ok(())
 }
 
-async fn run_pair(args: &PairsArgs, random: &mut StdRng) -> anyhow::Result<Pair> {
-    let contenders = [&args.a, &args.b].map(|command| Contender {
-        command: command.clone(),
-        read: last_object,
-    });
-    let mut rounds = Rounds::of(contenders.into());
+/// Adds a pair, and returns its line for `--json`.
+async fn run_pair(args: &PairsArgs, random: &mut StdRng, pairs: &mut Pairs) -> anyhow::Result<Pair> {
+    let mut rounds = Rounds::of([args.a.clone(), args.b.clone()].map(Contender::new).into());
     let round = rounds.run_one(random).await;
     let run = |index: usize, command: &str| {
         let why = || rounds.failure(index).unwrap_or_default().to_owned();
-        let object = round.objects[index].as_ref().with_context(why)?;
-        read(object, &args.field, args.cost.as_deref()).with_context(|| format!("output of {command:?}"))
+        let object = round.objects[index].clone().with_context(why)?;
+        let run = read(&object, &args.field, args.cost.as_deref());
+        anyhow::Ok((run.with_context(|| format!("output of {command:?}"))?, object))
     };
-    Ok(Pair {
-        a_first: round.positions[0] == 0,
-        a: run(0, &args.a)?,
-        b: run(1, &args.b)?,
-    })
+    let ((a, of_a), (b, of_b)) = (run(0, &args.a)?, run(1, &args.b)?);
+    pairs.0.push([of_a, of_b]);
+    let a_first = round.positions[0] == 0;
+    Ok(Pair { a_first, a, b })
 }
 
 fn read(object: &Value, field: &str, cost: Option<&str>) -> anyhow::Result<Run> {
@@ -114,28 +97,23 @@ fn read(object: &Value, field: &str, cost: Option<&str>) -> anyhow::Result<Run> 
     })
 }
 
-fn ratio(pair: &Pair) -> f64 {
-    pair.a.figure / pair.b.figure
-}
-
-fn describe(ratios: &[f64]) -> String {
-    let Some(Spread { median, low, high }) = statistics::interval(ratios, USUAL_CONFIDENCE) else {
-        let Spread { median, low, high } = statistics::interval_or_range(ratios);
-        return format!(
-            "median ratio {median:.3}, range {low:.3} to {high:.3}, too few pairs for an interval"
-        );
+fn describe(ratio: Ratio) -> String {
+    let (kind, verdict) = match ratio.shows_difference() {
+        None => ("range", ", too few pairs for an interval"),
+        Some(false) => ("95 % interval", ", no difference seen"),
+        Some(true) => ("95 % interval", ""),
     };
-    let verdict = if low <= 1.0 && 1.0 <= high {
-        ", no difference seen"
-    } else {
-        ""
-    };
-    format!("median ratio {median:.3}, 95 % interval {low:.3} to {high:.3}{verdict}")
+    format!(
+        "median ratio {:.3}, {kind} {}{verdict}",
+        ratio.spread.median,
+        ratio.ends()
+    )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::printed::last_object;
 
     #[test]
     fn figures_come_from_the_last_json_object() {
@@ -159,6 +137,10 @@ mod tests {
 
     #[test]
     fn few_pairs_have_a_range_and_no_verdict() {
+        let describe = |ratios: &[f64]| {
+            let pairs = Vec::from_iter(ratios.iter().map(|ratio| [*ratio, 1.0]));
+            describe(Ratio::of(&pairs, 0.95).unwrap())
+        };
         assert_eq!(
             describe(&[0.9; 21]),
             "median ratio 0.900, 95 % interval 0.900 to 0.900"
@@ -179,16 +161,16 @@ mod tests {
             json: None,
             seed: None,
         };
-        let mut random = StdRng::seed_from_u64(1);
+        let (mut random, mut pairs) = (StdRng::seed_from_u64(1), Pairs::default());
         let (working, failing) = (args("echo '{\"rate\": 3}'"), args("exit 3"));
         let mut orders = Vec::new();
         for _ in 0..8 {
-            let pair = run_pair(&working, &mut random).await.unwrap();
-            assert_eq!(ratio(&pair), 0.75);
+            let pair = run_pair(&working, &mut random, &mut pairs).await.unwrap();
+            assert_eq!(pairs.ratio("rate").unwrap().spread.median, 0.75);
             orders.push(pair.a_first);
         }
         assert!(orders.contains(&true) && orders.contains(&false));
-        let failed = run_pair(&failing, &mut random).await.unwrap_err();
+        let failed = run_pair(&failing, &mut random, &mut pairs).await.unwrap_err();
         assert!(format!("{failed:#}").contains("exit status: 3"), "{failed:#}");
     }
 }

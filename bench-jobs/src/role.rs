@@ -63,7 +63,7 @@ pub(crate) struct Role {
 impl Role {
     /// Starts a role with the given number of threads, in this network namespace or in another.
     pub(crate) async fn start(name: Name, workers: usize, network: Option<&Path>) -> anyhow::Result<Self> {
-        let program = std::env::current_exe().context("finding this program")?;
+        let program = crate::child::this_program()?;
         let mut command = Command::new(&program);
         if let Some(network) = network {
             command = Command::new("nsenter");

@@ -1,12 +1,11 @@
 //! Runs commands alternately: each runs once per round, in random order, so that a slow phase of the machine affects all of them.
 
-use std::process::Stdio;
-
-use anyhow::{Context, bail};
+use anyhow::Context;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use serde_json::Value;
-use tokio::process::Command;
+
+use crate::{child, printed};
 
 /// A command that takes part, and how the object with its figures is found in what it prints.
 pub(crate) struct Contender {
@@ -78,52 +77,18 @@ impl Rounds {
 }
 
 impl Contender {
+    /// A command whose last JSON object counts.
+    pub(crate) fn new(command: String) -> Self {
+        Self {
+            command,
+            read: printed::last_object,
+        }
+    }
+
     async fn run(&self) -> anyhow::Result<Value> {
-        let output = output_of(&self.command).await?;
+        let output = child::shell(&self.command).await?;
         (self.read)(&output).with_context(|| format!("output of {:?}", self.command))
     }
-}
-
-/// Runs a command by the shell; gives what it printed. It is never killed, because it would leave its servers running.
-pub(crate) async fn output_of(command: &str) -> anyhow::Result<String> {
-    let output = Command::new("sh")
-        .args(["-c", command])
-        .stdin(Stdio::null())
-        .stderr(Stdio::inherit())
-        .stdout(Stdio::piped())
-        // `output` would swallow standard error, which says why a command failed.
-        .spawn()
-        .with_context(|| format!("starting {command:?}"))?
-        .wait_with_output()
-        .await?;
-    if !output.status.success() {
-        bail!("{command:?} ended with {}", output.status);
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-}
-
-/// Whether the object of a `case`, or a result line of `latency`, says that its run is invalid.
-pub(crate) fn is_invalid(object: &Value) -> bool {
-    object["invalid"].is_string() || object["detail"]["invalid"].is_string()
-}
-
-/// The last line of an output that is a JSON object.
-pub(crate) fn last_object(output: &str) -> anyhow::Result<Value> {
-    let mut lines = output.lines().rev();
-    let object = lines.find_map(|line| serde_json::from_str(line).ok().filter(Value::is_object));
-    object.context("no line of it is a JSON object")
-}
-
-/// The number above 0 at a path of an object, for example `result.rate`: a ratio needs one.
-pub(crate) fn figure(object: &Value, path: &str) -> anyhow::Result<f64> {
-    let number = object.pointer(&format!("/{}", path.replace('.', "/")));
-    let number = number.and_then(Value::as_f64).filter(|number| *number > 0.0);
-    number.with_context(|| format!("{path} is no number above 0"))
-}
-
-/// Quotes a path as one shell word.
-pub(crate) fn quoted(text: &str) -> String {
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]
@@ -132,20 +97,13 @@ mod tests {
 
     use super::*;
 
-    fn contender(command: &str) -> Contender {
-        Contender {
-            command: command.into(),
-            read: last_object,
-        }
-    }
-
     #[tokio::test]
     async fn each_runs_once_in_a_round_and_who_fails_is_left_out_from_then_on() {
         let directory = tempfile::tempdir().unwrap();
         let log = directory.path().join("log");
         let say = |name: &str, code: u8| {
             let log = log.display();
-            contender(&format!(
+            Contender::new(format!(
                 "echo {name} >>'{log}'; echo '{{\"name\": \"{name}\"}}'; exit {code}"
             ))
         };

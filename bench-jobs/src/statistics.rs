@@ -3,9 +3,6 @@
 use statrs::distribution::{ContinuousCDF, Normal, StudentsT};
 use statrs::statistics::Statistics;
 
-/// The confidence of the intervals of `table` and `pairs`.
-pub(crate) const USUAL_CONFIDENCE: f64 = 0.95;
-
 /// A median with the two ends of a range or of a confidence interval.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Spread {
@@ -51,16 +48,6 @@ pub(crate) fn interval(ratios: &[f64], confidence: f64) -> Option<Spread> {
         median,
         low: walsh_average(&logs, outside).exp().min(median),
         high: (-walsh_average(&negated, outside)).exp().max(median),
-    })
-}
-
-/// The interval of the usual confidence. Fewer than 6 ratios have none, and get their range.
-pub(crate) fn interval_or_range(ratios: &[f64]) -> Spread {
-    let spread = interval(ratios, USUAL_CONFIDENCE).or_else(|| Spread::of(ratios.iter().copied()));
-    spread.unwrap_or(Spread {
-        median: f64::NAN,
-        low: f64::NAN,
-        high: f64::NAN,
     })
 }
 

@@ -3,11 +3,11 @@
 //! Each run is a fresh `felix-bench case`, unless a stream is given. A run that fails is kept as failed, and is never repeated.
 
 mod on_stream;
-pub(crate) mod plan;
+mod plan;
 mod progress;
-pub(crate) mod run;
-pub(crate) mod search;
-pub(crate) mod table;
+mod run;
+mod search;
+mod table;
 
 use anyhow::{Context, ensure};
 use clap::ValueEnum;
@@ -16,6 +16,8 @@ use felix_logging::{eprintln, println};
 
 use crate::case::{raise_open_file_limit, share};
 use crate::cli::SweepArgs;
+use crate::disk;
+use crate::exit::{Failure, bad_input};
 use crate::job::Job;
 use crate::job::summary::Outcome;
 use crate::plan::WITHOUT_ZMQ;
@@ -23,14 +25,12 @@ use crate::results::sweep::{KIND, Sweep, SweepLine, System};
 use crate::results::{self, Header, Line};
 use crate::servers::nats::nats_program;
 use crate::servers::process::broker_program;
-use crate::{disk, latency};
 use on_stream::StreamSweep;
 use plan::Run;
 use progress::Progress;
 
-/// Measures the sweeps and prints a table of each. The error comes with the exit code.
-pub(crate) async fn run(args: &SweepArgs) -> Result<(), (anyhow::Error, u8)> {
-    let bad_input = |error| (error, latency::BAD_INPUT);
+/// Measures the sweeps and prints a table of each.
+pub(crate) async fn run(args: &SweepArgs) -> Result<(), Failure> {
     let mut session = Session::prepare(args).map_err(bad_input)?;
     let failed = if args.job.address.is_some() {
         let sweep = on_stream::sweep_of(args).map_err(bad_input)?;
@@ -38,13 +38,9 @@ pub(crate) async fn run(args: &SweepArgs) -> Result<(), (anyhow::Error, u8)> {
     } else {
         session.run(None).await
     };
-    match failed {
-        Ok(0) => Ok(()),
-        Ok(failed) => Err((
-            anyhow::anyhow!("{failed} run(s) failed; the tables say why"),
-            latency::FAILED,
-        )),
-        Err(error) => Err((error, latency::FAILED)),
+    match failed? {
+        0 => Ok(()),
+        failed => Err(anyhow::anyhow!("{failed} run(s) failed; the tables say why").into()),
     }
 }
 
@@ -123,8 +119,7 @@ impl<'a> Session<'a> {
             disk::folder_in(&args.data_dir)?;
         }
         if let Some(path) = &args.json {
-            let file = std::fs::File::options().create(true).append(true).open(path);
-            file.with_context(|| format!("opening --json {}", path.display()))?;
+            felix_latency::open_json_file(path)?;
         }
         Ok(Self {
             args,

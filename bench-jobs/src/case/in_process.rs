@@ -7,7 +7,7 @@ use tokio::task::JoinHandle;
 
 use super::forwarder;
 use crate::access::Access;
-use crate::bare_quic::{Listening, listen};
+use crate::bare_quic::listen;
 use crate::broker::Broker;
 use crate::plan::{Case, Target};
 use crate::relay;
@@ -29,29 +29,20 @@ pub(super) async fn start(case: &Case, directory: &Path) -> anyhow::Result<(Acce
             keep(broker.ca_pem())?;
             (broker.address().parse()?, Running::Broker(Box::new(broker)))
         }
-        Target::Relay => {
-            let Listening {
-                endpoint,
-                address,
-                ca_pem,
-            } = listen()?;
-            keep(ca_pem.as_bytes())?;
-            let (fanout, acked) = (case.fanout, case.acked);
-            let task = tokio::spawn(async move {
-                if let Err(error) = relay::relay(endpoint, fanout, acked).await {
-                    tracing::debug!(%error, "the relay ended");
-                }
-            });
-            (address, Running::Task(task))
-        }
-        Target::RelayEnds => {
-            let Listening {
-                endpoint,
-                address,
-                ca_pem,
-            } = listen()?;
-            keep(ca_pem.as_bytes())?;
-            (address, Running::Task(tokio::spawn(forwarder::serve(endpoint))))
+        Target::Relay | Target::RelayEnds => {
+            let listening = listen()?;
+            keep(listening.ca_pem.as_bytes())?;
+            let (endpoint, fanout, acked) = (listening.endpoint, case.fanout, case.acked);
+            let task = if case.target == Target::RelayEnds {
+                tokio::spawn(forwarder::serve(endpoint))
+            } else {
+                tokio::spawn(async move {
+                    if let Err(error) = relay::relay(endpoint, fanout, acked).await {
+                        tracing::debug!(%error, "the relay ended");
+                    }
+                })
+            };
+            (listening.address, Running::Task(task))
         }
         Target::Nats | Target::NatsPlain | Target::JetStream => {
             bail!("NATS does not run inside this program")

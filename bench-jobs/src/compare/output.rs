@@ -1,7 +1,7 @@
 //! The verdicts of `compare` for people: as text for a terminal, and as Markdown for a comment. Pure.
 
 use crate::results::change::{Change, RULE, Verdict, conclusion, notes};
-use crate::text_table::aligned;
+use crate::text_table::TextTable;
 
 const HEADING: [&str; 9] = [
     "case",
@@ -16,7 +16,7 @@ const HEADING: [&str; 9] = [
 ];
 
 pub(super) fn text(changes: &[Change], conditions: &str) -> String {
-    let table = aligned(&HEADING, changes.iter().map(cells));
+    let table = TextTable::new(&HEADING, changes.iter().map(cells)).aligned();
     let notes: String = notes(changes).iter().map(|note| format!("{note}\n")).collect();
     format!("{table}\n{notes}{conditions}\n{RULE}\n\n{}", conclusion(changes))
 }
@@ -27,18 +27,16 @@ pub(super) fn markdown(changes: &[Change], conditions: &str) -> String {
         if matches!(change.verdict, Verdict::Better | Verdict::Worse) {
             cells[HEADING.len() - 1] = format!("**{}**", change.words());
         }
-        format!("| {} |\n", cells.join(" | "))
+        cells
     };
-    let rows: String = changes.iter().map(row).collect();
+    let table = TextTable::new(&HEADING, changes.iter().map(row)).markdown();
     let notes: String = notes(changes)
         .iter()
         .map(|note| format!("- {}\n", note.replace('\n', " ")))
         .collect();
     format!(
-        "**{}**\n\n| {} |\n|{}\n{rows}\n{notes}\n{conditions}\n{RULE}\n",
-        conclusion(changes),
-        HEADING.join(" | "),
-        "---|".repeat(HEADING.len())
+        "**{}**\n\n{table}\n{notes}\n{conditions}\n{RULE}\n",
+        conclusion(changes)
     )
 }
 

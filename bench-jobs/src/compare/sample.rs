@@ -1,12 +1,10 @@
 //! The cases of `compare`, and the figures that their pairs of runs give. Pure.
 
-use std::collections::BTreeSet;
-
 use serde_json::Value;
 
 use crate::cli::CompareCase;
+use crate::judge::Pairs;
 use crate::results::change::Figure;
-use crate::rounds;
 
 /// The two sides of a pair, in their order.
 pub(super) const SIDES: [&str; 2] = ["baseline", "candidate"];
@@ -23,21 +21,16 @@ pub(super) const fn flags(case: CompareCase) -> &'static str {
 /// The pairs of one case.
 pub(super) struct Sample {
     case: CompareCase,
-    /// What both sides printed, in the pairs that count.
-    pairs: Vec<[Value; 2]>,
-    left_out: usize,
-    warnings: BTreeSet<String>,
+    all: Pairs,
     /// Why the case has ended early.
     pub(super) failure: Option<String>,
 }
 
 impl Sample {
-    pub(super) const fn new(case: CompareCase) -> Self {
+    pub(super) fn new(case: CompareCase) -> Self {
         Self {
             case,
-            pairs: Vec::new(),
-            left_out: 0,
-            warnings: BTreeSet::new(),
+            all: Pairs::default(),
             failure: None,
         }
     }
@@ -50,22 +43,23 @@ impl Sample {
         }
     }
 
-    /// Adds a pair. It is left out if a run is invalid, or has measured nothing.
     pub(super) fn add(&mut self, pair: [&Value; 2]) {
-        let warnings = pair.iter().filter_map(|run| run["warnings"].as_array()).flatten();
-        self.warnings
-            .extend(warnings.filter_map(Value::as_str).map(String::from));
-        let is_valid = |run: &&Value| !rounds::is_invalid(run) && value(run, Figure::Rate).is_some();
-        if pair.iter().all(is_valid) {
-            self.pairs.push(pair.map(Value::clone));
-        } else {
-            self.left_out += 1;
-        }
+        self.all.0.push(pair.map(Value::clone));
+    }
+
+    /// The pairs that count. One is left out if a run is invalid, or has measured nothing.
+    fn counted(&self) -> impl Iterator<Item = [Value; 2]> {
+        let has_rates = |pair: &[Value; 2]| pair.iter().all(|run| value(run, Figure::Rate).is_some());
+        self.all.valid().0.into_iter().filter(has_rates)
+    }
+
+    fn left_out(&self) -> usize {
+        self.all.0.len() - self.counted().count()
     }
 
     /// Whether more than a tenth of the pairs is left out. These may be the runs in which a build stalls.
-    pub(super) const fn is_incomplete(&self) -> bool {
-        10 * self.left_out > self.pairs.len() + self.left_out
+    pub(super) fn is_incomplete(&self) -> bool {
+        10 * self.left_out() > self.all.0.len()
     }
 
     /// The figures that are compared. Latencies at full speed would only show how full the buffers are.
@@ -82,21 +76,18 @@ impl Sample {
         [speed, cost].concat()
     }
 
-    /// The figure of baseline and candidate, in each pair that has it.
+    /// The figure of candidate and baseline, in each pair that has it.
     pub(super) fn values(&self, figure: Figure) -> Vec<[f64; 2]> {
         let both =
-            |[baseline, candidate]: &[Value; 2]| Some([value(baseline, figure)?, value(candidate, figure)?]);
-        self.pairs.iter().filter_map(both).collect()
+            |[baseline, candidate]: [Value; 2]| Some([value(&candidate, figure)?, value(&baseline, figure)?]);
+        self.counted().filter_map(both).collect()
     }
 
     /// What a reader should know about this case.
     pub(super) fn remarks(&self) -> Vec<String> {
-        let all = self.pairs.len() + self.left_out;
-        let left_out = (self.left_out > 0).then(|| {
-            format!(
-                "{} of {all} pairs are left out, since a run was invalid or delivered nothing in its window",
-                self.left_out
-            )
+        let (left_out, all) = (self.left_out(), self.all.0.len());
+        let left_out = (left_out > 0).then(|| {
+            format!("{left_out} of {all} pairs are left out, since a run was invalid or delivered nothing in its window")
         });
         let lacking = self.sides_without_broker_time().into_iter().map(|side| {
             format!("the {side} does not report the broker's and the clients' CPU time separately, so their total is compared")
@@ -104,17 +95,13 @@ impl Sample {
         left_out
             .into_iter()
             .chain(lacking)
-            .chain(self.warnings.iter().cloned())
+            .chain(self.all.warnings())
             .collect()
     }
 
     /// Version 0.2.0 reports only the processor time of all processes together.
     fn sides_without_broker_time(&self) -> Vec<&'static str> {
-        let lacks = |side: &usize| {
-            self.pairs
-                .iter()
-                .any(|pair| pair[*side].get(BROKER_TIME).is_none())
-        };
+        let lacks = |side: &usize| self.counted().any(|pair| pair[*side].get(BROKER_TIME).is_none());
         (0..2).filter(lacks).map(|side| SIDES[side]).collect()
     }
 }
@@ -156,7 +143,7 @@ mod tests {
             .into_iter()
             .flat_map(|figure| sample.values(figure))
             .collect();
-        assert_eq!(values, [[1.0, 2.0], [256.0, 256.0], [512.0, 512.0]]);
+        assert_eq!(values, [[2.0, 1.0], [256.0, 256.0], [512.0, 512.0]]);
         assert!(sample.remarks().is_empty());
     }
 
@@ -168,7 +155,7 @@ mod tests {
         for pair in [[&run(1), &invalid], [&run(0), &run(1)], [&run(3), &run(4)]] {
             sample.add(pair);
         }
-        assert_eq!(sample.values(Figure::Rate), [[3.0, 4.0]]);
+        assert_eq!(sample.values(Figure::Rate), [[4.0, 3.0]]);
         assert!(sample.remarks()[0].starts_with("2 of 3 pairs are left out"));
     }
 }

@@ -1,8 +1,9 @@
 //! The rule that turns pairs of runs into verdicts. Pure.
 
 use super::sample::Sample;
+use crate::judge::Ratio;
 use crate::results::change::{Change, Figure, Measured, Verdict};
-use crate::statistics::{interval, median, welch};
+use crate::statistics::welch;
 
 /// The probability that a comparison of two equal builds has any interval without 1.
 const ERROR: f64 = 0.01;
@@ -24,15 +25,15 @@ pub(super) fn judge(samples: &[Sample]) -> Vec<Change> {
         } else {
             sample.values(figure)
         };
-        let measured = measure(&values, confidence);
-        let verdict = measured
-            .map(|measured| verdict(&measured, figure))
+        let ratio = Ratio::of(&values, confidence);
+        let verdict = ratio
+            .map(|ratio| verdict(ratio, figure))
             .filter(|verdict| *verdict == Verdict::Worse || !sample.is_incomplete());
         Change {
             case: sample.name().into(),
             figure,
             pairs: values.len(),
-            measured,
+            measured: ratio.map(|ratio| measured(ratio, &values, confidence)),
             verdict: verdict.unwrap_or(Verdict::TooLittleData),
             failure: sample.failure.clone(),
             remarks: sample.remarks(),
@@ -41,34 +42,28 @@ pub(super) fn judge(samples: &[Sample]) -> Vec<Change> {
     figures.into_iter().map(change).collect()
 }
 
-fn measure(pairs: &[[f64; 2]], confidence: f64) -> Option<Measured> {
-    let side = |side: usize| pairs.iter().map(move |pair| pair[side]);
-    let logs = |index| side(index).map(f64::ln).collect::<Vec<_>>();
-    let ratios: Vec<f64> = pairs
-        .iter()
-        .map(|[baseline, candidate]| candidate / baseline)
-        .collect();
-    (!pairs.is_empty()).then(|| Measured {
-        baseline: median(side(0).collect()),
-        candidate: median(side(1).collect()),
-        interval: interval(&ratios, confidence).map(|interval| (interval.low, interval.high)),
-        ratio: median(ratios),
+fn measured(ratio: Ratio, pairs: &[[f64; 2]], confidence: f64) -> Measured {
+    let logs = |side: usize| Vec::from_iter(pairs.iter().map(|pair| pair[side].ln()));
+    Measured {
+        candidate: ratio.sides[0],
+        baseline: ratio.sides[1],
+        ratio: ratio.spread.median,
+        interval: ratio
+            .has_interval
+            .then_some((ratio.spread.low, ratio.spread.high)),
         confidence,
         welch_p: welch(&logs(0), &logs(1)),
-    })
+    }
 }
 
 /// Welch's test has no part in it: it ignores the pairing, so the drift of the machine hides differences from it.
-fn verdict(measured: &Measured, figure: Figure) -> Verdict {
-    let Some((low, high)) = measured.interval else {
-        return Verdict::TooLittleData;
-    };
-    if (low..=high).contains(&1.0) || (measured.ratio - 1.0).abs() < DIFFERENCE_MIN {
-        Verdict::NoDifferenceSeen
-    } else if (measured.ratio > 1.0) == figure.is_rate() {
-        Verdict::Better
-    } else {
-        Verdict::Worse
+fn verdict(ratio: Ratio, figure: Figure) -> Verdict {
+    let median = ratio.spread.median;
+    match ratio.shows_difference() {
+        None => Verdict::TooLittleData,
+        Some(differs) if !differs || (median - 1.0).abs() < DIFFERENCE_MIN => Verdict::NoDifferenceSeen,
+        Some(_) if (median > 1.0) == figure.is_rate() => Verdict::Better,
+        Some(_) => Verdict::Worse,
     }
 }
 
@@ -162,7 +157,7 @@ mod tests {
 
     #[test]
     fn more_is_better_only_for_a_rate() {
-        let verdict = |ratio: f64, figure| verdict(&measure(&[[1.0, ratio]; 20], 0.999).unwrap(), figure);
+        let verdict = |ratio: f64, figure| verdict(Ratio::of(&[[ratio, 1.0]; 20], 0.999).unwrap(), figure);
         assert_eq!(verdict(1.1, Figure::Rate), Verdict::Better);
         assert_eq!(verdict(0.9, Figure::Rate), Verdict::Worse);
         assert_eq!(verdict(1.1, Figure::P99), Verdict::Worse);

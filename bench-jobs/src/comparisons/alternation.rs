@@ -1,22 +1,29 @@
 //! Runs the rounds of some comparisons, and writes their pairs and their lines.
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use felix_logging::{eprint, eprintln};
+use rand::{SeedableRng, rngs::StdRng};
 use serde_json::json;
 
-use super::Table;
-use super::figure::Figure;
-use super::lines::{Names, Runs};
+use super::commands::{Compared, Group};
+use super::describe_run;
+use super::lines::{self, HEADING, Names, Runs};
 use super::sides::Sides;
 use super::ways::{self, Way};
-use crate::results::{self, PAIR_KIND};
-use crate::rounds::{Contender, Round, Rounds};
+use crate::cli::TableArgs;
+use crate::judge::Pairs;
+use crate::results::comparison::ComparisonLine;
+use crate::results::{self, Header, PAIR_KIND};
+use crate::rounds::{Round, Rounds};
+use crate::text_table::{TextTable, markdown_row};
 
-/// Lines of the table that follow from the same commands of a round.
-pub(super) struct Compared {
-    pub(super) names: Names,
-    pub(super) figures: Vec<(Figure, Option<f64>)>,
-    pub(super) sides: Sides,
+/// The table as it grows.
+pub(super) struct Table<'a> {
+    args: &'a TableArgs,
+    header: Header,
+    random: StdRng,
+    text: String,
+    lines: Vec<ComparisonLine>,
 }
 
 impl Compared {
@@ -30,15 +37,21 @@ impl Compared {
     }
 }
 
-impl Table<'_> {
+impl<'a> Table<'a> {
+    pub(super) fn new(args: &'a TableArgs, seed: u64) -> Self {
+        let heading = TextTable::new(&HEADING, []).markdown();
+        Self {
+            args,
+            header: Header::new("comparison"),
+            random: StdRng::seed_from_u64(seed),
+            text: format!("{}\n\n{heading}", describe_run(args, seed)),
+            lines: Vec::new(),
+        }
+    }
+
     /// Runs `all` rounds, and adds what is compared to the table.
-    pub(super) async fn run_alternately(
-        &mut self,
-        contenders: Vec<Contender>,
-        compared: Vec<Compared>,
-        all: usize,
-    ) -> anyhow::Result<()> {
-        let (mut rounds, mut done) = (Rounds::of(contenders), Vec::new());
+    pub(super) async fn measure(&mut self, group: Group, all: usize) -> anyhow::Result<()> {
+        let (mut rounds, mut done, compared) = (Rounds::of(group.contenders), Vec::new(), group.compared);
         let mut names: Vec<_> = compared.iter().map(|one| one.names.name.as_str()).collect();
         names.dedup();
         while done.len() < all && rounds.can_go_on() {
@@ -52,8 +65,10 @@ impl Table<'_> {
         for one in &compared {
             let ways = one.ways(&done);
             let sides = ways.first().map_or(one.sides, |best| Sides::Runs(0, best.index));
-            let mut runs = self.keep_pairs(&one.names, sides, &done)?;
-            runs.ways = ways.iter().map(|way| (way.name.into(), way.median())).collect();
+            let runs = Runs {
+                pairs: self.keep_pairs(&one.names, sides, &done)?,
+                ways: ways.iter().map(|way| (way.name.into(), way.median())).collect(),
+            };
             // A way that has failed may have been the best.
             let all_ways = if let Sides::Best(first, names) = one.sides {
                 first..first + names.len()
@@ -71,9 +86,8 @@ impl Table<'_> {
     }
 
     /// Takes both sides from each round in which their commands ran, and appends them to the result file.
-    fn keep_pairs(&self, names: &Names, sides: Sides, rounds: &[Round]) -> anyhow::Result<Runs> {
-        let (indices, mut runs) = (sides.indices(), Runs::default());
-        let header = &self.lines.header;
+    fn keep_pairs(&self, names: &Names, sides: Sides, rounds: &[Round]) -> anyhow::Result<Pairs> {
+        let (header, indices, mut pairs) = (&self.header, sides.indices(), Pairs::default());
         for (round, number) in rounds.iter().zip(1..) {
             if indices.iter().any(|&index| round.objects[index].is_none()) {
                 continue;
@@ -92,20 +106,45 @@ impl Table<'_> {
                 "b": b,
             });
             results::append(&self.args.json, &line)?;
-            runs.add(a, b);
+            pairs.0.push([a, b]);
         }
-        Ok(runs)
+        Ok(pairs)
     }
 
     /// Adds a comparison's lines to the table and to the result file.
     fn note(&mut self, compared: &Compared, runs: Result<&Runs, &str>) -> anyhow::Result<()> {
         for &figure in &compared.figures {
-            let line = self.lines.of(&compared.names, figure, runs);
-            print!("{}", line.text);
-            self.text.push_str(&line.text);
-            results::append(&self.args.json, &line.result)?;
+            let (line, cells) = lines::line(self.header.now(), &compared.names, figure, runs);
+            if let Some(why) = &line.failure {
+                eprintln!("{}: {why}", line.name);
+            }
+            let row = markdown_row(&cells);
+            print!("{row}");
+            self.text += &row;
+            results::append(&self.args.json, &line)?;
+            self.lines.push(line);
         }
         let path = &self.args.output;
         std::fs::write(path, &self.text).with_context(|| format!("writing {}", path.display()))
+    }
+
+    /// Says how many bounds are met. Fails if a comparison was not measured, or with `--strict` if a bound is missed.
+    pub(super) fn verdict(self) -> anyhow::Result<()> {
+        let bounds = Vec::from_iter(self.lines.iter().filter_map(ComparisonLine::meets_bound));
+        let (all, kept) = (bounds.len(), bounds.iter().filter(|kept| **kept).count());
+        println!(
+            "{kept} of {all} bounds kept; table in {}",
+            self.args.output.display()
+        );
+        let failed = self.lines.iter().filter(|line| line.failure.is_some());
+        let mut failed = Vec::from_iter(failed.map(|line| line.name.as_str()));
+        failed.dedup();
+        ensure!(failed.is_empty(), "not measured: {}", failed.join(", "));
+        ensure!(
+            !self.args.strict || kept == all,
+            "{} bounds are not kept",
+            all - kept
+        );
+        Ok(())
     }
 }

@@ -42,28 +42,54 @@ pub(super) enum Figure {
 }
 
 impl Figure {
-    /// The path of this figure in the JSON that a run prints.
-    pub(super) fn path(self) -> &'static str {
+    /// Its path in the JSON that a run prints, its unit, and what it is for people who do not know the benchmark.
+    const fn facts(self) -> (&'static str, Unit, &'static str) {
+        use Unit::{BytesPerSecond, Nanoseconds, PerSecond, Records, SecondsPerGigabyte};
         match self {
-            Self::Bytes => "deliveredBytesPerSecond",
-            Self::Deliveries => "deliveriesPerSecond",
-            Self::P50 | Self::AddedTime => "p50Nanoseconds",
-            Self::P99 => "p99Nanoseconds",
-            Self::Acks => "acksPerSecond",
-            Self::AckedBytes => "ackedBytesPerSecond",
-            Self::AckP50 => "ackP50Nanoseconds",
-            Self::AckP99 => "ackP99Nanoseconds",
-            Self::Start => "startNanoseconds",
-            Self::Replies => "repliesPerSecond",
-            Self::Cost => "cpuSecondsPerGigabyte",
-            Self::CostOfPublished => "brokerCpuNanosecondsPerPublished",
-            Self::CostOfDelivered => "brokerCpuNanosecondsPerDelivered",
-            Self::Deviation => "workerRecordsDeviation",
-            Self::Syncs => "syncsPerSecond",
+            Self::Bytes => ("deliveredBytesPerSecond", BytesPerSecond, "throughput"),
+            Self::Deliveries => ("deliveriesPerSecond", PerSecond, "records delivered"),
+            Self::P50 => ("p50Nanoseconds", Nanoseconds, "median latency"),
+            Self::P99 => ("p99Nanoseconds", Nanoseconds, "p99 latency"),
+            Self::Acks => ("acksPerSecond", PerSecond, "records acknowledged"),
+            Self::AckedBytes => ("ackedBytesPerSecond", BytesPerSecond, "throughput"),
+            Self::AckP50 => ("ackP50Nanoseconds", Nanoseconds, "median time to the ack"),
+            Self::AckP99 => ("ackP99Nanoseconds", Nanoseconds, "p99 time to the ack"),
+            Self::Start => ("startNanoseconds", Nanoseconds, "time"),
+            Self::Replies => ("repliesPerSecond", PerSecond, "replies"),
+            Self::Cost => ("cpuSecondsPerGigabyte", SecondsPerGigabyte, "processor time"),
+            Self::CostOfPublished => (
+                "brokerCpuNanosecondsPerPublished",
+                Nanoseconds,
+                "broker's processor time for a published record",
+            ),
+            Self::CostOfDelivered => (
+                "brokerCpuNanosecondsPerDelivered",
+                Nanoseconds,
+                "broker's processor time for a delivered record",
+            ),
+            Self::Deviation => (
+                "workerRecordsDeviation",
+                Records,
+                "standard deviation of the workers' counts",
+            ),
+            Self::AddedTime => ("p50Nanoseconds", Nanoseconds, "time that the log adds to an ack"),
+            Self::Syncs => ("syncsPerSecond", PerSecond, "syncs"),
         }
     }
 
-    /// Its name in the table.
+    pub(super) const fn path(self) -> &'static str {
+        self.facts().0
+    }
+
+    pub(super) const fn unit(self) -> Unit {
+        self.facts().1
+    }
+
+    pub(super) const fn words(self) -> &'static str {
+        self.facts().2
+    }
+
+    /// A value of it in the table.
     pub(super) fn describe(self, value: f64) -> String {
         match self {
             Self::Bytes | Self::AckedBytes => format!("{:.0} MB/s", value / 1e6),
@@ -80,44 +106,6 @@ impl Figure {
         }
     }
 
-    /// What it is, for people who do not know the benchmark.
-    pub(super) const fn words(self) -> &'static str {
-        match self {
-            Self::Bytes | Self::AckedBytes => "throughput",
-            Self::Deliveries => "records delivered",
-            Self::Acks => "records acknowledged",
-            Self::Replies => "replies",
-            Self::Syncs => "syncs",
-            Self::P50 => "median latency",
-            Self::P99 => "p99 latency",
-            Self::AckP50 => "median time to the ack",
-            Self::AckP99 => "p99 time to the ack",
-            Self::AddedTime => "time that the log adds to an ack",
-            Self::Start => "time",
-            Self::Cost => "processor time",
-            Self::CostOfPublished => "broker's processor time for a published record",
-            Self::CostOfDelivered => "broker's processor time for a delivered record",
-            Self::Deviation => "standard deviation of the workers' counts",
-        }
-    }
-
-    pub(super) const fn unit(self) -> Unit {
-        match self {
-            Self::Bytes | Self::AckedBytes => Unit::BytesPerSecond,
-            Self::Deliveries | Self::Acks | Self::Replies | Self::Syncs => Unit::PerSecond,
-            Self::P50
-            | Self::P99
-            | Self::AckP50
-            | Self::AckP99
-            | Self::AddedTime
-            | Self::Start
-            | Self::CostOfPublished
-            | Self::CostOfDelivered => Unit::Nanoseconds,
-            Self::Cost => Unit::SecondsPerGigabyte,
-            Self::Deviation => Unit::Records,
-        }
-    }
-
     /// Whether it is the broker's own processor time.
     pub(super) const fn is_cost_of_broker(self) -> bool {
         matches!(self, Self::CostOfPublished | Self::CostOfDelivered)
@@ -130,13 +118,11 @@ impl Figure {
 
     /// The bound for people.
     pub(super) fn describe_bound(self, bound: f64) -> String {
-        format!(
-            "{} {bound:.2}",
-            if self.unit().more_is_better() {
-                '≥'
-            } else {
-                '≤'
-            }
-        )
+        let sign = if self.unit().more_is_better() {
+            '≥'
+        } else {
+            '≤'
+        };
+        format!("{sign} {bound:.2}")
     }
 }

@@ -4,7 +4,7 @@ use anyhow::Context;
 use serde_json::{Value, json};
 
 use super::figure::Figure;
-use crate::rounds;
+use crate::printed;
 
 /// Index of the memory stream in a round with the disk probe. The command under test always has index 0.
 pub(super) const MEMORY: usize = 1;
@@ -52,7 +52,7 @@ impl Sides {
     /// Both sides, as objects with their figures. Of several ways, the best must have been chosen before.
     pub(super) fn of(self, objects: &[Option<Value>]) -> anyhow::Result<(Value, Value)> {
         let run = |index: usize| objects[index].clone().context("a command has failed");
-        let number = |index, path| rounds::figure(&run(index)?, path);
+        let number = |index, path| printed::figure(&run(index)?, path);
         let object = |figure: Figure, value: f64| json!({figure.path(): value});
         let syncs = || number(PROBE, "syncsPerSecond");
         Ok(match self {
@@ -105,7 +105,7 @@ mod tests {
         .map(Some);
         let ratio = |sides: Sides, figure: Figure| {
             let (a, b) = sides.of(&round).unwrap();
-            rounds::figure(&a, figure.path()).unwrap() / rounds::figure(&b, figure.path()).unwrap()
+            printed::figure(&a, figure.path()).unwrap() / printed::figure(&b, figure.path()).unwrap()
         };
         assert_eq!(ratio(Sides::Lower(Figure::Acks, 8.0), Figure::Acks), 0.75);
         assert_eq!(ratio(Sides::Lower(Figure::Acks, 12.0), Figure::Acks), 0.6);

@@ -1,9 +1,22 @@
 //! Tests of the table, with commands that only print figures.
 
-use super::lines::Runs;
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use super::against::Against;
+use super::commands::{Compared, Group, rate_of};
+use super::figure::Figure;
+use super::lines::{Names, Runs};
+use super::sides::Sides;
 use super::*;
+use crate::judge::Pairs;
+use crate::plan::{Target, Transport};
+use crate::printed;
 use crate::results::comparison::ComparisonLine;
-use crate::results::{self, Line};
+use crate::results::{self, Header, Line};
+use crate::rounds::Contender;
+use crate::text_table::markdown_row;
 
 fn args(directory: &Path) -> TableArgs {
     TableArgs {
@@ -26,8 +39,8 @@ fn args(directory: &Path) -> TableArgs {
     }
 }
 
-fn other(name: &str, own: &str, command: &str) -> Other<'static> {
-    let names = Names {
+fn names(name: &str) -> Names {
+    Names {
         name: name.into(),
         section: Section::Limits,
         title: if name == "x" { "case x" } else { "case y" },
@@ -35,29 +48,39 @@ fn other(name: &str, own: &str, command: &str) -> Other<'static> {
         mtu: loopback::USUAL_MTU,
         transport: Transport::Udp,
         against: Against::target(Target::Relay),
-    };
-    let contender = Contender {
-        command: command.into(),
-        read: rounds::last_object,
-    };
-    Other {
-        names,
-        own: own.into(),
-        figures: &[(Figure::Bytes, Some(0.8))],
-        contenders: vec![contender],
-        ways: &[],
     }
+}
+
+fn group(commands: &[&str], compared: &[(&str, Sides)]) -> Group {
+    let compared = compared.iter().map(|&(name, sides)| Compared {
+        names: names(name),
+        figures: vec![(Figure::Bytes, Some(0.8))],
+        sides,
+    });
+    Group {
+        contenders: commands.iter().map(|&line| Contender::new(line.into())).collect(),
+        compared: compared.collect(),
+    }
+}
+
+fn text_of(figure: Figure, pairs: &[[Value; 2]]) -> String {
+    let runs = Runs {
+        pairs: Pairs(pairs.into()),
+        ways: Vec::new(),
+    };
+    markdown_row(&lines::line(Header::new("comparison"), &names("x"), (figure, None), Ok(&runs)).1)
 }
 
 #[tokio::test]
 async fn comparisons_become_lines_with_their_bounds_and_keep_their_runs() {
     let directory = tempfile::tempdir().unwrap();
     let args = args(directory.path());
-    let mut table = Table::new(&args, 1).unwrap();
+    let mut table = Table::new(&args, 1);
     let own = r#"echo '{"deliveredBytesPerSecond": 9e8, "cpuSecondsPerGigabyte": 2}'"#;
     let relay = r#"echo '{"deliveredBytesPerSecond": 1e9, "cpuSecondsPerGigabyte": 1}'"#;
+    let compared = [("x", Sides::Runs(0, 1)), ("y", Sides::Runs(0, 2))];
     table
-        .run_rounds(vec![other("x", own, relay), other("y", own, "exit 1")])
+        .measure(group(&[own, relay, "exit 1"], &compared), 3)
         .await
         .unwrap();
     let text = std::fs::read_to_string(&args.output).unwrap();
@@ -83,7 +106,7 @@ async fn comparisons_become_lines_with_their_bounds_and_keep_their_runs() {
 async fn felix_is_divided_by_the_best_way_and_a_way_that_fails_is_named() {
     let directory = tempfile::tempdir().unwrap();
     let args = args(directory.path());
-    let mut table = Table::new(&args, 1).unwrap();
+    let mut table = Table::new(&args, 1);
     let log = directory.path().join("log");
     let rate = |rate: u32| {
         format!(
@@ -91,24 +114,19 @@ async fn felix_is_divided_by_the_best_way_and_a_way_that_fails_is_named() {
             log.display()
         )
     };
-    let ways = |second: String| Other {
-        contenders: [rate(1), second]
-            .iter()
-            .flat_map(|command| other("x", "", command).contenders)
-            .collect(),
-        ways: &["slow", "fast"],
-        ..other("x", &rate(8), "")
-    };
-    table.run_rounds(vec![ways(rate(4))]).await.unwrap();
+    let best = [("x", Sides::Best(1, &["slow", "fast"]))];
+    let ways = |second: &str| group(&[&rate(8), &rate(1), second], &best);
+    table.measure(ways(&rate(4)), 3).await.unwrap();
     let line = &result_lines(&args.json)[0];
     let measured = line.measured.as_ref().unwrap();
     assert_eq!((measured.ratio, measured.pairs), (2.0, 3));
     assert_eq!(measured.ways, [("fast".into(), 4.0), ("slow".into(), 1.0)]);
-    assert!(table.text.contains("| relay (fast) |"), "{}", table.text);
+    let text = std::fs::read_to_string(&args.output).unwrap();
+    assert!(text.contains("| relay (fast) |"), "{text}");
     let runs_of_the_slow_way = std::fs::read_to_string(&log).unwrap().matches('1').count();
     assert_eq!(runs_of_the_slow_way, 2);
 
-    table.run_rounds(vec![ways("exit 1".into())]).await.unwrap();
+    table.measure(ways("exit 1"), 3).await.unwrap();
     let line = result_lines(&args.json).pop().unwrap();
     assert!(line.measured.is_none(), "the way that has failed may be the best");
 }
@@ -126,16 +144,12 @@ fn result_lines(path: &Path) -> Vec<ComparisonLine> {
 #[test]
 fn invalid_pairs_are_left_out_and_warnings_are_shown() {
     let run = |rate: u32, invalid: Value| json!({"deliveredBytesPerSecond": rate, "invalid": invalid, "warnings": ["busy"]});
-    let line = |runs: &Runs| {
-        Lines::new()
-            .of(&other("x", "", "").names, (Figure::Bytes, None), Ok(runs))
-            .text
-    };
-    let mut runs = Runs::default();
-    runs.add(run(1, Value::Null), run(1, "late".into()));
-    assert!(line(&runs).contains("not measured: every pair has an invalid run"));
-    runs.add(run(3, Value::Null), run(1, Value::Null));
-    let line = line(&runs);
+    let pairs = [
+        [run(1, Value::Null), run(1, "late".into())],
+        [run(3, Value::Null), run(1, Value::Null)],
+    ];
+    assert!(text_of(Figure::Bytes, &pairs[..1]).contains("not measured: every pair has an invalid run"));
+    let line = text_of(Figure::Bytes, &pairs);
     assert!(
         line.starts_with("| case x (busy) (pairs left out as invalid: 1) |"),
         "{line}"
@@ -146,15 +160,7 @@ fn invalid_pairs_are_left_out_and_warnings_are_shown() {
 #[test]
 fn invalid_latencies_do_not_spoil_the_processor_time_of_the_broker() {
     let run = |cost: u32| json!({Figure::CostOfPublished.path(): cost, "invalid": "late"});
-    let mut runs = Runs::default();
-    runs.add(run(1), run(4));
-    let line = Lines::new()
-        .of(
-            &other("x", "", "").names,
-            (Figure::CostOfPublished, None),
-            Ok(&runs),
-        )
-        .text;
+    let line = text_of(Figure::CostOfPublished, &[[run(1), run(4)]]);
     assert!(
         line.contains("(pairs with invalid latencies: 1)") && line.contains("| 0.250 |"),
         "{line}"
@@ -176,13 +182,12 @@ async fn a_typing_error_in_only_is_no_table_without_lines() {
 async fn a_missed_bound_is_an_error() {
     let directory = tempfile::tempdir().unwrap();
     let args = args(directory.path());
-    let mut table = Table::new(&args, 1).unwrap();
+    let mut table = Table::new(&args, 1);
     let rate = |rate: u32| format!("echo '{{\"deliveredBytesPerSecond\": {rate}}}'");
-    table
-        .run_rounds(vec![other("x", &rate(7), &rate(10))])
-        .await
-        .unwrap();
-    assert!(table.text.contains("| ≥ 0.80 | no |"), "{}", table.text);
+    let group = group(&[&rate(7), &rate(10)], &[("x", Sides::Runs(0, 1))]);
+    table.measure(group, 3).await.unwrap();
+    let text = std::fs::read_to_string(&args.output).unwrap();
+    assert!(text.contains("| ≥ 0.80 | no |"), "{text}");
     assert!(table.verdict().is_err());
 }
 
@@ -202,25 +207,9 @@ async fn both_transports_are_divided_by_the_same_runs_of_nats() {
         short: false,
         packets: vec![loopback::ETHERNET_MTU],
     };
-    let table = Table::new(&args, 1).unwrap();
-    let comparisons = selection.comparisons();
-    let through_shell = |one: &Comparison, target| {
-        format!(
-            "sh {}",
-            table.command(&program.display().to_string(), one, target)
-        )
-    };
-    let others = comparisons.iter().map(|one| Other {
-        names: one.names(),
-        figures: &one.figures,
-        ..other(
-            "x",
-            &through_shell(one, Target::Felix),
-            &through_shell(one, one.against),
-        )
-    });
-    let others = others.collect();
-    Table::new(&args, 1).unwrap().run_rounds(others).await.unwrap();
+    let program = format!("sh {}", quoted(&program));
+    let group = Commands { args: &args, program }.case(&selection.comparisons());
+    Table::new(&args, 1).measure(group, 3).await.unwrap();
     let of = |line: &ComparisonLine| (line.transport, line.measured.as_ref().unwrap().ratio, line.bound);
     assert_eq!(
         Vec::from_iter(result_lines(&args.json).iter().map(of)),
@@ -259,7 +248,7 @@ fn the_table_says_which_udp_buffers_were_granted() {
 
 #[test]
 fn references_print_json_or_a_rate() {
-    let rate = |output| rate_of(output).map(|object| rounds::figure(&object, Figure::Bytes.path()).unwrap());
+    let rate = |output| rate_of(output).map(|object| printed::figure(&object, Figure::Bytes.path()).unwrap());
     assert_eq!(rate("relay bulk chunk=65536 mtu=4096 525 MB/s\n").unwrap(), 525e6);
     assert_eq!(rate("text\n{\"deliveredBytesPerSecond\": 7}\n").unwrap(), 7.0);
     assert!(rate("nothing").is_err());
@@ -267,5 +256,5 @@ fn references_print_json_or_a_rate() {
 
 #[test]
 fn programs_are_one_word_for_the_shell() {
-    assert_eq!(quoted("a b'c"), r"'a b'\''c'");
+    assert_eq!(quoted(Path::new("a b'c")), r"'a b'\''c'");
 }

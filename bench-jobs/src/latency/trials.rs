@@ -8,9 +8,8 @@ mod resume;
 mod table;
 
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Instant, SystemTime};
 
 use anyhow::{Context, ensure};
 use felix_latency::environment::LONG_VERSION;
@@ -22,14 +21,12 @@ use tokio::process::Command;
 use tokio_util::sync::CancellationToken;
 
 use super::in_process::measure_trial;
+use crate::child::{self, Ended};
 use crate::cli::{self, LatencyArgs};
 use crate::job::Job;
 use crate::results::{self, Header, Line};
 use crate::servers::process::broker_program;
 use matrix::{Matrix, Trial};
-
-/// How long a trial gets to clean up after it was stopped. Kubernetes kills a pod 30 s after SIGTERM, and results are still to be written.
-const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A run with trials.
 pub(super) struct Trials {
@@ -44,7 +41,7 @@ pub(super) struct Trials {
 impl Trials {
     /// A new run, or with `--resume` the latest one of the result file. Fails if that has another build, machine or settings.
     pub(super) fn new(args: &LatencyArgs, rows: &[Row], trials: u32) -> anyhow::Result<Self> {
-        let mut programs = vec![std::env::current_exe().context("finding this program")?];
+        let mut programs = vec![child::this_program()?];
         if args.class == Class::Quorum {
             programs.push(broker_program(args.broker.as_deref())?);
         }
@@ -178,38 +175,17 @@ impl Trials {
                 path.display()
             );
         }
-        let mut child = Command::new(&self.programs[0].0)
+        let mut command = Command::new(&self.programs[0].0);
+        command
             .args(std::env::args_os().skip(1))
-            .arg(format!("--trial-of-row={}", trial.row))
-            // Ctrl-C reaches this process alone, which then stops the trial by closing its standard input.
-            .process_group(0)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .context("starting a trial")?;
-        let stdin = child.stdin.take();
-        let mut ended = std::pin::pin!(child.wait_with_output());
-        let Some(output) = cancel.run_until_cancelled(&mut ended).await else {
-            drop(stdin);
-            // The trial removes its folders, which may hold gigabytes.
-            let _ = tokio::time::timeout(STOP_TIMEOUT, ended).await;
-            return Ok(None);
+            .arg(format!("--trial-of-row={}", trial.row));
+        let line = |Ended { status, output, .. }| {
+            let line = serde_json::from_str(&output).ok();
+            line.with_context(|| format!("a trial ended with {status} and no result"))
         };
-        let output = output.context("waiting for a trial")?;
-        let line: ResultLine = serde_json::from_slice(&output.stdout)
-            .ok()
-            .with_context(|| format!("a trial ended with {} and no result", output.status))?;
-        Ok(Some(line))
+        let ended = child::run_until_cancelled(&mut command, cancel).await?;
+        ended.map(line).transpose()
     }
-}
-
-/// Cancels a trial when the process that started it closes its standard input, or is killed.
-pub(super) fn cancel_with_parent(cancel: CancellationToken) {
-    // Not a task: the runtime would wait for its blocking read at the end.
-    std::thread::spawn(move || {
-        let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
-        cancel.cancel();
-    });
 }
 
 fn hash(programs: &[PathBuf]) -> anyhow::Result<String> {

@@ -77,7 +77,7 @@ pub(crate) fn broker_program(named: Option<&Path>) -> anyhow::Result<PathBuf> {
 
 /// The program of this name beside this one.
 pub(crate) fn beside(name: &str) -> anyhow::Result<PathBuf> {
-    let own = std::env::current_exe().context("finding this program")?;
+    let own = crate::child::this_program()?;
     let path = own.with_file_name(name);
     if path.is_file() {
         Ok(path)

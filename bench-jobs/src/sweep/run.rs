@@ -3,16 +3,16 @@
 use std::ffi::OsString;
 use std::process::Stdio;
 
-use anyhow::Context;
 use felix_latency::Class;
 use serde_json::Value;
 use tokio::process::Command;
 
 use super::plan::Run;
+use crate::child::{self, Ended};
 use crate::cli::{CaseArgs, SweepArgs};
+use crate::printed;
 use crate::results::Header;
 use crate::results::sweep::{Figures, Sweep, SweepLine, System};
-use crate::rounds::last_object;
 
 /// The warm-up before each window, as a share of its length.
 pub(super) const WARMUP_SHARE: f64 = 0.4;
@@ -25,27 +25,24 @@ pub(super) fn warmup(seconds: f64) -> f64 {
 /// Measures once. Whatever goes wrong in the child is the line's failure.
 pub(super) async fn measure(run: &Run, args: &SweepArgs, header: &Header) -> anyhow::Result<SweepLine> {
     let (header, seconds) = (header.now(), run.workload.seconds(args.seconds()));
-    // The child is never killed, because it would leave its servers running. It has timeouts of its own.
-    let output = Command::new(std::env::current_exe().context("finding this program")?)
+    let mut command = Command::new(child::this_program()?);
+    command
         .args(arguments(run, args, seconds)?)
         .env_remove("FELIX_BENCH_SERVER_IP")
         .env_remove("FELIX_BENCH_CLIENTS_NETWORK")
-        .stdin(Stdio::null())
-        .output()
-        .await
-        .context("starting this program again")?;
-    let object = last_object(&String::from_utf8_lossy(&output.stdout)).unwrap_or_default();
+        .stderr(Stdio::piped());
+    let Ended {
+        status,
+        output,
+        errors,
+    } = child::run(&mut command).await?;
+    let object = printed::last_object(&output).unwrap_or_default();
     let mut line = line(run, header, seconds, &object);
-    let errors = String::from_utf8_lossy(&output.stderr);
-    let warnings = errors.lines().filter_map(|line| line.strip_prefix("warning: "));
-    line.warnings.extend(warnings.map(String::from));
-    if !output.status.success() {
-        let why = errors
-            .lines()
-            .rev()
-            .find_map(|line| line.strip_prefix("felix-bench: "));
-        line.failure =
-            Some(why.map_or_else(|| format!("{}: {}", output.status, errors.trim()), String::from));
+    let said = |prefix: &'static str| errors.lines().filter_map(move |line| line.strip_prefix(prefix));
+    line.warnings.extend(said("warning: ").map(String::from));
+    if !status.success() {
+        let why = said("felix-bench: ").next_back();
+        line.failure = Some(why.map_or_else(|| format!("{status}: {}", errors.trim()), String::from));
     }
     Ok(line)
 }
@@ -87,7 +84,6 @@ fn arguments(run: &Run, args: &SweepArgs, seconds: f64) -> anyhow::Result<Vec<Os
 /// The result line of a run, from the object that `case` or `limits` has printed.
 pub(crate) fn line(run: &Run, header: Header, seconds: f64, object: &Value) -> SweepLine {
     let workload = &run.workload;
-    let warnings = object["warnings"].as_array().into_iter().flatten();
     SweepLine {
         header,
         sweep: workload.sweep,
@@ -108,9 +104,7 @@ pub(crate) fn line(run: &Run, header: Header, seconds: f64, object: &Value) -> S
         backlog: object["backlog"] == true,
         invalid: object["invalid"].as_str().map(String::from),
         failure: (object["verified"] == false).then(|| format!("faulty deliveries: {}", object["faults"])),
-        warnings: warnings
-            .filter_map(|warning| Some(warning.as_str()?.into()))
-            .collect(),
+        warnings: printed::warnings(object).collect(),
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::results::sweep::points::{Knee, Point, points};
 use crate::results::sweep::{Sweep, SweepLine};
-use crate::text_table;
+use crate::text_table::{self, TextTable};
 
 /// The table of one sweep, with what each system promises above it, and failures, warnings and knees below.
 pub(crate) fn table(sweep: Sweep, lines: &[SweepLine]) -> String {
@@ -21,18 +21,14 @@ pub(crate) fn table(sweep: Sweep, lines: &[SweepLine]) -> String {
     heading.extend(sweep.figures().iter().map(|figure| figure.label()));
     heading.insert(4, "range of the trials");
     heading.push("notes");
-    text += &format!(
-        "\n{}",
-        filled_columns(&heading, &Vec::from_iter(points.iter().map(row)))
-    );
+    let table = TextTable::new(&heading, points.iter().map(row));
+    text += &format!("\n{}", table.without_empty_columns().aligned());
     for line in lines {
         if let Some(why) = &line.failure {
             text += &format!("FAILED: {}: {why}\n", describe(line));
         }
     }
-    for warning in points.iter().flat_map(Point::warnings).collect::<BTreeSet<_>>() {
-        text += &format!("warning: {warning}\n");
-    }
+    text += &text_table::warnings(lines.iter().flat_map(|line| &line.warnings));
     if points.iter().any(|point| point.invalid() > 0) {
         text += "Invalid trials are left out: the benchmark itself sent late, for lack of processor time.\n";
     }
@@ -84,15 +80,6 @@ fn row(point: &Point<'_>) -> Vec<String> {
     ];
     cells.push(Vec::from_iter(notes.into_iter().flatten()).join(", "));
     cells
-}
-
-/// Leaves out the columns in which no row has anything.
-fn filled_columns(heading: &[&str], rows: &[Vec<String>]) -> String {
-    let is_filled = |column: &usize| rows.iter().any(|row| !row[*column].is_empty());
-    let columns = Vec::from_iter((0..heading.len()).filter(is_filled));
-    let cells = |row: &Vec<String>| columns.iter().map(|column| row[*column].clone()).collect();
-    let heading = Vec::from_iter(columns.iter().map(|column| heading[*column]));
-    text_table::aligned(&heading, rows.iter().map(cells))
 }
 
 #[cfg(test)]

@@ -1,13 +1,11 @@
 //! The results of a run with trials as text: a line for each trial, and a table of medians and ranges. Pure.
 
-use std::collections::BTreeSet;
-
 use felix_latency::outcome::{ResultLine, RowSummary};
 use felix_latency::units::{count, grouped, size, time, volume};
 
 use super::matrix::Matrix;
 use crate::statistics::Spread;
-use crate::text_table::aligned;
+use crate::text_table::{self, TextTable};
 
 const HEADING: [&str; 10] = [
     "payload",
@@ -28,16 +26,8 @@ const LEGEND: &str = "Each figure is the median of the trials that count, with t
 /// The table of all rows, with the warnings of their trials.
 pub(super) fn table(matrix: &Matrix) -> String {
     let rows = (0..matrix.rows().len()).map(|row| cells(matrix, row));
-    let warnings: BTreeSet<_> = matrix
-        .lines()
-        .iter()
-        .flat_map(|line| &line.detail.warnings)
-        .collect();
-    let warnings: String = warnings
-        .iter()
-        .map(|warning| format!("warning: {warning}\n"))
-        .collect();
-    format!("{}{warnings}{LEGEND}", aligned(&HEADING, rows))
+    let warnings = text_table::warnings(matrix.lines().iter().flat_map(|line| &line.detail.warnings));
+    format!("{}{warnings}{LEGEND}", TextTable::new(&HEADING, rows).aligned())
 }
 
 fn cells(matrix: &Matrix, index: usize) -> Vec<String> {
