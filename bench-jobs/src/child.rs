@@ -82,3 +82,23 @@ async fn wait(child: Child) -> anyhow::Result<Ended> {
         errors: String::from_utf8_lossy(&ended.stderr).into(),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_cancelled_trial_cleans_up_and_has_no_result() {
+        let (folder, cancel) = (tempfile::tempdir().unwrap(), CancellationToken::new());
+        let mut command = Command::new("sh");
+        command.args(["-c", "cat; : >cleaned"]).current_dir(&folder);
+        cancel.cancel();
+        assert!(
+            run_until_cancelled(&mut command, &cancel)
+                .await
+                .unwrap()
+                .is_none()
+        );
+        assert!(folder.path().join("cleaned").exists());
+    }
+}

@@ -13,6 +13,7 @@ mod disk;
 mod durable;
 mod exit;
 mod filling;
+mod http;
 mod job;
 mod judge;
 mod latency;

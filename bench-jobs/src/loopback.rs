@@ -6,6 +6,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, bail};
 
+use crate::child::this_program;
+
 /// Bytes of a packet on the loopback of a Linux machine.
 pub(crate) const USUAL_MTU: u32 = 65_536;
 
@@ -29,7 +31,7 @@ pub(crate) fn move_to(mtu: u32) -> anyhow::Result<()> {
         return Ok(());
     }
     let options = usable_options(mtu)?;
-    let program = crate::child::this_program()?;
+    let program = this_program()?;
     let error = in_namespace(options, mtu)
         .arg(program)
         .args(std::env::args_os().skip(1))

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines, Stdin};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
+use crate::child::this_program;
 use crate::servers::process::RESPONSE_TIMEOUT;
 
 /// What a child process does.
@@ -63,7 +64,7 @@ pub(crate) struct Role {
 impl Role {
     /// Starts a role with the given number of threads, in this network namespace or in another.
     pub(crate) async fn start(name: Name, workers: usize, network: Option<&Path>) -> anyhow::Result<Self> {
-        let program = crate::child::this_program()?;
+        let program = this_program()?;
         let mut command = Command::new(&program);
         if let Some(network) = network {
             command = Command::new("nsenter");

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 const BENCH: &str = env!("CARGO_BIN_EXE_felix-bench");
 
@@ -89,10 +89,7 @@ fn the_exit_code_tells_the_verdict() {
         "{}",
         read("a.md")
     );
-    let lines: Vec<Value> = read("a.jsonl")
-        .lines()
-        .map(|line| serde_json::from_str(line).unwrap())
-        .collect();
+    let lines = crate::support::lines(&folder.join("a.jsonl"));
     let verdicts: Vec<_> = lines.iter().map(|line| &line["verdict"]).collect();
     assert_eq!(verdicts, ["noDifferenceSeen", "worse", "noDifferenceSeen"]);
     let (code, printed) = outcome(

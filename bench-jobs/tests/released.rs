@@ -1,11 +1,13 @@
 //! Command lines and results of released versions: `felix-bench` takes them, and results keep what others read from them.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, process::Command};
 
 use clap::{CommandFactory, Parser};
 use felix_bench::cli::Cli;
 use felix_released::{copies, texts};
 use serde_json::Value;
+
+use crate::support::lines;
 
 fn run(arguments: &[&str]) {
     let output = Command::new(env!("CARGO_BIN_EXE_felix-bench"))
@@ -14,13 +16,6 @@ fn run(arguments: &[&str]) {
         .unwrap();
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{arguments:?}: {error}");
-}
-
-fn lines(path: &Path) -> Vec<Value> {
-    let text = fs::read_to_string(path).unwrap();
-    text.lines()
-        .map(|line| serde_json::from_str(line).unwrap())
-        .collect()
 }
 
 #[test]

@@ -19,15 +19,7 @@ fn sweep(flags: &str) -> (Output, Vec<Value>) {
         .args(flags.split(' '))
         .arg("--json")
         .arg(results.path());
-    let output = command.output().unwrap();
-    let lines = std::fs::read_to_string(results).unwrap();
-    (
-        output,
-        lines
-            .lines()
-            .map(|line| serde_json::from_str(line).unwrap())
-            .collect(),
-    )
+    (command.output().unwrap(), crate::support::lines(results.path()))
 }
 
 fn text(bytes: &[u8]) -> String {

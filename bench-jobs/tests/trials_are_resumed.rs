@@ -6,6 +6,8 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
+use crate::support::lines;
+
 const ROWS: &str = "--row payload=0,total=20,warmup=2 --row payload=64,batch=8,total=64,warmup=8";
 
 fn latency(file: &Path, flags: &str) -> Command {
@@ -16,13 +18,6 @@ fn latency(file: &Path, flags: &str) -> Command {
         .args(flags.split(' '));
     command.arg("--json").arg(file);
     command
-}
-
-fn lines(file: &Path) -> Vec<Value> {
-    let text = std::fs::read_to_string(file).unwrap();
-    text.lines()
-        .map(|line| serde_json::from_str(line).unwrap())
-        .collect()
 }
 
 #[test]

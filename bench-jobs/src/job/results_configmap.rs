@@ -10,8 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use axum::http::{Request, StatusCode};
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper_util::rt::TokioIo;
+use http_body_util::Full;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use serde_json::json;
@@ -19,6 +18,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::summary::Files;
+use crate::http::exchange;
 
 /// Bytes of data put into one ConfigMap. The API server takes 1 MiB per object; the rest is room for metadata.
 const CHUNK_BYTES: usize = 900 << 10;
@@ -26,7 +26,6 @@ const CHUNK_BYTES: usize = 900 << 10;
 const ATTEMPTS: u32 = 6;
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
-const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 /// Where a pod finds its token and the API server's certificate authority.
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -215,9 +214,6 @@ impl InCluster {
         let tcp = TcpStream::connect((self.host.as_str(), self.port)).await?;
         let name = ServerName::try_from(self.host.clone())?;
         let stream = self.tls.connect(name, tcp).await?;
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake::<_, Full<Bytes>>(TokioIo::new(stream)).await?;
-        let driver = tokio::spawn(connection);
         let request = Request::patch(path)
             .header("host", bracketed(&self.host))
             .header("authorization", format!("Bearer {}", token.trim()))
@@ -225,18 +221,10 @@ impl InCluster {
             .header("accept", "application/json")
             .header("user-agent", concat!("felix-bench/", env!("CARGO_PKG_VERSION")))
             .body(Full::new(body))?;
-        let answer = sender.send_request(request).await?;
-        let status = answer.status();
-        let text = Limited::new(answer.into_body(), RESPONSE_BYTES_MAX)
-            .collect()
-            .await;
-        if !status.is_success()
-            && let Ok(text) = text
-        {
-            let text = text.to_bytes();
-            tracing::warn!(%status, answer = %String::from_utf8_lossy(&text[..text.len().min(500)]), "patch refused");
+        let (status, text) = exchange(stream, request).await?;
+        if !status.is_success() {
+            tracing::warn!(%status, answer = %format!("{text:.500}"), "patch refused");
         }
-        driver.abort();
         Ok(status)
     }
 }
@@ -257,6 +245,9 @@ fn bracketed(host: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use http_body_util::BodyExt;
+    use hyper_util::rt::TokioIo;
+
     use super::*;
 
     fn files(lines: &[String], summary: &str) -> Files {

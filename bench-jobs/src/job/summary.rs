@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::results::Line;
 use crate::results::sweep::Sweep;
+use crate::statistics::median;
 
 /// The longest reason of a failure, in characters.
 const FAILURE_MAX: usize = 1000;
@@ -53,6 +54,29 @@ pub(crate) struct SummaryRow {
     pub(crate) figures: RowSummary,
     #[serde(flatten)]
     pub(crate) point: Option<SweepPoint>,
+}
+
+/// The medians of the trials that are `counted`, and the sums of the faults of `all`. It has passed if all have.
+pub(crate) fn over_trials(counted: &[&RowSummary], all: &[&RowSummary]) -> RowSummary {
+    let middle = |of: fn(&RowSummary) -> u64| {
+        median(counted.iter().map(|row| of(row) as f64).collect()).round() as u64
+    };
+    let sum = |of: fn(&RowSummary) -> u64| all.iter().map(|row| of(row)).sum();
+    RowSummary {
+        records: middle(|row| row.records),
+        p50_nanoseconds: middle(|row| row.p50_nanoseconds),
+        p99_nanoseconds: middle(|row| row.p99_nanoseconds),
+        p999_nanoseconds: middle(|row| row.p999_nanoseconds),
+        delivered_per_second: middle(|row| row.delivered_per_second),
+        delivered_bytes_per_second: middle(|row| row.delivered_bytes_per_second),
+        published_per_second: middle(|row| row.published_per_second),
+        dropped: sum(|row| row.dropped),
+        lost: sum(|row| row.lost),
+        duplicates: sum(|row| row.duplicates),
+        reordered: sum(|row| row.reordered),
+        passed: all.iter().all(|row| row.passed),
+        ..all.first().copied().cloned().unwrap_or_default()
+    }
 }
 
 /// What only the row of a sweep has.

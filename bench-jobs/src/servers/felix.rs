@@ -4,25 +4,21 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, bail};
-use bytes::Bytes;
+use anyhow::{Context, ensure};
 use felix_admin::PutStream;
 use felix_broker::FullStreamSpec;
 use felix_latency::cpu;
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::Full;
 use hyper::Request;
-use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use tokio::net::TcpStream;
 
 use super::process::Server;
 use crate::access::Access;
 use crate::filling::{FILLING, fill};
+use crate::http::exchange;
 use crate::plan::Case;
 use crate::stream::stream_of;
-
-/// Maximum size of a broker's response, in bytes.
-const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// Timeout for a request to the admin API.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -104,7 +100,8 @@ impl BrokerProcess {
         let request = Request::get("/metrics")
             .header("host", "localhost")
             .body(Full::default())?;
-        let text = exchange(TcpStream::connect(self.listening.metrics).await?, request).await?;
+        let (status, text) = exchange(TcpStream::connect(self.listening.metrics).await?, request).await?;
+        ensure!(status.is_success(), "{status}: {text}");
         let value = text
             .lines()
             .find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
@@ -163,24 +160,6 @@ fn broker_arguments(ip: IpAddr, data: &Path, more: &[String]) -> Vec<String> {
 /// Reads the line in which a broker says where it serves.
 fn listening(line: &str) -> Option<Listening> {
     serde_json::from_str::<LogLine>(line).ok().map(|line| line.fields)
-}
-
-/// Sends one request and returns the body of its response. Fails unless that reports success.
-async fn exchange(socket: TcpStream, request: Request<Full<Bytes>>) -> anyhow::Result<String> {
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(socket)).await?;
-    let driver = tokio::spawn(connection);
-    let answer = sender.send_request(request).await?;
-    let status = answer.status();
-    let text = Limited::new(answer.into_body(), RESPONSE_BYTES_MAX)
-        .collect()
-        .await;
-    driver.abort();
-    let text = text.map(|text| text.to_bytes()).unwrap_or_default();
-    let text = String::from_utf8_lossy(&text);
-    if !status.is_success() {
-        bail!("{status}: {text}");
-    }
-    Ok(text.into_owned())
 }
 
 #[cfg(test)]

@@ -8,6 +8,8 @@ use anyhow::{Context, bail};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
+use crate::child::this_program;
+
 /// Timeout for a process to start, connect or respond, in addition to the time that is measured.
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -77,7 +79,7 @@ pub(crate) fn broker_program(named: Option<&Path>) -> anyhow::Result<PathBuf> {
 
 /// The program of this name beside this one.
 pub(crate) fn beside(name: &str) -> anyhow::Result<PathBuf> {
-    let own = crate::child::this_program()?;
+    let own = this_program()?;
     let path = own.with_file_name(name);
     if path.is_file() {
         Ok(path)

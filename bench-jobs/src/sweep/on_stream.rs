@@ -15,12 +15,11 @@ use super::run;
 use crate::case::share::{self, Order};
 use crate::cli::{CaseArgs, SweepArgs};
 use crate::job::Job;
-use crate::job::summary::{SummaryRow, SweepPoint};
+use crate::job::summary::{SummaryRow, SweepPoint, over_trials};
 use crate::plan::Case;
 use crate::results::Header;
 use crate::results::sweep::points::{Point, points};
 use crate::results::sweep::{Figure, Sweep, SweepLine};
-use crate::statistics::median;
 
 /// The one sweep that the flags name. Fails if the stream or the pods cannot serve it.
 pub(super) fn sweep_of(args: &SweepArgs) -> anyhow::Result<Sweep> {
@@ -170,24 +169,15 @@ fn summary_row(point: &Point<'_>, counts: &[&RowSummary], trials: u32) -> Summar
             .spread(figure)
             .map_or(0, |spread| spread.median.round() as u64)
     };
-    let middle =
-        |of: fn(&RowSummary) -> u64| median(counts.iter().map(|row| of(row) as f64).collect()).round() as u64;
-    let sum = |of: fn(&RowSummary) -> u64| counts.iter().map(|row| of(row)).sum();
     SummaryRow {
         figures: RowSummary {
-            records: middle(|row| row.records),
             p50_nanoseconds: figure(Figure::P50),
             p99_nanoseconds: figure(Figure::P99),
             p999_nanoseconds: figure(Figure::P999),
             delivered_per_second: figure(Figure::Rate),
             delivered_bytes_per_second: figure(Figure::Bytes),
-            published_per_second: middle(|row| row.published_per_second),
-            dropped: sum(|row| row.dropped),
-            lost: sum(|row| row.lost),
-            duplicates: sum(|row| row.duplicates),
-            reordered: sum(|row| row.reordered),
             passed: point.failed() == 0 && point.trials.len() == trials as usize,
-            ..counts.first().copied().cloned().unwrap_or_default()
+            ..over_trials(counts, counts)
         },
         point: Some(SweepPoint {
             x: point.x,

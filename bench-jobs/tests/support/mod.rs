@@ -59,6 +59,14 @@ pub(crate) fn measured(flags: &str) -> Value {
     object
 }
 
+/// The lines of a result file.
+pub(crate) fn lines(file: &Path) -> Vec<Value> {
+    let text = std::fs::read_to_string(file).unwrap();
+    text.lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect()
+}
+
 /// When the newest file below a folder was changed.
 fn newest(folder: &Path) -> SystemTime {
     let entries = std::fs::read_dir(folder)

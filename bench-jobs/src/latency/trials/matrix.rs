@@ -4,7 +4,7 @@ use felix_latency::Class;
 use felix_latency::outcome::{self, ResultLine, RowSummary};
 use felix_latency::row::Row;
 
-use crate::statistics::median;
+use crate::job::summary::over_trials;
 
 /// One trial of one row.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -95,30 +95,16 @@ impl Matrix {
     /// The medians of a row's usable trials, and the sums of the faults of all. It has passed if all its trials ran and passed.
     pub(super) fn summary(&self, index: usize) -> RowSummary {
         let (row, all) = (&self.rows[index], self.lines_of(index));
-        let Some(first) = all.first() else {
+        if all.is_empty() {
             return outcome::failed(String::new()).summary(row);
-        };
+        }
         // Without a usable trial, the figures are reported as they are for a single run.
         let any_usable = all.iter().any(|line| line.is_usable());
-        let counted = || all.iter().filter(|line| line.is_usable() || !any_usable);
-        let middle = |figure: fn(&RowSummary) -> u64| {
-            median(counted().map(|line| figure(&line.result) as f64).collect()).round() as u64
-        };
-        let sum = |faults: fn(&RowSummary) -> u64| all.iter().map(|line| faults(&line.result)).sum();
-        RowSummary {
-            p50_nanoseconds: middle(|row| row.p50_nanoseconds),
-            p99_nanoseconds: middle(|row| row.p99_nanoseconds),
-            p999_nanoseconds: middle(|row| row.p999_nanoseconds),
-            delivered_per_second: middle(|row| row.delivered_per_second),
-            delivered_bytes_per_second: middle(|row| row.delivered_bytes_per_second),
-            published_per_second: middle(|row| row.published_per_second),
-            dropped: sum(|row| row.dropped),
-            lost: sum(|row| row.lost),
-            duplicates: sum(|row| row.duplicates),
-            reordered: sum(|row| row.reordered),
-            passed: all.len() == self.trials as usize && all.iter().all(|line| line.result.passed),
-            ..first.result.clone()
-        }
+        let counted = all.iter().filter(|line| line.is_usable() || !any_usable);
+        let counted = Vec::from_iter(counted.map(|line| &line.result));
+        let mut summary = over_trials(&counted, &Vec::from_iter(all.iter().map(|line| &line.result)));
+        summary.passed &= all.len() == self.trials as usize;
+        summary
     }
 
     pub(super) fn summaries(&self) -> Vec<RowSummary> {
