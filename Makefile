@@ -24,10 +24,10 @@ hello-pod: ## the same program in a pod
 demo-local: ## a broker in this process and the latency matrix on loopback: no Kubernetes, no root
 	@dev/demo-local
 
-test: ## everything that is checked: lint, unit, dev/kube, e2e (E2E=0 leaves out what needs root)
+test: ## the quick set of checks: lint, unit, a real disk, e2e (E2E=0 leaves out what needs root)
 	@dev/test
 
-test-long: ## the long forms of all checks, which take many hours (PART=log runs one; dev/test-long --list names them)
+test-long: ## all checks on release programs, and their long forms, which take many hours (PART=log runs one; dev/test-long --list names them)
 	@dev/test-long $(PART)
 
 lint: ## rustfmt, clippy, cargo-deny, shellcheck, actionlint, ruff, mypy, helm lint, the book and its links

@@ -14,12 +14,12 @@ engine_build() { # NAME:TAG DOCKERFILE CONTEXT OUT.tar
   local arguments=(--build-arg "BASE=$base" --build-arg "VERSION=$version" --build-arg "REVISION=$revision" -t "$1" -f "$2" "$3")
   case $engine in
   buildah)
-    builder bud --quiet --isolation chroot "${arguments[@]}" >&2
+    builder bud --quiet --isolation chroot "${arguments[@]}" >/dev/null
     builder push --quiet "$1" "docker-archive:$4:$1" >&2
     builder rmi --force "$1" >/dev/null
     ;;
   docker)
-    docker build --quiet "${arguments[@]}" >&2
+    docker build --quiet "${arguments[@]}" >/dev/null
     docker save -o "$4" "$1"
     ;;
   *) fail "there is no engine '$engine'; there are buildah and docker" ;;

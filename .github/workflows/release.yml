@@ -37,7 +37,7 @@ jobs:
         with:
           go-version: "1.26"
           cache: false
-      - run: dev/unit
+      - run: FULL=1 dev/unit
   build:
     needs: check
     strategy:

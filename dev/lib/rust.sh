@@ -7,19 +7,26 @@
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$cache/target}
 # Incremental builds are slower from nothing, and write several gigabytes.
 export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
+# A panic names its line without debug information too. For lines in backtraces, set this to line-tables-only.
+export CARGO_PROFILE_DEV_DEBUG=${CARGO_PROFILE_DEV_DEBUG:-false}
+
+# FULL=1 asks for the whole set of tests, on the programs of a release. The quick set builds nothing in release.
+is_full() { [ -n "${FULL:-}" ]; }
+# shellcheck disable=SC2034 # not every script uses it
+if is_full; then tested_profile=release; else tested_profile=dev; fi
 
 # What every debug build passes to cargo. A dependency's features follow from the chosen packages and features, and from whether a
 # test is among the targets. Any other choice compiles tokio and all above it again. Targets such as --bin choose what is built.
 debug_build=(--locked --workspace --features 'felix-broker/small-pod,felix-bench/small-packets,felix-e2e/cluster')
-# Go builds the NATS server.
+# Only the whole set tests how the benchmark measures other systems. Go builds the NATS server.
 nats_feature=()
-! command -v go >/dev/null || nats_feature=(--features felix-bench/nats)
+if is_full && command -v go >/dev/null; then nats_feature=(--features felix-bench/nats); fi
 debug_build+=("${nats_feature[@]}")
 # libzmq is measured where it is installed. The feature changes no crate but felix-bench.
 has_libzmq() { [ -e "$(cc -print-file-name=libzmq.so 2>/dev/null)" ]; }
 zmq_feature=()
 ! has_libzmq || zmq_feature=(--features felix-bench/zmq)
-debug_build+=("${zmq_feature[@]}")
+! is_full || debug_build+=("${zmq_feature[@]}")
 
 cargo_auditable_version=0.7.7
 
@@ -47,35 +54,44 @@ commit_of_checkout() {
   echo "${FELIX_COMMIT:-$(git -c safe.directory='*' -C "$root" describe --always --dirty --abbrev=12 --exclude='*' 2>/dev/null || echo unknown)}"
 }
 
-# Programs that tell their commit read it from FELIX_COMMIT; only their own crates are built again for another one.
-# cargo-auditable writes the list of its crates into each program, where scanners find it. It wraps the compiler only for this
-# workspace, so dependencies are shared with other builds. All shipped packages are named, so that the features are always the same.
-build_release() { # package...
+# programs_folder PROFILE: where build_programs leaves them.
+programs_folder() { if [ "$1" = dev ]; then echo "$CARGO_TARGET_DIR/debug"; else echo "$CARGO_TARGET_DIR/$1"; fi; }
+
+# build_programs release|demo|dev PACKAGE...
+build_programs() {
   need_rust
-  local package crates packages=() targets=() auditable=$cache/programs/auditable-$cargo_auditable_version
-  for package; do
+  local profile=$1 package packages=() targets=()
+  for package in "${@:2}"; do
     packages+=(-p "$package")
     if [ "$package" = felix-cli ]; then targets+=(--bin felix --bin kubectl-felix); else targets+=(--bin "$package"); fi
   done
-  cached "$auditable" compile_cargo_auditable
-  (
-    cd "$root" || exit
-    crates=$(count_crates "${packages[@]}")
-    PATH=$auditable:$PATH FELIX_COMMIT=$(commit_of_checkout) cargo auditable build --quiet --locked --release \
-      -p felix-operator -p felix-broker -p felix-cli -p felix-bench "${targets[@]}" --message-format json-render-diagnostics |
-      finished_crates | progress "crates built" "$crates"
-  )
+  if [ "$profile" = dev ]; then
+    build_debug "${targets[@]}"
+  else
+    build_optimised "$profile" "${targets[@]}" | finished_crates | progress "crates built" "$(count_crates "${packages[@]}")"
+  fi
+}
+
+# Programs that tell their commit read it from FELIX_COMMIT; only their own crates are built again for another one.
+# cargo-auditable writes the list of its crates into each program, where scanners find it. It wraps the compiler only for this
+# workspace, so dependencies are shared with other builds. All shipped packages are named, so that the features are always the same.
+build_optimised() { # profile target...
+  local cargo=(cargo) auditable=$cache/programs/auditable-$cargo_auditable_version
+  if [ "$1" = release ]; then
+    cached "$auditable" compile_cargo_auditable
+    cargo+=(auditable)
+  fi
+  (cd "$root" && PATH=$auditable:$PATH FELIX_COMMIT=$(commit_of_checkout) "${cargo[@]}" build --quiet --locked --profile "$1" \
+    -p felix-operator -p felix-broker -p felix-cli -p felix-bench "${@:2}" --message-format json-render-diagnostics)
 }
 
 # count_crates -p PACKAGE...: how many crates these need, with themselves.
-count_crates() { cargo tree --quiet --locked --edges normal,build --prefix none --no-dedupe "$@" | sort -u | grep -c .; }
+count_crates() { cargo tree --manifest-path "$root/Cargo.toml" --quiet --locked --edges normal,build --prefix none --no-dedupe "$@" | sort -u | grep -c .; }
 
 compile_cargo_auditable() { compile_crate "$1" cargo-auditable "$cargo_auditable_version"; }
 
 # build_debug TARGET...: `wire` is the smallest test program, and is named only for the features that a test brings.
 build_debug() { (cd "$root" && cargo build --quiet "${debug_build[@]}" --test wire "$@"); }
-
-build_hello() { build_debug --bin hello; }
 
 # A line for each crate that cargo has finished, once where it was built for two purposes.
 finished_crates() {

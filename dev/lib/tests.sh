@@ -30,6 +30,7 @@ test_program() {
 
 # Tests that compare with NATS find its server in a variable.
 need_nats_server() {
+  is_full || return 0
   if command -v go >/dev/null; then
     FELIX_BENCH_NATS_SERVER=$(dev/measure/nats/build)
     export FELIX_BENCH_NATS_SERVER

@@ -40,3 +40,9 @@ pub use proxied_operator::ProxiedOperator;
 pub use resync::resync_often;
 pub use space::{Space, scenario, scenario_within};
 pub use wait::{QUICK, SLOW, USUAL, await_list, await_object, poll};
+
+/// Whether the variable FULL asks for the whole set of tests, with all repetitions.
+#[must_use]
+pub fn is_full() -> bool {
+    std::env::var_os("FULL").is_some_and(|full| !full.is_empty())
+}

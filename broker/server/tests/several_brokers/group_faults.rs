@@ -293,5 +293,6 @@ async fn every_record_is_handled_while_members_brokers_and_leaders_fail() {
     let groups = [("quorum", "shared"), ("quorum", "ordered"), ("durable", "shared")];
     // A crash takes back the acks that were not synced, and a lost member does not send them again.
     let run = Run::start(site, &groups, usize::MAX).await;
-    run.survive(&[&OF_MEMBERS[..], &OF_BROKERS].concat(), 20).await;
+    let kinds = [&OF_MEMBERS[..], &OF_BROKERS].concat();
+    run.survive(&kinds, kinds.len()).await;
 }

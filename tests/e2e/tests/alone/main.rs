@@ -1,5 +1,5 @@
-//! Scenarios that change something that all nodes share, or that check timing. They run one after another. While the node tuner's
-//! scenario waits, `dev/e2e` runs two of the shared scenarios.
+//! Scenarios that change something that all nodes share, or that check timing. They run one after another. `dev/e2e` knows
+//! which of them may run side by side, and starts a process for each.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

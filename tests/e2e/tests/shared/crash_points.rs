@@ -1,12 +1,14 @@
 //! The operator is killed and restarted at each of its write requests: once before the request is forwarded, and once after it
 //! was applied but before the response. Each run must end with the same objects as a run without a crash.
+//!
+//! The quick set tries a sample of these points. The operator's own tests try all, with a fake API server.
 
 use std::{cell::OnceCell, collections::BTreeMap};
 
 use anyhow::{Context, Result, ensure};
 use felix_e2e::{
-    CrashPoint, Kind, Moment, ProxiedOperator, QUICK, Space, USUAL, await_object, cluster, normalised, poll,
-    scenario,
+    CrashPoint, Kind, Moment, ProxiedOperator, QUICK, Space, USUAL, await_object, cluster, is_full,
+    normalised, poll, scenario,
 };
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::DeleteParams;
@@ -19,6 +21,9 @@ const STILL_IF_KNOWN: usize = 2;
 
 /// Maximum number of runs to reach a crash point. After that the request counts as one that is not always made.
 const ATTEMPTS: usize = 2;
+
+/// The quick set tries one of so many crash points. The number is odd, so that both moments occur.
+const SAMPLE: usize = 5;
 
 type Objects = BTreeMap<String, Value>;
 
@@ -54,12 +59,16 @@ async fn sweep(space: &Space, phase: Phase) -> Result<()> {
         eprintln!("  {:>2} {call}", number + 1);
     }
     ensure!(calls > 0, "the clean run changed nothing");
+    let mut is_tried = (0..).map(|point| is_full() || point % SAMPLE == 1);
     for (index, call) in clean.calls.iter().enumerate() {
         let occurrence = clean.calls[..=index]
             .iter()
             .filter(|earlier| *earlier == call)
             .count();
         for moment in [Moment::Before, Moment::After] {
+            if is_tried.next() == Some(false) {
+                continue;
+            }
             let point = CrashPoint {
                 call: call.clone(),
                 occurrence,

@@ -1,14 +1,12 @@
 //! Objects are deleted and recreated under the same name, faster than the operator reconciles them.
 
 use anyhow::{Result, ensure};
-use felix_e2e::{Kind, QUICK, await_object, cluster, scenario, stream};
+use felix_e2e::{Kind, QUICK, await_object, cluster, is_full, scenario, stream};
 use kube::{ResourceExt, api::DeleteParams};
 use serde_json::json;
 
-const TIMES: usize = 50;
-
 #[test]
-fn each_of_fifty_benchmarks_of_one_name_gets_a_status_of_its_own() -> Result<()> {
+fn each_of_many_benchmarks_of_one_name_gets_a_status_of_its_own() -> Result<()> {
     scenario("replaced", async |space| {
         space.install_operator(&[]).await?;
         let orders = stream("orders", "demo", &json!({}));
@@ -24,7 +22,7 @@ fn each_of_fifty_benchmarks_of_one_name_gets_a_status_of_its_own() -> Result<()>
                 "suspend": true,
             }),
         );
-        for number in 1..=TIMES {
+        for number in 1..=if is_full() { 50 } else { 8 } {
             let uid = space
                 .apply(Kind::Benchmark, &again)
                 .await?
