@@ -57,7 +57,7 @@ use_namespace() {
 
 # Builds the images while the Kubernetes programs are fetched or built, because each job leaves a core idle at times.
 start_images() {
-  { images/build operator broker bench && images/build prometheus; } >"$work/archives" &
+  { images/build --profile demo operator broker bench && images/build prometheus; } >"$work/archives" &
   images_job=$!
 }
 

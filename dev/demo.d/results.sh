@@ -46,8 +46,8 @@ query_all() {
   query "records delivered since the broker started" 'sum(felix_subscribe_records_total)' "$1"
   query "records dropped for slow subscribers since the broker started" 'sum(felix_subscribe_dropped_total)' "$1"
   query "quorum shards that each broker leads" 'sum by (pod) (felix_quorum_leaders)' "$1"
-  query "p99 of the benchmark, in us, from what the operator exports" \
-    'sort(1e6 * sum by (payload, fanout, batch) (felix_benchmark_delivery_latency_seconds{benchmark="demo",quantile="0.99"}))' "$1"
+  query "rows of the benchmark that the operator exports" \
+    'count(felix_benchmark_delivery_latency_seconds{benchmark="demo",quantile="0.99"})' "$1"
 }
 
 # Waits until Prometheus, which scrapes every two seconds, has the benchmark's results.
@@ -67,6 +67,6 @@ write_page() {
     kubectl get configmap "$name" -o 'go-template={{index .data "results.jsonl"}}'
   done >out/demo.jsonl
   brokers=$(kubectl get felixclusters.felix.dev demo -o 'jsonpath={.status.readyReplicas}')
-  "$CARGO_TARGET_DIR/release/felix-bench" report out/demo.jsonl --output out/demo.html \
+  "$(programs_folder demo)/felix-bench" report out/demo.jsonl --output out/demo.html \
     --note "The FelixCluster has $brokers brokers. The stream has one shard, which one of them serves." >/dev/null
 }
