@@ -56,7 +56,7 @@ impl SweepLine {
 pub enum Sweep {
     /// Records of 64 B to 1 MiB, to 8 subscribers.
     Payload,
-    /// 1,000 to 6,000 records a second to 500 subscribers, and further until the knee shows.
+    /// 50 to 6,000 records a second to 500 subscribers, and further until the knee shows.
     Rate,
     /// 1 to 400 clients that each wait for their reply.
     Requests,

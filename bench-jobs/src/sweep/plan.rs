@@ -3,6 +3,7 @@
 use clap::ValueEnum;
 use felix_latency::Class;
 
+use crate::results::sweep::points::RATE_SUBSCRIBERS;
 use crate::results::sweep::{Sweep, System};
 
 /// At a fixed rate, the publisher may be ahead of the slowest subscriber by the records of this many milliseconds. A longer distance would
@@ -83,7 +84,11 @@ const fn values(sweep: Sweep) -> Values {
             &[64, 4 << 10, 64 << 10, 1 << 20],
             &[64, 256, 1 << 10, 4 << 10, 16 << 10, 64 << 10, 256 << 10, 1 << 20],
         ),
-        Sweep::Rate => (&[1000, 2500, 6000], &[1000, 1500, 2000, 3000, 4000, 5000, 6000]),
+        // The first rate shows the latency without load.
+        Sweep::Rate => (
+            &[50, 1000, 6000],
+            &[50, 250, 1000, 1500, 2000, 3000, 4000, 5000, 6000],
+        ),
         Sweep::Requests => (&[1, 20, 400], &[1, 2, 5, 10, 25, 50, 100, 200, 400]),
         Sweep::Publishers => (&[1, 4, 12], &[1, 2, 3, 4, 6, 8, 12]),
         Sweep::FanIn => (&[1, 8, 64], &[1, 2, 4, 8, 16, 32, 64]),
@@ -101,7 +106,7 @@ fn flags(sweep: Sweep, x: u64, batch: u64) -> String {
             let distance = DISTANCE_MAX.1.min(DISTANCE_MAX.0 * x);
             format!("--payload {x} --fanout 8 --batch {batch} --in-flight {distance}")
         }
-        Sweep::Rate => format!("--fanout 500 {}", at_rate(x)),
+        Sweep::Rate => format!("--fanout {RATE_SUBSCRIBERS} {}", at_rate(x)),
         Sweep::Requests => format!("--pattern requests --payload 64 --publishers {x} --own-connections"),
         Sweep::Publishers => format!("--payload 65536 --fanout 8 --copies {x}"),
         Sweep::FanIn => format!("--payload 256 --batch 64 --publishers {x} --own-connections"),

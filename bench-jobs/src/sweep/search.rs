@@ -27,7 +27,7 @@ pub(crate) fn next_runs(lines: &[SweepLine], systems: &[System], trials: u32, lo
     plan::in_turns(&systems_at.into_iter().map(point).collect::<Vec<_>>(), trials)
 }
 
-/// Doubles or halves the rate until it has one on each side of the knee, and then bisects.
+/// Doubles the rate until it has one above the knee, and then bisects. The plan has the lowest rate already.
 fn next_rate(system: System, points: &[Point<'_>], long: bool) -> Option<u64> {
     let own = points
         .iter()
@@ -41,9 +41,8 @@ fn next_rate(system: System, points: &[Point<'_>], long: bool) -> Option<u64> {
     let widest_percent = if long { 115 } else { 175 };
     let rate = match (knee.sustained, knee.backlog) {
         (_, None) => 2 * own.last()?.x,
-        (None, Some(_)) => own.first()?.x / 2,
         (Some(low), Some(high)) if 100 * high > widest_percent * low => (low * high).isqrt(),
-        (Some(_), Some(_)) => return None,
+        (_, Some(_)) => return None,
     };
     let rate = rate.next_multiple_of(RATE_STEP);
     own.iter().all(|point| point.x != rate).then_some(rate)
@@ -78,10 +77,10 @@ mod tests {
     }
 
     #[test]
-    fn the_search_goes_up_or_down_and_then_narrows() {
+    fn the_search_goes_up_and_then_narrows() {
         assert_eq!(search(false, sustaining(20_000)).0, [12_000, 24_000, 17_000]);
-        assert_eq!(search(false, sustaining(300)).0, [500, 250, 400]);
-        assert_eq!(search(false, sustaining(3000)).0, [3900]);
+        assert_eq!(search(false, sustaining(300)).0, [250, 500, 400]);
+        assert_eq!(search(false, sustaining(3000)).0, [2450, 3850]);
     }
 
     #[test]
@@ -98,7 +97,7 @@ mod tests {
 
     #[test]
     fn no_rate_is_measured_twice_and_a_failure_ends_the_search() {
-        assert_eq!(search(true, sustaining(0)).0, [500, 250, 150, 100, 50]);
+        assert_eq!(search(true, sustaining(0)).0, [0_u64; 0]);
         let lossy = |line: &mut SweepLine| line.failure = (line.x == 6000).then(|| "lost".into());
         assert_eq!(search(false, lossy).0, [0_u64; 0]);
     }

@@ -43,7 +43,7 @@ impl Outcome {
         Self {
             failure: line.failure.clone(),
             invalid: line.invalid.clone().filter(|_| line.failure.is_none()),
-            backlog: line.backlog,
+            backlog: line.has_backlog(),
             warnings: line.warnings.clone(),
         }
     }

@@ -3,6 +3,12 @@
 use super::{Figure, Sweep, SweepLine, System};
 pub(crate) use crate::statistics::Spread;
 
+/// The subscribers in the sweep `rate`. Each is to get every record.
+pub(crate) const RATE_SUBSCRIBERS: u64 = 500;
+
+/// The share of the demanded deliveries that must arrive in the window for a rate to be sustained.
+const SUSTAINED_SHARE: f64 = 0.97;
+
 /// All trials of one system at one value of a sweep.
 #[derive(Clone, Debug)]
 pub(crate) struct Point<'a> {
@@ -14,7 +20,7 @@ pub(crate) struct Point<'a> {
     pub(crate) trials: Vec<&'a SweepLine>,
 }
 
-/// The two measured rates between which a system begins to hold the publisher back.
+/// The two measured rates between which a system begins to fall behind.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct Knee {
     /// The highest rate that it sustained. `None` if it sustained none.
@@ -47,6 +53,16 @@ pub(crate) fn points<'a>(lines: impl IntoIterator<Item = &'a SweepLine>) -> Vec<
     lines.chunk_by(|a, b| key(a) == key(b)).map(point).collect()
 }
 
+impl SweepLine {
+    /// Whether the publisher was held back, or in the sweep `rate` too few deliveries arrived. Buffers can hide the second from the
+    /// publisher for a whole run. It follows from the figures, so it holds for the files of all versions.
+    pub(crate) fn has_backlog(&self) -> bool {
+        let enough = SUSTAINED_SHARE * self.x as f64 * RATE_SUBSCRIBERS as f64;
+        let delivered = self.figures.records_per_second;
+        self.backlog || (self.sweep == Sweep::Rate && delivered.is_some_and(|rate| rate < enough))
+    }
+}
+
 impl Point<'_> {
     /// A figure over the trials that are usable. `None` if none of them has it.
     pub(crate) fn spread(&self, figure: Figure) -> Option<Spread> {
@@ -56,7 +72,7 @@ impl Point<'_> {
 
     /// Whether more than half of the usable trials had a backlog.
     pub(crate) fn has_backlog(&self) -> bool {
-        2 * self.count(|trial| trial.is_usable() && trial.backlog) > self.count(SweepLine::is_usable)
+        2 * self.count(|trial| trial.is_usable() && trial.has_backlog()) > self.count(SweepLine::is_usable)
     }
 
     /// The number of trials that failed.
@@ -128,6 +144,17 @@ mod tests {
         let mut line = SweepLine::example(Sweep::Rate, System::Felix, x);
         line.figures.p99_nanoseconds = Some(p99);
         SweepLine { backlog, ..line }
+    }
+
+    #[test]
+    fn a_rate_is_sustained_only_if_its_deliveries_arrive() {
+        let lines = [(500, 243_000.0), (750, 360_000.0), (1000, 15_600.0)].map(|(x, delivered)| {
+            let mut line = run(x, 1.0, false);
+            line.figures.records_per_second = Some(delivered);
+            line
+        });
+        let knee = Knee::of(System::Felix, &points(&lines));
+        assert_eq!((knee.sustained, knee.backlog), (Some(500), Some(750)));
     }
 
     #[test]
