@@ -1,4 +1,4 @@
-//! The broker that is measured: one at an address, one inside this process, or three that are started beside it.
+//! The broker that is measured: one at an address, one inside this process, or one or three that are started beside it.
 
 use std::path::{Path, PathBuf};
 
@@ -11,11 +11,15 @@ use tempfile::TempDir;
 use crate::cli::{Class, JobArgs, LatencyArgs};
 use crate::disk;
 use crate::servers::cluster::Cluster;
+use crate::servers::felix::BrokerProcess;
 use crate::servers::process::broker_program;
 use crate::stream::stream_spec;
 
 /// How results name the brokers that were started for a quorum stream.
 pub(crate) const OWN_CLUSTER: &str = "three brokers";
+
+/// How they name one broker that was started as a process.
+pub(crate) const OWN_PROCESS: &str = "one broker";
 
 /// Where a broker is reached.
 pub(crate) struct Broker {
@@ -24,10 +28,11 @@ pub(crate) struct Broker {
     server_name: Option<String>,
     token_file: Option<PathBuf>,
     embedded: Option<EmbeddedBroker>,
+    process: Option<BrokerProcess>,
     cluster: Option<Cluster>,
     /// Holds the data of brokers that were started here.
     _folder: Option<TempDir>,
-    /// How results name it: `embedded`, [`OWN_CLUSTER`], or the address.
+    /// How results name it: `embedded`, [`OWN_PROCESS`], [`OWN_CLUSTER`], or the address.
     name: String,
 }
 
@@ -36,9 +41,10 @@ impl Broker {
     pub(crate) async fn from_args(args: &LatencyArgs) -> anyhow::Result<Self> {
         match (Self::at_address(&args.job)?, args.class) {
             (Some(broker), _) => Ok(broker),
-            (None, Class::Memory | Class::Durable) => {
-                Self::embedded(&args.job.stream, args.class, &args.data_dir).await
-            }
+            (None, Class::Memory | Class::Durable) => match &args.broker {
+                Some(program) if !args.embedded => Self::process(program, args).await,
+                Some(_) | None => Self::embedded(&args.job.stream, args.class, &args.data_dir).await,
+            },
             (None, Class::Quorum) => Self::cluster(args).await,
         }
     }
@@ -56,6 +62,7 @@ impl Broker {
             server_name: args.server_name.clone(),
             token_file: args.token_file.clone(),
             embedded: None,
+            process: None,
             cluster: None,
             _folder: None,
         }))
@@ -79,9 +86,32 @@ impl Broker {
             server_name: Some("localhost".into()),
             token_file: None,
             embedded: Some(broker),
+            process: None,
             cluster: None,
             _folder: Some(folder),
             name: "embedded".into(),
+        })
+    }
+
+    /// A broker in a process of its own, so that it does not share the runtime of its clients.
+    async fn process(program: &Path, args: &LatencyArgs) -> anyhow::Result<Self> {
+        let folder = folder_for(args.class, &args.data_dir)?;
+        let broker =
+            BrokerProcess::start(&broker_program(Some(program))?, &[], &folder.path().join("data")).await?;
+        broker
+            .create_stream(&args.job.stream, &stream_spec(args.class))
+            .await?;
+        let access = broker.access();
+        Ok(Self {
+            address: access.address.to_string(),
+            ca_pem: access.ca_pem()?,
+            server_name: Some("localhost".into()),
+            token_file: None,
+            embedded: None,
+            process: Some(broker),
+            cluster: None,
+            _folder: Some(folder),
+            name: OWN_PROCESS.into(),
         })
     }
 
@@ -100,6 +130,7 @@ impl Broker {
             server_name: Some("localhost".into()),
             token_file: None,
             embedded: None,
+            process: None,
             cluster: Some(cluster),
             _folder: Some(folder),
             name: OWN_CLUSTER.into(),
@@ -140,6 +171,11 @@ impl Broker {
     pub(crate) async fn stop(self) {
         if let Some(broker) = self.embedded {
             broker.shutdown().await;
+        }
+        if let Some(broker) = self.process
+            && let Err(error) = broker.kill().await
+        {
+            tracing::warn!(%error, "the broker did not stop");
         }
         if let Some(cluster) = self.cluster
             && let Err(error) = cluster.kill().await

@@ -248,7 +248,7 @@ impl TargetProcess {
                 let program = broker_program(args.broker.as_deref())?;
                 if args.cluster.is_some() || case.class == Class::Quorum {
                     let cluster = Cluster::start(&program, &args.broker_arg, directory).await?;
-                    let access = cluster.prepare_case(case.class, args.cluster).await?;
+                    let access = cluster.prepare_case(case, args.cluster).await?;
                     return Ok((Self::Cluster(Box::new(cluster)), access));
                 }
                 let (server, access) =

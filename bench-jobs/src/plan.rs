@@ -24,6 +24,9 @@ const IN_FLIGHT_DELIVERED_BYTES: u64 = 64 << 20;
 /// The records that all workers together may hold unacknowledged: the limit of a Felix group on one shard.
 pub(crate) const UNACKNOWLEDGED_JOBS: usize = 10_000;
 
+/// The default `max_payload` of nats-server.
+const NATS_MESSAGE_BYTES_MAX: u64 = 1 << 20;
+
 /// The error of a build that has no NATS client.
 pub(crate) const WITHOUT_NATS: &str =
     "this felix-bench was built without NATS: build it with --features nats";
@@ -153,6 +156,9 @@ pub(crate) struct Case {
     pub(crate) near_shard: bool,
     /// NATS: records after which the client's buffer is flushed; 0 leaves it to the client.
     pub(crate) flush_every: u64,
+    /// Core NATS: whether a batch is one message.
+    #[serde(default)]
+    pub(crate) pack: bool,
     /// Felix: whether the publisher discards its acks.
     pub(crate) ignore_acks: bool,
     pub(crate) jetstream: JetStreamOptions,
@@ -313,7 +319,7 @@ impl Case {
         }
         let has_one_stream = self.class == Class::Quorum || (self.target, layout) == (Target::Felix, 1);
         if self.copies > 1 && (has_one_stream || self.pattern != Pattern::Broadcast) {
-            return Err("--copies needs --pattern broadcast, and for Felix one broker in --layout 2");
+            return Err("--copies needs --pattern broadcast, and for Felix --layout 2 and no quorum stream");
         }
         let has_acks = matches!(self.target, Target::Felix | Target::JetStream);
         if self.outstanding.is_some() && (!has_acks || self.pattern != Pattern::Broadcast) {
@@ -322,6 +328,13 @@ impl Case {
         if self.idle > 0 && !self.target.has_server() {
             return Err(
                 "--idle measures what subscriptions cost a server: use --target felix, nats or nats-plain",
+            );
+        }
+        let is_core_nats = matches!(self.target, Target::Nats | Target::NatsPlain);
+        let fits_a_message = self.batch * self.value_bytes() as u64 <= NATS_MESSAGE_BYTES_MAX;
+        if self.pack && !(is_core_nats && fits_a_message && self.pattern == Pattern::Broadcast) {
+            return Err(
+                "--pack needs --target nats or nats-plain, --pattern broadcast, and batches of at most 1 MiB",
             );
         }
         let is_single = !self.acked && self.batch == 1 && self.outstanding.is_none();
@@ -394,6 +407,7 @@ mod tests {
             transport: Transport::Udp,
             near_shard: false,
             flush_every: 0,
+            pack: false,
             ignore_acks: false,
             jetstream: JetStreamOptions::default(),
             in_flight_bytes: None,

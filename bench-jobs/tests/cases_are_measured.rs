@@ -64,7 +64,7 @@ fn felix_with_a_durable_stream() {
 
 #[test]
 fn felix_in_a_cluster() {
-    for way in ["direct", "passed-on"] {
+    for way in ["direct", "passed-on", "direct --copies 3"] {
         measured(&format!(
             "--target felix --batch 64 --cluster {way} --broker {}",
             broker()

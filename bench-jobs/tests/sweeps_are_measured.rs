@@ -82,6 +82,12 @@ fn nats_has_copies_and_connections_of_their_own() {
     has_copies_and_connections_of_their_own("nats");
 }
 
+#[cfg(feature = "nats")]
+#[test]
+fn records_that_are_packed_into_one_message_of_nats_are_verified_one_by_one() {
+    measured(&format!("--target nats-plain --pack --fanout 2 {PACED}"));
+}
+
 #[test]
 fn felix_has_copies_and_times_outstanding_publishes() {
     let felix = format!("felix --broker {}", broker());

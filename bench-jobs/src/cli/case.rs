@@ -85,8 +85,9 @@ pub struct CaseArgs {
     /// Each of these publishers has a connection of its own, and does not wait for its acks. Clients still wait for their replies.
     #[arg(long, conflicts_with_all = ["unanswered", "acked"])]
     pub own_connections: bool,
-    /// Independent copies of the case that share the server. Each has its own stream, publisher and subscribers.
-    #[arg(long, value_name = "COPIES", default_value_t = 1, value_parser = |text: &str| bounded(text, 1, 64), conflicts_with_all = ["acked", "rate", "outstanding", "cluster"])]
+    /// Independent copies of the case that share the server, or are spread over those of --cluster. Each has its own stream, publisher and
+    /// subscribers.
+    #[arg(long, value_name = "COPIES", default_value_t = 1, value_parser = |text: &str| bounded(text, 1, 64), conflicts_with_all = ["acked", "rate", "outstanding"])]
     pub copies: usize,
     /// One publisher keeps this many records unacknowledged. Reports the latencies of their acks.
     #[arg(long, value_name = "RECORDS", value_parser = clap::value_parser!(u64).range(1..=65536), conflicts_with_all = ["acked", "rate", "batch", "publishers", "unanswered"])]
@@ -139,6 +140,9 @@ pub struct CaseArgs {
     /// NATS: records after which the client's buffer is flushed; 0 leaves it to the client.
     #[arg(long, value_name = "RECORDS", default_value_t = FLUSH_EVERY)]
     pub flush_every: u64,
+    /// Core NATS: pack the records of each batch into one message, which subscribers split again.
+    #[arg(long)]
+    pub pack: bool,
     /// Bytes of values that the publisher may be ahead of the slowest subscriber. Without it 8 MiB, and at most 64 MiB for
     /// all subscribers together.
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..=1 << 30))]
@@ -223,6 +227,7 @@ impl CaseArgs {
             transport: self.transport,
             near_shard: self.near_shard,
             flush_every: self.flush_every,
+            pack: self.pack,
             ignore_acks: self.ignore_acks,
             jetstream: self.jetstream,
             in_flight_bytes: self.in_flight,
@@ -283,6 +288,9 @@ impl CaseArgs {
         }
         if self.cluster.is_some() && (self.target, self.layout) != (Target::Felix, 2) {
             return Err("--cluster needs --target felix and --layout 2".into());
+        }
+        if self.cluster == Some(Way::PassedOn) && self.copies > 1 {
+            return Err("--copies needs clients that reach each leader: use --cluster direct".into());
         }
         if self.class == Class::Quorum && (self.faults().is_some() || !self.server_ip.is_loopback()) {
             return Err("--class quorum runs on plain loopback: leave out --server-ip, --lost, --late, --twice and --through-path".into());

@@ -77,7 +77,8 @@ pub struct LatencyArgs {
     /// one. A broker at an address says what class its stream has.
     #[arg(long, value_enum, default_value = "memory", conflicts_with = "address")]
     pub class: Class,
-    /// For `--class quorum`: the broker's program. Without it, `felix-broker` beside this one.
+    /// The broker's program, which runs as a process in place of the embedded broker. Without it, `--class quorum` takes `felix-broker`
+    /// beside this one.
     #[arg(long, value_name = "FILE", requires = "class", conflicts_with = "address")]
     pub broker: Option<PathBuf>,
     /// Folder in which that stream is kept during the run. A durable one needs up to 3 GiB, a quorum stream 5 GiB.

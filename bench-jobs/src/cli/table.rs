@@ -20,7 +20,7 @@ pub struct TableArgs {
     /// Fail if a ratio misses its bound.
     #[arg(long)]
     pub strict: bool,
-    /// Run only the main comparisons, in about 12 minutes: Felix with core NATS over TLS and with JetStream.
+    /// Run only the main comparisons, in about 15 minutes: Felix with core NATS over TLS and with JetStream.
     #[arg(long, conflicts_with = "only")]
     pub short: bool,
     /// Bytes of the loopback's packets. May be repeated. Without it, 1500, which most pods' networks carry, and the 65536 of

@@ -29,7 +29,7 @@ pub(super) struct Table<'a> {
 impl Compared {
     /// The ways of the other side, the best first; none unless it has several.
     fn ways(&self, rounds: &[Round]) -> Vec<Way> {
-        if let (Sides::Best(first, names), Some(&(figure, _))) = (self.sides, self.figures.first()) {
+        if let (Sides::Best(_, first, names), Some(&(figure, _))) = (self.sides, self.figures.first()) {
             ways::ranked(first, names, figure, rounds)
         } else {
             Vec::new()
@@ -64,13 +64,16 @@ impl<'a> Table<'a> {
         eprintln!();
         for one in &compared {
             let ways = one.ways(&done);
-            let sides = ways.first().map_or(one.sides, |best| Sides::Runs(0, best.index));
+            let own = one.sides.indices()[0];
+            let sides = ways
+                .first()
+                .map_or(one.sides, |best| Sides::Runs(own, best.index));
             let runs = Runs {
                 pairs: self.keep_pairs(&one.names, sides, &done)?,
                 ways: ways.iter().map(|way| (way.name.into(), way.median())).collect(),
             };
             // A way that has failed may have been the best.
-            let all_ways = if let Sides::Best(first, names) = one.sides {
+            let all_ways = if let Sides::Best(_, first, names) = one.sides {
                 first..first + names.len()
             } else {
                 0..0

@@ -78,31 +78,31 @@ pub(super) const CASES: &[TableCase] = &[
     },
     TableCase {
         name: "1to10-1024",
-        title: "batches of 64 records of 1 KiB, 10 subscribers",
+        title: "batches of 64 records of 1 KiB, summed over 10 subscribers",
         flags: "--payload 1024 --batch 64 --fanout 10",
         bounds: rates!(0.75, 0.92, 1.5, 1.0),
     },
     TableCase {
         name: "1to10-4096",
-        title: "batches of 64 records of 4 KiB, 10 subscribers",
+        title: "batches of 64 records of 4 KiB, summed over 10 subscribers",
         flags: "--payload 4096 --batch 64 --fanout 10",
         bounds: rates!(0.85, 0.92, 1.5),
     },
     TableCase {
         name: "acked-1to1",
-        title: "one record of 256 B in flight, 1 subscriber",
+        title: "one record of 256 B in flight, 1 subscriber, near_shard",
         flags: "--payload 256 --acked --near-shard",
         bounds: LATENCIES,
     },
     TableCase {
         name: "acked-1to10",
-        title: "one record of 256 B in flight, 10 subscribers",
+        title: "one record of 256 B in flight, 10 subscribers, near_shard",
         flags: "--payload 256 --acked --fanout 10 --near-shard",
         bounds: LATENCIES,
     },
     TableCase {
         name: "1to500",
-        title: "single records of 256 B, 500 subscribers",
+        title: "single records of 256 B, summed over 500 subscribers",
         flags: "--payload 256 --fanout 500",
         bounds: &[(RelayEnds, Deliveries, 0.8), (Nats, Deliveries, 1.0)],
     },
@@ -131,7 +131,7 @@ pub(super) const CASES: &[TableCase] = &[
 /// Only in layout 2, where the broker has threads of its own.
 const BUSY_POLLING: &[TableCase] = &[TableCase {
     name: "acked-busy-poll",
-    title: "one record of 256 B in flight, 1 subscriber, lanes busy poll for 200 µs",
+    title: "one record of 256 B in flight, 1 subscriber, near_shard, lanes busy poll for 200 µs",
     flags: "--payload 256 --acked --near-shard --broker-arg=--busy-poll-us=200",
     bounds: &[(Nats, P50, 0.9), (Nats, P99, 0.9)],
 }];
@@ -179,6 +179,15 @@ const OVER_TCP: [(&str, f64, f64); 4] = [
     ("1to10-1024", 4.8, 1.35),
 ];
 
+/// The cases in which core NATS is also measured with each batch in one message.
+const PACKED_CASES: [&str; 2] = ["1to1-256", "1to1-1024"];
+
+const PACKED: Against = Against::named("nats-packed", "core NATS without TLS, 64 records packed into a message")
+    .differs("With packed records NATS routes a batch at once, as Felix does, but the program must pack and split them.");
+
+/// The ways of core NATS with batches. A long backlog of small messages slows its client down.
+const BACKLOGS: &[&str] = &["up to 8 MiB in flight", "1 MiB in flight"];
+
 /// One comparison: the broker and one other, in one layout, on one network.
 pub(super) struct Comparison {
     pub(super) case: &'static TableCase,
@@ -187,6 +196,8 @@ pub(super) struct Comparison {
     pub(super) packet: u32,
     pub(super) transport: Transport,
     pub(super) against: Target,
+    /// Whether core NATS gets each batch as one message.
+    is_packed: bool,
     /// Figures and the bounds of their ratios.
     pub(super) figures: Vec<(Figure, Option<f64>)>,
 }
@@ -194,7 +205,15 @@ pub(super) struct Comparison {
 impl Comparison {
     /// Its name for `--only` and in messages.
     pub(super) fn name(&self) -> String {
-        self.name_against(&flag(self.against))
+        self.name_against(self.opponent().id)
+    }
+
+    fn opponent(&self) -> Against {
+        if self.is_packed {
+            PACKED
+        } else {
+            Against::target(self.against)
+        }
     }
 
     /// The name of the same case with another opponent.
@@ -222,13 +241,17 @@ impl Comparison {
             layout: self.layout,
             mtu: self.packet,
             transport: self.transport,
-            against: Against::target(self.against),
+            against: self.opponent(),
         }
     }
 
     /// The ways in which the other is measured: their names if there are several, and the further flags of each.
     pub(super) fn ways(&self) -> (&'static [&'static str], &'static [&'static str]) {
-        if self.against == JetStream && self.case.flags.contains("--batch") {
+        if !self.against.is_nats() || !self.case.flags.contains("--batch") {
+            (&[], &[""])
+        } else if self.is_packed {
+            (BACKLOGS, &[" --pack", " --pack --in-flight 1048576"])
+        } else if self.against == JetStream {
             (
                 &[
                     "single messages",
@@ -244,7 +267,7 @@ impl Comparison {
                 ],
             )
         } else {
-            (&[], &[""])
+            (BACKLOGS, &["", " --in-flight 1048576"])
         }
     }
 
@@ -357,6 +380,7 @@ fn comparisons_of(case: &'static TableCase, layout: u8, packet: u32) -> impl Ite
         packet,
         transport,
         against,
+        is_packed: false,
         figures,
     };
     let tcp_bounds = OVER_TCP
@@ -379,8 +403,16 @@ fn comparisons_of(case: &'static TableCase, layout: u8, packet: u32) -> impl Ite
                 vec![(Bytes, is_ethernet.then_some(bound))],
             )
         });
+    let packed = [Transport::Udp, Transport::Tcp]
+        .into_iter()
+        .filter(move |_| layout == 2 && PACKED_CASES.contains(&case.name))
+        .map(move |transport| Comparison {
+            is_packed: true,
+            ..comparison(transport, NatsPlain, vec![(Bytes, None)])
+        });
     over_udp
         .chain(over_tcp)
+        .chain(packed)
         .filter(|comparison| !comparison.figures.is_empty())
 }
 
@@ -418,16 +450,18 @@ mod tests {
     #[test]
     fn every_case_is_one_that_can_be_measured() {
         for comparison in comparisons(&[], false) {
-            let line = format!(
-                "felix-bench case --layout {} --target {} {}",
-                comparison.layout,
-                flag(comparison.against),
-                comparison.case.flags
-            );
-            let Command::Case(args) = Cli::try_parse_from(line.split(' ')).unwrap().command else {
-                panic!("not a case: {line}")
-            };
-            assert_eq!(args.check(), Ok(()), "{line}");
+            for way in comparison.ways().1 {
+                let line = format!(
+                    "felix-bench case --layout {} --target {} {}{way}",
+                    comparison.layout,
+                    flag(comparison.against),
+                    comparison.case.flags
+                );
+                let Command::Case(args) = Cli::try_parse_from(line.split(' ')).unwrap().command else {
+                    panic!("not a case: {line}")
+                };
+                assert_eq!(args.check(), Ok(()), "{line}");
+            }
         }
     }
 
@@ -461,8 +495,8 @@ mod tests {
             all.iter().filter(|it| one(it) == (packet, layout, nats)).count()
         };
         assert_eq!((of(USUAL_MTU, 1, false), of(USUAL_MTU, 2, false)), (17, 23));
-        assert_eq!((of(USUAL_MTU, 1, true), of(USUAL_MTU, 2, true)), (0, 32));
-        assert_eq!((of(ETHERNET_MTU, 1, false), of(ETHERNET_MTU, 2, true)), (0, 23));
+        assert_eq!((of(USUAL_MTU, 1, true), of(USUAL_MTU, 2, true)), (0, 36));
+        assert_eq!((of(ETHERNET_MTU, 1, false), of(ETHERNET_MTU, 2, true)), (0, 27));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! What a shard in a cluster of three brokers is compared with. Pure.
+//! What shards in a cluster of three brokers are compared with. Pure.
 
 use super::against::Against;
 use super::figure::Figure::{Bytes, P50};
@@ -23,6 +23,22 @@ pub(super) const ROWS: &[Row] = &[
                 None,
             ),
         ],
+    },
+    Row {
+        name: "cluster/sum",
+        title: "batches of 64 records of 1 KiB, summed over three memory streams with a broker and a subscriber each",
+        commands: &[
+            "case --target felix --payload 1024 --batch 64 --copies 3 --cluster direct",
+            "case --target felix --payload 1024 --batch 64 --copies 3",
+        ],
+        lines: &[(
+            Against::named("one broker", "one broker with all three streams").differs(
+                "The three brokers share this machine's processors, so they can gain only where one broker leaves some idle.",
+            ),
+            Runs(0, 1),
+            Bytes,
+            None,
+        )],
     },
     Row {
         name: "cluster/acked",

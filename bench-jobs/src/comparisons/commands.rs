@@ -121,7 +121,7 @@ impl Commands<'_> {
                 figures: one.figures.clone(),
                 sides: match ways {
                     [] => Sides::Runs(own, others[0]),
-                    ways => Sides::Best(others[0], ways),
+                    ways => Sides::Best(own, others[0], ways),
                 },
             }
         });

@@ -158,7 +158,7 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         name: "durable/jetstream/acked",
-        title: "one record of 256 B in flight",
+        title: "one record of 256 B in flight, near_shard",
         commands: &[
             ONE_RECORD,
             "case --target jetstream --class durable --payload 256 --acked",
@@ -179,7 +179,12 @@ pub(super) const ROWS: &[Row] = &[
             // A case has at least two batches in flight, which is twice what Felix has here.
             "case --target jetstream --class durable --payload 256 --batch 64 --in-flight 32768 --ingest atomic",
         ],
-        lines: &[(JETSTREAM_PUBLISHERS, Best(1, WAYS_OF_PUBLISHERS), Acks, Some(3.0))],
+        lines: &[(
+            JETSTREAM_PUBLISHERS,
+            Best(0, 1, WAYS_OF_PUBLISHERS),
+            Acks,
+            Some(3.0),
+        )],
     },
     Row {
         name: "durable/jetstream/batches",
@@ -192,7 +197,7 @@ pub(super) const ROWS: &[Row] = &[
             "case --target jetstream --class durable --payload 4096 --batch 64 --ingest atomic",
             "case --target jetstream --class durable --payload 4096 --batch 1000 --ingest atomic",
         ],
-        lines: &[(JETSTREAM_BATCHES, Best(1, WAYS_OF_BATCHES), Acks, Some(3.0))],
+        lines: &[(JETSTREAM_BATCHES, Best(0, 1, WAYS_OF_BATCHES), Acks, Some(3.0))],
     },
     Row {
         name: "durable/jetstream/64shards",

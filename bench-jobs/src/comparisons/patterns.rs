@@ -9,7 +9,7 @@ const WORK: (Against, Sides, Figure, Option<f64>) = (
     JETSTREAM.differs(
         "Both are in memory, and workers acknowledge each record. The Felix client joins these acks, and JetStream gets a message for each.",
     ),
-    Best(1, &["work queue", "work queue, fast ingest", "work queue, fast ingest, 1 MiB in flight", "pull consumer, fast ingest"]),
+    Best(0, 1, &["work queue", "work queue, fast ingest", "work queue, fast ingest, 1 MiB in flight", "pull consumer, fast ingest"]),
     Deliveries,
     Some(3.0),
 );
@@ -111,11 +111,20 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         name: "patterns/requests/50",
-        title: "requests of 64 B from 50 clients",
+        title: "requests of 64 B from 50 clients on one connection",
         commands: &[
             "case --target felix --pattern requests --payload 64 --publishers 50 --near-shard",
             "case --target nats --pattern requests --payload 64 --publishers 50",
         ],
         lines: &[(NATS, Runs(0, 1), Replies, Some(1.0))],
+    },
+    Row {
+        name: "patterns/requests/own-connections",
+        title: "requests of 64 B from 20 clients with a connection each",
+        commands: &[
+            "case --target felix --pattern requests --payload 64 --publishers 20 --own-connections",
+            "case --target nats --pattern requests --payload 64 --publishers 20 --own-connections",
+        ],
+        lines: &[(NATS, Runs(0, 1), Replies, None)],
     },
 ];

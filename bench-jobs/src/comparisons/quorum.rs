@@ -41,7 +41,12 @@ pub(super) const ROWS: &[Row] = &[
             "quorum --target jetstream --payload 4096 --batch 64 --batches-in-flight 32 --ingest atomic",
             "quorum --target jetstream --payload 4096 --batch 1000 --batches-in-flight 2 --ingest atomic",
         ],
-        lines: &[(JETSTREAM_BATCHES, Best(1, WAYS_OF_BATCHES), AckedBytes, Some(2.0))],
+        lines: &[(
+            JETSTREAM_BATCHES,
+            Best(0, 1, WAYS_OF_BATCHES),
+            AckedBytes,
+            Some(2.0),
+        )],
     },
     Row {
         name: "quorum/jetstream/64publishers",
@@ -51,7 +56,12 @@ pub(super) const ROWS: &[Row] = &[
             "quorum --target jetstream --publishers 64",
             "quorum --target jetstream --batch 64 --ingest atomic",
         ],
-        lines: &[(JETSTREAM_PUBLISHERS, Best(1, WAYS_OF_PUBLISHERS), Acks, Some(2.0))],
+        lines: &[(
+            JETSTREAM_PUBLISHERS,
+            Best(0, 1, WAYS_OF_PUBLISHERS),
+            Acks,
+            Some(2.0),
+        )],
     },
     Row {
         name: "quorum/jetstream/64shards",

@@ -20,8 +20,8 @@ const APPENDING: usize = 3;
 pub(super) enum Sides {
     /// The commands at these two indices, as they are.
     Runs(usize, usize),
-    /// Felix divided by the best of these ways, whose commands begin at this index. The figure must be a rate.
-    Best(usize, &'static [&'static str]),
+    /// The command at the first index divided by the best of these ways, whose commands begin at the second. The figure must be a rate.
+    Best(usize, usize, &'static [&'static str]),
     /// Felix divided by the probe's syncs per second, each multiplied by this amount of the figure.
     Probe(Figure, f64),
     /// Felix divided by the lower of that and the memory stream.
@@ -41,7 +41,7 @@ impl Sides {
     pub(super) fn indices(self) -> Vec<usize> {
         match self {
             Self::Runs(a, b) => vec![a, b],
-            Self::Best(first, ways) => std::iter::once(0).chain(first..first + ways.len()).collect(),
+            Self::Best(own, first, ways) => std::iter::once(own).chain(first..first + ways.len()).collect(),
             Self::Spread(index) => vec![index, index],
             Self::Probe(..) => vec![0, PROBE],
             Self::Appending => vec![0, APPENDING],

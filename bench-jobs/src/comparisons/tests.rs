@@ -114,7 +114,7 @@ async fn felix_is_divided_by_the_best_way_and_a_way_that_fails_is_named() {
             log.display()
         )
     };
-    let best = [("x", Sides::Best(1, &["slow", "fast"]))];
+    let best = [("x", Sides::Best(0, 1, &["slow", "fast"]))];
     let ways = |second: &str| group(&[&rate(8), &rate(1), second], &best);
     table.measure(ways(&rate(4)), 3).await.unwrap();
     let line = &result_lines(&args.json)[0];
@@ -218,7 +218,7 @@ async fn both_transports_are_divided_by_the_same_runs_of_nats() {
     let log = std::fs::read_to_string(log).unwrap();
     assert_eq!(
         (log.matches("felix").count(), log.matches("nats").count()),
-        (6, 3)
+        (6, 6)
     );
 }
 

@@ -60,8 +60,14 @@ pub(super) const ROWS: &[Row] = &[
         lines: &[(
             PERIODIC,
             Best(
+                0,
                 1,
-                &["single messages", "fast ingest", "fast ingest, async writes", "atomic batches"],
+                &[
+                    "single messages",
+                    "fast ingest",
+                    "fast ingest, async writes",
+                    "atomic batches",
+                ],
             ),
             Acks,
             BOUND,
@@ -78,22 +84,30 @@ pub(super) const ROWS: &[Row] = &[
         ],
         lines: &[(
             PERIODIC,
-            Best(1, &["single messages", "async writes", "all publishers joined, fast ingest, async writes"]),
+            Best(
+                0,
+                1,
+                &[
+                    "single messages",
+                    "async writes",
+                    "all publishers joined, fast ingest, async writes",
+                ],
+            ),
             Acks,
             BOUND,
         )],
     },
     Row {
         name: "weaker/periodic/acked",
-        title: "durable, one record of 256 B in flight",
+        title: "durable, one record of 256 B in flight, near_shard",
         commands: &[
             ONE_RECORD,
             "case --target jetstream --class durable --payload 256 --acked --sync periodic",
             "case --target jetstream --class durable --payload 256 --acked --sync async",
         ],
         lines: &[(
-            PERIODIC.differs("Felix waits for the disk here, and JetStream does not. That is a latency, so it does not count for the verdict."),
-            Best(1, &["single messages", "async writes"]),
+            PERIODIC.differs("Felix waits for the disk here, and JetStream does not."),
+            Best(0, 1, &["single messages", "async writes"]),
             Acks,
             None,
         )],
@@ -109,7 +123,7 @@ pub(super) const ROWS: &[Row] = &[
         ],
         lines: &[(
             PERIODIC,
-            Best(1, &["single messages", "fast ingest", "atomic batches"]),
+            Best(0, 1, &["single messages", "fast ingest", "atomic batches"]),
             AckedBytes,
             BOUND,
         )],

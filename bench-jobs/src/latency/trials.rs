@@ -42,7 +42,7 @@ impl Trials {
     /// A new run, or with `--resume` the latest one of the result file. Fails if that has another build, machine or settings.
     pub(super) fn new(args: &LatencyArgs, rows: &[Row], trials: u32) -> anyhow::Result<Self> {
         let mut programs = vec![child::this_program()?];
-        if args.class == Class::Quorum {
+        if args.class == Class::Quorum || args.broker.is_some() {
             programs.push(broker_program(args.broker.as_deref())?);
         }
         let identity = RunIdentity {

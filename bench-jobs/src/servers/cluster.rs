@@ -1,19 +1,18 @@
 //! Three brokers as processes, their streams, and the ways in which clients reach a shard.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use felix_admin::{ClusterStatus, MemberState, Shard, ShardList, paths};
 use felix_broker::FullStreamSpec;
-use felix_latency::Class;
 use serde::de::DeserializeOwned;
 
 use super::felix::BrokerProcess;
 use crate::access::Access;
-use crate::plan::Way;
-use crate::stream::STREAM;
-use crate::stream::stream_spec;
+use crate::plan::{Case, Way};
+use crate::stream::{stream_of, stream_spec};
 
 /// Timeout for a broker to join, and for a shard to get a leader.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -90,9 +89,18 @@ impl Cluster {
         anyhow::bail!("none of the brokers leads stream {name:?}")
     }
 
-    /// Creates the stream of a case. Clients begin at another broker than its leader if they are to take a `way`.
-    pub(crate) async fn prepare_case(&self, class: Class, way: Option<Way>) -> anyhow::Result<Access> {
-        let leader = self.create_stream(STREAM, &stream_spec(class)).await?;
+    /// Creates the streams of a case. Clients begin at another broker than the first stream's leader if they are to take a `way`.
+    pub(crate) async fn prepare_case(&self, case: &Case, way: Option<Way>) -> anyhow::Result<Access> {
+        let spec = stream_spec(case.class);
+        let leader = self.create_stream(&stream_of(0), &spec).await?;
+        let mut leaders = BTreeSet::from([leader.pid()]);
+        for copy in 1..case.copies {
+            leaders.insert(self.create_stream(&stream_of(copy), &spec).await?.pid());
+        }
+        ensure!(
+            leaders.len() == case.copies.min(self.brokers.len()),
+            "the streams of --copies were not spread over the brokers"
+        );
         let [first, second, _] = &self.brokers;
         let other = if leader.pid() == first.pid() {
             second

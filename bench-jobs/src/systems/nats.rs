@@ -53,13 +53,19 @@ pub(super) async fn connect(case: &Case, access: &Access) -> anyhow::Result<Clie
 }
 
 /// The messages of a batch, as slices of one buffer.
-pub(super) fn messages(mut batch: Outgoing<'_>, value_bytes: usize) -> impl Iterator<Item = Bytes> + use<> {
+pub(super) fn messages(batch: Outgoing<'_>, value_bytes: usize) -> impl Iterator<Item = Bytes> + use<> {
+    let sequences = batch.sequences.clone();
+    let mut buffer = packed(batch, value_bytes);
+    sequences.map(move |_| buffer.split_to(value_bytes))
+}
+
+/// The values of a batch, one after the other.
+fn packed(mut batch: Outgoing<'_>, value_bytes: usize) -> Bytes {
     let mut buffer = BytesMut::with_capacity(value_bytes * batch.records() as usize);
     for sequence in batch.sequences.clone() {
         buffer.extend_from_slice(batch.value(sequence));
     }
-    let mut buffer = buffer.freeze();
-    batch.sequences.map(move |_| buffer.split_to(value_bytes))
+    buffer.freeze()
 }
 
 /// A case has topics or copies, never both.
@@ -76,7 +82,9 @@ struct Publisher {
     /// The subjects that messages get in turn.
     subjects: Vec<Subject>,
     value_bytes: usize,
-    /// Messages after which the client's buffer is flushed; 0 leaves it to the client.
+    /// Whether a batch is one message.
+    packs: bool,
+    /// Records after which the client's buffer is flushed; 0 leaves it to the client.
     flush_every: u64,
     unflushed: u64,
 }
@@ -98,6 +106,7 @@ pub(super) async fn publishers(case: &Case, access: &Access) -> anyhow::Result<P
             .map(|topic| subject_of(case, has_topics.then_some(topic)))
             .collect(),
         value_bytes: case.value_bytes(),
+        packs: case.pack,
         flush_every: if waits_for_acks {
             case.unanswered + 1
         } else {
@@ -113,9 +122,14 @@ impl Sender for Publisher {
 
     async fn send(&mut self, batch: Outgoing<'_>) -> anyhow::Result<()> {
         self.unflushed += batch.records();
-        for (sequence, message) in batch.sequences.clone().zip(messages(batch, self.value_bytes)) {
-            let subject = &self.subjects[sequence as usize % self.subjects.len()];
-            self.client.publish(subject.clone(), message).await?;
+        if self.packs {
+            let message = packed(batch, self.value_bytes);
+            self.client.publish(self.subjects[0].clone(), message).await?;
+        } else {
+            for (sequence, message) in batch.sequences.clone().zip(messages(batch, self.value_bytes)) {
+                let subject = &self.subjects[sequence as usize % self.subjects.len()];
+                self.client.publish(subject.clone(), message).await?;
+            }
         }
         if self.flush_every > 0 && self.unflushed >= self.flush_every {
             self.client.flush().await?;
@@ -163,7 +177,11 @@ pub(super) async fn subscribers(
             client.subscribe(subject).await?
         };
         let client = client.clone();
-        subscribers.push(Box::new(Subscription { client, messages }));
+        subscribers.push(Box::new(Subscription {
+            client,
+            messages,
+            value_bytes: case.value_bytes(),
+        }));
     }
     await_subscriptions(&client).await?;
     Ok(subscribers)
@@ -185,12 +203,16 @@ async fn await_subscriptions(client: &Client) -> anyhow::Result<()> {
 struct Subscription {
     client: Client,
     messages: async_nats::Subscriber,
+    /// A longer message is a packed batch.
+    value_bytes: usize,
 }
 
 impl Consume for Subscription {
     async fn consume_all(&mut self, meter: &mut Meter) -> anyhow::Result<()> {
         while let (Some(message), now) = meter.next(self.messages.next()).await {
-            meter.record(0, &message.payload, now);
+            for value in message.payload.chunks(self.value_bytes) {
+                meter.record(0, value, now);
+            }
             if let Some(inbox) = message.reply {
                 self.client.publish(inbox, message.payload).await?;
             }
