@@ -80,9 +80,15 @@ fn write_formats(report: &Report, args: &ReportArgs) -> anyhow::Result<()> {
         write_folder(folder, "svg", &files.collect::<Vec<_>>())?;
     }
     if let Some(path) = &args.markdown {
-        let charts = args.svg.as_deref().map(|folder| link(path, folder)).transpose();
-        let charts = charts.with_context(|| format!("finding the folder of {}", path.display()))?;
-        write(path, &markdown::document(report, charts.as_deref()))?;
+        let linked = |folder: Option<&Path>| {
+            let link = folder.map(|folder| link(path, folder)).transpose();
+            link.with_context(|| format!("finding the folder of {}", path.display()))
+        };
+        let folders = markdown::Folders {
+            charts: linked(args.svg.as_deref())?,
+            tables: linked(args.csv.as_deref().filter(|_| args.short))?,
+        };
+        write(path, &markdown::document(report, &folders))?;
         println!("Markdown -> {}", path.display());
     }
     Ok(())

@@ -5,10 +5,13 @@ pub(super) mod axes;
 pub(super) mod bars;
 pub(super) mod lines;
 
-/// Colours and strokes of all charts, light and dark.
+/// The colours as CSS variables: first the light ones, then the dark.
+pub(super) const PALETTE: &str = include_str!("draw/palette.css");
+
+/// Strokes and fills of all charts, in those colours.
 pub(super) const STYLE: &str = include_str!("draw/chart.css");
 
-/// Colours of the palette in `chart.css`.
+/// Colours of the palette.
 const COLOURS: usize = 8;
 
 /// Mean width of a letter of a chart's 12 px text, in pixels, with room for wide fonts.

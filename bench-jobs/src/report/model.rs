@@ -121,7 +121,7 @@ pub(super) struct Series {
     pub(super) points: Vec<Point>,
 }
 
-/// A point of a line. One without a figure interrupts the line.
+/// A point of a line. The line passes over one without a figure.
 pub(super) struct Point {
     pub(super) x: f64,
     pub(super) y: Option<Figure>,

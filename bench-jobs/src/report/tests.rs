@@ -5,6 +5,7 @@ use felix_latency::outcome::ResultLine;
 use serde_json::json;
 
 use super::model::{Block, Lines, Plot, Table};
+use super::output::markdown::Folders;
 use super::*;
 use crate::results::Header;
 use crate::results::comparison::ComparisonLine;
@@ -56,7 +57,7 @@ fn latest(lines: &[Line]) -> Report {
 }
 
 fn text(lines: &[Line]) -> String {
-    markdown::document(&latest(lines), None)
+    markdown::document(&latest(lines), &Folders::default())
 }
 
 fn line_chart<'a>(report: &'a Report, id: &str) -> &'a Lines {
@@ -162,7 +163,10 @@ fn the_latest_run_of_each_subject_is_shown_unless_others_are_asked_for() {
     assert_eq!(shown(Choice::All), ["durable", "fan-in", "new", "old", "work"]);
     let ids = ["ol".to_owned()];
     assert_eq!(shown(Choice::Ids(&ids)), ["old"]);
-    let all = markdown::document(&sections::report(&Runs::choose(&lines, Choice::All), None), None);
+    let all = markdown::document(
+        &sections::report(&Runs::choose(&lines, Choice::All), None),
+        &Folders::default(),
+    );
     assert_says(
         &all,
         &[
@@ -227,7 +231,7 @@ fn throughput_is_shown_without_latencies_since_these_are_the_time_in_buffers() {
 fn the_knee_is_named_and_the_points_above_it_are_marked() {
     let lines = trials([1000, 2000, 3000].map(|rate| SweepLine {
         backlog: rate > 2000,
-        ..trial(Sweep::Rate, System::Felix, rate, 5.0)
+        ..trial(Sweep::Rate, System::Felix, rate, 500.0 * rate as f64)
     }));
     assert_says(
         &text(&lines),
@@ -323,7 +327,11 @@ fn every_format_escapes_text_from_outside_and_has_every_table() {
     (compared.workload, compared.against, compared.differs) = (TEXT.into(), TEXT.into(), Some(TEXT.into()));
     lines.push(Line::Comparison(compared.into()));
     let report = sections::report(&Runs::choose(&lines, Choice::Latest), Some(TEXT));
-    let (page, document) = (html::page(&report), markdown::document(&report, Some("")));
+    let folders = Folders {
+        charts: Some(String::new()),
+        tables: None,
+    };
+    let (page, document) = (html::page(&report), markdown::document(&report, &folders));
     let charts: String = report.charts().map(svg::file).collect();
     for format in [&page, &document, &charts] {
         assert!(
@@ -381,38 +389,56 @@ fn the_lowest_ratio_decides_whether_felix_needs_a_weaker_mode() {
 }
 
 #[test]
-fn each_transport_has_its_own_headline_and_the_default_is_first() {
-    use crate::plan::Transport::{Tcp, Udp};
-    let lines = [(Tcp, 3.0), (Udp, 2.0)].map(|(transport, ratio)| {
+fn the_short_form_leads_with_nats_without_tls_names_its_wins_and_links_its_tables() {
+    let lines = [
+        ("1to1-256/nats", "256 B", "core NATS with TLS", [4.0, 5.0, 6.0]),
+        (
+            "1to1-4096/nats-plain",
+            "4 KiB",
+            "core NATS without TLS",
+            [0.8, 0.9, 1.1],
+        ),
+        (
+            "1to1-1024/nats-plain",
+            "1 KiB",
+            "core NATS without TLS",
+            [0.6, 0.7, 0.8],
+        ),
+    ]
+    .map(|(name, workload, against, interval)| {
         let line = ComparisonLine {
+            name: format!("layout2/{name}"),
+            workload: workload.into(),
+            against: against.into(),
             section: results::comparison::Section::Memory,
-            transport,
-            ..comparison("perSecond", [ratio; 3])
+            ..comparison("bytesPerSecond", interval)
         };
         Line::Comparison(line.into())
     });
     let short = sections::short::report(&Runs::choose(&lines, Choice::Latest), None);
-    assert_says(
-        &markdown::document(&short, None),
-        &["| 2.00× JetStream |\n| in memory, over TCP | 2.00M/s | 3.00× JetStream |"],
-    );
+    let folders = Folders {
+        charts: Some("f/".into()),
+        tables: Some("f/".into()),
+    };
+    let page = markdown::document(&short, &folders);
+    let expected = [
+        "**1 KiB: Felix delivers 2.00 MB/s, which is 0.70× (0.60–0.80×) the throughput of core NATS without TLS.**",
+        "## Where NATS wins\n\n- 1 KiB: 0.70× the throughput of core NATS without TLS\n\n",
+        "(f/comparison-felix-and-nats.csv)",
+    ];
+    assert_says(&page, &expected);
+    assert!(!page.contains('|'), "{page}");
+    assert_eq!(csv::files(&short)[0].0, "comparison-felix-and-nats");
+    let bars = short.charts().next().unwrap().plot.figures();
+    assert_eq!(Vec::from_iter(bars.iter().map(|bar| bar.value)), [0.7, 0.9, 5.0]);
 }
 
 #[test]
-fn the_headlines_of_the_short_form_span_all_rates_of_a_section() {
-    let lines = [
-        ("perSecond", 3.0),
-        ("perSecond", 0.5),
-        ("perSecond", 2.0),
-        ("nanoseconds", 9.0),
-    ]
-    .map(|(unit, ratio)| Line::Comparison(comparison(unit, [ratio; 3]).into()));
-    let short = sections::short::report(&Runs::choose(&lines, Choice::Latest), None);
-    let expected = [
-        "\n| Measured with ",
-        "| synced to one disk, over UDP | 2.00M/s | 0.50× to 3.00× JetStream |",
-        "\n## Durable streams\n",
-        "MTU 1,500 B.\n\n- Against JetStream: It syncs later.\n",
-    ];
-    assert_says(&markdown::document(&short, None), &expected);
+fn a_chart_has_literal_colours_a_line_across_an_invalid_point_and_no_channels() {
+    let mut lines = Vec::from([1, 8, 64].map(|x| trial(Sweep::FanIn, System::Felix, x, 5.0)));
+    lines[1].invalid = Some("late".into());
+    lines.push(trial(Sweep::FanIn, System::Channels, 1, 500.0));
+    let chart = svg::file(latest(&trials(lines)).charts().next().unwrap());
+    assert_says(&chart, &["<polyline", ".card { fill: #ffffff;"]);
+    assert!(!chart.contains("var(") && !chart.contains("channels"), "{chart}");
 }

@@ -124,11 +124,12 @@ impl Axes<'_> {
     }
 
     fn series(&self, series: &Series) -> String {
-        let stretches = series.points.split(|point| point.y.is_none());
-        let curves: String = stretches
-            .filter(|points| points.len() > 1)
-            .map(|points| self.curve(points, series.dashes))
-            .collect();
+        let measured = series.points.iter().filter(|point| point.y.is_some());
+        let curves = if measured.count() > 1 {
+            self.curve(&series.points, series.dashes)
+        } else {
+            String::new()
+        };
         let points: String = series
             .points
             .iter()
@@ -140,7 +141,7 @@ impl Axes<'_> {
         )
     }
 
-    /// The band of the spread and the line of the values, through points that all have a figure.
+    /// The band of the spread and the line of the values, through the points that have a figure.
     fn curve(&self, points: &[Point], dashes: usize) -> String {
         let figures = || points.iter().filter_map(|point| Some((point.x, point.y?)));
         let at = |x, y| format!("{:.2},{:.2} ", self.x.percent(x), self.down(y));

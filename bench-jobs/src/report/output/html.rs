@@ -28,7 +28,7 @@ pub(in crate::report) fn page(report: &Report) -> String {
 <link rel="icon" href="data:,">
 <title>Felix benchmark, {date}</title>
 <style>
-{}{STYLE}</style>
+{}{}{STYLE}</style>
 </head>
 <body>
 <main>
@@ -40,6 +40,7 @@ pub(in crate::report) fn page(report: &Report) -> String {
 </body>
 </html>
 "#,
+        draw::PALETTE,
         draw::STYLE
     )
 }

@@ -2,19 +2,28 @@
 
 use crate::report::model::{Block, Cell, Chart, Report, Table, Tone};
 
-/// The whole document. It shows the charts if `charts` names their folder, as seen from the document and with a slash at its end.
-pub(in crate::report) fn document(report: &Report, charts: Option<&str>) -> String {
+/// The folders of a document's other files, as seen from the document and with a slash at their end.
+#[derive(Default)]
+pub(in crate::report) struct Folders {
+    /// Without it, the charts are left out.
+    pub(in crate::report) charts: Option<String>,
+    /// With it, a folded table is a link to its CSV file.
+    pub(in crate::report) tables: Option<String>,
+}
+
+/// The whole document.
+pub(in crate::report) fn document(report: &Report, folders: &Folders) -> String {
     let mut parts = vec!["# Felix benchmark".to_owned(), escape(&report.date)];
-    parts.extend(report.summary.iter().map(|one| block(one, charts)));
+    parts.extend(report.summary.iter().map(|one| block(one, folders)));
     for section in &report.sections {
         parts.push(format!("## {}", escape(&section.title)));
-        parts.extend(section.blocks.iter().map(|one| block(one, charts)));
+        parts.extend(section.blocks.iter().map(|one| block(one, folders)));
     }
     parts.retain(|part| !part.is_empty());
     parts.join("\n\n") + "\n"
 }
 
-fn block(block: &Block, folder: Option<&str>) -> String {
+fn block(block: &Block, folders: &Folders) -> String {
     match block {
         Block::Answer(text) => format!("**{}**", escape(text)),
         Block::Heading(text) => format!("### {}", escape(text)),
@@ -22,10 +31,15 @@ fn block(block: &Block, folder: Option<&str>) -> String {
         Block::Notice(Tone::Warning | Tone::Bad, text) => format!("> {}", escape(text)),
         Block::Headlines(headlines) => table(&Table::of_headlines(headlines)),
         Block::Charts(charts) => {
-            let images = charts.iter().filter_map(|chart| Some(image(chart, folder?)));
+            let images = charts
+                .iter()
+                .filter_map(|chart| Some(image(chart, folders.charts.as_deref()?)));
             images.collect::<Vec<_>>().join("\n\n")
         }
         Block::Table(one) if one.folded => {
+            if let Some(folder) = &folders.tables {
+                return format!("[{}.csv]({}{}.csv)", one.id, encoded(folder), one.id);
+            }
             let title = crate::report::draw::escape(&one.title);
             format!(
                 "<details><summary>{title}</summary>\n\n{}\n\n</details>",
@@ -41,12 +55,16 @@ fn block(block: &Block, folder: Option<&str>) -> String {
 }
 
 fn image(chart: &Chart, folder: &str) -> String {
+    format!("![{}]({}{}.svg)", escape(&chart.title), encoded(folder), chart.id)
+}
+
+/// A folder as part of a link.
+fn encoded(folder: &str) -> String {
     let encoded = |byte: u8| match byte {
         b'/' | b'.' | b'-' | b'_' | b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' => char::from(byte).to_string(),
         other => format!("%{other:02X}"),
     };
-    let folder: String = folder.bytes().map(encoded).collect();
-    format!("![{}]({folder}{}.svg)", escape(&chart.title), chart.id)
+    folder.bytes().map(encoded).collect()
 }
 
 fn table(table: &Table) -> String {

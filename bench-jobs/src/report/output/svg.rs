@@ -37,16 +37,25 @@ pub(in crate::report) fn file(chart: &Chart) -> String {
         r#"<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" viewBox="0 0 {WIDTH} {height}" role="img">
 <title>{}</title>
 <style>
-{}{STYLE}</style>
+{}</style>
 <rect class="card" x="0.5" y="0.5" width="{}" height="{}" rx="10"/>
 {}</svg>
 "#,
         escape(&chart.title),
-        draw::STYLE,
+        with_literal_colours(format!("{}{STYLE}", draw::STYLE)),
         WIDTH - 1.0,
         height - 1.0,
         canvas.elements
     )
+}
+
+/// Replaces each variable by its light colour. Many programs that show SVG know no CSS variables, and would draw everything black.
+fn with_literal_colours(style: String) -> String {
+    let declarations = draw::PALETTE.split([';', '{']).map(str::trim);
+    let colours = declarations.filter_map(|declaration| declaration.split_once(": "));
+    colours.fold(style, |style, (name, colour)| {
+        style.replace(&format!("var({name})"), colour)
+    })
 }
 
 /// Elements that are laid out from top to bottom.

@@ -41,33 +41,50 @@ pub(super) fn blocks(runs: &[Run<'_, ComparisonLine>]) -> Vec<Block> {
 }
 
 fn section(lines: &[Compared<'_>]) -> Vec<Block> {
-    let title = lines[0].0.section.title();
-    let mtus = distinct(lines.iter().map(|(line, _)| line.mtu));
-    let common_mtu = match mtus.as_slice() {
-        [mtu] => format!(" MTU {} B.", digits((*mtu).into())),
-        _ => String::new(),
-    };
-    let chart = Chart {
-        id: format!("comparison-{title}"),
-        title: format!("{title}: ratios"),
-        caption: format!("{CAPTION}{common_mtu}"),
-        plot: Plot::Bars(lines.iter().map(|line| bar(*line, mtus.len() > 1)).collect()),
-    };
-    let table = Table {
-        id: chart.id.clone(),
-        title: format!("{title}: all figures"),
-        columns: COLUMNS.map(String::from).into(),
-        keys: 3,
-        rows: lines.iter().copied().map(row).collect(),
-        folded: !chart.plot.figures().is_empty(),
-    };
-    let mut blocks = vec![Block::Heading(title.into())];
+    let (chart, mut table) = (chart(lines, true), table(lines));
+    table.folded = !chart.plot.figures().is_empty();
+    let mut blocks = vec![Block::Heading(lines[0].0.section.title().into())];
     blocks.extend(weaker::verdicts(lines.iter().map(|(line, _)| *line)));
     blocks.extend([Block::Charts(vec![chart]), Block::Table(table)]);
     blocks
 }
 
-fn bar((line, suffix): Compared<'_>, names_mtu: bool) -> Bar {
+/// The ratios of lines of one section. With `explains`, each bar says where its sides differ.
+pub(super) fn chart(lines: &[Compared<'_>], explains: bool) -> Chart {
+    let section = lines[0].0.section;
+    let mtus = distinct(lines.iter().map(|(line, _)| line.mtu));
+    let common_mtu = match mtus.as_slice() {
+        [mtu] => format!(", MTU {} B", digits((*mtu).into())),
+        _ => String::new(),
+    };
+    let disk = if section == comparison::Section::Quorum {
+        " The three servers of each side share one disk."
+    } else {
+        ""
+    };
+    let bars = lines.iter().map(|line| bar(*line, mtus.len() > 1, explains));
+    Chart {
+        id: format!("comparison-{}", section.title()),
+        title: format!("{}: ratios", section.title()),
+        caption: format!("{CAPTION} Over loopback{common_mtu}.{disk}"),
+        plot: Plot::Bars(bars.collect()),
+    }
+}
+
+/// All figures of lines of one section.
+pub(super) fn table(lines: &[Compared<'_>]) -> Table {
+    let title = lines[0].0.section.title();
+    Table {
+        id: format!("comparison-{title}"),
+        title: format!("{title}: all figures"),
+        columns: COLUMNS.map(String::from).into(),
+        keys: 3,
+        rows: lines.iter().copied().map(row).collect(),
+        folded: false,
+    }
+}
+
+fn bar((line, suffix): Compared<'_>, names_mtu: bool, explains: bool) -> Bar {
     let mtu = if names_mtu {
         format!(", MTU {} B", digits(line.mtu.into()))
     } else {
@@ -76,7 +93,7 @@ fn bar((line, suffix): Compared<'_>, names_mtu: bool) -> Bar {
     let against = line.against_at_its_best();
     let (colour, outcome) = match &line.measured {
         Some(measured) => {
-            let (colour, standing) = standing(line.unit, measured);
+            let (colour, standing) = Standing::of(line.unit, measured).colour_and_words();
             let [felix, other] = [measured.felix, measured.other].map(|value| unit(line.unit).text(value));
             (
                 colour,
@@ -92,7 +109,10 @@ fn bar((line, suffix): Compared<'_>, names_mtu: bool) -> Bar {
         ),
     };
     let warnings = line.warnings.iter().map(|warning| format!("Warning: {warning}."));
-    let sentences = [outcome].into_iter().chain(line.differs.clone()).chain(warnings);
+    let sentences = [outcome]
+        .into_iter()
+        .chain(line.differs.clone().filter(|_| explains))
+        .chain(warnings);
     Bar {
         label: format!("{}: {}{mtu}{suffix}", capitalized(&line.figure), line.workload),
         remark: sentences.collect::<Vec<_>>().join(" "),
@@ -106,16 +126,36 @@ fn bar((line, suffix): Compared<'_>, names_mtu: bool) -> Bar {
     }
 }
 
-/// The colour and the words for how Felix stands.
-fn standing(unit: comparison::Unit, measured: &Measured) -> (usize, &'static str) {
-    if measured.pairs < 2 {
-        (4, "One pair only")
-    } else if (measured.low..=measured.high).contains(&1.0) {
-        (4, "No difference seen")
-    } else if (measured.ratio > 1.0) == unit.more_is_better() {
-        (0, "Felix is ahead")
-    } else {
-        (1, "Felix is behind")
+/// How Felix stands beside the other side.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(super) enum Standing {
+    OnePair,
+    Even,
+    Ahead,
+    Behind,
+}
+
+impl Standing {
+    /// A side is ahead only by the whole confidence interval.
+    pub(super) fn of(unit: comparison::Unit, measured: &Measured) -> Self {
+        if measured.pairs < 2 {
+            Self::OnePair
+        } else if (measured.low..=measured.high).contains(&1.0) {
+            Self::Even
+        } else if (measured.ratio > 1.0) == unit.more_is_better() {
+            Self::Ahead
+        } else {
+            Self::Behind
+        }
+    }
+
+    const fn colour_and_words(self) -> (usize, &'static str) {
+        match self {
+            Self::OnePair => (4, "One pair only"),
+            Self::Even => (4, "No difference seen"),
+            Self::Ahead => (0, "Felix is ahead"),
+            Self::Behind => (1, "Felix is behind"),
+        }
     }
 }
 

@@ -5,8 +5,8 @@ use crate::report::model::{Block, Cell, Table};
 use crate::results::sweep::points::{Knee, Point};
 use crate::results::sweep::{Figure, Sweep, System};
 
-const EXPLANATION: &str = "Below its knee a system keeps up with the offered rate. Above it, the system holds the publisher back, and a \
-    backlog forms. Latency counts from each record's intended send time, so it includes that wait.";
+const EXPLANATION: &str = "Below its knee a system keeps up with the offered rate. Above it a backlog forms: the system holds the publisher \
+    back, or delivers too little. Latency counts from each record's intended send time, so it includes that wait.";
 
 /// Empty without a run of that sweep.
 pub(super) fn blocks(sweeps: &[SweepRun<'_>]) -> Vec<Block> {
@@ -21,7 +21,7 @@ pub(super) fn blocks(sweeps: &[SweepRun<'_>]) -> Vec<Block> {
         let knee = Knee::of(System::Felix, &sweep_run.points);
         if knee.sustained.or(knee.backlog).is_some() {
             let sentence = format!(
-                "The knee of Felix lies {} ({}).",
+                "The knee of Felix lies {} ({}). Below it, at least 97 % of the demanded deliveries arrive.",
                 knee.words(),
                 Sweep::Rate.fixed()
             );

@@ -3,7 +3,7 @@
 use felix_latency::environment::UDP_BUFFER_ASKED_BYTES;
 use felix_latency::units::{grouped as digits, memory};
 
-use crate::broker::OWN_CLUSTER;
+use crate::broker::{OWN_CLUSTER, OWN_PROCESS};
 use crate::report::model::{Block, Cell, Table};
 use crate::report::runs::{self, Runs, distinct, grouped};
 use crate::results::Header;
@@ -65,6 +65,7 @@ pub(super) fn blocks(runs: &Runs<'_>) -> Vec<Block> {
         .iter()
         .map(|run| match run.lines[0].target.as_str() {
             "embedded" => "one in the benchmark's process".into(),
+            OWN_PROCESS => "one in its own process".into(),
             OWN_CLUSTER => "three on the same machine".into(),
             address => format!("at {address}"),
         });

@@ -4,7 +4,7 @@ use felix_latency::outcome::ResultLine;
 use felix_latency::units::{grouped as digits, size};
 
 use super::trials::{Outcome, Outcomes, capitalized, class_name, setup, spread_words};
-use crate::broker::OWN_CLUSTER;
+use crate::broker::{OWN_CLUSTER, OWN_PROCESS};
 use crate::report::figure::{Figure, Unit};
 use crate::report::model::{Bar, Block, Cell, Chart, Lines, Plot, Point, Scale, Series, Table};
 use crate::report::runs::{Run, distinct, grouped, over_transport};
@@ -121,8 +121,8 @@ impl<'a> Matrix<'a> {
         let text = "Records are published in batches, as fast as they can be delivered without loss. The rates are those of all \
             subscribers together. Processor time is that of the benchmark, and of the broker if it runs in the same process.";
         let charts = vec![
-            self.chart("Deliveries per second", &rows, bars(&rows, RECORDS)),
             self.chart("Throughput", &rows, bars(&rows, BYTES)),
+            self.chart("Deliveries per second", &rows, bars(&rows, RECORDS)),
         ];
         self.part("Throughput", text.into(), charts, &rows, &THROUGHPUT)
     }
@@ -162,11 +162,26 @@ impl<'a> Matrix<'a> {
 
     fn chart(&self, title: &str, rows: &[&Row<'_>], plot: Plot) -> Chart {
         let outcomes = Outcomes(rows.iter().flat_map(|row| row.outcomes().0).collect());
+        let place = match rows.first().map(|row| row.first().target.as_str()) {
+            Some("embedded") => " in the benchmark's process, over loopback with its large packets",
+            Some(OWN_PROCESS | OWN_CLUSTER) => ", over loopback with its large packets",
+            Some(_) | None => "",
+        };
+        let has_sums = rows.iter().any(|row| !row.first().is_latency());
+        let sums = if has_sums {
+            "Rates are sums over the subscribers. "
+        } else {
+            ""
+        };
         let spread = spread_words(rows.iter().map(|row| row.0.len()));
         Chart {
             id: format!("matrix-{}-{title}", self.class),
             title: title.into(),
-            caption: format!("{}. {spread}{}", capitalized(&self.setup), outcomes.left_out()),
+            caption: format!(
+                "{}{place}. {sums}{spread}{}",
+                capitalized(&self.setup),
+                outcomes.left_out()
+            ),
             plot,
         }
     }
@@ -254,7 +269,7 @@ impl Row<'_> {
 
 fn setup_of(line: &ResultLine) -> String {
     let brokers = match line.target.as_str() {
-        "embedded" => Some(1),
+        "embedded" | OWN_PROCESS => Some(1),
         OWN_CLUSTER => Some(3),
         _ => line.environment.brokers,
     };

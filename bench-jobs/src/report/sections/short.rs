@@ -1,57 +1,42 @@
-//! The short form of a report, for the manual: how Felix stands beside NATS, a small table for each kind of comparison, and one chart
-//! for each sweep. Pure.
+//! The short form of a report, for the manual: charts and a few sentences, with the ratios first. All tables are folded. Pure.
 
-use felix_latency::units::grouped as digits;
-
-use super::comparisons::{ratio, unit};
+use super::comparisons::{self, Standing, ratio, unit};
 use super::trials::capitalized;
-use super::{answer, knee, machine, matrix, notices, sweeps, weaker};
-use crate::plan::Transport;
-use crate::report::figure::{Figure, Unit};
-use crate::report::model::{Block, Cell, Report, Section, Table};
+use super::{answer, knee, machine, matrix, notices, sweeps};
+use crate::report::figure::Unit;
+use crate::report::model::{Block, Report, Section};
 use crate::report::runs::{Runs, distinct, grouped};
 use crate::results::comparison::{self, ComparisonLine};
 
-/// The sections that have a row among the headlines, and its transport and name. The default transport comes first.
-const HEADLINES: [(comparison::Section, Transport, &str); 5] = [
-    (comparison::Section::Memory, Transport::Udp, "in memory, over UDP"),
-    (comparison::Section::Memory, Transport::Tcp, "in memory, over TCP"),
-    (
-        comparison::Section::Durable,
-        Transport::Udp,
-        "synced to one disk, over UDP",
-    ),
-    (
-        comparison::Section::Quorum,
-        Transport::Udp,
-        "synced to two of three disks, over UDP",
-    ),
-    (
-        comparison::Section::Patterns,
-        Transport::Udp,
-        "workers of a group, over UDP",
-    ),
-];
+/// The case and the opponent that lead. Smaller records and TLS would flatter Felix, because nats-server then writes 512 bytes at a time.
+const LEADING_CASE: &str = "/1to1-1024/";
+const LEADING_OPPONENT: &str = "/nats-plain";
 
 /// The report. `note` says what the results cannot know.
 pub(in crate::report) fn report(runs: &Runs<'_>, note: Option<&str>) -> Report {
     let sweep_runs = sweeps::SweepRun::all(&runs.sweeps);
     let matrices = matrix::Matrix::all(&runs.matrices);
-    let lines = runs.comparisons.iter().flat_map(|run| run.lines.iter().copied());
-    let mut compared = grouped(lines, |line| line.section);
-    compared.sort_by_key(|lines| lines[0].section);
+    let mut lines = Vec::from_iter(runs.comparisons.iter().flat_map(|run| run.lines.iter().copied()));
+    lines.sort_by_key(|line| {
+        let leads = [LEADING_CASE, LEADING_OPPONENT].map(|part| !line.name.contains(part));
+        (line.section, leads)
+    });
 
-    let mut top = answer::blocks(&matrices, &sweep_runs, &runs.comparisons);
-    top.extend(headlines(&compared).map(Block::Table));
+    let mut top = Vec::from_iter(lines.iter().filter_map(|line| lead(line)));
+    if top.is_empty() {
+        top = answer::blocks(&matrices, &sweep_runs, &runs.comparisons);
+    }
     top.extend(notices::blocks(runs, note));
-    let mut sections: Vec<_> = compared
+    let compared = grouped(lines.iter().copied(), |line| line.section);
+    let compared = compared
         .iter()
-        .map(|lines| section(lines[0].section.title(), comparisons(lines)))
-        .collect();
+        .map(|lines| section(lines[0].section.title(), ratios(lines)));
+    let mut sections = Vec::from_iter(compared);
     sections.extend([
-        section("The knee", with_first_charts(knee::blocks(&sweep_runs))),
-        section("Sweeps", with_first_charts(sweeps::blocks(&sweep_runs))),
-        section("The matrix", folded(with_first_charts(matrix::blocks(&matrices)))),
+        section("Where NATS wins", vec![defeats(&lines)]),
+        section("The knee", shortened(knee::blocks(&sweep_runs))),
+        section("Sweeps", shortened(sweeps::blocks(&sweep_runs))),
+        section("The matrix", shortened(matrix::blocks(&matrices))),
         section("The machine", facts(runs)),
     ]);
     Report::new(super::date(runs), top, sections)
@@ -65,136 +50,80 @@ fn section(title: &str, blocks: Vec<Block>) -> Section {
     }
 }
 
-fn table(id: &str, columns: &[&str], rows: Vec<Vec<Cell>>) -> Table {
-    Table {
-        id: id.into(),
-        title: capitalized(id),
-        columns: columns.iter().map(|&column| column.into()).collect(),
-        keys: 1,
-        rows,
-        folded: false,
-    }
+/// The sentence of a leading comparison.
+fn lead(line: &ComparisonLine) -> Option<Block> {
+    let leads = line.name.contains(LEADING_CASE) && line.name.contains(LEADING_OPPONENT);
+    let measured = line.measured.as_ref().filter(|_| leads)?;
+    Some(Block::Answer(format!(
+        "{}: Felix delivers {}, which is {} the {} of {}.",
+        capitalized(&line.workload),
+        unit(line.unit).text(measured.felix),
+        ratio(measured).full_text(),
+        line.figure,
+        line.against
+    )))
 }
 
-/// Each row spans all workloads of its section, so that none is picked for its ratio.
-fn headlines(sections: &[Vec<&ComparisonLine>]) -> Option<Table> {
-    let header = &sections.first()?[0].header;
-    let row = |&(section, transport, name): &(comparison::Section, Transport, &str)| {
-        let lines = sections.iter().find(|lines| lines[0].section == section)?;
-        // Only the pairs with another system say where they differ.
-        let rates = lines
-            .iter()
-            .filter(|line| line.transport == transport)
-            .filter(|line| line.differs.is_some() && line.unit.more_is_better());
-        let unmeasured = rates.clone().filter(|line| line.measured.is_none()).count();
-        let unmeasured = (unmeasured > 0).then(|| format!("{unmeasured} not measured"));
-        let rates: Vec<_> = rates
-            .filter_map(|line| Some((line, line.measured.as_ref()?)))
-            .collect();
-        let by_unit = grouped(&rates, |(line, _)| line.unit);
-        let highest = by_unit.iter().map(|all| {
-            let highest = all.iter().map(|(_, figures)| figures.felix).fold(0.0, f64::max);
-            unit(all[0].0.unit).text(highest)
-        });
-        let by_other = grouped(&rates, |(line, _)| line.against.clone());
-        let ratios = by_other.iter().map(|all| {
-            let mut ratios: Vec<f64> = all.iter().map(|(_, figures)| figures.ratio).collect();
-            ratios.sort_by(f64::total_cmp);
-            let ends = distinct([ratios[0], ratios[ratios.len() - 1]].map(|end| Unit::Ratio.text(end)));
-            format!("{} {}", ends.join(" to "), all[0].0.against)
-        });
-        let (highest, ratios): (Vec<_>, Vec<_>) = (highest.collect(), ratios.chain(unmeasured).collect());
-        (!rates.is_empty()).then(|| {
-            [name.into(), highest.join(", "), ratios.join("; ")]
-                .map(Cell::text)
-                .into()
-        })
-    };
-    let first = format!(
-        "Measured with {} on {} cores",
-        header.tool.version, header.environment.cpus
-    );
-    let columns = [
-        first.as_str(),
-        "Felix, up to",
-        "Throughput beside NATS at its best, by workload",
-    ];
-    Some(table(
-        "beside NATS",
-        &columns,
-        HEADLINES.iter().filter_map(row).collect(),
-    ))
-}
-
-/// The verdicts, the table, and where the sides differ.
-fn comparisons(lines: &[&ComparisonLine]) -> Vec<Block> {
-    let row = |line: &&ComparisonLine| {
-        let measured = line.measured.as_ref();
-        let side = |value: Option<f64>| Cell::from(value.map(|value| Figure::exact(unit(line.unit), value)));
-        let less = if line.unit.more_is_better() {
-            ""
-        } else {
-            ", less is better"
-        };
-        // The reason of a failure is left to the whole report, because it names paths of the machine.
-        let failed = line.failure.iter().map(|_| "not measured");
-        let remarks: Vec<&str> = failed.chain(line.warnings.iter().map(String::as_str)).collect();
-        vec![
-            Cell::text(format!("{}: {}{less}", capitalized(&line.workload), line.figure)),
-            side(measured.map(|figures| figures.felix)),
-            Cell::text(line.against_at_its_best()),
-            side(measured.map(|figures| figures.other)),
-            measured.map(ratio).into(),
-            Cell::text(remarks.join("; ")),
-        ]
-    };
-    let columns = ["Workload", "Felix", "Against", "Its figure", "Ratio", "Remarks"];
-    let mut blocks = weaker::verdicts(lines.iter().copied());
-    let rows = lines.iter().map(row).collect();
-    blocks.push(Block::Table(table(lines[0].section.title(), &columns, rows)));
-    let mtus = distinct(lines.iter().map(|line| digits(line.mtu.into()))).join(" and ");
-    let pairs = lines
+/// A chart of the rates and one of the times, where the sides differ, and the table.
+fn ratios(lines: &[&ComparisonLine]) -> Vec<Block> {
+    // How evenly workers share is no ratio between two systems.
+    let drawn = lines
         .iter()
-        .filter_map(|line| Some(line.measured.as_ref()?.pairs));
-    let pairs = pairs
-        .max()
-        .map_or_else(String::new, |pairs| format!("Medians of {pairs} pairs. "));
-    blocks.push(Block::Text(format!("{pairs}MTU {mtus} B.")));
-    blocks.push(Block::Facts(differences(lines)));
-    blocks
-}
-
-/// Each difference once. It is named after the other side, or after its workload if that side has further differences.
-fn differences(lines: &[&ComparisonLine]) -> Vec<(String, String)> {
-    let alike = grouped(lines.iter().copied(), |line| line.differs.clone());
-    let named = alike.iter().filter_map(|group| {
-        let first = group[0];
-        let has_further = lines
-            .iter()
-            .any(|line| line.against == first.against && line.differs != first.differs);
-        let name = if group.len() == 1 && has_further {
-            capitalized(&first.workload)
+        .filter(|line| line.unit != comparison::Unit::Records)
+        .map(|line| (*line, ""));
+    let alike = grouped(drawn, |(line, _)| line.unit.more_is_better());
+    let charts = alike.iter().map(|lines| {
+        let mut chart = comparisons::chart(lines, false);
+        let (id, title) = if lines[0].0.unit.more_is_better() {
+            ("rates", "rates, more is better")
         } else {
-            format!("Against {}", first.against)
+            ("times", "times, less is better")
         };
-        Some((name, first.differs.clone()?))
+        chart.id = format!("{}-{id}", chart.id);
+        chart.title = format!("{}: {title}", lines[0].0.section.title());
+        chart
     });
-    named.collect()
+    let differences = distinct(lines.iter().filter_map(|line| line.differs.clone()));
+    let mut table = comparisons::table(&Vec::from_iter(lines.iter().map(|line| (*line, ""))));
+    table.folded = true;
+    vec![
+        Block::Charts(charts.collect()),
+        Block::Text(differences.join(" ")),
+        Block::Table(table),
+    ]
 }
 
-/// Keeps the first of the charts that belong together. The folded tables have the figures of the others.
-fn with_first_charts(mut blocks: Vec<Block>) -> Vec<Block> {
+/// Each workload in which NATS is ahead by the whole confidence interval.
+fn defeats(lines: &[&ComparisonLine]) -> Block {
+    let is_nats = |line: &ComparisonLine| {
+        ["NATS", "JetStream"]
+            .iter()
+            .any(|name| line.against.contains(name))
+    };
+    let lost = lines
+        .iter()
+        .filter(|line| is_nats(line))
+        .filter_map(|line| Some((*line, line.measured.as_ref()?)))
+        .filter(|(line, measured)| Standing::of(line.unit, measured) == Standing::Behind);
+    let workloads = grouped(lost, |(line, _)| (line.section, line.workload.clone()));
+    let facts = workloads.iter().map(|all| {
+        let told = all.iter().map(|(line, measured)| {
+            let ratio = Unit::Ratio.text(measured.ratio);
+            format!("{ratio} the {} of {}", line.figure, line.against)
+        });
+        (capitalized(&all[0].0.workload), Vec::from_iter(told).join("; "))
+    });
+    Block::Facts(facts.collect())
+}
+
+/// Keeps the first of the charts that belong together, and folds the tables, which have the figures of the others. Captions have the
+/// conditions, so other text is left out.
+fn shortened(mut blocks: Vec<Block>) -> Vec<Block> {
+    blocks.retain(|block| !matches!(block, Block::Heading(_) | Block::Text(_)));
     for block in &mut blocks {
         if let Block::Charts(charts) = block {
             charts.truncate(1);
-        }
-    }
-    blocks
-}
-
-fn folded(mut blocks: Vec<Block>) -> Vec<Block> {
-    for block in &mut blocks {
-        if let Block::Table(table) = block {
+        } else if let Block::Table(table) = block {
             table.folded = true;
         }
     }

@@ -27,8 +27,7 @@ pub(super) fn blocks(sweeps: &[SweepRun<'_>]) -> Vec<Block> {
     if shown.is_empty() {
         return Vec::new();
     }
-    let text =
-        "Each sweep varies one thing. A line joins the medians of the trials, and its band is their range.";
+    let text = "Each sweep varies one thing. A line joins the medians of the trials, and its band is their range. Beside other systems, channels are only in the tables.";
     let mut blocks = vec![Block::Text(text.into())];
     let has_peers = shown.iter().any(|sweep_run| sweep_run.has_peers());
     if has_peers {
@@ -120,6 +119,13 @@ impl<'a> SweepRun<'a> {
             .chunk_by(|one, next| (one.series, one.system) == (next.series, next.system))
     }
 
+    /// Channels are drawn only alone. They cross no socket, and would squeeze the other lines into a strip.
+    fn drawn_curves(&self) -> impl Iterator<Item = &[points::Point<'a>]> {
+        let is_alone = self.points.iter().all(|point| point.system == System::Channels);
+        self.curves()
+            .filter(move |curve| is_alone || curve[0].system != System::Channels)
+    }
+
     /// What the first chart says about the first line of Felix: its peak, or how a latency changes.
     fn finding(&self) -> Option<String> {
         let (shown, curve) = (
@@ -174,8 +180,23 @@ impl<'a> SweepRun<'a> {
                 .collect(),
         );
         let spread = spread_words(self.points.iter().map(|point| point.trials.len()));
+        let sums = matches!(
+            self.sweep,
+            Sweep::Payload | Sweep::Rate | Sweep::Publishers | Sweep::Topics
+        );
+        let sums = if sums {
+            " Rates are sums over the subscribers."
+        } else {
+            ""
+        };
+        // Other systems are only measured on this machine.
+        let place = if self.has_peers() {
+            " Over loopback with its large packets."
+        } else {
+            ""
+        };
         format!(
-            "{}.{setups} {spread}{}",
+            "{}.{sums}{setups}{place} {spread}{}",
             capitalized(self.sweep.fixed()),
             outcomes.left_out()
         )
@@ -189,9 +210,12 @@ impl<'a> SweepRun<'a> {
             self.sweep.x_label()
         };
         let chart = |&figure: &sweep::Figure| {
-            let mut series: Vec<Series> = self.curves().map(|curve| self.series(curve, figure)).collect();
+            let mut series: Vec<Series> = self
+                .drawn_curves()
+                .map(|curve| self.series(curve, figure))
+                .collect();
             if figure == sweep::Figure::AckP50 {
-                series.extend(self.curves().map(|curve| Series {
+                series.extend(self.drawn_curves().map(|curve| Series {
                     name: format!("{}, Little's law", name(&curve[0])),
                     dashes: 2,
                     ..self.series(curve, sweep::Figure::Little)
