@@ -16,15 +16,15 @@ use std::{
 use felix_wire::Incarnation;
 
 use crate::{
-    disk::Disk,
-    journal::{
-        Journal,
-        file::JournalFile,
+    base::machine::{if_found, is_resource_exhausted},
+    files::{
+        disk::Disk,
+        journal_file::JournalFile,
         replay::{self, FILES, Failures},
     },
-    machine::{if_found, is_resource_exhausted},
-    paths::ShardKey,
-    shard_log::{ShardLog, Truncation},
+    formats::paths::ShardKey,
+    log::shard_log::{ShardLog, Truncation},
+    volume::journal::Journal,
 };
 pub(crate) use erase::ERASURE_DELAY;
 

@@ -5,9 +5,8 @@ use std::{io, time::Duration};
 
 use super::VolumeWorker;
 use crate::{
-    disk::Disk,
-    journal::{file::JournalFile, replay::FILES},
-    lock,
+    base::lock,
+    files::{disk::Disk, journal_file::JournalFile, replay::FILES},
 };
 
 /// How long expired records may stay in the journal. Retention removes segments all the time, so this bounds the extra writes.

@@ -5,8 +5,8 @@ use std::{io, mem, sync::Arc};
 
 use super::VolumeWorker;
 use crate::{
-    machine::{clone_error, is_resource_exhausted},
-    shard_log::{ShardLog, Truncation},
+    base::machine::{clone_error, is_resource_exhausted},
+    log::shard_log::{ShardLog, Truncation},
 };
 
 impl VolumeWorker {

@@ -1,0 +1,85 @@
+//! [`LogListener`]: the callbacks through which a log reports to its shard, and queries it.
+
+use felix_wire::{Batch, Nanos, Offset, Term};
+
+use crate::{formats::frame::MAX_INDEX, log::retention::Retention};
+
+/// The shard that a log belongs to. Its methods are called from the log's threads, and may call the log.
+pub trait LogListener: Send + Sync {
+    /// Recovery passes the shard's history to it, oldest first, so that the shard can rebuild its state.
+    fn replay(&self, replayed: Replayed<'_>);
+    /// Recovery is done. The log accepts batches from `end` on, and everything before `end` is synced.
+    fn opened(&self, end: End);
+    /// The log is synced up to `offset`.
+    fn synced_to(&self, offset: Offset);
+    /// The log could not be opened, or accepts no more batches. Batches that were not yet synced may or may not be stored.
+    fn failed(&self);
+    /// Callers that got [`ReserveError::Pending`](crate::ReserveError::Pending) may try again.
+    fn capacity_changed(&self);
+    /// A snapshot of the state that the shard has built from all synced batches. A later recovery replays it in place of those
+    /// batches.
+    fn summary(&self) -> Vec<u8>;
+    /// Whether retention may remove the batches below `offset` now. If not, the log asks again at the next tick. If the disk is
+    /// too full even for a control batch, the log removes them regardless.
+    fn may_remove_below(&self, offset: Offset) -> bool;
+    /// How many bytes of the log from `from` on are no records, and do not count for [`Retention::bytes`].
+    fn bytes_beside_records(&self, _from: Offset, _retention: Retention) -> u64 {
+        0
+    }
+    /// Retention has removed the batches below `offset`.
+    fn removed_below(&self, offset: Offset);
+    /// Whether the log is a replica. Other brokers may then have stamped its batches, so their field `synced` says nothing about
+    /// this disk.
+    fn is_replicated(&self) -> bool {
+        false
+    }
+    /// Whether Raft has committed everything before `end`, so that it will never be truncated. A state file is written only then.
+    fn is_committed(&self, _end: End) -> bool {
+        true
+    }
+    /// The hard state with this serial number is synced. It supersedes all earlier ones, which may still be reported later.
+    fn hard_state_synced(&self, _serial: u64) {}
+}
+
+/// A part of a shard's history, as recovery replays it.
+#[derive(Clone, Copy, Debug)]
+pub enum Replayed<'a> {
+    /// An earlier result of [`LogListener::summary`]. It covers all batches before the next replayed one.
+    Summary(&'a [u8]),
+    /// A batch of the log.
+    Batch(&'a Batch),
+    /// Batches are missing here, so the state that was replayed so far may be out of date.
+    Hole,
+}
+
+/// Where a log ends.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct End {
+    /// The offset of the next record.
+    pub offset: Offset,
+    /// The log index of the last batch. The first batch of a log has index 1.
+    pub index: u64,
+    /// The term of the last batch, or 0 if none is known.
+    pub term: Term,
+    /// The append time of the last batch, or 0 if none is known.
+    pub time: Nanos,
+}
+
+impl End {
+    pub(crate) fn after(batch: &Batch, index: u64) -> Self {
+        Self {
+            offset: batch.next_offset(),
+            index,
+            term: batch.stamp().term,
+            time: batch.append_time(),
+        }
+    }
+
+    /// Skips missing batches. The index advances by the number of offsets: each batch took at least one, so no index is used twice.
+    /// An absurd offset in a file cannot push the index so far that later batches would count as damaged.
+    pub(crate) fn skip_to(&mut self, offset: Offset) {
+        let headroom = (MAX_INDEX / 2).saturating_sub(self.index);
+        self.index += self.offset.distance_to(offset).min(headroom);
+        self.offset = offset;
+    }
+}

@@ -1,0 +1,249 @@
+//! Reads the synced batches of a log, by offset, log index or time. Every function here blocks.
+
+mod by_index;
+
+use std::{io, sync::Arc};
+
+use felix_wire::{Batch, Gap, GapReason, Lost, Nanos, Offset};
+
+use crate::{
+    base::machine::{Access, if_found},
+    formats::{
+        frame::{FramedBatch, Location},
+        offset_epoch::lost_between,
+        scanner::Scanner,
+    },
+    log::{
+        recovery::OFFSET_JUMP,
+        segments::{SegmentRange, Segments},
+        shard_log::ShardLog,
+    },
+};
+
+/// Bytes that are added to each batch when the size of a read is counted, for the header that the caller puts before it.
+const BATCH_OVERHEAD_BYTES: usize = 32;
+/// Maximum number of bytes that a search by time reads at once.
+const SEARCHED_AT_ONCE: usize = 256 << 10;
+
+/// The result of a read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Read {
+    /// Consecutive batches, of which the first holds the requested offset. The list is empty at the end of the log.
+    Batches(Vec<Batch>),
+    /// Records that were removed or are damaged.
+    Gap(Gap),
+}
+
+/// Reads one log. It holds neither a file nor a buffer between two calls, so any number of readers may wait.
+#[derive(Clone, Debug)]
+pub struct Reader {
+    log: Arc<ShardLog>,
+    /// The offset and location at which the last read ended.
+    known: Option<(Offset, Location)>,
+    /// The log index and the offset of the batch that follows the last read by index.
+    next_index: Option<(u64, Offset)>,
+}
+
+impl Reader {
+    /// Creates a reader. The log must have been opened.
+    pub const fn new(log: Arc<ShardLog>) -> Self {
+        Self {
+            log,
+            known: None,
+            next_index: None,
+        }
+    }
+
+    /// Reads from the offset `from` on: at most `bytes`, but at least one batch.
+    pub fn read(&mut self, from: Offset, bytes: usize) -> io::Result<Read> {
+        let mut missing_to = from;
+        let (span, in_memory) = self.log.contents(|segments, unwritten| {
+            (
+                segments
+                    .find(from, self.known)
+                    .map(|span| before_unwritten(span, unwritten)),
+                read_unwritten(unwritten, from, bytes),
+            )
+        });
+        if !in_memory.is_empty() {
+            return Ok(Read::Batches(in_memory));
+        }
+        if let Some(span) = span {
+            match self.read_span(span, from, bytes)? {
+                Ok(batches) => return Ok(Read::Batches(batches)),
+                Err(next_good) => missing_to = next_good,
+            }
+        }
+        // Look up the first offset after the read, because retention may have removed the segment meanwhile.
+        let first = self.log.segments(Segments::first_offset);
+        if let Some(gap) = lost_between(from, first.max(missing_to)) {
+            return Ok(Read::Gap(gap));
+        }
+        let (to, reason) = if from < first {
+            (first, GapReason::NotKept)
+        } else if from < missing_to {
+            self.log.record_damage(from..missing_to)?;
+            (missing_to, GapReason::Damaged)
+        } else {
+            return Ok(Read::Batches(Vec::new()));
+        };
+        // Most offsets of an offset jump never had a record, so the number of lost records is unknown. Half a jump is enough to
+        // count as one, because the reader may stand among its first offsets.
+        let is_offset_jump = reason == GapReason::Damaged
+            && from.distance_to(to) >= OFFSET_JUMP / 2
+            && !self.log.is_replicated();
+        Ok(Read::Gap(Gap {
+            from,
+            to: Some(to),
+            reason,
+            lost: if is_offset_jump {
+                Lost::Unknown
+            } else {
+                Lost::AtMost(from.distance_to(to))
+            },
+        }))
+    }
+
+    /// Returns the batches from `from` on. If no intact batch is there, `Err` has the next offset that may have one.
+    fn read_span(
+        &mut self,
+        span: SegmentRange,
+        from: Offset,
+        bytes: usize,
+    ) -> io::Result<Result<Vec<Batch>, Offset>> {
+        let Some(file) = if_found(
+            self.log
+                .disk
+                .open_segment(self.log.key, span.from.segment, Access::Read),
+        )?
+        else {
+            return Ok(Err(span.end_offset));
+        };
+        let mut scanner = Scanner::open(
+            self.log.disk.formats(self.log.key),
+            file,
+            span.from,
+            span.end_position,
+        )?;
+        let (mut batches, mut next, mut left) = (Vec::new(), from, bytes);
+        scanner.read_ahead_at_most(left);
+        while next < span.end_offset
+            && let Some(framed) = scanner.next()?
+        {
+            let (base, end) = (framed.batch.base_offset(), framed.batch.next_offset());
+            if base > next {
+                if !batches.is_empty() {
+                    break;
+                }
+                self.known = Some((base, framed.location));
+                return Ok(Err(base.min(span.end_offset)));
+            }
+            if end <= next {
+                continue;
+            }
+            (next, self.known) = (end, Some((end, framed.after())));
+            left = left.saturating_sub(framed.batch.len() + BATCH_OVERHEAD_BYTES);
+            batches.push(framed.batch);
+            scanner.read_ahead_at_most(left);
+            if scanner
+                .peek_length()?
+                .is_none_or(|length| length + BATCH_OVERHEAD_BYTES > left)
+            {
+                break;
+            }
+        }
+        Ok(if batches.is_empty() {
+            // A repair may have moved the batch.
+            self.known = None;
+            Err(span.end_offset)
+        } else {
+            Ok(batches)
+        })
+    }
+
+    /// The append time of the oldest batch that can be read.
+    pub fn oldest_time(&mut self) -> io::Result<Option<Nanos>> {
+        self.first_time_from(Offset::ZERO)
+    }
+
+    fn first_time_from(&mut self, mut from: Offset) -> io::Result<Option<Nanos>> {
+        loop {
+            match self.read(from, 0)? {
+                Read::Batches(batches) => return Ok(batches.first().map(Batch::append_time)),
+                Read::Gap(gap) => from = gap.to.unwrap_or(from),
+            }
+        }
+    }
+
+    /// The offset after the last batch that is known to be older than `time`. A reader that starts there gets a gap for all
+    /// missing records that might be of that time or later.
+    pub fn find_time(&mut self, time: Nanos) -> io::Result<Offset> {
+        let (end, bases) = self.log.segments(|segments| (segments.end(), segments.bases()));
+        let ends_in_damage = self.log.segments(|segments| {
+            segments
+                .damaged()
+                .last()
+                .is_some_and(|last| last.end == end.offset)
+        });
+        if Nanos(0) < end.time && end.time < time && !ends_in_damage {
+            return Ok(end.offset);
+        }
+        let (mut found, mut candidates) = (Offset::ZERO, &bases[..]);
+        while let Some(&middle) = candidates.get(candidates.len() / 2) {
+            if self.first_time_from(middle)?.is_some_and(|first| first < time) {
+                (found, candidates) = (middle, &candidates[candidates.len() / 2 + 1..]);
+            } else {
+                candidates = &candidates[..candidates.len() / 2];
+            }
+        }
+        let mut from = found;
+        while from < end.offset {
+            match self.read(from, SEARCHED_AT_ONCE)? {
+                Read::Gap(gap) => from = gap.to.unwrap_or(end.offset),
+                Read::Batches(batches) => {
+                    for batch in batches {
+                        if batch.append_time() >= time {
+                            return Ok(found);
+                        }
+                        (found, from) = (batch.next_offset(), batch.next_offset());
+                    }
+                }
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// Shortens `span` to the part that is written to the segment's file.
+pub(crate) fn before_unwritten(span: SegmentRange, unwritten: &[FramedBatch]) -> SegmentRange {
+    let first = unwritten
+        .first()
+        .filter(|first| first.location.segment == span.from.segment);
+    first.map_or(span, |first| SegmentRange {
+        end_position: first.location.position,
+        end_offset: first.batch.base_offset(),
+        ..span
+    })
+}
+
+/// Reads from the batches that are not yet written to their segment, if one of them holds `from`: at most `bytes`, but at least
+/// one batch.
+fn read_unwritten(unwritten: &[FramedBatch], from: Offset, bytes: usize) -> Vec<Batch> {
+    if unwritten
+        .first()
+        .is_none_or(|first| from < first.batch.base_offset())
+    {
+        return Vec::new();
+    }
+    let mut taken = 0;
+    let fits = |batch: &&Batch| {
+        taken += batch.len() + BATCH_OVERHEAD_BYTES;
+        taken <= bytes || batch.base_offset() <= from
+    };
+    let batches = unwritten.iter().map(|framed| &framed.batch);
+    batches
+        .skip_while(|batch| batch.next_offset() <= from)
+        .take_while(fits)
+        .cloned()
+        .collect()
+}

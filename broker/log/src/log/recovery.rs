@@ -1,0 +1,319 @@
+//! Opens the log of a shard. A clean stop leaves no mark, so every opening is a crash recovery.
+
+mod beginning;
+mod formats;
+mod offset_jump;
+pub(crate) mod scan;
+
+use std::io;
+
+use felix_wire::Offset;
+
+use crate::{
+    base::machine::{Access, FileInfo, if_found},
+    files::{
+        disk::{Disk, write_at_locations},
+        state_file::{Loaded, StateFile},
+    },
+    formats::{
+        frame::{Location, SegmentKey},
+        paths::ShardKey,
+        scanner::Scanner,
+        segment_header::HEADER_BYTES,
+    },
+    log::{
+        listener::{LogListener, Replayed},
+        retention::Age,
+        segments::{Segment, Segments},
+    },
+};
+use formats::{rewrite_headers, update_markers};
+pub use offset_jump::OFFSET_JUMP;
+use offset_jump::{add_segment, jump_offsets, replace_first_segment};
+use scan::{LogFolder, Scan};
+
+/// A log that is synced up to its end.
+pub(crate) struct Recovered {
+    pub(crate) segments: Segments,
+    /// The key of the last segment, if that is a direct one.
+    pub(crate) key: Option<SegmentKey>,
+    /// Whether the last segment has its format marker.
+    pub(crate) is_marked: bool,
+    /// Whether the state file is up to date.
+    pub(crate) is_saved: bool,
+    pub(crate) saved_to: Offset,
+}
+
+/// Finds the end of a log, replays its history to `listener`, and syncs it. Gives up as soon as `stops` returns true.
+pub(crate) fn recover(
+    disk: &Disk,
+    shard: ShardKey,
+    listener: &dyn LogListener,
+    stops: impl Fn() -> bool,
+) -> io::Result<Recovered> {
+    // Folders are created before their stream, so a missing folder means a lost log and not a new one.
+    let Some(mut folder) = if_found(LogFolder::list(&*disk.machine, &disk.root, shard))? else {
+        if !listener.is_replicated() {
+            return Err(io::Error::other(format!(
+                "the folder {shard} is missing; put it back and restart the broker, or delete the stream"
+            )));
+        }
+        listener.replay(Replayed::Hole);
+        return Ok(Recovered {
+            segments: Segments::default(),
+            key: None,
+            is_marked: false,
+            is_saved: true,
+            saved_to: Offset::ZERO,
+        });
+    };
+    for base in &folder.spares {
+        if_found(disk.machine.remove(&shard.spare(&disk.root, *base)))?;
+    }
+    let mut state = load_state(disk, shard)?;
+    if state.location == Location::NOWHERE {
+        reset_segments(disk, shard, &mut folder, &mut state)?;
+    }
+    let hard_state = disk.hard_states.of(shard);
+    folder.replica_watermark = listener.is_replicated().then_some(hard_state.synced_to);
+    let mut scan = replay(&folder, &state, hard_state.synced_to, listener, stops)?;
+    // A damaged journal does not count for a log that has never had a segment: it had nothing to lose.
+    let is_end_lost = scan.ends_in_damage()
+        || folder.missing_last(&state).is_some()
+        || (hard_state.is_end_lost() && !folder.segments.is_empty());
+    if scan.ends_in_damage() {
+        truncate_old_contents(disk, shard, &mut folder, scan.location)?;
+    } else {
+        truncate_torn_write(disk, shard, &mut folder, &scan)?;
+    }
+    if is_end_lost && !listener.is_replicated() {
+        jump_offsets(disk, shard, &mut folder, &mut scan)?;
+        listener.replay(Replayed::Hole);
+    } else if scan.ends_in_damage() {
+        // The name of a new segment prevents the damaged offsets from being used again.
+        add_segment(disk, shard, &mut folder, scan.end.offset)?;
+    }
+    scan.damaged
+        .extend(replace_first_segment(disk, shard, &mut folder)?);
+    sync_names(disk, shard, &folder)?;
+    let is_marked = update_markers(disk, shard, &folder)?;
+    rewrite_headers(disk, shard, &folder, &scan.damaged_headers)?;
+    let mut segments = Segments::new(with_ages(disk, shard, &folder.segments)?, scan.end);
+    let is_saved = scan.end == state.end && scan.damaged.is_empty();
+    for range in state.damaged.into_iter().chain(scan.damaged) {
+        tracing::error!(%shard, from = range.start.0, to = range.end.0, "records of the log are damaged");
+        segments.record_damage(range);
+    }
+    Ok(Recovered {
+        key: key_of_last(disk, shard, &segments)?,
+        segments,
+        is_marked,
+        is_saved,
+        saved_to: state.end.offset,
+    })
+}
+
+fn key_of_last(disk: &Disk, shard: ShardKey, segments: &Segments) -> io::Result<Option<SegmentKey>> {
+    let Some(last) = segments.last() else {
+        return Ok(None);
+    };
+    let file = disk.open_segment(shard, last.base, Access::Read)?;
+    Ok(disk.formats(shard).of(&file, last.base)?.key())
+}
+
+fn truncate_torn_write(
+    disk: &Disk,
+    shard: ShardKey,
+    folder: &mut LogFolder<'_>,
+    scan: &Scan,
+) -> io::Result<()> {
+    let Some((_, last)) = folder.segments.last_mut() else {
+        return Ok(());
+    };
+    rewrite_tail(disk, shard, scan)?;
+    let torn_bytes = scan.torn_bytes(last.length);
+    if torn_bytes > 0 {
+        tracing::info!(%shard, offset = scan.end.offset.0, torn_bytes, "an incomplete write was truncated from the log");
+    }
+    last.length = scan.location.position;
+    Ok(())
+}
+
+/// Truncates a last segment that ends in damage after its last intact batch, if it is a direct one. It is about to be closed, and
+/// may hold the old contents of a recycled file, which cannot be told from damaged bytes. A repair makes it grow again.
+fn truncate_old_contents(
+    disk: &Disk,
+    shard: ShardKey,
+    folder: &mut LogFolder<'_>,
+    from: Location,
+) -> io::Result<()> {
+    let Some((base, last)) = folder.segments.last_mut() else {
+        return Ok(());
+    };
+    let file = disk.open_segment(shard, *base, Access::Read)?;
+    let mut scanner = Scanner::open(disk.formats(shard), file, from, last.length)?;
+    if scanner.key().is_none() {
+        return Ok(());
+    }
+    let mut end = from.position.max(HEADER_BYTES);
+    while let Some(framed) = scanner.next()? {
+        end = framed.after().position;
+    }
+    last.length = last.length.min(end);
+    let file = disk.open_segment(shard, *base, Access::Write)?;
+    file.truncate(last.length)?;
+    // The age of a closed segment comes from this time. An error is ignored: the segment is then only kept for longer.
+    file.set_modified(last.modified).ok();
+    file.sync()
+}
+
+/// Syncs the folder, and makes sure that the marker names the first segment.
+fn sync_names(disk: &Disk, shard: ShardKey, folder: &LogFolder<'_>) -> io::Result<()> {
+    let Some(&(first, _)) = folder.segments.first() else {
+        return Ok(());
+    };
+    // A killed process may have created a segment without syncing the folder.
+    disk.sync_folder(shard)?;
+    if folder.marked_first != Some(first) {
+        disk.unmark_first(shard)?;
+        disk.mark_first(shard, first)?;
+    }
+    Ok(())
+}
+
+/// Replaces all segments with an empty one that begins at the end in the state file.
+fn reset_segments(
+    disk: &Disk,
+    shard: ShardKey,
+    folder: &mut LogFolder<'_>,
+    state: &mut StateFile,
+) -> io::Result<()> {
+    // A killed process may have replaced the state file without syncing the folder.
+    disk.sync_folder(shard)?;
+    disk.unmark_first(shard)?;
+    folder.marked_first = None;
+    for (base, _) in folder.segments.drain(..) {
+        disk.machine.remove(&shard.segment(&disk.root, base))?;
+    }
+    let base = state.end.offset;
+    disk.open_segment(shard, base, Access::Create)?.sync()?;
+    disk.sync_folder(shard)?;
+    folder
+        .segments
+        .push((base, disk.machine.info(&shard.segment(&disk.root, base))?));
+    state.location = Location::start_of(base);
+    state.save(disk, shard)
+}
+
+fn load_state(disk: &Disk, shard: ShardKey) -> io::Result<StateFile> {
+    Ok(match StateFile::load(&*disk.machine, &disk.root, shard)? {
+        Loaded::Good(state) => state,
+        Loaded::NeverWritten => StateFile::default(),
+        Loaded::Missing | Loaded::Damaged => {
+            tracing::warn!(%shard, "the state file is missing or damaged, so the whole log is read");
+            StateFile::default()
+        }
+    })
+}
+
+/// Replays to the listener the summary in the state file, and then the batches that the state file does not cover.
+fn replay(
+    folder: &LogFolder<'_>,
+    state: &StateFile,
+    synced_to: Offset,
+    listener: &dyn LogListener,
+    stops: impl Fn() -> bool,
+) -> io::Result<Scan> {
+    listener.replay(Replayed::Summary(&state.summary));
+    let mut replayed_to = state.end.offset;
+    let start = folder.start_after(state, synced_to)?;
+    let mut scan = folder.scan(start, state.end.offset.max(synced_to), |framed| {
+        if stops() {
+            return Err(io::Error::other("the broker stops"));
+        }
+        let batch = &framed.batch;
+        if batch.base_offset() > replayed_to {
+            listener.replay(Replayed::Hole);
+        }
+        if batch.base_offset() >= replayed_to {
+            listener.replay(Replayed::Batch(batch));
+            replayed_to = batch.next_offset();
+        }
+        Ok(())
+    })?;
+    if scan.end.offset > replayed_to {
+        listener.replay(Replayed::Hole);
+    }
+    if scan.end.offset == state.end.offset {
+        // The state file has the index, term and time of the last batch, even if that batch is gone.
+        scan.end = state.end;
+    }
+    // Append times must not go back, even if the offsets have jumped past the last batch and the clock was set back.
+    scan.end.time = scan.end.time.max(state.end.time);
+    Ok(scan)
+}
+
+/// Rewrites the batches above the watermark, truncates the segment after them, and syncs. A sync alone would prove nothing: after
+/// a failed sync, the kernel marks pages as clean that never reached the disk. A direct segment without batches loses its
+/// header here, and becomes an empty one of format 1.
+fn rewrite_tail(disk: &Disk, shard: ShardKey, scan: &Scan) -> io::Result<()> {
+    let file = disk.open_segment(shard, scan.location.segment, Access::Write)?;
+    let from = scan.unsynced().next().unwrap_or(scan.location);
+    let mut scanner = Scanner::open(disk.formats(shard), file.clone(), from, scan.location.position)?;
+    for location in scan.unsynced() {
+        // The kernel may have dropped such pages since the scan read them.
+        let framed = scanner.next()?.filter(|framed| framed.location == location);
+        let framed =
+            framed.ok_or_else(|| io::Error::other("the end of the log changed while it was read"))?;
+        write_at_locations(&*file, scanner.key(), &[framed])?;
+    }
+    file.truncate(scan.location.position)?;
+    file.sync()
+}
+
+/// Estimates the ages of the segments by the wall clock, which is the only clock that survives a restart. Retention reads their
+/// batches later if it needs an exact age.
+fn with_ages(disk: &Disk, shard: ShardKey, found: &[(Offset, FileInfo)]) -> io::Result<Vec<Segment>> {
+    let (wall_now, now) = (disk.machine.wall_time(), disk.machine.monotonic_time());
+    let Some((&(last, last_info), closed)) = found.split_last() else {
+        return Ok(Vec::new());
+    };
+    let mut segments = Vec::with_capacity(found.len());
+    for &(base, info) in closed {
+        let age = Age::by_wall_time(info.modified, wall_now, now).unwrap_or_else(|| {
+            // The file's time lies in the future. Correct it, or each restart would make the segment new again. An error is
+            // ignored: the segment is then only kept for longer.
+            disk.open_segment(shard, base, Access::Write)
+                .and_then(|file| file.set_modified(wall_now))
+                .ok();
+            Age::zero(now)
+        });
+        segments.push(Segment {
+            base,
+            bytes: info.length,
+            first: Age::UNKNOWN,
+            age,
+            has_exact_age: false,
+        });
+    }
+    let file = disk.open_segment(shard, last, Access::Read)?;
+    let mut scanner = Scanner::open(
+        disk.formats(shard),
+        file,
+        Location::start_of(last),
+        last_info.length,
+    )?;
+    scanner.read_ahead_at_most(0);
+    let age = scanner
+        .next()?
+        .and_then(|first| Age::by_wall_time(first.batch.append_time(), wall_now, now));
+    // A segment of unknown age is closed at once.
+    segments.push(Segment {
+        base: last,
+        bytes: last_info.length,
+        first: age.unwrap_or(Age::UNKNOWN),
+        age: Age::zero(now),
+        has_exact_age: false,
+    });
+    Ok(segments)
+}

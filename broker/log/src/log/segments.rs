@@ -1,0 +1,327 @@
+//! What is kept in memory about the synced part of a log: its segments, its end, its damage, and the locations of some recent
+//! batches.
+
+use std::{collections::VecDeque, ops::Range, time::Duration};
+
+use felix_wire::Offset;
+
+use crate::{
+    formats::frame::Location,
+    log::{
+        listener::End,
+        retention::{Age, ClockReading, Retention},
+    },
+};
+
+/// The distance in bytes between two hints (remembered locations). With them, a subscriber that has just fallen out of the ring
+/// need not search its segment from the beginning.
+const HINT_DISTANCE: u64 = 1 << 20;
+const MAX_HINTS: usize = 256;
+/// Maximum number of damaged ranges in the list; further ones are merged with their neighbours. Subscribers still get exact gaps.
+const MAX_DAMAGED: usize = 64;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Segment {
+    pub(crate) base: Offset,
+    pub(crate) bytes: u64,
+    /// An upper bound for the age of its first batch.
+    pub(crate) first: Age,
+    /// The age of its last batch if `has_exact_age` is set, and otherwise that of its file.
+    pub(crate) age: Age,
+    pub(crate) has_exact_age: bool,
+}
+
+/// The part of a segment in which to look for an offset.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SegmentRange {
+    pub(crate) from: Location,
+    pub(crate) end_position: u64,
+    pub(crate) end_offset: Offset,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Segments {
+    /// When the log was opened.
+    pub(crate) opened: ClockReading,
+    list: VecDeque<Segment>,
+    bytes: u64,
+    end: End,
+    /// The offset, location and log index of some recent batches.
+    hints: VecDeque<(Offset, Location, u64)>,
+    damaged: Vec<Range<Offset>>,
+    /// Damaged offsets that a repair has given up on.
+    given_up: Vec<Range<Offset>>,
+}
+
+impl Segments {
+    pub(crate) fn new(list: Vec<Segment>, end: End) -> Self {
+        Self {
+            bytes: list.iter().map(|segment| segment.bytes).sum(),
+            list: list.into(),
+            end,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn first_offset(&self) -> Offset {
+        self.list.front().map_or(self.end.offset, |first| first.base)
+    }
+
+    pub(crate) const fn end(&self) -> End {
+        self.end
+    }
+
+    /// Where the last segment ends.
+    pub(crate) fn end_location(&self) -> Location {
+        self.last().map_or_else(Location::default, |last| Location {
+            segment: last.base,
+            position: last.bytes,
+        })
+    }
+
+    pub(crate) fn last(&self) -> Option<&Segment> {
+        self.list.back()
+    }
+
+    /// The segments that begin at `base` or later.
+    pub(crate) fn starting_at(&self, base: Offset) -> impl Iterator<Item = Segment> {
+        self.list
+            .range(self.list.partition_point(|segment| segment.base < base)..)
+            .copied()
+    }
+
+    pub(crate) fn bases(&self) -> Vec<Offset> {
+        self.list.iter().map(|segment| segment.base).collect()
+    }
+
+    pub(crate) const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub(crate) fn damaged(&self) -> &[Range<Offset>] {
+        &self.damaged
+    }
+
+    /// Closes the last segment and begins an empty one.
+    pub(crate) fn begin_segment(&mut self, now: Duration) {
+        let age = Age::zero(now);
+        self.list.push_back(Segment {
+            base: self.end.offset,
+            bytes: 0,
+            first: age,
+            age,
+            has_exact_age: true,
+        });
+    }
+
+    /// Records that the last segment is now synced up to `location`. The ages are those of the first and the last new batch.
+    pub(crate) fn extend(&mut self, end: End, location: Location, [first, age]: [Age; 2]) {
+        let Some(last) = self.list.back_mut() else { return };
+        if last.bytes == 0 {
+            last.first = first;
+        }
+        (last.age, last.has_exact_age) = (age, true);
+        if last.bytes / HINT_DISTANCE != location.position / HINT_DISTANCE {
+            if self.hints.len() == MAX_HINTS {
+                self.hints.pop_front();
+            }
+            self.hints.push_back((end.offset, location, end.index + 1));
+        }
+        self.bytes += location.position - last.bytes;
+        last.bytes = location.position;
+        self.end = end;
+    }
+
+    /// Where to look for `offset`; `None` if it was removed. `known` is an additional hint from the caller.
+    pub(crate) fn find(&self, offset: Offset, known: Option<(Offset, Location)>) -> Option<SegmentRange> {
+        let after = self.list.partition_point(|segment| segment.base <= offset);
+        let segment = self.list.get(after.checked_sub(1)?)?;
+        let hints = self
+            .hints
+            .iter()
+            .map(|&(at, location, _)| (at, location))
+            .chain(known);
+        let nearest = hints
+            .filter(|(at, location)| *at <= offset && location.segment == segment.base)
+            .max();
+        Some(SegmentRange {
+            from: nearest.map_or_else(|| Location::start_of(segment.base), |(_, location)| location),
+            end_position: segment.bytes,
+            end_offset: self.list.get(after).map_or(self.end.offset, |next| next.base),
+        })
+    }
+
+    /// The offset of the last hint whose log index is at most `index`.
+    pub(crate) fn hint_for(&self, index: u64) -> Option<Offset> {
+        self.hints.iter().rfind(|hint| hint.2 <= index).map(|hint| hint.0)
+    }
+
+    /// The offsets of the oldest segment, if retention has to remove it. The last segment always stays, because its name is the
+    /// offset at which the log continues.
+    pub(crate) fn expired(&self, retention: &Retention, now: Duration) -> Option<Range<Offset>> {
+        let (oldest, next) = (self.list.front()?, self.list.get(1)?);
+        let age = if oldest.has_exact_age {
+            oldest.age.at(now)
+        } else {
+            Duration::ZERO
+        };
+        retention
+            .removes(age, self.bytes - oldest.bytes)
+            .then_some(oldest.base..next.base)
+    }
+
+    /// The two oldest segments, if their batches have to be read to decide whether the first has expired.
+    pub(crate) fn needs_age_probe(&self, retention: &Retention, now: Duration) -> Option<(Segment, Segment)> {
+        let (oldest, next) = (self.list.front()?, self.list.get(1)?);
+        let may_be_old = !oldest.has_exact_age && oldest.first.at(now) >= retention.age;
+        (may_be_old && self.expired(retention, now).is_none()).then_some((*oldest, *next))
+    }
+
+    pub(crate) fn replace_oldest(&mut self, probed: Segment) {
+        if let Some(oldest) = self.list.front_mut() {
+            *oldest = probed;
+        }
+    }
+
+    pub(crate) fn remove_oldest(&mut self) {
+        self.bytes -= self.list.pop_front().map_or(0, |oldest| oldest.bytes);
+        let first = self.first_offset();
+        self.damaged.retain(|range| range.end > first);
+        self.given_up.retain(|range| range.end > first);
+    }
+
+    /// Whether all these offsets are known to be damaged.
+    pub(crate) fn is_damaged(&self, range: &Range<Offset>) -> bool {
+        self.damaged
+            .iter()
+            .any(|known| known.start <= range.start && range.end <= known.end)
+    }
+
+    /// Records that these offsets cannot be read. Returns false if that was already known.
+    pub(crate) fn record_damage(&mut self, range: Range<Offset>) -> bool {
+        if self.is_damaged(&range) || range.end <= self.first_offset() {
+            return false;
+        }
+        add_range(&mut self.damaged, range);
+        true
+    }
+
+    /// Records that these offsets can be read again.
+    pub(crate) fn clear_damage(&mut self, good: Range<Offset>) {
+        if good.is_empty() {
+            return;
+        }
+        let beside = |known: &Range<Offset>| {
+            [
+                known.start..known.end.min(good.start),
+                known.start.max(good.end)..known.end,
+            ]
+        };
+        let left: Vec<_> = self
+            .damaged
+            .iter()
+            .flat_map(beside)
+            .filter(|range| !range.is_empty())
+            .collect();
+        if left.len() > MAX_DAMAGED {
+            return self.give_up(good);
+        }
+        self.damaged = left;
+    }
+
+    pub(crate) fn give_up(&mut self, range: Range<Offset>) {
+        add_range(&mut self.given_up, range);
+    }
+
+    pub(crate) fn lost_until(&self, offset: Offset) -> Option<Offset> {
+        self.given_up
+            .iter()
+            .find(|range| range.contains(&offset))
+            .map(|range| range.end)
+    }
+
+    pub(crate) fn awaits_repair_from(&self, from: Offset) -> Option<Offset> {
+        self.damaged.iter().find_map(|range| {
+            let start = range.start.max(from).max(self.first_offset());
+            Some(self.lost_until(start).unwrap_or(start)).filter(|start| *start < range.end)
+        })
+    }
+
+    /// Records that a repair has written a segment up to `location`, which may lie beyond its former end. Its hints are dropped,
+    /// because a repair leaves out padding.
+    pub(crate) fn record_repair(&mut self, location: Location) {
+        self.hints.retain(|(_, hint, _)| hint.segment != location.segment);
+        if let Some(segment) = self
+            .list
+            .iter_mut()
+            .find(|segment| segment.base == location.segment)
+        {
+            self.bytes += location.position.saturating_sub(segment.bytes);
+            segment.bytes = segment.bytes.max(location.position);
+        }
+    }
+}
+
+/// Adds a range to a sorted list of at most [`MAX_DAMAGED`] ranges. Ranges that touch are merged.
+fn add_range(list: &mut Vec<Range<Offset>>, mut range: Range<Offset>) {
+    list.retain(|known| {
+        let is_disjoint = known.end < range.start || range.end < known.start;
+        if !is_disjoint {
+            range = range.start.min(known.start)..range.end.max(known.end);
+        }
+        is_disjoint
+    });
+    let at = list.partition_point(|known| known.start < range.start);
+    list.insert(at, range);
+    if list.len() > MAX_DAMAGED {
+        list[MAX_DAMAGED - 1].end = list[MAX_DAMAGED].end;
+        list.truncate(MAX_DAMAGED);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn end(offset: u64) -> End {
+        End {
+            offset: Offset(offset),
+            ..End::default()
+        }
+    }
+
+    #[test]
+    fn a_search_begins_at_the_nearest_known_location_of_the_right_segment() {
+        let (mut segments, now) = (Segments::default(), Duration::ZERO);
+        let location = |mebibytes: usize| Location::default().plus(mebibytes << 20);
+        segments.begin_segment(now);
+        segments.extend(end(10), location(1), [Age::zero(now); 2]);
+        segments.extend(end(20), location(2), [Age::zero(now); 2]);
+        segments.begin_segment(now);
+        let from = |offset, known| segments.find(Offset(offset), known).unwrap().from;
+        assert_eq!(
+            [from(9, None), from(10, None), from(19, None)],
+            [location(0), location(1), location(1)]
+        );
+        let known = Some((Offset(15), location(1).plus(7)));
+        assert_eq!(
+            [from(14, known), from(15, known)],
+            [location(1), location(1).plus(7)]
+        );
+        assert_eq!(from(20, known), Location::start_of(Offset(20)));
+    }
+
+    #[test]
+    fn damage_is_recorded_once_and_its_list_is_bounded() {
+        let mut segments = Segments::default();
+        let range = |from, to| Offset(from)..Offset(to);
+        assert!(segments.record_damage(range(3, 5)) && segments.record_damage(range(1, 5)));
+        assert!(!segments.record_damage(range(2, 5)));
+        assert_eq!(segments.damaged(), [range(1, 5)]);
+        for from in 1..1000 {
+            assert!(segments.record_damage(range(10 * from, 10 * from + 1)));
+        }
+        assert_eq!(segments.damaged().len(), MAX_DAMAGED);
+        assert_eq!(segments.damaged()[MAX_DAMAGED - 1].end, Offset(9991));
+    }
+}

@@ -1,0 +1,413 @@
+//! [`ShardLog`]: the log of one shard, as the shard uses it. No method in this file touches the disk or waits for it. The
+//! volume's threads do that work, in the submodules.
+
+mod commit;
+mod damage;
+mod inbox;
+mod maintenance;
+mod seal;
+mod spares;
+mod stall;
+mod truncate;
+mod unwritten;
+mod write_slot;
+mod writer;
+
+use std::{
+    fmt, io,
+    ops::Range,
+    sync::{Arc, Mutex, MutexGuard, Weak, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use felix_wire::{Batch, Nanos, Offset};
+
+use crate::{
+    base::{lock, queue::Queue},
+    files::{
+        disk::{Disk, hard_states::HardState},
+        state_file::StateFile,
+    },
+    formats::{frame::FramedBatch, paths::ShardKey},
+    log::{commit_order::MAX_IN_FLIGHT, listener::LogListener, retention::Retention, segments::Segments},
+    volume::worker::Job,
+};
+pub use commit::PendingCommit;
+pub(crate) use commit::SegmentCommit;
+pub use inbox::{BatchKind, ReserveError};
+use inbox::{Inbox, Tasks};
+use spares::Spares;
+use stall::Stall;
+use truncate::PendingTruncation;
+pub use truncate::Truncation;
+use unwritten::Unwritten;
+pub(crate) use write_slot::WriteSlot;
+use writer::Writer;
+
+/// The work queues of the volume's threads. A log is in `journal` or in `segments`, never in both.
+#[derive(Default)]
+pub(crate) struct Queues {
+    /// Logs with a small commit. `None` wakes the thread without a log, for queued hard states.
+    pub(crate) journal: Queue<Option<Arc<ShardLog>>>,
+    /// Logs with a large commit, or with [`Tasks`].
+    pub(crate) segments: Queue<Arc<ShardLog>>,
+    /// Logs with work that no commit should wait for: recovery, state files and retention.
+    pub(crate) maintenance: Queue<Arc<ShardLog>>,
+    /// Jobs that concern the whole volume.
+    pub(crate) jobs: Queue<Job>,
+}
+
+/// The log of one shard.
+pub struct ShardLog {
+    pub(crate) key: ShardKey,
+    pub(crate) disk: Arc<Disk>,
+    queues: Arc<Queues>,
+    listener: Weak<dyn LogListener>,
+    /// Held briefly, and never during a file operation or a call of the listener.
+    shared: Mutex<Shared>,
+    /// The thread that holds this lock has the log's [`WriteSlot`]. `None` unless the log is open.
+    writer: Mutex<Option<Writer>>,
+    /// Held by the thread that does the maintenance. It is locked before `writer`.
+    maintenance: Mutex<()>,
+}
+
+struct Shared {
+    /// Never `Full`: that state is derived from `inbox` and `stall`.
+    state: ShardState,
+    failure: Option<String>,
+    stall: Option<Stall>,
+    /// The truncation to carry out before the next recovery.
+    truncation: Option<PendingTruncation>,
+    /// A segment that retention has dropped from `segments`, until the removal of its file is synced.
+    removing: Option<Offset>,
+    inbox: Inbox,
+    segments: Segments,
+    spares: Spares,
+    unwritten: Unwritten,
+    retention: Retention,
+    is_sealed: bool,
+    is_learner: bool,
+    /// When the log was queued for its write slot. `None` if it is not queued, and no thread works on that request.
+    write_slot_requested_at: Option<Duration>,
+    is_maintenance_queued: bool,
+    /// The number of ticks since the last change that the state file lacks. `None` if the state file is up to date.
+    unsaved_for: Option<u32>,
+    /// What the next maintenance writes to the state file.
+    to_save: Option<StateFile>,
+    /// The state file covers the batches below this offset.
+    saved_to: Offset,
+}
+
+/// The state of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ShardState {
+    /// The log is being recovered.
+    Opening,
+    /// The log can be written and read.
+    Open,
+    /// The log can be read. It can be written again as soon as disk space, file descriptors and memory allow.
+    Full,
+    /// The log can only be read, because a write or a sync has failed or because it was closed.
+    Failed,
+    /// The log could not be opened.
+    Unreadable,
+}
+
+impl ShardState {
+    /// Every state.
+    pub const ALL: [Self; 5] = [
+        Self::Opening,
+        Self::Open,
+        Self::Full,
+        Self::Failed,
+        Self::Unreadable,
+    ];
+
+    /// The name that users see.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Opening => "opening",
+            Self::Open => "open",
+            Self::Full => "full",
+            Self::Failed => "failed",
+            Self::Unreadable => "unreadable",
+        }
+    }
+}
+
+/// A snapshot of the status of a log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Status {
+    /// Its state.
+    pub state: ShardState,
+    /// Why it has failed or is unreadable.
+    pub failure: Option<String>,
+    /// If the log is stalled, the error of the operation that it retries: disk space, file descriptors or memory ran out.
+    pub stall_reason: Option<String>,
+    /// The offsets that are retained and synced.
+    pub offsets: Range<Offset>,
+    /// The length of its segments in bytes.
+    pub bytes: u64,
+    /// The number of its spare files, which `bytes` leaves out.
+    pub spare_files: usize,
+    /// The offsets that recovery or a reader has found damaged.
+    pub damaged: Vec<Range<Offset>>,
+}
+
+impl Status {
+    /// Whether the log was closed cleanly, as when its broker stops or its shard has moved. This is no failure.
+    pub fn is_closed(&self) -> bool {
+        self.state == ShardState::Failed && self.failure.is_none()
+    }
+}
+
+/// The permit to append one batch, for which space is reserved. The log is locked until the permit is used or dropped.
+pub struct AppendPermit<'a> {
+    log: &'a Arc<ShardLog>,
+    shared: MutexGuard<'a, Shared>,
+}
+
+impl AppendPermit<'_> {
+    /// Appends the batch that the space was reserved for. Its offsets must follow those of the previous batch.
+    pub fn append(mut self, batch: Batch) {
+        self.shared.inbox.push(batch);
+        self.log.request_write_slot(self.shared);
+    }
+}
+
+impl ShardLog {
+    pub(crate) fn new(
+        key: ShardKey,
+        retention: Retention,
+        listener: Weak<dyn LogListener>,
+        disk: Arc<Disk>,
+        queues: Arc<Queues>,
+    ) -> Self {
+        let shared = Shared {
+            state: ShardState::Opening,
+            failure: None,
+            stall: None,
+            truncation: None,
+            removing: None,
+            inbox: Inbox::default(),
+            segments: Segments::default(),
+            spares: Spares::default(),
+            unwritten: Unwritten::new(Arc::clone(&disk.unwritten_bytes)),
+            retention,
+            is_sealed: false,
+            is_learner: false,
+            write_slot_requested_at: None,
+            is_maintenance_queued: false,
+            unsaved_for: None,
+            to_save: None,
+            saved_to: Offset::ZERO,
+        };
+        Self {
+            key,
+            disk,
+            queues,
+            listener,
+            shared: Mutex::new(shared),
+            writer: Mutex::default(),
+            maintenance: Mutex::default(),
+        }
+    }
+
+    /// Reserves space for a batch of `length` bytes, so that a full disk refuses the batch and not its write. After a snapshot
+    /// or a reflink copy the write may still need new blocks, and the log then stalls.
+    pub fn reserve(
+        self: &Arc<Self>,
+        length: usize,
+        kind: BatchKind,
+    ) -> Result<AppendPermit<'_>, ReserveError> {
+        let mut shared = self.shared();
+        match shared.state {
+            ShardState::Open if shared.is_sealed => return Err(ReserveError::Pending),
+            ShardState::Open if shared.stall.is_some() => return Err(ReserveError::Full),
+            ShardState::Open | ShardState::Full => {}
+            ShardState::Opening => return Err(ReserveError::Pending),
+            ShardState::Failed | ShardState::Unreadable => return Err(ReserveError::Failed),
+        }
+        if let Err(error) = shared.inbox.request_capacity(length, kind) {
+            self.request_write_slot(shared);
+            return Err(error);
+        }
+        Ok(AppendPermit { log: self, shared })
+    }
+
+    /// Like [`Self::reserve`], for a batch that already has its append time. This begins a new segment if the current one would
+    /// span too much time. A replica that catches up gets the batches of many days at once, and retention could not remove the
+    /// old ones if they shared a segment with new ones.
+    pub fn reserve_for(
+        self: &Arc<Self>,
+        batch: &Batch,
+        kind: BatchKind,
+    ) -> Result<AppendPermit<'_>, ReserveError> {
+        let AppendPermit { mut shared, .. } = self.reserve(batch.len(), kind)?;
+        let span = |first: Nanos| Duration::from_nanos(batch.append_time().0.saturating_sub(first.0));
+        if shared
+            .inbox
+            .first_time
+            .is_some_and(|first| shared.retention.closes(span(first)))
+        {
+            shared.inbox.tasks.close_segment = true;
+            shared.inbox.tasks.reserve = true;
+            self.request_write_slot(shared);
+            return Err(ReserveError::Pending);
+        }
+        Ok(AppendPermit { log: self, shared })
+    }
+
+    /// Queues a hard state to be synced, in no particular order with the queued batches. The log must be open. Returns the serial
+    /// number that [`LogListener::hard_state_synced`] will report.
+    pub fn save_hard_state(self: &Arc<Self>, hard_state: HardState) -> u64 {
+        let (serial, is_first) = self.disk.hard_states.push(self, hard_state);
+        if is_first {
+            self.queues.journal.push(None);
+        }
+        serial
+    }
+
+    /// The last hard state that was written. The one that a log is opened with is synced.
+    pub fn hard_state(&self) -> HardState {
+        self.disk.hard_states.of(self.key)
+    }
+
+    /// A counter that rises while the volume finishes syncs, however long this log waits for its write slot. It is never 0.
+    pub fn volume_progress(&self) -> u64 {
+        self.disk.progress.load(Relaxed)
+    }
+
+    /// Whether a thread is writing or syncing batches of this log.
+    pub fn is_committing(&self) -> bool {
+        self.shared().inbox.commits_in_flight > 0
+    }
+
+    /// How long ago the log requested its write slot, if a thread has yet to finish the work that needs it.
+    pub fn write_slot_time(&self) -> Duration {
+        let asked_at = self.shared().write_slot_requested_at;
+        asked_at.map_or(Duration::ZERO, |then| {
+            self.disk.machine.monotonic_time().saturating_sub(then)
+        })
+    }
+
+    /// How long the oldest file operation on the volume has been running. Time in a queue does not count.
+    pub fn longest_operation(&self) -> Duration {
+        self.disk.instrumented.longest_operation()
+    }
+
+    /// A learner's records must leave twice the margin of free space, so that they never make the other logs refuse records.
+    pub fn set_learner(&self, is_learner: bool) {
+        self.shared().is_learner = is_learner;
+    }
+
+    /// What the log keeps.
+    pub fn retention(&self) -> Retention {
+        self.shared().retention
+    }
+
+    /// Changes the retention, from the next tick on.
+    pub fn set_retention(&self, retention: Retention) {
+        self.shared().retention = retention;
+    }
+
+    /// The `state` of [`Self::status`]. This call is cheaper.
+    pub fn state(&self) -> ShardState {
+        let shared = self.shared();
+        let is_full = shared.state == ShardState::Open && (shared.inbox.is_full() || shared.stall.is_some());
+        if is_full { ShardState::Full } else { shared.state }
+    }
+
+    /// The current status of the log.
+    pub fn status(&self) -> Status {
+        let state = self.state();
+        let shared = self.shared();
+        Status {
+            state,
+            failure: shared.failure.clone(),
+            stall_reason: shared.stall.as_ref().map(|stall| stall.error.to_string()),
+            offsets: shared.segments.first_offset()..shared.segments.end().offset,
+            bytes: shared.segments.bytes(),
+            spare_files: shared.spares.count(),
+            damaged: shared.segments.damaged().to_vec(),
+        }
+    }
+
+    /// Calls `inspect` with the segments, and with the synced batches that are not yet written to the last segment's file.
+    pub(crate) fn contents<T>(&self, inspect: impl FnOnce(&Segments, &[FramedBatch]) -> T) -> T {
+        let shared = self.shared();
+        inspect(&shared.segments, shared.unwritten.batches())
+    }
+
+    pub(crate) fn segments<T>(&self, inspect: impl FnOnce(&Segments) -> T) -> T {
+        inspect(&self.shared().segments)
+    }
+
+    /// Records damage that a reader has found. In a failed or stalled log new damage is an error instead, so that no reader skips
+    /// those records: the kernel may have dropped pages that the journal will restore.
+    pub(crate) fn record_damage(&self, range: Range<Offset>) -> io::Result<()> {
+        let mut shared = self.shared();
+        if let Some(failure) = &shared.failure
+            && !shared.segments.is_damaged(&range)
+        {
+            return Err(io::Error::other(format!(
+                "records are missing since the log has failed ({failure}); restart the broker"
+            )));
+        }
+        if !shared.segments.is_damaged(&range) {
+            shared.check_not_waiting()?;
+        }
+        if shared.segments.record_damage(range.clone()) {
+            shared.unsaved_for.get_or_insert(0);
+            drop(shared);
+            tracing::error!(shard = %self.key, from = range.start.0, to = range.end.0, "records of the log are damaged");
+        }
+        Ok(())
+    }
+
+    /// Queues the log for the thread that can do its pending work, unless it is already queued or being written.
+    fn request_write_slot(self: &Arc<Self>, mut shared: MutexGuard<'_, Shared>) {
+        let bytes = shared.inbox.journal_bytes();
+        let has_tasks = shared.inbox.tasks != Tasks::default();
+        let may_work = shared.state == ShardState::Open && !shared.waits_for_retry();
+        let is_large = bytes > self.disk.sizes.small_commit;
+        // A further commit must be large by itself. Otherwise commits would shrink, and each batch would cost more syncs.
+        let may_commit = match shared.inbox.commits_in_flight {
+            0 => bytes > 0,
+            commits => is_large && commits < MAX_IN_FLIGHT,
+        };
+        if shared.write_slot_requested_at.is_some() || !may_work || !(may_commit || has_tasks) {
+            return;
+        }
+        shared.write_slot_requested_at = Some(self.disk.machine.monotonic_time());
+        drop(shared);
+        if has_tasks || is_large {
+            self.queues.segments.push(Arc::clone(self));
+        } else {
+            self.queues.journal.push(Some(Arc::clone(self)));
+        }
+    }
+
+    /// Called when a thread is done with a log that it took from a queue. Queues the log again if more work is pending.
+    pub(crate) fn release_write_slot(self: &Arc<Self>) {
+        let mut shared = self.shared();
+        shared.write_slot_requested_at = None;
+        self.request_write_slot(shared);
+    }
+
+    pub(crate) fn notify(&self, callback: impl FnOnce(&dyn LogListener)) {
+        if let Some(listener) = self.listener.upgrade() {
+            callback(&*listener);
+        }
+    }
+
+    fn shared(&self) -> MutexGuard<'_, Shared> {
+        lock(&self.shared)
+    }
+}
+
+impl fmt::Debug for ShardLog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "ShardLog({})", self.key)
+    }
+}

@@ -1,0 +1,63 @@
+//! Sealing pauses appends while the tail of a log is copied to another volume. The log stays open, so that it can continue at
+//! once if the move is cancelled.
+
+use std::{io, sync::Arc};
+
+use felix_wire::Offset;
+
+use super::{ShardLog, ShardState};
+use crate::files::state_file::StateFile;
+
+impl ShardLog {
+    /// Accepts no more batches: reservations fail with `Pending`. Batches that were already accepted are synced as usual.
+    pub fn seal(&self) {
+        self.shared().is_sealed = true;
+    }
+
+    /// Accepts batches again.
+    pub fn unseal(&self) {
+        self.shared().is_sealed = false;
+        self.notify(|listener| listener.capacity_changed());
+    }
+
+    /// Whether the log is between [`Self::seal`] and [`Self::unseal`].
+    pub fn is_sealed(&self) -> bool {
+        self.shared().is_sealed
+    }
+
+    /// Fails unless the log is open, and has neither failed nor is waiting for a retry after a stall.
+    pub(crate) fn check_open(&self) -> io::Result<()> {
+        let shared = self.shared();
+        match (shared.state, &shared.failure) {
+            (ShardState::Open, _) => shared.check_not_waiting(),
+            (_, Some(failure)) => Err(io::Error::other(format!(
+                "the log has failed ({failure}); restart its broker"
+            ))),
+            (_, None) => Err(io::Error::other("the log is not open")),
+        }
+    }
+
+    /// Writes all accepted batches of a sealed log to its segment. Returns the log's first offset, and a state file for its end.
+    /// Blocks.
+    pub(crate) fn final_state(self: &Arc<Self>) -> io::Result<(Offset, StateFile)> {
+        let listener = self
+            .listener
+            .upgrade()
+            .ok_or_else(|| io::Error::other("the shard has ended"))?;
+        let mut write_slot = self.write_slot();
+        self.check_open()?;
+        write_slot
+            .commit_to_segment()
+            .inspect_err(|error| write_slot.fail(error))?;
+        let summary = listener.summary();
+        Ok(self.segments(|segments| {
+            let state = StateFile {
+                end: segments.end(),
+                location: segments.end_location(),
+                damaged: segments.damaged().to_vec(),
+                summary,
+            };
+            (segments.first_offset(), state)
+        }))
+    }
+}
