@@ -1,6 +1,9 @@
-//! The names and bytes of the stored files, and how to read them. Nothing here has a state that outlasts a read.
+//! The names and bytes of the stored files, and how to read them.
 
+pub(crate) mod damage;
+pub(crate) mod end;
 pub(crate) mod frame;
+pub(crate) mod hard_state;
 pub(crate) mod journal;
 pub(crate) mod markers;
 pub(crate) mod offset_epoch;

@@ -1,74 +1,21 @@
 //! Finds damage in the files that all logs share: the journal and the hard states. It only reads. Startup and the offline
 //! [`check`](crate::check()) both use it.
 
-use std::{fmt, io, path::Path};
+use std::{io, path::Path};
 
 use crate::{
     base::machine::{Machine, if_found},
-    files::{
-        disk::hard_states::{self, HardStateEntry},
-        replay::{FILES, is_journal},
-    },
     formats::{
-        journal::read::{Contents, LastUse, last_use, read},
+        damage::{Fault, FileDamage, PossibleLoss},
+        hard_state::{self, HardStateEntry},
+        journal::{
+            FILES, is_journal,
+            read::{Contents, LastUse, last_use, read},
+        },
         markers::marked_file,
         paths::ShardKey,
     },
 };
-
-/// Damage to a file that all logs share.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FileDamage {
-    /// The name of the file.
-    pub name: String,
-    /// The kind of damage.
-    pub fault: Fault,
-    /// What may have been lost with it.
-    pub possible_loss: PossibleLoss,
-}
-
-/// The kind of damage to a file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
-    /// The file is missing.
-    Missing,
-    /// The file is shorter than when it was created.
-    CutShort,
-    /// The file's bytes are wrong from this position on.
-    DamagedAt(u64),
-    /// The file's checksum is wrong.
-    Damaged,
-}
-
-/// What may have been lost through damage to a shared file. Each variant includes the ones before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum PossibleLoss {
-    /// Nothing.
-    Nothing,
-    /// The hard state of any log, including the vote of every replica.
-    HardStates,
-    /// The newest records of any log.
-    Records,
-}
-
-impl fmt::Display for FileDamage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} is ", self.name)?;
-        match self.fault {
-            Fault::Missing => f.write_str("missing"),
-            Fault::CutShort => f.write_str("cut short"),
-            Fault::DamagedAt(position) => write!(f, "damaged at byte {position}"),
-            Fault::Damaged => f.write_str("damaged"),
-        }?;
-        f.write_str(match self.possible_loss {
-            PossibleLoss::Nothing => "; nothing is lost, and a start makes the file again",
-            PossibleLoss::HardStates => "; no record is lost, but a start has every replica on this volume rebuilt from its peers",
-            PossibleLoss::Records => {
-                "; the newest records of any shard may be lost, so a start gives every durable shard a gap, and has every replica on this volume rebuilt from its peers"
-            }
-        })
-    }
-}
 
 pub(crate) struct Audit<'a> {
     machine: &'a dyn Machine,
@@ -102,7 +49,7 @@ impl<'a> Audit<'a> {
             damage: Vec::new(),
         };
         for name in audit.marked_but_absent() {
-            if name == hard_states::FILE {
+            if name == hard_state::FILE {
                 audit.report(&name, Fault::Missing, PossibleLoss::HardStates);
             } else if FILES.contains(&name.as_str()) || audit.trusts_markers {
                 audit.report(&name, Fault::Missing, PossibleLoss::Records);
@@ -148,9 +95,9 @@ impl<'a> Audit<'a> {
     }
 
     pub(crate) fn read_hard_states(&mut self) -> io::Result<Vec<HardStateEntry>> {
-        let hard_states = hard_states::read(self.machine, self.root)?;
+        let hard_states = hard_state::read(self.machine, self.root)?;
         if hard_states.is_none() {
-            self.report(hard_states::FILE, Fault::Damaged, PossibleLoss::HardStates);
+            self.report(hard_state::FILE, Fault::Damaged, PossibleLoss::HardStates);
         }
         Ok(hard_states.unwrap_or_default())
     }
@@ -177,5 +124,5 @@ impl<'a> Audit<'a> {
 
 /// Whether this is the name of a file that all logs share.
 pub(crate) fn is_shared(name: &str) -> bool {
-    is_journal(name) || name == hard_states::FILE
+    is_journal(name) || name == hard_state::FILE
 }

@@ -3,6 +3,7 @@
 
 pub(crate) mod direct;
 pub(crate) mod hard_states;
+mod marking;
 
 use std::{
     collections::BTreeMap,
@@ -57,6 +58,9 @@ pub enum CommitFile {
 
 /// Minimum time between two warnings about exhausted resources. Exhaustion hits many logs at every tick.
 const EXHAUSTION_LOG_INTERVAL: Duration = Duration::from_secs(30);
+
+/// How long expired records may stay in the journal. Retention removes segments all the time, so this bounds the extra writes.
+pub(crate) const ERASURE_DELAY: Duration = Duration::from_secs(10);
 
 pub(crate) type Observer = Box<dyn Fn(GroupCommit) + Send + Sync>;
 
@@ -175,6 +179,13 @@ impl Disk {
             sync_time: waited + self.machine.monotonic_time().saturating_sub(began),
         });
         Ok(())
+    }
+
+    /// Requests that the first tick after `delay` erases the journal.
+    pub(crate) fn erase_journal_after(&self, delay: Duration) {
+        let time = self.machine.monotonic_time() + delay;
+        let mut due = lock(&self.erasure_due);
+        *due = Some(due.map_or(time, |earlier| earlier.min(time)));
     }
 
     fn count_sync(&self) {

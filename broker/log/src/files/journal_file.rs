@@ -3,9 +3,6 @@
 //! The file begins with a random *salt*, and each entry repeats it. Writing a new salt therefore invalidates all entries with one
 //! small write. Searching for the salt also finds the entries after a damaged one. Publishers do not know the salt, so they
 //! cannot make a record look like an entry.
-//!
-//! A checksum before each entry binds the entry to its salt. Without it, a write that is torn right after its salt would make the
-//! stale entry at that position valid again, although its log may have been truncated since.
 
 use std::{
     io::{self, IoSlice},
@@ -15,27 +12,24 @@ use std::{
 };
 
 use bytes::BufMut;
+use felix_wire::Offset;
 
 use crate::{
-    base::machine::{Access, File},
-    files::disk::{
-        CommitFile, Disk,
-        hard_states::{HARD_STATE_LEN, HardStateEntry},
-        write_with_headers,
-    },
+    base::machine::{Access, File, if_found},
+    files::disk::{CommitFile, Disk, write_with_headers},
     formats::{
-        frame::{self, FRAME_LEN, FramedBatch, Location},
-        journal::header::{self, COPY_LEN, HEADER_LEN, PROGRESS_AT, SALT_LEN, STOPPED, Salt, commit_marker},
+        frame::{self, FramedBatch, Location},
+        hard_state::{HARD_STATE_LEN, HardStateEntry},
+        journal::{
+            FILES, MAX_LEN,
+            entry::{entry_bytes, entry_header},
+            header::{self, COPY_LEN, HEADER_LEN, PROGRESS_AT, SALT_LEN, STOPPED, Salt, commit_marker},
+            read::read,
+        },
+        paths::ShardKey,
     },
 };
 
-pub(crate) const ENTRY_CHECKSUM_LEN: usize = 4;
-/// The bytes before the batch of an entry: the entry's checksum, the salt, the batch's location, and its frame.
-pub(crate) const ENTRY_HEADER_LEN: usize = ENTRY_CHECKSUM_LEN + SALT_LEN + size_of::<Location>() + FRAME_LEN;
-/// The length of an entry that holds a hard state.
-pub(crate) const HARD_STATE_ENTRY_LEN: usize = ENTRY_HEADER_LEN + HARD_STATE_LEN;
-/// Maximum length of a journal file. No more than this is read.
-pub(crate) const MAX_LEN: u64 = 64 << 20;
 /// The length of a file that has no space for entries.
 const MIN_LEN: u64 = (HEADER_LEN + COPY_LEN) as u64;
 static PAGE: [u8; 4096] = [0; 4096];
@@ -174,14 +168,6 @@ fn write_zeros(file: &dyn File, length: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// The space that these batches need in a journal file.
-pub(crate) fn entry_bytes(batches: &[FramedBatch]) -> u64 {
-    batches
-        .iter()
-        .map(|framed| (ENTRY_HEADER_LEN + framed.batch.len()) as u64)
-        .sum()
-}
-
 /// Creates a journal file that holds exactly these batches.
 pub(crate) fn write_whole(disk: &Disk, path: &Path, batches: &[FramedBatch]) -> io::Result<()> {
     let bytes = entry_bytes(batches);
@@ -211,19 +197,15 @@ fn write_entries(file: &dyn File, salt: Salt, position: u64, batches: &[FramedBa
     })
 }
 
-fn entry_header(salt: Salt, location: Location, frame: [u8; FRAME_LEN]) -> [u8; ENTRY_HEADER_LEN] {
-    let mut header = [0; ENTRY_HEADER_LEN];
-    let mut out = &mut header[ENTRY_CHECKSUM_LEN..];
-    out.put_slice(&salt);
-    location.encode(&mut out);
-    out.put_slice(&frame);
-    let entry_checksum = frame::checksum(&header[ENTRY_CHECKSUM_LEN..]);
-    header[..ENTRY_CHECKSUM_LEN].copy_from_slice(&entry_checksum.to_le_bytes());
-    header
-}
-
-pub(crate) fn has_valid_checksum(entry: &[u8]) -> bool {
-    entry
-        .get(ENTRY_CHECKSUM_LEN..ENTRY_HEADER_LEN)
-        .is_some_and(|covered| entry.starts_with(&frame::checksum(covered).to_le_bytes()))
+/// The batches of one segment that the journal has now, sorted by their location.
+pub(crate) fn batches_of(disk: &Disk, shard: ShardKey, segment: Offset) -> io::Result<Vec<FramedBatch>> {
+    let mut batches = Vec::new();
+    for name in FILES {
+        let contents = if_found(read(&*disk.machine, &disk.root.join(name), true))?.unwrap_or_default();
+        let is_own =
+            |entry: &FramedBatch| ShardKey::of(&entry.batch) == shard && entry.location.segment == segment;
+        batches.extend(contents.batches.into_iter().filter(is_own));
+    }
+    batches.sort_by_key(|entry| entry.location);
+    Ok(batches)
 }

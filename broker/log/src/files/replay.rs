@@ -13,34 +13,23 @@ use felix_wire::Offset;
 use crate::{
     base::machine::{Access, File, clone_error, if_found, is_out_of_space, is_resource_exhausted},
     files::{
-        audit::{Audit, PossibleLoss},
-        disk::{
-            Disk,
-            hard_states::{self, HardStateEntry},
-            write_at_locations,
-        },
+        audit::Audit,
+        disk::{Disk, write_at_locations},
         journal_file::{JournalFile, write_whole},
     },
     formats::{
+        damage::PossibleLoss,
         frame::{FramedBatch, Location},
-        journal::read::read,
+        hard_state::{self, HardStateEntry},
+        journal::{FILES, KEPT, is_journal, read::read},
         markers,
         paths::ShardKey,
         segment_header::HEADER_BYTES,
     },
 };
 
-/// The two files that commits alternate between.
-pub(crate) const FILES: [&str; 2] = ["journal-0", "journal-1"];
-/// The prefix of files with entries that could not be written to their segments. The next start tries again.
-const KEPT: &str = "journal-kept-";
-
 /// The shards whose segments cannot be written, with the reason.
 pub(crate) type Failures = BTreeMap<ShardKey, io::Error>;
-
-pub(crate) fn is_journal(name: &str) -> bool {
-    FILES.contains(&name) || name.starts_with(KEPT)
-}
 
 /// Empties all journal files of the previous process, and returns those that can take commits. After an error no log may be
 /// opened.
@@ -57,7 +46,7 @@ pub(crate) fn empty_all(disk: &Disk, failures: &mut Failures) -> io::Result<Vec<
     }
     let saved_hard_states = audit.read_hard_states()?;
     if !saved_hard_states.is_empty() {
-        disk.create_marker(&disk.root.join(hard_states::FILE))?;
+        disk.create_marker(&disk.root.join(hard_state::FILE))?;
     }
     disk.hard_states.merge(saved_hard_states);
     let mut hard_states = Vec::new();

@@ -14,11 +14,11 @@ use crate::{
     base::machine::{Access, Machine, if_found},
     files::disk::Disk,
     formats::{
+        end::End,
         frame::{Location, MAX_INDEX, checksum},
         markers,
         paths::ShardKey,
     },
-    log::listener::End,
 };
 
 const MAGIC: &[u8] = b"FLXS\x01\0\0\0";

@@ -4,21 +4,15 @@
 //! reached. Every offset that a client or a named subscription has kept then lies before the new epoch, and is answered with a
 //! gap.
 
-use std::io;
-
 use felix_wire::{Gap, GapReason, Lost, Offset};
-
-use crate::{
-    base::machine::{Access, if_found},
-    files::state_file::{Loaded, StateFile},
-    formats::paths::ShardKey,
-    log::recovery::scan::LogFolder,
-    volume::Volume,
-};
 
 /// The number of offsets in an epoch. They last for thirty years at a million records a second. The offsets of the first nine
 /// epochs are exact in programs that read JSON numbers as floats.
-const OFFSETS_PER_EPOCH: u64 = 1_000_000_000_000_000;
+pub(crate) const OFFSETS_PER_EPOCH: u64 = 1_000_000_000_000_000;
+
+/// The number of offsets that a log skips if its end is lost, so that no offset is used twice. It is more than the journal or a
+/// segment can hold, and more than a shard accepts between two saved hard states.
+pub const OFFSET_JUMP: u64 = 1 << 32;
 
 /// The first offset of the epoch that `offset` belongs to. It is 0 unless the log was lost before.
 pub const fn start_of_offset_epoch(offset: Offset) -> Offset {
@@ -39,34 +33,4 @@ pub(crate) fn lost_between(from: Offset, first: Offset) -> Option<Gap> {
         reason: GapReason::Damaged,
         lost: Lost::Unknown,
     })
-}
-
-impl Volume {
-    /// A lower bound for the end of a log that is not open, found without reading its segments; `None` if its folder is missing.
-    /// After a crash the log may be up to a segment longer. Blocks.
-    pub fn known_end(&self, key: ShardKey) -> io::Result<Option<Offset>> {
-        let disk = self.disk();
-        let Some(folder) = if_found(LogFolder::list(&*disk.machine, &disk.root, key))? else {
-            return Ok(None);
-        };
-        let last_segment = folder.segments.last().map_or(Offset::ZERO, |(base, _)| *base);
-        Ok(Some(match StateFile::load(&*disk.machine, &disk.root, key)? {
-            Loaded::Good(state) => state.end.offset.max(last_segment),
-            Loaded::NeverWritten | Loaded::Missing | Loaded::Damaged => last_segment,
-        }))
-    }
-
-    /// Makes a log that is not open continue in the epoch after `losses` losses, unless it is there already. Its records stay.
-    /// Blocks.
-    pub fn begin_offset_epoch(&self, key: ShardKey, losses: u32) -> io::Result<()> {
-        let disk = self.disk();
-        let start = OFFSETS_PER_EPOCH.checked_mul(losses.into()).map(Offset);
-        let start =
-            start.ok_or_else(|| io::Error::other("the shard has no offsets left; create its stream anew"))?;
-        let folder = LogFolder::list(&*disk.machine, &disk.root, key)?;
-        if folder.segments.last().is_none_or(|(base, _)| *base < start) {
-            disk.open_segment(key, start, Access::Create)?;
-        }
-        disk.sync_folder(key)
-    }
 }

@@ -11,7 +11,6 @@ use crate::{
     formats::{
         frame::{self, CHECKED_LEN, FRAME_LEN, FramedBatch, Location, SegmentKey},
         paths::ShardKey,
-        segment_format::Formats,
         segment_header::{ZEROS, first_position, padding_after},
     },
 };
@@ -35,17 +34,6 @@ pub(crate) struct Scanner {
 }
 
 impl Scanner {
-    /// Finds the format of the segment first.
-    pub(crate) fn open(
-        formats: Formats<'_>,
-        file: Arc<dyn File>,
-        from: Location,
-        end: u64,
-    ) -> io::Result<Self> {
-        let key = formats.of(&file, from.segment)?.key();
-        Ok(Self::with_key(file, formats.shard, key, from, end))
-    }
-
     pub(crate) fn with_key(
         file: Arc<dyn File>,
         shard: ShardKey,

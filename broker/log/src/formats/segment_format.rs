@@ -14,8 +14,7 @@ use std::{
 use felix_wire::Offset;
 
 use crate::{
-    base::machine::{Access, File, Machine, if_found, is_resource_exhausted},
-    files::disk::Disk,
+    base::machine::{File, Machine, if_found, is_resource_exhausted},
     formats::{
         frame::{self, CHECKED_LEN, Location, SegmentKey},
         paths::ShardKey,
@@ -78,6 +77,12 @@ pub(crate) struct Formats<'a> {
 }
 
 impl Formats<'_> {
+    /// A scanner for `file`, in the format that the segment has.
+    pub(crate) fn scanner(self, file: Arc<dyn File>, from: Location, end: u64) -> io::Result<Scanner> {
+        let key = self.of(&file, from.segment)?.key();
+        Ok(Scanner::with_key(file, self.shard, key, from, end))
+    }
+
     /// The format of `file`, which is the segment that begins at `base`. An empty file has format 1.
     pub(crate) fn of(self, file: &Arc<dyn File>, base: Offset) -> io::Result<Format> {
         let start = Location::start_of(base);
@@ -139,57 +144,8 @@ impl Formats<'_> {
         Ok(markers.filter(|marker| is_wanted(marker.base)).collect())
     }
 
-    fn path(self, marker: FormatMarker) -> PathBuf {
+    pub(crate) fn path(self, marker: FormatMarker) -> PathBuf {
         self.shard.folder(self.root).join(marker.name())
-    }
-}
-
-impl Disk {
-    pub(crate) fn formats(&self, shard: ShardKey) -> Formats<'_> {
-        Formats {
-            machine: &*self.machine,
-            root: &self.root,
-            shard,
-        }
-    }
-
-    /// Makes `marker` the only one of its segment, which has the markers `found` so far. The caller syncs the folder.
-    pub(crate) fn mark_format(
-        &self,
-        shard: ShardKey,
-        marker: FormatMarker,
-        found: &[FormatMarker],
-    ) -> io::Result<()> {
-        let formats = self.formats(shard);
-        if found.is_empty() {
-            self.machine.open(&formats.path(marker), Access::Create)?;
-        }
-        let mut stale = found.iter().filter(|stale| **stale != marker);
-        stale.try_for_each(|stale| self.machine.rename(&formats.path(*stale), &formats.path(marker)))
-    }
-
-    pub(crate) fn unmark_formats(&self, shard: ShardKey, markers: &[FormatMarker]) -> io::Result<()> {
-        let mut paths = markers.iter().map(|marker| self.formats(shard).path(*marker));
-        paths.try_for_each(|path| if_found(self.machine.remove(&path)).map(drop))
-    }
-
-    /// The key with which lost batches are written to a segment again. A file that was missing or is empty gets format 1.
-    pub(crate) fn key_for_rewrite(
-        &self,
-        shard: ShardKey,
-        file: &Arc<dyn File>,
-        base: Offset,
-    ) -> io::Result<Option<SegmentKey>> {
-        let formats = self.formats(shard);
-        if self.machine.info(&shard.segment(&self.root, base))?.length > 0 {
-            return Ok(formats.of(file, base)?.key());
-        }
-        let found = formats.markers(|found| found == base)?;
-        if !found.is_empty() {
-            self.mark_format(shard, FormatMarker { base, key: None }, &found)?;
-            self.sync_folder(shard)?;
-        }
-        Ok(None)
     }
 }
 

@@ -1,8 +1,8 @@
 //! [`LogListener`]: the callbacks through which a log reports to its shard, and queries it.
 
-use felix_wire::{Batch, Nanos, Offset, Term};
+use felix_wire::{Batch, Offset};
 
-use crate::{formats::frame::MAX_INDEX, log::retention::Retention};
+use crate::{formats::end::End, log::retention::Retention};
 
 /// The shard that a log belongs to. Its methods are called from the log's threads, and may call the log.
 pub trait LogListener: Send + Sync {
@@ -50,36 +50,4 @@ pub enum Replayed<'a> {
     Batch(&'a Batch),
     /// Batches are missing here, so the state that was replayed so far may be out of date.
     Hole,
-}
-
-/// Where a log ends.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct End {
-    /// The offset of the next record.
-    pub offset: Offset,
-    /// The log index of the last batch. The first batch of a log has index 1.
-    pub index: u64,
-    /// The term of the last batch, or 0 if none is known.
-    pub term: Term,
-    /// The append time of the last batch, or 0 if none is known.
-    pub time: Nanos,
-}
-
-impl End {
-    pub(crate) fn after(batch: &Batch, index: u64) -> Self {
-        Self {
-            offset: batch.next_offset(),
-            index,
-            term: batch.stamp().term,
-            time: batch.append_time(),
-        }
-    }
-
-    /// Skips missing batches. The index advances by the number of offsets: each batch took at least one, so no index is used twice.
-    /// An absurd offset in a file cannot push the index so far that later batches would count as damaged.
-    pub(crate) fn skip_to(&mut self, offset: Offset) {
-        let headroom = (MAX_INDEX / 2).saturating_sub(self.index);
-        self.index += self.offset.distance_to(offset).min(headroom);
-        self.offset = offset;
-    }
 }

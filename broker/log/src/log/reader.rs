@@ -10,11 +10,9 @@ use crate::{
     base::machine::{Access, if_found},
     formats::{
         frame::{FramedBatch, Location},
-        offset_epoch::lost_between,
-        scanner::Scanner,
+        offset_epoch::{OFFSET_JUMP, lost_between},
     },
     log::{
-        recovery::OFFSET_JUMP,
         segments::{SegmentRange, Segments},
         shard_log::ShardLog,
     },
@@ -119,12 +117,11 @@ impl Reader {
         else {
             return Ok(Err(span.end_offset));
         };
-        let mut scanner = Scanner::open(
-            self.log.disk.formats(self.log.key),
-            file,
-            span.from,
-            span.end_position,
-        )?;
+        let mut scanner = self
+            .log
+            .disk
+            .formats(self.log.key)
+            .scanner(file, span.from, span.end_position)?;
         let (mut batches, mut next, mut left) = (Vec::new(), from, bytes);
         scanner.read_ahead_at_most(left);
         while next < span.end_offset

@@ -18,7 +18,6 @@ use crate::{
     formats::{
         frame::{Location, SegmentKey},
         paths::ShardKey,
-        scanner::Scanner,
         segment_header::HEADER_BYTES,
     },
     log::{
@@ -28,7 +27,6 @@ use crate::{
     },
 };
 use formats::{rewrite_headers, update_markers};
-pub use offset_jump::OFFSET_JUMP;
 use offset_jump::{add_segment, jump_offsets, replace_first_segment};
 use scan::{LogFolder, Scan};
 
@@ -151,7 +149,7 @@ fn truncate_old_contents(
         return Ok(());
     };
     let file = disk.open_segment(shard, *base, Access::Read)?;
-    let mut scanner = Scanner::open(disk.formats(shard), file, from, last.length)?;
+    let mut scanner = disk.formats(shard).scanner(file, from, last.length)?;
     if scanner.key().is_none() {
         return Ok(());
     }
@@ -259,7 +257,9 @@ fn replay(
 fn rewrite_tail(disk: &Disk, shard: ShardKey, scan: &Scan) -> io::Result<()> {
     let file = disk.open_segment(shard, scan.location.segment, Access::Write)?;
     let from = scan.unsynced().next().unwrap_or(scan.location);
-    let mut scanner = Scanner::open(disk.formats(shard), file.clone(), from, scan.location.position)?;
+    let mut scanner = disk
+        .formats(shard)
+        .scanner(file.clone(), from, scan.location.position)?;
     for location in scan.unsynced() {
         // The kernel may have dropped such pages since the scan read them.
         let framed = scanner.next()?.filter(|framed| framed.location == location);
@@ -297,12 +297,9 @@ fn with_ages(disk: &Disk, shard: ShardKey, found: &[(Offset, FileInfo)]) -> io::
         });
     }
     let file = disk.open_segment(shard, last, Access::Read)?;
-    let mut scanner = Scanner::open(
-        disk.formats(shard),
-        file,
-        Location::start_of(last),
-        last_info.length,
-    )?;
+    let mut scanner = disk
+        .formats(shard)
+        .scanner(file, Location::start_of(last), last_info.length)?;
     scanner.read_ahead_at_most(0);
     let age = scanner
         .next()?

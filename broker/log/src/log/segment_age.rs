@@ -6,7 +6,7 @@ use std::{io, time::Duration};
 use crate::{
     base::machine::{Access, is_resource_exhausted},
     files::disk::Disk,
-    formats::{frame::Location, offset_epoch::start_of_offset_epoch, paths::ShardKey, scanner::Scanner},
+    formats::{frame::Location, offset_epoch::start_of_offset_epoch, paths::ShardKey},
     log::{
         retention::{Age, ClockReading},
         segments::Segment,
@@ -52,7 +52,7 @@ impl AgeProbe<'_> {
         let search = || {
             let file = self.disk.open_segment(self.shard, segment.base, Access::Read)?;
             let from = Location::start_of(segment.base);
-            let mut scanner = Scanner::open(self.disk.formats(self.shard), file, from, segment.bytes)?;
+            let mut scanner = self.disk.formats(self.shard).scanner(file, from, segment.bytes)?;
             if before.is_none() {
                 scanner.read_ahead_at_most(0);
             }

@@ -6,11 +6,8 @@ use std::{collections::VecDeque, ops::Range, time::Duration};
 use felix_wire::Offset;
 
 use crate::{
-    formats::frame::Location,
-    log::{
-        listener::End,
-        retention::{Age, ClockReading, Retention},
-    },
+    formats::{end::End, frame::Location},
+    log::retention::{Age, ClockReading, Retention},
 };
 
 /// The distance in bytes between two hints (remembered locations). With them, a subscriber that has just fallen out of the ring

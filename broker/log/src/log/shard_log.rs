@@ -5,6 +5,7 @@ mod commit;
 mod damage;
 mod inbox;
 mod maintenance;
+mod queues;
 mod seal;
 mod spares;
 mod stall;
@@ -23,19 +24,16 @@ use std::{
 use felix_wire::{Batch, Nanos, Offset};
 
 use crate::{
-    base::{lock, queue::Queue},
-    files::{
-        disk::{Disk, hard_states::HardState},
-        state_file::StateFile,
-    },
-    formats::{frame::FramedBatch, paths::ShardKey},
+    base::lock,
+    files::{disk::Disk, state_file::StateFile},
+    formats::{frame::FramedBatch, hard_state::HardState, paths::ShardKey},
     log::{commit_order::MAX_IN_FLIGHT, listener::LogListener, retention::Retention, segments::Segments},
-    volume::worker::Job,
 };
 pub use commit::PendingCommit;
 pub(crate) use commit::SegmentCommit;
 pub use inbox::{BatchKind, ReserveError};
 use inbox::{Inbox, Tasks};
+pub(crate) use queues::{HardStateQueue, Job, Queues, Waiting};
 use spares::Spares;
 use stall::Stall;
 use truncate::PendingTruncation;
@@ -43,19 +41,6 @@ pub use truncate::Truncation;
 use unwritten::Unwritten;
 pub(crate) use write_slot::WriteSlot;
 use writer::Writer;
-
-/// The work queues of the volume's threads. A log is in `journal` or in `segments`, never in both.
-#[derive(Default)]
-pub(crate) struct Queues {
-    /// Logs with a small commit. `None` wakes the thread without a log, for queued hard states.
-    pub(crate) journal: Queue<Option<Arc<ShardLog>>>,
-    /// Logs with a large commit, or with [`Tasks`].
-    pub(crate) segments: Queue<Arc<ShardLog>>,
-    /// Logs with work that no commit should wait for: recovery, state files and retention.
-    pub(crate) maintenance: Queue<Arc<ShardLog>>,
-    /// Jobs that concern the whole volume.
-    pub(crate) jobs: Queue<Job>,
-}
 
 /// The log of one shard.
 pub struct ShardLog {
@@ -261,7 +246,7 @@ impl ShardLog {
     /// Queues a hard state to be synced, in no particular order with the queued batches. The log must be open. Returns the serial
     /// number that [`LogListener::hard_state_synced`] will report.
     pub fn save_hard_state(self: &Arc<Self>, hard_state: HardState) -> u64 {
-        let (serial, is_first) = self.disk.hard_states.push(self, hard_state);
+        let (serial, is_first) = self.queues.hard_states.push(self, hard_state);
         if is_first {
             self.queues.journal.push(None);
         }

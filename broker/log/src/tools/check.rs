@@ -8,11 +8,11 @@ use felix_wire::Offset;
 use crate::{
     base::machine::Machine,
     files::{
-        audit::{Audit, FileDamage},
-        disk::hard_states::{HardState, HardStates},
+        audit::Audit,
+        disk::hard_states::HardStates,
         state_file::{Loaded, StateFile},
     },
-    formats::paths::ShardKey,
+    formats::{damage::FileDamage, hard_state::HardState, paths::ShardKey},
     log::recovery::scan::LogFolder,
 };
 

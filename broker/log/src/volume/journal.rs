@@ -16,12 +16,17 @@ use std::{
 use crate::{
     base::{lock, machine::is_resource_exhausted},
     files::{
-        disk::{CommitFile, Disk, hard_states::Waiting},
-        journal_file::{HARD_STATE_ENTRY_LEN, JournalFile, entry_bytes},
-        replay,
+        disk::{CommitFile, Disk},
+        journal_file::JournalFile,
     },
-    formats::paths::ShardKey,
-    log::shard_log::{ShardLog, WriteSlot},
+    formats::{
+        journal::{
+            FILES,
+            entry::{HARD_STATE_ENTRY_LEN, entry_bytes},
+        },
+        paths::ShardKey,
+    },
+    log::shard_log::{HardStateQueue, ShardLog, Waiting, WriteSlot},
 };
 
 #[derive(Default)]
@@ -79,7 +84,7 @@ impl Journal {
     /// Ends all commits. If both files are empty, this is recorded in each, so that the loss of one is known to lose no record.
     pub(crate) fn stop(&self) {
         let files = self.take_empty();
-        if files.len() == replay::FILES.len()
+        if files.len() == FILES.len()
             && let Err(error) = files.into_iter().try_for_each(JournalFile::record_stop)
         {
             tracing::warn!(%error, "the journal cannot record that the broker has stopped");
@@ -95,7 +100,7 @@ impl Journal {
 
     /// Commits all queued hard states, and the queued batches of `logs` if they are small and fit. Returns whether a file has
     /// become full.
-    pub(crate) fn commit(&self, disk: &Disk, logs: &[Arc<ShardLog>]) -> bool {
+    pub(crate) fn commit(&self, disk: &Disk, queue: &HardStateQueue, logs: &[Arc<ShardLog>]) -> bool {
         let mut current = lock(&self.current);
         if self.is_progress_due.swap(false, Relaxed)
             && let Some(current) = current.as_mut()
@@ -103,7 +108,7 @@ impl Journal {
             // An error is ignored: the next tick tries again, and the next commit notices a failed disk.
             current.file.record_progress().ok();
         }
-        let mut hard_states = disk.hard_states.take_waiting();
+        let mut hard_states = queue.take_all();
         let hard_state_bytes = (hard_states.len() * HARD_STATE_ENTRY_LEN) as u64;
         let full = current
             .take_if(|current| current.file.capacity() < disk.sizes.small_commit.max(hard_state_bytes));

@@ -20,27 +20,16 @@ use crate::{
     files::{
         disk::Disk,
         journal_file::JournalFile,
-        replay::{self, FILES, Failures},
+        replay::{self, Failures},
     },
-    formats::paths::ShardKey,
-    log::shard_log::{ShardLog, Truncation},
+    formats::{journal::FILES, paths::ShardKey},
+    log::shard_log::{Job, ShardLog, Truncation},
     volume::journal::Journal,
 };
-pub(crate) use erase::ERASURE_DELAY;
 
 /// Maximum number of state files that one tick requests. Each costs two syncs, so thousands of slow shards would otherwise delay
 /// the commits.
 const SAVES_PER_TICK: usize = 32;
-
-pub(crate) enum Job {
-    Start,
-    Open(Arc<ShardLog>),
-    EmptyJournal,
-    Tick,
-    Truncation(Arc<ShardLog>, Truncation),
-    RemoveShard(ShardKey, Box<dyn FnOnce(io::Result<()>) + Send>),
-    Remove(Incarnation, Box<dyn FnOnce(io::Result<()>) + Send>),
-}
 
 pub(super) struct VolumeWorker {
     disk: Arc<Disk>,

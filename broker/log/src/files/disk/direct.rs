@@ -22,23 +22,24 @@ use crate::{
         paths::ShardKey,
         segment_header::{self, BLOCK, HEADER_BYTES, ZEROS, padding_after},
     },
-    volume::Volume,
 };
 
 /// The size of a buffer in bytes. One block of it is lost to alignment. A larger commit is written in several calls.
 const BUFFER_BYTES: usize = 1 << 20;
 /// The number of buffers that are kept: one for each thread that writes segments.
 const BUFFERS: usize = 4;
+/// The size of all buffers that are kept.
+pub(crate) const MAX_BUFFER_BYTES: u64 = (BUFFERS * BUFFER_BYTES) as u64;
 
 /// Each flag is set once, and stays set until the process ends.
 #[derive(Debug, Default)]
 pub(crate) struct DirectSegments {
-    is_wanted: AtomicBool,
-    is_allowed: AtomicBool,
-    has_buffers: AtomicBool,
-    is_direct_io_refused: AtomicBool,
-    begun_new: AtomicU64,
-    begun_recycled: AtomicU64,
+    pub(crate) is_wanted: AtomicBool,
+    pub(crate) is_allowed: AtomicBool,
+    pub(crate) has_buffers: AtomicBool,
+    pub(crate) is_direct_io_refused: AtomicBool,
+    pub(crate) begun_new: AtomicU64,
+    pub(crate) begun_recycled: AtomicU64,
     unused_buffers: Mutex<Vec<Vec<u8>>>,
 }
 
@@ -47,41 +48,6 @@ impl DirectSegments {
     pub(crate) fn request(&self) -> bool {
         self.is_wanted.store(true, Relaxed);
         self.is_allowed.load(Relaxed)
-    }
-}
-
-impl Volume {
-    /// The most memory that a volume's threads hold in aligned buffers for `O_DIRECT`, in bytes.
-    pub const DIRECT_BUFFER_BYTES: u64 = (BUFFERS * BUFFER_BYTES) as u64;
-
-    /// Whether the threads hold those buffers. They also need them for a direct segment that an earlier process has begun.
-    pub fn has_direct_buffers(&self) -> bool {
-        self.disk().direct.has_buffers.load(Relaxed)
-    }
-
-    /// Whether a log would have begun a direct segment, had that been allowed.
-    pub fn wants_direct_segments(&self) -> bool {
-        self.disk().direct.is_wanted.load(Relaxed)
-    }
-
-    /// Lets logs begin direct segments from now on. Release 0.2.0 cannot read them. Existing ones are read and continued without
-    /// this call.
-    pub fn allow_direct_segments(&self) {
-        self.disk().direct.is_allowed.store(true, Relaxed);
-    }
-
-    /// How many direct segments this process has begun: in new files, and in recycled ones.
-    pub fn direct_segments_begun(&self) -> (u64, u64) {
-        let direct = &self.disk().direct;
-        (
-            direct.begun_new.load(Relaxed),
-            direct.begun_recycled.load(Relaxed),
-        )
-    }
-
-    /// Whether the file system has refused `O_DIRECT`, so that direct segments are written through the page cache.
-    pub fn is_direct_io_refused(&self) -> bool {
-        self.disk().direct.is_direct_io_refused.load(Relaxed)
     }
 }
 

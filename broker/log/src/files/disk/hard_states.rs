@@ -6,117 +6,21 @@
 use std::{
     collections::BTreeMap,
     io::{self, IoSlice},
-    mem,
-    path::Path,
-    sync::{Arc, Mutex, Weak},
+    sync::Mutex,
 };
 
-use bytes::{Buf, BufMut};
-use felix_wire::{Incarnation, Offset, ShardId, Term};
-
+use super::Disk;
 use crate::{
-    base::{
-        lock,
-        machine::{Access, Machine, if_found},
+    base::{lock, machine::Access},
+    formats::{
+        damage::PossibleLoss,
+        hard_state::{FILE, HardState, HardStateEntry, encode_file},
+        paths::ShardKey,
     },
-    files::{audit::PossibleLoss, disk::Disk},
-    formats::{frame::checksum, paths::ShardKey},
-    log::shard_log::ShardLog,
 };
 
-pub(crate) const FILE: &str = "notes";
 /// This file has its own temporary name, because the volume worker may use the usual one at the same time.
 pub(crate) const TEMPORARY: &str = "notes.tmp";
-pub(crate) const HARD_STATE_LEN: usize = 16 + 4 + 6 * 8;
-const MAGIC: &[u8] = b"FLXN\x01\0\0\0";
-/// Maximum number of bytes that are read from the file. It is enough for a million logs.
-const MAX_BYTES: u64 = 64 << 20;
-
-/// The persistent Raft state of a replica. A log without replicas uses only `synced_to`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct HardState {
-    /// The id of the replica that the log belongs to, or 0.
-    pub replica: u64,
-    /// The highest term that the replica has seen.
-    pub term: Term,
-    /// The replica that it has voted for in this term, or 0.
-    pub vote: u64,
-    /// The log was synced up to this offset before the hard state was saved. Recovery treats missing batches below it as damage.
-    pub synced_to: Offset,
-    /// The log index of a synced batch that is known to be committed by Raft.
-    pub committed: u64,
-}
-
-impl HardState {
-    /// A replica that has lost data stores this as `committed`. No log reaches this index, so the loss is remembered over
-    /// restarts.
-    pub const LOST: u64 = u64::MAX;
-    /// This value of `vote` means that the journal has lost entries since the log was last opened.
-    const END_LOST: u64 = u64::MAX;
-
-    /// Whether the volume has lost hard states, so that the log's replica id, term and vote are unknown.
-    pub const fn is_invalidated(&self) -> bool {
-        self.replica == 0 && self.committed == Self::LOST
-    }
-
-    /// Whether the log may have acknowledged more than its files show.
-    pub(crate) const fn is_end_lost(&self) -> bool {
-        self.vote == Self::END_LOST
-    }
-}
-
-/// A hard state as it is stored, with its shard and a serial number.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct HardStateEntry {
-    shard: ShardKey,
-    /// The entry with the highest serial number is the valid one. The files of the journal have no order of their own.
-    pub(crate) serial: u64,
-    hard_state: HardState,
-}
-
-impl HardStateEntry {
-    pub(crate) const fn is_of_replica(&self) -> bool {
-        self.hard_state.replica > 0
-    }
-
-    pub(crate) fn encode(&self, out: &mut impl BufMut) {
-        out.put_u128_le(self.shard.incarnation.0);
-        out.put_u32_le(self.shard.shard.0);
-        let HardState {
-            replica,
-            term,
-            vote,
-            synced_to,
-            committed,
-        } = self.hard_state;
-        for field in [self.serial, replica, term.0, vote, synced_to.0, committed] {
-            out.put_u64_le(field);
-        }
-    }
-
-    /// Returns `None` if the serial number is so high that later ones could overflow.
-    pub(crate) fn decode(bytes: &[u8; HARD_STATE_LEN]) -> Option<Self> {
-        let mut rest = &bytes[..];
-        let entry = Self {
-            shard: ShardKey {
-                incarnation: Incarnation(rest.get_u128_le()),
-                shard: ShardId(rest.get_u32_le()),
-            },
-            serial: rest.get_u64_le(),
-            hard_state: HardState {
-                replica: rest.get_u64_le(),
-                term: Term(rest.get_u64_le()),
-                vote: rest.get_u64_le(),
-                synced_to: Offset(rest.get_u64_le()),
-                committed: rest.get_u64_le(),
-            },
-        };
-        (entry.serial <= u64::MAX / 2).then_some(entry)
-    }
-}
-
-/// Hard states that are not yet synced, each with the log that waits for it.
-pub(crate) type Waiting = Vec<(HardStateEntry, Arc<ShardLog>)>;
 
 #[derive(Default)]
 pub(crate) struct HardStates {
@@ -130,7 +34,6 @@ pub(crate) struct HardStates {
 struct State {
     serial: u64,
     synced: BTreeMap<ShardKey, HardStateEntry>,
-    waiting: BTreeMap<ShardKey, (HardStateEntry, Weak<ShardLog>)>,
 }
 
 impl HardStates {
@@ -151,42 +54,15 @@ impl HardStates {
             .unwrap_or_default()
     }
 
-    /// Queues a hard state, replacing one of the same log that is still queued. Returns its serial number, and whether the queue
-    /// was empty.
-    pub(crate) fn push(&self, log: &Arc<ShardLog>, hard_state: HardState) -> (u64, bool) {
+    /// Gives a hard state the next serial number.
+    pub(crate) fn new_entry(&self, shard: ShardKey, hard_state: HardState) -> HardStateEntry {
         let mut state = lock(&self.state);
         state.serial += 1;
-        let (shard, serial, is_first) = (log.key, state.serial, state.waiting.is_empty());
-        state.waiting.insert(
+        HardStateEntry {
             shard,
-            (
-                HardStateEntry {
-                    shard,
-                    serial,
-                    hard_state,
-                },
-                Arc::downgrade(log),
-            ),
-        );
-        (serial, is_first)
-    }
-
-    /// Queues a hard state again after its write has failed, unless a newer one is queued. Returns whether the queue was empty.
-    pub(crate) fn push_again(&self, log: &Arc<ShardLog>, hard_state: HardStateEntry) -> bool {
-        let waiting = &mut lock(&self.state).waiting;
-        let is_first = waiting.is_empty();
-        waiting
-            .entry(log.key)
-            .or_insert_with(|| (hard_state, Arc::downgrade(log)));
-        is_first
-    }
-
-    pub(crate) fn take_waiting(&self) -> Waiting {
-        let waiting = mem::take(&mut lock(&self.state).waiting);
-        waiting
-            .into_values()
-            .filter_map(|(hard_state, log)| Some((hard_state, log.upgrade()?)))
-            .collect()
+            serial: state.serial,
+            hard_state,
+        }
     }
 
     pub(crate) fn merge(&self, hard_states: impl IntoIterator<Item = HardStateEntry>) {
@@ -212,10 +88,6 @@ impl HardStates {
         }
         // After a failure the file still has these entries, so keep them in memory for the retry.
         self.save(disk).inspect_err(|_| self.merge(forgotten))
-    }
-
-    pub(crate) fn drop_waiting(&self, shard: ShardKey) {
-        lock(&self.state).waiting.remove(&shard);
     }
 
     /// Replaces the hard states of all known logs, and of `shards`, with ones that record a loss. This applies to every log,
@@ -259,13 +131,8 @@ impl HardStates {
         if state.serial == 0 {
             return Ok(());
         }
-        let mut bytes = MAGIC.to_vec();
-        state
-            .synced
-            .values()
-            .for_each(|hard_state| hard_state.encode(&mut bytes));
+        let bytes = encode_file(state.synced.values());
         drop(state);
-        bytes.put_u32_le(checksum(&bytes));
         disk.replace_through(TEMPORARY, &disk.root.join(FILE), |file| {
             file.write_at(0, &mut [IoSlice::new(&bytes)])
         })?;
@@ -277,20 +144,4 @@ impl HardStates {
             .ok();
         Ok(())
     }
-}
-
-/// Reads the file. Returns no entries if it does not exist, and `None` if it is damaged.
-pub(crate) fn read(machine: &dyn Machine, root: &Path) -> io::Result<Option<Vec<HardStateEntry>>> {
-    let path = root.join(FILE);
-    let Some(info) = if_found(machine.info(&path))? else {
-        return Ok(Some(Vec::new()));
-    };
-    let bytes = machine
-        .open(&path, Access::Read)?
-        .read_at(0, info.length.min(MAX_BYTES) as usize)?;
-    let body = bytes
-        .split_last_chunk()
-        .filter(|(covered, sum)| u32::from_le_bytes(**sum) == checksum(covered))
-        .and_then(|(covered, _)| covered.strip_prefix(MAGIC));
-    Ok(body.and_then(|body| body.as_chunks().0.iter().map(HardStateEntry::decode).collect()))
 }

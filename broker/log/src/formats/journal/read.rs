@@ -3,24 +3,19 @@
 use std::{io, path::Path};
 
 use bytes::Bytes;
-use felix_wire::{Batch, Offset};
+use felix_wire::Batch;
 use memchr::memmem;
 
 use crate::{
-    base::machine::{Access, Machine, if_found},
-    files::{
-        audit::Fault,
-        disk::{
-            Disk,
-            hard_states::{HARD_STATE_LEN, HardStateEntry},
-        },
-        journal_file::{ENTRY_CHECKSUM_LEN, ENTRY_HEADER_LEN, MAX_LEN, has_valid_checksum},
-        replay::FILES,
-    },
+    base::machine::{Access, Machine},
     formats::{
+        damage::Fault,
         frame::{self, FRAME_LEN, FramedBatch, Location},
-        journal::header::{
-            HEADER_LEN, Header, SALT_LEN, STOPPED, commit_marker, has_lost_second_copy, is_torn,
+        hard_state::{HARD_STATE_LEN, HardStateEntry},
+        journal::{
+            MAX_LEN,
+            entry::{ENTRY_CHECKSUM_LEN, ENTRY_HEADER_LEN, has_valid_checksum},
+            header::{HEADER_LEN, Header, SALT_LEN, STOPPED, commit_marker, has_lost_second_copy, is_torn},
         },
         paths::ShardKey,
     },
@@ -96,19 +91,6 @@ pub(crate) fn read(machine: &dyn Machine, path: &Path, trusts_spare: bool) -> io
         .batches
         .sort_by_cached_key(|entry| (ShardKey::of(&entry.batch), entry.location));
     Ok(contents)
-}
-
-/// The batches of one segment that the journal has now, sorted by their location.
-pub(crate) fn batches_of(disk: &Disk, shard: ShardKey, segment: Offset) -> io::Result<Vec<FramedBatch>> {
-    let mut batches = Vec::new();
-    for name in FILES {
-        let contents = if_found(read(&*disk.machine, &disk.root.join(name), true))?.unwrap_or_default();
-        let is_own =
-            |entry: &FramedBatch| ShardKey::of(&entry.batch) == shard && entry.location.segment == segment;
-        batches.extend(contents.batches.into_iter().filter(is_own));
-    }
-    batches.sort_by_key(|entry| entry.location);
-    Ok(batches)
 }
 
 impl Contents {

@@ -7,8 +7,8 @@ use felix_wire::{Batch, Offset};
 use super::{Read, Reader, before_unwritten};
 use crate::{
     base::machine::{Access, if_found},
-    formats::{frame::FramedBatch, scanner::Scanner},
-    log::{listener::End, segments::Segments},
+    formats::{end::End, frame::FramedBatch},
+    log::segments::Segments,
 };
 
 impl Reader {
@@ -104,12 +104,11 @@ impl Reader {
         else {
             return Ok(None);
         };
-        let mut scanner = Scanner::open(
-            self.log.disk.formats(self.log.key),
-            file,
-            span.from,
-            span.end_position,
-        )?;
+        let mut scanner = self
+            .log
+            .disk
+            .formats(self.log.key)
+            .scanner(file, span.from, span.end_position)?;
         while let Some(framed) = scanner.next()?
             && framed.batch.next_offset() <= span.end_offset
         {

@@ -8,9 +8,7 @@ use super::scan::LogFolder;
 use crate::{
     base::machine::{Access, is_out_of_space, is_resource_exhausted},
     files::disk::Disk,
-    formats::{
-        frame::Location, paths::ShardKey, scanner::Scanner, segment_format::FormatMarker, segment_header,
-    },
+    formats::{frame::Location, paths::ShardKey, segment_format::FormatMarker, segment_header},
 };
 
 /// Makes the format markers match the segments, and returns whether the last segment has its marker. A full disk must not keep a
@@ -67,7 +65,7 @@ pub(super) fn rewrite_headers(
         tracing::error!(%shard, offset = base.0, "the header of a segment is damaged");
         let file = disk.open_segment(shard, base, Access::Write)?;
         let from = Location::start_of(base);
-        let mut scanner = Scanner::open(disk.formats(shard), file.clone(), from, info.length)?;
+        let mut scanner = disk.formats(shard).scanner(file.clone(), from, info.length)?;
         // A marker may be stale. Only a batch under its key proves that the file has a header.
         if let Some(key) = scanner.key()
             && scanner.next()?.is_some()

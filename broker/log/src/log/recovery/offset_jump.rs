@@ -5,11 +5,11 @@ use std::{io, ops::Range};
 use felix_wire::Offset;
 
 use super::scan::{LogFolder, Scan};
-use crate::{base::machine::Access, files::disk::Disk, formats::paths::ShardKey};
-
-/// The number of offsets that a log skips if its end is lost, so that no offset is used twice. It is more than the journal or a
-/// segment can hold, and more than a shard accepts between two saved hard states.
-pub const OFFSET_JUMP: u64 = 1 << 32;
+use crate::{
+    base::machine::Access,
+    files::disk::Disk,
+    formats::{offset_epoch::OFFSET_JUMP, paths::ShardKey},
+};
 
 /// Replaces a missing first segment with an empty one, so that its records count as damaged and not as removed by retention.
 /// Returns their offsets, if a later segment shows where they end.

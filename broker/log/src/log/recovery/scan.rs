@@ -14,6 +14,7 @@ use crate::{
     base::machine::{Access, FileInfo, Machine},
     files::state_file::StateFile,
     formats::{
+        end::End,
         frame::{FramedBatch, Location},
         markers,
         offset_epoch::start_of_offset_epoch,
@@ -22,7 +23,6 @@ use crate::{
         segment_format::{FormatMarker, Formats},
         segment_header::first_position,
     },
-    log::listener::End,
 };
 
 /// The segments that are found in the folder of a log.

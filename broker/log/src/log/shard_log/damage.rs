@@ -9,7 +9,7 @@ use std::{
 use felix_wire::Offset;
 
 use super::ShardLog;
-use crate::{base::lock, files::disk::hard_states::HardState, log::segments::Segments};
+use crate::{base::lock, formats::hard_state::HardState, log::segments::Segments};
 
 impl ShardLog {
     /// Whether there are other replicas from which the log can be repaired.

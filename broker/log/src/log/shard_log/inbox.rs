@@ -2,9 +2,9 @@
 
 use felix_wire::{Batch, Nanos};
 
-use crate::{
-    files::journal_file::{ENTRY_HEADER_LEN, entry_bytes},
-    formats::frame::{FRAME_LEN, FramedBatch},
+use crate::formats::{
+    frame::{FRAME_LEN, FramedBatch},
+    journal::entry::{ENTRY_HEADER_LEN, entry_bytes},
 };
 
 /// The kind of batch that space is reserved for. It decides how much of the margin of free space may be used.

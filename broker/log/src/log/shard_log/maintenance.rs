@@ -144,7 +144,7 @@ impl ShardLog {
             }
         }
         write_slot.end_writing();
-        self.disk.hard_states.drop_waiting(self.key);
+        self.queues.hard_states.remove(self.key);
         // The files may be removed from now on. Forget the segments, so that no reader mistakes that for damage.
         let mut shared = self.shared();
         shared.segments = Segments::new(Vec::new(), shared.segments.end());

@@ -6,7 +6,7 @@ use std::{collections::VecDeque, io, time::Duration};
 use felix_wire::Offset;
 
 use super::{ShardLog, ShardState};
-use crate::{base::machine::if_found, volume::worker::ERASURE_DELAY};
+use crate::{base::machine::if_found, files::disk::ERASURE_DELAY};
 
 const MAX_SPARES: usize = 2;
 /// How long expired records may stay in a spare file, and then again in the segment that it has become.

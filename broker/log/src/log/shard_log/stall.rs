@@ -9,7 +9,7 @@ use std::{io, sync::Arc};
 use super::{BatchKind, ShardLog, ShardState, Shared};
 use crate::{
     base::machine::{clone_error, is_out_of_space},
-    files::disk::hard_states::HardStateEntry,
+    formats::hard_state::HardStateEntry,
 };
 
 #[derive(Debug)]
@@ -79,7 +79,7 @@ impl ShardLog {
         shared.inbox.tasks.reserve = true;
         shared.inbox.tasks.sync_segment = true;
         self.request_write_slot(shared);
-        if hard_state.is_some_and(|hard_state| self.disk.hard_states.push_again(self, hard_state)) {
+        if hard_state.is_some_and(|hard_state| self.queues.hard_states.push_again(self, hard_state)) {
             self.queues.journal.push(None);
         }
     }

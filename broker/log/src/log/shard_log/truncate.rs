@@ -5,13 +5,12 @@ use std::{io, sync::Arc};
 
 use felix_wire::Offset;
 
-use super::{Inbox, ShardLog, ShardState};
+use super::{Inbox, Job, ShardLog, ShardState};
 use crate::{
     base::{lock, machine::Access},
     files::{disk::Disk, state_file::StateFile},
-    formats::{frame::Location, scanner::Scanner},
-    log::{listener::End, recovery::scan::LogFolder},
-    volume::worker::Job,
+    formats::{end::End, frame::Location},
+    log::recovery::scan::LogFolder,
 };
 
 /// What a truncation removes.
@@ -124,7 +123,10 @@ impl ShardLog {
         let file = self
             .disk
             .open_segment(self.key, span.from.segment, Access::Read)?;
-        let mut scanner = Scanner::open(self.disk.formats(self.key), file, span.from, span.end_position)?;
+        let mut scanner = self
+            .disk
+            .formats(self.key)
+            .scanner(file, span.from, span.end_position)?;
         loop {
             let framed = scanner.next()?.ok_or_else(no_batch)?;
             if framed.batch.base_offset() == offset {

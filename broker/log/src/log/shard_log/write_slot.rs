@@ -10,9 +10,8 @@ use super::{BatchKind, PendingCommit, ShardLog, ShardState};
 use crate::{
     base::{lock, machine::is_resource_exhausted},
     files::{disk::CommitFile, state_file::StateFile},
-    formats::frame::FramedBatch,
+    formats::{end::End, frame::FramedBatch},
     log::{
-        listener::End,
         retention::{Age, ClockReading},
         shard_log::writer::Writer,
     },

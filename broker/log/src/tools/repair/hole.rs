@@ -8,12 +8,10 @@ use felix_wire::{Batch, Offset, Term};
 use super::RepairResponse;
 use crate::{
     base::machine::{Access, if_found},
-    files::disk::write_at_locations,
+    files::{disk::write_at_locations, journal_file::batches_of},
     formats::{
         frame::{FRAME_LEN, FramedBatch, Location},
-        journal::read::batches_of,
         paths::ShardKey,
-        scanner::Scanner,
         segment_header::first_position,
     },
     log::{reader::before_unwritten, segments::Segments, shard_log::ShardLog},
@@ -88,8 +86,10 @@ impl Hole {
         if suspect >= written.end_offset {
             hole.offsets = end..end;
         } else if let Some(file) = if_found(log.disk.open_segment(log.key, base, Access::Read))? {
-            let mut scanner =
-                Scanner::open(log.disk.formats(log.key), file, hole.location, hole.end_position)?;
+            let mut scanner = log
+                .disk
+                .formats(log.key)
+                .scanner(file, hole.location, hole.end_position)?;
             hole.location.position = first_position(scanner.key());
             while let Some(good) = scanner.next()?
                 && good.batch.next_offset() <= written.end_offset

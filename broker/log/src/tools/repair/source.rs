@@ -7,10 +7,7 @@ use felix_wire::Offset;
 use super::RepairResponse;
 use crate::{
     base::machine::{Access, if_found},
-    formats::{
-        frame::{FramedBatch, Location},
-        scanner::Scanner,
-    },
+    formats::frame::{FramedBatch, Location},
     log::{reader::before_unwritten, segments::Segments, shard_log::ShardLog},
 };
 
@@ -56,7 +53,7 @@ impl RepairSource {
         let file = if_found(log.disk.open_segment(log.key, span.from.segment, Access::Read))?;
         let written = before_unwritten(span, &unwritten).end_position;
         let mut scanner = file
-            .map(|file| Scanner::open(log.disk.formats(log.key), file, span.from, written))
+            .map(|file| log.disk.formats(log.key).scanner(file, span.from, written))
             .transpose()?;
         let in_file = std::iter::from_fn(|| scanner.as_mut()?.next().transpose());
         let (mut batches, mut next, mut taken, mut next_good) = (Vec::new(), from, 0, span.end_offset);

@@ -7,9 +7,9 @@ use felix_wire::Offset;
 use super::{Content, Header};
 use crate::{
     base::machine::{Access, if_found},
+    files::journal_file::batches_of,
     formats::{
         frame::{FramedBatch, Location},
-        journal::read::batches_of,
         scanner::Scanner,
     },
     log::{segments::Segments, shard_log::ShardLog},
@@ -129,7 +129,7 @@ impl Export {
         let file = if_found(disk.open_segment(key, from.segment, Access::Read))?;
         let scanner = file
             .clone()
-            .map(|file| Scanner::open(disk.formats(key), file, from, end))
+            .map(|file| disk.formats(key).scanner(file, from, end))
             .transpose()?;
         let (mut bytes, end) = self.read_intact(scanner.clone(), from, end)?;
         if !bytes.is_empty() || from.position == end {

@@ -6,20 +6,9 @@ use std::{io, time::Duration};
 use super::VolumeWorker;
 use crate::{
     base::lock,
-    files::{disk::Disk, journal_file::JournalFile, replay::FILES},
+    files::{disk::ERASURE_DELAY, journal_file::JournalFile},
+    formats::journal::FILES,
 };
-
-/// How long expired records may stay in the journal. Retention removes segments all the time, so this bounds the extra writes.
-pub(crate) const ERASURE_DELAY: Duration = Duration::from_secs(10);
-
-impl Disk {
-    /// Requests that the first tick after `delay` erases the journal.
-    pub(crate) fn erase_journal_after(&self, delay: Duration) {
-        let time = self.machine.monotonic_time() + delay;
-        let mut due = lock(&self.erasure_due);
-        *due = Some(due.map_or(time, |earlier| earlier.min(time)));
-    }
-}
 
 impl VolumeWorker {
     /// Erases both files if that is due by `now`. Commits go on in one file while the other is erased.
