@@ -10,8 +10,6 @@ mod direct_segments;
 pub(crate) mod embedded;
 #[cfg(any(test, feature = "fuzzer"))]
 pub(crate) mod fuzz;
-#[cfg(test)]
-mod layers;
 pub(crate) mod maintenance;
 pub(crate) mod peer_listener;
 #[cfg(any(test, feature = "fuzzer"))]

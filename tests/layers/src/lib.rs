@@ -1,20 +1,41 @@
-//! Tests that each folder of this crate names only itself and the folders below it.
+//! Tests that each folder of a layered crate names only itself and the folders below it.
+
+#![cfg(test)]
 
 use std::{fs, path::Path};
 
-/// The folders of `src`, from the top down.
-const LAYERS: [&str; 10] = [
-    "app",
-    "admin",
-    "clients",
-    "subscriptions",
-    "auth",
-    "cluster",
-    "shards",
-    "peers",
-    "net",
-    "base",
-];
+/// A crate whose folders are layers.
+struct Layered {
+    /// Its `src`, from the root of the repository.
+    source: &'static str,
+    /// The folders of `src`, from the top down.
+    layers: &'static [&'static str],
+}
+
+const BROKER: Layered = Layered {
+    source: "broker/server/src",
+    layers: &[
+        "app",
+        "admin",
+        "clients",
+        "subscriptions",
+        "auth",
+        "cluster",
+        "shards",
+        "peers",
+        "net",
+        "base",
+    ],
+};
+
+const LOG: Layered = Layered {
+    source: "broker/log/src",
+    layers: &["tools", "volume", "log", "files", "formats", "base"],
+};
+
+/// The words with which a path from the root of its own crate begins. The broker can name itself, because it depends on itself
+/// for its tests.
+const ROOTS: [&str; 2] = ["crate", "felix_broker"];
 
 /// Splits Rust code into words, `::` and single characters. Comments, strings and character literals are left out.
 fn tokens(mut code: &str) -> Vec<&str> {
@@ -70,7 +91,7 @@ fn comment_or_literal(code: &str) -> Option<usize> {
 fn resolve<'a>(tokens: &mut &[&'a str], mut path: Vec<&'a str>, found: &mut Vec<Vec<&'a str>>) {
     while let Some(&token) = tokens.split_off_first() {
         match token {
-            "crate" | "felix_broker" => path.clear(),
+            _ if ROOTS.contains(&token) => path.clear(),
             "super" => drop(path.pop()),
             "self" => {}
             "{" => {
@@ -95,7 +116,7 @@ fn resolve<'a>(tokens: &mut &[&'a str], mut path: Vec<&'a str>, found: &mut Vec<
 }
 
 /// The paths in the code of a module that lead to a higher folder, or to the crate's root with its re-exports.
-fn upward_paths(module: &[&str], code: &str) -> Vec<String> {
+fn upward_paths(layers: &[&str], module: &[&str], code: &str) -> Vec<String> {
     let tokens = tokens(code);
     let (mut rest, mut found) = (&tokens[..], Vec::new());
     // One entry for each open brace, with the name if it opens a module.
@@ -111,7 +132,7 @@ fn upward_paths(module: &[&str], code: &str) -> Vec<String> {
             ["{", ..] => braces.push(None),
             ["}", ..] => drop(braces.pop()),
             ["#", "[", "path", ..] | ["include", "!", ..] => found.push(vec!["code from another file"]),
-            _ if ["crate", "super", "felix_broker"].contains(&token) => {
+            _ if token == "super" || ROOTS.contains(&token) => {
                 let here = module.iter().chain(braces.iter().flatten()).copied().collect();
                 resolve(&mut rest, here, &mut found);
                 continue;
@@ -120,25 +141,25 @@ fn upward_paths(module: &[&str], code: &str) -> Vec<String> {
         }
         rest = &rest[length..];
     }
-    let allowed: Vec<_> = LAYERS.iter().skip_while(|layer| **layer != module[0]).collect();
+    let allowed: Vec<_> = layers.iter().skip_while(|layer| **layer != module[0]).collect();
     found.retain(|path| path.first().is_none_or(|folder| !allowed.contains(&folder)));
     found.iter().map(|path| path.join("::")).collect()
 }
 
 /// Checks a file or all files of a folder, and returns how many there were.
-fn check(path: &Path, parent: &[&str], faults: &mut Vec<String>) -> usize {
+fn check(layers: &[&str], path: &Path, parent: &[&str], faults: &mut Vec<String>) -> usize {
     let name = path.file_stem().unwrap().to_str().unwrap();
     let module = [parent, &[name]].concat();
-    assert!(LAYERS.contains(&module[0]), "{} lies in no layer", path.display());
+    assert!(layers.contains(&module[0]), "{} lies in no layer", path.display());
     if path.is_dir() {
         let entries = fs::read_dir(path).unwrap();
         return entries
-            .map(|entry| check(&entry.unwrap().path(), &module, faults))
+            .map(|entry| check(layers, &entry.unwrap().path(), &module, faults))
             .sum();
     }
     if path.extension().is_some_and(|extension| extension == "rs") {
         let module = if name == "mod" { parent } else { &module };
-        let upward = upward_paths(module, &fs::read_to_string(path).unwrap());
+        let upward = upward_paths(layers, module, &fs::read_to_string(path).unwrap());
         faults.extend(
             upward
                 .iter()
@@ -148,25 +169,34 @@ fn check(path: &Path, parent: &[&str], faults: &mut Vec<String>) -> usize {
     1
 }
 
-#[test]
-fn each_folder_imports_only_folders_below_it() {
+fn assert_layered(Layered { source, layers }: Layered) {
     let (mut faults, mut files) = (Vec::new(), 0);
-    for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("src")).unwrap() {
+    for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(source)).unwrap() {
         let path = entry.unwrap().path();
         if !path.ends_with("lib.rs") && !path.ends_with("main.rs") {
-            files += check(&path, &[], &mut faults);
+            files += check(layers, &path, &[], &mut faults);
         }
     }
-    assert!(files > 100, "only {files} files were read");
+    assert!(files > layers.len(), "only {files} files were read");
     assert!(
         faults.is_empty(),
-        "the order is {LAYERS:?}; move what is needed down, or pass it in: {faults:#?}"
+        "the order is {layers:?}; move what is needed down, or pass it in: {faults:#?}"
     );
 }
 
 #[test]
+fn the_broker_imports_only_downwards() {
+    assert_layered(BROKER);
+}
+
+#[test]
+fn the_log_imports_only_downwards() {
+    assert_layered(LOG);
+}
+
+#[test]
 fn every_way_upwards_is_found() {
-    let upward = |code| upward_paths(&["shards", "slot"], code);
+    let upward = |code| upward_paths(BROKER.layers, &["shards", "slot"], code);
     assert_eq!(
         upward("use crate::{base::A as B, net::{self, C}, app::{D, e::F}};"),
         ["app::D", "app::e::F"]
