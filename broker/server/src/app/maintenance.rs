@@ -110,7 +110,7 @@ pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
     let positions = async {
         loop {
             time::sleep(TICK).await;
-            committed_offsets::write_committed_offsets(broker.catalogue.streams(), broker.clock.now()).await;
+            committed_offsets::write_control_state(broker.catalogue.streams(), broker.clock.now()).await;
         }
     };
     let deletions = async {

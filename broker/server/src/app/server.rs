@@ -236,7 +236,7 @@ impl Server {
         }
         groups::storage::flush_failures(&broker.clients.subscription_context);
         // The connections are closed, so this writes every offset commit that was acknowledged.
-        committed_offsets::write_committed_offsets(broker.catalogue.streams(), broker.clock.now()).await;
+        committed_offsets::write_control_state(broker.catalogue.streams(), broker.clock.now()).await;
         broker.catalogue.stop(LOGS_STOP_TIME).await;
         let (task, leave) = self.member;
         leave.cancel();

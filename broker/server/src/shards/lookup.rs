@@ -8,7 +8,7 @@ use felix_wire::{ErrorCode, ShardId};
 use crate::{
     base::request_error::RequestError,
     shards::{
-        shard::{Ended, GroupError, NamedSubscriptionError, ShardHandle},
+        shard::{ControlStateError, Ended, GroupError, ShardHandle},
         streams::{ShardLocation, Stream},
     },
 };
@@ -81,8 +81,8 @@ impl From<Ended> for RequestError {
     }
 }
 
-impl From<NamedSubscriptionError> for RequestError {
-    fn from(error: NamedSubscriptionError) -> Self {
+impl From<ControlStateError> for RequestError {
+    fn from(error: ControlStateError) -> Self {
         Self::new(error.code(), error.to_string())
     }
 }
@@ -95,6 +95,6 @@ impl From<GroupError> for RequestError {
 
 impl From<NameRefusal> for RequestError {
     fn from(refusal: NameRefusal) -> Self {
-        NamedSubscriptionError::from(refusal).into()
+        ControlStateError::from(refusal).into()
     }
 }

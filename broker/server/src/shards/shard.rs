@@ -1,6 +1,7 @@
 //! A shard as its clients see it: a handle on its slot that is good for one term. This file has the methods for publishers.
 
 mod attached;
+mod control_state;
 mod filter;
 mod groups;
 mod log;
@@ -28,9 +29,9 @@ pub(crate) use crate::shards::{
     slot::Ended,
 };
 pub(crate) use attached::Attached;
+pub(crate) use control_state::ControlStateError;
 pub(crate) use filter::RegisteredFilter;
 pub(crate) use groups::{GroupError, Membership};
-pub(crate) use named_subscriptions::NamedSubscriptionError;
 
 /// Within this number of ticks a leader that was replaced learns of it, or finds that it has no majority.
 const DEPOSED_WITHIN_TICKS: u32 = 18;

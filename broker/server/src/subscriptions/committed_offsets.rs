@@ -9,7 +9,7 @@ use felix_log::{ShardState, start_of_offset_epoch};
 use felix_wire::{Nanos, SubscriptionName};
 
 use crate::shards::{
-    shard::NamedSubscriptionError,
+    shard::ControlStateError,
     streams::{LiveStreams, MAX_SERIES, OTHERS, Stream},
 };
 
@@ -41,17 +41,17 @@ pub(crate) fn list(stream: &Stream) -> Vec<Subscription> {
 }
 
 /// Like [`list`], but fails while the list would be incomplete because a log is not open.
-pub(crate) fn list_when_open(stream: &Stream) -> Result<Vec<Subscription>, NamedSubscriptionError> {
+pub(crate) fn list_when_open(stream: &Stream) -> Result<Vec<Subscription>, ControlStateError> {
     check_logs_are_open(stream)?;
     Ok(list(stream))
 }
 
 /// Fails while a shard has yet to recover its state from its log.
-pub(super) fn check_logs_are_open(stream: &Stream) -> Result<(), NamedSubscriptionError> {
+pub(super) fn check_logs_are_open(stream: &Stream) -> Result<(), ControlStateError> {
     for (_, shard) in stream.shards() {
         match shard.status().state {
-            ShardState::Opening => return Err(NamedSubscriptionError::Opening),
-            ShardState::Unreadable => return Err(NamedSubscriptionError::Failed),
+            ShardState::Opening => return Err(ControlStateError::Opening),
+            ShardState::Unreadable => return Err(ControlStateError::Failed),
             ShardState::Open | ShardState::Full | ShardState::Failed => {}
         }
     }
@@ -113,7 +113,7 @@ pub(crate) async fn delete(
     name: &SubscriptionName,
     mut up_to: u64,
     now: Nanos,
-) -> Result<(bool, u64), NamedSubscriptionError> {
+) -> Result<(bool, u64), ControlStateError> {
     let (mut known, given) = (Vec::new(), up_to);
     for (number, shard) in stream.shards() {
         shard.check_log()?;
@@ -137,7 +137,7 @@ pub(crate) async fn delete(
 
 /// Appends to each log the committed offsets that are due, in at most one control batch. What a log does not accept stays due for
 /// the next call.
-pub(crate) async fn write_committed_offsets(streams: &LiveStreams, now: Nanos) {
+pub(crate) async fn write_control_state(streams: &LiveStreams, now: Nanos) {
     let streams = streams.durable();
     let shards = streams
         .iter()
@@ -145,11 +145,11 @@ pub(crate) async fn write_committed_offsets(streams: &LiveStreams, now: Nanos) {
         .map(|(_, shard)| shard);
     // All logs are tried before any is waited for, so that they make space at the same time.
     let waiting: Vec<_> = shards
-        .filter(|shard| matches!(shard.try_write_committed_offsets(now), Ok(false)))
+        .filter(|shard| matches!(shard.try_write_control_state(now), Ok(false)))
         .collect();
     let deadline = tokio::time::Instant::now() + SPACE_TIMEOUT;
     for shard in waiting {
-        tokio::time::timeout_at(deadline, shard.write_committed_offsets(now))
+        tokio::time::timeout_at(deadline, shard.write_control_state(now))
             .await
             .ok();
     }

@@ -39,7 +39,7 @@ const MAX_SESSION_TIMEOUT_MS: u32 = 30 * 60 * 1000;
 /// takes its next record, which depends on no clock.
 const LATE_JOIN: Duration = Duration::from_secs(1);
 /// Maximum number of shards that shard 0 asks about a group which it may have lost: one for each other broker of the largest cluster.
-const MAX_WITNESSES: usize = 8;
+const MAX_SHARDS_ASKED: usize = 8;
 
 /// Adds a member to its group in one shard, and creates the group there if necessary. Returns once that is stored.
 pub(crate) async fn join<'a>(
@@ -194,13 +194,13 @@ async fn decide(
         return Ok((config, first.lookup.begins_at));
     }
     // Shard 0 has lost data, so the group may only look new. Other shards are asked until one knows it or has lost nothing.
-    let (mut witness, mut unanswered) = (None, None);
-    for number in (1..stream.shard_count()).take(MAX_WITNESSES) {
+    let (mut other, mut unanswered) = (None, None);
+    for number in (1..stream.shard_count()).take(MAX_SHARDS_ASKED) {
         match lookup::in_shard(context, stream, ShardId(number), &request.group).await {
-            Ok(found) => witness = Some(found),
+            Ok(found) => other = Some(found),
             Err(refused) => unanswered = Some(refused),
         }
-        if witness.is_some_and(|witness| witness.lookup.group.is_some() || !witness.has_losses) {
+        if other.is_some_and(|other| other.lookup.group.is_some() || !other.has_losses) {
             unanswered = None;
             break;
         }
@@ -209,9 +209,9 @@ async fn decide(
     if let Some(refused) = unanswered {
         return Err(refused);
     }
-    match witness.and_then(|witness| witness.lookup.group) {
+    match other.and_then(|other| other.lookup.group) {
         Some(known) if known.generation > first.lookup.deleted => wanted = known,
-        _ if has_log && witness.is_none_or(|witness| witness.has_losses) => wanted.start = None,
+        _ if has_log && other.is_none_or(|other| other.has_losses) => wanted.start = None,
         Some(_) | None => {}
     }
     Ok((first.lookup.resolve(wanted).map_err(GroupError::from)?, None))

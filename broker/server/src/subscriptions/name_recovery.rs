@@ -14,7 +14,7 @@ use crate::{
     base::request_error::RequestError,
     peers::protocol::{REQUEST_TIMEOUT, Request},
     shards::{
-        shard::{NamedSubscriptionError, ShardHandle},
+        shard::{ControlStateError, ShardHandle},
         streams::Stream,
     },
     subscriptions::context::SubscriptionContext,
@@ -72,7 +72,7 @@ pub(super) fn forgotten_below(
 ) -> Offset {
     if matches!(
         shard.held_by(&commit.name, commit.generation),
-        Err(NamedSubscriptionError::Refused(NameRefusal::Unknown))
+        Err(ControlStateError::Refused(NameRefusal::Unknown))
     ) {
         lost_below(context, stream, (number, shard))
     } else {
@@ -105,7 +105,7 @@ pub(super) async fn restore(
         .claim_subscription(name, Some(claim), Offset::ZERO, context.clock.now())
         .await
     {
-        Ok(_) | Err(NamedSubscriptionError::Refused(NameRefusal::Superseded)) => Ok(()),
+        Ok(_) | Err(ControlStateError::Refused(NameRefusal::Superseded)) => Ok(()),
         Err(error) => Err(error.into()),
     }
 }

@@ -14,7 +14,7 @@ use crate::{
     peers::protocol::Request,
     shards::{
         lookup::{confirmed, find_location, find_shard},
-        shard::{NamedSubscriptionError, ShardHandle},
+        shard::{ControlStateError, ShardHandle},
         streams::Stream,
     },
     subscriptions::context::SubscriptionContext,
@@ -38,7 +38,7 @@ impl Named {
     ) -> Result<LogCursor<'a>, RequestError> {
         let granted = self.granted(context, stream, request).await?;
         let name = &self.name;
-        let log = shard.disk_log().ok_or(NamedSubscriptionError::NotDurable)?;
+        let log = shard.disk_log().ok_or(ControlStateError::NotDurable)?;
         if granted.is_none() {
             name_recovery::restore(context, stream, shard, name, self.generation).await?;
         }
@@ -77,7 +77,7 @@ impl Named {
         // The former holder may have committed meanwhile.
         let Some(offset) = committed_offset(claim) else {
             // A shard that has stepped down shows no names, and the client would take `Unknown` as final.
-            shard.check_served().map_err(NamedSubscriptionError::from)?;
+            shard.check_served().map_err(ControlStateError::from)?;
             return Err(NameRefusal::Unknown.into());
         };
         request.start = Start::Offset(offset);
@@ -159,10 +159,7 @@ async fn claim_in_first_shard(
     generation: Generation,
 ) -> Result<Claim, RequestError> {
     let first = find_shard(stream, ShardId(0))?;
-    first
-        .recovered()
-        .await
-        .map_err(|_| NamedSubscriptionError::Failed)?;
+    first.recovered().await.map_err(|_| ControlStateError::Failed)?;
     name_recovery::restore(context, stream, &first, name, generation).await?;
     confirmed(&first, first.held_by(name, generation)).await
 }

@@ -11,7 +11,7 @@ use felix_wire::{ErrorCode, ErrorKind};
 
 use crate::{
     base::request_error::RequestError,
-    shards::{catalogue::CatalogueError, shard::NamedSubscriptionError},
+    shards::{catalogue::CatalogueError, shard::ControlStateError},
 };
 
 /// An error with its status; the body says whether to try again.
@@ -130,8 +130,8 @@ impl From<CatalogueError> for ApiError {
     }
 }
 
-impl From<NamedSubscriptionError> for ApiError {
-    fn from(error: NamedSubscriptionError) -> Self {
+impl From<ControlStateError> for ApiError {
+    fn from(error: ControlStateError) -> Self {
         RequestError::from(error).into()
     }
 }

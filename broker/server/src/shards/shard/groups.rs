@@ -17,7 +17,7 @@ use felix_log::Reader;
 use felix_wire::{ErrorCode, Generation, JoinGroup, Nanos, Offset, Start, SubscriptionName};
 use tokio::sync::Notify;
 
-use super::{Ended, NamedSubscriptionError, ShardHandle};
+use super::{ControlStateError, Ended, ShardHandle};
 use crate::{base::session_clock::SessionClock, shards::slot::Locked};
 
 /// Why an operation on a group has failed.
@@ -35,7 +35,7 @@ pub(crate) enum GroupError {
     StreamEnded,
     /// The log cannot store the group, or the term is over.
     #[error(transparent)]
-    Log(NamedSubscriptionError),
+    Log(ControlStateError),
 }
 
 impl GroupError {
@@ -54,7 +54,7 @@ impl From<Ended> for GroupError {
     fn from(ended: Ended) -> Self {
         match ended {
             Ended::Incarnation => Self::StreamEnded,
-            Ended::Term => Self::Log(NamedSubscriptionError::NotLeader),
+            Ended::Term => Self::Log(ControlStateError::NotLeader),
         }
     }
 }
@@ -200,7 +200,7 @@ impl ShardHandle {
             return Ok(());
         }
         let stored = async {
-            self.write_committed_offsets(now).await?;
+            self.write_control_state(now).await?;
             self.control_synced().await
         };
         stored.await.map_err(|error| self.log_error(error))
@@ -225,7 +225,7 @@ impl ShardHandle {
         checked.map_err(|error| self.log_error(error))
     }
 
-    fn log_error(&self, error: NamedSubscriptionError) -> GroupError {
+    fn log_error(&self, error: ControlStateError) -> GroupError {
         self.check_served()
             .map_or_else(GroupError::from, |()| GroupError::Log(error))
     }

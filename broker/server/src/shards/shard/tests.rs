@@ -286,7 +286,7 @@ fn the_end_of_a_term_wakes_all_clients_and_locks_them_out() {
     assert!(matches!(offer(&shard), (Publish::Taken, acks) if acks.is_empty()));
     let name = SubscriptionName::new("reader").unwrap();
     let committed = shard.commit(&name, Generation(1), Offset::ZERO);
-    assert!(matches!(committed, Err(NamedSubscriptionError::NotLeader)));
+    assert!(matches!(committed, Err(ControlStateError::NotLeader)));
     assert_eq!(
         shard.read(Offset::ZERO, 1, &mut Vec::new()).err(),
         Some(Ended::Term)

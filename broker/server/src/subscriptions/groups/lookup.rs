@@ -13,7 +13,7 @@ use crate::{
     peers::protocol::{GroupQuery, Request},
     shards::{
         lookup::find_shard,
-        shard::{GroupError, NamedSubscriptionError},
+        shard::{ControlStateError, GroupError},
         streams::Stream,
     },
     subscriptions::context::SubscriptionContext,
@@ -68,7 +68,7 @@ async fn in_own_shard(
 ) -> Result<Found, RequestError> {
     let shard = find_shard(stream, number)?;
     let recovered = shard.recovered().await;
-    recovered.map_err(|_| GroupError::Log(NamedSubscriptionError::Failed))?;
+    recovered.map_err(|_| GroupError::Log(ControlStateError::Failed))?;
     Ok(Found {
         lookup: shard.lookup_group(name, context.session_clock.now())?,
         has_losses: super::has_losses(context, stream, (number, &shard)),
