@@ -66,8 +66,7 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
         }
         Task::Line(Line::Command(line)) => Request::new(line, options, io::stdout().is_terminal())?,
         Task::PortForward(forward) => {
-            let (cluster, account) = (flags.cluster.as_deref(), flags.service_account);
-            return forward.run(&flags.kubectl, cluster, account, options, stop).await;
+            return forward.run(flags, options, stop).await;
         }
     };
     let identity = Identity::choose(&request.command, flags.service_account)?;

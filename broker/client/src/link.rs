@@ -409,13 +409,16 @@ impl Link {
         let leaving = Arc::new(AtomicBool::new(false));
         let suspected = watch::Sender::new(false);
         let (alive_sender, alive_brokers) = watch::channel(Vec::new());
-        let stream = (dialed.control_send, dialed.control_recv);
+        let notifications = control::Notifications {
+            leaving: leaving.clone(),
+            suspected: suspected.clone(),
+            alive_brokers: alive_sender,
+        };
         let control = Control::new(
-            stream,
+            dialed.control_send,
+            dialed.control_recv,
             queue,
-            leaving.clone(),
-            suspected.clone(),
-            alive_sender,
+            notifications,
             Arc::downgrade(connector),
         )
         .run(dialed.connection.clone(), dialed.welcome.broker_id.clone());

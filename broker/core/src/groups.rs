@@ -40,6 +40,7 @@ use felix_wire::{
     SubscriptionName,
 };
 
+use crate::shard::ShardConfig;
 pub use allowance::GroupLogLimits;
 use clocks::{Clocks, since_1970};
 pub(crate) use group::{Context, Group};
@@ -184,6 +185,22 @@ impl GroupRefusal {
     }
 }
 
+/// A group that is to be created.
+#[derive(Clone, Copy)]
+pub(crate) struct NewGroup {
+    pub(crate) config: GroupConfig,
+    /// The offset of its first job.
+    pub(crate) start: Offset,
+}
+
+/// A shard as one of its stream's shards.
+#[derive(Clone, Copy)]
+pub(crate) struct StreamShard<'a> {
+    pub(crate) config: &'a ShardConfig,
+    /// The stream's number of shards.
+    pub(crate) shards: u32,
+}
+
 /// The groups of one shard.
 #[derive(Clone, Debug, Default)]
 pub struct Groups {
@@ -262,7 +279,7 @@ impl Groups {
     pub(crate) fn create(
         &mut self,
         name: &SubscriptionName,
-        (config, mut start): (GroupConfig, Offset),
+        NewGroup { config, mut start }: NewGroup,
         now: Duration,
         context: &mut Context<'_>,
     ) -> Result<(), GroupRefusal> {

@@ -83,6 +83,6 @@ pub use named_subscriptions::{
 };
 pub use selector::{Matches, Selected, Selector};
 pub use shard::{
-    Admission, ClientAccess, GroupAccess, LogStart, Publish, ReplicatedState, Requester, Shard, ShardConfig,
-    Source, StateUpdate, leader_batch,
+    Admission, ClientAccess, GroupAccess, LogStart, Publish, ReplicatedState, RequestTime, Requester, Shard,
+    ShardConfig, Source, StateUpdate, UnreadBatch, leader_batch,
 };

@@ -9,10 +9,11 @@ mod recovery;
 mod replicated;
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use felix_wire::{
-    Ack, AckEntry, Batch, ErrorCode, Gap, Incarnation, IncomingBatch, Nanos, Offset, Origin, ProducerEpoch,
-    ProducerId, Reached, Refusal, ShardId, Stamp, Term,
+    Ack, AckEntry, Batch, BatchHeader, ErrorCode, Gap, Incarnation, IncomingBatch, Nanos, Offset, Origin,
+    ProducerEpoch, ProducerId, Reached, Refusal, ShardId, Stamp, Term,
 };
 
 use crate::acks::Acks;
@@ -74,6 +75,34 @@ pub enum Admission {
 /// A no-op control batch. Its Raft commit proves that its writer still led the quorum shard.
 pub fn leader_batch(now: Nanos) -> IncomingBatch {
     IncomingBatch::control(now, b"leader", &[]).expect("the record is small")
+}
+
+/// What is known of a batch whose records were not read.
+#[derive(Clone, Copy, Debug)]
+pub struct UnreadBatch {
+    /// Its producer and sequence number.
+    pub origin: Origin,
+    /// The number of its records.
+    pub records: u64,
+}
+
+impl UnreadBatch {
+    /// The batch that has this header.
+    pub fn of(header: &BatchHeader) -> Self {
+        Self {
+            origin: header.origin,
+            records: header.offsets(),
+        }
+    }
+}
+
+/// When a batch of requests has arrived.
+#[derive(Clone, Copy, Debug)]
+pub struct RequestTime {
+    /// The wall time, with which the batch is stamped.
+    pub wall: Nanos,
+    /// The time of the clock that the groups' timeouts use.
+    pub monotonic: Duration,
 }
 
 /// The state of one shard.
@@ -193,7 +222,7 @@ impl Shard {
                     code: ErrorCode::BatchTooLarge,
                     detail: budget,
                 };
-                self.refuse_unread(publisher, (origin, records), refusal, effects);
+                self.refuse_unread(publisher, UnreadBatch { origin, records }, refusal, effects);
             }
             Verdict::Next if !self.has_capacity_for(batch.len()) => return self.make_wait(batch),
             Verdict::Next => {
@@ -217,7 +246,7 @@ impl Shard {
     pub fn refuse_unread(
         &mut self,
         publisher: PublisherId,
-        (origin, records): (Origin, u64),
+        UnreadBatch { origin, records }: UnreadBatch,
         refusal: Refusal,
         effects: &mut Vec<Effect>,
     ) {

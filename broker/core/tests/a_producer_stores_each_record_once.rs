@@ -1,7 +1,7 @@
 //! The rules for producers' epochs and sequence numbers, one by one.
 
 use crate::support::{batch, origin, shard};
-use felix_core::{Effect, Publish, PublisherId, Shard, sync_at_once};
+use felix_core::{Effect, Publish, PublisherId, Shard, UnreadBatch, sync_at_once};
 use felix_wire::{
     Ack, AckEntry, ErrorCode, IncomingBatch, MAX_UNACKED_BATCHES, Nanos, Offset, Origin, ProducerEpoch,
     ProducerId, Reached, Refusal, Sequence,
@@ -239,7 +239,12 @@ fn a_duplicate_is_not_refused_for_lack_of_capacity() {
     let mut unread = |origin| {
         let mut effects = Vec::new();
         let overloaded = ErrorCode::Overloaded.into();
-        shard.refuse_unread(PublisherId(1), (origin, 1), overloaded, &mut effects);
+        shard.refuse_unread(
+            PublisherId(1),
+            UnreadBatch { origin, records: 1 },
+            overloaded,
+            &mut effects,
+        );
         effects
     };
     for (sequence, entry) in [

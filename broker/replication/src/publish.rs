@@ -1,8 +1,19 @@
 //! The step that durable and quorum shards share: a batch reaches the core only once the log has space for it.
 
-use felix_core::{Effect, Publish, PublisherId, Shard};
+use felix_core::{Effect, Publish, PublisherId, Shard, UnreadBatch};
 use felix_log::ReserveError;
 use felix_wire::{Batch, ErrorCode, IncomingBatch, Nanos};
+
+/// A batch as it arrives from a publisher.
+#[derive(Debug)]
+pub struct IncomingPublish {
+    /// The publisher that gets the response.
+    pub publisher: PublisherId,
+    /// The batch.
+    pub batch: IncomingBatch,
+    /// The wall time of its arrival.
+    pub now: Nanos,
+}
 
 /// Offers a batch to the core if the log has given a `reservation` for it. So a full disk is a refusal, and never a failed write.
 ///
@@ -10,7 +21,11 @@ use felix_wire::{Batch, ErrorCode, IncomingBatch, Nanos};
 /// [`Effect::Write`].
 pub fn reserve_and_publish<R>(
     core: &mut Shard,
-    (publisher, batch, now): (PublisherId, IncomingBatch, Nanos),
+    IncomingPublish {
+        publisher,
+        batch,
+        now,
+    }: IncomingPublish,
     effects: &mut Vec<Effect>,
     reservation: Result<R, ReserveError>,
 ) -> (Publish, Option<(R, Batch)>) {
@@ -25,7 +40,7 @@ pub fn reserve_and_publish<R>(
         }
         Err(ReserveError::Pending) => (Publish::Wait(batch), None),
         Err(ReserveError::Full) => {
-            let unread = (batch.header().origin, batch.header().offsets());
+            let unread = UnreadBatch::of(batch.header());
             core.refuse_unread(publisher, unread, ErrorCode::StorageFull.into(), effects);
             // If the core acknowledges the batch, an earlier try has stored it.
             (Publish::Known, None)

@@ -62,16 +62,28 @@ pub(crate) struct Cluster {
     pub(crate) status: MemberStatus,
 }
 
+/// What a [`Cluster`] is made of.
+pub(crate) struct ClusterParts {
+    pub(crate) port: PeerPort,
+    pub(crate) contact: Contact,
+    pub(crate) stored: StoredState,
+    /// The limit in bytes for batches that wait to be sent.
+    pub(crate) replication_memory: usize,
+    pub(crate) logs: Arc<LogMetrics>,
+    pub(crate) applied: watch::Sender<Applied>,
+}
+
 impl Cluster {
-    /// Starts the catalogue's Raft thread. `replication_memory` is the limit in bytes for batches that wait to be sent.
-    pub(crate) fn new(
-        settings: &Settings,
-        (port, contact): (PeerPort, Contact),
-        stored: StoredState,
-        replication_memory: usize,
-        logs: Arc<LogMetrics>,
-        applied: watch::Sender<Applied>,
-    ) -> std::io::Result<Self> {
+    /// Starts the catalogue's Raft thread.
+    pub(crate) fn new(settings: &Settings, parts: ClusterParts) -> std::io::Result<Self> {
+        let ClusterParts {
+            port,
+            contact,
+            stored,
+            replication_memory,
+            logs,
+            applied,
+        } = parts;
         let node_id = protocol::node_id_of(&contact.id);
         let started = SyncCounter {
             boot_id: rand::random_range(1..=u64::MAX),
@@ -81,7 +93,10 @@ impl Cluster {
         let disk = Disk::new(&settings.data_dir);
         let has_marks = stored.has_marks;
         let raft = RaftDriver::start(
-            (node_id, started.boot_id),
+            raft_driver::ProcessId {
+                node_id,
+                boot_id: started.boot_id,
+            },
             stored,
             disk.clone(),
             Arc::clone(&peers),

@@ -12,7 +12,7 @@ use tokio::{
     time::sleep,
 };
 
-use super::{cluster::Cluster, job::Account, kubectl::Kubectl};
+use super::{Flags, cluster::Cluster, kubectl::Kubectl};
 use crate::{
     command::Options,
     connection::RESPONSE_TIMEOUT,
@@ -43,22 +43,16 @@ type Variables = BTreeMap<&'static str, String>;
 
 impl PortForward {
     /// Runs until a signal comes. Dropping the work ends kubectl and removes the files.
-    pub(super) async fn run(
-        self,
-        kubectl: &Kubectl,
-        wanted: Option<&str>,
-        account: Option<Account>,
-        options: Options,
-        stop: &Stop,
-    ) -> Result<Exit, Failure> {
+    pub(super) async fn run(self, flags: Flags, options: Options, stop: &Stop) -> Result<Exit, Failure> {
         // A terminal that is closed must not leave the token behind.
         let listen = |kind| {
             signal(kind).map_err(|error| Failure::retry(format!("signals cannot be received: {error}")))
         };
         let (mut hangup, mut quit) = (listen(SignalKind::hangup())?, listen(SignalKind::quit())?);
+        let kubectl = &flags.kubectl;
         let work = async {
-            let cluster = Cluster::find(kubectl, wanted).await?;
-            let credentials = Credentials::fetch(kubectl, &cluster, account).await?;
+            let cluster = Cluster::find(kubectl, flags.cluster.as_deref()).await?;
+            let credentials = Credentials::fetch(kubectl, &cluster, flags.service_account).await?;
             self.forward(kubectl, &cluster, &credentials, options).await
         };
         tokio::select! {

@@ -36,6 +36,13 @@ impl Request {
     }
 }
 
+/// Where the task of the control stream publishes what the broker notifies it of.
+pub(super) struct Notifications {
+    pub(super) leaving: Arc<AtomicBool>,
+    pub(super) suspected: watch::Sender<bool>,
+    pub(super) alive_brokers: watch::Sender<Vec<Owner>>,
+}
+
 /// The task that owns the control stream. It writes requests, dispatches the responses in order, and handles notifications.
 pub(super) struct Control {
     send: SendStream,
@@ -53,11 +60,14 @@ pub(super) struct Control {
 
 impl Control {
     pub(super) fn new(
-        (send, reader): (SendStream, FrameReader),
+        send: SendStream,
+        reader: FrameReader,
         queue: mpsc::Receiver<Request>,
-        leaving: Arc<AtomicBool>,
-        suspected: watch::Sender<bool>,
-        alive_brokers: watch::Sender<Vec<Owner>>,
+        Notifications {
+            leaving,
+            suspected,
+            alive_brokers,
+        }: Notifications,
         connector: Weak<Connector>,
     ) -> Self {
         Self {

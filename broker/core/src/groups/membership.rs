@@ -10,9 +10,8 @@ use super::group::{Context, Group};
 use super::member::{Claims, Connection, Consumer, ConsumerId, Member};
 use super::runs::{ALL_OFFSETS, Hold, Run, State};
 use super::unconfirmed_gap::FormerIncarnationGap;
-use super::{GroupRefusal, MAX_MEMBERS};
+use super::{GroupRefusal, MAX_MEMBERS, StreamShard};
 use crate::cursor::CursorId;
-use crate::shard::ShardConfig;
 
 impl Group {
     /// Fails unless the member may join.
@@ -37,11 +36,15 @@ impl Group {
         self.records.attach(cursor, self.next);
     }
 
-    /// Adds a member, or gives a known one its new QUIC stream. `shards` is the stream's number of shards.
+    /// Adds a member, or gives a known one its new QUIC stream.
     pub(crate) fn join(
         &mut self,
-        (id, join): (ConsumerId, &JoinGroup),
-        (shard, shards): (&ShardConfig, u32),
+        id: ConsumerId,
+        join: &JoinGroup,
+        StreamShard {
+            config: shard,
+            shards,
+        }: StreamShard<'_>,
         context: &mut Context<'_>,
     ) -> Consumer {
         let is_stale = ![Incarnation(0), shard.incarnation].contains(&join.subscribe.incarnation);

@@ -4,10 +4,10 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use felix_wire::{
-    Generation, KeyFilter, Nanos, Offset, Origin, ProducerEpoch, ProducerId, Refusal, SubscriptionName,
+    Generation, KeyFilter, Nanos, Offset, ProducerEpoch, ProducerId, Refusal, SubscriptionName,
 };
 
-use super::{Admission, GroupAccess, Shard};
+use super::{Admission, GroupAccess, Shard, UnreadBatch};
 use crate::{Attach, AttachError, CursorId, Delivery, Effect, FilterId, NameRefusal, PublisherId};
 
 /// Mutable access to a shard that cannot append a batch, truncate the log or move the tail. A replica hands out only this, so nothing
@@ -45,7 +45,7 @@ impl<'a> ClientAccess<'a> {
     }
 
     /// See [`Shard::refuse_unread`].
-    pub fn refuse_unread(self, publisher: PublisherId, batch: (Origin, u64), refusal: Refusal) {
+    pub fn refuse_unread(self, publisher: PublisherId, batch: UnreadBatch, refusal: Refusal) {
         self.shard.refuse_unread(publisher, batch, refusal, self.effects);
     }
 

@@ -9,13 +9,13 @@ use felix_wire::{
     Reply, Settlement, Start, SubscriptionName,
 };
 
-use super::{Publish, Shard};
+use super::{Publish, RequestTime, Shard, UnreadBatch};
 use crate::attach::Attach;
 use crate::cursor::Delivery;
 use crate::effect::{Effect, PublisherId};
 use crate::groups::{
     Consumer, ConsumerId, Context, Group, GroupConfig, GroupLogLimits, GroupRefusal, Groups, MemberOutput,
-    MemberProgress, StallLimit,
+    MemberProgress, NewGroup, StallLimit, StreamShard,
 };
 
 /// The publisher of requests.
@@ -66,7 +66,7 @@ impl GroupAccess<'_> {
     ) -> Result<(), GroupRefusal> {
         let now = self.now;
         self.shard.with_groups(self.effects, |groups, context| {
-            groups.create(name, (config, start), now, context)
+            groups.create(name, NewGroup { config, start }, now, context)
         })
     }
 
@@ -124,7 +124,15 @@ impl GroupAccess<'_> {
         self.attach_cursor(&join.group)?;
         let config = self.shard.config;
         self.with_group(&join.group, |group, context| {
-            let consumer = group.join((id, join), (&config, shards), context);
+            let consumer = group.join(
+                id,
+                join,
+                StreamShard {
+                    config: &config,
+                    shards,
+                },
+                context,
+            );
             group.dispatch(context);
             Ok(consumer)
         })
@@ -261,12 +269,12 @@ impl Shard {
         &self.control.groups
     }
 
-    /// Like [`Self::publish`], for a batch of requests to a memory stream. `now` is the wall time and the monotonic time.
+    /// Like [`Self::publish`], for a batch of requests to a memory stream.
     pub fn publish_requests(
         &mut self,
         requester: &Requester,
         batch: IncomingBatch,
-        (wall, now): (Nanos, Duration),
+        RequestTime { wall, monotonic: now }: RequestTime,
         effects: &mut Vec<Effect>,
     ) -> Publish {
         let checked = self.with_groups(effects, |groups, context| {
@@ -274,7 +282,7 @@ impl Shard {
             group.map_or(Err(ErrorCode::NoResponders), |group| group.check_request())
         });
         if let Err(code) = checked {
-            let unread = (batch.header().origin, batch.header().offsets());
+            let unread = UnreadBatch::of(batch.header());
             self.refuse_unread(requester.publisher, unread, code.into(), effects);
             return Publish::Taken;
         }

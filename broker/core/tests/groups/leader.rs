@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use felix_core::{
     Admission, Answer, ClientAccess, Consumer, ConsumerId, Delivery, Effect, GroupAccess, GroupConfig,
-    GroupLogLimits, GroupRefusal, GroupReport, MemberProgress, Publish, PublisherId, Requester, Shard,
-    ShardConfig, sync_at_once,
+    GroupLogLimits, GroupRefusal, GroupReport, MemberProgress, Publish, PublisherId, RequestTime, Requester,
+    Shard, ShardConfig, sync_at_once,
 };
 use felix_wire::{
     Batch, ErrorCode, FetchIsolated, Frame, Gap, GapReason, Generation, GroupKind, IncomingBatch, JoinGroup,
@@ -230,10 +230,15 @@ impl Leader {
             let batch = batch(origin(1, self.epoch, self.sequence), records, 20);
             let _: Publish = match requester {
                 None => self.shard.publish(PublisherId(0), batch, WALL_TIME, &mut effects),
-                Some(requester) => {
-                    self.shard
-                        .publish_requests(requester, batch, (WALL_TIME, self.now), &mut effects)
-                }
+                Some(requester) => self.shard.publish_requests(
+                    requester,
+                    batch,
+                    RequestTime {
+                        wall: WALL_TIME,
+                        monotonic: self.now,
+                    },
+                    &mut effects,
+                ),
             };
         }
         self.execute(effects);

@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::BytesMut;
-use felix_core::{Delivery, Effect, Limits, PublisherId, Shard, ShardConfig, Source};
+use felix_core::{Delivery, Effect, Limits, PublisherId, Shard, ShardConfig, Source, UnreadBatch};
 use felix_log::{
     BatchKind, End, LogListener, Machine, Read, Reader, Replayed, ReserveError, Retention, ShardKey,
     ShardLog, ShardState, Volume,
@@ -66,6 +66,13 @@ impl Clients {
             .iter()
             .all(|producer| producer.unacknowledged.is_empty())
     }
+}
+
+/// A batch that a producer sends.
+struct Offer {
+    publisher: PublisherId,
+    batch: IncomingBatch,
+    kind: BatchKind,
 }
 
 struct State {
@@ -161,13 +168,12 @@ impl Served {
             if !again && state.unanswered.contains(&origin) {
                 continue;
             }
-            if !self.try_append(
-                &mut state,
-                PublisherId(producer as u64),
-                batch(origin, &values),
+            let offer = Offer {
+                publisher: PublisherId(producer as u64),
+                batch: batch(origin, &values),
                 kind,
-                &mut effects,
-            ) {
+            };
+            if !self.try_append(&mut state, offer, &mut effects) {
                 break;
             }
             state.unanswered.push_back(origin);
@@ -176,14 +182,12 @@ impl Served {
     }
 
     /// Passes a batch to core and log. Returns whether it is going to be answered.
-    fn try_append(
-        &self,
-        state: &mut State,
-        publisher: PublisherId,
-        batch: IncomingBatch,
-        kind: BatchKind,
-        effects: &mut Vec<Effect>,
-    ) -> bool {
+    fn try_append(&self, state: &mut State, offer: Offer, effects: &mut Vec<Effect>) -> bool {
+        let Offer {
+            publisher,
+            batch,
+            kind,
+        } = offer;
         match self.log.reserve(batch.len(), kind) {
             Ok(slot) => {
                 let published = state
@@ -205,7 +209,7 @@ impl Served {
                 return false;
             }
             Err(ReserveError::Full) => {
-                let unread = (batch.header().origin, batch.header().offsets());
+                let unread = UnreadBatch::of(batch.header());
                 state
                     .core
                     .refuse_unread(publisher, unread, ErrorCode::StorageFull.into(), effects);

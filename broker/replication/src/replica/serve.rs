@@ -5,7 +5,7 @@ use felix_log::{BatchKind, ReserveError};
 use felix_wire::{Batch, IncomingBatch, Nanos, Term};
 
 use super::{Replica, Stage};
-use crate::{Event, Output, ReplicaId, group::Group, reserve_and_publish};
+use crate::{Event, IncomingPublish, Output, ReplicaId, group::Group, reserve_and_publish};
 
 impl Replica {
     /// The term in which it takes clients, if it does.
@@ -33,7 +33,11 @@ impl Replica {
         let capacity = self.check_capacity(batch.len(), BatchKind::Records);
         let (published, write) = reserve_and_publish(
             &mut self.core,
-            (publisher, batch, now),
+            IncomingPublish {
+                publisher,
+                batch,
+                now,
+            },
             &mut out.effects,
             capacity,
         );

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use felix_core::{Publish, PublisherId};
+use felix_core::{Publish, PublisherId, UnreadBatch};
 use felix_wire::{
     AckEntry, Batch, ErrorCode, ErrorKind, FRAME_HEAD_LEN, Incarnation, IncomingBatch, Nanos, Offset,
     ProducerId, Reached, ShardId, Term,
@@ -253,10 +253,7 @@ impl Stream {
         while let Some(frame) = self.unread.front() {
             let batch = IncomingBatch::trust(BytesMut::from(&frame[FRAME_HEAD_LEN..])).unwrap();
             if overload.is_some_and(|times| dice.one_in(times)) {
-                let (unread, refusal) = (
-                    (batch.header().origin, batch.header().offsets()),
-                    ErrorCode::Overloaded,
-                );
+                let (unread, refusal) = (UnreadBatch::of(batch.header()), ErrorCode::Overloaded);
                 replica.drive(|driver| {
                     driver
                         .client_access()

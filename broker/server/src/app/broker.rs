@@ -34,7 +34,7 @@ use crate::{
         connections::Connections,
         context::{ClientContext, ForwardLimits, MAX_PUBLISHERS, MAX_SUBSCRIPTIONS},
     },
-    cluster::{self, Cluster, disk::Disk, upgrade_gate::UpgradeGate},
+    cluster::{self, Cluster, ClusterParts, disk::Disk, upgrade_gate::UpgradeGate},
     net::{lanes, reset_table::ResetTable, udp::Buffers},
     peers::port::PeerPort,
     shards::{
@@ -74,6 +74,23 @@ pub(super) struct Broker {
     pub(super) stopping: Stopping,
     /// Cancelled when a lane accepts no more clients, for whatever reason.
     pub(super) lane_lost: CancellationToken,
+}
+
+/// What the process has before its broker is assembled.
+#[derive(Clone, Copy)]
+pub(super) struct Startup<'a> {
+    pub(super) settings: &'a Settings,
+    pub(super) prepared: &'a Prepared,
+    /// The runtime of each lane, in their order.
+    pub(super) lanes: &'a [Handle],
+    pub(super) background: &'a Handle,
+}
+
+/// What all clients together may use.
+struct ClientResources {
+    budget: Budget,
+    memory: MemoryAccount,
+    open_streams: Limiter,
 }
 
 /// The parts that differ between a broker with peers and one without.
@@ -119,14 +136,15 @@ impl Basis {
         );
         let budget = Budget::with_peers(memory);
         let (disk, prepared) = (Disk::new(&settings.data_dir), stored.prepared);
-        let cluster = Arc::new(Cluster::new(
-            settings,
-            (port, contact),
+        let parts = ClusterParts {
+            port,
+            contact,
             stored,
-            replication_memory(&budget),
-            Arc::clone(&metrics.log),
-            applied.clone(),
-        )?);
+            replication_memory: replication_memory(&budget),
+            logs: Arc::clone(&metrics.log),
+            applied: applied.clone(),
+        };
+        let cluster = Arc::new(Cluster::new(settings, parts)?);
         let member = ClusterMember {
             boot_id: cluster.started.boot_id,
             prepared,
@@ -145,10 +163,12 @@ impl Basis {
 
     fn live_streams(
         &self,
-        prepared: &Prepared,
-        (memory, pace): (&MemoryAccount, &Arc<RateLimiter>),
+        Startup {
+            prepared, background, ..
+        }: Startup<'_>,
+        memory: &MemoryAccount,
+        pace: &Arc<RateLimiter>,
         clock: Clock,
-        background: &Handle,
     ) -> LiveStreams {
         let Self {
             budget,
@@ -191,20 +211,23 @@ impl Broker {
     /// Makes all parts from the bottom up. Without peers, the streams of the catalogue are served when this returns. The caller
     /// has to run the follower.
     pub(super) async fn assemble(
-        settings: &Settings,
-        prepared: &Prepared,
+        startup: Startup<'_>,
         basis: Basis,
         buffers: Buffers,
-        lanes: &[Handle],
-        background: &Handle,
     ) -> Result<(Self, Follower), StartError> {
+        let Startup {
+            settings,
+            prepared,
+            background,
+            ..
+        } = startup;
         let (clock, stopping) = (Clock::start(), Stopping::new());
         let (budget, identity) = (basis.budget, prepared.data_dir.identity());
         let buffers = Arc::new(ArcSwap::from_pointee(buffers));
 
         let memory = MemoryAccount::new(budget.rings);
         let pace = Arc::new(RateLimiter::new(settings.catch_up_bytes_per_second.0));
-        let streams = basis.live_streams(prepared, (&memory, &pace), clock, background);
+        let streams = basis.live_streams(startup, &memory, &pace, clock);
         let disk_reads = Arc::new(DiskReads::new(background.clone(), memory.clone()));
         let (metrics, cluster, newest) = (basis.metrics, basis.cluster, basis.store.watch());
         let (catalogue, follower) =
@@ -228,11 +251,16 @@ impl Broker {
 
         let (open_streams, access) = (Limiter::new(budget.max_streams()), AccessMetrics::default());
         let sessions = Sessions::new(newest, open_streams.clone(), access.clone());
+        let resources = ClientResources {
+            budget,
+            memory,
+            open_streams,
+        };
         let clients = Arc::new(client_context(
             settings,
             identity,
-            (budget, memory),
-            (&sessions, open_streams),
+            resources,
+            &sessions,
             Arc::clone(&subscription_context),
         ));
         let admin = Arc::new(AdminContext {
@@ -245,20 +273,21 @@ impl Broker {
             clock,
             buffers,
         });
-        Ok((
-            Self::around(clients, admin, (pace, access), settings, prepared, lanes),
-            follower,
-        ))
+        Ok((Self::around(startup, clients, admin, pace, access), follower))
     }
 
     /// Adds what the listeners, the probes and the metrics need to the two contexts.
     fn around(
+        Startup {
+            settings,
+            prepared,
+            lanes,
+            ..
+        }: Startup<'_>,
         clients: Arc<ClientContext>,
         admin: Arc<AdminContext>,
-        (pace, access): (Arc<RateLimiter>, AccessMetrics),
-        settings: &Settings,
-        prepared: &Prepared,
-        lanes: &[Handle],
+        pace: Arc<RateLimiter>,
+        access: AccessMetrics,
     ) -> Self {
         let budget = &clients.budget;
         let max_connections = max_connections(settings, budget);
@@ -311,8 +340,12 @@ impl Broker {
 fn client_context(
     settings: &Settings,
     identity: &Identity,
-    (budget, memory): (Budget, MemoryAccount),
-    (sessions, open_streams): (&Arc<Sessions>, Limiter),
+    ClientResources {
+        budget,
+        memory,
+        open_streams,
+    }: ClientResources,
+    sessions: &Arc<Sessions>,
     shared: Arc<SubscriptionContext>,
 ) -> ClientContext {
     ClientContext {

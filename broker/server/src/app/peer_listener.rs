@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::{Context, ensure};
 use felix_catalogue_raft::SyncCounter;
-use felix_quic::{Connection, Incoming, RecvStream, SendStream, VarInt};
+use felix_quic::{Connection, Incoming, RecvStream, VarInt};
 use felix_wire::ErrorCode;
 use serde_json::{Value, json};
 use tokio::{task::JoinSet, time};
@@ -20,14 +20,15 @@ use crate::{
     clients::connection,
     cluster::{
         Cluster, MemberState,
-        bulk::{self, MAX_TRANSFERS},
+        bulk::{self, BulkContext, MAX_TRANSFERS},
         replica_status::own_status,
     },
     net::lanes::Lane,
     peers::{
         port::LINK_WINDOW,
         protocol::{
-            self, CatalogueMessage, MAX_REQUEST_BYTES, Opening, PeerHello, Request, Response, SHORT_TIMEOUT,
+            self, CatalogueMessage, MAX_REQUEST_BYTES, Opening, PeerHello, PeerStream, Request, Response,
+            SHORT_TIMEOUT,
         },
         replication::LinkReader,
     },
@@ -103,15 +104,12 @@ impl Router {
                     );
                     return Ok(());
                 };
-                return bulk::serve_bulk(
-                    &self.cluster,
-                    &self.broker.catalogue,
-                    &self.broker.pace,
-                    &connection,
-                    opening,
-                    (send, recv),
-                )
-                .await;
+                let context = BulkContext {
+                    cluster: &self.cluster,
+                    service: &self.broker.catalogue,
+                    pace: &self.broker.pace,
+                };
+                return bulk::serve_bulk(context, &connection, opening, PeerStream { send, recv }).await;
             }
             Opening::Client { address, owner } => {
                 if let Err(refused) = self.serve_client(&connection, address, owner) {
@@ -184,11 +182,12 @@ impl Router {
         connection.set_send_window(LINK_WINDOW.into());
         let requests = async {
             let mut tasks = JoinSet::new();
-            while let Ok(stream) = connection.accept_bi().await {
+            while let Ok((send, recv)) = connection.accept_bi().await {
                 while tasks.try_join_next().is_some() {}
                 if tasks.len() >= MAX_REQUESTS {
                     tasks.join_next().await;
                 }
+                let stream = PeerStream { send, recv };
                 tasks.spawn(
                     self.clone()
                         .serve_request(connection.clone(), node_id, other.clone(), stream),
@@ -247,7 +246,7 @@ impl Router {
         connection: Connection,
         node_id: u64,
         other: PeerHello,
-        (mut send, mut recv): (SendStream, RecvStream),
+        PeerStream { mut send, mut recv }: PeerStream,
     ) -> anyhow::Result<()> {
         let (syncs, request) = protocol::read(&mut recv, MAX_REQUEST_BYTES).await?;
         ensure!(self.cluster.peers.record_message(

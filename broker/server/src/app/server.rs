@@ -20,7 +20,7 @@ use crate::{
         serve::HttpPort,
     },
     app::{
-        broker::{Basis, Broker},
+        broker::{Basis, Broker, Startup},
         client_port::QuicPort,
         cluster_tasks, maintenance,
         prepare::prepare,
@@ -121,8 +121,13 @@ impl Server {
         };
         let basis = Basis::new(&settings, &prepared, stored_catalogue, addresses.quic.port())?;
         let lanes = &lanes[..port.lanes()];
-        let (broker, follower) =
-            Broker::assemble(&settings, &prepared, basis, buffers, lanes, background).await?;
+        let startup = Startup {
+            settings: &settings,
+            prepared: &prepared,
+            lanes,
+            background,
+        };
+        let (broker, follower) = Broker::assemble(startup, basis, buffers).await?;
         let broker = Arc::new(broker);
         let stop_serving = CancellationToken::new();
         let acceptor = Some(TlsAcceptor::from(Arc::new(admin_tls)));

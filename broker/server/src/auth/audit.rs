@@ -17,6 +17,14 @@ const TARGET: &str = "felix::audit";
 /// Rate limit for log lines, so that unauthenticated clients cannot flood the log.
 const MAX_REFUSALS_PER_SECOND: u32 = 10;
 
+/// A request that the rules do not allow.
+#[derive(Clone, Copy)]
+pub(super) struct Denial<'a> {
+    pub(super) stream: &'a StreamName,
+    pub(super) action: Action,
+    pub(super) reason: &'a str,
+}
+
 /// The client that a line is about.
 pub(super) struct Subject<'a> {
     pub(super) who: Option<String>,
@@ -68,8 +76,11 @@ impl Audit {
         &self,
         mode: Mode,
         Subject { who, address, agent }: Subject<'_>,
-        (stream, action): (&StreamName, Action),
-        reason: &str,
+        Denial {
+            stream,
+            action,
+            reason,
+        }: Denial<'_>,
     ) {
         self.metrics.observe_forbidden(action);
         if self.quota().take(Instant::now()) {

@@ -17,7 +17,7 @@ use felix_wire::{AuthMethod, ErrorCode, Hello, StreamName, VERSION};
 use tokio::sync::oneshot;
 
 use super::{
-    audit::Subject,
+    audit::{Denial, Subject},
     identities::IdentityPermit,
     policy::{Action, Policy},
     report::{self, Detail},
@@ -315,8 +315,11 @@ impl Session {
         self.sessions.audit.record_forbidden(
             policy.mode(),
             self.subject(&state.token),
-            (stream, action),
-            &reason,
+            Denial {
+                stream,
+                action,
+                reason: &reason,
+            },
         );
         match policy.mode() {
             Mode::Token => Err(RequestError::new(ErrorCode::Forbidden, reason)),
@@ -344,8 +347,11 @@ impl Session {
                 self.sessions.audit.record_forbidden(
                     policy.mode(),
                     self.subject(&state.token),
-                    (&open.stream, open.action),
-                    &reason,
+                    Denial {
+                        stream: &open.stream,
+                        action: open.action,
+                        reason: &reason,
+                    },
                 );
                 lost.extend(is_enforced.then_some((*id, reason)));
             }

@@ -20,8 +20,8 @@ use crate::{
         connections::ConnectionState,
         context::ClientContext,
         control::{displaced, handshake, out_of_place},
-        forward::{Forwarded, Relays, forward_stream},
-        frames::{FrameError, FrameReader},
+        forward::{ForwardRequest, Forwarded, Relays, forward_stream},
+        frames::{ClientStream, FrameError, FrameReader},
         member,
         open::Caller,
         publish,
@@ -158,20 +158,15 @@ struct StreamTask {
 }
 
 impl StreamTask {
-    async fn publish(
-        self,
-        open: OpenPublish,
-        reply_timeout: Option<Duration>,
-        stream: (SendStream, FrameReader),
-    ) {
+    async fn publish(self, open: OpenPublish, reply_timeout: Option<Duration>, stream: ClientStream) {
         let _task = self.broker.stopping.publisher_tasks.token();
         let span = debug_span!("publisher", stream = %open.stream, shard = open.shard.0);
-        publish::serve(self.broker, self.caller, (open, reply_timeout), stream)
+        publish::serve(self.broker, self.caller, open, reply_timeout, stream)
             .instrument(span)
             .await;
     }
 
-    async fn join(self, request: JoinGroup, stream: (SendStream, FrameReader)) {
+    async fn join(self, request: JoinGroup, stream: ClientStream) {
         let _task = self.broker.stopping.subscription_tasks.token();
         let Subscribe {
             stream: name, shard, ..
@@ -182,7 +177,7 @@ impl StreamTask {
             .await;
     }
 
-    async fn subscribe(self, request: Subscribe, named: Option<Named>, stream: (SendStream, FrameReader)) {
+    async fn subscribe(self, request: Subscribe, named: Option<Named>, stream: ClientStream) {
         let _task = self.broker.stopping.subscription_tasks.token();
         let span = debug_span!("subscription", stream = %request.stream, shard = request.shard.0);
         subscribe::serve(self.broker, self.caller, request, named, stream)
@@ -211,16 +206,13 @@ impl StreamTask {
             let Some((leader, relays)) = leader.zip(self.relays.as_deref()) else {
                 return Ok(false);
             };
-            let client = (&self.caller.connection, relays);
-            match forward_stream(
-                &self.broker,
-                client,
-                (leader, &request),
-                bytes.clone(),
-                (send, recv),
-            )
-            .await?
-            {
+            let forward = ForwardRequest {
+                relays,
+                leader,
+                request: &request,
+                first: bytes.clone(),
+            };
+            match forward_stream(&self.broker, &self.caller.connection, forward, send, recv).await? {
                 Forwarded::Completed => return Ok(true),
                 Forwarded::LeaderLost => {}
             }
@@ -250,14 +242,20 @@ impl StreamTask {
         let mut reader = FrameReader::new(Arc::clone(&self.caller.connection), recv);
         let refused = match self.first_frame(&mut send, &mut reader).await {
             Ok(None) => return,
-            Ok(Some(Frame::OpenPublish(open))) => return self.publish(open, None, (send, reader)).await,
+            Ok(Some(Frame::OpenPublish(open))) => {
+                return self.publish(open, None, ClientStream { send, reader }).await;
+            }
             Ok(Some(Frame::OpenRequest(open))) => {
                 let timeout = Duration::from_millis(open.timeout_ms.into());
-                return self.publish(open.publish, Some(timeout), (send, reader)).await;
+                return self
+                    .publish(open.publish, Some(timeout), ClientStream { send, reader })
+                    .await;
             }
-            Ok(Some(Frame::JoinGroup(request))) => return self.join(request, (send, reader)).await,
+            Ok(Some(Frame::JoinGroup(request))) => {
+                return self.join(request, ClientStream { send, reader }).await;
+            }
             Ok(Some(Frame::Subscribe(request))) => {
-                return self.subscribe(request, None, (send, reader)).await;
+                return self.subscribe(request, None, ClientStream { send, reader }).await;
             }
             Ok(Some(Frame::SubscribeNamed(request))) => {
                 let named = Named {
@@ -266,7 +264,7 @@ impl StreamTask {
                     committed: request.committed,
                 };
                 return self
-                    .subscribe(request.subscribe, Some(named), (send, reader))
+                    .subscribe(request.subscribe, Some(named), ClientStream { send, reader })
                     .await;
             }
             Ok(Some(other)) => out_of_place(other.kind()),

@@ -48,15 +48,29 @@ pub(crate) enum Forwarded {
     LeaderLost,
 }
 
-/// Copies both directions until they have ended. `first` is the frame that was read already. If this fails, nothing has been
-/// written to the client.
+/// The request with which a client has opened a QUIC stream, and the way to the leader that serves it.
+pub(crate) struct ForwardRequest<'a> {
+    pub(crate) relays: &'a Relays,
+    pub(crate) leader: ShardLeader,
+    pub(crate) request: &'a OpenRequest<'a>,
+    /// The request's frame, which was read already.
+    pub(crate) first: Bytes,
+}
+
+/// Copies both directions until they have ended. If this fails, nothing has been written to the client.
 pub(crate) async fn forward_stream(
     broker: &ClientContext,
-    (client, relays): (&Arc<ConnectionState>, &Relays),
-    (mut leader, request): (ShardLeader, &OpenRequest<'_>),
-    first: Bytes,
-    (to_client, from_client): (&mut SendStream, &mut RecvStream),
+    client: &Arc<ConnectionState>,
+    forward: ForwardRequest<'_>,
+    to_client: &mut SendStream,
+    from_client: &mut RecvStream,
 ) -> Result<Forwarded, RequestError> {
+    let ForwardRequest {
+        relays,
+        mut leader,
+        request,
+        first,
+    } = forward;
     let what = format!("shard {} of stream {}", request.shard, request.stream);
     let Some(((_relay, mut to_leader, mut from_leader), response)) =
         Box::pin(open(relays, &mut leader, &what, (first, request.feature))).await?

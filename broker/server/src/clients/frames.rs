@@ -3,10 +3,16 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use felix_quic::{ReadError, RecvStream};
+use felix_quic::{ReadError, RecvStream, SendStream};
 use felix_wire::{DecodeError, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, MAX_FRAME_BYTES};
 
 use crate::clients::connections::ConnectionState;
+
+/// Both directions of a QUIC stream that a client has opened.
+pub(crate) struct ClientStream {
+    pub(crate) send: SendStream,
+    pub(crate) reader: FrameReader,
+}
 
 /// Reads the frames of one QUIC stream in order. It has no buffer and takes no more from QUIC than it is asked for: unread bytes
 /// stay counted by the connection's receive window, and a chunk of QUIC would keep a whole receive buffer in memory.

@@ -6,7 +6,6 @@ mod writing;
 
 use std::sync::Arc;
 
-use felix_quic::SendStream;
 use felix_wire::{Frame, GroupJoined, GroupKind, JoinGroup, Reply};
 
 use crate::{
@@ -15,7 +14,7 @@ use crate::{
     clients::{
         connections::Role,
         context::ClientContext,
-        frames::FrameReader,
+        frames::ClientStream,
         open::{Caller, Opened, open_shard},
         subscribe::{Ending, end, no_permit},
     },
@@ -30,13 +29,13 @@ pub(crate) async fn serve(
     broker: Arc<ClientContext>,
     caller: Caller,
     request: JoinGroup,
-    (mut send, mut reader): (SendStream, FrameReader),
+    mut quic_stream: ClientStream,
 ) {
     let Some(_permit) = broker.subscriptions.try_acquire() else {
-        return end(&broker, (send, reader), Err(no_permit())).await;
+        return end(&broker, quic_stream, Err(no_permit())).await;
     };
-    let ending = join_and_serve(&broker, caller, &request, (&mut send, &mut reader)).await;
-    end(&broker, (send, reader), ending).await;
+    let ending = join_and_serve(&broker, caller, &request, &mut quic_stream).await;
+    end(&broker, quic_stream, ending).await;
 }
 
 /// Joins the group and serves the member until it ends. Fails if it cannot join.
@@ -44,7 +43,7 @@ async fn join_and_serve(
     broker: &ClientContext,
     caller: Caller,
     request: &JoinGroup,
-    (send, reader): (&mut SendStream, &mut FrameReader),
+    ClientStream { send, reader }: &mut ClientStream,
 ) -> Result<Ending, RequestError> {
     let Opened {
         stream,

@@ -17,7 +17,7 @@ use std::{
 };
 
 use bytes::BytesMut;
-use felix_core::{BATCH_OVERHEAD, Publish, PublisherId};
+use felix_core::{BATCH_OVERHEAD, Publish, PublisherId, RequestTime};
 use felix_quic::SendStream;
 use felix_wire::{
     AckEntry, BatchError, ErrorCode, FEATURE_PACING, Frame, HEADER_LEN, IncomingBatch, MAX_BATCH_BYTES,
@@ -42,7 +42,7 @@ use crate::{
     clients::{
         connections::{ConnectionState, Role, RoleGuard},
         context::ClientContext,
-        frames::FrameReader,
+        frames::{ClientStream, FrameReader},
         open::{Caller, Opened, open_shard},
         refusal::{encode, refuse, write_frame},
     },
@@ -70,8 +70,9 @@ type Ending = Result<(), RequestError>;
 pub(crate) async fn serve(
     broker: Arc<ClientContext>,
     caller: Caller,
-    (open, reply_timeout): (OpenPublish, Option<Duration>),
-    (mut send, mut reader): (SendStream, FrameReader),
+    open: OpenPublish,
+    reply_timeout: Option<Duration>,
+    ClientStream { mut send, mut reader }: ClientStream,
 ) {
     let (publisher, _role_guard, grant) = match open_publisher(&broker, caller, &open, reply_timeout).await {
         Ok(opened) => opened,
@@ -384,9 +385,12 @@ impl Publisher {
             let published = match &self.requests {
                 None => self.shard.publish(&self.mailbox, batch, now, out),
                 Some(requests) => {
-                    let now = (now, self.broker.subscription_context.session_clock.now());
+                    let now = RequestTime {
+                        wall: now,
+                        monotonic: self.broker.subscription_context.session_clock.now(),
+                    };
                     self.shard
-                        .publish_requests((&self.mailbox, &requests.requester), batch, now, out)
+                        .publish_requests((&self.mailbox, out), &requests.requester, batch, now)
                 }
             };
             match published {

@@ -27,7 +27,7 @@ use crate::{
     clients::{
         connections::{ConnectionState, Role, RoleGuard},
         context::ClientContext,
-        frames::{FrameError, FrameReader},
+        frames::{ClientStream, FrameError, FrameReader},
         open::{Caller, Opened, open_shard},
         refusal::{encode, refuse, write_frame},
         stall_timeout::{StallOutcome, StallTimeout},
@@ -62,14 +62,14 @@ pub(crate) async fn serve(
     caller: Caller,
     request: Subscribe,
     named: Option<Named>,
-    (mut send, mut reader): (SendStream, FrameReader),
+    mut quic_stream: ClientStream,
 ) {
     // This comes first, so that a subscription without a permit does not take a name away from another.
     let Some(_permit) = broker.subscriptions.try_acquire() else {
-        return end(&broker, (send, reader), Err(no_permit())).await;
+        return end(&broker, quic_stream, Err(no_permit())).await;
     };
-    let ending = open_and_serve(&broker, caller, &request, named, (&mut send, &mut reader)).await;
-    end(&broker, (send, reader), ending).await;
+    let ending = open_and_serve(&broker, caller, &request, named, &mut quic_stream).await;
+    end(&broker, quic_stream, ending).await;
 }
 
 pub(super) fn no_permit() -> RequestError {
@@ -82,7 +82,7 @@ pub(super) fn no_permit() -> RequestError {
 /// Ends the QUIC stream of a subscription or of a group's member. `ending` is an error if it could not be opened.
 pub(super) async fn end(
     broker: &ClientContext,
-    (mut send, mut reader): (SendStream, FrameReader),
+    ClientStream { mut send, mut reader }: ClientStream,
     ending: Result<Ending, RequestError>,
 ) {
     let Ending {
@@ -133,7 +133,7 @@ async fn open_and_serve(
     caller: Caller,
     request: &Subscribe,
     mut named: Option<Named>,
-    (send, reader): (&mut SendStream, &mut FrameReader),
+    ClientStream { send, reader }: &mut ClientStream,
 ) -> Result<Ending, RequestError> {
     let Opened {
         stream,

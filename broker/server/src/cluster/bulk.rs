@@ -11,7 +11,7 @@ use tokio::{task::spawn_blocking, time};
 use super::{Cluster, MemberState, moves, repair};
 use crate::{
     net::windows::STREAM_WINDOW,
-    peers::protocol::{self, BulkOpening, Opening, REQUEST_TIMEOUT, Transfer},
+    peers::protocol::{self, BulkOpening, Opening, PeerStream, REQUEST_TIMEOUT, Transfer},
     shards::{catalogue::CatalogueService, rate_limiter::RateLimiter},
 };
 
@@ -64,15 +64,22 @@ pub(crate) async fn open_bulk(
     Ok((send, recv))
 }
 
+/// The parts of the broker that serve a transfer.
+#[derive(Clone, Copy)]
+pub(crate) struct BulkContext<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) service: &'a CatalogueService,
+    pub(crate) pace: &'a RateLimiter,
+}
+
 /// Serves a transfer if it comes from the process whose hello was accepted.
 pub(crate) async fn serve_bulk(
-    cluster: &Cluster,
-    service: &CatalogueService,
-    pace: &RateLimiter,
+    context: BulkContext<'_>,
     connection: &Connection,
     opening: BulkOpening,
-    (send, recv): (SendStream, RecvStream),
+    stream: PeerStream,
 ) -> anyhow::Result<()> {
+    let cluster = context.cluster;
     let BulkOpening {
         from,
         to,
@@ -92,11 +99,9 @@ pub(crate) async fn serve_bulk(
     connection.set_receive_window(STREAM_WINDOW.into());
     connection.set_send_window(STREAM_WINDOW.into());
     let served = match transfer {
-        Transfer::Move { id, bytes } => {
-            moves::receive(cluster, service, from, &id, bytes, (send, recv)).await
-        }
+        Transfer::Move { id, bytes } => moves::receive(context, from, &id, bytes, stream).await,
         Transfer::Repair { incarnation, shard } => {
-            repair::serve_repair(service, pace, &incarnation, shard, (send, recv)).await
+            repair::serve_repair(context, &incarnation, shard, stream).await
         }
     };
     match served {

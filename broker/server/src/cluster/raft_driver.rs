@@ -74,9 +74,16 @@ pub(crate) struct RaftDriver {
     stop: CancellationToken,
 }
 
+/// Identifies one run of a broker.
+#[derive(Clone, Copy)]
+pub(crate) struct ProcessId {
+    pub(crate) node_id: u64,
+    pub(crate) boot_id: u64,
+}
+
 impl RaftDriver {
     pub(crate) fn start(
-        (node_id, boot_id): (u64, u64),
+        ProcessId { node_id, boot_id }: ProcessId,
         stored: StoredState,
         disk: Disk,
         peers: Arc<Peers>,

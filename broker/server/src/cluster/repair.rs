@@ -17,9 +17,9 @@ use super::{
 };
 use crate::{
     base::metrics::ClusterMetrics,
-    cluster::bulk::open_bulk,
-    peers::protocol::{self, MAX_REQUEST_BYTES, Transfer},
-    shards::{catalogue::CatalogueService, rate_limiter::RateLimiter, replicas::LocalReplica, storage},
+    cluster::bulk::{BulkContext, open_bulk},
+    peers::protocol::{self, MAX_REQUEST_BYTES, PeerStream, Transfer},
+    shards::{catalogue::CatalogueService, replicas::LocalReplica, storage},
 };
 
 /// The interval between two polls for damage.
@@ -132,11 +132,10 @@ impl Repair<'_> {
 
 /// Responds to each offset that a peer sends with a [`RepairResponse`], until that peer closes the transfer.
 pub(super) async fn serve_repair(
-    service: &CatalogueService,
-    pace: &RateLimiter,
+    BulkContext { service, pace, .. }: BulkContext<'_>,
     incarnation: &str,
     shard: u32,
-    (mut send, mut recv): (SendStream, RecvStream),
+    PeerStream { mut send, mut recv }: PeerStream,
 ) -> anyhow::Result<()> {
     let key = ShardKey {
         incarnation: storage::parse(incarnation)?,

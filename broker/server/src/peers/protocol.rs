@@ -35,6 +35,12 @@ pub(crate) fn node_id_of(id: &str) -> u64 {
         .max(1)
 }
 
+/// Both directions of a QUIC stream that a peer has opened.
+pub(crate) struct PeerStream {
+    pub(crate) send: SendStream,
+    pub(crate) recv: RecvStream,
+}
+
 /// What a connection is for.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Opening {

@@ -138,7 +138,11 @@ impl LocalReplicas {
                 match self.get(key) {
                     Some(replica) => replica.assign(assignment),
                     None => {
-                        let shard = (key, ShardRef::new(name, stream, number), floor(key));
+                        let shard = local::ReplicaShard {
+                            key,
+                            name: ShardRef::new(name, stream, number),
+                            floor: floor(key),
+                        };
                         self.add(LocalReplica::open(self, volume, shard, &stream.spec, assignment));
                     }
                 }

@@ -10,7 +10,7 @@ mod named_subscriptions;
 use std::{sync::Arc, time::Duration};
 
 use felix_catalogue::StreamSpec;
-use felix_core::{Admission, Dropped, Publish, PublisherId, Requester, Shard};
+use felix_core::{Admission, Dropped, Publish, PublisherId, RequestTime, Requester, Shard, UnreadBatch};
 use felix_wire::{
     AckEntry, BatchHeader, ErrorCode, Incarnation, IncomingBatch, Nanos, Offset, OpenPublish, ProducerId,
     Refusal,
@@ -177,15 +177,15 @@ impl ShardHandle {
         })
     }
 
-    /// Like [`Self::publish`], for requests. `now` is the wall time and that of the session clock.
+    /// Like [`Self::publish`], for requests.
     pub(crate) fn publish_requests(
         &self,
-        (own, requester): (&Mailbox, &Requester),
+        (own, out): Caller<'_>,
+        requester: &Requester,
         batch: IncomingBatch,
-        now: (Nanos, Duration),
-        out: &mut Vec<AckEntry>,
+        now: RequestTime,
     ) -> Publish {
-        self.offer((own, out), batch.len(), now.0, |backend| match backend {
+        self.offer((own, out), batch.len(), now.wall, |backend| match backend {
             Backend::Memory(memory) => memory.publish_requests(requester, batch, now),
             Backend::Durable(_) | Backend::Quorum(_) => {
                 backend
@@ -234,7 +234,7 @@ impl ShardHandle {
     ) {
         match self.lock() {
             Ok(locked) if !self.has_ended() => locked.update_as((own, out), |backend| {
-                let batch = (header.origin, header.offsets());
+                let batch = UnreadBatch::of(header);
                 backend
                     .client_access()
                     .refuse_unread(own.publisher, batch, refusal);

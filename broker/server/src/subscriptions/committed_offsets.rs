@@ -135,8 +135,7 @@ pub(crate) async fn delete(
     Ok((!known.is_empty(), up_to))
 }
 
-/// Appends to each log the committed offsets that are due, in at most one control batch. What a log does not accept stays due for
-/// the next call.
+/// Appends to each log the committed offsets and the groups that are due. What a log does not accept stays due for the next call.
 pub(crate) async fn write_control_state(streams: &LiveStreams, now: Nanos) {
     let streams = streams.durable();
     let shards = streams

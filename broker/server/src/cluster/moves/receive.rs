@@ -2,23 +2,21 @@
 
 use anyhow::{Context, ensure};
 use felix_log::ShardKey;
-use felix_quic::{RecvStream, SendStream};
 use felix_wire::ShardId;
 
 use crate::{
-    cluster::{Cluster, bulk::on_disk},
-    peers::protocol::{self, MoveId},
-    shards::{catalogue::CatalogueService, storage},
+    cluster::bulk::{BulkContext, on_disk},
+    peers::protocol::{self, MoveId, PeerStream},
+    shards::storage,
 };
 
 /// Receives a log of about `bytes` from the broker `from`.
 pub(crate) async fn receive(
-    cluster: &Cluster,
-    service: &CatalogueService,
+    BulkContext { cluster, service, .. }: BulkContext<'_>,
     from: u64,
     id: &MoveId,
     bytes: u64,
-    (mut send, mut recv): (SendStream, RecvStream),
+    PeerStream { mut send, mut recv }: PeerStream,
 ) -> anyhow::Result<()> {
     service
         .until_applied(id.since)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use felix_core::{ClientAccess, Effect, Publish, PublisherId, Shard, ShardConfig};
 use felix_log::{BatchKind, Replayed, ReserveError, ShardLog};
-use felix_replication::{LogEvent, reserve_and_publish};
+use felix_replication::{IncomingPublish, LogEvent, reserve_and_publish};
 use felix_wire::{IncomingBatch, Nanos, Offset, Term};
 
 #[derive(Debug)]
@@ -48,7 +48,11 @@ impl DurableBackend {
         let reserved = self.log.reserve(batch.len(), BatchKind::Records);
         let (published, write) = reserve_and_publish(
             &mut self.core,
-            (publisher, batch, now),
+            IncomingPublish {
+                publisher,
+                batch,
+                now,
+            },
             &mut self.effects,
             reserved,
         );

@@ -1,8 +1,8 @@
 //! The backend of a memory stream's shard: a batch is acknowledged as soon as it is in the ring.
 
-use std::time::Duration;
-
-use felix_core::{ClientAccess, Effect, Publish, PublisherId, Requester, Shard, ShardConfig, sync_at_once};
+use felix_core::{
+    ClientAccess, Effect, Publish, PublisherId, RequestTime, Requester, Shard, ShardConfig, sync_at_once,
+};
 use felix_wire::{IncomingBatch, Nanos};
 
 #[derive(Debug)]
@@ -38,7 +38,7 @@ impl MemoryBackend {
         &mut self,
         requester: &Requester,
         batch: IncomingBatch,
-        now: (Nanos, Duration),
+        now: RequestTime,
     ) -> Publish {
         let published = self
             .core

@@ -25,12 +25,20 @@ pub(crate) struct LocalReplica {
     slot: Arc<ShardSlot>,
 }
 
+/// The shard for which a replica is opened.
+pub(super) struct ReplicaShard {
+    pub(super) key: ShardKey,
+    pub(super) name: ShardRef,
+    /// See [`ReplicaConfig::floor`].
+    pub(super) floor: Offset,
+}
+
 impl LocalReplica {
-    /// Makes the slot, and starts to open its log. `floor` is [`ReplicaConfig::floor`].
+    /// Makes the slot, and starts to open its log.
     pub(super) fn open(
         replicas: &LocalReplicas,
         volume: &Volume,
-        (key, name, floor): (ShardKey, ShardRef, Offset),
+        ReplicaShard { key, name, floor }: ReplicaShard,
         spec: &StreamSpec,
         assignment: Assignment,
     ) -> Arc<Self> {
