@@ -17,23 +17,23 @@ use crate::{
 /// Moves the committed offsets in this broker's shards, and forwards those of other brokers. This never waits for a disk, because
 /// other requests on the control stream wait behind it.
 pub(crate) async fn commit(
-    broker: &ClientContext,
+    context: &ClientContext,
     session: &Session,
     relays: Option<&Relays>,
     commit: &Commit,
 ) -> Result<(), RequestError> {
-    refresh_catalogue(broker, session, (&commit.stream, Action::Subscribe), |stream| {
+    refresh_catalogue(context, session, (&commit.stream, Action::Subscribe), |stream| {
         stream.incarnation() == commit.incarnation
     })
     .await?;
-    let stream = find_stream(broker, session, &commit.stream, Action::Subscribe)?;
-    let context = &broker.subscription_context;
-    check_holder(context, &stream, commit).await?;
+    let stream = find_stream(context, session, &commit.stream, Action::Subscribe)?;
+    let subscriptions = &context.subscription_context;
+    check_holder(subscriptions, &stream, commit).await?;
     let mut elsewhere = BTreeMap::<_, Vec<_>>::new();
     let deadline = Instant::now() + ELECTION_TIMEOUT;
     for &(shard, offset) in &commit.positions {
         if let Some(relays) = relays {
-            let leader = ShardLeader::find(broker.cluster.as_deref(), &stream, shard, deadline).await?;
+            let leader = ShardLeader::find(context.cluster.as_deref(), &stream, shard, deadline).await?;
             if leader.broker != relays.cluster.node_id {
                 elsewhere
                     .entry((leader.broker, leader.is_elected()))
@@ -42,7 +42,7 @@ pub(crate) async fn commit(
                 continue;
             }
         }
-        commit_offset(context, &stream, commit, (shard, offset)).await?;
+        commit_offset(subscriptions, &stream, commit, (shard, offset)).await?;
     }
     let Some(relays) = relays else { return Ok(()) };
     let parts = elsewhere.into_iter().map(|(leader, positions)| async move {

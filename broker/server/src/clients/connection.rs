@@ -47,15 +47,15 @@ const MAX_STREAMS: u32 = 4096;
 
 /// Serves a connection until it ends. If `forwarded_for` is set, another broker has opened it for the client at that address.
 pub(crate) async fn serve(
-    broker: Arc<ClientContext>,
+    context: Arc<ClientContext>,
     connection: Connection,
     connection_state: Arc<ConnectionState>,
     admission: &Admission,
     forwarded_for: Option<SocketAddr>,
 ) {
     let outcome = tokio::select! {
-        outcome = time::timeout(FIRST_FRAME_TIMEOUT, handshake(&broker, &connection, &connection_state, admission, forwarded_for)) => outcome,
-        () = admission.displaced() => Ok(Err(displaced(&broker))),
+        outcome = time::timeout(FIRST_FRAME_TIMEOUT, handshake(&context, &connection, &connection_state, admission, forwarded_for)) => outcome,
+        () = admission.displaced() => Ok(Err(displaced(&context))),
     };
     let control = match outcome {
         Ok(Ok(control)) => control,
@@ -70,9 +70,9 @@ pub(crate) async fn serve(
     // Dropping the set aborts the tasks, so they end with the connection whatever they wait for.
     let mut tasks = JoinSet::new();
     tasks.spawn({
-        let (broker, connection) = (Arc::clone(&broker), connection.clone());
+        let (context, connection) = (Arc::clone(&context), connection.clone());
         async move {
-            if let Err(refused) = control.serve(&broker).await {
+            if let Err(refused) = control.serve(&context).await {
                 refused.close(&connection);
             }
         }
@@ -81,7 +81,7 @@ pub(crate) async fn serve(
     let mut stream_limit = StreamLimit::new();
     loop {
         let is_short =
-            stream_limit.is_short(tasks.len()) && !stream_limit.grow(&connection, &broker.open_streams);
+            stream_limit.is_short(tasks.len()) && !stream_limit.grow(&connection, &context.open_streams);
         let (mut send, mut recv) = tokio::select! {
             accepted = connection.accept_bi() => match accepted {
                 Ok(streams) => streams,
@@ -92,16 +92,16 @@ pub(crate) async fn serve(
             // The limiter does not signal free permits, so this polls.
             () = time::sleep(GROW_RETRY_DELAY), if is_short => continue,
         };
-        let Some(permit) = connection_state.stream_permit(&broker.open_streams) else {
+        let Some(permit) = connection_state.stream_permit(&context.open_streams) else {
             // Refused without a task, because the memory for tasks is used up.
-            broker.limits.record_refusal(Limit::Streams);
+            context.limits.record_refusal(Limit::Streams);
             let code = close_code(ErrorCode::Overloaded);
             send.reset(code);
             recv.stop(code);
             continue;
         };
         let task = StreamTask {
-            broker: Arc::clone(&broker),
+            context: Arc::clone(&context),
             connection: connection.clone(),
             caller: Caller {
                 connection: Arc::clone(&connection_state),
@@ -149,7 +149,7 @@ impl StreamLimit {
 
 /// Serves one QUIC stream of a connection, other than the control stream.
 struct StreamTask {
-    broker: Arc<ClientContext>,
+    context: Arc<ClientContext>,
     connection: Connection,
     caller: Caller,
     /// `None` unless the QUIC stream may be forwarded.
@@ -159,28 +159,28 @@ struct StreamTask {
 
 impl StreamTask {
     async fn publish(self, open: OpenPublish, reply_timeout: Option<Duration>, stream: ClientStream) {
-        let _task = self.broker.stopping.publisher_tasks.token();
+        let _task = self.context.stopping.publisher_tasks.token();
         let span = debug_span!("publisher", stream = %open.stream, shard = open.shard.0);
-        publish::serve(self.broker, self.caller, open, reply_timeout, stream)
+        publish::serve(self.context, self.caller, open, reply_timeout, stream)
             .instrument(span)
             .await;
     }
 
     async fn join(self, request: JoinGroup, stream: ClientStream) {
-        let _task = self.broker.stopping.subscription_tasks.token();
+        let _task = self.context.stopping.subscription_tasks.token();
         let Subscribe {
             stream: name, shard, ..
         } = &request.subscribe;
         let span = debug_span!("member", stream = %name, shard = shard.0, group = %request.group);
-        member::serve(self.broker, self.caller, request, stream)
+        member::serve(self.context, self.caller, request, stream)
             .instrument(span)
             .await;
     }
 
     async fn subscribe(self, request: Subscribe, named: Option<Named>, stream: ClientStream) {
-        let _task = self.broker.stopping.subscription_tasks.token();
+        let _task = self.context.stopping.subscription_tasks.token();
         let span = debug_span!("subscription", stream = %request.stream, shard = request.shard.0);
-        subscribe::serve(self.broker, self.caller, request, named, stream)
+        subscribe::serve(self.context, self.caller, request, named, stream)
             .instrument(span)
             .await;
     }
@@ -192,7 +192,7 @@ impl StreamTask {
         bytes: Bytes,
         (send, recv): (&mut SendStream, &mut RecvStream),
     ) -> Result<bool, RequestError> {
-        let Some(request) = OpenRequest::of(first).filter(|_| self.broker.cluster.is_some()) else {
+        let Some(request) = OpenRequest::of(first).filter(|_| self.context.cluster.is_some()) else {
             return Ok(false);
         };
         // The loop repeats only after a change of the leader.
@@ -201,7 +201,7 @@ impl StreamTask {
                 biased;
                 // An abandoned request must not take a subscription's name away from the client's newer request.
                 () = send.stopped() => return Ok(true),
-                leader = find_remote_leader(&self.broker, &self.caller.session, &request, self.relays.is_some()) => leader?,
+                leader = find_remote_leader(&self.context, &self.caller.session, &request, self.relays.is_some()) => leader?,
             };
             let Some((leader, relays)) = leader.zip(self.relays.as_deref()) else {
                 return Ok(false);
@@ -212,7 +212,7 @@ impl StreamTask {
                 request: &request,
                 first: bytes.clone(),
             };
-            match forward_stream(&self.broker, &self.caller.connection, forward, send, recv).await? {
+            match forward_stream(&self.context, &self.caller.connection, forward, send, recv).await? {
                 Forwarded::Completed => return Ok(true),
                 Forwarded::LeaderLost => {}
             }
@@ -272,7 +272,7 @@ impl StreamTask {
         };
         // A protocol violation closes the whole connection.
         let violation = refused.refusal.code == ErrorCode::ProtocolViolation;
-        refuse(&self.broker, &mut send, reader.stream(), refused).await;
+        refuse(&self.context, &mut send, reader.stream(), refused).await;
         if violation {
             RequestError::new(ErrorCode::ProtocolViolation, "a stream broke the protocol")
                 .close(&self.connection);

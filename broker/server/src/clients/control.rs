@@ -33,7 +33,7 @@ const RENEWAL_PAUSE: Duration = Duration::from_millis(100);
 
 /// Reads the hello, authenticates the client, and sends the welcome.
 pub(super) async fn handshake(
-    broker: &ClientContext,
+    context: &ClientContext,
     connection: &Connection,
     connection_state: &Arc<ConnectionState>,
     admission: &Admission,
@@ -51,16 +51,16 @@ pub(super) async fn handshake(
     let version = agree(&hello)?;
     tracing::debug!(peer = %connection.remote_address(), agent = hello.agent, version, "a client says hello");
     let session =
-        Session::begin(&broker.sessions, connection, &hello, forwarded_for).inspect_err(|refused| {
+        Session::begin(&context.sessions, connection, &hello, forwarded_for).inspect_err(|refused| {
             if refused.refusal.code == ErrorCode::TooManyConnections {
-                broker.limits.record_refusal(Limit::ConnectionsPerIdentity);
+                context.limits.record_refusal(Limit::ConnectionsPerIdentity);
             }
         })?;
     if !admission.keep() {
-        return Err(displaced(broker));
+        return Err(displaced(context));
     }
     // A connection that was forwarded here is not forwarded again.
-    let cluster = broker.cluster.as_ref().filter(|_| forwarded_for.is_none());
+    let cluster = context.cluster.as_ref().filter(|_| forwarded_for.is_none());
     let features = hello.features
         & (FEATURE_NAMES
             | FEATURE_RENEWAL
@@ -73,8 +73,8 @@ pub(super) async fn handshake(
     let welcome = Frame::Welcome(Welcome {
         version,
         features,
-        cluster_id: broker.identity.cluster_id.clone(),
-        broker_id: broker.identity.broker_id.clone(),
+        cluster_id: context.identity.cluster_id.clone(),
+        broker_id: context.identity.broker_id.clone(),
     });
     let written = send.write_chunk(encode(&welcome)).await;
     written.map_err(|error| RequestError::new(ErrorCode::ProtocolViolation, error.to_string()))?;
@@ -82,7 +82,7 @@ pub(super) async fn handshake(
         relays: cluster.map(|cluster| {
             Arc::new(Relays::new(
                 cluster,
-                &broker.forwarding,
+                &context.forwarding,
                 connection,
                 &session,
                 features,
@@ -100,8 +100,8 @@ pub(super) async fn handshake(
 }
 
 /// Counts a connection that was evicted from the unauthenticated ones, and returns the error for it.
-pub(super) fn displaced(broker: &ClientContext) -> RequestError {
-    broker.limits.record_refusal(Limit::Unauthenticated);
+pub(super) fn displaced(context: &ClientContext) -> RequestError {
+    context.limits.record_refusal(Limit::Unauthenticated);
     RequestError::new(
         ErrorCode::Overloaded,
         "too many connections have not shown a token yet; try again",
@@ -143,13 +143,13 @@ struct Writer {
 impl Writer {
     /// Sends route updates and `GoAway` to the client until `work` is done. A request that waits for a dead broker must not delay
     /// them.
-    async fn send_updates_during<T>(&mut self, broker: &ClientContext, work: impl Future<Output = T>) -> T {
+    async fn send_updates_during<T>(&mut self, context: &ClientContext, work: impl Future<Output = T>) -> T {
         tokio::pin!(work);
         loop {
             let updates = tokio::select! {
                 done = &mut work => return done,
                 Some(updates) = self.routes.next() => updates,
-                () = broker.stopping.reached(Phase::Leaving), if !self.has_sent_go_away => {
+                () = context.stopping.reached(Phase::Leaving), if !self.has_sent_go_away => {
                     self.has_sent_go_away = true;
                     let message = "the broker stops".to_owned();
                     vec![Frame::GoAway(GoAway { code: ErrorCode::ShuttingDown, message })]
@@ -174,23 +174,26 @@ impl Writer {
 
 impl Control {
     /// Responds to requests until the client ends the control stream.
-    pub(super) async fn serve(mut self, broker: &ClientContext) -> Result<(), RequestError> {
+    pub(super) async fn serve(mut self, context: &ClientContext) -> Result<(), RequestError> {
         let mut next_renewal = time::Instant::now();
         let (session, relays, writer) = (&*self.session, self.relays.as_deref(), &mut self.writer);
         loop {
             let request = read_request(&mut self.reader, session, &mut next_renewal);
             // The work is boxed, so that the task of an idle connection stays small.
-            let response = match writer.send_updates_during(broker, request).await {
+            let response = match writer.send_updates_during(context, request).await {
                 Ok(Ok(Frame::MetadataRequest(request))) => writer
-                    .send_updates_during(broker, Box::pin(lookup_stream(broker, session, request)))
+                    .send_updates_during(context, Box::pin(lookup_stream(context, session, request)))
                     .await
                     .map_or_else(RequestError::frame, |stream| writer.metadata(&stream)),
                 Ok(Ok(Frame::Commit(commit))) => writer
-                    .send_updates_during(broker, Box::pin(commit::commit(broker, session, relays, &commit)))
+                    .send_updates_during(
+                        context,
+                        Box::pin(commit::commit(context, session, relays, &commit)),
+                    )
                     .await
                     .map_or_else(RequestError::frame, |()| Frame::Committed),
                 Ok(Ok(Frame::RenewToken(renewal))) => writer
-                    .send_updates_during(broker, Box::pin(renew(session, relays, renewal)))
+                    .send_updates_during(context, Box::pin(renew(session, relays, renewal)))
                     .await
                     .map_or_else(RequestError::frame, |()| Frame::TokenRenewed),
                 Ok(Err(refused)) => refused.frame(),
@@ -233,10 +236,10 @@ async fn renew(session: &Session, relays: Option<&Relays>, renewal: RenewToken) 
 }
 
 async fn lookup_stream(
-    broker: &ClientContext,
+    context: &ClientContext,
     session: &Session,
     request: MetadataRequest,
 ) -> Result<Arc<Stream>, RequestError> {
-    refresh_catalogue(broker, session, (&request.stream, Action::Metadata), |_| true).await?;
-    find_stream(broker, session, &request.stream, Action::Metadata)
+    refresh_catalogue(context, session, (&request.stream, Action::Metadata), |_| true).await?;
+    find_stream(context, session, &request.stream, Action::Metadata)
 }

@@ -59,7 +59,7 @@ pub(crate) struct ForwardRequest<'a> {
 
 /// Copies both directions until they have ended. If this fails, nothing has been written to the client.
 pub(crate) async fn forward_stream(
-    broker: &ClientContext,
+    context: &ClientContext,
     client: &Arc<ConnectionState>,
     forward: ForwardRequest<'_>,
     to_client: &mut SendStream,
@@ -79,16 +79,16 @@ pub(crate) async fn forward_stream(
     };
     let _permit = (
         client.begin(request.role),
-        broker.forwarding.streams.try_acquire(),
+        context.forwarding.streams.try_acquire(),
     );
     // Replies can come only on this QUIC stream, so a broker that stops waits for its end. All other roles resume elsewhere.
     let is_requester = request.is_requester();
-    let _task = is_requester.then(|| broker.stopping.publisher_tasks.token());
-    broker.metrics.cluster.forwarded_streams.inc();
+    let _task = is_requester.then(|| context.stopping.publisher_tasks.token());
+    context.metrics.cluster.forwarded_streams.inc();
     let pump = Pump {
-        broker,
+        context,
         client,
-        memory: &broker.forwarding.memory,
+        memory: &context.forwarding.memory,
         role: request.role,
         is_requester,
     };
@@ -184,7 +184,7 @@ enum Towards {
 }
 
 struct Pump<'a> {
-    broker: &'a ClientContext,
+    context: &'a ClientContext,
     client: &'a Arc<ConnectionState>,
     memory: &'a Limiter,
     role: Role,
@@ -202,7 +202,7 @@ impl Pump<'_> {
             let read = tokio::select! {
                 biased;
                 // The leader sends the outstanding replies and ends the QUIC stream. The client then sends the other requests again.
-                () = async { self.broker.stopping.reached(Phase::Leaving).await }, if may_end => Ok(None),
+                () = async { self.context.stopping.reached(Phase::Leaving).await }, if may_end => Ok(None),
                 read = self.read(from) => read,
                 // Only a write returns the code with which the stream was stopped.
                 () = to.stopped() => break if let Err(WriteError::Stopped(code)) = to.write_chunks(&mut []).await { code } else { lost },
@@ -219,7 +219,7 @@ impl Pump<'_> {
             if let Some(requests) = &mut requests {
                 requests.pass(&piece);
             }
-            self.broker
+            self.context
                 .metrics
                 .cluster
                 .forwarded_bytes

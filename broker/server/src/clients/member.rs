@@ -26,21 +26,21 @@ use writing::MemberWriter;
 
 /// Serves a member until its QUIC stream ends.
 pub(crate) async fn serve(
-    broker: Arc<ClientContext>,
+    context: Arc<ClientContext>,
     caller: Caller,
     request: JoinGroup,
     mut quic_stream: ClientStream,
 ) {
-    let Some(_permit) = broker.subscriptions.try_acquire() else {
-        return end(&broker, quic_stream, Err(no_permit())).await;
+    let Some(_permit) = context.subscriptions.try_acquire() else {
+        return end(&context, quic_stream, Err(no_permit())).await;
     };
-    let ending = join_and_serve(&broker, caller, &request, &mut quic_stream).await;
-    end(&broker, quic_stream, ending).await;
+    let ending = join_and_serve(&context, caller, &request, &mut quic_stream).await;
+    end(&context, quic_stream, ending).await;
 }
 
 /// Joins the group and serves the member until it ends. Fails if it cannot join.
 async fn join_and_serve(
-    broker: &ClientContext,
+    context: &ClientContext,
     caller: Caller,
     request: &JoinGroup,
     ClientStream { send, reader }: &mut ClientStream,
@@ -51,7 +51,7 @@ async fn join_and_serve(
         role_guard,
         mut grant,
     } = open_shard(
-        broker,
+        context,
         &caller,
         (&request.subscribe.stream, request.subscribe.shard),
         Role::Subscribe,
@@ -64,29 +64,29 @@ async fn join_and_serve(
         // An abandoned join must not take the member's place away from its newer QUIC stream.
         () = send.stopped() => return Err(RequestError::stopping()),
         // Boxed, so that its state is freed once the member has joined.
-        joined = Box::pin(groups::join(&broker.subscription_context, &stream, &shard, request)) => joined?,
+        joined = Box::pin(groups::join(&context.subscription_context, &stream, &shard, request)) => joined?,
     };
     // A member keeps only its own shard in memory, not all shards of a deleted stream.
     drop(stream);
     // Replies need a receive window, as batches do.
     let _publishes = (request.kind == GroupKind::Responders).then(|| caller.connection.begin(Role::Publish));
-    let in_budget = usize::try_from(broker.budget.max_batch_bytes()).unwrap_or(usize::MAX);
-    let max_reply_bytes = broker
+    let in_budget = usize::try_from(context.budget.max_batch_bytes()).unwrap_or(usize::MAX);
+    let max_reply_bytes = context
         .max_record_bytes
         .min(in_budget.saturating_sub(Reply::FIXED_LEN));
     let response = Frame::GroupJoined(GroupJoined {
         generation: membership.consumer.generation,
         incarnation: shard.incarnation,
         max_reply_bytes: u32::try_from(max_reply_bytes).unwrap_or(u32::MAX),
-        owner: broker.as_owner(),
+        owner: context.as_owner(),
     });
     let reading = Reading {
-        broker,
+        context,
         connection: &caller.connection,
         membership: &membership,
         max_reply_bytes,
     };
-    let mut writing = MemberWriter::new(broker, &caller.connection, &membership);
+    let mut writing = MemberWriter::new(context, &caller.connection, &membership);
     let served = tokio::select! {
         refused = grant.revoked() => Err(refused),
         served = reading.run(reader) => served,

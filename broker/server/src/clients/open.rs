@@ -47,7 +47,7 @@ impl From<Role> for Action {
 
 /// Authorizes a publisher or subscription, finds its shard, and waits until the shard's log is recovered.
 pub(crate) async fn open_shard(
-    broker: &ClientContext,
+    context: &ClientContext,
     caller: &Caller,
     (name, shard): (&StreamName, ShardId),
     role: Role,
@@ -57,10 +57,10 @@ pub(crate) async fn open_shard(
         Role::Publish => Phase::Leaving,
         Role::Subscribe => Phase::Draining,
     };
-    if broker.stopping.has_reached(last_phase) {
+    if context.stopping.has_reached(last_phase) {
         return Err(RequestError::stopping());
     }
-    let (stream, mut grant) = find_allowed(broker, name, || caller.session.open(name, role.into()))?;
+    let (stream, mut grant) = find_allowed(context, name, || caller.session.open(name, role.into()))?;
     let shard = find_shard(&stream, shard)?;
     tokio::select! {
         biased;
@@ -68,7 +68,7 @@ pub(crate) async fn open_shard(
         recovered = shard.recovered() => recovered.map_err(|reason| {
             RequestError::new(ErrorCode::LogFailed, format!("the broker cannot open a log of stream {name}: {reason}"))
         })?,
-        () = broker.stopping.reached(last_phase) => return Err(RequestError::stopping()),
+        () = context.stopping.reached(last_phase) => return Err(RequestError::stopping()),
     }
     Ok(Opened {
         stream,
@@ -80,26 +80,26 @@ pub(crate) async fn open_shard(
 
 /// Authorizes a request on the control stream, and finds its stream.
 pub(crate) fn find_stream(
-    broker: &ClientContext,
+    context: &ClientContext,
     session: &Session,
     name: &StreamName,
     action: Action,
 ) -> Result<Arc<Stream>, RequestError> {
-    find_allowed(broker, name, || session.check(name, action)).map(|(stream, ())| stream)
+    find_allowed(context, name, || session.check(name, action)).map(|(stream, ())| stream)
 }
 
 /// Looks up a stream and authorizes the request with `decide`. Only a client with a right learns whether the stream exists. The
 /// lookup comes first, so that the rules of a deleted stream never open a new one of the same name.
 fn find_allowed<T>(
-    broker: &ClientContext,
+    context: &ClientContext,
     name: &StreamName,
     decide: impl FnOnce() -> Result<T, RequestError>,
 ) -> Result<(Arc<Stream>, T), RequestError> {
-    let stream = broker.catalogue.streams().get(name.as_str());
+    let stream = context.catalogue.streams().get(name.as_str());
     let allowed = decide()?;
     // In a cluster the rules may be several catalogue versions ahead of the live streams. The rules of a new stream must not open
     // the deleted one either.
-    if let (Some(cluster), Some(stream)) = (&broker.cluster, &stream)
+    if let (Some(cluster), Some(stream)) = (&context.cluster, &stream)
         && cluster
             .catalogue()
             .streams()

@@ -68,51 +68,51 @@ type Ending = Result<(), RequestError>;
 
 /// Serves a publisher until its QUIC stream ends. With a `reply_timeout` it is a requester.
 pub(crate) async fn serve(
-    broker: Arc<ClientContext>,
+    context: Arc<ClientContext>,
     caller: Caller,
     open: OpenPublish,
     reply_timeout: Option<Duration>,
     ClientStream { mut send, mut reader }: ClientStream,
 ) {
-    let (publisher, _role_guard, grant) = match open_publisher(&broker, caller, &open, reply_timeout).await {
+    let (publisher, _role_guard, grant) = match open_publisher(&context, caller, &open, reply_timeout).await {
         Ok(opened) => opened,
         Err(refused) => {
-            broker.metrics.observe_refused(refused.refusal.code);
-            return refuse(&broker, &mut send, reader.stream(), refused).await;
+            context.metrics.observe_refused(refused.refusal.code);
+            return refuse(&context, &mut send, reader.stream(), refused).await;
         }
     };
-    let Some(_permit) = broker.publishers.try_acquire() else {
-        broker.limits.record_refusal(Limit::Publishers);
+    let Some(_permit) = context.publishers.try_acquire() else {
+        context.limits.record_refusal(Limit::Publishers);
         let refused = RequestError::new(
             ErrorCode::TooManyPublishers,
             "the broker has as many publishers as it may",
         );
-        return refuse(&broker, &mut send, reader.stream(), refused).await;
+        return refuse(&context, &mut send, reader.stream(), refused).await;
     };
     // While a shard moves, its log is sealed, and the target knows only the producers that were registered before that. Any other
     // producer must not send yet, or the target could not deduplicate its batches.
     let unsealed = tokio::select! {
         biased;
         unsealed = publisher.shard.unsealed() => unsealed.map_err(RequestError::from),
-        () = broker.stopping.reached(Phase::Leaving) => Err(RequestError::stopping()),
+        () = context.stopping.reached(Phase::Leaving) => Err(RequestError::stopping()),
         _ = send.stopped() => return,
     };
     if let Err(refused) = unsealed {
-        return refuse(&broker, &mut send, reader.stream(), refused).await;
+        return refuse(&context, &mut send, reader.stream(), refused).await;
     }
     let opened = Frame::PublishOpened(PublishOpened {
         incarnation: publisher.shard.incarnation,
         max_batch_bytes: u32::try_from(publisher.max_batch_bytes).unwrap_or(u32::MAX),
         max_record_bytes: u32::try_from(publisher.max_record_bytes).unwrap_or(u32::MAX),
-        owner: broker.as_owner(),
+        owner: context.as_owner(),
     });
     // The limit comes first, so that the client knows it before it takes a record.
     if let Some(limit) = publisher.take_changed_limit()
-        && !write_frame(&broker, &mut send, &limit).await
+        && !write_frame(&context, &mut send, &limit).await
     {
         return;
     }
-    if !write_frame(&broker, &mut send, &opened).await {
+    if !write_frame(&context, &mut send, &opened).await {
         return;
     }
     let served = publisher.serve(&mut send, &mut reader, grant).await;
@@ -127,13 +127,13 @@ pub(crate) async fn serve(
         }
         // The client's half is not stopped, because a client that is stopped reads no further acks.
         Err(refused) if is_revoked || refused.refusal.code == ErrorCode::ShuttingDown => {
-            if write_frame(&broker, &mut send, &refused.frame()).await {
+            if write_frame(&context, &mut send, &refused.frame()).await {
                 send.finish();
             }
         }
-        Err(refused) => refuse(&broker, &mut send, reader.stream(), refused).await,
+        Err(refused) => refuse(&context, &mut send, reader.stream(), refused).await,
     }
-    if is_revoked || broker.stopping.has_reached(Phase::Leaving) {
+    if is_revoked || context.stopping.has_reached(Phase::Leaving) {
         // The last acks have to arrive before the QUIC stream is dropped, which stops the client, and before the connection is
         // closed, because QUIC retransmits nothing after that.
         let round_trips = send.connection().stats().path.rtt * LAST_ACKS_ROUND_TRIPS;
@@ -147,7 +147,7 @@ pub(crate) async fn serve(
 }
 
 async fn open_publisher(
-    broker: &Arc<ClientContext>,
+    context: &Arc<ClientContext>,
     caller: Caller,
     open: &OpenPublish,
     reply_timeout: Option<Duration>,
@@ -157,11 +157,11 @@ async fn open_publisher(
         shard,
         role_guard,
         grant,
-    } = open_shard(broker, &caller, (&open.stream, open.shard), Role::Publish).await?;
+    } = open_shard(context, &caller, (&open.stream, open.shard), Role::Publish).await?;
     if reply_timeout.is_some() {
-        check_requests_allowed(&broker.subscription_context, &stream)?;
+        check_requests_allowed(&context.subscription_context, &stream)?;
     }
-    let mut publisher = Publisher::new(broker, caller, (stream, shard), open);
+    let mut publisher = Publisher::new(context, caller, (stream, shard), open);
     if let Some(timeout) = reply_timeout {
         publisher.expect_replies(timeout);
         grant.show(Detail::Requester);
@@ -171,7 +171,7 @@ async fn open_publisher(
 
 /// A publisher on one shard.
 struct Publisher {
-    broker: Arc<ClientContext>,
+    context: Arc<ClientContext>,
     connection: Arc<ConnectionState>,
     stream: Arc<Stream>,
     shard: Arc<ShardHandle>,
@@ -192,7 +192,7 @@ struct Publisher {
 
 impl Publisher {
     fn new(
-        broker: &Arc<ClientContext>,
+        context: &Arc<ClientContext>,
         Caller {
             connection, features, ..
         }: Caller,
@@ -206,17 +206,17 @@ impl Publisher {
         if shard.disk_log().is_some() {
             connection.wake_group().add(&mailbox);
         }
-        let max_batch_bytes = max_batch_bytes(broker, &stream);
+        let max_batch_bytes = max_batch_bytes(context, &stream);
         Self {
             mailbox,
-            broker: Arc::clone(broker),
+            context: Arc::clone(context),
             connection,
             shard,
             id,
             producer: open.producer,
             epoch: open.epoch,
             max_batch_bytes,
-            max_record_bytes: broker.max_record_bytes.min(max_batch_bytes - HEADER_LEN),
+            max_record_bytes: context.max_record_bytes.min(max_batch_bytes - HEADER_LEN),
             stream,
             begun: AtomicBool::new(false),
             rate_waits: RateWaits::default(),
@@ -246,7 +246,7 @@ impl Publisher {
         mut grant: Grant,
     ) -> Result<Ending, RequestError> {
         let leaving = async {
-            self.broker.stopping.reached(Phase::Leaving).await;
+            self.context.stopping.reached(Phase::Leaving).await;
             time::sleep(SHUTDOWN_GRACE).await;
             Box::pin(self.replies_have_come()).await;
         };
@@ -329,7 +329,7 @@ impl Publisher {
         {
             return Some(ended.into());
         }
-        let is_other = max_batch_bytes(&self.broker, &self.stream) != self.max_batch_bytes;
+        let is_other = max_batch_bytes(&self.context, &self.stream) != self.max_batch_bytes;
         is_other.then(|| RequestError::new(ErrorCode::StreamEnded, "the largest batch has changed"))
     }
 
@@ -358,7 +358,7 @@ impl Publisher {
                 Sent::default()
             }
         };
-        pending.expect(sent, &self.broker.metrics);
+        pending.expect(sent, &self.context.metrics);
     }
 
     /// Validates a batch and offers it to the shard until that has decided. Returns the records and bytes to count as stored if it
@@ -381,13 +381,13 @@ impl Publisher {
         let records = batch.header().record_count;
         loop {
             let woken = self.shard.publishers().notified();
-            let now = self.broker.clock.now();
+            let now = self.context.clock.now();
             let published = match &self.requests {
                 None => self.shard.publish(&self.mailbox, batch, now, out),
                 Some(requests) => {
                     let now = RequestTime {
                         wall: now,
-                        monotonic: self.broker.subscription_context.session_clock.now(),
+                        monotonic: self.context.subscription_context.session_clock.now(),
                     };
                     self.shard
                         .publish_requests((&self.mailbox, out), &requests.requester, batch, now)
@@ -419,22 +419,22 @@ impl Publisher {
 impl Drop for Publisher {
     fn drop(&mut self) {
         if let Some(requests) = &self.requests {
-            let now = self.broker.subscription_context.session_clock.now();
+            let now = self.context.subscription_context.session_clock.now();
             self.shard.close_requester(&requests.requester, now);
         }
         let reserved = self.pacing.as_ref().map_or(0, Pacing::reserved_bytes);
         self.shard.leave_rate_limit(self.id, reserved);
         self.shard
-            .close_publisher(self.id, self.producer, self.broker.clock.now());
+            .close_publisher(self.id, self.producer, self.context.clock.now());
     }
 }
 
 /// The maximum batch size for publishers of a stream. It holds a record of the maximum size, unless the ring or the memory budget
 /// is smaller.
-fn max_batch_bytes(broker: &ClientContext, stream: &Stream) -> usize {
-    let usual = USUAL_BATCH_BYTES.max(broker.max_record_bytes + HEADER_LEN + (64 << 10));
+fn max_batch_bytes(context: &ClientContext, stream: &Stream) -> usize {
+    let usual = USUAL_BATCH_BYTES.max(context.max_record_bytes + HEADER_LEN + (64 << 10));
     let ring = stream.spec().ring_bytes.saturating_sub(BATCH_OVERHEAD);
-    let permit = broker.budget.max_batch_bytes();
+    let permit = context.budget.max_batch_bytes();
     usual
         .min(MAX_BATCH_BYTES)
         .min(usize::try_from(ring.min(permit)).unwrap_or(usize::MAX))

@@ -37,9 +37,9 @@ pub(crate) fn encode(frame: &Frame) -> Bytes {
 
 /// Writes a frame, and returns whether QUIC has accepted it. If the client's flow control still blocks it shortly after the broker
 /// has begun to stop, the QUIC stream is reset.
-pub(crate) async fn write_frame(broker: &ClientContext, send: &mut SendStream, frame: &Frame) -> bool {
+pub(crate) async fn write_frame(context: &ClientContext, send: &mut SendStream, frame: &Frame) -> bool {
     let too_late = async {
-        broker.stopping.reached(Phase::Leaving).await;
+        context.stopping.reached(Phase::Leaving).await;
         time::sleep(SHUTDOWN_WRITE_TIMEOUT).await;
     };
     tokio::select! {
@@ -54,7 +54,7 @@ pub(crate) async fn write_frame(broker: &ClientContext, send: &mut SendStream, f
 
 /// Ends a QUIC stream with an error frame, and stops the client's half of it.
 pub(crate) async fn refuse(
-    broker: &ClientContext,
+    context: &ClientContext,
     send: &mut SendStream,
     recv: &mut RecvStream,
     refused: RequestError,
@@ -62,7 +62,7 @@ pub(crate) async fn refuse(
     let code = close_code(refused.refusal.code);
     tracing::debug!(code = %refused.refusal.code, refused.message, "a stream is refused");
     // If the client is gone, the write fails and there is nothing to finish.
-    if write_frame(broker, send, &refused.frame()).await {
+    if write_frame(context, send, &refused.frame()).await {
         send.finish();
     }
     recv.stop(code);

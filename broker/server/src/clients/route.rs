@@ -102,23 +102,23 @@ fn is_known_incarnation(requested: Incarnation, of_stream: Incarnation, current_
 
 /// The other broker that leads the requested shard. `None` if this broker responds itself, if only with a refusal.
 pub(crate) async fn find_remote_leader(
-    broker: &ClientContext,
+    context: &ClientContext,
     session: &Session,
     request: &OpenRequest<'_>,
     may_forward: bool,
 ) -> Result<Option<ShardLeader>, RequestError> {
-    let (streams, action) = (broker.catalogue.streams(), request.role.into());
+    let (streams, action) = (context.catalogue.streams(), request.role.into());
     let is_current = |stream: &Stream| request.is_explained_by(stream, streams.broker(), may_forward);
-    let prechecked_at = refresh_catalogue(broker, session, (request.stream, action), is_current).await?;
+    let prechecked_at = refresh_catalogue(context, session, (request.stream, action), is_current).await?;
     let Some(stream) = streams.get(request.stream.as_str()).filter(|_| may_forward) else {
         return Ok(None);
     };
     // The rules are part of the catalogue, so a precheck stays valid until that changes.
-    if prechecked_at.is_none_or(|version| version != broker.catalogue.current().version()) {
+    if prechecked_at.is_none_or(|version| version != context.catalogue.current().version()) {
         session.precheck(request.stream, action)?;
     }
     let deadline = Instant::now() + ELECTION_TIMEOUT;
-    let leader = ShardLeader::find(broker.cluster.as_deref(), &stream, request.shard, deadline).await?;
+    let leader = ShardLeader::find(context.cluster.as_deref(), &stream, request.shard, deadline).await?;
     Ok((leader.broker != streams.broker()).then_some(leader))
 }
 
@@ -126,13 +126,13 @@ pub(crate) async fn find_remote_leader(
 ///
 /// If it catches up, it prechecks the client's right first, and returns the version of the catalogue just before that precheck.
 pub(crate) async fn refresh_catalogue(
-    broker: &ClientContext,
+    context: &ClientContext,
     session: &Session,
     (name, action): (&StreamName, Action),
     is_current: impl Fn(&Stream) -> bool,
 ) -> Result<Option<u64>, RequestError> {
-    let catalogue = &broker.catalogue;
-    if broker.cluster.is_none()
+    let catalogue = &context.catalogue;
+    if context.cluster.is_none()
         || catalogue
             .streams()
             .get(name.as_str())

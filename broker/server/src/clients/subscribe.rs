@@ -58,18 +58,18 @@ pub(crate) const MIN_BLOCKING_THROUGHPUT: u64 = 16 << 10;
 
 /// Serves a subscription until its QUIC stream ends.
 pub(crate) async fn serve(
-    broker: Arc<ClientContext>,
+    context: Arc<ClientContext>,
     caller: Caller,
     request: Subscribe,
     named: Option<Named>,
     mut quic_stream: ClientStream,
 ) {
     // This comes first, so that a subscription without a permit does not take a name away from another.
-    let Some(_permit) = broker.subscriptions.try_acquire() else {
-        return end(&broker, quic_stream, Err(no_permit())).await;
+    let Some(_permit) = context.subscriptions.try_acquire() else {
+        return end(&context, quic_stream, Err(no_permit())).await;
     };
-    let ending = open_and_serve(&broker, caller, &request, named, &mut quic_stream).await;
-    end(&broker, quic_stream, ending).await;
+    let ending = open_and_serve(&context, caller, &request, named, &mut quic_stream).await;
+    end(&context, quic_stream, ending).await;
 }
 
 pub(super) fn no_permit() -> RequestError {
@@ -81,7 +81,7 @@ pub(super) fn no_permit() -> RequestError {
 
 /// Ends the QUIC stream of a subscription or of a group's member. `ending` is an error if it could not be opened.
 pub(super) async fn end(
-    broker: &ClientContext,
+    context: &ClientContext,
     ClientStream { mut send, mut reader }: ClientStream,
     ending: Result<Ending, RequestError>,
 ) {
@@ -93,9 +93,9 @@ pub(super) async fn end(
         Ok(ending) => ending,
         Err(refused) => {
             if refused.refusal.code == ErrorCode::TooManySubscriptions {
-                broker.limits.record_refusal(Limit::Subscriptions);
+                context.limits.record_refusal(Limit::Subscriptions);
             }
-            return refuse(broker, &mut send, reader.stream(), refused).await;
+            return refuse(context, &mut send, reader.stream(), refused).await;
         }
     };
     match served {
@@ -112,7 +112,7 @@ pub(super) async fn end(
             // What was delivered shall arrive before the connection is closed.
             send.stopped().await;
         }
-        Err(refused) => refuse(broker, &mut send, reader.stream(), refused).await,
+        Err(refused) => refuse(context, &mut send, reader.stream(), refused).await,
     }
 }
 
@@ -129,7 +129,7 @@ pub(super) struct Ending {
 ///
 /// Cursor and shard are released on return, before the last frame is written, because publishers may be waiting for the cursor.
 async fn open_and_serve(
-    broker: &ClientContext,
+    context: &ClientContext,
     caller: Caller,
     request: &Subscribe,
     mut named: Option<Named>,
@@ -140,14 +140,20 @@ async fn open_and_serve(
         shard,
         role_guard,
         mut grant,
-    } = open_shard(broker, &caller, (&request.stream, request.shard), Role::Subscribe).await?;
-    let context = &broker.subscription_context;
+    } = open_shard(
+        context,
+        &caller,
+        (&request.stream, request.shard),
+        Role::Subscribe,
+    )
+    .await?;
+    let subscriptions = &context.subscription_context;
     if request.filter.is_some() {
-        context.upgrade_gate.check(Feature::Filters)?;
+        subscriptions.upgrade_gate.check(Feature::Filters)?;
     }
     let (cursor, Terms { from, policy, window }) =
-        Cursor::open(context, &stream, &shard, request, named.as_mut()).await?;
-    let filter = open_filter(broker, &shard, (&cursor, from), request)?;
+        Cursor::open(subscriptions, &stream, &shard, request, named.as_mut()).await?;
+    let filter = open_filter(context, &shard, (&cursor, from), request)?;
     // A subscription keeps only its own shard in memory, not all shards of a deleted stream.
     drop(stream);
     let subscribed = Subscribed {
@@ -155,7 +161,7 @@ async fn open_and_serve(
         from,
         policy,
         window,
-        owner: broker.as_owner(),
+        owner: context.as_owner(),
     };
     let response = match &named {
         Some(Named { generation, .. }) => Frame::SubscribedNamed(SubscribedNamed {
@@ -165,7 +171,7 @@ async fn open_and_serve(
         None => Frame::Subscribed(subscribed),
     };
     let mut subscription = Subscription {
-        broker,
+        context,
         connection: &caller.connection,
         shard: &shard,
         cursor,
@@ -197,7 +203,7 @@ async fn open_and_serve(
 
 /// A subscription on one shard.
 struct Subscription<'a> {
-    broker: &'a ClientContext,
+    context: &'a ClientContext,
     connection: &'a ConnectionState,
     shard: &'a ShardHandle,
     cursor: Cursor<'a>,
@@ -225,7 +231,7 @@ impl Subscription<'_> {
     ) -> Result<(), RequestError> {
         // This stays set if the future is dropped.
         self.writing = true;
-        let written = write_frame(self.broker, send, response).await;
+        let written = write_frame(self.context, send, response).await;
         self.writing = false;
         if written {
             self.serve(send, reader).await
@@ -237,7 +243,7 @@ impl Subscription<'_> {
 
     /// Delivers until the subscriber leaves or the broker stops.
     async fn serve(&mut self, send: &mut SendStream, reader: &mut FrameReader) -> Result<(), RequestError> {
-        let draining = self.broker.stopping.reached(Phase::Draining);
+        let draining = self.context.stopping.reached(Phase::Draining);
         tokio::pin!(draining);
         let mut drains = false;
         loop {
@@ -297,7 +303,7 @@ impl Subscription<'_> {
             self.shard.check_served()?;
             return Ok(None);
         }
-        let most = if self.broker.memory.is_full() {
+        let most = if self.context.memory.is_full() {
             MAX_SHORT_WRITE_BYTES
         } else {
             MAX_WRITE_BYTES
@@ -353,8 +359,8 @@ impl Subscription<'_> {
         }
         let latency = write
             .oldest
-            .map(|oldest| self.broker.clock.now().0.saturating_sub(oldest.0));
-        self.broker
+            .map(|oldest| self.context.clock.now().0.saturating_sub(oldest.0));
+        self.context
             .metrics
             .observe_delivered(write.records, write.bytes, latency);
         Ok(())
@@ -362,12 +368,15 @@ impl Subscription<'_> {
 
     /// Counts the memory that a write holds while QUIC blocks it. Completes when others have waited for that memory for too long.
     async fn hold(&self, own_bytes: u64, shared: Batches, source: Source) {
-        let (memory, reads) = (&self.broker.memory, &self.broker.subscription_context.disk_reads);
+        let (memory, reads) = (
+            &self.context.memory,
+            &self.context.subscription_context.disk_reads,
+        );
         let unsent = (source == Source::Log).then(|| reads.hold(own_bytes));
         let mut held = memory.hold(own_bytes);
         time::sleep(COUNTED_AFTER).await;
         held.share(self.shard.holder(), shared);
-        let mut stall_timeout = StallTimeout::new(self.broker.block_timeout, MIN_BLOCKING_THROUGHPUT);
+        let mut stall_timeout = StallTimeout::new(self.context.block_timeout, MIN_BLOCKING_THROUGHPUT);
         let others_wait = || memory.keeps_publishers_out() || (unsent.is_some() && reads.are_held_up());
         let poll = || (others_wait(), self.taken.load(Relaxed));
         while stall_timeout.watch(poll).await == StallOutcome::NotBlocking {}
@@ -386,7 +395,7 @@ impl Subscription<'_> {
     /// Completes when the subscription has blocked publishers for too long, which only the policy `block` can do.
     fn stall_timeout(&self) -> impl Future<Output = ()> + use<> {
         let (attached, taken) = (self.cursor.blocking().cloned(), Arc::clone(&self.taken));
-        let mut stall_timeout = StallTimeout::new(self.broker.block_timeout, MIN_BLOCKING_THROUGHPUT);
+        let mut stall_timeout = StallTimeout::new(self.context.block_timeout, MIN_BLOCKING_THROUGHPUT);
         async move {
             let Some(attached) = attached else {
                 return std::future::pending().await;

@@ -26,7 +26,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 const AWAITS_PERMIT: u64 = u64::MAX;
 
 pub(super) struct Reading<'a> {
-    pub(super) broker: &'a ClientContext,
+    pub(super) context: &'a ClientContext,
     pub(super) connection: &'a ConnectionState,
     pub(super) membership: &'a Membership<'a>,
     pub(super) max_reply_bytes: usize,
@@ -51,7 +51,7 @@ impl Reading<'_> {
                 }
                 Some(Frame::LeaveGroup) => {
                     membership.apply(|groups, own| groups.leave(own))?;
-                    membership.shard.store_groups(self.broker.clock.now()).await?;
+                    membership.shard.store_groups(self.context.clock.now()).await?;
                     // The other half ends the QUIC stream after the last status.
                     return pending().await;
                 }

@@ -32,7 +32,7 @@ use crate::{
 const READ_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 pub(super) struct MemberWriter<'a> {
-    broker: &'a ClientContext,
+    context: &'a ClientContext,
     connection: &'a ConnectionState,
     membership: &'a Membership<'a>,
     /// Bytes of batches that have used up credit.
@@ -43,12 +43,12 @@ pub(super) struct MemberWriter<'a> {
 
 impl<'a> MemberWriter<'a> {
     pub(super) const fn new(
-        broker: &'a ClientContext,
+        context: &'a ClientContext,
         connection: &'a ConnectionState,
         membership: &'a Membership<'a>,
     ) -> Self {
         Self {
-            broker,
+            context,
             connection,
             membership,
             sent_bytes: 0,
@@ -59,9 +59,9 @@ impl<'a> MemberWriter<'a> {
     /// Sends the response to the join, and then serves the member until it has left or the broker stops.
     pub(super) async fn run(&mut self, response: &Frame, send: &mut SendStream) -> Result<(), RequestError> {
         self.write(send, &mut [encode(response)]).await?;
-        let (broker, membership) = (self.broker, self.membership);
+        let (context, membership) = (self.context, self.membership);
         let (draining, timer) = (
-            broker.stopping.reached(Phase::Draining),
+            context.stopping.reached(Phase::Draining),
             time::sleep(Duration::ZERO),
         );
         tokio::pin!(draining, timer);
@@ -78,13 +78,13 @@ impl<'a> MemberWriter<'a> {
                 if has_left {
                     return Ok(());
                 }
-                drains = broker.stopping.has_reached(Phase::Draining);
+                drains = context.stopping.has_reached(Phase::Draining);
                 tokio::task::consume_budget().await;
                 continue;
             }
             if let Some(from) = output.read_from {
                 // Boxed, so that the tasks of members which never read the disk stay small.
-                if !Box::pin(groups::read_log(&broker.subscription_context, membership, from)).await? {
+                if !Box::pin(groups::read_log(&context.subscription_context, membership, from)).await? {
                     time::sleep(READ_RETRY_DELAY).await;
                 }
                 continue;
@@ -138,7 +138,7 @@ impl<'a> MemberWriter<'a> {
         self.write(send, &mut chunks).await?;
         if records > 0 {
             // A job's age says nothing about the broker's latency, because it may have waited for credit.
-            self.broker.metrics.observe_delivered(records, bytes, None);
+            self.context.metrics.observe_delivered(records, bytes, None);
         }
         Ok(())
     }
@@ -167,9 +167,9 @@ impl<'a> MemberWriter<'a> {
 
     /// Counts the memory that a write holds while QUIC blocks it. Completes when publishers have waited for memory for too long.
     async fn hold(&self, bytes: u64, taken: &AtomicU64) {
-        let memory = &self.broker.memory;
+        let memory = &self.context.memory;
         let _held = memory.hold(bytes);
-        let mut stall_timeout = StallTimeout::new(self.broker.block_timeout, MIN_BLOCKING_THROUGHPUT);
+        let mut stall_timeout = StallTimeout::new(self.context.block_timeout, MIN_BLOCKING_THROUGHPUT);
         let poll = || (memory.keeps_publishers_out(), taken.load(Relaxed));
         while stall_timeout.watch(poll).await == StallOutcome::NotBlocking {}
     }

@@ -130,7 +130,7 @@ impl Publisher {
     /// Takes the acks that other threads have released for this publisher.
     pub(super) fn empty_mailbox(&self, pending: &mut PendingAcks) {
         self.mailbox.empty_into(&mut pending.gathered);
-        pending.count(&self.broker.metrics);
+        pending.count(&self.context.metrics);
     }
 
     /// Writes acks or replies. If the client's flow control blocks them for too long, the QUIC stream is reset: nothing is read
@@ -168,9 +168,9 @@ impl Publisher {
         }
         (pending.matched, pending.stored) = (0, 0);
         if let Some(read_at) = pending.oldest_read_at.take() {
-            self.broker
+            self.context
                 .metrics
-                .observe_ack(self.broker.clock.now().0.saturating_sub(read_at));
+                .observe_ack(self.context.clock.now().0.saturating_sub(read_at));
         }
         Ok(())
     }
@@ -211,10 +211,11 @@ impl Publisher {
         let poll = || {
             let holds_memory = self.begun.load(Relaxed) && self.connection.in_flight().is_short();
             let replies = self.mailbox.replies();
-            let holds_replies = replies
-                .is_some_and(|replies| replies.has_overflowed() || self.broker.memory.keeps_publishers_out());
+            let holds_replies = replies.is_some_and(|replies| {
+                replies.has_overflowed() || self.context.memory.keeps_publishers_out()
+            });
             (
-                holds_memory || holds_replies || self.broker.stopping.has_reached(Phase::Leaving),
+                holds_memory || holds_replies || self.context.stopping.has_reached(Phase::Leaving),
                 0,
             )
         };

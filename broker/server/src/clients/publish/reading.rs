@@ -119,7 +119,7 @@ impl Publisher {
         Ok(Read::Incoming(Incoming::Batch {
             bytes,
             permit,
-            read_at: self.broker.clock.now().0,
+            read_at: self.context.clock.now().0,
         }))
     }
 
@@ -127,7 +127,7 @@ impl Publisher {
     /// `None` if memory is full and the stream then refuses batches. Fails if waiting would block other QUIC streams of the
     /// connection. `admission` is what the shard has just said.
     async fn admit(&self, length: u32, admission: Admission) -> Result<Option<InFlightPermit>, RequestError> {
-        if !self.broker.memory.is_full()
+        if !self.context.memory.is_full()
             && admission == Admission::Open
             && let Some(permit) = self.connection.in_flight().try_take(length)
         {
@@ -160,11 +160,11 @@ impl Publisher {
 
     async fn wait_for_admission(&self, length: u32) -> Option<InFlightPermit> {
         let sheds = self.stream.sheds();
-        let request = self.broker.memory.request_memory();
+        let request = self.context.memory.request_memory();
         loop {
             // These are made before the checks, so that no wake-up between checking and waiting is missed.
             let woken = self.shard.publishers().notified();
-            let freed = self.broker.memory.freed();
+            let freed = self.context.memory.freed();
             let has_memory = request.poll();
             if !has_memory && sheds {
                 request.give_up();

@@ -41,7 +41,7 @@ impl Publisher {
 
     /// Whether this is a requester, and the broker only waits for the replies to its earlier requests.
     pub(super) fn refuses_requests(&self) -> bool {
-        self.requests.is_some() && self.broker.stopping.has_reached(Phase::Leaving)
+        self.requests.is_some() && self.context.stopping.has_reached(Phase::Leaving)
     }
 
     /// Completes when no further reply can come. Those that have come may still have to be written.
@@ -52,7 +52,7 @@ impl Publisher {
     }
 
     fn is_owed_replies(&self) -> bool {
-        let now = self.broker.subscription_context.session_clock.now();
+        let now = self.context.subscription_context.session_clock.now();
         let requests = self.requests.as_ref();
         requests.is_some_and(|requests| self.shard.owes_replies(&requests.requester, now))
     }
@@ -94,7 +94,7 @@ impl Publisher {
             match answer {
                 Answer::Reply(reply) => Frame::Reply(reply).encode(&mut bytes),
                 Answer::Shed(shed) => {
-                    self.broker.metrics.observe_shed(shed.from.distance_to(shed.to));
+                    self.context.metrics.observe_shed(shed.from.distance_to(shed.to));
                     Frame::Shed(shed).encode(&mut bytes);
                 }
             }

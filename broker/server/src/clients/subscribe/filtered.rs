@@ -20,17 +20,17 @@ use crate::{
 
 /// Opens the filter that a request asks for, if any; see [`Filter::open`].
 pub(super) fn open_filter<'a>(
-    broker: &'a ClientContext,
+    context: &'a ClientContext,
     shard: &'a ShardHandle,
     cursor: (&Cursor<'_>, Offset),
     request: &Subscribe,
 ) -> Result<Option<Box<Filter<'a>>>, RequestError> {
-    let context = FilterContext {
-        subscriptions: &broker.subscriptions,
-        open_streams: &broker.open_streams,
-        clock: &broker.clock,
+    let filter_context = FilterContext {
+        subscriptions: &context.subscriptions,
+        open_streams: &context.open_streams,
+        clock: &context.clock,
     };
-    let open = |filter| Filter::open(context, shard, cursor, filter).map(Box::new);
+    let open = |filter| Filter::open(filter_context, shard, cursor, filter).map(Box::new);
     request.filter.as_ref().map(open).transpose()
 }
 
