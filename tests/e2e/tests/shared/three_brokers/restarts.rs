@@ -139,7 +139,8 @@ async fn evictions_are_forbidden(space: &Space) -> Result<()> {
         &budgets,
         "demo-broker",
         "all brokers are needed",
-        QUICK,
+        // A rolling restart begins only when all replicas have caught up.
+        SLOW,
         |budget| (budget?.status.as_ref()?.desired_healthy == 3).then_some(()),
     )
     .await?;
