@@ -45,6 +45,17 @@ pub(crate) struct Observed {
     pub(crate) broker_trust: Option<BTreeMap<String, BrokerTrust>>,
 }
 
+impl Observed {
+    /// Reads the FelixCluster again, and returns whether it is still the same object with the same spec.
+    pub(crate) async fn has_current_spec(&self, context: &Context) -> Result<bool, kube::Error> {
+        let (before, clusters) = (&self.cluster, context.api::<FelixCluster>(self.names.namespace()));
+        let now = clusters.get_opt(&before.name_any()).await?;
+        Ok(now.is_some_and(|now| {
+            now.uid() == before.uid() && now.metadata.deletion_timestamp.is_none() && now.spec == before.spec
+        }))
+    }
+}
+
 /// Which CAs a broker uses.
 #[derive(Clone, Debug)]
 pub(crate) enum BrokerTrust {

@@ -34,7 +34,7 @@ use super::{
     },
     state::ClusterState,
     validated::ValidatedCluster,
-    volumes::lost_volumes,
+    volumes::{lost_volumes, replacement},
 };
 use crate::{
     brokers::log_conditions::with_warning,
@@ -89,6 +89,7 @@ pub(crate) fn status(
     findings.extend(spread::finding(cluster, state));
     findings.extend(logs);
     findings.extend(lost_volumes::decide(&observed.cluster, cluster, state).map(|decision| decision.finding));
+    findings.extend(replacement::decide(&observed.cluster, cluster, state).map(|decided| decided.finding));
     findings.extend(retention::finding(&observed.cluster, cluster, state));
     findings.extend(applied);
     findings.extend(limits::finding(&observed.cluster.spec, state));

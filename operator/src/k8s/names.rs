@@ -39,6 +39,8 @@ pub(crate) const ROLLOUT_RESTART: &str = "kubectl.kubernetes.io/restartedAt";
 pub(crate) const DELETE_STREAMS: &str = "felix.dev/delete-streams";
 /// On a FelixCluster: the IDs of brokers whose volumes may be given up with their durable shards, separated by commas.
 pub(crate) const LOST_BROKERS: &str = "felix.dev/lost-brokers";
+/// On a claim: `true` drains its broker, and gives its pod a new claim.
+pub(crate) const REPLACE: &str = "felix.dev/replace";
 /// On a FelixCluster: any new value replaces its CA.
 pub(crate) const REPLACE_CA: &str = "felix.dev/replace-ca";
 /// On a FelixCluster: the time that clients get to trust the new CA, before the brokers switch to it.

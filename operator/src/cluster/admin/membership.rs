@@ -129,7 +129,7 @@ pub(crate) async fn change_members(
         let response = match change {
             Change::Drain | Change::RebuildReplicas => broker.set_draining(&member.id, true).await,
             Change::Undrain => broker.set_draining(&member.id, false).await,
-            Change::Remove | Change::Forget => broker.remove_member(&member.id).await,
+            Change::Remove | Change::RemoveMarked | Change::Forget => broker.remove_member(&member.id).await,
             Change::Replace => broker.remove_lost_member(&member.id).await,
         };
         match response {
@@ -158,6 +158,10 @@ async fn publish_event(context: &Context, observed: &Observed, member: &MemberCh
         Change::Drain => ("BrokerDraining", "gives its shards to the others"),
         Change::Undrain => ("BrokerKept", "stays, and takes shards again"),
         Change::Remove => ("BrokerRemoved", "has left the cluster; its claim is kept"),
+        Change::RemoveMarked => (
+            "BrokerRemoved",
+            "has left the cluster; its marked claim is deleted next",
+        ),
         Change::Forget => (
             "BrokerForgotten",
             "is forgotten, because the pod has a new volume",

@@ -18,7 +18,7 @@ use crate::{
         observed::Observed,
         restarts::{budget, restart::RestartStep},
         state::ClusterState,
-        volumes::{claim_annotations, growth, lost_volumes},
+        volumes::{claim_annotations, growth, lost_volumes, replacement},
     },
     k8s::apply::delete_if_same_uid,
     runtime::{context::Context, retry::ReconcileError},
@@ -86,6 +86,7 @@ pub(super) async fn execute(
                 lost_volumes::delete(context, observed, planned).await?;
             }
         }
+        Step::ReplaceMarkedVolume(planned) => replace_marked_volume(context, inputs, planned).await?,
         Step::SyncExternalService { dry_run } => {
             let broker = state.reports.reached.as_ref().map(|broker| &broker.api);
             let broker = broker.zip(state.outcomes.authentication.as_ref());
@@ -95,6 +96,20 @@ pub(super) async fn execute(
             state.outcomes.ca_copies = Some(ca_copies::sync(context, observed, cluster, bundle).await?);
         }
         Step::Poll(_) => {}
+    }
+    Ok(())
+}
+
+/// Observes again first, because a removed broker whose container starts again joins on its old volume.
+async fn replace_marked_volume(
+    context: &Context,
+    inputs: Inputs<'_>,
+    planned: &replacement::Deletion,
+) -> Result<(), kube::Error> {
+    let fresh = Box::pin(observe(context, inputs.observed, inputs.cluster)).await?;
+    let decided = replacement::decide(&inputs.observed.cluster, inputs.cluster, &fresh);
+    if decided.is_some_and(|decided| decided.phase.deletion() == Some(planned)) {
+        replacement::delete(context, inputs.observed, planned).await?;
     }
     Ok(())
 }

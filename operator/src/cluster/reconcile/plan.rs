@@ -31,6 +31,7 @@ use crate::cluster::{
     volumes::{
         claim_annotations, growth,
         lost_volumes::{self, Deletion},
+        replacement::{self, Phase},
         storage::FOREIGN_CLAIM,
     },
 };
@@ -90,6 +91,8 @@ pub(super) enum Step {
     DeferRestart(String),
     /// Delete the claim of a lost local volume, or the pod that has used it, if a second observation confirms that.
     ReplaceLostVolume(Deletion),
+    /// Delete the marked claim of a broker that has left, or then its pod, if a second observation confirms that.
+    ReplaceMarkedVolume(replacement::Deletion),
     /// Apply the external Service and check its address. A dry run only checks.
     SyncExternalService { dry_run: bool },
     /// Keep this CA bundle in the namespaces of `tls.caNamespaces`, and remove it from others.
@@ -145,6 +148,9 @@ fn broker_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
         if state.locations.forbids_scale_down(cluster) {
             changes.retain(|due| due.change != Change::Drain);
         }
+        let replaced = replacement_phase(inputs, state);
+        changes.retain(|due| due.change != Change::Undrain || replaced.pod() != Some(due.pod.as_str()));
+        changes.extend(replaced.change().cloned());
         if let Some((pod, _)) = views.of_majority().filter(|_| !changes.is_empty()) {
             let pod = pod.clone();
             steps.push(Step::ChangeMembers { pod, changes });
@@ -164,11 +170,15 @@ fn broker_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
 
 fn kubernetes_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
     let (cluster, object) = (inputs.cluster, &inputs.observed.cluster);
-    let restart = next_restart(inputs, state);
+    let replaced = replacement_phase(inputs, state);
+    let restart = next_restart(inputs, state, &replaced);
     let mut steps = Vec::new();
     if !object.spec.paused {
         steps.push(Step::ApplyBudget {
-            wanted: disruption::evictions(cluster, &state.views, &restart),
+            wanted: match replaced {
+                Phase::Idle => disruption::evictions(cluster, &state.views, &restart),
+                Phase::Draining { .. } | Phase::Left { .. } => Evictions::Forbidden,
+            },
             fallback: disruption::without_zero(cluster, &state.workload, &state.views),
         });
         // The claims of another cluster must not be changed.
@@ -193,11 +203,7 @@ fn kubernetes_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
         RestartStep::Wait(why) => steps.push(Step::DeferRestart(why)),
         RestartStep::Settled => {}
     }
-    // Only the StatefulSet can create the new claim.
-    if inputs.applied.has_stateful_set {
-        let deletion = lost_volumes::decide(object, cluster, state).and_then(|decision| decision.deletion);
-        steps.extend(deletion.map(Step::ReplaceLostVolume));
-    }
+    steps.extend(next_deletion(inputs, state, &replaced));
     if cluster.external.is_some() {
         let dry_run = object.spec.paused;
         steps.push(Step::SyncExternalService { dry_run });
@@ -209,8 +215,31 @@ fn kubernetes_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
     steps
 }
 
+fn replacement_phase(inputs: Inputs<'_>, state: &ClusterState) -> Phase {
+    let decided = replacement::decide(&inputs.observed.cluster, inputs.cluster, state);
+    decided.map_or(Phase::Idle, |decided| decided.phase)
+}
+
+/// At most one claim or pod is deleted for a new volume.
+fn next_deletion(inputs: Inputs<'_>, state: &ClusterState, replaced: &Phase) -> Option<Step> {
+    let marked = replaced.deletion().cloned();
+    // Only the StatefulSet can create the new claim. But one with a new claim template waits until the deleted claim is gone.
+    if !inputs.applied.has_stateful_set {
+        let pod = marked.filter(|deletion| matches!(deletion, replacement::Deletion::Pod(_)));
+        return pod.map(Step::ReplaceMarkedVolume);
+    }
+    let lost = lost_volumes::decide(&inputs.observed.cluster, inputs.cluster, state);
+    let lost = lost
+        .and_then(|decision| decision.deletion)
+        .map(Step::ReplaceLostVolume);
+    lost.or_else(|| marked.map(Step::ReplaceMarkedVolume))
+}
+
 /// The next step of the rolling restart, unless an earlier step of the reconcile holds it back.
-fn next_restart(inputs: Inputs<'_>, state: &ClusterState) -> RestartStep {
+fn next_restart(inputs: Inputs<'_>, state: &ClusterState, replaced: &Phase) -> RestartStep {
+    if let Phase::Left { pod, .. } = replaced {
+        return RestartStep::Wait(format!("pod {pod} gets a new claim"));
+    }
     let cluster = inputs.cluster;
     let step = disruption::restart(cluster, &state.workload, &state.views);
     if !matches!(step, RestartStep::Restart(_)) {
@@ -281,7 +310,10 @@ impl Step {
     /// The longest time until the next reconcile, given the state after this step. `None`: a watch reports all that matters.
     pub(super) fn requeue_after(&self, state: &ClusterState) -> Option<Duration> {
         match self {
-            Self::ChangeMembers { .. } | Self::Bootstrap { .. } | Self::ReplaceLostVolume(_) => Some(FAST),
+            Self::ChangeMembers { .. }
+            | Self::Bootstrap { .. }
+            | Self::ReplaceLostVolume(_)
+            | Self::ReplaceMarkedVolume(_) => Some(FAST),
             Self::SendZones(_) => match &state.outcomes.zone_refusal {
                 Some(refusal) if refusal.awaits_upgrade => Some(SLOW),
                 Some(_) | None => Some(FAST),

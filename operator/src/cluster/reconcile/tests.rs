@@ -15,6 +15,7 @@ mod membership;
 mod own_certificate;
 mod races;
 mod refusals;
+mod replacement;
 mod restarts;
 mod strict;
 mod unmounted_disks;

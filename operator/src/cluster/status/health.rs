@@ -13,6 +13,7 @@ use crate::{
         observed::{Observed, Workload},
         restarts::restart::{self, RestartStep, is_ready, is_terminating},
         validated::ValidatedCluster,
+        volumes::replacement::{self, Phase},
     },
     runtime::failure::Obstacle,
 };
@@ -102,7 +103,16 @@ impl Health {
             .as_ref()
             .map_or(&[][..], |status| &status.conditions);
         let is_severe = connected.is_some_and(|connected| SEVERE.contains(&connected.reason));
-        if is_severe || health.lost_nodes.is_some() || health.is_overdue(before, pods, now) {
+        if is_severe || health.lost_nodes.is_some() {
+            return health;
+        }
+        // The age of a replaced pod says nothing. Its successor then continues this start.
+        let phase = replacement::decide(&observed.cluster, cluster, state).map(|decided| decided.phase);
+        if matches!(phase, Some(Phase::Left { pod, .. }) if health.away == [pod.as_str()]) {
+            health.planned = Some(PlannedAbsence::Start);
+            return health;
+        }
+        if health.is_overdue(before, pods, now) {
             return health;
         }
         let was_starting = before.is_empty() || matches!(reason_in(before), Some(STARTING | STOPPED));

@@ -11,6 +11,7 @@ use crate::cluster::{
     admin::membership::{Change, next_to_leave},
     observed::Observed,
     validated::{Evictions, ValidatedCluster},
+    volumes::replacement,
 };
 
 /// Whether every quorum shard has a leader and three replicas that have caught up.
@@ -64,6 +65,10 @@ pub(super) fn progress(
     }
     if let Some((reason, message)) = scaling_down(cluster, state) {
         return Finding::yes(PROGRESSING, reason, message);
+    }
+    let replacing = replacement::decide(&observed.cluster, cluster, state).map(|decided| decided.finding);
+    if let Some(replacing) = replacing.filter(|finding| finding.status == ConditionStatus::True) {
+        return Finding::yes(PROGRESSING, "Replacing", replacing.message);
     }
     if state
         .views

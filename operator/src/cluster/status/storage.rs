@@ -4,8 +4,9 @@ use felix_crds::{ConditionStatus, Finding};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
 
-use super::{ClusterState, workload::unscheduled};
+use super::ClusterState;
 use crate::cluster::{
+    restarts::restart::unschedulable,
     validated::ValidatedCluster,
     volumes::{
         growth::{CANNOT_GROW, Size, size},
@@ -112,7 +113,7 @@ fn event_quote(state: &ClusterState) -> String {
 /// With WaitForFirstConsumer, a claim waits for the scheduler, so only the pod says what is missing.
 fn no_node(state: &ClusterState) -> String {
     let mut pods = state.workload.pods.iter();
-    let first = pods.find_map(|pod| Some((pod.name_any(), unscheduled(pod)?)));
+    let first = pods.find_map(|pod| Some((pod.name_any(), unschedulable(pod)?)));
     first
         .map(|(pod, message)| format!(" Pod {pod} finds no node: {message}"))
         .unwrap_or_default()

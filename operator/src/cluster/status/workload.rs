@@ -86,7 +86,7 @@ fn trouble(pod: &Pod) -> Option<(&'static str, String)> {
         let pod = with_node(&name, std::slice::from_ref(pod));
         return Some(("Stopping", format!("pod {pod} is stopping")));
     }
-    if let Some(message) = unscheduled(pod) {
+    if let Some(message) = restart::unschedulable(pod) {
         return Some(("Unschedulable", format!("pod {name} finds no node: {message}")));
     }
     let status = pod.status.as_ref()?;
@@ -96,13 +96,6 @@ fn trouble(pod: &Pod) -> Option<(&'static str, String)> {
         .as_ref()
         .and_then(|state| state.waiting.as_ref())?;
     waiting_trouble(&name, &container.image, waiting)
-}
-
-/// The scheduler's message for a pod that it cannot place.
-pub(super) fn unscheduled(pod: &Pod) -> Option<&str> {
-    let mut conditions = pod.status.as_ref()?.conditions.iter().flatten();
-    let condition = conditions.find(|c| c.type_ == "PodScheduled" && c.status == "False")?;
-    Some(condition.message.as_deref().unwrap_or_default())
 }
 
 fn waiting_trouble(

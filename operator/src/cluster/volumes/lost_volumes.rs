@@ -9,15 +9,11 @@ mod vacancy;
 use std::collections::BTreeMap;
 
 use felix_admin::MayStop;
-use felix_crds::FelixCluster;
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::{Client, ResourceExt, api::PropagationPolicy};
 
-use self::{
-    decision::is_unscheduled,
-    facts::{Consent, Location, Vacancy, pinned_host},
-};
+use self::facts::{Consent, Location, Vacancy, pinned_host};
 pub(crate) use self::{
     decision::{Deletion, decide, missing_nodes},
     facts::VolumeFacts,
@@ -25,7 +21,8 @@ pub(crate) use self::{
 use super::storage::{is_bound, is_terminating};
 use crate::{
     cluster::{
-        admin::membership::Views, observed::Observed, state::ClusterState, validated::ValidatedCluster,
+        admin::membership::Views, observed::Observed, restarts::restart::is_unscheduled, state::ClusterState,
+        validated::ValidatedCluster,
     },
     k8s::{
         apply::delete_unchanged,
@@ -171,13 +168,10 @@ pub(crate) async fn delete(
     observed: &Observed,
     deletion: &Deletion,
 ) -> Result<(), kube::Error> {
-    let (before, namespace) = (&observed.cluster, observed.names.namespace());
-    let clusters = context.api::<FelixCluster>(namespace);
-    let now = clusters.get_opt(&before.name_any()).await?;
-    let now = now.filter(|now| now.uid() == before.uid() && now.metadata.deletion_timestamp.is_none());
-    if now.is_none_or(|now| now.spec != before.spec) {
+    if !observed.has_current_spec(context).await? {
         return Ok(());
     }
+    let namespace = observed.names.namespace();
     match deletion {
         Deletion::Claim { claim, host } => {
             let claims = context.api::<PersistentVolumeClaim>(namespace);
@@ -186,7 +180,10 @@ pub(crate) async fn delete(
                 "deleted claim {}, because node {host} does not exist. Its pod gets an empty volume",
                 claim.name_any()
             );
-            context.events.warning(before, "LostVolumeDeleted", note).await;
+            context
+                .events
+                .warning(&observed.cluster, "LostVolumeDeleted", note)
+                .await;
             Ok(())
         }
         Deletion::Pod(pod) => {

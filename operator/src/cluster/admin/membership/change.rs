@@ -16,6 +16,8 @@ pub(crate) enum Change {
     Undrain,
     /// Remove it, now that it is empty.
     Remove,
+    /// The same for a member whose claim is marked for replacement.
+    RemoveMarked,
     /// Remove the member of a former volume, on which nothing was stored.
     Forget,
     /// Drain a member that is down, which moves its quorum replicas. Its durable shards stay, and wait for its volume.

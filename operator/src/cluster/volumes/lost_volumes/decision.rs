@@ -11,7 +11,12 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use super::facts::{Consent, Location, Vacancy};
 use crate::{
     brokers::{ClusterView, SMALLEST_CLUSTER},
-    cluster::{restarts::restart, state::ClusterState, validated::ValidatedCluster, volumes::storage},
+    cluster::{
+        restarts::restart::{self, is_unscheduled},
+        state::ClusterState,
+        validated::ValidatedCluster,
+        volumes::storage,
+    },
     k8s::nodes::HOST_NAME_LABEL,
     runtime::status::time_stamp,
 };
@@ -123,11 +128,6 @@ fn known_times(object: &FelixCluster, host: &str, now: Timestamp) -> Option<(Tim
     let node = known.find(|node| node.host_name == host)?;
     let (since, checked_at) = (node.since.parse().ok()?, node.checked_at.parse().ok()?);
     (now.duration_since(checked_at) <= MAX_UNCHECKED).then_some((since, checked_at))
-}
-
-pub(super) fn is_unscheduled(pod: &Pod) -> bool {
-    let node = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref());
-    node.is_none_or(str::is_empty) && !restart::is_terminating(pod)
 }
 
 /// The inputs of the checks. A check that fails returns the condition as its error.

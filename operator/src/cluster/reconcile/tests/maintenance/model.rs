@@ -17,8 +17,8 @@ const BUDGET: &str = "/apis/policy/v1/namespaces/ns/poddisruptionbudgets/demo-br
 pub(crate) struct Member {
     id: usize,
     ordinal: usize,
-    draining: bool,
-    empty: bool,
+    pub(crate) draining: bool,
+    pub(crate) empty: bool,
     zone: Option<String>,
     /// Number of steps until its replicas have caught up.
     pub(crate) behind: u32,
@@ -63,7 +63,7 @@ impl Brokers {
         self.volumes[&member.ordinal] == member.id
     }
 
-    fn in_pod(&self, ordinal: usize) -> Option<usize> {
+    pub(crate) fn in_pod(&self, ordinal: usize) -> Option<usize> {
         self.members
             .iter()
             .position(|member| member.ordinal == ordinal && self.is_up(member))
