@@ -7,6 +7,7 @@ mod job;
 mod kubectl;
 mod pod;
 mod port_forward;
+mod replace;
 mod streams;
 
 use std::io::{self, IsTerminal};
@@ -24,6 +25,7 @@ use cluster::Cluster;
 use job::{Account, Identity};
 use kubectl::Kubectl;
 use port_forward::PortForward;
+use replace::Replace;
 
 /// Runs felix in a pod beside a FelixCluster
 #[derive(Parser)]
@@ -44,6 +46,8 @@ enum Task {
     Line(Line),
     /// Let programs on this machine use the cluster through the API server, and print the variables that they need
     PortForward(PortForward),
+    /// Move brokers to new volumes and nodes, one at a time, and show the progress
+    Replace(Replace),
 }
 
 #[derive(Args)]
@@ -67,6 +71,12 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
         Task::Line(Line::Command(line)) => Request::new(line, options, io::stdout().is_terminal())?,
         Task::PortForward(forward) => {
             return forward.run(flags, options, stop).await;
+        }
+        Task::Replace(replace) => {
+            let replaced = replace
+                .run(&flags.kubectl, flags.cluster.as_deref(), options, stop)
+                .await;
+            return replaced.map(|()| Exit::Done);
         }
     };
     let identity = Identity::choose(&request.command, flags.service_account)?;

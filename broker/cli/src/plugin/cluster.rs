@@ -10,7 +10,7 @@ use crate::{
     json::{items, text},
 };
 
-const CLUSTERS: &str = "felixclusters.felix.dev";
+pub(super) const CLUSTERS: &str = "felixclusters.felix.dev";
 
 /// Most namespaces that a message suggests.
 const SUGGESTIONS: usize = 5;

@@ -12,6 +12,7 @@ mod plugin;
 mod port_forward;
 mod publish;
 mod released;
+mod replace;
 mod streams;
 mod subscriptions;
 mod support;
