@@ -25,6 +25,7 @@ mod quotas;
 mod records;
 mod released_volumes;
 mod repairs;
+mod replacement;
 mod replicas;
 mod restores;
 mod scaling;

@@ -3,6 +3,7 @@
 
 mod example;
 mod nodes;
+mod planned;
 mod scaling;
 mod unmounted;
 
