@@ -1,5 +1,6 @@
 //! UDP and TCP sockets and lanes, and how QUIC is configured on them.
 
+mod drops;
 pub(crate) mod lanes;
 pub(crate) mod mtu;
 pub(crate) mod reset_table;

@@ -7,6 +7,8 @@ mod checked_load;
 mod client_failover;
 mod direct_routes;
 mod direct_segments;
+#[cfg(target_os = "linux")]
+mod dropped_packets;
 mod durable_moves;
 mod extra_certificate;
 mod failures;
@@ -32,6 +34,7 @@ mod scaling;
 mod site;
 mod stored_groups;
 mod stored_replicas;
+mod stream_metrics;
 mod unmounted_disk;
 mod upgrade_gate;
 mod versions;

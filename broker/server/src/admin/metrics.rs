@@ -4,6 +4,7 @@ mod cluster;
 mod groups;
 mod source;
 mod storage;
+mod streams;
 
 use std::sync::atomic::AtomicU64;
 
@@ -20,6 +21,7 @@ use prometheus_client::{
 
 pub(crate) use groups::GroupMetrics;
 pub(crate) use source::MetricsSource;
+pub(crate) use streams::StreamMetrics;
 
 use crate::{
     auth::metrics::AccessMetrics,
@@ -48,6 +50,8 @@ pub(crate) struct Snapshot {
     pub(crate) ring_bytes: u64,
     pub(crate) memory: Vec<MemoryShare>,
     pub(crate) buffers: Buffers,
+    /// By port, the packets that the kernel has dropped.
+    pub(crate) udp_dropped: Vec<(&'static str, u64)>,
     pub(crate) sizes: DatagramSizes,
     pub(crate) quic: QuicTotals,
     pub(crate) lanes: Vec<LaneTotals>,
@@ -59,6 +63,7 @@ pub(crate) struct Snapshot {
     pub(crate) storage: StorageReport,
     pub(crate) cluster: ClusterGauges,
     pub(crate) access: AccessMetrics,
+    pub(crate) stream_series: Vec<streams::StreamSeries>,
     pub(crate) lags: Vec<Lag>,
     pub(crate) groups: Vec<groups::GroupSeries>,
     /// The name of each identity provider, and the seconds since its keys were fetched.
@@ -128,6 +133,7 @@ impl Metrics {
         register_lanes(&mut registry, &snapshot.lanes);
         register_dropped(&mut registry, &snapshot.dropped);
         register_throttled(&mut registry, &snapshot.throttled);
+        streams::register_streams(&mut registry, &snapshot.stream_series);
         register_lags(&mut registry, &snapshot.lags);
         groups::register_groups(&mut registry, &snapshot.groups);
         register_access(&mut registry, &snapshot.access, &snapshot.key_ages);
@@ -245,6 +251,11 @@ fn register_network(registry: &mut Registry, snapshot: &Snapshot) {
         &UDP_GRANTED,
         gauges(directions.map(|(name, buffer)| (label(name), buffer.granted))),
     );
+    let dropped = Family::<_, Counter>::default();
+    for (port, packets) in &snapshot.udp_dropped {
+        dropped.get_or_create(&[("port", *port)]).inc_by(*packets);
+    }
+    register(registry, &UDP_DROPPED, dropped);
     let quic = &snapshot.quic;
     register(registry, &QUIC_SENT, ConstCounter::new(quic.sent_packets));
     register(registry, &QUIC_LOST, ConstCounter::new(quic.lost_packets));
@@ -387,6 +398,8 @@ mod tests {
                 records: 3,
             }],
             groups: vec![groups::GroupSeries::new("orders", "billing")],
+            stream_series: vec![streams::StreamSeries::default()],
+            udp_dropped: vec![("peer", 15)],
             cluster_id: "c".into(),
             broker_id: "b".into(),
             uptime_seconds: 1,
@@ -464,6 +477,7 @@ mod tests {
             "felix_publish_requests_total{result=\"RecordTooLarge\"} 1",
             "felix_publish_records_total 64",
             "felix_udp_buffer_granted_bytes{direction=\"send\"} 4",
+            "felix_udp_receive_dropped_packets_total{port=\"peer\"} 15",
             "felix_tls_certificate_expiry_seconds -10",
             "felix_tls_certificate_remaining_ratio 0.25",
             "felix_quic_mtu_limit_bytes{peer=\"elsewhere\"} 1452",

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     admin::{
         context::AdminContext,
-        metrics::{GroupMetrics, MetricsSource},
+        metrics::{GroupMetrics, MetricsSource, StreamMetrics},
         readiness::Readiness,
     },
     app::{
@@ -35,7 +35,11 @@ use crate::{
         context::{ClientContext, ForwardLimits, MAX_PUBLISHERS, MAX_SUBSCRIPTIONS},
     },
     cluster::{self, Cluster, ClusterParts, disk::Disk, upgrade_gate::UpgradeGate},
-    net::{lanes, reset_table::ResetTable, udp::Buffers},
+    net::{
+        lanes,
+        reset_table::ResetTable,
+        udp::{BufferHandle, Buffers},
+    },
     peers::port::PeerPort,
     shards::{
         catalogue::{Applied, CatalogueService, ClusterMember, Follower},
@@ -81,6 +85,8 @@ pub(super) struct Broker {
 pub(super) struct Startup<'a> {
     pub(super) settings: &'a Settings,
     pub(super) prepared: &'a Prepared,
+    /// The UDP sockets of the port for clients.
+    pub(super) sockets: &'a Arc<BufferHandle>,
     /// The runtime of each lane, in their order.
     pub(super) lanes: &'a [Handle],
     pub(super) background: &'a Handle,
@@ -281,6 +287,7 @@ impl Broker {
         Startup {
             settings,
             prepared,
+            sockets,
             lanes,
             ..
         }: Startup<'_>,
@@ -306,6 +313,7 @@ impl Broker {
                 connections: Arc::clone(&connections),
                 readiness: Arc::clone(&readiness),
                 access,
+                streams: StreamMetrics::default(),
                 groups: GroupMetrics::default(),
                 lanes: lanes.to_vec(),
                 certificates: Arc::clone(&prepared.certificates),
@@ -313,6 +321,7 @@ impl Broker {
                 handshakes: handshakes.clone(),
                 sizes: prepared.sizes,
                 buffers: Arc::clone(&admin.buffers),
+                client_sockets: Arc::downgrade(sockets),
             }),
             readiness,
             catalogue: Arc::clone(&clients.catalogue),

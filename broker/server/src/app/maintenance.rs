@@ -29,8 +29,8 @@ use crate::{
 /// The interval at which UDP buffers are requested again while they are too small.
 const BUFFER_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Requests the UDP buffers again for as long as the kernel grants less than the settings ask for.
-pub(super) async fn buffers(broker: Arc<Broker>, handle: BufferHandle, stop: CancellationToken) {
+/// Requests the UDP buffers of both ports again for as long as the kernel grants less than the settings ask for.
+pub(super) async fn buffers(broker: Arc<Broker>, handle: Arc<BufferHandle>, stop: CancellationToken) {
     let mut known = **broker.buffers.load();
     if known.is_short() {
         tracing::warn!(
@@ -46,7 +46,11 @@ pub(super) async fn buffers(broker: Arc<Broker>, handle: BufferHandle, stop: Can
             () = time::sleep(BUFFER_INTERVAL) => {}
             () = stop.cancelled() => return,
         }
-        match handle.ask() {
+        let granted = handle.ask().and_then(|clients| match &broker.cluster {
+            Some(cluster) => Ok(clients.least(cluster.port.buffers.ask()?)),
+            None => Ok(clients),
+        });
+        match granted {
             Ok(buffers) if buffers != known => {
                 tracing::info!(?buffers, "the kernel grants other UDP buffers than before");
                 known = buffers;

@@ -66,7 +66,15 @@ pub fn metrics_page() -> String {
         );
     }
     page.push_str(
-        "\n`felix_subscribe_dropped_total` has a series, at 0, as soon as there is a subscription with its policy. It has series\n\
+        "\nEach stream has its series of `felix_stream_*` at every broker, until it is deleted. Take the `sum` over the brokers: only a\n\
+         shard's leader counts, so replicas and forwarding add nothing. A record whose first ack is lost with its connection or its leader\n\
+         may be missing from the published ones. `felix_log_bytes` shows the disk space of all replicas.\n\n\
+         With more than 1,000 streams, a broker has series for the 1,000 that published and delivered the most bytes there in the last\n\
+         minutes. What the others do meanwhile is counted under the stream `_others`, so no counter falls or jumps. `felix_log_bytes` has\n\
+         the 1,000 largest streams and `_others`, and `felix_publish_throttled_total` only the 1,000 that were throttled most.\n\n\
+         `felix_udp_receive_dropped_packets_total` exists only on Linux. Packets that the kernel has merged (GRO) count as one.\n\
+         [UDP buffers](udp-buffers.md) says what to do when it rises.\n\n\
+         `felix_subscribe_dropped_total` has a series, at 0, as soon as there is a subscription with its policy. It has series\n\
          for at most 1,000 streams; what the others drop is counted under the stream `_others`.\n\n\
          A group has its series from its creation on, at each broker that leads a shard of its stream. Take the `max` of members and\n\
          attempts over the brokers, and the `sum` of the rest. Only the 1,000 groups that lag most have their own series; the gauges of\n\

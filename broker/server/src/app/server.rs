@@ -57,6 +57,8 @@ const LOGS_STOP_TIME: Duration = Duration::from_secs(3);
 pub struct Server {
     broker: Arc<Broker>,
     port: QuicPort,
+    /// The metrics read the dropped packets through this for as long as it lives.
+    _sockets: Arc<BufferHandle>,
     addresses: Addresses,
     ca_file: Option<PathBuf>,
     drain_timeout: Duration,
@@ -103,7 +105,7 @@ impl Server {
         // This comes last, because an HTTP port may have the same number.
         let (sockets, tcp) = tcp::bind_beside(sockets, &settings)?;
         let handle = BufferHandle::new(&sockets, settings.udp_recv_buffer.0, settings.udp_send_buffer.0)?;
-        let buffers = handle.ask()?;
+        let (buffers, handle) = (handle.ask()?, Arc::new(handle));
         let configs = ServerConfigs::new(
             Arc::clone(&prepared.certificates),
             &prepared.keys,
@@ -124,6 +126,7 @@ impl Server {
         let startup = Startup {
             settings: &settings,
             prepared: &prepared,
+            sockets: &handle,
             lanes,
             background,
         };
@@ -150,13 +153,14 @@ impl Server {
                 admin_port.serve(acceptor, admin, stop_serving.clone()),
             )),
         ]);
-        let maintenance = spawn_maintenance(&broker, prepared.token, handle, background, &stop_serving);
+        let maintenance = spawn_maintenance(&broker, prepared.token, &handle, background, &stop_serving);
         tasks.extend(maintenance);
         broker.readiness.set_started();
         Ok(Self {
             member: spawn_member(&broker, follower, background),
             broker,
             port,
+            _sockets: handle,
             addresses,
             ca_file: prepared.ca_file,
             drain_timeout: settings.shutdown_drain_timeout_ms.0,
@@ -272,14 +276,14 @@ fn spawn_member(
 fn spawn_maintenance(
     broker: &Arc<Broker>,
     token: Arc<AdminToken>,
-    buffers: BufferHandle,
+    buffers: &Arc<BufferHandle>,
     background: &Handle,
     stop: &CancellationToken,
 ) -> [JoinHandle<()>; 7] {
     [
         background.spawn(essential(
             "UDP buffers",
-            maintenance::buffers(Arc::clone(broker), buffers, stop.clone()),
+            maintenance::buffers(Arc::clone(broker), Arc::clone(buffers), stop.clone()),
         )),
         background.spawn(essential(
             "lost clients",

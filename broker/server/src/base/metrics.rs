@@ -5,6 +5,7 @@ mod histogram;
 pub(crate) mod log;
 pub(crate) mod table;
 mod totals;
+mod traffic;
 
 use std::sync::Arc;
 
@@ -19,6 +20,7 @@ pub(crate) use histogram::LatencyHistogram;
 pub(crate) use log::LogMetrics;
 pub(crate) use table::TABLE;
 pub(crate) use totals::{Dropped, LaneTotals, QuicTotals};
+pub(crate) use traffic::{LaneCounters, StreamCounters, Traffic};
 
 /// All counters and histograms.
 #[derive(Debug, Default)]

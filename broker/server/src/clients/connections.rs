@@ -103,6 +103,7 @@ pub(crate) enum Role {
 pub(crate) struct ConnectionState {
     connections: Connections,
     id: usize,
+    pub(crate) lane: Lane,
     in_flight: InFlight,
     own_streams: Limiter,
     write_slots: WriteSlots,
@@ -153,6 +154,7 @@ impl Connections {
         Arc::new(ConnectionState {
             connections: self.clone(),
             id,
+            lane,
             in_flight: self.in_flight.for_connection(),
             own_streams: Limiter::new(OWN_STREAMS),
             write_slots: WriteSlots::new(),

@@ -66,6 +66,7 @@ async fn join_and_serve(
         // Boxed, so that its state is freed once the member has joined.
         joined = Box::pin(groups::join(&context.subscription_context, &stream, &shard, request)) => joined?,
     };
+    let counters = stream.counters().of_lane(caller.connection.lane.index);
     // A member keeps only its own shard in memory, not all shards of a deleted stream.
     drop(stream);
     // Replies need a receive window, as batches do.
@@ -86,7 +87,7 @@ async fn join_and_serve(
         membership: &membership,
         max_reply_bytes,
     };
-    let mut writing = MemberWriter::new(context, &caller.connection, &membership);
+    let mut writing = MemberWriter::new(context, &caller.connection, &membership, &counters);
     let served = tokio::select! {
         refused = grant.revoked() => Err(refused),
         served = reading.run(reader) => served,

@@ -227,7 +227,7 @@ impl Publisher {
 
     /// Serves the QUIC stream until it ends and all its batches are acknowledged or refused.
     async fn serve(&self, send: &mut SendStream, reader: &mut FrameReader, grant: Grant) -> Ending {
-        let mut pending = PendingAcks::new();
+        let mut pending = PendingAcks::new(self.stream.counters().of_lane(self.connection.lane.index));
         let ending = self.take_batches(send, reader, &mut pending, grant).await?;
         self.flush_acks(send, &mut pending).await?;
         if self.refuses_requests() {

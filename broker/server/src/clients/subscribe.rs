@@ -20,7 +20,7 @@ use tokio::time;
 use crate::{
     auth::report::{Detail, Progress},
     base::{
-        metrics::Limit,
+        metrics::{LaneCounters, Limit},
         request_error::{RequestError, close_code},
         shutdown::Phase,
     },
@@ -154,6 +154,7 @@ async fn open_and_serve(
     let (cursor, Terms { from, policy, window }) =
         Cursor::open(subscriptions, &stream, &shard, request, named.as_mut()).await?;
     let filter = open_filter(context, &shard, (&cursor, from), request)?;
+    let counters = stream.counters().of_lane(caller.connection.lane.index);
     // A subscription keeps only its own shard in memory, not all shards of a deleted stream.
     drop(stream);
     let subscribed = Subscribed {
@@ -174,6 +175,7 @@ async fn open_and_serve(
         context,
         connection: &caller.connection,
         shard: &shard,
+        counters,
         cursor,
         filter,
         progress: Progress::new(&shard, from),
@@ -206,6 +208,7 @@ struct Subscription<'a> {
     context: &'a ClientContext,
     connection: &'a ConnectionState,
     shard: &'a ShardHandle,
+    counters: Arc<LaneCounters>,
     cursor: Cursor<'a>,
     /// Boxed, so that the tasks of other subscriptions stay small.
     filter: Option<Box<Filter<'a>>>,
@@ -363,6 +366,7 @@ impl Subscription<'_> {
         self.context
             .metrics
             .observe_delivered(write.records, write.bytes, latency);
+        self.counters.observe_delivered(write.records, write.bytes);
         Ok(())
     }
 

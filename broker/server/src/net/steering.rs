@@ -1,5 +1,5 @@
 //! How the kernel chooses among the sockets of one port: by the QUIC connection id in each datagram, not by the client's
-//! address. The only unsafe code of the broker: there is no safe way to attach a program to a group of sockets.
+//! address. It needs unsafe code: there is no safe way to attach a program to a group of sockets.
 
 #![cfg_attr(
     target_os = "linux",

@@ -4,12 +4,13 @@
 use std::{
     io,
     net::{SocketAddr, UdpSocket},
+    sync::{Mutex, PoisonError},
 };
 
 use rustix::net::sockopt;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
-use crate::net::steering;
+use crate::net::{drops, steering};
 
 /// Why the endpoint's socket could not be made.
 #[derive(Debug, thiserror::Error)]
@@ -75,7 +76,7 @@ impl Buffers {
     }
 
     /// The smaller grant of two sockets in each direction.
-    fn least(self, other: Self) -> Self {
+    pub(crate) fn least(self, other: Self) -> Self {
         let smaller = |one: Buffer, two: Buffer| if two.granted < one.granted { two } else { one };
         Self {
             receive: smaller(self.receive, other.receive),
@@ -84,12 +85,14 @@ impl Buffers {
     }
 }
 
-/// Duplicate handles to the sockets of the port, to resize their buffers while the endpoints use them.
+/// Duplicate handles to the sockets of the port, to resize their buffers and see their overflows while the endpoints use them.
 #[derive(Debug)]
 pub(crate) struct BufferHandle {
     sockets: Vec<UdpSocket>,
     receive: u64,
     send: u64,
+    /// The last result of [`Self::dropped_packets`].
+    dropped: Mutex<u64>,
 }
 
 /// Binds the port: one socket for each of `lanes`, in the order of the lanes, or one alone where the system cannot steer
@@ -164,6 +167,7 @@ impl BufferHandle {
                 .collect::<io::Result<_>>()?,
             receive,
             send,
+            dropped: Mutex::default(),
         })
     }
 
@@ -174,6 +178,18 @@ impl BufferHandle {
         let least = granted.reduce(|least, next| Ok(least?.least(next?)));
         // There is always a socket, so the fallback is not used.
         least.unwrap_or_else(|| Ok(self.buffers(0, 0)))
+    }
+
+    /// The packets that the kernel has dropped at all sockets. Fails where the system does not count them.
+    pub(crate) fn dropped_packets(&self) -> io::Result<u64> {
+        let mut total = self.dropped.lock().unwrap_or_else(PoisonError::into_inner);
+        // The kernel's counters have 32 bits and wrap around.
+        let mut sum = 0_u32;
+        for socket in &self.sockets {
+            sum = sum.wrapping_add(drops::dropped_packets(socket)?);
+        }
+        *total += u64::from(sum.wrapping_sub(*total as u32));
+        Ok(*total)
     }
 
     fn ask_on(&self, socket: &UdpSocket) -> io::Result<Buffers> {
@@ -293,6 +309,37 @@ mod tests {
             },
         };
         assert_eq!(buffers(8, 4).least(buffers(2, 8)), buffers(2, 4));
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn what_overflows_the_buffer_of_any_lane_is_counted() {
+        const SENT: u64 = 200;
+        let sockets = bind(any_port(), 2).unwrap();
+        let handle = BufferHandle::new(&sockets, 16 << 10, 16 << 10).unwrap();
+        handle.ask().unwrap();
+        assert_eq!(handle.dropped_packets().unwrap(), 0);
+        let client = UdpSocket::bind(any_port()).unwrap();
+        for number in 0..SENT {
+            let datagram = [(number % 2) as u8; 1200];
+            client
+                .send_to(&datagram, sockets[0].local_addr().unwrap())
+                .unwrap();
+        }
+        // The kernel may still be delivering some.
+        let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
+        let mut received = 0;
+        while received + handle.dropped_packets().unwrap() != SENT {
+            assert!(
+                std::time::Instant::now() < deadline,
+                "{received} received, {handle:?}"
+            );
+            received += sockets
+                .iter()
+                .filter(|socket| socket.recv(&mut [0]).is_ok())
+                .count() as u64;
+        }
+        assert!((1..SENT).contains(&received));
     }
 
     /// Reads what is expected on a socket.

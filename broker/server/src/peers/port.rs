@@ -55,6 +55,7 @@ pub(crate) enum PortError {
 
 pub(crate) struct PeerPort {
     pub(crate) endpoint: Endpoint,
+    pub(crate) buffers: BufferHandle,
     tls: Arc<PeerTls>,
     sizes: DatagramSizes,
     ack_threshold: u32,
@@ -70,12 +71,12 @@ impl PeerPort {
         sizes: DatagramSizes,
     ) -> Result<Self, PortError> {
         let socket = udp::bind_alone("peer_bind", settings.peer_bind)?;
-        BufferHandle::new(
+        let buffers = BufferHandle::new(
             std::slice::from_ref(&socket),
             settings.udp_recv_buffer.0,
             settings.udp_send_buffer.0,
-        )?
-        .ask()?;
+        )?;
+        buffers.ask()?;
         let ack_threshold = settings.ack_eliciting_threshold;
         let crypto = QuicServerConfig::try_from(tls.server_config().map_err(ConfigError::from)?)
             .map_err(ConfigError::from)?;
@@ -91,6 +92,7 @@ impl PeerPort {
         Ok(Self {
             thread,
             endpoint: Endpoint::new(own, Some(config), socket)?,
+            buffers,
             tls,
             sizes,
             ack_threshold,

@@ -1,11 +1,14 @@
 //! Reads the present state of all parts of the broker when the metrics are scraped.
 
-use std::sync::Arc;
+use std::{
+    cmp::Reverse,
+    sync::{Arc, Weak},
+};
 
 use arc_swap::ArcSwap;
 use tokio::runtime::Handle;
 
-use super::{GroupMetrics, MemoryShare, Snapshot};
+use super::{GroupMetrics, MemoryShare, Snapshot, StreamMetrics, streams::Reading};
 use crate::{
     admin::readiness::Readiness,
     auth::{metrics::AccessMetrics, providers},
@@ -17,8 +20,14 @@ use crate::{
     },
     clients::{connections::Connections, context::ClientContext},
     cluster::report::ClusterGauges,
-    net::{mtu::DatagramSizes, udp::Buffers},
-    shards::storage_report::StorageReport,
+    net::{
+        mtu::DatagramSizes,
+        udp::{BufferHandle, Buffers},
+    },
+    shards::{
+        storage_report::StorageReport,
+        streams::{MAX_SERIES, Stream},
+    },
     subscriptions::{committed_offsets, group_admin},
 };
 
@@ -28,6 +37,7 @@ pub(crate) struct MetricsSource {
     pub(crate) connections: Arc<Connections>,
     pub(crate) readiness: Arc<Readiness>,
     pub(crate) access: AccessMetrics,
+    pub(crate) streams: StreamMetrics,
     pub(crate) groups: GroupMetrics,
     pub(crate) lanes: Vec<Handle>,
     pub(crate) certificates: Arc<Certificates>,
@@ -35,6 +45,8 @@ pub(crate) struct MetricsSource {
     pub(crate) handshakes: Limiter,
     pub(crate) sizes: DatagramSizes,
     pub(crate) buffers: Arc<ArcSwap<Buffers>>,
+    /// Weak, because the port has to be free once the broker has stopped.
+    pub(crate) client_sockets: Weak<BufferHandle>,
 }
 
 impl MetricsSource {
@@ -51,9 +63,7 @@ impl MetricsSource {
         let groups = streams
             .iter()
             .map(|stream| (stream.name().to_string(), group_admin::list(stream)));
-        let throttled = streams
-            .iter()
-            .filter_map(|stream| Some((stream.name().to_string(), stream.throttled()?)));
+        let readings = streams.iter().map(|stream| Reading::take(stream)).collect();
         clients.metrics.render(&Snapshot {
             cluster_id: clients.identity.cluster_id.clone(),
             broker_id: clients.identity.broker_id.clone(),
@@ -68,23 +78,35 @@ impl MetricsSource {
             ring_bytes: held.saturating_sub(beside_rings),
             memory: self.memory_shares(held),
             buffers: **self.buffers.load(),
+            udp_dropped: self.udp_dropped(),
             sizes: self.sizes,
             quic: totals.quic,
             lanes: self.lanes.iter().zip(totals.lanes).map(with_busy_time).collect(),
             certificate_expiry_seconds: self.certificates.seconds_left(),
             certificate_remaining_ratio: self.certificates.ratio_left(),
             dropped: clients.catalogue.streams().dropped(),
-            throttled: throttled.collect(),
+            throttled: most_throttled(&streams),
             key_ages: providers::key_ages(&catalogue, clients.sessions.policies.now()),
             cluster: ClusterGauges {
                 forwarded_streams: clients.forwarding.streams.count(),
                 ..ClusterGauges::of(clients.cluster.as_deref(), &clients.catalogue, &catalogue)
             },
             access: self.access.clone(),
+            stream_series: self.streams.series(readings, clients.clock.uptime()),
             lags: committed_offsets::lags(clients.catalogue.streams()),
             groups: self.groups.series(groups),
             storage: StorageReport::of(clients.catalogue.streams()),
         })
+    }
+
+    /// Empty where the system does not count dropped packets.
+    fn udp_dropped(&self) -> Vec<(&'static str, u64)> {
+        let client = self.client_sockets.upgrade();
+        let peer = self.clients.cluster.as_ref().map(|cluster| &cluster.port.buffers);
+        [("client", client.as_deref()), ("peer", peer)]
+            .into_iter()
+            .filter_map(|(port, sockets)| Some((port, sockets?.dropped_packets().ok()?)))
+            .collect()
     }
 
     fn memory_shares(&self, rings: u64) -> Vec<MemoryShare> {
@@ -111,6 +133,15 @@ impl MetricsSource {
         ];
         shares.into_iter().chain(peers).collect()
     }
+}
+
+/// How often each stream with a rate limit was throttled, for at most [`MAX_SERIES`] streams.
+fn most_throttled(streams: &[Arc<Stream>]) -> Vec<(String, u64)> {
+    let throttled = |stream: &Arc<Stream>| Some((Reverse(stream.throttled()?), stream.name().to_string()));
+    let mut limited = Vec::from_iter(streams.iter().filter_map(throttled));
+    limited.sort_unstable();
+    let most = limited.into_iter().take(MAX_SERIES);
+    most.map(|(Reverse(times), name)| (name, times)).collect()
 }
 
 /// Adds the busy time of the lane's runtime, which has a single worker. In an embedded broker this is the first worker of the caller's

@@ -31,6 +31,16 @@ metrics! {
     SUBSCRIBE_RECORDS = "counter" "felix_subscribe_records_total" [""] "Records sent to subscriptions";
     SUBSCRIBE_BYTES = "counter" "felix_subscribe_bytes_total" [""]
         "Bytes sent to subscriptions, headers included";
+    STREAM_PUBLISHED_RECORDS = "counter" "felix_stream_published_records_total" ["stream"]
+        "Records that a stream has stored and acknowledged";
+    STREAM_PUBLISHED_BYTES = "counter" "felix_stream_published_bytes_total" ["stream"]
+        "Bytes of these records, headers included";
+    STREAM_DELIVERED_RECORDS = "counter" "felix_stream_delivered_records_total" ["stream"]
+        "Records that a stream has sent to subscriptions and groups, once for each delivery";
+    STREAM_DELIVERED_BYTES = "counter" "felix_stream_delivered_bytes_total" ["stream"]
+        "Bytes of these deliveries, headers included";
+    STREAM_STORED_BYTES = "gauge" "felix_stream_stored_bytes" ["stream"]
+        "Bytes in the logs of the shards that this broker leads, or in their rings for a memory stream";
     PUBLISH_ACK = "histogram" "felix_publish_ack_seconds" [""]
         "Time from receiving a batch to sending its acknowledgement";
     DELIVERY = "histogram" "felix_delivery_seconds" [""]
@@ -119,6 +129,8 @@ metrics! {
     UDP_ASKED = "gauge" "felix_udp_buffer_asked_bytes" ["direction"] "UDP socket buffer that the broker asked for";
     UDP_GRANTED = "gauge" "felix_udp_buffer_granted_bytes" ["direction"]
         "UDP socket buffer that the kernel granted, the smallest of all sockets";
+    UDP_DROPPED = "counter" "felix_udp_receive_dropped_packets_total" ["port"]
+        "Packets that the kernel dropped because a receive buffer was full, by port: client or peer";
     QUIC_SENT = "counter" "felix_quic_sent_packets_total" [""] "QUIC packets sent";
     QUIC_LOST = "counter" "felix_quic_lost_packets_total" [""] "QUIC packets considered lost";
     QUIC_CONGESTION = "counter" "felix_quic_congestion_events_total" [""] "Times that QUIC reduced a congestion window";

@@ -13,6 +13,7 @@ use tokio::time::{self, Instant};
 
 use crate::{
     base::{
+        metrics::LaneCounters,
         request_error::RequestError,
         shutdown::{DRAIN_INTERVAL, Phase},
     },
@@ -35,6 +36,7 @@ pub(super) struct MemberWriter<'a> {
     context: &'a ClientContext,
     connection: &'a ConnectionState,
     membership: &'a Membership<'a>,
+    counters: &'a LaneCounters,
     /// Bytes of batches that have used up credit.
     sent_bytes: u64,
     /// A write is under way, so the QUIC stream may be in the middle of a frame.
@@ -46,11 +48,13 @@ impl<'a> MemberWriter<'a> {
         context: &'a ClientContext,
         connection: &'a ConnectionState,
         membership: &'a Membership<'a>,
+        counters: &'a LaneCounters,
     ) -> Self {
         Self {
             context,
             connection,
             membership,
+            counters,
             sent_bytes: 0,
             is_mid_frame: false,
         }
@@ -139,6 +143,7 @@ impl<'a> MemberWriter<'a> {
         if records > 0 {
             // A job's age says nothing about the broker's latency, because it may have waited for credit.
             self.context.metrics.observe_delivered(records, bytes, None);
+            self.counters.observe_delivered(records, bytes);
         }
         Ok(())
     }

@@ -4,7 +4,7 @@
 use std::{
     collections::VecDeque,
     future::{Future, poll_fn},
-    sync::atomic::Ordering::Relaxed,
+    sync::{Arc, atomic::Ordering::Relaxed},
     task::Poll,
     time::Duration,
 };
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     base::{
-        metrics::Metrics,
+        metrics::{LaneCounters, Metrics},
         request_error::{RequestError, close_code},
         shutdown::Phase,
     },
@@ -62,16 +62,18 @@ pub(super) struct PendingAcks {
     oldest_read_at: Option<u64>,
     /// Bytes that these batches have added to the shard.
     stored: usize,
+    counters: Arc<LaneCounters>,
 }
 
 impl PendingAcks {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(counters: Arc<LaneCounters>) -> Self {
         Self {
             expected: VecDeque::new(),
             gathered: Vec::with_capacity(ACKS_GATHERED),
             matched: 0,
             oldest_read_at: None,
             stored: 0,
+            counters,
         }
     }
 
@@ -102,6 +104,7 @@ impl PendingAcks {
             match response {
                 Ok(_) => {
                     metrics.observe_stored(sent.records, sent.bytes);
+                    self.counters.observe_stored(sent.records, sent.bytes);
                     self.stored += sent.bytes;
                 }
                 Err(refusal) => metrics.observe_refused(refusal.code),

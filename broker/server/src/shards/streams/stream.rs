@@ -12,7 +12,7 @@ use felix_log::{ShardKey, Status, Volume};
 use felix_wire::{Incarnation, Reached, ShardId, SlowPolicy, StreamClass, StreamName, Term};
 
 use crate::{
-    base::fatal,
+    base::{fatal, metrics::StreamCounters},
     shards::{
         backend::{Backend, durable::DurableBackend},
         memory_account::MemoryAccount,
@@ -36,6 +36,7 @@ pub(crate) struct Stream {
     policies_seen: Mutex<[bool; 3]>,
     /// Batches that the rate limit has delayed or refused here.
     throttled: AtomicU64,
+    counters: StreamCounters,
 }
 
 /// Where a shard is, and in which incarnation.
@@ -99,6 +100,7 @@ impl Stream {
             formerly_dropped: Mutex::default(),
             policies_seen: Mutex::default(),
             throttled: AtomicU64::new(0),
+            counters: StreamCounters::default(),
         }
     }
 
@@ -125,6 +127,11 @@ impl Stream {
     /// Whether batches are refused, rather than delayed, when memory is used up or the rate limit is reached.
     pub(crate) fn sheds(&self) -> bool {
         self.spec.load().overload == OverloadPolicy::Shed
+    }
+
+    /// What clients of this broker publish and receive, in whichever term or incarnation of a shard.
+    pub(crate) const fn counters(&self) -> &StreamCounters {
+        &self.counters
     }
 
     pub(crate) fn record_throttled(&self) {
