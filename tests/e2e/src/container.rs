@@ -1,4 +1,4 @@
-//! Injects faults into a running container, bypassing Kubernetes: kills it, or blocks a port of its pod. Needs `dev/kube`
+//! Injects faults into a running container, bypassing Kubernetes: kills or stops it, or blocks a port of its pod. Needs `dev/kube`
 //! (FELIX_KUBE names it).
 
 use anyhow::{Context, Result};
@@ -51,6 +51,27 @@ impl Container {
             &format!("{} tasks kill --signal SIGKILL {}", self.ctr(), self.id),
         )
         .await
+    }
+
+    /// Stops its process with SIGSTOP, runs `meanwhile`, and lets the process continue.
+    ///
+    /// # Errors
+    /// If it does not run, or `meanwhile` fails.
+    pub async fn while_stopped(&self, meanwhile: impl Future<Output = Result<()>>) -> Result<()> {
+        let signal = |name| format!("{} tasks kill --signal {name} {}", self.ctr(), self.id);
+        // On a busy machine the threads run on for a moment.
+        let stop = format!(
+            r#"pid=$({} tasks list | awk '$1 == "{}" {{ print $2 }}')
+            {}
+            while grep -q '^State:.[RSD]' /proc/"${{pid:?}}"/task/*/status; do sleep 0.01; done"#,
+            self.ctr(),
+            self.id,
+            signal("SIGSTOP")
+        );
+        on_node(&self.node, &stop).await?;
+        let outcome = meanwhile.await;
+        on_node(&self.node, &signal("SIGCONT")).await?;
+        outcome
     }
 
     /// Drops the packets that reach a port from the network, as a firewall would. The rule ends with the pod.

@@ -1,17 +1,20 @@
-//! The condition UdpBuffersGranted is correct, and the node tuner makes it True without a restart. Needs root on the machine that
-//! runs the nodes of `dev/kube`: the test binds the machine's network namespace to a file that pods can mount, and restores the
-//! machine's limits afterwards.
+//! The condition UdpBuffersGranted is correct, and the node tuner makes it True without a restart. A burst that the kernel dropped
+//! in part before then fits into the buffer. Needs root on the machine that runs the nodes of `dev/kube`: the test binds the machine's
+//! network namespace to a file that pods can mount, and restores the machine's limits afterwards.
 
-use std::{fs, path::PathBuf};
+use std::{fs, net::UdpSocket, path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use felix_e2e::{Kind, QUICK, SLOW, Space, chart_dir, cluster, helm, run, scenario};
+use felix_e2e::{Container, Kind, QUICK, SLOW, Space, chart_dir, cluster, helm, run, scenario};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
 const RECEIVE: &str = "/proc/sys/net/core/rmem_max";
 const SEND: &str = "/proc/sys/net/core/wmem_max";
+const DROPPED: &str = "felix_udp_receive_dropped_packets_total";
+const CLIENT_PORT: u16 = 5000;
+const DATAGRAM_BYTES: usize = 1200;
 
 #[test]
 fn the_tuner_turns_the_condition_true_without_a_restart() -> Result<()> {
@@ -69,12 +72,18 @@ async fn tune(space: &Space, limits: &Limits, namespace: &MachineNamespace) -> R
     }
 
     let broker = space.broker_pod("demo").await?;
+    let burst = overflowing_burst(space, limits).await?;
     enable_tuner(space, namespace, &asked).await?;
     // A broker asks again every minute while it has less than it wants.
     let granted = space
         .await_condition((Kind::Cluster, "demo"), "UdpBuffersGranted", ("True", None), SLOW)
         .await?;
     check_reported(space, &granted.data, &asked, &asked).await?;
+    let dropped = dropped_of_burst(space, burst).await?;
+    ensure!(
+        dropped == 0,
+        "the large buffer dropped {dropped} of {burst} datagrams"
+    );
     let now = space.broker_pod("demo").await?;
     let restarts = |pod: &Pod| {
         let statuses = pod
@@ -92,6 +101,48 @@ async fn tune(space: &Space, limits: &Limits, namespace: &MachineNamespace) -> R
         "the broker was restarted"
     );
     Ok(())
+}
+
+/// The number of datagrams in a burst that overflows the present buffer, and would fit into one of twice the size.
+async fn overflowing_burst(space: &Space, limits: &Limits) -> Result<u64> {
+    // The kernel doubles the limit, and charges each datagram an overhead that differs between kernels. A first burst measures it.
+    let too_many = 3 * limits.receive / DATAGRAM_BYTES as u64;
+    let dropped = dropped_of_burst(space, too_many).await?;
+    ensure!(
+        (1..too_many).contains(&dropped),
+        "{DROPPED} rose by {dropped} for {too_many} datagrams"
+    );
+    let burst = (too_many - dropped) * 3 / 2;
+    let dropped = dropped_of_burst(space, burst).await?;
+    ensure!(dropped > 0, "{DROPPED} did not rise for {burst} datagrams");
+    Ok(burst)
+}
+
+/// Sends datagrams to the broker while it is stopped, so that its speed does not matter. Returns by how much the metric has risen.
+async fn dropped_of_burst(space: &Space, datagrams: u64) -> Result<u64> {
+    let dropped = async || {
+        let samples = space.scrape("demo-broker-0", 8080).await?;
+        samples.value(DROPPED, &[("port", "client")]).context(DROPPED)
+    };
+    let before = dropped().await?;
+    let socket = UdpSocket::bind("0.0.0.0:0")?;
+    // The Service would refuse the datagrams if the stopped broker missed its readiness probes.
+    let pod = space.broker_pod("demo").await?;
+    let address = pod.status.as_ref().and_then(|status| status.pod_ip.as_deref());
+    socket.connect((address.context("the broker has no address")?, CLIENT_PORT))?;
+    let send = async {
+        for number in 0..datagrams {
+            // Equal bytes are steered to the same lane, and so to one buffer.
+            socket.send(&[0; DATAGRAM_BYTES])?;
+            // The queues on the way to the pod must not overflow.
+            if number % 100 == 0 {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        }
+        Ok(())
+    };
+    Container::of(&pod)?.while_stopped(send).await?;
+    Ok((dropped().await? - before) as u64)
 }
 
 async fn enable_tuner(space: &Space, namespace: &MachineNamespace, asked: &Limits) -> Result<()> {
