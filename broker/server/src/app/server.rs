@@ -23,7 +23,7 @@ use crate::{
         broker::{Basis, Broker, Startup},
         client_port::QuicPort,
         cluster_tasks, maintenance,
-        prepare::prepare,
+        prepare::{Prepared, prepare},
         start_error::StartError,
     },
     auth::providers,
@@ -106,12 +106,7 @@ impl Server {
         let (sockets, tcp) = tcp::bind_beside(sockets, &settings)?;
         let handle = BufferHandle::new(&sockets, settings.udp_recv_buffer.0, settings.udp_send_buffer.0)?;
         let (buffers, handle) = (handle.ask()?, Arc::new(handle));
-        let configs = ServerConfigs::new(
-            Arc::clone(&prepared.certificates),
-            &prepared.keys,
-            prepared.sizes,
-            settings.ack_eliciting_threshold,
-        )?;
+        let configs = server_configs(&settings, &prepared)?;
         let admin_tls =
             tls::server_config(prepared.certificates.main.clone(), HTTP_1_1).map_err(ConfigError::from)?;
         let reset_sender = reset_sender(&sockets, &prepared.keys)?;
@@ -251,6 +246,15 @@ impl Server {
         leave.cancel();
         task.await.ok();
     }
+}
+
+fn server_configs(settings: &Settings, prepared: &Prepared) -> Result<ServerConfigs, StartError> {
+    Ok(ServerConfigs::new(
+        Arc::clone(&prepared.certificates),
+        &prepared.keys,
+        prepared.sizes,
+        settings.ack_eliciting_threshold,
+    )?)
 }
 
 /// Starts the follower of the catalogue, and the loops of the cluster if there is one.
