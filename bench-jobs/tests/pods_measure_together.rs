@@ -137,6 +137,7 @@ async fn pods_share_each_row_and_all_files_have_the_same_figures() {
     }
     let (summary, lines, page) = (setup.summary(), setup.lines(), setup.file("report.html"));
     assert_eq!(summary["nodes"], json!(["node-0", "node-1", "node-2"]));
+    assert_eq!(summary["class"], "memory");
     assert_eq!(
         (&summary["sharedNodeWithBroker"], &summary["passed"]),
         (&json!(true), &json!(true))
@@ -394,6 +395,7 @@ async fn sweeps_run_on_the_one_stream_and_their_points_are_the_rows() {
         sweep(&setup, name, pods).await;
         let (summary, lines) = (setup.summary(), setup.lines());
         assert_eq!((&summary["sweep"], lines.len()), (&json!(name), 3));
+        assert_eq!(summary["class"], lines[0]["class"]);
         for ((line, row), x) in lines.iter().zip(summary["rows"].as_array().unwrap()).zip(values) {
             assert_eq!(
                 (&line["kind"], &line["system"]),

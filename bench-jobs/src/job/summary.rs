@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use felix_latency::Class;
 use felix_latency::environment::{Environment, Tool};
 use felix_latency::outcome::{RowSummary, SCHEMA};
 use serde::Serialize;
@@ -98,6 +99,8 @@ struct Summary<'a> {
     nodes: &'a [String],
     #[serde(skip_serializing_if = "Option::is_none")]
     shared_node_with_broker: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    class: Option<Class>,
     trials: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     sweep: Option<Sweep>,
@@ -137,6 +140,7 @@ impl Outcome {
             environment,
             nodes: &environment.nodes,
             shared_node_with_broker: environment.shared_node_with_broker,
+            class: self.lines.iter().find_map(class_of),
             trials: self.trials,
             sweep: self.sweep,
             rows: &self.rows,
@@ -144,6 +148,15 @@ impl Outcome {
             failure: failure.map(|why| why.chars().take(FAILURE_MAX).collect()),
         })
     }
+}
+
+/// A row that never reached the broker names only the default class.
+fn class_of(line: &Line) -> Option<Class> {
+    let of_row = || {
+        let row = line.latency()?;
+        row.environment.transport.is_some().then_some(row.workload.class)
+    };
+    line.sweep().map(|line| line.class).or_else(of_row)
 }
 
 /// A row that fails only by its counts has no reason beyond them.

@@ -191,6 +191,14 @@ pub struct BenchmarkEnvironment {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 65_535))]
     pub mtu_bytes: Option<i32>,
+    /// Transport that the first load pod used: udp or tcp.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 16))]
+    pub transport: Option<String>,
+    /// Class of the stream: memory, durable or quorum.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 16))]
+    pub stream_class: Option<String>,
 }
 
 /// An object that holds raw results.

@@ -61,7 +61,7 @@ impl Summary {
             passed: document.passed && document.rows.iter().all(|row| row.passed),
             failure: document.failure.and_then(|failure| text(failure, 400)),
             rows: document.rows.into_iter().take(MAX_ROWS).collect(),
-            environment: environment(document.tool, document.environment),
+            environment: environment(document.tool, document.environment, document.class),
         })
     }
 }
@@ -71,6 +71,8 @@ struct Document {
     schema: u32,
     tool: Tool,
     environment: Environment,
+    #[serde(default)]
+    class: String,
     rows: Vec<LatencyResult>,
     passed: bool,
     failure: Option<String>,
@@ -92,10 +94,11 @@ struct Environment {
     udp_receive_granted_bytes: i64,
     udp_send_granted_bytes: i64,
     mtu: i64,
+    transport: String,
 }
 
 /// The Job leaves unknown values empty or 0, and the status omits them.
-fn environment(tool: Tool, found: Environment) -> BenchmarkEnvironment {
+fn environment(tool: Tool, found: Environment, class: String) -> BenchmarkEnvironment {
     BenchmarkEnvironment {
         tool_version: text(tool.version, 64),
         tool_commit: text(tool.commit, 64),
@@ -108,6 +111,8 @@ fn environment(tool: Tool, found: Environment) -> BenchmarkEnvironment {
         udp_receive_granted_bytes: Some(found.udp_receive_granted_bytes).filter(|n| *n > 0),
         udp_send_granted_bytes: Some(found.udp_send_granted_bytes).filter(|n| *n > 0),
         mtu_bytes: i32::try_from(found.mtu).ok().filter(|n| (1..=65_535).contains(n)),
+        transport: text(found.transport, 16),
+        stream_class: text(class, 16),
     }
 }
 
@@ -146,6 +151,17 @@ pub(crate) mod tests {
         assert_eq!(summary.rows[0].p999_nanoseconds, 330_000);
         assert_eq!(summary.environment.udp_receive_granted_bytes, Some(4_194_304));
         assert_eq!(summary.environment.mtu_bytes, None);
+        assert_eq!(summary.environment.stream_class, None);
+    }
+
+    #[test]
+    fn class_and_transport_are_copied() {
+        let mut document: serde_json::Value = serde_json::from_str(&document(true)).unwrap();
+        document["class"] = "quorum".into();
+        document["environment"]["transport"] = "tcp".into();
+        let found = Summary::parse(&document.to_string()).unwrap().environment;
+        assert_eq!(found.stream_class.as_deref(), Some("quorum"));
+        assert_eq!(found.transport.as_deref(), Some("tcp"));
     }
 
     #[test]

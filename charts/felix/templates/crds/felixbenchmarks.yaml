@@ -573,6 +573,10 @@ spec:
                     description: Node that the first load pod ran on.
                     maxLength: 253
                     type: string
+                  streamClass:
+                    description: 'Class of the stream: memory, durable or quorum.'
+                    maxLength: 16
+                    type: string
                   toolCommit:
                     description: Commit that the benchmark was built from.
                     maxLength: 64
@@ -580,6 +584,10 @@ spec:
                   toolVersion:
                     description: Version of the benchmark.
                     maxLength: 64
+                    type: string
+                  transport:
+                    description: 'Transport that the first load pod used: udp or tcp.'
+                    maxLength: 16
                     type: string
                   udpReceiveGrantedBytes:
                     description: UDP receive buffer that the Job got.
