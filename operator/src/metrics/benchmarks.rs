@@ -26,12 +26,11 @@ impl Results {
         results
     }
 
-    /// All runs of the latency matrix that have results, in the order in which they ended. The points of a sweep would not have
-    /// labels of their own.
+    /// All runs that have results, in the order in which they ended.
     fn benchmarks(&self) -> Vec<FelixBenchmark> {
         let objects = self.0.objects().into_iter();
         let mut found: Vec<FelixBenchmark> = objects.filter_map(|object| object.0.clone().ok()).collect();
-        found.retain(|benchmark| benchmark.spec.sweep.is_none() && rows_of(benchmark).next().is_some());
+        found.retain(|benchmark| rows_of(benchmark).next().is_some());
         found.sort_by_cached_key(|benchmark| {
             let ended = benchmark
                 .status
@@ -49,72 +48,125 @@ impl Collector for Results {
     }
 }
 
+/// A row of results, with its labels.
+type Row<'a> = (Vec<(&'static str, String)>, &'a LatencyResult);
+
 /// A metric with one value for each row.
 struct RowMetric {
+    /// The name without its prefix.
     name: &'static str,
     help: &'static str,
     value: fn(&LatencyResult) -> i64,
 }
 
-const ROW_METRICS: [RowMetric; 4] = [
+const RATES: [RowMetric; 3] = [
     RowMetric {
-        name: "felix_benchmark_published_records_per_second",
+        name: "published_records_per_second",
         help: "Records published a second",
         value: |row| row.published_per_second,
     },
     RowMetric {
-        name: "felix_benchmark_delivered_records_per_second",
+        name: "delivered_records_per_second",
         help: "Records delivered a second, over all subscribers",
         value: |row| row.delivered_per_second,
     },
     RowMetric {
-        name: "felix_benchmark_delivered_bytes_per_second",
+        name: "delivered_bytes_per_second",
         help: "Payload bytes delivered a second, over all subscribers",
         value: |row| row.delivered_bytes_per_second,
     },
-    RowMetric {
-        name: "felix_benchmark_dropped_records",
-        help: "Records that subscribers missed, reported as gaps",
-        value: |row| row.dropped,
-    },
 ];
 
+/// Only for the latency matrix: a point of a sweep fails if it drops a record.
+const DROPPED: RowMetric = RowMetric {
+    name: "dropped_records",
+    help: "Records that subscribers missed, reported as gaps",
+    value: |row| row.dropped,
+};
+
+impl RowMetric {
+    fn encode(
+        &self,
+        prefix: &str,
+        rows: &[Row<'_>],
+        encoder: &mut DescriptorEncoder<'_>,
+    ) -> Result<(), fmt::Error> {
+        let name = format!("{prefix}_{}", self.name);
+        let mut family = encoder.encode_descriptor(&name, self.help, None, MetricType::Gauge)?;
+        for (labels, row) in rows {
+            family.encode_family(labels)?.encode_gauge(&(self.value)(row))?;
+        }
+        Ok(())
+    }
+}
+
 fn encode(benchmarks: &[FelixBenchmark], mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-    let rows = || benchmarks.iter().flat_map(rows_of);
-    if rows().next().is_none() {
+    if benchmarks.is_empty() {
         return Ok(());
     }
-    let name = "felix_benchmark_delivery_latency_seconds";
+    encode_info(benchmarks, &mut encoder)?;
+    let matrices = Vec::from_iter(benchmarks.iter().filter(|run| run.spec.sweep.is_none()));
+    let rows = matrices.iter().flat_map(|run| rows_of(run));
+    let rows = Vec::from_iter(rows.map(|(run, row)| (row_labels(run, row), row)));
+    encode_figures("felix_benchmark", &rows, &mut encoder)?;
+    DROPPED.encode("felix_benchmark", &rows, &mut encoder)?;
+    encode_previous(&matrices, &mut encoder)?;
+    let points = Vec::from_iter(benchmarks.iter().flat_map(rows_of).filter_map(point));
+    encode_figures("felix_benchmark_sweep", &points, &mut encoder)
+}
+
+/// Class and transport have a metric of their own, because the released metrics keep their labels.
+fn encode_info(benchmarks: &[FelixBenchmark], encoder: &mut DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
+    let help = "What a run measured";
+    let mut family = encoder.encode_descriptor("felix_benchmark_info", help, None, MetricType::Gauge)?;
+    for run in benchmarks {
+        let environment = run.status.as_ref().and_then(|status| status.environment.clone());
+        let environment = environment.unwrap_or_default();
+        let or_unknown = |value: Option<String>| value.unwrap_or_else(|| "unknown".to_owned());
+        let mut labels = run_labels(run);
+        labels.extend([
+            ("felix_cluster", run.spec.cluster_ref.name.clone()),
+            ("stream", run.spec.stream_ref.name.clone()),
+            ("class", or_unknown(environment.stream_class)),
+            ("transport", or_unknown(environment.transport)),
+        ]);
+        family.encode_family(&labels)?.encode_gauge(&1_i64)?;
+    }
+    Ok(())
+}
+
+fn encode_figures(
+    prefix: &str,
+    rows: &[Row<'_>],
+    encoder: &mut DescriptorEncoder<'_>,
+) -> Result<(), fmt::Error> {
+    let name = format!("{prefix}_delivery_latency_seconds");
     let help = "Time from publish to delivery by quantile";
-    let mut latency = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-    for (benchmark, row) in rows() {
-        for (quantile, nanoseconds) in [
+    let mut latency = encoder.encode_descriptor(&name, help, None, MetricType::Gauge)?;
+    for (labels, row) in rows {
+        let quantiles = [
             ("0.5", row.p50_nanoseconds),
             ("0.99", row.p99_nanoseconds),
             ("0.999", row.p999_nanoseconds),
-        ] {
-            let mut labels = labels(benchmark, row);
+        ];
+        // A sweep at full speed measures no latency.
+        for (quantile, nanoseconds) in quantiles.into_iter().filter(|(_, nanoseconds)| *nanoseconds > 0) {
+            let mut labels = labels.clone();
             labels.push(("quantile", quantile.to_owned()));
             latency
                 .encode_family(&labels)?
                 .encode_gauge(&seconds(nanoseconds))?;
         }
     }
-    for metric in &ROW_METRICS {
-        let mut family = encoder.encode_descriptor(metric.name, metric.help, None, MetricType::Gauge)?;
-        for (benchmark, row) in rows() {
-            family
-                .encode_family(&labels(benchmark, row))?
-                .encode_gauge(&(metric.value)(row))?;
-        }
-    }
-    encode_previous(benchmarks, &mut encoder)
+    RATES
+        .iter()
+        .try_for_each(|rate| rate.encode(prefix, rows, encoder))
 }
 
 /// Names for each row the last earlier run on the same cluster in which it passed, because PromQL cannot order runs. A run on the
 /// same stream comes first; `kubectl felix bench` has a new stream each time.
 fn encode_previous(
-    benchmarks: &[FelixBenchmark],
+    benchmarks: &[&FelixBenchmark],
     encoder: &mut DescriptorEncoder<'_>,
 ) -> Result<(), fmt::Error> {
     let help = "The run before this one that measured the same row";
@@ -132,7 +184,7 @@ fn encode_previous(
         };
         for (_, row) in rows_of(benchmark) {
             if let Some(previous) = keys(row).iter().find_map(|key| last.get(key)) {
-                let mut labels = labels(benchmark, row);
+                let mut labels = row_labels(benchmark, row);
                 labels.push(("previous", previous.clone()));
                 family.encode_family(&labels)?.encode_gauge(&1_i64)?;
             }
@@ -152,14 +204,31 @@ fn rows_of(benchmark: &FelixBenchmark) -> impl Iterator<Item = (&FelixBenchmark,
         .map(move |row| (benchmark, row))
 }
 
-fn labels(benchmark: &FelixBenchmark, row: &LatencyResult) -> Vec<(&'static str, String)> {
+fn run_labels(benchmark: &FelixBenchmark) -> Vec<(&'static str, String)> {
     vec![
         ("namespace", benchmark.namespace().unwrap_or_default()),
         ("benchmark", benchmark.name_any()),
+    ]
+}
+
+fn row_labels(benchmark: &FelixBenchmark, row: &LatencyResult) -> Vec<(&'static str, String)> {
+    let mut labels = run_labels(benchmark);
+    labels.extend([
         ("payload", row.payload_bytes.to_string()),
         ("fanout", row.fanout.to_string()),
         ("batch", row.batch.to_string()),
-    ]
+    ]);
+    labels
+}
+
+/// The row as a point of a sweep. A point that has failed or is invalid is left out, because its figures would read as 0.
+fn point<'a>((benchmark, row): (&FelixBenchmark, &'a LatencyResult)) -> Option<Row<'a>> {
+    let mut labels = run_labels(benchmark);
+    labels.extend([
+        ("sweep", benchmark.spec.sweep.as_ref()?.name.clone()),
+        ("x", row.x?.to_string()),
+    ]);
+    (row.passed && row.invalid != Some(true)).then_some((labels, row))
 }
 
 /// Exact up to 2^53 ns, which is a hundred days.
@@ -264,12 +333,54 @@ mod tests {
     }
 
     #[test]
-    fn a_sweep_is_not_shown() {
-        let mut sweep = benchmark("sweep", vec![LatencyResult::default(); 2]);
+    fn a_sweep_shows_its_usable_points_under_names_of_its_own() {
+        let points = [(1000, true, false), (2500, false, false), (6000, true, true)];
+        let points = points.map(|(x, passed, invalid)| LatencyResult {
+            x: Some(x),
+            passed,
+            invalid: Some(invalid),
+            p99_nanoseconds: 2_000_000,
+            delivered_per_second: 500 * x,
+            ..LatencyResult::default()
+        });
+        let mut sweep = benchmark("knee", points.into());
         sweep.0.as_mut().unwrap().spec.sweep = Some(felix_crds::SweepSpec {
             name: "rate".to_owned(),
         });
-        assert!(!scrape(vec![sweep]).contains("felix_benchmark"));
+        let text = scrape(vec![sweep]);
+        let point = r#"namespace="team-a",benchmark="knee",sweep="rate",x="1000""#;
+        for line in [
+            format!(r#"felix_benchmark_sweep_delivery_latency_seconds{{{point},quantile="0.99"}} 0.002"#),
+            format!("felix_benchmark_sweep_delivered_records_per_second{{{point}}} 500000"),
+        ] {
+            assert!(text.lines().any(|l| l == line), "{line} is not in\n{text}");
+        }
+        for absent in [r#"x="2500""#, r#"x="6000""#, "payload=", r#"quantile="0.5""#] {
+            assert!(!text.contains(absent), "{absent} is in\n{text}");
+        }
+    }
+
+    #[test]
+    fn each_run_says_its_class_and_transport_if_its_job_did() {
+        let [older, mut newer] =
+            ["older", "newer"].map(|name| benchmark(name, vec![LatencyResult::default()]));
+        let status = newer.0.as_mut().unwrap().status.as_mut().unwrap();
+        status.environment = Some(felix_crds::BenchmarkEnvironment {
+            stream_class: Some("quorum".to_owned()),
+            transport: Some("tcp".to_owned()),
+            ..Default::default()
+        });
+        let text = scrape(vec![older, newer]);
+        let found = text
+            .lines()
+            .filter(|line| line.starts_with("felix_benchmark_info"));
+        let expected =
+            [("newer", "quorum", "tcp"), ("older", "unknown", "unknown")].map(|(run, class, transport)| {
+                let run =
+                    format!(r#"namespace="team-a",benchmark="{run}",felix_cluster="main",stream="orders""#);
+                format!(r#"felix_benchmark_info{{{run},class="{class}",transport="{transport}"}} 1"#)
+            });
+        assert_eq!(Vec::from_iter(found), expected);
     }
 
     #[test]
