@@ -161,6 +161,18 @@ groups:
           runbook_url: docs/src/alerts.md#felixclientsrefused
           summary: Brokers in {{ $labels.namespace }} refuse clients because of the limit {{ $labels.limit }}
           description: Raise the FelixCluster's memory limit or its limits.connectionsPerIdentity, or find the client that opens so many.
+      # A single burst ends before the alert fires.
+      - alert: FelixUdpPacketsDropped
+        expr: sum by (namespace, pod) (increase(felix_udp_receive_dropped_packets_total[5m])) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: docs/src/alerts.md#felixudppacketsdropped
+          summary: The kernel keeps dropping UDP packets for {{ $labels.pod }} in {{ $labels.namespace }}, whose receive buffer is full
+          description: >-
+            Raise net.core.rmem_max on its node to 8 MiB, or set the chart's nodeTuner.enabled; neither needs a restart. If the
+            condition UdpBuffersGranted shows the full size already, raise the broker's CPU limit or udpBuffers.
       # The ratio keeps short-lived certificates silent until their renewal is overdue. Brokers before 0.4.0 do not export it.
       - alert: FelixCertificateExpires
         expr: felix_tls_certificate_expiry_seconds < 14 * 86400 unless felix_tls_certificate_remaining_ratio > 0.16
