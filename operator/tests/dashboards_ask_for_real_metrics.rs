@@ -20,7 +20,7 @@ fn dashboards() -> Vec<(String, Value)> {
         )
     };
     let found: Vec<_> = paths.map(read).collect();
-    assert!(found.len() >= 2, "broker and benchmark dashboards are expected");
+    assert!(found.len() >= 4, "four dashboards are expected");
     found
 }
 
@@ -118,11 +118,10 @@ fn every_query_asks_for_metrics_that_exist() {
 /// Prometheus marks no series as stale that ended while it was down, and returns their last samples for five more minutes.
 #[test]
 fn the_present_state_of_the_brokers_is_read_from_recent_samples() {
-    let (_, dashboard) = dashboards()
-        .into_iter()
-        .find(|(name, _)| name == "broker.json")
-        .unwrap();
-    let targets = panels(&dashboard).flat_map(|panel| panel["targets"].as_array().unwrap());
+    let mut dashboards = dashboards();
+    dashboards.retain(|(name, _)| name != "benchmark.json");
+    let panels = dashboards.iter().flat_map(|(_, dashboard)| panels(dashboard));
+    let targets = panels.flat_map(|panel| panel["targets"].as_array().unwrap());
     let queries: Vec<_> = targets.filter(|target| target["instant"] == true).collect();
     assert!(queries.len() > 10);
     for query in queries.iter().map(|target| text(target, "expr")) {
@@ -198,7 +197,7 @@ fn every_panel_says_what_it_shows_and_in_which_unit() {
                 "{name}: {title}"
             );
             for target in panel["targets"].as_array().unwrap() {
-                let labelled = panel["type"] == "table" || !text(target, "legendFormat").is_empty();
+                let labelled = target["format"] == "table" || !text(target, "legendFormat").is_empty();
                 assert!(labelled, "{name}: {title} has a series without a legend");
             }
         }

@@ -1,6 +1,6 @@
 //! Runs the queries of each Grafana dashboard against a Prometheus, and finds the panels that would be empty.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
 use regex::Regex;
@@ -11,35 +11,59 @@ use crate::{
     wait::{QUICK, poll},
 };
 
-/// Resolves the variables of each dashboard in `folder`, and runs the query of each panel. Returns the number of queries.
+/// The value of a variable with "All" selected.
+const ALL: &str = ".+";
+/// The window of a rate in the search for empty panels: Grafana's choice for a scrape interval of a few seconds.
+const RATE_WINDOW: Duration = Duration::from_secs(60);
+
+/// Runs the queries of the chart's dashboards that `is_chosen` accepts, with all values of their variables. Returns their number.
 ///
 /// # Errors
 /// If a variable has no value, or a query finds no sample that is a number within a minute.
-pub async fn check_dashboards(prometheus: &Prometheus<'_>, folder: &Path) -> Result<usize> {
+pub async fn check_dashboards(prometheus: &Prometheus<'_>, is_chosen: fn(&str) -> bool) -> Result<usize> {
     let mut asked = 0;
-    for entry in std::fs::read_dir(folder)? {
-        let path = entry?.path();
-        if path.extension().is_some_and(|extension| extension == "json") {
-            let dashboard = serde_json::from_str(&std::fs::read_to_string(&path)?)?;
-            asked += check(prometheus, &dashboard)
-                .await
-                .with_context(|| path.display().to_string())?;
-        }
+    for entry in std::fs::read_dir(chart_dir().join("dashboards"))? {
+        let name = entry?.file_name().to_string_lossy().into_owned();
+        asked += check(prometheus, &read(&name)?, is_chosen).await.context(name)?;
     }
-    ensure!(asked > 0, "no dashboard in {}", folder.display());
+    ensure!(asked > 0, "no query of a dashboard was chosen");
     Ok(asked)
 }
 
-/// What the tiles at the top of the brokers' dashboard show now, by `TITLE: LEGEND`. A tile without data is left out.
+/// What the tiles of the overview show now, by `TITLE: LEGEND`. A tile without data is left out.
 ///
 /// # Errors
 /// If a query is refused, or finds several series.
 pub async fn overview(prometheus: &Prometheus<'_>) -> Result<BTreeMap<String, f64>> {
-    let file = std::fs::read_to_string(chart_dir().join("dashboards/broker.json"))?;
-    let dashboard: Value = serde_json::from_str(&file)?;
-    // Grafana's value for "All".
-    let all =
-        BTreeMap::from(["namespace", "cluster", "stream"].map(|name| (name.to_owned(), ".+".to_owned())));
+    tiles(prometheus, &read("broker.json")?, ALL, RATE_WINDOW).await
+}
+
+/// What the tiles of the stream's dashboard show now, with rates over `window`.
+///
+/// # Errors
+/// As [`overview`].
+pub async fn stream_tiles(
+    prometheus: &Prometheus<'_>,
+    stream: &str,
+    window: Duration,
+) -> Result<BTreeMap<String, f64>> {
+    tiles(prometheus, &read("stream.json")?, &escaped(stream), window).await
+}
+
+fn read(name: &str) -> Result<Value> {
+    let file = std::fs::read_to_string(chart_dir().join("dashboards").join(name))?;
+    Ok(serde_json::from_str(&file)?)
+}
+
+async fn tiles(
+    prometheus: &Prometheus<'_>,
+    dashboard: &Value,
+    stream: &str,
+    window: Duration,
+) -> Result<BTreeMap<String, f64>> {
+    let mut variables = built_in(window);
+    let chosen = [("namespace", ALL), ("cluster", ALL), ("stream", stream)];
+    variables.extend(chosen.map(|(name, value)| (name.to_owned(), value.to_owned())));
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let panels = dashboard["panels"].as_array().into_iter().flatten();
     let mut shown = BTreeMap::new();
@@ -47,7 +71,7 @@ pub async fn overview(prometheus: &Prometheus<'_>) -> Result<BTreeMap<String, f6
         for target in panel["targets"].as_array().into_iter().flatten() {
             let name = format!("{}: {}", text(&panel["title"]), text(&target["legendFormat"]));
             let samples = prometheus
-                .query(&substitute(&text(&target["expr"]), &all))
+                .query(&substitute(&text(&target["expr"]), &variables))
                 .await?;
             ensure!(samples.len() <= 1, "{name} has several values: {samples:?}");
             shown.extend(samples.first().map(|sample| (name, sample.value)));
@@ -56,10 +80,11 @@ pub async fn overview(prometheus: &Prometheus<'_>) -> Result<BTreeMap<String, f6
     Ok(shown)
 }
 
-async fn check(prometheus: &Prometheus<'_>, dashboard: &Value) -> Result<usize> {
-    let variables = resolve(prometheus, dashboard).await?;
-    let queries = queries(&dashboard["panels"]);
+async fn check(prometheus: &Prometheus<'_>, dashboard: &Value, is_chosen: fn(&str) -> bool) -> Result<usize> {
+    let mut queries = queries(&dashboard["panels"]);
     ensure!(!queries.is_empty(), "no panel has a query");
+    queries.retain(|(_, expression)| is_chosen(expression));
+    let variables = resolve(prometheus, dashboard, &queries).await?;
     for (title, expression) in &queries {
         let expression = substitute(expression, &variables);
         let what = format!("a sample in panel {title:?}: {expression}");
@@ -72,13 +97,25 @@ async fn check(prometheus: &Prometheus<'_>, dashboard: &Value) -> Result<usize> 
     Ok(queries.len())
 }
 
-/// The value of each variable with "All" selected. They are resolved in the order of their definition.
-async fn resolve(prometheus: &Prometheus<'_>, dashboard: &Value) -> Result<BTreeMap<String, String>> {
-    let mut variables = BTreeMap::new();
+/// Grafana's own variables.
+fn built_in(window: Duration) -> BTreeMap<String, String> {
+    BTreeMap::from([("__rate_interval".to_owned(), format!("{}s", window.as_secs()))])
+}
+
+/// The value of each variable that the queries use, with all its values selected. They are resolved in the order of their definition.
+async fn resolve(
+    prometheus: &Prometheus<'_>,
+    dashboard: &Value,
+    queries: &[(String, String)],
+) -> Result<BTreeMap<String, String>> {
+    let mut variables = built_in(RATE_WINDOW);
     for variable in dashboard["templating"]["list"].as_array().into_iter().flatten() {
         let name = variable["name"].as_str().context("a variable without a name")?;
+        let used = format!("${name}");
+        if !queries.iter().any(|(_, expression)| expression.contains(&used)) {
+            continue;
+        }
         match variable["type"].as_str() {
-            Some("datasource") => {}
             Some("query") => {
                 let query = variable["query"]["query"]
                     .as_str()
@@ -158,15 +195,10 @@ fn queries(panels: &Value) -> Vec<(String, String)> {
 }
 
 fn substitute(text: &str, variables: &BTreeMap<String, String>) -> String {
-    // Grafana's built-in variables, for a scrape interval of a few seconds.
-    let text = text
-        .replace("$__rate_interval", "1m")
-        .replace("$__interval", "15s")
-        .replace("$__range", "15m");
     // The longest names first, so that no variable's name is taken for the beginning of another's.
     let mut names: Vec<_> = variables.iter().collect();
     names.sort_by_key(|(name, _)| std::cmp::Reverse(name.len()));
-    names.into_iter().fold(text, |text, (name, value)| {
+    names.into_iter().fold(text.to_owned(), |text, (name, value)| {
         text.replace(&format!("${{{name}}}"), value)
             .replace(&format!("${name}"), value)
     })
@@ -180,7 +212,8 @@ mod tests {
 
     #[test]
     fn variables_take_their_place() {
-        let variables = BTreeMap::from([
+        let mut variables = built_in(RATE_WINDOW);
+        variables.extend([
             ("pod".to_owned(), "(a|b)".to_owned()),
             ("podname".to_owned(), "c".to_owned()),
         ]);
@@ -188,7 +221,7 @@ mod tests {
             "rate(x{p=~\"$pod\",q=\"${pod}\",r=\"$podname\"}[$__rate_interval])",
             &variables,
         );
-        assert_eq!(text, "rate(x{p=~\"(a|b)\",q=\"(a|b)\",r=\"c\"}[1m])");
+        assert_eq!(text, "rate(x{p=~\"(a|b)\",q=\"(a|b)\",r=\"c\"}[60s])");
     }
 
     #[test]

@@ -28,7 +28,7 @@ pub use audit::{AuditLog, Write};
 pub use client_pod::{ClientPod, StartedPod};
 pub use container::Container;
 pub use crash_proxy::{CrashPoint, CrashProxy, Moment};
-pub use dashboards::{check_dashboards, overview};
+pub use dashboards::{check_dashboards, overview, stream_tiles};
 pub use felix::{Kind, benchmark, cluster, stream};
 pub use helm::{chart_dir, helm};
 pub use metrics::{Sample, Samples};

@@ -3,8 +3,8 @@
 
 use anyhow::{Context, Result, ensure};
 use felix_e2e::{
-    BrokerNode, Container, Kind, Space, USUAL, await_list, await_object, benchmark, cluster, poll, scenario,
-    stream,
+    BrokerNode, Container, Kind, Prometheus, Space, USUAL, await_list, await_object, benchmark,
+    check_dashboards, cluster, poll, scenario, stream,
 };
 use k8s_openapi::api::core::v1::Pod;
 use kube::{ResourceExt, api::DeleteParams};
@@ -55,7 +55,15 @@ fn two_pods_run_a_sweep_and_each_failure_has_its_reason() -> Result<()> {
         pod_killed(space).await?;
         pod_deleted(space).await?;
         start(space, "orphaned", endless()).await?;
-        broker_killed(space).await
+        broker_killed(space).await?;
+        // Only now, because the load pods need the namespace's quota.
+        let prometheus = Prometheus::install(space).await?;
+        // A sweep at full speed measures no latency, and one at a fixed rate would depend on this machine's speed.
+        check_dashboards(&prometheus, |query| {
+            query.contains("$sweep") && !query.contains("latency")
+        })
+        .await
+        .map(drop)
     })
 }
 

@@ -1,10 +1,12 @@
 //! From `helm install` to benchmark results and dashboards, in a restricted namespace with a quota. The cluster is named `felix`.
 
+mod known_load;
+
 use anyhow::{Context, Result, ensure};
 use felix_client::{Client, Record, SlowPolicy, Start};
 use felix_e2e::{
-    Kind, Prometheus, QUICK, Space, alert_expression, await_alert, benchmark, chart_dir, check_dashboards,
-    cluster, poll, scenario, stream,
+    Kind, Prometheus, QUICK, Space, alert_expression, await_alert, benchmark, check_dashboards, cluster,
+    poll, scenario, stream,
 };
 use felix_latency::units::time;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
@@ -28,6 +30,12 @@ fn a_benchmark_in_a_restricted_namespace_says_the_same_everywhere() -> Result<()
                 &json!({ "ringBytes": 1 << 20, "slowSubscriber": { "windowBytes": 1 << 18 } }),
             ),
             stream("ledger", "felix", &json!({ "class": "durable" })),
+            // The rate limit is never reached, but gives its panel a series.
+            stream(
+                known_load::STREAM,
+                "felix",
+                &json!({ "class": "durable", "publishBytesPerSecond": "100Mi" }),
+            ),
         ];
         // Nothing listens at this port of the broker's own pod, so the keys of this issuer only grow older.
         let issuer = json!({ "name": "away", "url": "https://127.0.0.1:1", "audience": "felix", "caConfigMap": "kube-root-ca.crt" });
@@ -38,6 +46,7 @@ fn a_benchmark_in_a_restricted_namespace_says_the_same_everywhere() -> Result<()
         let two_pods = json!({ "pods": 2, "trials": 3, "transport": "tcp" });
         let status = &run_benchmark(space, "matrix", "bench", two_pods).await?;
         check_nodes(space, status).await?;
+        check_info(&prometheus).await?;
         let rows = status["rows"].as_array().context("the status has no rows")?;
         check_rows(rows)?;
         check_config_map(space, status, rows).await?;
@@ -53,8 +62,11 @@ fn a_benchmark_in_a_restricted_namespace_says_the_same_everywhere() -> Result<()
 
         let client = space.connect_with_token("felix").await?;
         check_alert_for_abandoned_group(&prometheus, &client).await?;
+        known_load::check(&prometheus, &client).await?;
+        check_alert_for_dropped_packets(&prometheus).await?;
         let traffic = tokio::spawn(traffic(client));
-        let asked = check_dashboards(&prometheus, &chart_dir().join("dashboards")).await;
+        // The scenario `benchmarks` runs a sweep, and checks its panels.
+        let asked = check_dashboards(&prometheus, |query| !query.contains("$sweep")).await;
         ensure!(
             !traffic.is_finished(),
             "the traffic behind the dashboards broke off: {:?}",
@@ -66,6 +78,13 @@ fn a_benchmark_in_a_restricted_namespace_says_the_same_everywhere() -> Result<()
     })
 }
 
+async fn check_info(prometheus: &Prometheus<'_>) -> Result<()> {
+    const INFO: &str = r#"felix_benchmark_info{benchmark="matrix",class="memory",transport="tcp"}"#;
+    poll(INFO, QUICK, async || Ok(prometheus.query(INFO).await?.pop()))
+        .await
+        .map(drop)
+}
+
 /// The alert is inactive now, and would fire for keys that are an hour older.
 async fn check_alert_for_old_keys(prometheus: &Prometheus<'_>) -> Result<()> {
     const ALERT: &str = "FelixIssuerKeysOld";
@@ -74,6 +93,19 @@ async fn check_alert_for_old_keys(prometheus: &Prometheus<'_>) -> Result<()> {
     let sample = poll(&later, QUICK, async || Ok(prometheus.query(&later).await?.pop())).await?;
     ensure!(sample.labels["issuer"] == "away", "{sample:?}");
     await_alert(prometheus, ALERT, false).await
+}
+
+/// The alert would fire if the kernel dropped packets as often as the broker stores records. Real drops depend on this machine's load.
+async fn check_alert_for_dropped_packets(prometheus: &Prometheus<'_>) -> Result<()> {
+    const DROPPED: &str = "felix_udp_receive_dropped_packets_total";
+    let alert = alert_expression("FelixUdpPacketsDropped")?;
+    let query = format!(
+        "count({DROPPED}) and on () ({})",
+        alert.replace(DROPPED, "felix_publish_records_total")
+    );
+    poll(&query, QUICK, async || Ok(prometheus.query(&query).await?.pop()))
+        .await
+        .map(drop)
 }
 
 /// The alert is silent while a group that lags has a member, and active without one. The group stays, for the dashboard's panels.

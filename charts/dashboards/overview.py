@@ -1,0 +1,219 @@
+"""The overview: whether the clusters are up, whether data is at risk, who is behind and what is busy. It fits one screen."""
+
+from grafana_foundation_sdk.builders import common, stat, table, timeseries
+from grafana_foundation_sdk.models import units
+from grafana_foundation_sdk.models.dashboard import DynamicConfigValue
+
+import stream
+from layout import Layout, cluster_variables
+from panels import Column, colours, figures, graph, list_legend, tile
+from promql import by_stream, of_brokers, of_clusters, rate, recent, selector, with_cluster
+
+# Series in a panel that ranks streams or subscribers.
+TOP = 10
+
+
+def build() -> Layout:
+    # Releases have had this uid since they had only one dashboard for brokers.
+    layout = Layout("felix-broker", "Overview", "Health and traffic of FelixClusters.", cluster_variables())
+    layout.line(4, *availability(), *risks())
+    layout.line(3, *warnings(), *counts())
+    layout.line(7, *(panel.legend(list_legend()) for panel in traffic()))
+    layout.line(7, busiest_streams(), *(panel.legend(list_legend()) for panel in subscribers()))
+    return layout
+
+
+def now(metric: str, *matchers: str) -> str:
+    return recent(of_brokers(metric, *matchers))
+
+
+def in_any_release(metric: str, *matchers: str) -> str:
+    """A metric of the operator, which named the cluster in the label `cluster` before 0.3.0."""
+    older = selector(metric, 'felix_cluster=""', 'cluster=~"$cluster"', *matchers)
+    return f"({recent(of_clusters(metric, *matchers))} or {recent(older)})"
+
+
+def per_cluster(query: str) -> str:
+    return f"max by (namespace, felix_cluster) ({query})"
+
+
+def own_colours(panel: stat.Panel, legend: str, colour: str) -> stat.Panel:
+    """Gives one figure of a tile another colour for values above 0."""
+    return panel.override_by_name(legend, [DynamicConfigValue("thresholds", colours("green", **{colour: 1}).build())])
+
+
+def availability() -> list[stat.Panel]:
+    available = f"{recent(of_clusters('felix_cluster_available'))} or ({in_any_release('felix_cluster_ready_brokers')} > bool 0)"
+    # The brokers tell while the operator is away, and the operator while no broker answers.
+    members, desired = with_cluster(now("felix_cluster_brokers")), recent(of_clusters("felix_cluster_desired_brokers"))
+    up = per_cluster(f"{with_cluster(now('felix_cluster_brokers_up'))} or 0 * {desired}")
+    expected = per_cluster(f"{members} or {desired}")
+    restarting = per_cluster(f"{recent(of_clusters('felix_cluster_restarting'))} or 0 * {members}")
+    offline = f"({now('felix_shards_waiting')} + {now('felix_quorum_shards_without_leader')}) * {now('felix_ready')}"
+    away = tile(
+        "Brokers away",
+        "Brokers that should serve and do not. A planned restart takes one broker of a cluster at a time, which does not count "
+        "as missing.",
+        {"missing": f"sum(clamp_min({expected} - {up} - {restarting}, 0))", "restarting": f"sum({restarting})"},
+    )
+    return [
+        tile(
+            "Clusters down",
+            "FelixClusters in which no broker or no majority serves, from the operator. The condition Available says why.",
+            {"down": f"sum(1 - ({available}))"},
+        ).thresholds(colours("green", red=1)),
+        tile("Brokers", "Brokers that serve, and how many there should be.", {"up": f"sum({up})", "of": f"sum({expected})"}),
+        own_colours(away.thresholds(colours("green", red=1)), "restarting", "blue"),
+        tile(
+            "Shards offline",
+            "Shards that clients cannot use, because their only broker is away or they have no leader.",
+            {"offline": f"sum({per_cluster(with_cluster(offline))})"},
+        ).thresholds(colours("green", red=1)),
+    ]
+
+
+def risks() -> list[stat.Panel]:
+    stopped = now("felix_log_shards", 'state=~"failed|unreadable"')
+    at_risk = tile(
+        "Data at risk",
+        "Quorum shards with fewer than three current replicas, as in each restart, and logs of shards that are damaged, failed "
+        "or unreadable.",
+        {
+            "under-replicated": f"sum({now('felix_quorum_shards_short_of_copies')})",
+            "damaged": f"sum({stopped} or {now('felix_log_damaged_shards')} or 0 * {now('felix_ready')})",
+        },
+    )
+    used = f"1 - {now('felix_volume_free_bytes')} / {now('felix_volume_size_bytes')}"
+    return [
+        own_colours(at_risk.thresholds(colours("green", red=1)), "under-replicated", "orange"),
+        tile(
+            "Fullest volume",
+            "Used part of the fullest volume that holds logs. A full volume refuses records.",
+            {"used": f"max({used} and on (namespace, pod) {now('felix_log_bytes')})"},
+            units.PercentUnit,
+        )
+        .thresholds(colours("green", orange=0.85, red=0.95))
+        .no_value("no logs"),
+        tile(
+            "Replica lag",
+            "Maximum number of records that a follower lacks in one quorum shard.",
+            {"records": f"max({now('felix_replication_lag_records')})"},
+        ).thresholds(colours("green", orange=10_000)),
+        stream.subscriber_lag(of_brokers),
+    ]
+
+
+def warnings() -> list[stat.Panel]:
+    unready_streams = in_any_release("felix_cluster_streams", 'ready="false"')
+    return [
+        tile(
+            "Clusters not ready",
+            "FelixClusters that are not as their spec says, also during a planned restart. The condition Ready says why.",
+            {"not ready": f"sum(1 - {in_any_release('felix_cluster_ready')})"},
+        ).thresholds(colours("green", yellow=1)),
+        tile(
+            "Streams not ready",
+            "FelixStreams whose condition Ready does not hold, from the operator. The condition says why.",
+            {"not ready": f"sum{unready_streams}"},
+        ).thresholds(colours("green", red=1)),
+        stream.dropped_records(of_brokers),
+        tile(
+            "UDP drops, 1 h",
+            "Packets that the kernel dropped in the last hour because a broker's receive buffer was full. QUIC sends them again. "
+            "See the brokers' details.",
+            {"packets": f"sum(increase({of_brokers('felix_udp_receive_dropped_packets_total')}[1h]))"},
+        ).thresholds(colours("green", yellow=1)),
+        tile(
+            "Certificate expires in",
+            "Shortest time left for a server certificate. The operator renews at two thirds of its lifetime.",
+            {"left": f"min({now('felix_tls_certificate_expiry_seconds')})"},
+            units.Seconds,
+        ).thresholds(colours("red", yellow=86_400, green=7 * 86_400)),
+    ]
+
+
+def counts() -> list[stat.Panel]:
+    streams = per_cluster(with_cluster(now("felix_streams")))
+    return [
+        tile("Streams", "Streams in the catalogues of the chosen clusters.", {"streams": f"sum({streams})"}),
+        tile(
+            "Connections", "Open QUIC connections over all chosen brokers.", {"connections": f"sum({now('felix_connections')})"}
+        ),
+        tile(
+            "Subscriptions",
+            "Open subscriptions over all chosen brokers.",
+            {"subscriptions": f"sum({now('felix_subscriptions')})"},
+        ),
+    ]
+
+
+def traffic() -> list[timeseries.Panel]:
+    def total(metric: str) -> str:
+        return f"sum({rate(of_brokers(metric))})"
+
+    def p99(histogram: str) -> str:
+        return f"histogram_quantile(0.99, sum by (le) ({rate(of_brokers(histogram + '_bucket'))}))"
+
+    return [
+        graph(
+            "Records",
+            "Records of all chosen clusters. A record is delivered once for each subscription.",
+            {"published": total("felix_publish_records_total"), "delivered": total("felix_subscribe_records_total")},
+            units.RecordsPerSecond,
+        ),
+        graph(
+            "Bytes",
+            "Bytes of these records, headers included.",
+            {"published": total("felix_publish_bytes_total"), "delivered": total("felix_subscribe_bytes_total")},
+            units.BytesPerSecondSI,
+        ),
+        graph(
+            "Latency at the brokers, p99",
+            "Time from receiving a batch to its acknowledgement, and from storing it to its delivery. No value without traffic.",
+            {"acknowledge": p99("felix_publish_ack_seconds"), "deliver": p99("felix_delivery_seconds")},
+            units.Seconds,
+        ),
+    ]
+
+
+def busiest_streams() -> table.Panel:
+    published, delivered = (by_stream(rate(of_brokers(f"felix_stream_{way}_bytes_total"))) for way in ("published", "delivered"))
+    busiest = f"topk({TOP}, {published} + {delivered})"
+    line = "var-namespace=${__data.fields.Namespace}&var-cluster=${__data.fields.Cluster}&var-stream=${__data.fields.Stream}"
+    link = {"title": "Open this stream", "url": f"/d/{stream.UID}?${{datasource:queryparam}}&{line}&${{__url_time_range}}"}
+    return (
+        figures(
+            "Busiest streams",
+            f"The {TOP} streams that publish and deliver the most bytes now. A name leads to the stream's dashboard.",
+            {"stream": "Stream", "felix_cluster": "Cluster", "namespace": "Namespace"},
+            [
+                Column("Published", units.BytesPerSecondSI, f"{published} and {busiest}"),
+                Column("Delivered", units.BytesPerSecondSI, f"{delivered} and {busiest}"),
+            ],
+        )
+        .min_width(90)
+        .sort_by([common.TableSortByFieldState().display_name("Published").desc(True)])
+        .override_by_name("Stream", [DynamicConfigValue("links", [link])])
+    )
+
+
+def subscribers() -> list[timeseries.Panel]:
+    def largest(query: str, label: str) -> str:
+        return f"topk({TOP}, {by_stream(query, label)})"
+
+    return [
+        graph(
+            "Largest lags",
+            f"Records that the {TOP} slowest named subscriptions and the {TOP} slowest groups have yet to commit or acknowledge.",
+            {
+                "{{name}} on " + stream.NAME: largest(of_brokers("felix_subscription_lag_records"), "name"),
+                "group {{group}} on " + stream.NAME: largest(of_brokers("felix_group_lag_records"), "group"),
+            },
+        ).no_value("no named subscription or group"),
+        graph(
+            "Records dropped",
+            f"Records that slow subscriptions were not given, for the {TOP} streams and policies that drop most.",
+            {"{{policy}} " + stream.NAME: largest(rate(of_brokers("felix_subscribe_dropped_total")), "policy")},
+            units.RecordsPerSecond,
+        ).no_value("no subscription"),
+    ]

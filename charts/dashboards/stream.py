@@ -1,0 +1,168 @@
+"""The dashboard of a chosen stream, with its subscriptions and groups."""
+
+from collections.abc import Callable
+
+from grafana_foundation_sdk.builders import stat
+from grafana_foundation_sdk.models import units
+
+from layout import Layout, cluster_variables, variable
+from panels import Panel, colours, graph, tile
+from promql import by_stream, of_brokers, rate, recent
+
+UID = "felix-stream"
+# A stream in a legend.
+NAME = "{{stream}} ({{namespace}}/{{felix_cluster}})"
+# Series in a panel of subscriptions or groups.
+TOP = 20
+
+
+def build() -> Layout:
+    # Brokers before 0.4.0 have only the last two.
+    named = of_brokers("", '__name__=~"felix_stream_stored_bytes|felix_subscribe_dropped_total|felix_log_bytes"')
+    variables = [*cluster_variables(), variable("stream", "Stream, or several to compare them", named, "stream")]
+    layout = Layout(UID, "Stream", "Traffic, storage, subscriptions and consumer groups of a stream.", variables)
+    layout.line(4, *tiles())
+    layout.section("Traffic and storage", *traffic())
+    layout.section("Subscriptions", *subscriptions())
+    layout.section("Consumer groups", *groups())
+    return layout
+
+
+def of_stream(metric: str) -> str:
+    return of_brokers(metric, 'stream=~"$stream"')
+
+
+def rates(what: str) -> dict[str, str]:
+    """The rates of `records` or `bytes` at each broker."""
+    return {way: rate(of_stream(f"felix_stream_{way}_{what}_total")) for way in ("published", "delivered")}
+
+
+def subscriber_lag(select: Callable[[str], str]) -> stat.Panel:
+    return (
+        tile(
+            "Subscriber lag",
+            "Maximum number of records beyond the committed offset of a named subscription, over all shards of its stream.",
+            {"records": f"max({by_stream(recent(select('felix_subscription_lag_records')), 'name')})"},
+        )
+        .thresholds(colours("green", orange=10_000))
+        .no_value("no names")
+    )
+
+
+def dropped_records(select: Callable[[str], str]) -> stat.Panel:
+    return tile(
+        "Records dropped, 1 h",
+        "Records that subscriptions were not given in the last hour. Each is also reported to its subscriber as a gap.",
+        {"dropped": f"sum(increase({select('felix_subscribe_dropped_total')}[1h]))"},
+    ).thresholds(colours("green", red=1))
+
+
+def tiles() -> list[Panel]:
+    def totals(what: str) -> dict[str, str]:
+        return {way: f"sum({query})" for way, query in rates(what).items()}
+
+    return [
+        tile("Records", "A record is delivered once for each subscription and group.", totals("records"), units.RecordsPerSecond),
+        tile("Bytes", "Bytes of these records, headers included.", totals("bytes"), units.BytesPerSecondSI),
+        tile(
+            "Stored",
+            "Bytes that the stream keeps now, without those of followers.",
+            {"stored": f"sum({recent(of_stream('felix_stream_stored_bytes'))})"},
+            units.BytesIEC,
+        ),
+        dropped_records(of_stream),
+        subscriber_lag(of_stream),
+        tile(
+            "Group lag",
+            "Maximum number of records that a group has yet to acknowledge.",
+            {"records": f"max({by_stream(recent(of_stream('felix_group_lag_records')), 'group')})"},
+        )
+        .thresholds(colours("green", orange=10_000))
+        .no_value("no group"),
+    ]
+
+
+def traffic() -> list[Panel]:
+    def of_each(what: str) -> dict[str, str]:
+        return {f"{way} {NAME}": by_stream(query) for way, query in rates(what).items()}
+
+    def at_each_broker(query: str) -> dict[str, str]:
+        return {"{{stream}} {{namespace}}/{{pod}}": f"sum by (namespace, pod, stream) ({query})"}
+
+    return [
+        graph(
+            "Records", "A record is delivered once for each subscription and group.", of_each("records"), units.RecordsPerSecond
+        ),
+        graph("Bytes", "Bytes of these records, headers included.", of_each("bytes"), units.BytesPerSecondSI),
+        graph(
+            "Published at each broker",
+            "Records by the broker that leads their shard. Uneven lines point to a frequent key, or to too few shards.",
+            at_each_broker(rates("records")["published"]),
+            units.RecordsPerSecond,
+        ),
+        graph(
+            "Stored",
+            "Bytes in the leaders' logs, or in the rings of a memory stream. Retention or ringBytes limits them.",
+            {NAME: by_stream(of_stream("felix_stream_stored_bytes"))},
+            units.BytesIEC,
+        ),
+        graph(
+            "Log size at each broker",
+            "What the stream keeps on each volume, followers included.",
+            at_each_broker(of_stream("felix_log_bytes")),
+            units.BytesIEC,
+        ).no_value("a memory stream has no log"),
+        graph(
+            "Throttled",
+            "How often the stream's rate limit delays a publisher or refuses a batch.",
+            {NAME: by_stream(rate(of_stream("felix_publish_throttled_total")))},
+            units.CountsPerSecond,
+        ).no_value("no rate limit"),
+    ]
+
+
+def subscriptions() -> list[Panel]:
+    return [
+        graph(
+            "Lag of named subscriptions",
+            f"Maximum number of records beyond the committed offset, for the {TOP} named subscriptions that lag most.",
+            {"{{name}} on " + NAME: f"topk({TOP}, {by_stream(of_stream('felix_subscription_lag_records'), 'name')})"},
+        ).no_value("no named subscription"),
+        graph(
+            "Records dropped",
+            "Records that slow subscriptions were not given, by policy. Gaps still open count too.",
+            {"{{policy}} " + NAME: by_stream(rate(of_stream("felix_subscribe_dropped_total")), "policy")},
+            units.RecordsPerSecond,
+        ).no_value("no subscription"),
+    ]
+
+
+def groups() -> list[Panel]:
+    def largest(query: str, aggregation: str = "sum") -> dict[str, str]:
+        return {"{{group}} on " + NAME: f"topk({TOP}, {by_stream(query, 'group', aggregation=aggregation)})"}
+
+    panels = [
+        graph(
+            "Lag of groups",
+            f"Records that a group has yet to acknowledge, for the {TOP} groups that lag most.",
+            largest(of_stream("felix_group_lag_records")),
+        ),
+        graph("Members", f"Members of the {TOP} largest groups.", largest(of_stream("felix_group_members"), "max")),
+        graph(
+            "Unacknowledged records",
+            f"Records that were delivered and are not acknowledged, for the {TOP} groups that have most.",
+            largest(of_stream("felix_group_unacknowledged_records")),
+        ),
+        graph(
+            "Redeliveries",
+            f"Records that a group gets again, for the {TOP} groups that get most.",
+            largest(rate(of_stream("felix_group_redeliveries_total"))),
+            units.RecordsPerSecond,
+        ),
+        graph(
+            "Highest attempt",
+            "A line that keeps rising is a record that fails each time. Mend the handler, or set a dead-letter stream.",
+            largest(of_stream("felix_group_highest_attempt"), "max"),
+        ),
+    ]
+    return [panel.no_value("no group") for panel in panels]
