@@ -20,15 +20,17 @@ if is_full; then tested_profile=release; else tested_profile=dev; fi
 debug_build=(--locked --workspace --features 'felix-broker/small-pod,felix-bench/small-packets,felix-e2e/cluster')
 # Only the whole set tests how the benchmark measures other systems. Go builds the NATS server.
 nats_feature=()
-if is_full && command -v go >/dev/null; then nats_feature=(--features felix-bench/nats); fi
-debug_build+=("${nats_feature[@]}")
+if is_full && command -v go >/dev/null; then
+  nats_feature=(--features felix-bench/nats)
+  debug_build+=("${nats_feature[@]}")
+fi
 # libzmq is measured where it is installed. The feature changes no crate but felix-bench.
 has_libzmq() { [ -e "$(cc -print-file-name=libzmq.so 2>/dev/null)" ]; }
 zmq_feature=()
 ! has_libzmq || zmq_feature=(--features felix-bench/zmq)
 ! is_full || debug_build+=("${zmq_feature[@]}")
 
-cargo_auditable_version=0.7.7
+cargo_auditable_version=0.7.7 # as in images/compile
 
 need_rust() {
   command -v cargo >/dev/null || fail "Rust is missing: install the stable toolchain (https://rustup.rs)"
