@@ -1,10 +1,19 @@
 # shellcheck shell=bash
 # Which Kubernetes the demo runs on, and how images get there. Never the current context unless asked for by name.
 
+# Whether the programs for the images are built on this machine itself, which is quicker than within Docker.
+has_own_programs() {
+  case ${CLUSTER:-kube} in
+  kube) true ;;
+  kind) [ -z "${FROM_SOURCE:-}" ] && [ "$(uname -s)" = Linux ] && command -v dpkg-query >/dev/null && command -v cargo >/dev/null ;;
+  current) false ;;
+  esac
+}
+
 offer_local() {
   cat >&2 <<'T'
 make demo brings up a Kubernetes of its own with dev/kube, which needs Linux (Debian or its kin) and root. Without them:
-  make demo CLUSTER=kind       a cluster made by kind (needs Linux, kind and Docker, not root)
+  make demo CLUSTER=kind       a cluster made by kind (needs kind and Docker, not root; also on macOS)
   make demo CLUSTER=current    the cluster of your current context, with images that it can pull; it asks first
   make demo-local              no Kubernetes: broker and benchmark in one process on loopback
 T
@@ -25,7 +34,7 @@ use_dev_kube() {
 }
 
 use_kind() {
-  command -v kind >/dev/null || fail "kind is missing: https://kind.sigs.k8s.io"
+  mkdir -p "$cache"
   export KUBECONFIG=$cache/kind.kubeconfig
   if ! grep -qx felix <<<"$(kind get clusters 2>/dev/null)"; then
     step "kind create cluster" kind create cluster --name felix --kubeconfig "$KUBECONFIG" --wait 120s
@@ -57,13 +66,18 @@ use_namespace() {
 
 # Builds the images while the Kubernetes programs are fetched or built, because each job leaves a core idle at times.
 start_images() {
-  { images/build --profile demo operator broker bench && images/build prometheus; } >"$work/archives" &
+  if has_own_programs; then
+    { images/build --profile demo operator broker bench && images/build prometheus; } >"$work/archives" &
+  else
+    images/from-source --profile demo >"$work/archives" &
+  fi
   images_job=$!
 }
 
 await_images() {
   wait "$images_job" || fail "the images were not built; see above"
-  mapfile -t archives <"$work/archives"
+  local archive
+  while read -r archive; do archives+=("$archive"); done <"$work/archives"
 }
 
 load_archives() { # command that takes an archive

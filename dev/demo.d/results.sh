@@ -14,17 +14,17 @@ print_table() {
 
 # Runs a command while a local port is forwarded to Prometheus, and appends that address to its arguments.
 with_prometheus() {
-  local address= forwarder line said=
-  coproc FORWARD { exec kubectl --namespace felix port-forward service/prometheus :9090 2>&1; }
-  forwarder=$FORWARD_PID
-  while read -r line <&"${FORWARD[0]}"; do
-    said+="$line "
-    case $line in "Forwarding from 127.0.0.1:"*) address=${line#Forwarding from }; break ;; esac
+  local address='' forwarder
+  : >"$work/forward"
+  (exec kubectl --namespace felix port-forward service/prometheus :9090 >>"$work/forward" 2>&1) &
+  forwarder=$!
+  until [ -n "$address" ]; do
+    kill -0 "$forwarder" 2>/dev/null || fail "cannot reach Prometheus: $(cat "$work/forward")"
+    sleep 0.1
+    address=$(sed -n 's/^Forwarding from \(127[0-9.:]*\) .*/\1/p' "$work/forward")
   done
-  address=${address%% *}
-  [ -n "$address" ] || fail "cannot reach Prometheus: $said"
   "$@" "http://$address"
-  kill "$forwarder"
+  end_job "$forwarder"
 }
 
 # instant EXPRESSION ADDRESS: each sample's labels and value, a line each.
@@ -66,6 +66,12 @@ write_page() {
   for name in $(kubectl get felixbenchmarks.felix.dev demo -o 'jsonpath={.status.resultRefs[*].name}'); do
     kubectl get configmap "$name" -o 'go-template={{index .data "results.jsonl"}}'
   done >out/demo.jsonl
+  # The Job has written the same page, without the note.
+  if ! has_own_programs; then
+    name=$(kubectl get felixbenchmarks.felix.dev demo -o 'jsonpath={.status.resultRefs[0].name}')
+    kubectl get configmap "$name" -o 'go-template={{index .data "report.html"}}' >out/demo.html
+    return
+  fi
   brokers=$(kubectl get felixclusters.felix.dev demo -o 'jsonpath={.status.readyReplicas}')
   "$(programs_folder demo)/felix-bench" report out/demo.jsonl --output out/demo.html \
     --note "The FelixCluster has $brokers brokers. The stream has one shard, which one of them serves." >/dev/null
