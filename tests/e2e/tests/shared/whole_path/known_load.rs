@@ -9,8 +9,8 @@ use felix_e2e::{Prometheus, USUAL, poll, stream_tiles};
 
 /// A durable stream that nothing else uses.
 pub(super) const STREAM: &str = "metered";
-const RECORDS: u32 = 500;
-const RECORD_BYTES: usize = 1000;
+const RECORDS: u32 = 250;
+const RECORD_BYTES: usize = 4000;
 const SUBSCRIBERS: u32 = 2;
 const WINDOW: Duration = Duration::from_secs(1800);
 /// Prometheus extrapolates beyond its last sample, and the bytes include headers.
