@@ -1429,7 +1429,7 @@ spec:
                   and RetentionFits, with spec.limits LimitsApplied, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, with several
                   brokers BrokersConnected and Spread, and with quorum streams ShardsReplicated. BudgetApplied appears while a policy
                   keeps the disruption budget from forbidding evictions. VolumesReplaceable comes with storage.replaceLostVolumes.
-                  tls.secretName adds CertificateAccepted, tls.caNamespaces CaCopied, and holdFormatsAt FormatsHeld.
+                  tls.secretName adds CertificateAccepted, tls.caNamespaces CaCopied, and holdFormatsAt FormatsHeld. A marked claim adds Replacing.
                 items:
                   description: One aspect of an object's state.
                   properties:
