@@ -62,7 +62,7 @@ rules:
   - apiGroups: [rbac.authorization.k8s.io]
     resources: [roles, rolebindings]
     verbs: [get, list, watch, create, patch, delete]
-  # The StatefulSet creates the claims. The operator expands them, and deletes them only if the FelixCluster says so.
+  # The StatefulSet creates the claims. The operator expands them, and deletes them only if the FelixCluster or a mark says so.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [get, list, watch, patch, delete]
