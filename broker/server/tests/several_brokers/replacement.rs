@@ -23,7 +23,10 @@ async fn the_first_broker_removes_itself_without_a_log_and_its_name_joins_again_
             .await,
     ];
     site.start(3).await;
-    site.until_healthy().await;
+    site.until_view(0, |view| {
+        member(view, "b3").is_some_and(|spare| spare["up"] == true)
+    })
+    .await;
     let former = site.id(0).await;
 
     site.until_response(0, Method::PUT, &format!("{former}/drain"), "catalogueVersion")
