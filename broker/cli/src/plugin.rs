@@ -69,9 +69,7 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
             return completions::print::<Task, Flags>("kubectl-felix", shell).await;
         }
         Task::Line(Line::Command(line)) => Request::new(line, options, io::stdout().is_terminal())?,
-        Task::PortForward(forward) => {
-            return forward.run(flags, options, stop).await;
-        }
+        Task::PortForward(forward) => return forward.run(flags, options, stop).await,
         Task::Replace(replace) => {
             let replaced = replace
                 .run(&flags.kubectl, flags.cluster.as_deref(), options, stop)

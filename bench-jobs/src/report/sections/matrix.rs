@@ -113,7 +113,8 @@ impl<'a> Matrix<'a> {
             self.chart("Latency by percentile", &rows, Plot::Lines(percentiles(&rows))),
             self.chart("Median latency", &rows, bars(&rows, P50)),
         ];
-        self.part("Latency", text, charts, &rows, &LATENCY)
+        let intro = [Block::Text(text), Block::Charts(charts)];
+        self.part("Latency", intro, &rows, &LATENCY)
     }
 
     fn throughput(&self) -> Vec<Block> {
@@ -124,17 +125,11 @@ impl<'a> Matrix<'a> {
             self.chart("Throughput", &rows, bars(&rows, BYTES)),
             self.chart("Deliveries per second", &rows, bars(&rows, RECORDS)),
         ];
-        self.part("Throughput", text.into(), charts, &rows, &THROUGHPUT)
+        let intro = [Block::Text(text.into()), Block::Charts(charts)];
+        self.part("Throughput", intro, &rows, &THROUGHPUT)
     }
 
-    fn part(
-        &self,
-        title: &str,
-        text: String,
-        charts: Vec<Chart>,
-        rows: &[&Row<'_>],
-        figures: &[Column],
-    ) -> Vec<Block> {
+    fn part(&self, title: &str, intro: [Block; 2], rows: &[&Row<'_>], figures: &[Column]) -> Vec<Block> {
         if rows.is_empty() {
             return Vec::new();
         }
@@ -152,12 +147,8 @@ impl<'a> Matrix<'a> {
             rows: rows.iter().map(|row| row.cells(figures)).collect(),
             folded: false,
         };
-        vec![
-            Block::Heading(heading),
-            Block::Text(text),
-            Block::Charts(charts),
-            Block::Table(table),
-        ]
+        let [text, charts] = intro;
+        vec![Block::Heading(heading), text, charts, Block::Table(table)]
     }
 
     fn chart(&self, title: &str, rows: &[&Row<'_>], plot: Plot) -> Chart {

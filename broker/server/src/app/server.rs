@@ -134,19 +134,13 @@ impl Server {
         let mut tasks = port.listen(&broker);
         let table_file = ResetTableFile::new(prepared.data_dir.reset_table_file(), &prepared.keys.reset);
         let table = Arc::clone(&broker.reset_table);
+        let keep_table = reset_table::keep(table, table_file, reset_sender, stop_serving.clone());
+        let serve_metrics = metrics_port.serve(None, plain, stop_serving.clone());
+        let serve_admin = admin_port.serve(acceptor, admin, stop_serving.clone());
         tasks.extend([
-            background.spawn(essential(
-                "stateless-reset table",
-                reset_table::keep(table, table_file, reset_sender, stop_serving.clone()),
-            )),
-            background.spawn(essential(
-                "metrics port",
-                metrics_port.serve(None, plain, stop_serving.clone()),
-            )),
-            background.spawn(essential(
-                "admin port",
-                admin_port.serve(acceptor, admin, stop_serving.clone()),
-            )),
+            background.spawn(essential("stateless-reset table", keep_table)),
+            background.spawn(essential("metrics port", serve_metrics)),
+            background.spawn(essential("admin port", serve_admin)),
         ]);
         let maintenance = spawn_maintenance(&broker, prepared.token, &handle, background, &stop_serving);
         tasks.extend(maintenance);
