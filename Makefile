@@ -39,10 +39,10 @@ unit: ## the tests that need neither root nor Kubernetes
 e2e: ## the tests on a real Kubernetes (needs root for dev/kube)
 	@dev/e2e
 
-bench: ## compares Felix with NATS and with plain relays, more than an hour on a quiet machine (ARGS=--short takes 12 minutes)
+bench: ## compares Felix with NATS and with plain relays, more than an hour on a quiet machine (ARGS=--short takes 15 minutes)
 	@dev/measure/bench $(ARGS)
 
-figures: ## measures, and writes the manual's page of figures in 20 quiet minutes (ARGS=--long takes hours)
+figures: ## measures, and writes the manual's page of figures in 15 quiet minutes (ARGS=--long takes hours)
 	@dev/measure/figures $(ARGS)
 
 kube-up: ## a real Kubernetes of three nodes on this machine (NODES=0..3)
