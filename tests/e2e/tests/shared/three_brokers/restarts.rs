@@ -68,14 +68,12 @@ pub(super) async fn change_image(space: &Space, load: &Load, round: usize) -> Re
             (serving().filter(|pod| has_image(pod)).count() == PODS.len()).then_some(())
         },
     );
-    let change = space.change(
-        Kind::Cluster,
-        "demo",
-        json!({ "image": { "repository": REPOSITORY, "tag": tag } }),
-    );
+    let new_image = json!({ "spec": { "image": { "repository": REPOSITORY, "tag": tag } } });
+    let change = space.patch(Kind::Cluster, "demo", &new_image);
     load.take_pauses();
     tokio::try_join!(watching, change, evictions_are_forbidden(space))?;
     ensure!(fewest == 2, "at one time {fewest} brokers served");
+    space.await_ready(Kind::Cluster, "demo").await?;
     settled(space).await?;
     let leaders = leaders_return(space).await?;
     load.until_acks().await?;
