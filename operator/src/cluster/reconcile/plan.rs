@@ -242,8 +242,14 @@ fn next_restart(inputs: Inputs<'_>, state: &ClusterState, replaced: &Phase) -> R
     }
     let cluster = inputs.cluster;
     let step = disruption::restart(cluster, &state.workload, &state.views);
-    if !matches!(step, RestartStep::Restart(_)) {
+    let RestartStep::Restart(pod) = &step else {
         return step;
+    };
+    let pod = pod.name_any();
+    if replacement::has_deleted_claim(cluster, state, &pod) {
+        return RestartStep::Wait(format!(
+            "pod {pod} is drained first, because its claim is already deleted"
+        ));
     }
     let authentication = state.outcomes.authentication.as_ref();
     let checks_tokens = authentication.is_some_and(|applied| applied.mode != Mode::None);

@@ -6,7 +6,7 @@ mod decision;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::{ResourceExt, api::PropagationPolicy};
 
-pub(crate) use self::decision::{Deletion, Phase, decide};
+pub(crate) use self::decision::{Deletion, Phase, decide, has_deleted_claim};
 use crate::{cluster::observed::Observed, k8s::apply::delete_unchanged, runtime::context::Context};
 
 /// Carries a deletion out, unless the spec or the object has changed since it was decided. So a mark can be taken back until the

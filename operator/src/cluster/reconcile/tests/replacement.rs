@@ -326,6 +326,22 @@ async fn a_broker_that_joins_again_on_its_deleted_claim_is_drained_before_its_po
 }
 
 #[tokio::test]
+async fn a_rolling_restart_spares_a_broker_that_has_joined_again_on_its_deleted_claim() {
+    let model = cluster_of(4).await;
+    mark(&model, 0, "true");
+    step_until(&model, |model| is_terminating(model, 0)).await;
+    model.brokers().join(0);
+    model.brokers().history.clear();
+    ask_for_restart(&model);
+    let history = finish(&model).await;
+    assert_eq!(
+        history[..3],
+        ["PUT 4/drain", "DELETE 4", "0 joins on a new volume"]
+    );
+    assert_eq!(history[3..], ["restart 1", "restart 2", "restart 3"]);
+}
+
+#[tokio::test]
 async fn a_removed_broker_that_still_has_logs_keeps_its_claim_and_stops_the_next() {
     let model = cluster_of(4).await;
     model.brokers().removed_keep_logs = true;

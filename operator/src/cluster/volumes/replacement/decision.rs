@@ -105,6 +105,16 @@ pub(crate) fn decide(
     }
 }
 
+/// Whether the marked claim of this pod is already deleted, so that its volume goes with the pod. A broker whose container has started
+/// again since then is a member with new logs, and has to be drained once more.
+pub(crate) fn has_deleted_claim(cluster: &ValidatedCluster, state: &ClusterState, pod: &str) -> bool {
+    let marks = Marks::read(cluster, state);
+    marks
+        .valid
+        .iter()
+        .any(|marked| marked.pod == pod && storage::is_terminating(marked.claim))
+}
+
 /// A claim that is to be replaced, and the name of its pod.
 struct Marked<'a> {
     pod: String,
@@ -210,7 +220,7 @@ impl Case<'_> {
         if let Some(member) = members.iter().find(|member| member.draining) {
             return Ok(self.while_draining(member, view));
         }
-        self.check_start(view)?;
+        self.check_start(marked, view)?;
         let first = members.first().ok_or_else(|| waiting("all brokers are up"))?;
         Ok(self.draining(first, Some(Change::Drain)))
     }
@@ -314,9 +324,11 @@ impl Case<'_> {
         Err(Finding::no(REPLACING, "SpareBrokerNeeded", message))
     }
 
-    fn check_start(&self, view: &ClusterView) -> Result<(), Finding> {
+    fn check_start(&self, marked: &[Marked<'_>], view: &ClusterView) -> Result<(), Finding> {
         self.check_healthy(view)?;
-        if restart::outdated(&self.state.workload).next().is_some() {
+        // A rolling restart waits for the pod of a deleted claim, so that pod cannot wait for the restart.
+        let holds_restart = marked.iter().any(|marked| storage::is_terminating(marked.claim));
+        if !holds_restart && restart::outdated(&self.state.workload).next().is_some() {
             return Err(waiting("the rolling restart is over"));
         }
         if !view.can_move_shards() {
