@@ -361,7 +361,8 @@ impl Case<'_> {
                     REPLACING,
                     "Unschedulable",
                     format!(
-                        "pod {name} finds no node, so no further broker is replaced. Add a node with a free volume. Kubernetes says: {why}"
+                        "pod {name} finds no node, so no further broker is replaced. Add a node with a free volume, or \
+                         uncordon the node that has its volume. Kubernetes says: {why}"
                     ),
                 ),
                 None => waiting(&format!("the broker of pod {name} is up")),

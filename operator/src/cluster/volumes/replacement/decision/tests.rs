@@ -164,6 +164,14 @@ fn a_drain_begins_only_in_a_healthy_and_settled_cluster_with_a_spare_broker() {
 }
 
 #[test]
+fn a_pod_without_a_node_may_wait_for_its_cordoned_one() {
+    let mut world = World::new();
+    world.make_unschedulable(3);
+    let message = world.decide().unwrap().finding.message;
+    assert!(message.contains("or uncordon the node"), "{message}");
+}
+
+#[test]
 fn only_the_value_true_on_the_claim_of_a_broker_is_a_mark() {
     expect(AS_IT_IS, &[|w| w.mark(1, "false")], "");
     expect(
