@@ -174,10 +174,13 @@ fn kubernetes_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
     let restart = next_restart(inputs, state, &replaced);
     let mut steps = Vec::new();
     if !object.spec.paused {
+        let risks_volume = cluster
+            .pods()
+            .any(|pod| replacement::has_deleted_claim(cluster, state, &pod));
         steps.push(Step::ApplyBudget {
             wanted: match replaced {
-                Phase::Idle => disruption::evictions(cluster, &state.views, &restart),
-                Phase::Draining { .. } | Phase::Left { .. } => Evictions::Forbidden,
+                Phase::Idle if !risks_volume => disruption::evictions(cluster, &state.views, &restart),
+                Phase::Idle | Phase::Draining { .. } | Phase::Left { .. } => Evictions::Forbidden,
             },
             fallback: disruption::without_zero(cluster, &state.workload, &state.views),
         });

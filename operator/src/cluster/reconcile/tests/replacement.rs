@@ -342,6 +342,19 @@ async fn a_rolling_restart_spares_a_broker_that_has_joined_again_on_its_deleted_
 }
 
 #[tokio::test]
+async fn no_eviction_is_allowed_while_a_broker_on_its_deleted_claim_cannot_be_drained() {
+    let model = cluster_of(4).await;
+    mark(&model, 0, "true");
+    step_until(&model, |model| is_terminating(model, 0)).await;
+    model.brokers().join(0);
+    model.scale(3);
+    step_until(&model, |model| model.lab.api.get(&pod(3)).is_none()).await;
+    step(&model).await;
+    assert_eq!(model.lab.state("Replacing"), "False SpareBrokerNeeded");
+    assert!(!model.allows_evictions());
+}
+
+#[tokio::test]
 async fn a_removed_broker_that_still_has_logs_keeps_its_claim_and_stops_the_next() {
     let model = cluster_of(4).await;
     model.brokers().removed_keep_logs = true;
