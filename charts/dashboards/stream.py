@@ -18,7 +18,9 @@ TOP = 20
 
 def build() -> Layout:
     # Brokers before 0.4.0 have only the last two.
-    named = of_brokers("", '__name__=~"felix_stream_stored_bytes|felix_subscribe_dropped_total|felix_log_bytes"')
+    names = '__name__=~"felix_stream_stored_bytes|felix_subscribe_dropped_total|felix_log_bytes"'
+    # The sum of the other streams would be sorted first, and so be chosen.
+    named = of_brokers("", names + ', stream!="_others"')
     variables = [*cluster_variables(), variable("stream", "Stream, or several to compare them", named, "stream")]
     layout = Layout(UID, "Stream", "Traffic, storage, subscriptions and consumer groups of a stream.", variables)
     layout.line(4, *tiles())
