@@ -69,7 +69,7 @@ pub(super) async fn change_image(space: &Space, load: &Load, round: usize) -> Re
         },
     );
     let new_image = json!({ "spec": { "image": { "repository": REPOSITORY, "tag": tag } } });
-    let change = space.patch(Kind::Cluster, "demo", &new_image);
+    let change = async { Ok(space.patch(Kind::Cluster, "demo", &new_image).await?) };
     load.take_pauses();
     tokio::try_join!(watching, change, evictions_are_forbidden(space))?;
     ensure!(fewest == 2, "at one time {fewest} brokers served");
