@@ -311,13 +311,18 @@ async fn a_mark_that_is_taken_back_during_the_reconcile_keeps_the_claim() {
     }
 }
 
-#[tokio::test]
-async fn a_broker_that_joins_again_on_its_deleted_claim_is_drained_before_its_pod_is_deleted() {
+/// Four brokers. The container of the first has crashed and started again after the operator deleted its claim.
+async fn joined_again_on_deleted_claim() -> Model {
     let model = cluster_of(4).await;
     mark(&model, 0, "true");
     step_until(&model, |model| is_terminating(model, 0)).await;
-    // Its container has crashed and started again.
     model.brokers().join(0);
+    model
+}
+
+#[tokio::test]
+async fn a_broker_that_joins_again_on_its_deleted_claim_is_drained_before_its_pod_is_deleted() {
+    let model = joined_again_on_deleted_claim().await;
     model.brokers().history.clear();
     assert_eq!(
         finish(&model).await,
@@ -327,10 +332,7 @@ async fn a_broker_that_joins_again_on_its_deleted_claim_is_drained_before_its_po
 
 #[tokio::test]
 async fn a_rolling_restart_spares_a_broker_that_has_joined_again_on_its_deleted_claim() {
-    let model = cluster_of(4).await;
-    mark(&model, 0, "true");
-    step_until(&model, |model| is_terminating(model, 0)).await;
-    model.brokers().join(0);
+    let model = joined_again_on_deleted_claim().await;
     model.brokers().history.clear();
     ask_for_restart(&model);
     let history = finish(&model).await;
@@ -343,10 +345,7 @@ async fn a_rolling_restart_spares_a_broker_that_has_joined_again_on_its_deleted_
 
 #[tokio::test]
 async fn no_eviction_is_allowed_while_a_broker_on_its_deleted_claim_cannot_be_drained() {
-    let model = cluster_of(4).await;
-    mark(&model, 0, "true");
-    step_until(&model, |model| is_terminating(model, 0)).await;
-    model.brokers().join(0);
+    let model = joined_again_on_deleted_claim().await;
     model.scale(3);
     step_until(&model, |model| model.lab.api.get(&pod(3)).is_none()).await;
     step(&model).await;
