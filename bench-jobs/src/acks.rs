@@ -23,12 +23,24 @@ pub(crate) const ACK_TIMEOUT: Duration = Duration::from_secs(60);
 const FILLING_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A sender that fails unless its batches are stored in the order in which they were sent.
+#[derive(Clone)]
 pub(crate) struct InOrder<S> {
     pub(crate) sender: S,
     /// The lowest position that the next batch may have.
     pub(crate) next: u64,
     /// Whether it must have just that position.
     pub(crate) consecutive: bool,
+}
+
+impl<S> InOrder<S> {
+    /// Positions may be skipped, unless `consecutive` is set.
+    pub(crate) fn new(sender: S, consecutive: bool) -> Self {
+        Self {
+            sender,
+            next: 0,
+            consecutive,
+        }
+    }
 }
 
 impl<S: Sender> Sender for InOrder<S> {
@@ -49,21 +61,16 @@ impl<S: Sender> Sender for InOrder<S> {
     }
 }
 
-/// Returns the figures as a JSON object. `pids` are the processes of the system. See [`InOrder`] for `consecutive`.
+/// Returns the figures as a JSON object. `pids` are the processes of the system.
 /// Each publisher fills a shard to its `retention` first, so they must not share one.
 pub(crate) async fn measure(
-    senders: Vec<impl Sender>,
-    consecutive: bool,
-    (load, retention): (Load, Retention),
+    senders: Vec<InOrder<impl Sender>>,
+    load: Load,
+    retention: Retention,
     pids: &[u32],
     time: Duration,
 ) -> anyhow::Result<Value> {
-    let in_order = |sender| InOrder {
-        sender,
-        next: 0,
-        consecutive,
-    };
-    let mut publishers = Publishers::new(senders.into_iter().map(in_order), load);
+    let mut publishers = Publishers::new(senders, load);
     let span = |time: Duration| Span::unpaced(Until::Time(now_ns() + time.as_nanos() as u64));
     let stalled = "the last acks did not come: is the disk of --data-dir full?";
     if let filling @ 1.. = retention.filling(load.value_bytes) {

@@ -10,7 +10,7 @@ use felix_latency::engine::felix::FelixSender;
 use felix_latency::engine::load::Load;
 use serde_json::Value;
 
-use crate::acks::jetstream;
+use crate::acks::{InOrder, jetstream};
 use crate::cli::{Class, QuorumArgs, QuorumTarget};
 use crate::servers::cluster::Cluster;
 use crate::servers::process::broker_program;
@@ -56,8 +56,8 @@ async fn felix(args: &QuorumArgs, load: Load, time: Duration, directory: &Path) 
         .client(args.transport)
         .near_shard(STREAM, 0);
     let publisher = client.connect().await?.publisher(STREAM).open().await?;
-    let senders = vec![FelixSender::new(publisher, false); load.publishers];
-    let mut object = acks::measure(senders, false, (load, args.retention), &cluster.pids(), time).await?;
+    let senders = vec![InOrder::new(FelixSender::new(publisher, false), false); load.publishers];
+    let mut object = acks::measure(senders, load, args.retention, &cluster.pids(), time).await?;
     // Unlike the sink, a leader does not wait for its third replica. So its lag is reported beside the rate.
     object["lagRecords"] = leader.counter("felix_replication_lag_records").await?.into();
     object["transport"] = serde_json::to_value(args.transport)?;

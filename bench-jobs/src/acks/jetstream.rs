@@ -50,17 +50,11 @@ impl Setup<'_> {
         let mut senders = Vec::with_capacity(load.publishers);
         for stream in (0..self.streams).cycle().take(load.publishers) {
             let leader = &connections[started.leaders[usize::from(stream)]];
-            senders.push(leader.publisher(subject_of(stream), self.options.ingest).await?);
+            let publisher = leader.publisher(subject_of(stream), self.options.ingest).await?;
+            senders.push(super::InOrder::new(publisher, false));
         }
         let pids: Vec<u32> = started.servers.iter().filter_map(Server::pid).collect();
-        let object = super::measure(
-            senders,
-            false,
-            (load, crate::stream::Retention::default()),
-            &pids,
-            time,
-        )
-        .await?;
+        let object = super::measure(senders, load, crate::stream::Retention::default(), &pids, time).await?;
         Server::kill_all(started.servers).await?;
         Ok(object)
     }

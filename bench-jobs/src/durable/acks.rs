@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::setup::Setup;
 use crate::access::Access;
-use crate::acks;
+use crate::acks::{self, InOrder};
 use crate::cli::Class;
 use crate::servers::cluster::Cluster;
 use crate::servers::felix::BrokerProcess;
@@ -75,14 +75,10 @@ pub(super) async fn measure(
     .await?;
     // Each new leader of a quorum shard skips an offset.
     let consecutive = class != Class::Quorum;
-    let object = acks::measure(
-        senders,
-        consecutive,
-        (load, retention),
-        &brokers.pids(),
-        setup.time,
-    )
-    .await?;
+    let senders = senders
+        .into_iter()
+        .map(|sender| InOrder::new(sender, consecutive));
+    let object = acks::measure(senders.collect(), load, retention, &brokers.pids(), setup.time).await?;
     brokers.kill().await?;
     Ok(object)
 }

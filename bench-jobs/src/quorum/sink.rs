@@ -15,7 +15,7 @@ use felix_quic::{RecvStream, SendStream};
 use serde_json::Value;
 
 use crate::access::Access;
-use crate::acks;
+use crate::acks::{self, InOrder};
 use crate::cli::QuorumArgs;
 use crate::plan::Transport;
 use crate::role::{Name, Parent, Role};
@@ -50,7 +50,8 @@ pub(super) async fn measure(
         sent: 0,
         safe: 0,
     };
-    let object = acks::measure(vec![publisher], false, (load, args.retention), &pids, time).await?;
+    let senders = vec![InOrder::new(publisher, false)];
+    let object = acks::measure(senders, load, args.retention, &pids, time).await?;
     for process in processes {
         process.kill().await?;
     }

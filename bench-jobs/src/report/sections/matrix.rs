@@ -113,8 +113,7 @@ impl<'a> Matrix<'a> {
             self.chart("Latency by percentile", &rows, Plot::Lines(percentiles(&rows))),
             self.chart("Median latency", &rows, bars(&rows, P50)),
         ];
-        let intro = [Block::Text(text), Block::Charts(charts)];
-        self.part("Latency", intro, &rows, &LATENCY)
+        part(text, charts, self.table("Latency", &rows, &LATENCY))
     }
 
     fn throughput(&self) -> Vec<Block> {
@@ -125,30 +124,23 @@ impl<'a> Matrix<'a> {
             self.chart("Throughput", &rows, bars(&rows, BYTES)),
             self.chart("Deliveries per second", &rows, bars(&rows, RECORDS)),
         ];
-        let intro = [Block::Text(text.into()), Block::Charts(charts)];
-        self.part("Throughput", intro, &rows, &THROUGHPUT)
+        part(text.into(), charts, self.table("Throughput", &rows, &THROUGHPUT))
     }
 
-    fn part(&self, title: &str, intro: [Block; 2], rows: &[&Row<'_>], figures: &[Column]) -> Vec<Block> {
-        if rows.is_empty() {
-            return Vec::new();
-        }
-        let heading = format!("{title} of a {} stream{}", self.class, self.suffix);
+    fn table(&self, title: &str, rows: &[&Row<'_>], figures: &[Column]) -> Table {
         let keys = ["Record", "Subscribers", "Batch", "Rate"];
         let names = figures
             .iter()
             .map(|column| column.0)
             .chain(["Records", "Trials", "Result"]);
-        let table = Table {
+        Table {
             id: format!("matrix-{}-{title}", self.class),
-            title: heading.clone(),
+            title: format!("{title} of a {} stream{}", self.class, self.suffix),
             columns: keys.into_iter().chain(names).map(String::from).collect(),
             keys: keys.len(),
             rows: rows.iter().map(|row| row.cells(figures)).collect(),
             folded: false,
-        };
-        let [text, charts] = intro;
-        vec![Block::Heading(heading), text, charts, Block::Table(table)]
+        }
     }
 
     fn chart(&self, title: &str, rows: &[&Row<'_>], plot: Plot) -> Chart {
@@ -256,6 +248,19 @@ impl Row<'_> {
         };
         drawn.map(point).collect()
     }
+}
+
+/// Without rows there is no part.
+fn part(text: String, charts: Vec<Chart>, table: Table) -> Vec<Block> {
+    if table.rows.is_empty() {
+        return Vec::new();
+    }
+    vec![
+        Block::Heading(table.title.clone()),
+        Block::Text(text),
+        Block::Charts(charts),
+        Block::Table(table),
+    ]
 }
 
 fn setup_of(line: &ResultLine) -> String {
