@@ -54,7 +54,7 @@ fn ticks(stat: &str) -> Option<u64> {
 /// The processor time of the whole machine.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Machine {
-    /// In programs, and in the kernel on their behalf.
+    /// In programs, in the kernel on their behalf, and in other virtual machines (steal time).
     busy: Duration,
     /// Of all processors together, idle or not.
     all: Duration,
@@ -63,11 +63,14 @@ pub struct Machine {
 impl Machine {
     /// Reads the time since the machine was started. It is 0 where the system does not tell it.
     pub fn read() -> Self {
-        let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();
+        Self::parse(&std::fs::read_to_string("/proc/stat").unwrap_or_default())
+    }
+
+    fn parse(stat: &str) -> Self {
         let ticks = stat.split_ascii_whitespace().skip(1).take(8);
         let ticks: Vec<u64> = ticks.map_while(|field| field.parse().ok()).collect();
         Self {
-            busy: of_ticks(ticks.iter().take(3).sum()),
+            busy: of_ticks(ticks.iter().take(3).chain(ticks.get(7)).sum()),
             all: of_ticks(ticks.iter().sum()),
         }
     }
@@ -93,6 +96,13 @@ pub fn seconds_per_gigabyte(used: Duration, bytes: u64) -> Option<f64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn other_virtual_machines_count_as_other_programs() {
+        let warning = |stat| Machine::parse(stat).warning_since(Machine::default(), of_ticks(100));
+        assert_eq!(warning("cpu 60 0 40 100 0 0 0 0 0 0"), None);
+        assert!(warning("cpu 60 0 40 30 0 0 0 70 0 0").is_some());
+    }
 
     #[test]
     fn work_takes_processor_time() {
