@@ -37,6 +37,10 @@ pub struct BrokerInfo {
     /// The release that its stored formats need, such as `0.3.0`. No rollback below it is possible. `None` from a broker before 0.4.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub finalized_release: Option<String>,
+    /// The sorted names of the connected peers to which it sends records over UDP, because TCP has failed or they are older than
+    /// 0.4.0. Empty from a broker before 0.4.0, which has only UDP.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub peers_over_udp: Vec<String>,
 }
 
 /// The two buffers of a UDP socket.
