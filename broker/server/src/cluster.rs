@@ -24,6 +24,7 @@ use std::{sync::Arc, time::Duration};
 use felix_catalogue::{Catalogue, Contact, Store};
 use felix_catalogue_raft::SyncCounter;
 use felix_wire::{ErrorCode, Owner};
+use prometheus_client::metrics::counter::Counter;
 use tokio::{sync::watch, time};
 
 use crate::{
@@ -70,6 +71,7 @@ pub(crate) struct ClusterParts {
     /// The limit in bytes for batches that wait to be sent.
     pub(crate) replication_memory: usize,
     pub(crate) logs: Arc<LogMetrics>,
+    pub(crate) tcp_fallbacks: Counter,
     pub(crate) applied: watch::Sender<Applied>,
 }
 
@@ -82,6 +84,7 @@ impl Cluster {
             stored,
             replication_memory,
             logs,
+            tcp_fallbacks,
             applied,
         } = parts;
         let node_id = protocol::node_id_of(&contact.id);
@@ -106,7 +109,9 @@ impl Cluster {
             replication: Arc::new(ReplicationTransport::new(
                 node_id,
                 Arc::clone(&peers),
+                Arc::clone(&port.tcp),
                 replication_memory,
+                tcp_fallbacks,
             )),
             status: MemberStatus::new(raft.newest.clone(), applied, Arc::clone(&peers), disk, has_marks),
             raft: Arc::new(raft),
@@ -209,6 +214,7 @@ impl Cluster {
             bootstrap_id: catalogue.bootstrap_id(),
             has_catalogue: catalogue.version() > 1,
             level: self.level,
+            listens_on_tcp: self.port.tcp_listener.is_some(),
         }
     }
 

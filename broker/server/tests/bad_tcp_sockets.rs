@@ -37,7 +37,7 @@ fn false_initial() -> Vec<u8> {
 }
 
 /// What bad sockets send at once, and what they then send at one byte a second.
-fn bad_inputs() -> [(Vec<u8>, Vec<u8>); 9] {
+pub(crate) fn bad_inputs() -> [(Vec<u8>, Vec<u8>); 9] {
     let initial = false_initial();
     [
         (Vec::new(), Vec::new()),
@@ -53,7 +53,7 @@ fn bad_inputs() -> [(Vec<u8>, Vec<u8>); 9] {
 }
 
 /// Connects and sends, and returns when the broker has closed the socket.
-async fn until_closed(broker: SocketAddr, (at_once, slowly): (Vec<u8>, Vec<u8>)) {
+pub(crate) async fn until_closed(broker: SocketAddr, (at_once, slowly): (Vec<u8>, Vec<u8>)) {
     let mut stream = TcpStream::connect(broker).await.unwrap();
     let (mut reading, mut writing) = stream.split();
     let sending = async {

@@ -23,6 +23,8 @@ mod lost_durable_shards;
 mod lost_replicas;
 mod new_ca;
 mod outside_clients;
+mod peer_transports;
+mod proxied;
 mod quotas;
 mod records;
 mod released_volumes;

@@ -381,7 +381,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::net::udp::Buffer;
+    use crate::{net::udp::Buffer, peers::replication::PeerTransport};
 
     fn snapshot() -> Snapshot {
         let buffer = Buffer { asked: 8, granted: 4 };
@@ -389,7 +389,13 @@ mod tests {
         storage.bytes.push(("orders".into(), 9));
         Snapshot {
             storage,
-            cluster: ClusterGauges::default(),
+            cluster: ClusterGauges {
+                transports: vec![PeerTransport {
+                    name: "b1".into(),
+                    is_tcp: true,
+                }],
+                ..ClusterGauges::default()
+            },
             key_ages: vec![("company".into(), 4)],
             access: AccessMetrics::default(),
             lags: vec![Lag {
@@ -478,6 +484,8 @@ mod tests {
             "felix_publish_records_total 64",
             "felix_udp_buffer_granted_bytes{direction=\"send\"} 4",
             "felix_udp_receive_dropped_packets_total{port=\"peer\"} 15",
+            "felix_peer_transport{peer=\"b1\",transport=\"tcp\"} 1",
+            "felix_peer_transport{peer=\"b1\",transport=\"udp\"} 0",
             "felix_tls_certificate_expiry_seconds -10",
             "felix_tls_certificate_remaining_ratio 0.25",
             "felix_quic_mtu_limit_bytes{peer=\"elsewhere\"} 1452",

@@ -134,13 +134,13 @@ impl Basis {
             }
             StoredCatalogue::WithPeers(stored, tls) => (*stored, tls),
         };
-        let port = PeerPort::open(settings, tls, &prepared.keys, prepared.sizes)?;
+        let budget = Budget::with_peers(memory);
+        let port = PeerPort::open(settings, tls, &prepared.keys, prepared.sizes, budget.peers)?;
         let contact = cluster::contact(
             settings,
             prepared.data_dir.identity(),
             (client_port, port.endpoint.local_addr().port()),
         );
-        let budget = Budget::with_peers(memory);
         let (disk, prepared) = (Disk::new(&settings.data_dir), stored.prepared);
         let parts = ClusterParts {
             port,
@@ -148,6 +148,7 @@ impl Basis {
             stored,
             replication_memory: replication_memory(&budget),
             logs: Arc::clone(&metrics.log),
+            tcp_fallbacks: metrics.cluster.tcp_fallbacks.clone(),
             applied: applied.clone(),
         };
         let cluster = Arc::new(Cluster::new(settings, parts)?);

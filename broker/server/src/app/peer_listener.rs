@@ -1,8 +1,10 @@
 //! Accepts connections from peers, and routes their requests, their file transfers and the clients that they forward.
 
+mod tcp;
+
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use felix_catalogue_raft::SyncCounter;
 use felix_quic::{Connection, Incoming, RecvStream, VarInt};
 use felix_wire::ErrorCode;
@@ -27,8 +29,8 @@ use crate::{
     peers::{
         port::LINK_WINDOW,
         protocol::{
-            self, CatalogueMessage, MAX_REQUEST_BYTES, Opening, PeerHello, PeerStream, Request, Response,
-            SHORT_TIMEOUT,
+            self, BulkOpening, CatalogueMessage, MAX_REQUEST_BYTES, Opening, PeerHello, PeerStream, Request,
+            Response, SHORT_TIMEOUT,
         },
         replication::LinkReader,
     },
@@ -45,31 +47,42 @@ const MAX_LINKS: usize = 32;
 const MAX_REQUESTS: usize = 64;
 
 pub(super) async fn run(cluster: &Arc<Cluster>, broker: &Arc<Broker>) {
-    let (handshakes, links) = (Limiter::new(MAX_HANDSHAKES), Limiter::new(MAX_LINKS));
-    let transfers = Limiter::new(MAX_TRANSFERS);
-    let mut tasks = JoinSet::new();
-    while let Some(incoming) = cluster.port.endpoint.accept().await {
+    let router = Router {
+        cluster: Arc::clone(cluster),
+        broker: Arc::clone(broker),
+        links: Limiter::new(MAX_LINKS),
+        transfers: Limiter::new(MAX_TRANSFERS),
+    };
+    tokio::select! {
+        () = accept_udp(&router) => {}
+        () = tcp::run(&router) => {}
+    }
+}
+
+async fn accept_udp(router: &Router) {
+    let (handshakes, mut tasks) = (Limiter::new(MAX_HANDSHAKES), JoinSet::new());
+    while let Some(incoming) = router.cluster.port.endpoint.accept().await {
         while tasks.try_join_next().is_some() {}
         if handshakes.count() >= RETRY_ABOVE && !incoming.remote_address_validated() {
             incoming.retry();
         } else if let Some(handshake) = handshakes.try_acquire() {
-            let router = Router {
-                cluster: Arc::clone(cluster),
-                broker: Arc::clone(broker),
-                links: links.clone(),
-                transfers: transfers.clone(),
-            };
+            let router = router.clone();
             tasks.spawn(async move {
                 let peer = incoming.remote_address();
                 if let Err(error) = router.admit(incoming, handshake).await {
-                    router.broker.metrics.cluster.peers_refused.inc();
-                    tracing::debug!(%peer, %error, "a peer is refused");
+                    router.count_refusal(peer, &error);
                 }
             });
         } else {
             incoming.ignore();
         }
     }
+}
+
+async fn read_opening(connection: &Connection) -> anyhow::Result<(Opening, PeerStream)> {
+    let (send, mut recv) = connection.accept_bi().await?;
+    let opening = protocol::read(&mut recv, MAX_REQUEST_BYTES).await?;
+    Ok((opening, PeerStream { send, recv }))
 }
 
 #[derive(Clone)]
@@ -81,36 +94,22 @@ struct Router {
 }
 
 impl Router {
+    fn count_refusal(&self, peer: SocketAddr, error: &anyhow::Error) {
+        self.broker.metrics.cluster.peers_refused.inc();
+        tracing::debug!(%peer, %error, "a peer is refused");
+    }
+
     async fn admit(&self, incoming: Incoming, handshake: Permit) -> anyhow::Result<()> {
         let opened = async {
             let connection = incoming.accept(None)?.established().await?;
-            let (send, mut recv) = connection.accept_bi().await?;
-            anyhow::Ok((
-                protocol::read(&mut recv, MAX_REQUEST_BYTES).await?,
-                connection,
-                send,
-                recv,
-            ))
+            anyhow::Ok((read_opening(&connection).await?, connection))
         };
-        let (opening, connection, mut send, recv) = time::timeout(HANDSHAKE_TIMEOUT, opened).await??;
+        let ((opening, stream), connection) = time::timeout(HANDSHAKE_TIMEOUT, opened).await??;
         drop(handshake);
         let other = match opening {
             Opening::Link(other) => other,
-            Opening::Bulk(opening) => {
-                let Some(_permit) = self.transfers.try_acquire() else {
-                    connection.close(
-                        VarInt::default(),
-                        b"the broker serves as many transfers as it may",
-                    );
-                    return Ok(());
-                };
-                let context = BulkContext {
-                    cluster: &self.cluster,
-                    service: &self.broker.catalogue,
-                    pace: &self.broker.pace,
-                };
-                return bulk::serve_bulk(context, &connection, opening, PeerStream { send, recv }).await;
-            }
+            Opening::Bulk(opening) => return self.serve_transfer(&connection, opening, stream).await,
+            Opening::Records(_) => bail!("over UDP, records belong on the link"),
             Opening::Client { address, owner } => {
                 if let Err(refused) = self.serve_client(&connection, address, owner) {
                     refused.close(&connection);
@@ -118,6 +117,7 @@ impl Router {
                 return Ok(());
             }
         };
+        let PeerStream { mut send, recv } = stream;
         let _permit = self.links.try_acquire().context("there are too many links")?;
         let own = self.cluster.hello();
         let met = self
@@ -142,6 +142,27 @@ impl Router {
             }
         }
         Ok(())
+    }
+
+    async fn serve_transfer(
+        &self,
+        connection: &Connection,
+        opening: BulkOpening,
+        stream: PeerStream,
+    ) -> anyhow::Result<()> {
+        let Some(_permit) = self.transfers.try_acquire() else {
+            connection.close(
+                VarInt::default(),
+                b"the broker serves as many transfers as it may",
+            );
+            return Ok(());
+        };
+        let context = BulkContext {
+            cluster: &self.cluster,
+            service: &self.broker.catalogue,
+            pace: &self.broker.pace,
+        };
+        bulk::serve_bulk(context, connection, opening, stream).await
     }
 
     /// Serves a client that another broker forwards. Like any other, it needs a connection permit and has to show its own token.

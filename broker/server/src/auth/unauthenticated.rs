@@ -43,8 +43,12 @@ pub(crate) struct Admission {
 
 impl UnauthenticatedConnections {
     pub(crate) fn new(connections: usize) -> Self {
+        Self::at_most((connections / 4).max(1))
+    }
+
+    pub(crate) fn at_most(limit: usize) -> Self {
         Self {
-            limit: (connections / 4).max(1),
+            limit,
             waiting: Arc::default(),
         }
     }

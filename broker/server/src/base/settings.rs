@@ -121,7 +121,7 @@ settings! {
     peer_cert: Option<PathBuf> = None;
     /// PEM file with the private key of peer_cert.
     peer_key: Option<PathBuf> = None;
-    /// Address and UDP port for peers. It is only opened if peer_ca is set.
+    /// Address and port for peers, UDP and TCP. It is only opened if peer_ca is set.
     peer_bind: SocketAddr = Some("0.0.0.0:5001");
     /// Name or IP address at which peers and clients reach this broker. Unset: the address in peer_bind.
     advertised_host: Option<String> = None;

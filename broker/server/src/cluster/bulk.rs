@@ -1,7 +1,7 @@
 //! Bulk transfers between brokers, for moves and repairs. Each has a connection of its own, so that it delays neither replication nor
 //! another transfer.
 
-use std::io;
+use std::{io, net::SocketAddr};
 
 use anyhow::{Context, ensure};
 use felix_catalogue_raft::SyncCounter;
@@ -47,11 +47,7 @@ pub(crate) async fn open_bulk(
         link.level >= felix_catalogue::REPLICATION_LEVEL,
         "the peer runs an older version; upgrade it"
     );
-    // A QUIC stream gets a quarter of its connection's window.
-    let connection = cluster
-        .port
-        .connect(link.connection.remote_address(), 4 * STREAM_WINDOW)
-        .await?;
+    let connection = connect(cluster, peer, link.connection.remote_address()).await?;
     let (mut send, recv) = connection.open_bi().await?;
     let opening = BulkOpening {
         from: cluster.node_id,
@@ -62,6 +58,18 @@ pub(crate) async fn open_bulk(
     };
     protocol::write(&mut send, &Opening::Bulk(opening)).await?;
     Ok((send, recv))
+}
+
+/// Connects over TCP if that carries the records to this peer and takes another connection, and else over UDP.
+async fn connect(cluster: &Cluster, peer: u64, address: SocketAddr) -> anyhow::Result<Connection> {
+    if cluster.replication.is_over_tcp(peer)
+        && let Ok(Ok(connection)) =
+            time::timeout(REQUEST_TIMEOUT, cluster.port.tcp.connect(address, rand::random())).await
+    {
+        return Ok(connection);
+    }
+    // A QUIC stream gets a quarter of its connection's window.
+    cluster.port.connect(address, 4 * STREAM_WINDOW).await
 }
 
 /// The parts of the broker that serve a transfer.

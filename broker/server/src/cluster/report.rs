@@ -10,6 +10,7 @@ use felix_wire::ShardId;
 use super::{Cluster, MemberState};
 use crate::{
     cluster::replica_status::{count_fully_replicated_shards, own_status},
+    peers::replication::PeerTransport,
     shards::catalogue::CatalogueService,
 };
 
@@ -179,6 +180,7 @@ pub(crate) struct ClusterGauges {
     pub(crate) without_leader: usize,
     pub(crate) moving: usize,
     pub(crate) lag_records: u64,
+    pub(crate) transports: Vec<PeerTransport>,
 }
 
 impl ClusterGauges {
@@ -221,6 +223,7 @@ impl ClusterGauges {
                 .map(|broker| broker.shards - broker.leaders)
                 .sum(),
             forwarded_streams: 0,
+            transports: cluster.replication.transports(),
         }
     }
 }

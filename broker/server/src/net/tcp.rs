@@ -1,4 +1,4 @@
-//! Binds the TCP listener for clients, at the address and port of the UDP sockets.
+//! Binds the TCP listeners for clients and for peers, each at the address and port of their UDP sockets.
 
 use std::{
     io,
@@ -44,6 +44,23 @@ pub(crate) fn bind_beside(
         }
         tracing::warn!(%error, "clients can only connect over UDP; set listen_tcp to false if that is intended");
         return Ok((sockets, None));
+    }
+}
+
+/// Binds the port for peers. It has no listener if it is taken for TCP.
+pub(crate) fn bind_for_peers(address: SocketAddr) -> Result<(UdpSocket, Option<TcpListener>), BindError> {
+    let mut attempts = 1;
+    loop {
+        let socket = udp::bind_alone("peer_bind", address)?;
+        match socket.local_addr().and_then(listen) {
+            Ok(listener) => return Ok((socket, Some(listener))),
+            Err(_) if address.port() == 0 && attempts < PORT_ATTEMPTS => attempts += 1,
+            Err(error) => {
+                let error = BindError::new("peer_bind (TCP)", address, error);
+                tracing::warn!(%error, "peers can only send records to this broker over UDP, which is slower");
+                return Ok((socket, None));
+            }
+        }
     }
 }
 

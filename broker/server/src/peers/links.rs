@@ -26,8 +26,8 @@ use super::{
 };
 use crate::base::{fatal, request_error::RequestError};
 
-/// A connection that this broker has dialled. It carries everything that this broker sends to one peer, apart from forwarded clients and
-/// bulk transfers.
+/// A connection that this broker has dialled. It carries everything that this broker sends to one peer, apart from forwarded clients,
+/// bulk transfers and the records that take TCP.
 #[derive(Clone)]
 pub(crate) struct Link {
     pub(crate) connection: Connection,

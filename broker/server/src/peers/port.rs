@@ -1,4 +1,6 @@
-//! The UDP port on which brokers reach each other, with its thread and its QUIC settings.
+//! The port on which brokers reach each other: its UDP side, with its thread and its QUIC settings, and its [`tcp`] side.
+
+pub(crate) mod tcp;
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -14,7 +16,7 @@ use felix_quic::{
     first_round_trip,
 };
 use felix_wire::ErrorCode;
-use tokio::{runtime::Handle, task::JoinSet, time};
+use tokio::{net::TcpListener, runtime::Handle, task::JoinSet, time};
 
 use super::protocol::{REQUEST_TIMEOUT, SHORT_TIMEOUT};
 use super::tls::{PeerTls, PeerTlsError};
@@ -23,11 +25,13 @@ use crate::{
     net::{
         lanes::{Lane, LaneThreads},
         mtu::DatagramSizes,
+        tcp::bind_for_peers,
         transport::{self, ConfigError},
-        udp::{self, BindError, BufferHandle},
+        udp::{BindError, BufferHandle},
         windows::STREAM_WINDOW,
     },
 };
+use tcp::TcpPort;
 
 /// The flow-control window of a link. It is larger than its QUIC streams for data and for the catalogue can fill, so they never block
 /// urgent messages.
@@ -56,6 +60,9 @@ pub(crate) enum PortError {
 pub(crate) struct PeerPort {
     pub(crate) endpoint: Endpoint,
     pub(crate) buffers: BufferHandle,
+    pub(crate) tcp: Arc<TcpPort>,
+    /// `None` if the port is taken for TCP. This broker then still dials others over TCP.
+    pub(crate) tcp_listener: Option<TcpListener>,
     tls: Arc<PeerTls>,
     sizes: DatagramSizes,
     ack_threshold: u32,
@@ -63,14 +70,16 @@ pub(crate) struct PeerPort {
 }
 
 impl PeerPort {
-    /// Opens the port on a thread of its own, so that neither busy lanes nor the admin API make the broker seem dead.
+    /// Opens the port on a thread of its own, so that neither busy lanes nor the admin API make the broker seem dead. `memory` is the
+    /// peers' share of the budget.
     pub(crate) fn open(
         settings: &Settings,
         tls: Arc<PeerTls>,
         keys: &QuicKeys,
         sizes: DatagramSizes,
+        memory: u64,
     ) -> Result<Self, PortError> {
-        let socket = udp::bind_alone("peer_bind", settings.peer_bind)?;
+        let (socket, tcp_listener) = bind_for_peers(settings.peer_bind)?;
         let buffers = BufferHandle::new(
             std::slice::from_ref(&socket),
             settings.udp_recv_buffer.0,
@@ -80,9 +89,16 @@ impl PeerPort {
         let ack_threshold = settings.ack_eliciting_threshold;
         let crypto = QuicServerConfig::try_from(tls.server_config().map_err(ConfigError::from)?)
             .map_err(ConfigError::from)?;
-        let mut config = ServerConfig::with_crypto(Arc::new(crypto));
+        let crypto = Arc::new(crypto);
+        let tcp = TcpPort::start(
+            Arc::clone(&tls),
+            Arc::clone(&crypto),
+            settings.peer_bind.ip(),
+            memory,
+        )?;
+        let mut config = ServerConfig::with_crypto(crypto);
         config
-            .transport_config(Arc::new(between_peers(sizes, ack_threshold)))
+            .transport_config(Arc::new(over_udp(sizes, ack_threshold)))
             .max_incoming(MAX_INCOMING)
             .incoming_buffer_size_total(INCOMING_BYTES);
         let own = transport::endpoint_config(&keys.for_peers(), Lane { index: 0, of: 1 });
@@ -93,6 +109,8 @@ impl PeerPort {
             thread,
             endpoint: Endpoint::new(own, Some(config), socket)?,
             buffers,
+            tcp: Arc::new(tcp),
+            tcp_listener: tcp_listener.map(TcpListener::from_std).transpose()?,
             tls,
             sizes,
             ack_threshold,
@@ -123,13 +141,13 @@ impl PeerPort {
         }
     }
 
-    /// Makes a connection on which `window` bytes may be in flight in each direction.
+    /// Makes a connection over UDP on which `window` bytes may be in flight in each direction.
     pub(crate) async fn connect(&self, address: SocketAddr, window: u32) -> anyhow::Result<Connection> {
         let mut sizes = self.sizes;
         if address.ip().to_canonical().is_loopback() {
             sizes.largest = sizes.loopback;
         }
-        let mut transport = between_peers(sizes, self.ack_threshold);
+        let mut transport = over_udp(sizes, self.ack_threshold);
         transport
             .keep_alive_interval(Some(KEEP_ALIVE))
             .max_concurrent_bidi_streams(0_u32.into())
@@ -138,8 +156,7 @@ impl PeerPort {
             // A QUIC stream that is not read must not use up the connection's window.
             .stream_receive_window((window / 4).into());
         let trust = self.tls.trust();
-        let mut config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(self.tls.client_config()?)?));
-        config.transport_config(Arc::new(transport));
+        let config = client_config(&self.tls, transport)?;
         let connecting = self
             .endpoint
             .connect_with(config, address, &self.tls.name.to_str())?;
@@ -163,6 +180,7 @@ impl PeerPort {
             tracing::info!("{WITHDRAWN}; all connections with peers are made anew");
             self.endpoint
                 .close_connections(VarInt::default(), WITHDRAWN.as_bytes());
+            self.tcp.close_connections();
         }
         Ok(certificate? || now.fingerprints != before.fingerprints)
     }
@@ -179,15 +197,27 @@ impl PeerPort {
     }
 }
 
-fn between_peers(sizes: DatagramSizes, ack_threshold: u32) -> TransportConfig {
+fn client_config(tls: &PeerTls, transport: TransportConfig) -> anyhow::Result<ClientConfig> {
+    let mut config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls.client_config()?)?));
+    config.transport_config(Arc::new(transport));
+    Ok(config)
+}
+
+fn between_peers(ack_threshold: u32) -> TransportConfig {
+    let mut transport = transport::transport(ack_threshold);
+    transport
+        .max_idle_timeout(IdleTimeout::try_from(IDLE_TIMEOUT).ok())
+        .initial_rtt(first_round_trip(false));
+    transport
+}
+
+fn over_udp(sizes: DatagramSizes, ack_threshold: u32) -> TransportConfig {
     let mut discovery = MtuDiscoveryConfig::default();
     discovery
         .upper_bound(sizes.largest)
         .black_hole_cooldown(BLACK_HOLE_COOLDOWN);
-    let mut transport = transport::transport(ack_threshold);
+    let mut transport = between_peers(ack_threshold);
     transport
-        .max_idle_timeout(IdleTimeout::try_from(IDLE_TIMEOUT).ok())
-        .initial_rtt(first_round_trip(false))
         .congestion_controller_factory(congestion_control(sizes.initial))
         .mtu_discovery_config(Some(discovery));
     transport

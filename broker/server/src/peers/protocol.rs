@@ -51,6 +51,17 @@ pub(crate) enum Opening {
     Client { address: SocketAddr, owner: u64 },
     /// The rest of the QUIC stream belongs to a bulk transfer.
     Bulk(BulkOpening),
+    /// Only over TCP. A frame of padding follows, to which the response is `null`. The QUIC stream then carries the frames of
+    /// [`super::replication`], as that of [`Kind::Data`] does.
+    Records(RecordsOpening),
+}
+
+/// The process that sends records, and the broker that they are for.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct RecordsOpening {
+    pub(crate) from: u64,
+    pub(crate) boot_id: u64,
+    pub(crate) to: u64,
 }
 
 /// What each side of a link sends first.
@@ -66,6 +77,9 @@ pub(crate) struct PeerHello {
     pub(crate) has_catalogue: bool,
     #[serde(default = "first_level")]
     pub(crate) level: u32,
+    /// Whether its port takes TCP connections too. Otherwise that port may belong to another program.
+    #[serde(default)]
+    pub(crate) listens_on_tcp: bool,
 }
 
 impl PeerHello {

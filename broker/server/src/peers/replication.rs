@@ -1,29 +1,37 @@
 //! The transport for quorum shards between brokers: the Raft messages of their replicas, heartbeats, and claims to lead.
 //!
-//! A link has two QUIC streams for this, and the urgent one overtakes the one for data. Messages are dropped while there is no link or the
-//! outbox is full, and replicas retransmit what matters. No method for sending blocks or calls the listener, so they may be used under a
-//! lock.
+//! A link has two QUIC streams for this, and the urgent one overtakes the one for data. Where it can, data goes [`over_tcp`] instead.
+//! Messages are dropped while there is no link or the outbox is full, and replicas retransmit what matters. No method for sending blocks
+//! or calls the listener, so they may be used under a lock.
 
 pub(crate) mod frames;
 mod outbox;
+mod over_tcp;
+mod queue;
 mod receiving;
 mod sending;
+mod stall;
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, MutexGuard, OnceLock, RwLock, RwLockReadGuard, Weak},
+    sync::{
+        Arc, MutexGuard, OnceLock, RwLock, RwLockReadGuard, Weak,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
 use bytes::Bytes;
 use felix_log::ShardKey;
 use felix_wire::Term;
+use prometheus_client::metrics::counter::Counter;
 use serde::{Deserialize, Serialize};
 use tokio::time;
 
-use super::{leaders::Leaders, links::Peers};
+use super::{leaders::Leaders, links::Peers, port::tcp::TcpPort};
 use crate::{base::fatal, peers::liveness::Liveness};
 use frames::Frame;
+pub(crate) use over_tcp::TcpRoute;
 pub(crate) use receiving::LinkReader;
 use sending::LinkSender;
 
@@ -39,7 +47,14 @@ pub(crate) enum Kind {
     Data,
 }
 
-/// The replicas of this broker. They are called on the thread that sends the heartbeats, so they must never wait for a disk.
+/// Which transport carries the records to a peer.
+#[derive(Debug)]
+pub(crate) struct PeerTransport {
+    pub(crate) name: String,
+    pub(crate) is_tcp: bool,
+}
+
+/// The replicas of this broker. They are called on several threads. One sends the heartbeats, so they must never wait for a disk.
 pub(crate) trait Listener: Send + Sync {
     /// Handles the messages of one read. An error closes the link.
     fn receive(&self, from: u64, messages: &mut dyn Iterator<Item = Bytes>) -> anyhow::Result<()>;
@@ -51,6 +66,9 @@ pub(crate) struct ReplicationTransport {
     pub(crate) leaders: Leaders,
     node_id: u64,
     peers: Arc<Peers>,
+    tcp: Arc<TcpPort>,
+    tcp_fallbacks: Counter,
+    flows: AtomicUsize,
     /// The bytes of data that may wait for all peers together. Each has an equal part, so a slow one takes nothing from the others.
     memory: usize,
     senders: RwLock<BTreeMap<u64, Arc<LinkSender>>>,
@@ -58,11 +76,20 @@ pub(crate) struct ReplicationTransport {
 }
 
 impl ReplicationTransport {
-    pub(crate) fn new(node_id: u64, peers: Arc<Peers>, memory: usize) -> Self {
+    pub(crate) fn new(
+        node_id: u64,
+        peers: Arc<Peers>,
+        tcp: Arc<TcpPort>,
+        memory: usize,
+        tcp_fallbacks: Counter,
+    ) -> Self {
         Self {
             leaders: Leaders::new(node_id, peers.liveness.clone()),
             node_id,
             peers,
+            tcp,
+            tcp_fallbacks,
+            flows: AtomicUsize::new(0),
             memory,
             senders: RwLock::default(),
             listener: OnceLock::new(),
@@ -86,15 +113,21 @@ impl ReplicationTransport {
         }
     }
 
+    /// The number for a new flow: the data of one shard, which keeps its order. Flows get the TCP connections of a link in turn.
+    pub(crate) fn next_flow(&self) -> usize {
+        self.flows.fetch_add(1, Relaxed)
+    }
+
     /// Sends the head that `encode` appends, with the batches that it returns.
     pub(crate) fn send_data<B: IntoIterator<Item = Bytes>>(
         &self,
         to: u64,
+        flow: usize,
         encode: impl FnOnce(&mut Vec<u8>) -> B,
     ) {
         let senders = self.senders();
         if let Some(sender) = senders.get(&to) {
-            sender.data.add(self.data_limit(senders.len()), |outbox| {
+            sender.add_data(flow, self.data_limit(senders.len()), |outbox| {
                 outbox.push_message(encode)
             });
         }
@@ -105,17 +138,38 @@ impl ReplicationTransport {
     pub(crate) fn any_keeps_up(&self, brokers: impl IntoIterator<Item = u64>) -> bool {
         let senders = self.senders();
         let mut links = brokers.into_iter().filter_map(|broker| senders.get(&broker));
-        links.any(|sender| sender.data.outbox().bytes() < self.data_limit(senders.len()) / 4)
+        links.any(|sender| sender.data_bytes() < self.data_limit(senders.len()) / 4)
     }
 
     /// The bytes that wait in all outboxes.
     pub(crate) fn waiting_bytes(&self) -> usize {
-        let queues = self.senders();
-        queues
-            .values()
-            .flat_map(|sender| [&sender.urgent, &sender.data])
-            .map(|queue| queue.outbox().bytes())
-            .sum()
+        let waiting = |sender: &Arc<LinkSender>| sender.urgent.bytes() + sender.data_bytes();
+        self.senders().values().map(waiting).sum()
+    }
+
+    /// Whether TCP carries the records to this peer now.
+    pub(crate) fn is_over_tcp(&self, peer: u64) -> bool {
+        self.senders()
+            .get(&peer)
+            .is_some_and(|sender| sender.is_over_tcp())
+    }
+
+    /// The transport of each link at this moment.
+    pub(crate) fn transports(&self) -> Vec<PeerTransport> {
+        let transport = |sender: &Arc<LinkSender>| PeerTransport {
+            name: sender.peer_name.clone(),
+            is_tcp: sender.is_over_tcp(),
+        };
+        self.senders().values().map(transport).collect()
+    }
+
+    /// The sorted names of the peers that have no TCP, or to which it has failed.
+    pub(crate) fn peers_over_udp(&self) -> Vec<String> {
+        let senders = self.senders();
+        let over_udp = senders.values().filter(|sender| sender.lacks_tcp.load(Relaxed));
+        let mut names: Vec<_> = over_udp.map(|sender| sender.peer_name.clone()).collect();
+        names.sort();
+        names
     }
 
     /// Announces to all brokers that this one leads a shard.
@@ -159,7 +213,7 @@ impl ReplicationTransport {
         ticks.set_missed_tick_behavior(time::MissedTickBehavior::Delay);
         for count in 1_u64.. {
             ticks.tick().await;
-            self.senders().values().for_each(|sender| sender.urgent.wake());
+            self.senders().values().for_each(|sender| sender.tick());
             for peer in self.peers.count_tick() {
                 self.leaders.liveness_changed(peer);
             }

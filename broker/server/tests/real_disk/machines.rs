@@ -23,6 +23,8 @@ pub(crate) enum Fault {
     CutFromAll,
     /// Clients still reach the broker.
     CutFromPeers,
+    UdpCutFromPeers,
+    TcpCutFromPeers,
     CutFromOnePeer,
     ReceivesFromNoPeer,
     ReachesNoPeer,
@@ -63,12 +65,15 @@ impl Machines {
                     .iter()
                     .for_each(|other| self.network.cut(own, *other));
             };
+            let both_ways = [(own, next), (next, own), (own, last), (last, own)].into_iter();
             match fault {
                 Fault::Kill => self.site.signal(broker, Signal::KILL),
                 Fault::Pause => self.site.signal(broker, Signal::STOP),
                 Fault::PowerLoss => self.disks[usize::from(broker)].lose_power(),
                 Fault::CutFromAll => cut(&[next, last, CLIENTS], &[next, last, CLIENTS]),
                 Fault::CutFromPeers => cut(&[next, last], &[next, last]),
+                Fault::UdpCutFromPeers => both_ways.for_each(|(from, to)| self.network.cut_udp(from, to)),
+                Fault::TcpCutFromPeers => both_ways.for_each(|(from, to)| self.network.cut_tcp(from, to)),
                 Fault::CutFromOnePeer => cut(&[next], &[next]),
                 Fault::ReceivesFromNoPeer => cut(&[next, last], &[]),
                 Fault::ReachesNoPeer => cut(&[], &[next, last]),

@@ -2,6 +2,8 @@
 
 use std::{io, marker::PhantomData, net::IpAddr, process::Command};
 
+use crate::site::PEER_PORT;
+
 /// It cannot leave its thread, because on any other one it would change the rules of the machine.
 pub(crate) struct Network(PhantomData<*const ()>);
 
@@ -17,11 +19,27 @@ impl Network {
         network
     }
 
-    /// Drops the datagrams of one direction without an ICMP error. The admin API uses TCP, and goes on.
+    /// Drops the packets of one direction without an ICMP error. The admin API goes on.
     pub(crate) fn cut(&self, from: IpAddr, to: IpAddr) {
+        self.cut_udp(from, to);
+        self.cut_tcp(from, to);
+    }
+
+    pub(crate) fn cut_udp(&self, from: IpAddr, to: IpAddr) {
+        self.drop_packets(from, to, "udp");
+    }
+
+    /// Cuts only the connections of peer ports.
+    pub(crate) fn cut_tcp(&self, from: IpAddr, to: IpAddr) {
+        for end in ["sport", "dport"] {
+            self.drop_packets(from, to, &format!("tcp --{end} {PEER_PORT}"));
+        }
+    }
+
+    fn drop_packets(&self, from: IpAddr, to: IpAddr, protocol: &str) {
         self.run(
             "iptables",
-            &format!("-w -A INPUT -p udp -s {from} -d {to} -j DROP"),
+            &format!("-w -A INPUT -s {from} -d {to} -p {protocol} -j DROP"),
         );
     }
 

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Faults are dealt from this deck, so that even the short form has each of them.
-const DECK: [Fault; 12] = [
+const DECK: [Fault; 14] = [
     Fault::Kill,
     Fault::Kill,
     Fault::Pause,
@@ -27,6 +27,8 @@ const DECK: [Fault; 12] = [
     Fault::PowerLoss,
     Fault::CutFromAll,
     Fault::CutFromPeers,
+    Fault::UdpCutFromPeers,
+    Fault::TcpCutFromPeers,
     Fault::CutFromOnePeer,
     Fault::ReceivesFromNoPeer,
     Fault::ReachesNoPeer,

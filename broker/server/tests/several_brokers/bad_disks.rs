@@ -38,7 +38,7 @@ async fn run_for(load: &Load, seconds: u64) {
     }
 }
 
-async fn changes_of_leader(site: &Site) -> u64 {
+pub(super) async fn changes_of_leader(site: &Site) -> u64 {
     let mut changes = 0;
     for broker in 0..3 {
         changes += site.metric(broker, "felix_failovers_total").await;

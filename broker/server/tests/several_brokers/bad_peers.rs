@@ -10,7 +10,7 @@ use quinn::{ConnectionError, Endpoint, crypto::rustls::QuicClientConfig};
 use serde_json::json;
 
 use super::site::{CLIENT_PORT, PEER_NAME, PEER_PORT, Site, until};
-use crate::support::{STREAM, process, within};
+use crate::support::{STREAM, process, tcp, within};
 
 async fn with_one_broker() -> Site {
     let mut site = Site::new();
@@ -28,6 +28,15 @@ async fn probe(site: &Site, shown: ClientCertificate) -> ConnectionError {
 
 /// Sends garbage to a peer port, trusting the CA of `site`, and returns how the connection has ended.
 pub(crate) async fn probe_at(port: SocketAddr, site: &Site, shown: ClientCertificate) -> ConnectionError {
+    probe_from(Endpoint::client(site.address(9, 0)).unwrap(), port, site, shown).await
+}
+
+async fn probe_from(
+    endpoint: Endpoint,
+    port: SocketAddr,
+    site: &Site,
+    shown: ClientCertificate,
+) -> ConnectionError {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(site.ca.der().clone()).unwrap();
     let builder = rustls::ClientConfig::builder_with_provider(felix_tls::provider())
@@ -45,7 +54,6 @@ pub(crate) async fn probe_at(port: SocketAddr, site: &Site, shown: ClientCertifi
     };
     tls.alpn_protocols = vec![b"felix-peer/1".to_vec()];
     let config = quinn::ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).unwrap()));
-    let endpoint = Endpoint::client(site.address(9, 0)).unwrap();
     let ended = async {
         let connection = endpoint.connect_with(config, port, PEER_NAME).unwrap().await?;
         connection.open_bi().await?.0.write_all(&[0xff; 100]).await.ok();
@@ -78,6 +86,22 @@ async fn only_a_certificate_for_a_broker_of_this_cluster_is_let_in() {
     )
     .await;
     site.put_stream(0, STREAM, json!({})).await;
+}
+
+#[tokio::test]
+async fn the_same_certificate_is_needed_over_tcp() {
+    let mut site = Site::new();
+    site.takes_tcp_ports = false;
+    site.start(0).await;
+    let port = site.address(0, PEER_PORT);
+    for (shown, is_refused) in [
+        (None, true),
+        (Some(Site::new().certificate(PEER_NAME)), true),
+        (Some(site.certificate(PEER_NAME)), false),
+    ] {
+        let ended = probe_from(tcp::endpoint(port).await, port, &site, shown).await;
+        assert_eq!(ended.to_string().contains("certificate"), is_refused, "{ended}");
+    }
 }
 
 #[tokio::test]

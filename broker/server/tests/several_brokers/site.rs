@@ -2,8 +2,8 @@
 
 use std::{
     collections::BTreeMap,
-    fs,
-    net::{Ipv4Addr, SocketAddr, UdpSocket},
+    env, fs,
+    net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
     ops::Index,
     path::{Path, PathBuf},
     time::Duration,
@@ -41,6 +41,9 @@ pub(crate) struct Site {
     pub(crate) variables: BTreeMap<&'static str, &'static str>,
     /// Their program.
     pub(crate) program: PathBuf,
+    /// Whether their peer ports are taken for TCP, so that they replicate over UDP. `FELIX_TEST_PEER_TRANSPORT=udp` sets it.
+    pub(crate) takes_tcp_ports: bool,
+    taken_tcp_ports: BTreeMap<u8, TcpListener>,
     faulty_disks: Option<PathBuf>,
 }
 
@@ -75,6 +78,12 @@ impl Site {
             flags: BTreeMap::new(),
             variables: BTreeMap::new(),
             program: process::program(),
+            takes_tcp_ports: match env::var("FELIX_TEST_PEER_TRANSPORT").as_deref() {
+                Err(_) | Ok("tcp") => false,
+                Ok("udp") => true,
+                Ok(other) => panic!("FELIX_TEST_PEER_TRANSPORT is '{other}'; set it to tcp or udp"),
+            },
+            taken_tcp_ports: BTreeMap::new(),
             faulty_disks: None,
         };
         let (certificate, key) = site.certificate(PEER_NAME);
@@ -179,6 +188,12 @@ impl Site {
             .collect()
     }
 
+    pub(crate) fn take_tcp_port(&mut self, number: u8) {
+        let address = self.address(number, PEER_PORT);
+        let taken = self.taken_tcp_ports.entry(number);
+        taken.or_insert_with(|| TcpListener::bind(address).unwrap());
+    }
+
     pub(crate) async fn start(&mut self, number: u8) {
         let arguments = self.arguments(number);
         self.start_with(number, &Vec::from_iter(arguments.iter().map(String::as_str)))
@@ -186,6 +201,9 @@ impl Site {
     }
 
     pub(crate) async fn start_with(&mut self, number: u8, arguments: &[&str]) {
+        if self.takes_tcp_ports {
+            self.take_tcp_port(number);
+        }
         // All brokers sign their certificates for clients with the same CA.
         let tls = self.volume(number).join("tls");
         fs::create_dir_all(&tls).unwrap();

@@ -12,6 +12,7 @@ use hyper::Method;
 use serde_json::json;
 
 use super::{
+    peer_transports::until_transports,
     records::{Stored, from_the_start, named, publisher, receive, receive_all, send, shards_of},
     site::{Site, until},
 };
@@ -189,10 +190,15 @@ async fn rolls_forward_and_back(commit: &str, version: &'static str) {
     site.variables.insert(HOLD, version);
     let current = site.program.clone();
     let mut cluster = Busy::start(site, &released, commit == V0_3).await;
-    for program in [&current, &released] {
-        for broker in 0..3 {
-            cluster.replace(broker, program).await;
+    for broker in 0..3 {
+        cluster.replace(broker, &current).await;
+        let (upgraded, older) = [1, 2].split_at(broker.into());
+        if !cluster.site.takes_tcp_ports {
+            until_transports(&cluster.site, 0, older, upgraded).await;
         }
+    }
+    for broker in 0..3 {
+        cluster.replace(broker, &released).await;
     }
     cluster.finish("forward and back").await;
 }

@@ -32,6 +32,10 @@ pub(super) async fn show(State(Api { broker, .. }): State<Api>) -> Json<BrokerIn
         storage: log_health::of_broker(broker.catalogue.streams()),
         finalized_release: Some(catalogue.finalized_release().to_string()),
         peer_cas: broker.cluster.as_ref().map(|cluster| cluster.port.trusted_cas()),
-        peers_over_udp: Vec::new(),
+        peers_over_udp: broker
+            .cluster
+            .iter()
+            .flat_map(|cluster| cluster.replication.peers_over_udp())
+            .collect(),
     })
 }

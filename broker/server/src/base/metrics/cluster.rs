@@ -9,6 +9,7 @@ pub(crate) struct ClusterMetrics {
     pub(crate) forwarded_streams: Counter,
     pub(crate) forwarded_bytes: Counter,
     pub(crate) peers_refused: Counter,
+    pub(crate) tcp_fallbacks: Counter,
     pub(crate) abandoned_records: Counter,
     pub(crate) repaired_batches: Counter,
     pub(crate) failovers: Counter,

@@ -1,4 +1,4 @@
-//! Reads what a peer sends over the link that it has dialled.
+//! Reads what a peer sends over the link that it has dialled, or over one of that link's TCP connections.
 
 use std::{future::poll_fn, sync::Arc};
 
@@ -12,8 +12,15 @@ use tokio::task;
 use super::{
     Kind, ReplicationTransport,
     frames::{Frame, Splitter},
+    over_tcp::PROBE_BYTES,
 };
-use crate::{base::request_error::close_code, peers::protocol};
+use crate::{
+    base::request_error::close_code,
+    peers::{
+        port::tcp::RECORDS_WINDOW,
+        protocol::{self, RecordsOpening},
+    },
+};
 
 /// After reading this many bytes, the task yields to the others.
 const READ_BYTES: usize = 512 << 10;
@@ -28,6 +35,21 @@ pub(crate) struct LinkReader {
 }
 
 impl LinkReader {
+    pub(crate) fn over_tcp(
+        replication: &Arc<ReplicationTransport>,
+        opening: RecordsOpening,
+        connection: Connection,
+    ) -> Self {
+        connection.set_receive_window(RECORDS_WINDOW.into());
+        Self {
+            replication: Arc::clone(replication),
+            peer: opening.from,
+            boot_id: opening.boot_id,
+            connection,
+            kind: Kind::Data,
+        }
+    }
+
     /// Responds to the peer's request, and reads until the link ends.
     pub(crate) async fn serve(self, send: SendStream, recv: RecvStream) {
         if let Err(error) = self.read(send, recv).await {
@@ -52,6 +74,9 @@ impl LinkReader {
     async fn read(&self, mut send: SendStream, mut recv: RecvStream) -> anyhow::Result<()> {
         let replication = &self.replication;
         self.record_syncs(0)?;
+        if self.connection.is_over_tcp() {
+            protocol::read_frame(&mut recv, PROBE_BYTES).await?;
+        }
         protocol::write(&mut send, &()).await?;
         if self.kind == Kind::Urgent
             && replication
@@ -92,14 +117,16 @@ impl LinkReader {
 
     fn take(&self, frames: &mut Vec<Frame>) -> anyhow::Result<()> {
         let (replication, peer) = (&self.replication, self.peer);
-        let is_accepted =
-            replication
-                .liveness()
-                .record_message_on(peer, self.boot_id, self.connection.stable_id());
-        ensure!(
-            is_accepted,
-            "this link was given up, or a newer one has taken its place"
-        );
+        if !self.connection.is_over_tcp() {
+            let link = self.connection.stable_id();
+            ensure!(
+                replication.liveness().record_message_on(peer, self.boot_id, link),
+                "this link was given up, or a newer one has taken its place"
+            );
+        } else if replication.alive_boot_id(peer) != Some(self.boot_id) {
+            // Batches of a leader whose heartbeats are cut off would keep its followers from electing another.
+            frames.clear();
+        }
         let mut messages = Vec::<Bytes>::new();
         for frame in frames.drain(..) {
             match frame {

@@ -1,12 +1,13 @@
 //! Writes what waits for a peer to the link that this broker has dialled.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, atomic::AtomicBool};
 
 use anyhow::anyhow;
+use arc_swap::ArcSwap;
 use felix_quic::{Connection, SendStream, VarInt};
 use tokio::{sync::Notify, time};
 
-use super::{Kind, ReplicationTransport, TICK, frames::Frame, outbox::Outbox};
+use super::{Kind, ReplicationTransport, TICK, TcpRoute, frames::Frame, outbox::Outbox, queue::Queue};
 use crate::{
     base::fatal,
     peers::{
@@ -20,51 +21,51 @@ const MAX_URGENT_BYTES: usize = 4 << 20;
 
 /// The sending end of a link.
 pub(super) struct LinkSender {
-    connection: Connection,
+    pub(super) peer_name: String,
+    pub(super) connection: Connection,
     pub(super) urgent: Queue,
-    pub(super) data: Queue,
-}
-
-/// An outbox that any thread can fill.
-#[derive(Default)]
-pub(super) struct Queue {
-    outbox: Mutex<Outbox>,
-    filled: Notify,
+    over_udp: Queue,
+    /// The queue of each TCP connection. While there are none, data takes UDP.
+    pub(super) over_tcp: ArcSwap<Vec<Arc<Queue>>>,
+    /// Whether data takes UDP for longer than the moment in which a link begins or ends.
+    pub(super) lacks_tcp: AtomicBool,
+    pub(super) ticked: Notify,
 }
 
 impl LinkSender {
     /// An urgent message is never dropped from a link that stays open, so a full outbox closes the link.
     pub(super) fn add_urgent(&self, fill: impl FnOnce(&mut Outbox)) {
-        if !self.urgent.add(MAX_URGENT_BYTES, fill) {
+        if self.urgent.bytes() < MAX_URGENT_BYTES {
+            self.urgent.add(fill);
+        } else {
             self.connection
                 .close(VarInt::default(), b"urgent messages are not read");
         }
     }
-}
 
-impl Queue {
-    /// Adds something of any size unless the limit is reached, and returns whether it did.
-    pub(super) fn add(&self, limit: usize, fill: impl FnOnce(&mut Outbox)) -> bool {
-        let mut outbox = self.outbox();
-        if outbox.bytes() >= limit {
-            return false;
+    /// Adds data of any size unless `limit` bytes wait already. Data of the same `flow` keeps its order while the transport stays.
+    pub(super) fn add_data(&self, flow: usize, limit: usize, fill: impl FnOnce(&mut Outbox)) {
+        if self.data_bytes() < limit {
+            let over_tcp = self.over_tcp.load();
+            let index = flow.checked_rem(over_tcp.len());
+            index.map_or(&self.over_udp, |index| &over_tcp[index]).add(fill);
         }
-        let is_first = outbox.is_empty();
-        fill(&mut outbox);
-        drop(outbox);
-        if is_first {
-            self.wake();
-        }
-        true
     }
 
-    /// Causes a write, which holds at least a heartbeat.
-    pub(super) fn wake(&self) {
-        self.filled.notify_one();
+    /// The bytes of data that wait, for either transport.
+    pub(super) fn data_bytes(&self) -> usize {
+        let over_tcp: usize = self.over_tcp.load().iter().map(|queue| queue.bytes()).sum();
+        self.over_udp.bytes() + over_tcp
     }
 
-    pub(super) fn outbox(&self) -> MutexGuard<'_, Outbox> {
-        self.outbox.lock().unwrap_or_else(fatal::poisoned)
+    pub(super) fn is_over_tcp(&self) -> bool {
+        !self.over_tcp.load().is_empty()
+    }
+
+    /// Sends a heartbeat, and has the TCP connections checked.
+    pub(super) fn tick(&self) {
+        self.urgent.wake();
+        self.ticked.notify_one();
     }
 }
 
@@ -83,19 +84,26 @@ impl Drop for Registration<'_> {
 
 impl ReplicationTransport {
     /// Sends to a peer from the moment that it serves, until the link fails.
-    pub(crate) async fn send_over(self: Arc<Self>, peer: u64, connection: Connection) -> anyhow::Result<()> {
+    pub(crate) async fn send_over(
+        self: Arc<Self>,
+        (peer, name): (u64, String),
+        connection: Connection,
+        route: Option<TcpRoute>,
+    ) -> anyhow::Result<()> {
         let mut urgent = self.open(&connection, Kind::Urgent).await?;
         let mut data = self.open(&connection, Kind::Data).await?;
         // The catalogue's messages and requests have priority 0, between the two.
         urgent.set_priority(1);
         data.set_priority(-1);
-        let registration = self.register(peer, connection.clone());
-        tokio::select! {
+        let registration = self.register(peer, name, connection.clone());
+        let sender = &*registration.sender;
+        Err(tokio::select! {
             biased;
-            ended = self.write(&registration.sender.urgent, urgent) => ended,
-            ended = self.write(&registration.sender.data, data) => ended,
-            () = self.until_unresponsive(peer, &connection) => Err(anyhow!("the peer does not answer")),
-        }
+            error = sender.urgent.write_to(urgent, &self.peers) => error,
+            error = sender.over_udp.write_to(data, &self.peers) => error,
+            () = self.until_unresponsive(peer, &connection) => anyhow!("the peer does not answer"),
+            never = self.prefer_tcp(sender, route) => match never {},
+        })
     }
 
     async fn open(&self, connection: &Connection, kind: Kind) -> anyhow::Result<SendStream> {
@@ -105,11 +113,15 @@ impl ReplicationTransport {
         Ok(send)
     }
 
-    fn register(&self, peer: u64, connection: Connection) -> Registration<'_> {
+    fn register(&self, peer: u64, peer_name: String, connection: Connection) -> Registration<'_> {
         let sender = Arc::new(LinkSender {
+            peer_name,
             connection,
             urgent: Queue::default(),
-            data: Queue::default(),
+            over_udp: Queue::default(),
+            over_tcp: ArcSwap::default(),
+            lacks_tcp: AtomicBool::new(false),
+            ticked: Notify::new(),
         });
         let mut senders = self.senders.write().unwrap_or_else(fatal::poisoned);
         let claims = Frame::AllClaims(self.leaders.claims(self.node_id));
@@ -118,22 +130,6 @@ impl ReplicationTransport {
         Registration {
             replication: self,
             sender,
-        }
-    }
-
-    async fn write(&self, queue: &Queue, mut stream: SendStream) -> anyhow::Result<()> {
-        loop {
-            queue.filled.notified().await;
-            // The sync counter is read under the lock, so it is no older than any message behind it.
-            let mut chunks = queue.outbox().take(&Frame::Heartbeat {
-                syncs: self.peers.own_syncs(),
-            });
-            let mut rest = &mut chunks[..];
-            while !rest.is_empty() {
-                let written = stream.write_chunks(rest).await?;
-                rest = &mut rest[written.chunks..];
-                queue.outbox().note_written(written.bytes);
-            }
         }
     }
 
@@ -156,21 +152,5 @@ impl ReplicationTransport {
         if its_link.is_some_and(|link| self.liveness().drop_link(peer, link)) {
             self.leaders.liveness_changed(peer);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_queue_is_full_until_what_was_taken_is_written() {
-        let queue = Queue::default();
-        let add = || queue.add(1000, |outbox| outbox.push_message(|_| [vec![0; 2000].into()]));
-        assert_eq!([add(), add()], [true, false]);
-        let taken = queue.outbox().take(&Frame::Heartbeat { syncs: 0 });
-        assert!(!add());
-        queue.outbox().note_written(taken.concat().len());
-        assert!(add());
     }
 }

@@ -65,6 +65,7 @@ impl LocalReplica {
                 context: Arc::clone(context),
                 active: Arc::clone(&replicas.active),
                 slot: slot.clone(),
+                flow: None,
             };
             Backend::Quorum(Box::new(QuorumBackend::new(
                 Replica::new(config, log),

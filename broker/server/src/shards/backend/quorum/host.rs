@@ -25,6 +25,8 @@ pub(crate) struct BrokerHost {
     pub(crate) active: Arc<ActiveReplicas>,
     /// Finished reads go there.
     pub(crate) slot: Weak<ShardSlot>,
+    /// It is taken when the replica first leads, so that the shards which a broker leads are spread evenly over its threads.
+    pub(crate) flow: Option<usize>,
 }
 
 impl Host for BrokerHost {
@@ -36,7 +38,8 @@ impl Host for BrokerHost {
                 message.encode(head);
             });
         } else {
-            replication.send_data(broker, |head| {
+            let flow = *self.flow.get_or_insert_with(|| replication.next_flow());
+            replication.send_data(broker, flow, |head| {
                 message.encode(head).iter().map(|batch| batch.bytes().clone())
             });
         }

@@ -1,0 +1,95 @@
+//! An outbox that any thread can fill, and that one task writes to a QUIC stream.
+
+use std::sync::{
+    Mutex,
+    atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+};
+
+use felix_quic::SendStream;
+use tokio::sync::Notify;
+
+use super::{frames::Frame, outbox::Outbox};
+use crate::{base::fatal, peers::links::Peers};
+
+#[derive(Default)]
+pub(super) struct Queue {
+    outbox: Mutex<Outbox>,
+    /// A copy of [`Outbox::bytes`], because each batch needs the sum over all queues of a link.
+    bytes: AtomicUsize,
+    was_filled: AtomicBool,
+    filled: Notify,
+}
+
+impl Queue {
+    pub(super) fn add(&self, fill: impl FnOnce(&mut Outbox)) {
+        let was_empty = self.change(|outbox| {
+            let was_empty = outbox.is_empty();
+            fill(outbox);
+            was_empty
+        });
+        if was_empty {
+            self.was_filled.store(true, Relaxed);
+            self.wake();
+        }
+    }
+
+    /// The bytes that are not written yet.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes.load(Relaxed)
+    }
+
+    /// Returns whether something was added to the empty queue since the last call.
+    pub(super) fn take_was_filled(&self) -> bool {
+        self.was_filled.swap(false, Relaxed)
+    }
+
+    /// Causes a write, which holds at least a heartbeat.
+    pub(super) fn wake(&self) {
+        self.filled.notify_one();
+    }
+
+    /// Writes until the stream fails.
+    pub(super) async fn write_to(&self, mut stream: SendStream, peers: &Peers) -> anyhow::Error {
+        loop {
+            self.filled.notified().await;
+            // The sync counter is read under the lock, so it is no older than any message behind it.
+            let mut chunks = self.change(|outbox| {
+                outbox.take(&Frame::Heartbeat {
+                    syncs: peers.own_syncs(),
+                })
+            });
+            let mut rest = &mut chunks[..];
+            while !rest.is_empty() {
+                let written = match stream.write_chunks(rest).await {
+                    Ok(written) => written,
+                    Err(error) => return error.into(),
+                };
+                rest = &mut rest[written.chunks..];
+                self.change(|outbox| outbox.note_written(written.bytes));
+            }
+        }
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut Outbox) -> T) -> T {
+        let mut outbox = self.outbox.lock().unwrap_or_else(fatal::poisoned);
+        let result = change(&mut outbox);
+        self.bytes.store(outbox.bytes(), Relaxed);
+        result
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bytes_count_until_they_are_written() {
+        let queue = Queue::default();
+        queue.add(|outbox| outbox.push_message(|_| [vec![0; 2000].into()]));
+        let taken = queue.change(|outbox| outbox.take(&Frame::Heartbeat { syncs: 0 }));
+        assert_eq!(queue.bytes(), taken.concat().len());
+        queue.change(|outbox| outbox.note_written(taken.concat().len()));
+        assert_eq!(queue.bytes(), 0);
+        assert_eq!([queue.take_was_filled(), queue.take_was_filled()], [true, false]);
+    }
+}

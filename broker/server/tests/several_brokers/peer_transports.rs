@@ -1,0 +1,181 @@
+//! Records travel between brokers over TCP, and over UDP while that fails. Heartbeats and votes depend on UDP alone.
+
+use std::time::{Duration, Instant};
+
+use felix_load::Load;
+use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
+use serde_json::json;
+
+use super::{
+    bad_disks::changes_of_leader,
+    proxied::{Proxied, Tcp},
+    records::{publisher, send},
+    site::{PEER_PORT, Site, until},
+};
+use crate::{
+    bad_tcp_sockets::{bad_inputs, until_closed},
+    support::{STREAM, metric, within},
+};
+
+const FALLBACKS: &str = "felix_peer_tcp_fallbacks_total";
+const RECORD_BYTES: usize = 20_000;
+
+/// Waits until a broker says, in its metrics and in its admin API, that it uses UDP for these peers and TCP for those.
+pub(super) async fn until_transports(site: &Site, number: u8, over_udp: &[u8], over_tcp: &[u8]) {
+    for (transport, peers) in [("udp", over_udp), ("tcp", over_tcp)] {
+        for peer in peers {
+            let series = format!("felix_peer_transport{{peer=\"b{peer}\",transport=\"{transport}\"}}");
+            let value = async || (&series, metric(&site[number].metrics_text().await, &series));
+            until(value, |(_, value)| *value == Some(1)).await;
+        }
+    }
+    let names: Vec<_> = over_udp.iter().map(|peer| format!("b{peer}")).collect();
+    let names = json!((!names.is_empty()).then_some(names));
+    until(
+        async || site.get(number, "broker").await,
+        |broker| broker["peersOverUdp"] == names,
+    )
+    .await;
+}
+
+async fn until_all_links(site: &Site, use_tcp: bool) {
+    for (number, peers) in [(0, [1, 2]), (1, [0, 2]), (2, [0, 1])] {
+        let (over_udp, over_tcp) = peers.split_at(if use_tcp { 0 } else { 2 });
+        until_transports(site, number, over_udp, over_tcp).await;
+    }
+}
+
+async fn quorum_load(site: &Site) -> Load {
+    let load = site.load(STREAM, json!({"class": "quorum", "shards": 6})).await;
+    site.stable_leaders(STREAM).await;
+    load.until_acks().await.unwrap();
+    load.take_pauses();
+    load
+}
+
+async fn longest_pause(load: &Load) -> Duration {
+    load.until_acks().await.unwrap();
+    load.until_read().await.unwrap();
+    load.take_pauses().into_values().max().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_take_udp_without_an_election_while_tcp_stalls_or_is_closed() {
+    let cluster = Proxied::with_three_brokers(Tcp::Passes).await;
+    let site = &cluster.site;
+    let load = quorum_load(site).await;
+    until_all_links(site, true).await;
+    let changes = changes_of_leader(site).await;
+    for fault in [Tcp::Stalls, Tcp::IsClosed] {
+        let fallbacks = site.metric(0, FALLBACKS).await;
+        cluster.set_tcp(fault);
+        println!("TCP {fault:?}: {:.2?} without acks", longest_pause(&load).await);
+        until_all_links(site, false).await;
+        assert!(site.metric(0, FALLBACKS).await >= fallbacks + 2);
+        cluster.set_tcp(Tcp::Passes);
+        until_all_links(site, true).await;
+        println!("TCP is back: {:.2?} without acks", longest_pause(&load).await);
+    }
+    assert_eq!(changes_of_leader(site).await, changes);
+    load.finish().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_without_udp_resigns_and_is_replaced_whether_tcp_works_or_not() {
+    let cluster = Proxied::with_three_brokers(Tcp::Passes).await;
+    let site = &cluster.site;
+    let load = quorum_load(site).await;
+    for tcp in [Tcp::Passes, Tcp::Stalls] {
+        site.until_balanced(STREAM).await;
+        until_all_links(site, true).await;
+        load.take_pauses();
+        cluster.set_tcp(tcp);
+        cluster.cut_udp_of(Some(2));
+        site.until_metric(2, "felix_quorum_leaders", 0).await;
+        println!(
+            "no UDP, TCP {tcp:?}: {:.2?} without acks",
+            longest_pause(&load).await
+        );
+        assert!(!site.leaders(0, STREAM).await.contains(&2));
+        cluster.cut_udp_of(None);
+    }
+    load.finish().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn once_tcp_answers_it_carries_records_catching_up_and_moves() {
+    let mut cluster = Proxied::with_three_brokers(Tcp::Stalls).await;
+    for class in ["quorum", "durable"] {
+        let spec = json!({"class": class, "shards": 4});
+        cluster.site.put_stream(0, class, spec).await;
+    }
+    let client = cluster.site[0].client().await;
+    let quorum = publisher(&client, "quorum").await;
+    send(&quorum, 0..10, 8).await;
+    until_all_links(&cluster.site, false).await;
+    assert_eq!(cluster.site.metric(0, FALLBACKS).await, 0);
+    cluster.set_tcp(Tcp::Passes);
+    until_all_links(&cluster.site, true).await;
+
+    let before = cluster.tcp_bytes();
+    send(&quorum, 10..110, RECORD_BYTES).await;
+    assert!(cluster.tcp_bytes() - before >= 100 * RECORD_BYTES);
+
+    // The new broker gets a quarter of the durable stream, and three quarters of the other. Without either, TCP would carry too little.
+    send(&publisher(&client, "durable").await, 0..400, RECORD_BYTES).await;
+    let before = cluster.tcp_bytes();
+    cluster.start(3).await;
+    let has_its_shards = |view: &serde_json::Value| {
+        let new = &view["brokers"][3];
+        view["shardsMoving"] == 0 && new["durableShards"] == 1 && new["copies"] == 3
+    };
+    cluster.site.until_view(0, has_its_shards).await;
+    let moved = cluster.tcp_bytes() - before;
+    assert!(moved >= 170 * RECORD_BYTES, "{moved}");
+}
+
+#[tokio::test]
+async fn a_broker_whose_tcp_port_is_taken_gets_its_records_over_udp() {
+    let mut site = Site::new();
+    site.takes_tcp_ports = false;
+    site.take_tcp_port(2);
+    let mut site = site.with_three_brokers().await;
+    let load = quorum_load(&site).await;
+    until_transports(&site, 0, &[2], &[1]).await;
+    until_transports(&site, 2, &[], &[0, 1]).await;
+    // Now each ack needs that broker.
+    site.kill(1).await;
+    load.finish().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sockets_that_are_silent_slow_or_foreign_are_closed_and_lock_no_peer_out() {
+    let mut site = Site::new();
+    site.takes_tcp_ports = false;
+    let mut site = site.with_three_brokers().await;
+    let port = site.address(0, PEER_PORT);
+    within(join_all(bad_inputs().map(|input| until_closed(port, input)))).await;
+
+    // All but 16 are displaced before any meets the timeout.
+    let (silent, began) = (|| until_closed(port, Default::default()), Instant::now());
+    let mut sockets: FuturesUnordered<_> = (0..100).map(|_| silent()).collect();
+    within(sockets.by_ref().take(84).count()).await;
+    assert!(began.elapsed() < Duration::from_secs(5));
+
+    let flood = async {
+        while sockets.next().await.is_some() {
+            while sockets.len() < 16 {
+                sockets.push(silent());
+            }
+        }
+    };
+    let rejoin = async {
+        site.kill(1).await;
+        site.start(1).await;
+        until_transports(&site, 1, &[], &[0, 2]).await;
+    };
+    tokio::select! {
+        () = flood => panic!("the flood has ended"),
+        () = rejoin => {}
+    }
+}
