@@ -66,7 +66,7 @@ pub(crate) const BROKER_CONTAINER: &str = "broker";
 
 /// The port for clients, both UDP and TCP.
 pub(crate) const QUIC_PORT: u16 = 5000;
-/// UDP port for traffic between brokers.
+/// The port for traffic between brokers, both UDP and TCP.
 pub(crate) const PEER_PORT: u16 = 5001;
 /// TCP port of /livez, /readyz and /metrics.
 pub(crate) const METRICS_PORT: u16 = 8080;

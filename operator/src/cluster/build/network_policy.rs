@@ -62,7 +62,7 @@ pub(crate) fn network_policy(
     );
     let metrics = [("TCP", METRICS_PORT)];
     let rules = [
-        only_from(vec![brokers], &[("UDP", PEER_PORT)]),
+        only_from(vec![brokers], &[("UDP", PEER_PORT), ("TCP", PEER_PORT)]),
         only_from(vec![operator, command_line], &[("TCP", ADMIN_PORT)]),
         only_from(clients, &[CLIENTS_UDP, CLIENTS_TCP]),
         match &spec.metrics {

@@ -28,6 +28,7 @@ pub(super) fn headless(cluster: &ValidatedCluster) -> Service {
                 quic_over_udp(),
                 quic_over_tcp(),
                 port("peer", "UDP", PEER_PORT),
+                tcp_twin("tcp-peer", PEER_PORT),
                 port("metrics", "TCP", METRICS_PORT),
                 port("admin", "TCP", ADMIN_PORT),
             ]),
@@ -108,12 +109,17 @@ fn quic_over_udp() -> ServicePort {
     port("quic", "UDP", QUIC_PORT)
 }
 
-/// The target is a number, because a named port in the pod template would restart the brokers. The name begins with `tcp`, which
-/// tells service meshes not to guess the protocol.
 fn quic_over_tcp() -> ServicePort {
+    tcp_twin("tcp-quic", QUIC_PORT)
+}
+
+/// The TCP port with the number of a UDP port. The target is a number, because a named port in the pod template would restart the
+/// brokers, and a strategic merge patch of a pod takes two ports with one number for the same. The name begins with `tcp`, which tells
+/// service meshes not to guess the protocol.
+fn tcp_twin(name: &str, number: u16) -> ServicePort {
     ServicePort {
-        target_port: Some(IntOrString::Int(QUIC_PORT.into())),
-        ..port("tcp-quic", "TCP", QUIC_PORT)
+        target_port: Some(IntOrString::Int(number.into())),
+        ..port(name, "TCP", number)
     }
 }
 

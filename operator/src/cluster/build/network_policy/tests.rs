@@ -124,7 +124,7 @@ fn app(namespace: &'static str, name: &str) -> Sender {
 fn the_strictest_policy_admits_each_part_of_felix_to_its_ports_and_nobody_else() {
     let policy = policy(json!({ "networkPolicy": { "clients": [], "metrics": [] } }));
     let reaches = |namespace, labels| reached(&policy, &Sender::Pod(namespace, labels));
-    assert_eq!(reaches("ns", broker_labels()), ["peer"]);
+    assert_eq!(reaches("ns", broker_labels()), ["peer", "tcp-peer"]);
     assert_eq!(reaches(OPERATOR_NAMESPACE, operator_labels()), ["admin"]);
     assert_eq!(reaches("ns", benchmark_labels("demo")), CLIENT_PORTS);
     assert_eq!(
