@@ -1424,7 +1424,7 @@ spec:
                 description: |-
                   Ready, Available, Progressing, StorageBound and UdpBuffersGranted. With durable streams also StorageWritable, LogsIntact
                   and RetentionFits, with spec.limits LimitsApplied, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, with several
-                  brokers BrokersConnected and Spread, and with quorum streams ShardsReplicated. BudgetApplied appears while a policy
+                  brokers BrokersConnected, ReplicatesOverTcp and Spread, and with quorum streams ShardsReplicated. BudgetApplied appears while a policy
                   keeps the disruption budget from forbidding evictions. VolumesReplaceable comes with storage.replaceLostVolumes.
                   tls.secretName adds CertificateAccepted, tls.caNamespaces CaCopied, and holdFormatsAt FormatsHeld. A marked claim adds Replacing.
                 items:

@@ -11,6 +11,7 @@ mod retention;
 mod shards;
 mod spread;
 mod storage;
+mod transport;
 mod workload;
 
 use felix_crds::{
@@ -86,6 +87,12 @@ pub(crate) fn status(
     ];
     findings.extend(connected);
     findings.extend(shards::replicated(state));
+    findings.extend(transport::finding(
+        &observed.cluster,
+        &state.reports,
+        health.is_planned(),
+        now,
+    ));
     findings.extend(spread::finding(cluster, state));
     findings.extend(logs);
     findings.extend(lost_volumes::decide(&observed.cluster, cluster, state).map(|decision| decision.finding));

@@ -1,6 +1,8 @@
-//! Asks the ready brokers for their version, UDP buffers, log health and streams. It only reads.
+//! Asks the ready brokers for their version, UDP buffers, links, log health and streams. It only reads.
 
-use felix_admin::{Limits, Mode, Storage, StreamList};
+use std::collections::BTreeMap;
+
+use felix_admin::{BrokerInfo, Limits, Mode, Storage, StreamList};
 use felix_crds::{BrokerStatus, FelixCluster, UdpBufferSpec};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
@@ -23,6 +25,8 @@ pub(crate) struct Reports {
     pub(crate) brokers: Vec<BrokerStatus>,
     /// The state of the logs, from each broker that has responded and has any.
     pub(crate) storage: Vec<Storage<u64>>,
+    /// By the pod of each broker that has responded, the peers to which it sends records over UDP.
+    pub(crate) peers_over_udp: BTreeMap<String, Vec<String>>,
     /// Why a broker did not respond.
     pub(crate) failure: Option<String>,
     /// All streams, if they could be listed.
@@ -90,12 +94,23 @@ pub(crate) async fn observe(
     for pod in pods.iter().filter(|pod| is_ready(pod)) {
         let name = pod.name_any();
         match ask(context, pod, names, credentials).await {
-            Some(Ok((broker, storage, reached))) => {
-                reports.storage.extend(storage);
-                reports.brokers.push(broker);
+            Some(Ok((info, api))) => {
                 if reports.reached.is_none() || views.of_majority().is_some_and(|(pod, _)| *pod == name) {
-                    reports.reached = Some(reached);
+                    reports.reached = Some(Reached {
+                        api,
+                        mode: info.authentication,
+                        limits: info.limits,
+                        finalized_release: info.finalized_release,
+                    });
                 }
+                reports.storage.extend(info.storage);
+                reports.peers_over_udp.insert(name.clone(), info.peers_over_udp);
+                reports.brokers.push(BrokerStatus {
+                    id: info.broker_id,
+                    pod: name,
+                    version: info.version,
+                    udp_buffers: convert::udp_buffers(info.udp_buffers),
+                });
             }
             Some(Err(error)) => {
                 reports.failure = Some(error);
@@ -116,7 +131,7 @@ async fn ask(
     pod: &Pod,
     names: &ClusterNames,
     credentials: &Credentials,
-) -> Option<Result<(BrokerStatus, Option<Storage<u64>>, Reached), String>> {
+) -> Option<Result<(BrokerInfo, BrokerApi), String>> {
     let endpoint = endpoint(pod, context.admin_port, names, credentials)?;
     let (name, uid) = (pod.name_any(), pod.uid().unwrap_or_default());
     if let Some(error) = context.backoff.last_error(&uid) {
@@ -127,22 +142,7 @@ async fn ask(
         Err(error) => Err(error),
     };
     context.backoff.record(&uid, response.as_ref().err());
-    let status = response.map(|(info, api)| {
-        let status = BrokerStatus {
-            id: info.broker_id,
-            pod: name.clone(),
-            version: info.version,
-            udp_buffers: convert::udp_buffers(info.udp_buffers),
-        };
-        let reached = Reached {
-            api,
-            mode: info.authentication,
-            limits: info.limits,
-            finalized_release: info.finalized_release,
-        };
-        (status, info.storage, reached)
-    });
-    Some(status.map_err(|error| {
+    Some(response.map_err(|error| {
         tracing::warn!(pod = name, %error, "a broker does not respond");
         error.to_string()
     }))

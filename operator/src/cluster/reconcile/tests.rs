@@ -18,6 +18,7 @@ mod refusals;
 mod replacement;
 mod restarts;
 mod strict;
+mod transport;
 mod unmounted_disks;
 mod zones;
 

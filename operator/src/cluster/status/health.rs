@@ -189,6 +189,11 @@ impl Health {
         format!("{restarted} of {} restarted; {step}", self.wanted)
     }
 
+    /// Whether a start or a restart is under way, and explains all that is missing.
+    pub(super) const fn is_planned(&self) -> bool {
+        self.planned.is_some()
+    }
+
     /// The condition Ready, if a lost node or a restart is why it is False.
     pub(super) fn unready(&self) -> Option<Finding> {
         match (&self.lost_nodes, &self.planned) {

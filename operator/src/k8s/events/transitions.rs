@@ -54,6 +54,8 @@ pub(super) fn events<'a>(
             ("Progressing", _) | ("Spread", "Moving") => false,
             // Streams without a limit are the default, and may well be intended.
             ("RetentionFits", "Unlimited") => false,
+            // Clusters keep their image when the operator is upgraded.
+            ("ReplicatesOverTcp", "BrokerTooOld") => false,
             // Each restart of a pod makes this condition Unknown for a moment.
             ("Spread", _) if planned => false,
             // With all brokers connected, shards are electing their first leader or catching up. A disk failure has its own

@@ -23,6 +23,9 @@ pub(crate) struct Member {
     /// Number of steps until its replicas have caught up.
     pub(crate) behind: u32,
     pub(crate) durable_shards: usize,
+    /// `None`: the current one.
+    pub(crate) version: Option<&'static str>,
+    pub(crate) peers_over_udp: Vec<&'static str>,
 }
 
 #[derive(Clone, Default)]
@@ -79,6 +82,15 @@ impl Brokers {
         self.lagging().all(|member| member.ordinal == ordinal)
     }
 
+    fn info(&self, ordinal: usize) -> Value {
+        let member = self.in_pod(ordinal).map(|index| self.members[index].clone());
+        let member = member.unwrap_or_default();
+        let mut info = broker_info(&json!("none"));
+        info["version"] = json!(member.version.unwrap_or(env!("CARGO_PKG_VERSION")));
+        info["peersOverUdp"] = json!(member.peers_over_udp);
+        info
+    }
+
     fn view(&self, ordinal: usize) -> Value {
         if self.in_pod(ordinal).is_none() {
             let state = if self.removed_keep_logs {
@@ -118,7 +130,7 @@ impl Brokers {
         }
         match asked.path {
             _ if self.mute == Some(asked.ordinal) => (500, json!({})),
-            "/api/v1/broker" => (200, broker_info(&json!("none"))),
+            "/api/v1/broker" => (200, self.info(asked.ordinal)),
             "/api/v1/authentication" => (200, json!({ "spec": { "type": "none" } })),
             "/api/v1/cluster/may-stop" => (200, json!({ "mayStop": self.may_stop(asked.ordinal) })),
             _ => (200, self.view(asked.ordinal)),
