@@ -30,7 +30,7 @@ test: ## the quick set of checks: lint, unit, a real disk, e2e (E2E=0 leaves out
 test-long: ## all checks on release programs, and their long forms, which take many hours (PART=log runs one; dev/test-long --list names them)
 	@dev/test-long $(PART)
 
-lint: ## rustfmt, clippy, cargo-deny, shellcheck, actionlint, ruff, mypy, helm lint, the book and its links
+lint: ## rustfmt, clippy, cargo-deny, shellcheck, actionlint, ruff, mypy, gofmt, go vet, helm lint, the book and its links
 	@dev/lint
 
 unit: ## the tests that need neither root nor Kubernetes
@@ -42,7 +42,7 @@ e2e: ## the tests on a real Kubernetes (needs root for dev/kube)
 bench: ## compares Felix with NATS and with plain relays, more than an hour on a quiet machine (ARGS=--short takes 15 minutes)
 	@dev/measure/bench $(ARGS)
 
-figures: ## measures, and writes the manual's page of figures in 15 quiet minutes (ARGS=--long takes hours)
+figures: ## measures, and writes the manual's page of figures in 25 quiet minutes (ARGS=--long takes hours)
 	@dev/measure/figures $(ARGS)
 
 kube-up: ## a real Kubernetes of three nodes on this machine (NODES=0..3)

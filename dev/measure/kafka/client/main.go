@@ -1,0 +1,84 @@
+// A producer and a consumer of one Kafka partition, measured as `felix-bench case` measures Felix. It prints one JSON object.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"os"
+	"runtime/debug"
+	"strconv"
+	"time"
+)
+
+// Garbage is collected only at this size, plus room for what is in flight. The client shares the processors with the brokers.
+const heapBytes = 128 << 20
+
+type options struct {
+	mode       string
+	address    string
+	ca         string
+	topic      string
+	replicas   int
+	fsync      bool
+	payload    int
+	batchBytes int
+	inFlight   int
+	warmup     time.Duration
+	window     time.Duration
+	brokers    []int
+	jit        []int
+}
+
+func readOptions() options {
+	var o options
+	flag.StringVar(&o.mode, "mode", "", "create, throughput or latency")
+	flag.StringVar(&o.address, "address", "", "the partition's leader")
+	flag.StringVar(&o.ca, "ca", "", "the file of the brokers' CA, for TLS")
+	flag.StringVar(&o.topic, "topic", "", "the topic")
+	flag.IntVar(&o.replicas, "replicas", 1, "the replicas, which must all be in sync")
+	flag.BoolVar(&o.fsync, "fsync", false, "create: sync before each ack")
+	flag.IntVar(&o.payload, "payload", 1024, "bytes of a record, with its key")
+	flag.IntVar(&o.batchBytes, "batch-bytes", 1<<20, "batch.size")
+	flag.IntVar(&o.inFlight, "in-flight", 8<<20, "bytes that the producer may be ahead of its acks and of the consumer")
+	flag.DurationVar(&o.warmup, "warmup", 0, "the time before the window")
+	flag.DurationVar(&o.window, "window", time.Second, "the time that is measured")
+	flag.Func("broker", "the id of a process whose processor time is measured; may be repeated", appendTo(&o.brokers))
+	flag.Func("jit", "the id of a compiler thread of these processes; may be repeated", appendTo(&o.jit))
+	flag.Parse()
+	return o
+}
+
+func appendTo(ids *[]int) func(string) error {
+	return func(text string) error {
+		id, err := strconv.Atoi(text)
+		*ids = append(*ids, id)
+		return err
+	}
+}
+
+// must ends the program, because no figure of a run with an error counts.
+func must(err error) {
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+func main() {
+	o, ctx := readOptions(), context.Background()
+	debug.SetGCPercent(-1)
+	debug.SetMemoryLimit(heapBytes + 3*int64(o.inFlight))
+	go watch(o.brokers)
+	var result outcome
+	switch o.mode {
+	case "create":
+		createTopic(ctx, o)
+	case "throughput", "latency":
+		result = measure(ctx, o)
+	default:
+		must(fmt.Errorf("-mode is create, throughput or latency, not %q", o.mode))
+	}
+	must(json.NewEncoder(os.Stdout).Encode(result))
+}

@@ -1,0 +1,177 @@
+"""Three Kafka brokers as processes, and runs of the client against them.
+
+Broker 1 is the controller and leads both topics, so it can also be measured alone, and is warmed only once. Brokers that have no
+turn are stopped with SIGSTOP. They stay warm, and take no processor time from the system that is measured.
+"""
+
+import json
+import signal
+import subprocess
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from string import Template
+
+from plan import BROKERS, PAYLOAD_BYTES, Times, Way
+from processes import RunError, output_of, started
+from results import Load
+
+CLUSTER_ID = "ZmVsaXgtYmVzaWRlLWthZg"
+
+JVM_FLAGS = (
+    # Those of Kafka's start scripts.
+    *("-Xms1G", "-Xmx1G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35"),
+    *("-XX:+ExplicitGCInvokesConcurrent", "-XX:MaxInlineLevel=15"),
+    # In smaller regions a large batch would be a humongous object.
+    "-XX:G1HeapRegionSize=16M",
+    # A compiler thread that ends would take its processor time with it.
+    "-XX:-UseDynamicNumberOfCompilerThreads",
+)
+
+
+@dataclass(frozen=True)
+class Tools:
+    """What the script `build` provides."""
+
+    java: Path
+    jars: Path
+    client: Path
+
+    def jvm(self, *arguments: str | Path) -> list[str | Path]:
+        # A killed JVM would leave its file of performance counters behind.
+        common = ["-XX:-UsePerfData", "-Djava.net.preferIPv4Stack=true", "-Dlog4j2.level=WARN"]
+        return [self.java, *common, "-cp", f"{self.jars}/*", *arguments]
+
+    def kafka_version(self) -> str:
+        return next(self.jars.glob("kafka-clients-*.jar")).stem.removeprefix("kafka-clients-")
+
+
+@dataclass(frozen=True)
+class Window:
+    """What the client has seen in the window of a run. Only single records have times to an ack."""
+
+    seconds: float
+    delivered_bytes: int
+    cpu_seconds: float
+    jit_seconds: float
+    ack_p50_nanoseconds: int
+    ack_p99_nanoseconds: int
+
+
+class Cluster:
+    """It listens at `port` and the three that follow. If it `is_synced`, it has TLS and syncs before each ack."""
+
+    def __init__(self, tools: Tools, folder: Path, port: int, is_synced: bool) -> None:
+        self._tools, self._folder, self._port, self._is_synced = tools, folder, port, is_synced
+        self._brokers: list[subprocess.Popen[str]] = []
+
+    def start(self, cleanup: ExitStack) -> None:
+        """`cleanup` kills the brokers."""
+        self._folder.mkdir()
+        if self._is_synced:
+            make_keys(self._folder)
+        for number in range(1, max(BROKERS) + 1):
+            settings = self._format(number)
+            log = cleanup.enter_context((self._folder / f"{number}.log").open("w"))
+            command = self._tools.jvm(*JVM_FLAGS, "kafka.Kafka", settings)
+            self._brokers.append(cleanup.enter_context(started(command, log, log)))
+
+    def create_topics(self) -> None:
+        """Waits for the brokers, and leaves them stopped."""
+        with self._running(max(BROKERS)):
+            for brokers in BROKERS:
+                self._client(brokers, ["-mode=create", f"-fsync={self._is_synced}"])
+
+    def run(self, brokers: int, load: Load, times: Times, way: Way) -> Window:
+        flags = [f"-mode={load}", f"-warmup={times.warmup}s", f"-window={times.window}s", f"-payload={PAYLOAD_BYTES}"]
+        flags += [f"-batch-bytes={way.batch_bytes}", f"-in-flight={way.in_flight_bytes}"]
+        with self._running(brokers):
+            flags += [f"-jit={thread}" for broker in self._brokers[:brokers] for thread in compiler_threads(broker.pid)]
+            seen = json.loads(self._client(brokers, flags))
+        return Window(
+            seconds=seen["seconds"],
+            delivered_bytes=seen["deliveredBytes"],
+            cpu_seconds=seen["brokerCpuSeconds"],
+            jit_seconds=seen["jitSeconds"],
+            ack_p50_nanoseconds=seen["ackP50Nanoseconds"],
+            ack_p99_nanoseconds=seen["ackP99Nanoseconds"],
+        )
+
+    @contextmanager
+    def _running(self, brokers: int) -> Iterator[None]:
+        for broker in self._brokers[:brokers]:
+            broker.send_signal(signal.SIGCONT)
+        try:
+            self._check_alive()
+            yield
+        finally:
+            for broker in self._brokers:
+                broker.send_signal(signal.SIGSTOP)
+            self._check_alive()
+
+    def _check_alive(self) -> None:
+        for number, broker in enumerate(self._brokers, 1):
+            if broker.poll() is not None:
+                raise RunError(f"Kafka's broker {number} has ended: {(self._folder / f'{number}.log').read_text()[-2000:]}")
+
+    def _client(self, brokers: int, flags: list[str]) -> str:
+        where = [f"-address={self._address(1)}", f"-topic=replicas-{brokers}", f"-replicas={brokers}"]
+        where += [f"-broker={broker.pid}" for broker in self._brokers[:brokers]]
+        tls = [f"-ca={self._folder}/ca.crt"] if self._is_synced else []
+        return output_of([self._tools.client, *where, *tls, *flags])
+
+    def _address(self, number: int) -> str:
+        """Number 0 is the controller's."""
+        return f"127.0.0.1:{self._port + number}"
+
+    def _format(self, number: int) -> Path:
+        """Prepares a broker's data directory, and returns the file of its settings."""
+        data, settings = self._folder / str(number), self._folder / f"{number}.properties"
+        protocol = "SSL" if self._is_synced else "PLAINTEXT"
+        listener = f"{protocol}://{self._address(number)}"
+        text = Template(Path(__file__).with_name("server.properties").read_text()).substitute(
+            id=number,
+            roles="broker,controller" if number == 1 else "broker",
+            data=data,
+            protocol=protocol,
+            listener=listener,
+            listeners=f"{listener},CONTROLLER://{self._address(0)}" if number == 1 else listener,
+            controller=self._address(0),
+            keys=self._folder,
+        )
+        settings.write_text(text)
+        data.mkdir()
+        # Kafka's tool takes seconds, and only a controller needs more than its identity.
+        if number == 1:
+            tool = ("-XX:TieredStopAtLevel=1", "kafka.tools.StorageTool")
+            output_of(self._tools.jvm(*tool, "format", "--cluster-id", CLUSTER_ID, "--config", settings))
+        else:
+            (data / "meta.properties").write_text(f"version=1\ncluster.id={CLUSTER_ID}\nnode.id={number}\n")
+        return settings
+
+
+def compiler_threads(pid: int) -> list[int]:
+    """Fails without any, because their processor time would then prove nothing."""
+    threads = []
+    for task in Path(f"/proc/{pid}/task").iterdir():
+        # Other threads may end meanwhile.
+        with suppress(FileNotFoundError, ProcessLookupError):
+            if (task / "comm").read_text().startswith(("C1 Compiler", "C2 Compiler")):
+                threads.append(int(task.name))
+    if not threads:
+        raise RunError("this JVM has no threads named C1 or C2 CompilerThread, so nothing shows whether it is warm")
+    return threads
+
+
+def make_keys(folder: Path) -> None:
+    """Writes ca.crt, and broker.pem with the key and certificate of all brokers."""
+
+    def new(name: str, *more: str | Path) -> None:
+        key = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-noenc", "-keyout", folder / f"{name}.key")
+        output_of(["openssl", "req", "-x509", *key, "-days", "2", "-subj", f"/CN={name}", "-out", folder / f"{name}.crt", *more])
+
+    new("ca")
+    leaf = ("-addext", "basicConstraints=CA:FALSE", "-addext", "subjectAltName=IP:127.0.0.1")
+    new("broker", "-CA", folder / "ca.crt", "-CAkey", folder / "ca.key", *leaf)
+    (folder / "broker.pem").write_text((folder / "broker.key").read_text() + (folder / "broker.crt").read_text())

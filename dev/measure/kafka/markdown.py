@@ -1,0 +1,177 @@
+"""Results as Markdown: the section of the page of figures, and the whole report. Pure."""
+
+from itertools import product
+
+from plan import BROKERS, LOADS
+from results import (
+    BASELINE,
+    FELIX,
+    FELIX_UDP,
+    JIT_SHARE_MAX,
+    KAFKA_DEFAULT,
+    KAFKA_SYNCED,
+    Figure,
+    Results,
+    Spread,
+    brokers_text,
+    ratio,
+)
+
+RATE: Figure = "megabytes_per_second"
+CPU: Figure = "cpu_seconds_per_gigabyte"
+ACK: Figure = "ack_p50_microseconds"
+KAFKAS = (KAFKA_SYNCED, KAFKA_DEFAULT)
+TITLES: dict[Figure, str] = {RATE: "MB/s", ACK: "ack, µs", "ack_p99_microseconds": "ack p99, µs", CPU: "brokers' CPU, s/GB"}
+
+# The rows of the section for each number of brokers: the side of Felix, the figure, the label, and its name in a sentence.
+ROWS: tuple[tuple[str, Figure, str, str], ...] = (
+    (FELIX, RATE, "{brokers}: MB/s", "throughput"),
+    (FELIX_UDP, RATE, "over UDP", "UDP throughput"),
+    (FELIX, ACK, "ack, µs", "latency"),
+    (FELIX, CPU, "CPU, s/GB", "CPU"),
+)
+
+
+def section(results: Results) -> str:
+    """Has no figure if the results must not be published."""
+    return paragraphs("## Beside Kafka", *verdict(results), *([] if results.refusals() else published(results)))
+
+
+def report(results: Results) -> str:
+    setup = results.setup
+    baseline = f" The baseline is {setup.baseline}." if setup.baseline else ""
+    return paragraphs(
+        "# Felix beside Kafka",
+        *verdict(results),
+        f"Felix {setup.felix} and Kafka {setup.kafka} with {setup.java}, on {setup.machine}.{baseline} "
+        f"Medians of {setup.rounds} rounds, with their ranges. A ratio is taken in each round.",
+        *(figures_table(results, brokers) for brokers in BROKERS),
+        ratios_table(results)[0],
+        *([targets_table(results)] if setup.baseline else []),
+        jit_table(results),
+        bullets(results.notes + warnings(results)),
+    )
+
+
+def verdict(results: Results) -> list[str]:
+    trial = ["**These figures of `--tiny` mean nothing.**"] if results.is_trial() else []
+    refusals = results.refusals()
+    return trial + (["**This comparison is not valid:**", bullets(refusals)] if refusals else [])
+
+
+def published(results: Results) -> list[str]:
+    setup = results.setup
+    ratios, wins = ratios_table(results)
+    return [
+        f"Felix {setup.felix} over TCP, and [warm Kafka {setup.kafka}](measurements.md#kafka-at-its-best): records of 1 KiB, "
+        f"medians and ranges of up to {setup.rounds} rounds. Felix always encrypts and syncs. "
+        "Kafka waits for three replicas, Felix for two.",
+        ratios,
+        wins,
+    ]
+
+
+def ratios_table(results: Results) -> tuple[str, str]:
+    """Returns the table, and the sentence that says where Kafka wins."""
+    rows = []
+    wins: dict[str, list[str]] = {kafka: [] for kafka in KAFKAS}
+    for brokers, (side, figure, label, name) in product(BROKERS, ROWS):
+        felix = results.series(side, brokers, figure)
+        row = [label.format(brokers=f"**{brokers_text(brokers).capitalize()}**"), median_text(felix)]
+        for kafka in KAFKAS:
+            theirs = results.series(kafka, brokers, figure)
+            spread = ratio(felix, theirs)
+            kafka_wins = spread is not None and (spread.median < 1 if figure == RATE else spread.median > 1)
+            row += [median_text(theirs), f"**{ratio_text(spread)}**" if kafka_wins else ratio_text(spread)]
+            if kafka_wins and name not in wins[kafka]:
+                wins[kafka].append(name)
+        rows.append(row)
+    told = [f"{kafka.removeprefix('Kafka ')} in {listed(names)}" for kafka, names in wins.items() if names]
+    sentence = f"**Kafka wins** the bold ratios: {'; '.join(told)}." if told else "Kafka wins in none of these."
+    return table(["", "Felix", KAFKA_SYNCED, "Ratio", KAFKA_DEFAULT, "Ratio"], rows), sentence
+
+
+def figures_table(results: Results, brokers: int) -> str:
+    rows = [
+        [side, *(spread_text(Spread.of(list(results.series(side, brokers, figure).values()))) for figure in TITLES)]
+        for side in sorted({run.side for run in results.runs})
+    ]
+    return table([brokers_text(brokers).capitalize(), *TITLES.values()], rows)
+
+
+def targets_table(results: Results) -> str:
+    series = results.series
+
+    def column(side: str) -> list[Spread | None]:
+        quorum = series(side, 3, RATE)
+        return [
+            ratio(series(side, 3, CPU), series(side, 1, CPU)),
+            ratio(quorum, series(BASELINE, 3, RATE)),
+            ratio(quorum, series(KAFKA_SYNCED, 3, RATE)),
+            ratio(quorum, series(KAFKA_DEFAULT, 3, RATE)),
+            ratio(series(side, 1, RATE), series(KAFKA_DEFAULT, 1, RATE)),
+            ratio(series(side, 3, ACK), series(BASELINE, 3, ACK)),
+        ]
+
+    targets = [
+        ("brokers' processor time for a GB, quorum divided by durable", "≤ 3"),
+        ("quorum throughput, divided by the baseline's", "≥ 1.5"),
+        (f"quorum, divided by {KAFKA_SYNCED}", "≥ 2.7"),
+        (f"quorum, divided by {KAFKA_DEFAULT}", "≥ 1.1"),
+        (f"durable, divided by {KAFKA_DEFAULT}", "≥ 1.1"),
+        ("time to a quorum's ack, divided by the baseline's", "≤ 1"),
+    ]
+    columns = zip(targets, column(BASELINE), column(FELIX), strict=True)
+    rows = [[name, ratio_text(before), ratio_text(now), target] for (name, target), before, now in columns]
+    return table(["", "Baseline", "Felix", "Target"], rows)
+
+
+def jit_table(results: Results) -> str:
+    rows = []
+    for side, brokers, load in product(KAFKAS, BROKERS, LOADS):
+        samples = results.samples(side, brokers, load).values()
+        percents = [100 * sample.jit_share for sample in samples if sample.jit_share is not None]
+        cold = sum(sample.is_cold() for sample in samples)
+        rows.append([f"{side}, {brokers_text(brokers)}, {load}", spread_text(Spread.of(percents)), str(cold)])
+    return table(["", "JIT, % of the brokers' CPU", f"Cold runs, above {100 * JIT_SHARE_MAX:.0f} %"], rows)
+
+
+def warnings(results: Results) -> list[str]:
+    told = [f"{run.side}, {brokers_text(run.brokers)}: {text}" for run in results.runs for text in run.sample.warnings]
+    return [f"{text} (runs: {told.count(text)})" for text in dict.fromkeys(told)]
+
+
+def number_text(value: float) -> str:
+    return f"{value:,.0f}" if value >= 99.95 else f"{value:.1f}" if value >= 9.995 else f"{value:.2f}"
+
+
+def median_text(series: dict[int, float]) -> str:
+    spread = Spread.of(list(series.values()))
+    return number_text(spread.median) if spread else "–"
+
+
+def spread_text(spread: Spread | None, unit: str = "") -> str:
+    if spread is None:
+        return "–"
+    return f"{number_text(spread.median)}{unit} ({number_text(spread.lowest)}–{number_text(spread.highest)}{unit})"
+
+
+def ratio_text(spread: Spread | None) -> str:
+    return spread_text(spread, "×")
+
+
+def listed(names: list[str]) -> str:
+    return " and ".join(filter(None, [", ".join(names[:-1]), names[-1]]))
+
+
+def table(header: list[str], rows: list[list[str]]) -> str:
+    lines = [f"| {' | '.join(cells)} |" for cells in [header, *rows]]
+    return "\n".join([lines[0], "|---|" + "--:|" * (len(header) - 1), *lines[1:]])
+
+
+def bullets(items: list[str]) -> str:
+    return "\n".join(f"- {item}" for item in items)
+
+
+def paragraphs(*texts: str) -> str:
+    return "\n\n".join(texts) + "\n"

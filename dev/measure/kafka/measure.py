@@ -1,0 +1,180 @@
+"""Warms Kafka, lets the sides take turns, and writes the results. The script `compare` starts it."""
+
+import argparse
+import os
+import random
+import shutil
+import signal
+import sys
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from dataclasses import replace
+from itertools import product
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import markdown
+from cluster import Cluster, Tools
+from plan import BROKERS, FORMS, LOADS, WARM_UP_CYCLE, WAYS, Form, Times, Way, best_way, is_warm
+from processes import RunError, output_of
+from results import BASELINE, FELIX, FELIX_UDP, KAFKA_DEFAULT, KAFKA_SYNCED, Results, Run, Sample, Setup, brokers_text
+from sides import FelixSide, KafkaSide, Side
+
+DISK_BYTES = 16 << 30
+BEGAN = time.monotonic()
+
+
+def elapsed() -> float:
+    return time.monotonic() - BEGAN
+
+
+def say(text: str) -> None:
+    sys.stderr.write(f"    {elapsed():4.0f} s: {text}\n")
+
+
+def read_options() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="compare", usage="--help lists the options", add_help=False)
+    for name in ("java", "jars", "client", "programs", "results"):
+        parser.add_argument(f"--{name}", type=Path, required=True)
+    parser.add_argument("--baseline", type=Path)
+    parser.add_argument("--warm-up", type=float)
+    parser.add_argument("--data-dir", type=Path, default=Path("/var/tmp"))
+    for form in ("tiny", "long"):
+        parser.add_argument(f"--{form}", dest="form", action="store_const", const=form, default="default")
+    options = parser.parse_args()
+    for flag, folder in (("--programs", options.programs), ("--baseline", options.baseline)):
+        if folder and not all(os.access(folder / name, os.X_OK) for name in ("felix-bench", "felix-broker")):
+            parser.error(f"{flag} {folder} needs felix-bench and felix-broker")
+    if options.results.exists() or not os.access(options.results.parent, os.W_OK):
+        parser.error(f"--results {options.results} must be a new file in a folder that you can write to")
+    if not options.data_dir.is_dir() or shutil.disk_usage(options.data_dir).free < DISK_BYTES:
+        parser.error(f"--data-dir {options.data_dir} must be a folder with {DISK_BYTES >> 30} GiB free")
+    return options
+
+
+def setup_of(options: argparse.Namespace, tools: Tools) -> Setup:
+    def version(programs: Path) -> str:
+        return output_of([programs / "felix-bench", "--version"]).removeprefix("felix-bench").strip()
+
+    models = [line.partition(": ")[2] for line in Path("/proc/cpuinfo").read_text().splitlines() if line.startswith("model name")]
+    return Setup(
+        form=options.form,
+        rounds=FORMS[options.form].rounds,
+        felix=version(options.programs),
+        baseline=version(options.baseline) if options.baseline else None,
+        kafka=tools.kafka_version(),
+        java=output_of([tools.java, "--version"]).splitlines()[0],
+        machine=f"{len(os.sched_getaffinity(0))} cores of {models[0] if models else os.uname().machine}",
+    )
+
+
+def settle(data: Path) -> None:
+    """Writes the dirty pages of the last run, at the cost of no side."""
+    output_of(["sync", "--file-system", data])
+
+
+def warm_up(name: str, cluster: Cluster, form: Form) -> str:
+    """Returns a note."""
+    cluster.create_topics()
+    shares: list[float] = []
+    while not shares or (not is_warm(shares) and elapsed() < form.warm_up_limit):
+        way = WAYS[len(shares) % len(WAYS)]
+        windows = [cluster.run(brokers, load, Times(0, seconds), way) for brokers, load, seconds in WARM_UP_CYCLE]
+        shares.append(sum(window.jit_seconds for window in windows) / sum(window.cpu_seconds for window in windows))
+        say(f"{name}: the JIT has {shares[-1]:.0%} of the processor time")
+    return f"{name}: after {elapsed():.0f} s of warming up, the JIT had {shares[-1]:.1%} of the processor time."
+
+
+def choose_way(cluster: Cluster, brokers: int, form: Form, data: Path) -> tuple[Way, str]:
+    """Returns the fastest, and a note."""
+    rates: dict[Way, list[float]] = {way: [] for way in WAYS}
+    for way in WAYS * form.tries:
+        settle(data)
+        window = cluster.run(brokers, "throughput", form.try_times, way)
+        rates[way].append(window.delivered_bytes / window.seconds / 1e6)
+    best = best_way(rates)
+    tried = "; ".join(f"{way.batch_bytes >> 10} KiB: {', '.join(f'{rate:.0f}' for rate in rates[way])}" for way in WAYS)
+    return best, f"batches of {best.batch_bytes >> 10} KiB, {best.in_flight_bytes >> 20} MiB in flight (MB/s with {tried})."
+
+
+def kafka_sides(tools: Tools, form: Form, data: Path, cleanup: ExitStack) -> tuple[list[Side], list[str]]:
+    """Returns them at their best, and notes on how they got there."""
+    clusters = {
+        KAFKA_SYNCED: Cluster(tools, data / "synced", 9100, is_synced=True),
+        KAFKA_DEFAULT: Cluster(tools, data / "default", 9200, is_synced=False),
+    }
+    # Both warm up at once, so that no processor idles while one waits for the disk. After an error the threads are awaited last,
+    # because they end only when their brokers have.
+    threads = cleanup.enter_context(ThreadPoolExecutor())
+    for cluster in clusters.values():
+        cluster.start(cleanup)
+    notes = list(threads.map(lambda name: warm_up(name, clusters[name], form), clusters))
+    sides: list[Side] = []
+    for name, cluster in clusters.items():
+        ways = {}
+        for brokers in BROKERS:
+            ways[brokers], note = choose_way(cluster, brokers, form, data)
+            notes.append(f"{name}, {brokers_text(brokers)}: {note}")
+            say(notes[-1])
+        sides.append(KafkaSide(name, cluster, ways))
+    return sides, notes
+
+
+def felix_sides(options: argparse.Namespace, data: Path) -> list[Side]:
+    sides: list[Side] = [
+        FelixSide(FELIX, options.programs, "tcp", data),
+        FelixSide(FELIX_UDP, options.programs, "udp", data, loads=("throughput",)),
+    ]
+    if options.baseline:
+        sides.append(FelixSide(BASELINE, options.baseline, "tcp", data))
+    return sides
+
+
+def take_turns(sides: list[Side], form: Form, data: Path) -> Iterator[Run]:
+    """A run that fails is kept and not repeated, because that would hide a loss."""
+    for number in range(form.rounds):
+        say(f"round {number + 1} of {form.rounds}")
+        for load, brokers in product(LOADS, BROKERS):
+            for side in random.sample(sides, len(sides)):
+                if load not in side.loads:
+                    continue
+                settle(data)
+                try:
+                    sample = side.measure(brokers, load, form.times[load])
+                except RunError as error:
+                    sample = Sample(failure=str(error))
+                    say(f"{side.name}, {brokers_text(brokers)}, {load}: {error}")
+                yield Run(side.name, brokers, load, number, sample)
+
+
+def measure(options: argparse.Namespace) -> Results:
+    tools, form = Tools(options.java, options.jars, options.client), FORMS[options.form]
+    if options.warm_up is not None:
+        form = replace(form, warm_up_limit=options.warm_up)
+    setup = setup_of(options, tools)
+    with TemporaryDirectory(prefix="felix-kafka-", dir=options.data_dir) as folder, ExitStack() as cleanup:
+        data = Path(folder).resolve()
+        kafkas, notes = kafka_sides(tools, form, data, cleanup)
+        return Results(setup, notes, list(take_turns(felix_sides(options, data) + kafkas, form, data)))
+
+
+def main() -> int:
+    options = read_options()
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.default_int_handler)
+    try:
+        results = measure(options)
+    except RunError as error:
+        sys.exit(f"compare: {error}")
+    except KeyboardInterrupt:
+        return 130
+    options.results.write_text(results.to_json())
+    say(f"written: {options.results}")
+    print(markdown.report(results), end="")
+    return 1 if results.refusals() else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

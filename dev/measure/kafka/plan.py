@@ -1,0 +1,66 @@
+"""What is measured and for how long, and the decisions on the way. Pure."""
+
+import statistics
+from dataclasses import dataclass
+
+from results import JIT_SHARE_MAX, Load
+
+PAYLOAD_BYTES = 1024
+BROKERS = (1, 3)
+LOADS: tuple[Load, ...] = ("throughput", "latency")
+
+
+@dataclass(frozen=True)
+class Times:
+    """Seconds of a run."""
+
+    warmup: float
+    window: float
+
+
+@dataclass(frozen=True)
+class Form:
+    rounds: int
+    times: dict[Load, Times]
+    # Seconds from the start after which Kafka is measured, warm or not.
+    warm_up_limit: float
+    # How often each way is tried, and for how long.
+    tries: int
+    try_times: Times
+
+
+FORMS = {
+    "tiny": Form(1, {"throughput": Times(0.5, 1), "latency": Times(0.2, 0.5)}, 0, 1, Times(0, 0.1)),
+    "default": Form(5, {"throughput": Times(0.5, 1.5), "latency": Times(0.3, 0.8)}, 300, 2, Times(0.3, 0.8)),
+    "long": Form(15, {"throughput": Times(1, 5), "latency": Times(0.5, 2)}, 1200, 5, Times(0.5, 2)),
+}
+
+
+@dataclass(frozen=True)
+class Way:
+    """Settings of Kafka's producer."""
+
+    batch_bytes: int
+    in_flight_bytes: int
+
+
+WAYS = (Way(256 << 10, 8 << 20), Way(1 << 20, 8 << 20), Way(4 << 20, 32 << 20))
+
+# One cycle of the warm-up, as brokers, load and seconds. The JIT counts calls, so single records get most of the time: they call
+# the code for a request most often, and leave the processors to the compilers. The steps are short, and each connects anew. So
+# the profiles have the branches of all runs early, and the JVM seldom discards code that it has compiled.
+WARM_UP_CYCLE: tuple[tuple[int, Load, float], ...] = (
+    (3, "throughput", 0.5),
+    (1, "throughput", 0.3),
+    (1, "latency", 1),
+    (3, "latency", 5),
+)
+
+
+def is_warm(jit_shares: list[float]) -> bool:
+    """By the shares of the cycles so far. One quiet cycle may be chance, and the margin keeps the runs below their limit."""
+    return len(jit_shares) >= 2 and max(jit_shares[-2:]) <= JIT_SHARE_MAX / 4
+
+
+def best_way(rates: dict[Way, list[float]]) -> Way:
+    return max(rates, key=lambda way: statistics.median(rates[way]))

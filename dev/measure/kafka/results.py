@@ -1,0 +1,119 @@
+"""The results of a comparison, their file, and what may be concluded from them. Pure."""
+
+import json
+import statistics
+from dataclasses import asdict, dataclass, field
+from typing import Literal
+
+Load = Literal["throughput", "latency"]
+Figure = Literal["megabytes_per_second", "cpu_seconds_per_gigabyte", "ack_p50_microseconds", "ack_p99_microseconds"]
+
+LOAD_OF: dict[Figure, Load] = {
+    "megabytes_per_second": "throughput",
+    "cpu_seconds_per_gigabyte": "throughput",
+    "ack_p50_microseconds": "latency",
+    "ack_p99_microseconds": "latency",
+}
+
+FELIX = "Felix over TCP"
+FELIX_UDP = "Felix over UDP"
+BASELINE = "the baseline over TCP"
+KAFKA_SYNCED = "Kafka with TLS and fsync"
+KAFKA_DEFAULT = "Kafka as it comes"
+
+# A run is cold if the JIT's threads had more than this share of the brokers' processor time.
+JIT_SHARE_MAX = 0.1
+
+
+@dataclass(frozen=True)
+class Sample:
+    """What one run has measured. Only a JVM has a `jit_share`."""
+
+    figures: dict[Figure, float] = field(default_factory=dict)
+    jit_share: float | None = None
+    warnings: list[str] = field(default_factory=list)
+    failure: str | None = None
+
+    def is_cold(self) -> bool:
+        return self.jit_share is not None and self.jit_share > JIT_SHARE_MAX
+
+
+@dataclass(frozen=True)
+class Run:
+    side: str
+    brokers: int
+    load: Load
+    round: int
+    sample: Sample
+
+
+@dataclass(frozen=True)
+class Setup:
+    form: str
+    rounds: int
+    felix: str
+    baseline: str | None
+    kafka: str
+    java: str
+    machine: str
+
+
+@dataclass(frozen=True)
+class Spread:
+    median: float
+    lowest: float
+    highest: float
+
+    @staticmethod
+    def of(values: list[float]) -> "Spread | None":
+        return Spread(statistics.median(values), min(values), max(values)) if values else None
+
+
+@dataclass(frozen=True)
+class Results:
+    setup: Setup
+    notes: list[str]
+    runs: list[Run]
+
+    def to_json(self) -> str:
+        return json.dumps(asdict(self), indent=1) + "\n"
+
+    @staticmethod
+    def from_json(text: str) -> "Results":
+        fields = json.loads(text)
+        runs = [Run(**run | {"sample": Sample(**run["sample"])}) for run in fields["runs"]]
+        return Results(Setup(**fields["setup"]), fields["notes"], runs)
+
+    def is_trial(self) -> bool:
+        """The tiny form cannot warm Kafka. Its runs count all the same, so that it tries the tables."""
+        return self.setup.form == "tiny"
+
+    def samples(self, side: str, brokers: int, load: Load) -> dict[int, Sample]:
+        """By round."""
+        return {run.round: run.sample for run in self.runs if (run.side, run.brokers, run.load) == (side, brokers, load)}
+
+    def series(self, side: str, brokers: int, figure: Figure) -> dict[int, float]:
+        """A figure by round, without failed and cold runs."""
+        samples = self.samples(side, brokers, LOAD_OF[figure]).items()
+        return {n: s.figures[figure] for n, s in samples if s.failure is None and (self.is_trial() or not s.is_cold())}
+
+    def refusals(self) -> list[str]:
+        """Why these results must not be published."""
+        reasons = []
+        for side, brokers, load in sorted({(run.side, run.brokers, run.load) for run in self.runs}):
+            samples = self.samples(side, brokers, load).values()
+            name = f"{side}, {brokers_text(brokers)}, {load}"
+            reasons += [f"{name}: a run failed: {sample.failure}" for sample in samples if sample.failure is not None]
+            cold = sum(sample.is_cold() for sample in samples)
+            if 2 * cold >= len(samples) and not self.is_trial():
+                reasons.append(f"{name}: cold in {cold} of {len(samples)} runs; give it more time with --warm-up")
+        return reasons
+
+
+def ratio(dividends: dict[int, float], divisors: dict[int, float]) -> Spread | None:
+    """Of the rounds that both have."""
+    return Spread.of([value / divisors[number] for number, value in dividends.items() if number in divisors])
+
+
+def brokers_text(brokers: int) -> str:
+    return {1: "one broker", 3: "three brokers"}[brokers]

@@ -1,0 +1,118 @@
+"""Tests of the decisions and of the Markdown, on made-up results."""
+
+from dataclasses import replace
+from itertools import product
+
+import markdown
+from plan import BROKERS, LOADS, WAYS, best_way, is_warm
+from results import BASELINE, FELIX, FELIX_UDP, KAFKA_DEFAULT, KAFKA_SYNCED, Results, Run, Sample, Setup, Spread, ratio
+from sides import latency_figures, throughput_figures
+
+# MB/s, seconds for a GB, and µs to an ack; with one broker and with three.
+FIGURES = {
+    FELIX: {1: (300, 2, 300), 3: (150, 6, 500)},
+    FELIX_UDP: {1: (180, 5, 300), 3: (90, 13, 500)},
+    BASELINE: {1: (280, 2, 300), 3: (100, 10, 625)},
+    KAFKA_SYNCED: {1: (150, 4, 900), 3: (50, 18, 2500)},
+    KAFKA_DEFAULT: {1: (400, 4, 250), 3: (125, 8, 1000)},
+}
+
+
+def made_up(figures: dict[str, dict[int, tuple[int, int, int]]] = FIGURES) -> Results:
+    runs = []
+    for number, side, brokers, load in product(range(5), figures, BROKERS, LOADS):
+        rate, cpu, ack = figures[side][brokers]
+        measured = throughput_figures(rate * 1e6, cpu) if load == "throughput" else latency_figures(ack * 1000, ack * 3000)
+        runs.append(Run(side, brokers, load, number, Sample(measured, 0.01 if side.startswith("Kafka") else None)))
+    setup = Setup("default", 5, "0.4.0 (0123456789ab)", "0.3.0 (ba9876543210)", "4.4.0", "openjdk 25", "2 cores")
+    return Results(setup, ["a note"], runs)
+
+
+def with_sample(side: str, rounds: set[int], sample: Sample) -> Results:
+    """Replaces runs of single records with three brokers."""
+    results = made_up()
+    runs = [
+        replace(run, sample=sample) if (run.side, run.brokers, run.load) == (side, 3, "latency") and run.round in rounds else run
+        for run in results.runs
+    ]
+    return replace(results, runs=runs)
+
+
+COLD = Sample(latency_figures(50_000_000, 90_000_000), jit_share=0.2)
+
+
+def test_results_survive_their_file() -> None:
+    results = with_sample(FELIX, {1}, Sample(warnings=["busy"], failure="lost"))
+    assert Results.from_json(results.to_json()) == results
+
+
+def test_a_ratio_is_the_median_of_pairs_and_not_the_ratio_of_medians() -> None:
+    assert ratio({0: 10, 1: 20, 2: 90, 3: 1000}, {0: 5, 1: 40, 2: 30, 4: 1}) == Spread(2, 0.5, 3)
+    assert ratio({0: 1}, {1: 1}) is None
+
+
+def test_the_section_has_its_commit_the_promises_and_the_ratios() -> None:
+    section = markdown.section(made_up())
+    assert "Felix 0.4.0 (0123456789ab)" in section
+    assert "Kafka waits for three replicas, Felix for two." in section
+    assert "| **One broker**: MB/s | 300 | 150 | 2.00× (2.00–2.00×) | 400 | **0.75× (0.75–0.75×)** |" in section
+    assert "| ack, µs | 300 | 900 | 0.33× (0.33–0.33×) | 250 | **1.20× (1.20–1.20×)** |" in section
+    assert "| CPU, s/GB | 6.00 | 18.0 | 0.33× (0.33–0.33×) | 8.00 | 0.75× (0.75–0.75×) |" in section
+    assert section.endswith("the bold ratios: as it comes in throughput, UDP throughput and latency.\n")
+
+
+def test_the_section_is_short_even_if_kafka_wins_everywhere() -> None:
+    fast = {1: (900, 1, 100), 3: (900, 1, 100)}
+    section = markdown.section(made_up(FIGURES | {KAFKA_SYNCED: fast, KAFKA_DEFAULT: fast}))
+    assert "with TLS and fsync in throughput, UDP throughput, latency and CPU; as it comes in" in section
+    assert len(section.split()) <= 220
+
+
+def test_the_section_says_if_kafka_wins_nowhere() -> None:
+    section = markdown.section(made_up(FIGURES | {KAFKA_DEFAULT: FIGURES[KAFKA_SYNCED]}))
+    assert section.endswith("Kafka wins in none of these.\n")
+
+
+def test_cold_runs_are_left_out() -> None:
+    results = with_sample(KAFKA_SYNCED, {0, 1}, COLD)
+    assert results.refusals() == []
+    assert markdown.section(results) == markdown.section(made_up())
+    assert "| Kafka with TLS and fsync, three brokers, latency | 1.00 (1.00–20.0) | 2 |" in markdown.report(results)
+
+
+def test_no_figure_is_published_if_kafka_was_mostly_cold() -> None:
+    section = markdown.section(with_sample(KAFKA_SYNCED, {0, 1, 4}, COLD))
+    assert "Kafka with TLS and fsync, three brokers, latency: cold in 3 of 5 runs" in section
+    assert "|" not in section
+
+
+def test_no_figure_is_published_after_one_failed_run() -> None:
+    results = with_sample(FELIX, {2}, Sample(failure="a record is lost"))
+    assert "|" not in markdown.section(results)
+    assert "Felix over TCP, three brokers, latency: a run failed: a record is lost" in markdown.report(results)
+
+
+def test_the_tiny_form_shows_cold_runs_and_says_that_they_mean_nothing() -> None:
+    results = with_sample(KAFKA_SYNCED, set(range(5)), COLD)
+    section = markdown.section(replace(results, setup=replace(results.setup, form="tiny")))
+    assert "mean nothing" in section
+    assert "| ack, µs | 500 | 50,000 |" in section
+
+
+def test_a_baseline_adds_the_targets() -> None:
+    results = made_up()
+    rows = markdown.targets_table(results).splitlines()[2:]
+    medians = [[cell.split("×")[0] for cell in row.split(" | ")[1:3]] for row in rows]
+    assert medians == [["5.00", "3.00"], ["1.00", "1.50"], ["2.00", "3.00"], ["0.80", "1.20"], ["0.70", "0.75"], ["1.00", "0.80"]]
+    assert "| Target |" in markdown.report(results)
+    assert "| Target |" not in markdown.report(replace(results, setup=replace(results.setup, baseline=None)))
+
+
+def test_one_quiet_cycle_does_not_end_the_warm_up() -> None:
+    assert not is_warm([0.01])
+    assert not is_warm([0.01, 0.3, 0.01])
+    assert is_warm([0.3, 0.02, 0.01])
+
+
+def test_one_lucky_try_does_not_choose_the_way() -> None:
+    assert best_way({WAYS[0]: [100, 100, 900], WAYS[1]: [200, 200, 200]}) == WAYS[1]
