@@ -218,6 +218,7 @@ def memory() -> list[Panel]:
 
 
 def network() -> list[Panel]:
+    over_udp = by_pod(of_brokers("felix_peer_transport", 'transport="udp"'), "peer", aggregation="max")
     return [
         graph(
             "UDP packets dropped",
@@ -251,6 +252,16 @@ def network() -> list[Panel]:
             "Smallest and largest UDP payload over the open connections; 0 without any.",
             {"{{stat}} " + POD: value_of("felix_quic_mtu_bytes", "stat")},
             units.BytesIEC,
+        ),
+        graph(
+            "Replication over UDP",
+            "Peers that get records over UDP, which is slower, and times that TCP to a peer failed or stalled. If peers stay, open "
+            "TCP port 5001 between the brokers.",
+            {
+                # A broker without peers shows 0.
+                "peers " + POD: f"{by_pod(over_udp)} or 0 * {value_of('felix_peer_tcp_fallbacks_total')}",
+                "fallbacks " + POD: increase_of("felix_peer_tcp_fallbacks_total"),
+            },
         ),
     ]
 

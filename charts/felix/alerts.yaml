@@ -60,6 +60,16 @@ groups:
           runbook_url: docs/src/alerts.md#felixshardswithoutleader
           summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has {{ $value }} quorum shards without a leader
           description: They have no majority, or one broker is cut off from it. The condition BrokersConnected says who is missing.
+      # Peers of 0.3.0 count too, so the alert waits for longer than most upgrades take.
+      - alert: FelixReplicationOverUdp
+        expr: count by (namespace, felix_cluster) (label_replace(felix_peer_transport{transport="udp"} == 1, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))
+        for: 30m
+        labels:
+          severity: info
+        annotations:
+          runbook_url: docs/src/alerts.md#felixreplicationoverudp
+          summary: Brokers of FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} replicate over UDP on {{ $value }} links
+          description: That takes more processor time. Its condition ReplicatesOverTcp names the pods; let them reach each other at TCP port 5001.
       - alert: FelixStreamsNotReady
         expr: max by (namespace, felix_cluster) (felix_cluster_streams{ready="false",felix_cluster!=""} or label_replace(felix_cluster_streams{ready="false",felix_cluster=""}, "felix_cluster", "$1", "cluster", "(.+)")) > 0
         for: 15m
@@ -71,7 +81,7 @@ groups:
           description: The condition Ready of each says why and what to do.
       # Left out are the conditions that other alerts cover, and the reasons that are intended or pass by themselves.
       - alert: FelixConditionFalse
-        expr: count by (namespace, felix_cluster, kind, condition) (felix_resource_condition{status="False",kind!="FelixBenchmark",condition!~"Ready|Available|Progressing|StorageBound|BrokersConnected|ShardsReplicated|StorageWritable|LogsIntact|RecordsKept|AuthenticationApplied|CaReplaced",reason!~"Expired|Unlimited|Moving|WaitingForClients"})
+        expr: count by (namespace, felix_cluster, kind, condition) (felix_resource_condition{status="False",kind!="FelixBenchmark",condition!~"Ready|Available|Progressing|StorageBound|BrokersConnected|ShardsReplicated|ReplicatesOverTcp|StorageWritable|LogsIntact|RecordsKept|AuthenticationApplied|CaReplaced",reason!~"Expired|Unlimited|Moving|WaitingForClients"})
         for: 15m
         labels:
           severity: warning
