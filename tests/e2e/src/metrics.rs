@@ -57,6 +57,18 @@ impl Samples {
             .map(|sample| sample.value)
             .sum()
     }
+
+    /// The number of peers to which a broker sends records over `tcp`, or over `udp`.
+    #[must_use]
+    pub fn peers_over(&self, transport: &str) -> usize {
+        let links = self
+            .0
+            .iter()
+            .filter(|sample| sample.name == "felix_peer_transport" && sample.value > 0.0);
+        links
+            .filter(|link| link.labels.get("transport").is_some_and(|used| used == transport))
+            .count()
+    }
 }
 
 fn sample(line: &str) -> Option<Sample> {

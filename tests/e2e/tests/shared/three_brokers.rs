@@ -1,11 +1,12 @@
 //! One broker grows to three, and a client that knows one address finds the leaders of 64 shards. Then, under a load whose
-//! history is checked, brokers are killed, evicted, upgraded and scaled, and one loses its volume. The workers of a consumer group
-//! are scaled and rolled before the upgrade, and work on through it. Needs `dev/kube` (FELIX_KUBE names it).
+//! history is checked, their TCP port is blocked, brokers are killed, evicted, upgraded and scaled, and one loses its volume. The
+//! workers of a consumer group are scaled and rolled before the upgrade, and work on through it. Needs `dev/kube` (FELIX_KUBE names it).
 //!
 //! `IMAGE_CHANGES=10` asks for the long form, which must run alone: it limits the pauses, drains a node, and scales a second time.
 
 mod members;
 mod restarts;
+mod transport;
 mod workers;
 
 use std::time::Duration;
@@ -82,9 +83,16 @@ async fn maintain(
         rounds.map_or(LIGHT, |_| Pace::default().interval),
     )
     .await?;
+    transport::uses_tcp(space, prometheus, &quorum).await?;
+    transport::falls_back(space, prometheus, &quorum, rounds.is_some())
+        .await
+        .context("a blocked TCP port")?;
     killed(space, prometheus, &quorum)
         .await
         .context("killed brokers")?;
+    transport::uses_tcp(space, prometheus, &quorum)
+        .await
+        .context("new pods")?;
     let mut pauses = None;
     if let Some(rounds) = rounds {
         pauses = Some(restarts::measure_image_changes(space, &quorum, rounds).await?);
