@@ -1,10 +1,12 @@
 //! Quorum shards under load go on when a broker is killed, a node is killed, or a node is cut off, also without operator and API
 //! server. Needs `dev/kube` (FELIX_KUBE names it).
 //!
-//! The short form has each case once, with 48 shards. The long form has 1,000 shards and holds the brokers to the promised time:
-//! `dev/measure/failover` sets FAILOVER_ROUNDS, and names its cases in FAILOVER_CASES.
+//! The short form has six cases once, with 48 shards. The long form has 1,000 shards and holds the brokers to the promised time:
+//! `dev/measure/failover` sets FAILOVER_ROUNDS, and names its cases in FAILOVER_CASES. Only it has the cases in which a firewall drops
+//! packets between the brokers.
 
 mod brokers;
+mod firewall;
 mod zones;
 
 use std::{
@@ -30,6 +32,12 @@ enum Fault {
     BrokerKilled,
     NodeKilled,
     CutOff,
+    /// A broker has only UDP to its peers, so no leader needs to change.
+    TcpCut,
+    /// A broker has only TCP to its peers, which carries no heartbeats.
+    UdpCut,
+    /// A broker is killed while 1 % of the packets between all brokers are lost.
+    KilledWithLoss,
 }
 
 /// What happens to the API server. Unless it runs, the operator is stopped, too.
@@ -52,6 +60,13 @@ const CASES: [Case; 6] = [
     ("node-killed-alone", Fault::NodeKilled, Api::Paused),
     ("broker-killed-alone", Fault::BrokerKilled, Api::Stopped),
     ("cut-off-alone", Fault::CutOff, Api::Stopped),
+];
+
+/// They run only if FAILOVER_CASES names them, and before the others.
+const FIREWALL_CASES: [Case; 3] = [
+    ("tcp-cut", Fault::TcpCut, Api::Runs),
+    ("udp-cut", Fault::UdpCut, Api::Runs),
+    ("lossy", Fault::KilledWithLoss, Api::Runs),
 ];
 
 #[test]
@@ -101,12 +116,14 @@ fn chosen_cases() -> Result<Vec<Case>> {
     let Ok(names) = env::var("FAILOVER_CASES") else {
         return Ok(CASES.to_vec());
     };
-    let (names, all) = (Vec::from_iter(names.split(',')), CASES.map(|case| case.0));
+    let cases = FIREWALL_CASES.into_iter().chain(CASES);
+    let names = Vec::from_iter(names.split(','));
+    let all = Vec::from_iter(cases.clone().map(|case| case.0));
     ensure!(
         names.iter().all(|name| all.contains(name)),
         "FAILOVER_CASES has {names:?}; choose from {all:?}"
     );
-    Ok(CASES.into_iter().filter(|case| names.contains(&case.0)).collect())
+    Ok(cases.filter(|case| names.contains(&case.0)).collect())
 }
 
 async fn start(space: &Space, streams: usize, shards: usize) -> Result<(Brokers<'_>, Load)> {
@@ -223,16 +240,45 @@ impl Trial<'_> {
         if self.api == Api::Paused {
             kube(&["pause", "kube-apiserver"]).await?;
         }
+        let failovers = self.prepare(fault).await?;
         let command = match fault {
-            Fault::BrokerKilled => self.brokers.command_to_kill(&node).await?,
+            Fault::BrokerKilled | Fault::KilledWithLoss => self.brokers.command_to_kill(&node).await?,
             Fault::NodeKilled => format!("kill-node {node}"),
             Fault::CutOff => format!("cut-node {node}"),
+            Fault::TcpCut => firewall::command_to_cut(&node, "tcp"),
+            Fault::UdpCut => firewall::command_to_cut(&node, "udp"),
         };
         self.load.count_pauses_from_now();
         kube(&Vec::from_iter(command.split(' '))).await?;
         self.load.until_acks().await?;
         self.load.until_read().await?;
-        Ok(self.load.take_pauses().into_values().collect())
+        let pauses = self.load.take_pauses().into_values().collect();
+        if let Some(before) = failovers {
+            self.brokers.until_over("udp", self.node).await?;
+            let after = self.brokers.failovers().await?;
+            ensure!(
+                after == before,
+                "the failovers went from {before} to {after}, although UDP works"
+            );
+        }
+        Ok(pauses)
+    }
+
+    /// Returns the number of failovers so far, if the fault must cause none.
+    async fn prepare(&self, fault: Fault) -> Result<Option<u64>> {
+        // After the last round, links may not have returned to TCP yet.
+        if FIREWALL_CASES.iter().any(|case| case.1 == fault) {
+            for node in 1..=3 {
+                self.brokers.until_over("tcp", node).await?;
+            }
+        }
+        if fault == Fault::KilledWithLoss {
+            firewall::lose_packets().await?;
+        }
+        if fault == Fault::TcpCut {
+            return self.brokers.failovers().await.map(Some);
+        }
+        Ok(None)
     }
 
     async fn mend(&mut self, fault: Fault) -> Result<()> {
@@ -247,6 +293,7 @@ impl Trial<'_> {
                 self.brokers.find_addresses().await
             }
             Fault::CutOff => kube(&["join-node", &node]).await,
+            Fault::TcpCut | Fault::UdpCut | Fault::KilledWithLoss => firewall::clear().await,
         }
     }
 }

@@ -95,6 +95,26 @@ impl<'a> Brokers<'a> {
         .await
     }
 
+    /// Waits until the broker on a node sends records to both its peers over this transport.
+    pub(super) async fn until_over(&self, transport: &str, node: usize) -> Result<()> {
+        let what = format!("the broker on node {node} has two links over {transport}");
+        poll(&what, USUAL, async || {
+            let links = scrape(&self.addresses[node - 1]).await?.peers_over(transport);
+            Ok((links == 2).then_some(()))
+        })
+        .await
+    }
+
+    /// The number of failovers that the running brokers have counted.
+    pub(super) async fn failovers(&self) -> Result<u64> {
+        let mut count = 0;
+        for address in &self.addresses {
+            let counted = scrape(address).await?.value("felix_failovers_total", &[]);
+            count += counted.context("a broker does not count failovers")? as u64;
+        }
+        Ok(count)
+    }
+
     /// The arguments with which `dev/kube` sends SIGKILL to the broker on a node.
     pub(super) async fn command_to_kill(&self, node: &str) -> Result<String> {
         let ctr = format!("ctr -a /run/felix-kube/node-{node}/containerd.sock -n k8s.io");
