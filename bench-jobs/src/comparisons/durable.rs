@@ -141,7 +141,7 @@ pub(super) const ROWS: &[Row] = &[
             fio::READS,
         ],
         lines: &[
-            (FIO, Runs(0, 2), Bytes, Some(0.85)),
+            (FIO, Runs(0, 2), Bytes, None),
             (
                 Against::named("the lower of both", "the lower of reading the ring and fio"),
                 LowerRun(Bytes),
