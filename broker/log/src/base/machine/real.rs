@@ -35,6 +35,11 @@ impl Machine for RealMachine {
             .truncate(access == Access::Create)
             .mode(0o600)
             .open(path)?;
+        // Readers scan forwards, and this doubles the kernel's read-ahead. An error is ignored: reads are then only slower.
+        #[cfg(target_os = "linux")]
+        if access == Access::Read {
+            rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::Sequential).ok();
+        }
         Ok(Arc::new(file))
     }
 
