@@ -2,10 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use bytes::BytesMut;
 use felix_broker::{EmbeddedBroker, StreamClass};
 use felix_client::{
     Client, ErrorCode, ErrorKind, GroupBuilder, GroupEvent, Member, PublishError, Record, Requester, Start,
 };
+use felix_wire::{Frame, OpenRequest, take_frame};
 use futures::future::join_all;
 use tokio::task::JoinSet;
 
@@ -13,6 +15,7 @@ use crate::{
     groups::workers::{member_of, next_job, open},
     support::{
         STREAM, TIMEOUT, broker_with, client_of, next_number, number_of, numbered, publish, until_metric,
+        wire::{batch, greeted, open_publish, opened_by, responses},
         within,
     },
 };
@@ -83,6 +86,45 @@ async fn each_request_gets_its_own_reply() {
         assert_echoed(&other, 500..1000, 64)
     );
     assert_echoed(&one, 0..3, 1 << 20).await;
+}
+
+#[tokio::test]
+async fn an_ack_shares_a_packet_with_a_quick_reply_and_does_not_wait_for_a_slow_one() {
+    let (broker, client) = start(1).await;
+    let member = open(responder(&client)).await;
+    let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
+    let Frame::OpenPublish(publish) = open_publish(7) else {
+        panic!()
+    };
+    let timeout_ms = u32::MAX;
+    let request = Frame::OpenRequest(OpenRequest { timeout_ms, publish });
+    let (mut send, mut recv) = opened_by(&connection, request).await;
+    // On a busy machine, some replies are too slow.
+    let mut sequence = 0;
+    within(async {
+        let mut reads = 0;
+        while reads != 1 {
+            send.write_all(&batch(7, sequence, b"?")).await.unwrap();
+            next_job(&member).await.reply("!").unwrap();
+            let (mut bytes, mut frames) = (BytesMut::new(), Vec::new());
+            (reads, sequence) = (0, sequence + 1);
+            while frames.len() < 2 {
+                // A chunk is the data of one packet.
+                bytes.extend(recv.read_chunk(usize::MAX, true).await.unwrap().unwrap().bytes);
+                reads += 1;
+                while let Some((kind, body)) = take_frame(&mut bytes, 1 << 10).unwrap() {
+                    frames.push(Frame::decode(kind, body).unwrap());
+                }
+            }
+            assert!(
+                matches!(frames[..], [Frame::Acks(_), Frame::Reply(_)]),
+                "{frames:?}"
+            );
+        }
+    })
+    .await;
+    within(send.write_all(&batch(7, sequence, b"?"))).await.unwrap();
+    assert_eq!(responses(&mut recv, 1).await, [Ok(sequence)]);
 }
 
 #[tokio::test]

@@ -277,7 +277,7 @@ impl Publisher {
                             }
                         }
                         // Nothing more can be read at once, so the gathered acks are sent in one frame.
-                        () = pending.yield_to_deliveries(), if pending.are_gathered() => self.write(send, pending).await?,
+                        () = pending.are_due(), if pending.are_gathered() => self.write(send, pending).await?,
                     }
                 }
             };
@@ -359,6 +359,10 @@ impl Publisher {
             }
         };
         pending.expect(sent, &self.context.metrics);
+        if pending.waits_for_reply() {
+            // The responder's time must not look like that of a slow broker.
+            self.observe_ack_time(pending);
+        }
     }
 
     /// Validates a batch and offers it to the shard until that has decided. Returns the records and bytes to count as stored if it

@@ -9,10 +9,10 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use felix_quic::SendStream;
 use felix_wire::{AckEntry, Acks, ErrorCode, Frame, MAX_ACKS_PER_FRAME, MAX_UNACKED_BATCHES};
-use tokio::time;
+use tokio::time::{self, Instant};
 
 use super::{
     Publisher,
@@ -25,7 +25,6 @@ use crate::{
         shutdown::Phase,
     },
     clients::{
-        refusal::encode,
         stall_timeout::{StallOutcome, StallTimeout},
         write_slots::WriteQueue,
     },
@@ -62,6 +61,10 @@ pub(super) struct PendingAcks {
     oldest_read_at: Option<u64>,
     /// Bytes that these batches have added to the shard.
     stored: usize,
+    /// How long the next ack may wait for the reply to its request. Only the first request after a reply has this.
+    may_wait: Option<Duration>,
+    /// Until when the gathered ack waits for its reply.
+    waits_until: Option<Instant>,
     counters: Arc<LaneCounters>,
 }
 
@@ -73,6 +76,8 @@ impl PendingAcks {
             matched: 0,
             oldest_read_at: None,
             stored: 0,
+            may_wait: None,
+            waits_until: None,
             counters,
         }
     }
@@ -95,6 +100,37 @@ impl PendingAcks {
     pub(super) fn expect(&mut self, sent: Sent, metrics: &Metrics) {
         self.expected.push_back(sent);
         self.count(metrics);
+        let is_lone = matches!(self.gathered[..], [Ok(_)]) && self.stored < DELIVERED_FIRST;
+        self.waits_until = self
+            .may_wait
+            .take()
+            .filter(|_| is_lone)
+            .map(|wait| Instant::now() + wait);
+    }
+
+    /// Lets the ack of the next batch wait this long for a reply, if it is a small one. A further batch ends the wait.
+    pub(super) const fn let_next_wait(&mut self, wait: Duration) {
+        self.may_wait = Some(wait);
+    }
+
+    pub(super) const fn waits_for_reply(&self) -> bool {
+        self.waits_until.is_some()
+    }
+
+    /// Removes the gathered acks, and encodes them in as many frames as they need.
+    pub(super) fn encode(&mut self) -> BytesMut {
+        let (acks, mut bytes) = (&mut self.gathered, BytesMut::new());
+        while !acks.is_empty() {
+            let frame = Frame::Acks(Acks::take_from(acks));
+            frame.encode(&mut bytes);
+            if let (Frame::Acks(encoded), true) = (frame, acks.is_empty()) {
+                // Reuses the allocation.
+                *acks = encoded.into_entries();
+                acks.clear();
+            }
+        }
+        (self.matched, self.stored, self.waits_until) = (0, 0, None);
+        bytes
     }
 
     /// Matches new acks with their batches, and counts them in the metrics.
@@ -114,9 +150,21 @@ impl PendingAcks {
         self.matched = self.gathered.len();
     }
 
+    /// Completes when the gathered acks have to be sent.
+    pub(super) fn are_due(&self) -> impl Future<Output = ()> + use<> {
+        let (waits_until, yielded) = (self.waits_until, self.yield_to_deliveries());
+        async move {
+            match waits_until {
+                // Boxed, so that the tasks of other publishers stay small.
+                Some(deadline) => Box::pin(time::sleep_until(deadline)).await,
+                None => yielded.await,
+            }
+        }
+    }
+
     /// Yields once, so that the subscriptions that these batches have woken run before the acks are sent: more clients wait for a
     /// delivery. It does not yield if there is much to deliver, because publishers that wait for acks would send nothing meanwhile.
-    pub(super) fn yield_to_deliveries(&self) -> impl Future<Output = ()> + use<> {
+    fn yield_to_deliveries(&self) -> impl Future<Output = ()> + use<> {
         let mut yields = self.stored < DELIVERED_FIRST;
         // Tokio's `yield_now` would also poll the sockets, which is a system call.
         poll_fn(move |cx| {
@@ -153,29 +201,26 @@ impl Publisher {
         written.map_err(|error| RequestError::new(ErrorCode::ProtocolViolation, error.to_string()))
     }
 
-    /// Writes the gathered acks, in as many frames as they need.
+    /// Writes the gathered acks.
     pub(super) async fn write(
         &self,
         send: &mut SendStream,
         pending: &mut PendingAcks,
     ) -> Result<(), RequestError> {
-        let acks = &mut pending.gathered;
-        while !acks.is_empty() {
-            let frame = Frame::Acks(Acks::take_from(acks));
-            self.write_chunk(send, encode(&frame)).await?;
-            if let (Frame::Acks(written), true) = (frame, acks.is_empty()) {
-                // Reuses the allocation.
-                *acks = written.into_entries();
-                acks.clear();
-            }
+        if pending.are_gathered() {
+            self.write_chunk(send, pending.encode().freeze()).await?;
+            self.observe_ack_time(pending);
         }
-        (pending.matched, pending.stored) = (0, 0);
+        Ok(())
+    }
+
+    /// Counts the time since the oldest batch with a gathered ack was read.
+    pub(super) fn observe_ack_time(&self, pending: &mut PendingAcks) {
         if let Some(read_at) = pending.oldest_read_at.take() {
             self.context
                 .metrics
                 .observe_ack(self.context.clock.now().0.saturating_sub(read_at));
         }
-        Ok(())
     }
 
     /// Waits until the shard has acknowledged all batches, and writes the acks as they come.
@@ -190,9 +235,7 @@ impl Publisher {
             // This is read first, so that the last acks of a former leader are in the mailbox.
             let has_stepped_down = self.shard.has_stepped_down();
             self.empty_mailbox(pending);
-            if pending.are_gathered() {
-                self.write(send, pending).await?;
-            }
+            self.write(send, pending).await?;
             if pending.expected.is_empty() {
                 return Ok(());
             }

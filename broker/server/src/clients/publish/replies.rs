@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use bytes::BytesMut;
 use felix_core::{Answer, Requester};
 use felix_quic::SendStream;
 use felix_wire::{ErrorCode, Frame, RESPONDERS_GROUP, SubscriptionName};
@@ -16,6 +15,12 @@ use crate::{
     },
     clients::connections::{Role, RoleGuard},
 };
+
+/// A client that sends a request after each reply gets ack and reply in one packet, if the reply comes within this time. That also
+/// saves the client's QUIC acknowledgement of the ack.
+const MAX_ACK_WAIT: Duration = Duration::from_millis(50);
+/// An ack waits for at most the requester's timeout divided by this, because a client leaves a QUIC stream whose ack is overdue.
+const ACK_WAIT_DIVISOR: u32 = 8;
 
 /// The state of a publisher whose records are requests.
 pub(super) struct Requests {
@@ -86,24 +91,26 @@ impl Publisher {
         send: &mut SendStream,
         pending: &mut PendingAcks,
     ) -> Result<(), RequestError> {
-        let Some(replies) = self.mailbox.replies() else {
+        let (Some(requests), Some(replies)) = (&self.requests, self.mailbox.replies()) else {
             return Ok(());
         };
-        let mut bytes = BytesMut::new();
-        for answer in replies.begin_write() {
-            match answer {
-                Answer::Reply(reply) => Frame::Reply(reply).encode(&mut bytes),
-                Answer::Shed(shed) => {
-                    self.context.metrics.observe_shed(shed.from.distance_to(shed.to));
-                    Frame::Shed(shed).encode(&mut bytes);
+        let answers = replies.begin_write();
+        if !answers.is_empty() {
+            self.empty_mailbox(pending);
+            let mut bytes = pending.encode();
+            for answer in answers {
+                match answer {
+                    Answer::Reply(reply) => Frame::Reply(reply).encode(&mut bytes),
+                    Answer::Shed(shed) => {
+                        self.context.metrics.observe_shed(shed.from.distance_to(shed.to));
+                        Frame::Shed(shed).encode(&mut bytes);
+                    }
                 }
             }
-        }
-        if !bytes.is_empty() {
-            self.empty_mailbox(pending);
-            self.write(send, pending).await?;
             self.write_chunk(send, bytes.freeze()).await?;
+            self.observe_ack_time(pending);
             replies.finish_write();
+            pending.let_next_wait(MAX_ACK_WAIT.min(requests.requester.timeout / ACK_WAIT_DIVISOR));
         }
         if replies.has_overflowed() {
             return Err(RequestError::new(
