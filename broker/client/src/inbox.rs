@@ -92,12 +92,12 @@ impl Inbox {
         Ok(Taken::Delivery)
     }
 
-    fn take_records(&mut self, deliver: Deliver, cursor: &mut Cursor) -> Result<(), SubscribeError> {
+    fn take_records(&mut self, mut deliver: Deliver, cursor: &mut Cursor) -> Result<(), SubscribeError> {
         cursor.delivered(&deliver).map_err(SubscribeError::damaged)?;
         if deliver.batch.is_empty() {
             return Ok(());
         }
-        let batch = Batch::check(deliver.batch.clone()).map_err(SubscribeError::damaged)?;
+        let batch = Batch::check(std::mem::take(&mut deliver.batch)).map_err(SubscribeError::damaged)?;
         if !batch.is_control() {
             self.reading = Some(ReceivedBatch::new(self.shard, batch, &deliver));
         }
@@ -130,7 +130,7 @@ impl Inbox {
         let Some(reading) = &self.reading else {
             return Ok(None);
         };
-        let is_empty = reading.records().next().transpose()?.is_none();
+        let is_empty = !reading.is_whole() && reading.records().next().transpose()?.is_none();
         let batch = self.reading.take().filter(|_| !is_empty);
         Ok(batch.map(BatchDelivery::Batch))
     }

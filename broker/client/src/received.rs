@@ -115,6 +115,15 @@ impl ReceivedBatch {
         std::iter::from_fn(move || self.selection.read(&mut state).transpose())
     }
 
+    /// Whether all records of the batch belong to the delivery, and none was yielded yet. A batch has at least one.
+    pub(crate) fn is_whole(&self) -> bool {
+        let (state, range) = (&self.state, &self.selection);
+        state.selected.is_none()
+            && state.records.index() == 0
+            && range.from <= range.base
+            && range.to >= range.batch.next_offset()
+    }
+
     /// Returns the next record as an owned value, and advances past it.
     pub(crate) fn take(&mut self) -> Result<Option<Received>, SubscribeError> {
         let record = self.selection.read(&mut self.state)?;

@@ -148,6 +148,7 @@ impl Batch {
     }
 
     /// The producer's part of the header.
+    #[inline]
     pub fn header(&self) -> BatchHeader {
         decode_header(&self.bytes)
     }
@@ -158,11 +159,13 @@ impl Batch {
     }
 
     /// The offset of the first record.
+    #[inline]
     pub fn base_offset(&self) -> Offset {
         base_offset(&self.bytes)
     }
 
     /// The offset after the last one that the batch takes.
+    #[inline]
     pub fn next_offset(&self) -> Offset {
         self.base_offset()
             .plus(u64::from(last_offset_delta(&self.bytes)) + 1)
@@ -174,11 +177,13 @@ impl Batch {
     }
 
     /// How many records there are.
+    #[inline]
     pub fn record_count(&self) -> u32 {
         record_count(&self.bytes)
     }
 
     /// Whether the records are the broker's own, not for subscribers.
+    #[inline]
     pub fn is_control(&self) -> bool {
         is_control(&self.bytes)
     }

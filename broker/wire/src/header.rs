@@ -17,6 +17,11 @@ pub(crate) const BATCH_VERSION: u8 = 1;
 const PAYLOAD_SEED: u32 = u32::from_be_bytes(*b"flxp");
 const HEADER_SEED: u32 = u32::from_be_bytes(*b"flxh");
 
+/// The library checksums up to this many bytes with the processor's CRC instruction alone. For more, it first computes constants.
+const PIECE_BYTES: usize = 256;
+/// Below this length, those constants cost more than they save, so the bytes are checksummed in pieces.
+const SHORT_BYTES: usize = 3 * PIECE_BYTES;
+
 /// Where each field begins. All numbers are little-endian.
 mod at {
     // Written by the producer, never changed.
@@ -216,6 +221,7 @@ fn check_counts(header: &BatchHeader) -> Result<(), BatchError> {
 }
 
 /// Decodes the producer's part of bytes that hold a header.
+#[inline]
 pub(crate) fn decode_header(bytes: &[u8]) -> BatchHeader {
     let attributes = read_u16(bytes, at::ATTRIBUTES);
     BatchHeader {
@@ -272,26 +278,32 @@ pub(crate) fn decode_stamp(bytes: &[u8]) -> Stamp {
     }
 }
 
+#[inline]
 pub(crate) fn base_offset(bytes: &[u8]) -> Offset {
     Offset(read_u64(bytes, at::BASE_OFFSET))
 }
 
+#[inline]
 pub(crate) fn last_offset_delta(bytes: &[u8]) -> u32 {
     read_u32(bytes, at::LAST_OFFSET_DELTA)
 }
 
+#[inline]
 pub(crate) fn append_time(bytes: &[u8]) -> Nanos {
     Nanos(read_u64(bytes, at::APPEND_TIME))
 }
 
+#[inline]
 pub(crate) fn record_count(bytes: &[u8]) -> u32 {
     read_u32(bytes, at::RECORD_COUNT)
 }
 
+#[inline]
 pub(crate) fn attributes(bytes: &[u8]) -> u16 {
     read_u16(bytes, at::ATTRIBUTES)
 }
 
+#[inline]
 pub(crate) fn is_control(bytes: &[u8]) -> bool {
     attributes(bytes) & attribute::CONTROL != 0
 }
@@ -315,7 +327,11 @@ fn checksum<const N: usize>(seed: u32, parts: [&[u8]; N]) -> u32 {
     // The library takes the raw CRC register as its initial value, and a finished checksum is that register inverted.
     let mut digest = Digest::new_with_init_state(CrcAlgorithm::Crc32Iscsi, u64::from(!seed));
     for part in parts {
-        digest.update(part);
+        if part.len() < SHORT_BYTES {
+            part.chunks(PIECE_BYTES).for_each(|piece| digest.update(piece));
+        } else {
+            digest.update(part);
+        }
     }
     digest.finalize() as u32
 }
@@ -326,7 +342,7 @@ fn put<const N: usize>(bytes: &mut [u8], at: usize, value: [u8; N]) {
 
 macro_rules! read_number {
     ($($name:ident -> $type:ty),+) => {
-        $(fn $name(bytes: &[u8], at: usize) -> $type {
+        $(#[inline] fn $name(bytes: &[u8], at: usize) -> $type {
             let mut number = [0; size_of::<$type>()];
             number.copy_from_slice(&bytes[at..at + size_of::<$type>()]);
             <$type>::from_le_bytes(number)
