@@ -18,12 +18,11 @@ use crate::{
     peers::{
         join_error::{JoinError, Source},
         links::Link,
-        port::{LINK_WINDOW, tcp::MAX_THREADS},
+        port::LINK_WINDOW,
         protocol::{
             self, CatalogueMessage, MAX_REQUEST_BYTES, Opening, PeerHello, REQUEST_TIMEOUT, RecordsOpening,
         },
         rejection::{PeerRejection, RejectionCode},
-        replication::TcpRoute,
     },
 };
 
@@ -182,21 +181,6 @@ async fn exchange_hellos(
     Ok((other, connection, send))
 }
 
-fn tcp_route(cluster: &Cluster, to: u64) -> TcpRoute {
-    let (from, catalogue) = (cluster.node_id, cluster.catalogue());
-    // With the members on a ring, each has another distance to each peer, and from each.
-    let is_between = |member: &&u64| member.wrapping_sub(from) < to.wrapping_sub(from);
-    let distance = catalogue.members().keys().filter(is_between).count();
-    TcpRoute {
-        opening: RecordsOpening {
-            from,
-            boot_id: cluster.started.boot_id,
-            to,
-        },
-        first_thread: (distance % MAX_THREADS) as u8,
-    }
-}
-
 async fn run_link(cluster: &Cluster, other: &PeerHello, connection: Connection, mut send: SendStream) {
     let (outbox, mut messages) = mpsc::channel(MAX_OUTBOX);
     let link = Link {
@@ -231,9 +215,13 @@ async fn run_link(cluster: &Cluster, other: &PeerHello, connection: Connection, 
     };
     let replication = async {
         cluster.status.until_serving().await;
-        let route = other.listens_on_tcp.then(|| tcp_route(cluster, node_id));
+        let over_tcp = other.listens_on_tcp.then_some(RecordsOpening {
+            from: cluster.node_id,
+            boot_id: cluster.started.boot_id,
+            to: node_id,
+        });
         let sending =
-            Arc::clone(&cluster.replication).send_over((node_id, peer.clone()), connection.clone(), route);
+            Arc::clone(&cluster.replication).send_over((node_id, peer.clone()), connection.clone(), over_tcp);
         cluster
             .port
             .run(sending)

@@ -31,7 +31,6 @@ use tokio::time;
 use super::{leaders::Leaders, links::Peers, port::tcp::TcpPort};
 use crate::{base::fatal, peers::liveness::Liveness};
 use frames::Frame;
-pub(crate) use over_tcp::TcpRoute;
 pub(crate) use receiving::LinkReader;
 use sending::LinkSender;
 

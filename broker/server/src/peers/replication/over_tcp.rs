@@ -32,13 +32,6 @@ const REPORT_DELAY: Duration = Duration::from_millis(1500);
 const MIN_BACKOFF: Duration = Duration::from_millis(500);
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
-/// How to reach a peer that listens on TCP.
-pub(crate) struct TcpRoute {
-    pub(crate) opening: RecordsOpening,
-    /// The thread of the first connection. It differs between peers, so that even a single shard uses several threads.
-    pub(crate) first_thread: u8,
-}
-
 /// One of a link's TCP connections.
 struct Opened {
     thread: u8,
@@ -46,15 +39,19 @@ struct Opened {
 }
 
 impl ReplicationTransport {
-    /// Keeps the data of a link on TCP whenever that works.
-    pub(super) async fn prefer_tcp(&self, sender: &LinkSender, route: Option<TcpRoute>) -> Infallible {
-        let Some(route) = route else {
+    /// Keeps the data of a link on TCP whenever that works. `opening` is `None` if the peer does not listen there.
+    pub(super) async fn prefer_tcp(
+        &self,
+        sender: &LinkSender,
+        opening: Option<RecordsOpening>,
+    ) -> Infallible {
+        let Some(opening) = opening else {
             sender.lacks_tcp.store(true, Relaxed);
             return std::future::pending().await;
         };
         let (peer, mut backoff) = (&sender.peer_name, MIN_BACKOFF);
         loop {
-            let (error, has_carried) = match self.open_all(sender, &route).await {
+            let (error, has_carried) = match self.open_all(sender, opening).await {
                 Ok(connections) => {
                     if sender.lacks_tcp.swap(false, Relaxed) {
                         tracing::info!(peer, "records go to a peer over TCP again");
@@ -82,13 +79,13 @@ impl ReplicationTransport {
     }
 
     /// Opens one connection after the other, because the peer allows only a few handshakes at a time.
-    async fn open_all(&self, sender: &LinkSender, route: &TcpRoute) -> anyhow::Result<Vec<Opened>> {
+    async fn open_all(&self, sender: &LinkSender, opening: RecordsOpening) -> anyhow::Result<Vec<Opened>> {
         let mut connections = Vec::new();
-        for thread in (route.first_thread..=u8::MAX).take(self.tcp.threads()) {
+        for thread in (sender.first_thread..=u8::MAX).take(self.tcp.threads()) {
             let open = async {
                 let address = sender.connection.remote_address();
                 let (mut stream, mut recv) = self.tcp.connect(address, thread).await?.open_bi().await?;
-                protocol::write(&mut stream, &Opening::Records(route.opening)).await?;
+                protocol::write(&mut stream, &Opening::Records(opening)).await?;
                 protocol::write_frame(&mut stream, vec![0; PROBE_BYTES]).await?;
                 protocol::read::<()>(&mut recv, MAX_REQUEST_BYTES).await?;
                 anyhow::Ok(Opened { thread, stream })

@@ -7,12 +7,12 @@ use arc_swap::ArcSwap;
 use felix_quic::{Connection, SendStream, VarInt};
 use tokio::{sync::Notify, time};
 
-use super::{Kind, ReplicationTransport, TICK, TcpRoute, frames::Frame, outbox::Outbox, queue::Queue};
+use super::{Kind, ReplicationTransport, TICK, frames::Frame, outbox::Outbox, queue::Queue};
 use crate::{
     base::fatal,
     peers::{
         liveness::SILENT_TICKS,
-        protocol::{self, MAX_REQUEST_BYTES, Request},
+        protocol::{self, MAX_REQUEST_BYTES, RecordsOpening, Request},
     },
 };
 
@@ -27,6 +27,8 @@ pub(super) struct LinkSender {
     over_udp: Queue,
     /// The queue of each TCP connection. While there are none, data takes UDP.
     pub(super) over_tcp: ArcSwap<Vec<Arc<Queue>>>,
+    /// The thread of the first TCP connection. It differs between links, so that even a single shard uses several threads.
+    pub(super) first_thread: u8,
     /// Whether data takes UDP for longer than the moment in which a link begins or ends.
     pub(super) lacks_tcp: AtomicBool,
     pub(super) ticked: Notify,
@@ -88,7 +90,7 @@ impl ReplicationTransport {
         self: Arc<Self>,
         (peer, name): (u64, String),
         connection: Connection,
-        route: Option<TcpRoute>,
+        over_tcp: Option<RecordsOpening>,
     ) -> anyhow::Result<()> {
         let mut urgent = self.open(&connection, Kind::Urgent).await?;
         let mut data = self.open(&connection, Kind::Data).await?;
@@ -102,7 +104,7 @@ impl ReplicationTransport {
             error = sender.urgent.write_to(urgent, &self.peers) => error,
             error = sender.over_udp.write_to(data, &self.peers) => error,
             () = self.until_unresponsive(peer, &connection) => anyhow!("the peer does not answer"),
-            never = self.prefer_tcp(sender, route) => match never {},
+            never = self.prefer_tcp(sender, over_tcp) => match never {},
         })
     }
 
@@ -114,16 +116,18 @@ impl ReplicationTransport {
     }
 
     fn register(&self, peer: u64, peer_name: String, connection: Connection) -> Registration<'_> {
+        let mut senders = self.senders.write().unwrap_or_else(fatal::poisoned);
+        let is_free = |thread: &u8| senders.values().all(|other| other.first_thread != *thread);
         let sender = Arc::new(LinkSender {
             peer_name,
             connection,
             urgent: Queue::default(),
             over_udp: Queue::default(),
             over_tcp: ArcSwap::default(),
+            first_thread: (0..u8::MAX).find(is_free).unwrap_or(0),
             lacks_tcp: AtomicBool::new(false),
             ticked: Notify::new(),
         });
-        let mut senders = self.senders.write().unwrap_or_else(fatal::poisoned);
         let claims = Frame::AllClaims(self.leaders.claims(self.node_id));
         sender.add_urgent(|outbox| outbox.push(&claims));
         senders.insert(peer, Arc::clone(&sender));
