@@ -60,6 +60,38 @@ pub(crate) fn status(
     state: &ClusterState,
     now: &str,
 ) -> FelixClusterStatus {
+    let live = state.workload.stateful_set.as_ref();
+    let image = live.and_then(|set| template::image(template::template_of(set)?));
+    // The default image is only stored once a broker was ready with it. Until then, a mistake in the operator's settings can be
+    // corrected there.
+    let is_kept = |default: &String| was_kept(observed) || (image == Some(default) && all_serve(state));
+    let consent = state.loss_consent(&observed.cluster, cluster);
+    FelixClusterStatus {
+        cluster_id: Some(cluster.cluster_id.clone()),
+        image: image.cloned(),
+        default_image: cluster.image.default.clone().filter(is_kept),
+        replicas: count(state.workload.pods.len()),
+        ready_replicas: ready_pods(&state.workload),
+        min_replicas: state.views.min_replicas(cluster),
+        missing_nodes: lost_volumes::missing_nodes(&observed.cluster, cluster, state),
+        broker_claims: consent.broker_claims(&state.views),
+        selector: Some(selector_text(&cluster.names.selector())),
+        address: Some(cluster.names.client_address()),
+        external_address: state.outcomes.external.address.clone(),
+        authentication: authentication::column(observed, cluster, state),
+        ca_namespaces: ca_copies::namespaces(observed, state.outcomes.ca_copies.as_ref()),
+        brokers: state.reports.brokers.clone(),
+        ..with_findings(&observed.cluster, &findings(observed, cluster, state, now), now)
+    }
+}
+
+/// One finding for each condition of a valid cluster.
+fn findings(
+    observed: &Observed,
+    cluster: &ValidatedCluster,
+    state: &ClusterState,
+    now: &str,
+) -> Vec<Finding> {
     let storage = storage_bound(cluster, state);
     let change = template::choose(state.workload.stateful_set.as_ref(), cluster).change;
     let held_back = observed.cluster.spec.paused && change == Change::Wanted;
@@ -114,28 +146,7 @@ pub(crate) fn status(
     findings.extend(ca_copies::finding(observed, state.outcomes.ca_copies.as_ref()));
     findings.extend(state.outcomes.external.finding.clone());
     findings.extend(state.outcomes.budget.clone());
-    let live = state.workload.stateful_set.as_ref();
-    let image = live.and_then(|set| template::image(template::template_of(set)?));
-    // The default image is only stored once a broker was ready with it. Until then, a mistake in the operator's settings can be
-    // corrected there.
-    let is_kept = |default: &String| was_kept(observed) || (image == Some(default) && all_serve(state));
-    FelixClusterStatus {
-        cluster_id: Some(cluster.cluster_id.clone()),
-        image: image.cloned(),
-        default_image: cluster.image.default.clone().filter(is_kept),
-        replicas: count(state.workload.pods.len()),
-        ready_replicas: ready_pods(&state.workload),
-        min_replicas: state.views.min_replicas(cluster),
-        missing_nodes: lost_volumes::missing_nodes(&observed.cluster, cluster, state),
-        broker_claims: consent.broker_claims(&state.views),
-        selector: Some(selector_text(&cluster.names.selector())),
-        address: Some(cluster.names.client_address()),
-        external_address: state.outcomes.external.address.clone(),
-        authentication: authentication::column(observed, cluster, state),
-        ca_namespaces: ca_copies::namespaces(observed, state.outcomes.ca_copies.as_ref()),
-        brokers: state.reports.brokers.clone(),
-        ..with_findings(&observed.cluster, &findings, now)
-    }
+    findings
 }
 
 /// The status of an invalid cluster: the known fields stay, and Ready says why.
