@@ -69,7 +69,12 @@ async fn records_take_udp_without_an_election_while_tcp_stalls_or_is_closed() {
     for fault in [Tcp::Stalls, Tcp::IsClosed] {
         let fallbacks = site.metric(0, FALLBACKS).await;
         cluster.set_tcp(fault);
-        println!("TCP {fault:?}: {:.2?} without acks", longest_pause(&load).await);
+        let pause = longest_pause(&load).await;
+        println!("TCP {fault:?}: {pause:.2?} without acks");
+        assert!(
+            pause < Duration::from_secs(4),
+            "only QUIC's idle timeout has noticed"
+        );
         until_all_links(site, false).await;
         assert!(site.metric(0, FALLBACKS).await >= fallbacks + 2);
         cluster.set_tcp(Tcp::Passes);
