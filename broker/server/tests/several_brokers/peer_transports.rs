@@ -184,3 +184,50 @@ async fn sockets_that_are_silent_slow_or_foreign_are_closed_and_lock_no_peer_out
         () = rejoin => {}
     }
 }
+
+/// The seconds of processor time of each thread that replicates.
+#[cfg(target_os = "linux")]
+fn thread_seconds(site: &Site, number: u8) -> std::collections::BTreeMap<String, f64> {
+    let threads = std::fs::read_dir(format!("/proc/{}/task", site[number].id())).unwrap();
+    let seconds = |thread: std::fs::DirEntry| {
+        let read = |file| std::fs::read_to_string(thread.path().join(file)).ok();
+        let name = read("comm")?.trim().to_owned();
+        let nanos: f64 = read("schedstat")?.split(' ').next()?.parse().ok()?;
+        (name == "felix-peers" || name.starts_with("felix-records")).then_some((name, nanos / 1e9))
+    };
+    threads.flatten().filter_map(seconds).collect()
+}
+
+/// It prints the share of each thread. With `LONG=1` it publishes 1 GB.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn with_16_busy_shards_no_thread_carries_most_of_the_replication() {
+    let mut site = Site::new();
+    site.takes_tcp_ports = false;
+    let site = site.with_three_brokers().await;
+    site.put_stream(0, STREAM, json!({"class": "quorum", "shards": 16}))
+        .await;
+    site.stable_leaders(STREAM).await;
+    until_all_links(&site, true).await;
+    let publisher = publisher(&site[0].client().await, STREAM).await;
+    let before = [0, 1, 2].map(|number| thread_seconds(&site, number));
+    let records = if std::env::var_os("LONG").is_some() {
+        50_000
+    } else {
+        2000
+    };
+    send(&publisher, 0..records, RECORD_BYTES).await;
+    for (number, before) in (0..).zip(before) {
+        let mut used = thread_seconds(&site, number);
+        used.iter_mut()
+            .for_each(|(name, seconds)| *seconds -= before[name]);
+        let all: f64 = used.values().sum();
+        for (name, seconds) in &used {
+            println!(
+                "broker {number}, {name}: {seconds:.2} s, {:.2} of its replication",
+                seconds / all
+            );
+        }
+        assert!(all > 0.0 && used.values().all(|seconds| *seconds <= 0.6 * all));
+    }
+}
