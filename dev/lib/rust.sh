@@ -35,6 +35,16 @@ cargo_auditable_version=0.7.7 # as in images/compile
 need_rust() {
   command -v cargo >/dev/null || fail "Rust is missing: install the stable toolchain (https://rustup.rs)"
   if command -v dpkg-query >/dev/null && ! command -v cc >/dev/null; then need_packages "building Rust" gcc libc6-dev; fi
+  forget_other_checkout
+}
+
+# Checkouts share the cache, and cargo compares only the times of files. It would take another checkout's crates for up to date.
+forget_other_checkout() {
+  local last=$CARGO_TARGET_DIR/last-checkout
+  [ "$(cat "$last" 2>/dev/null)" != "$root" ] || return 0
+  mkdir -p "$CARGO_TARGET_DIR"
+  rm -rf "$CARGO_TARGET_DIR"/{,clippy/}*/.fingerprint/{felix,hello,patterns}-*
+  echo "$root" >"$last"
 }
 
 # Installs libzmq if that is possible, and adds its feature. Needs lib/packages.sh.
