@@ -82,7 +82,7 @@ impl CatalogueService {
         };
         let storage = service.streams.storage();
         storage
-            .start(service.current(), service.streams.broker())
+            .start(&service.current())
             .await
             .map_err(CatalogueError::Logs)?;
         storage

@@ -74,12 +74,28 @@ impl Storage {
     }
 
     /// Takes over the logs of a former process, if there are any.
-    pub(crate) async fn start(self: &Arc<Self>, catalogue: Arc<Catalogue>, broker: u64) -> io::Result<()> {
+    pub(crate) async fn start(self: &Arc<Self>, catalogue: &Catalogue) -> io::Result<()> {
+        let (this, has_logs) = (Arc::clone(self), catalogue.has_logs());
+        spawn_blocking(move || {
+            if has_logs || this.data_dir.join(LOGS).is_dir() {
+                this.open()?;
+            }
+            Ok(())
+        })
+        .await?
+    }
+
+    /// Warns of logs that belong to no stream. The catalogue must be up to date, which the stored one of a cluster need not be.
+    pub(crate) async fn report_unknown(
+        self: &Arc<Self>,
+        catalogue: Arc<Catalogue>,
+        broker: u64,
+    ) -> io::Result<()> {
+        if self.volume().is_none() {
+            return Ok(());
+        }
         let this = Arc::clone(self);
         spawn_blocking(move || {
-            if !catalogue.has_logs() && !this.data_dir.join(LOGS).is_dir() {
-                return Ok(());
-            }
             let live = catalogue
                 .durable_streams()
                 .map(|(_, entry)| (&entry.incarnation, entry.shards.len()));

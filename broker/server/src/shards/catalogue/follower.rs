@@ -57,6 +57,12 @@ impl Follower {
         let was_serving = self.applied.borrow().is_serving;
         let is_serving = was_serving || self.is_registered_in(&catalogue);
         let is_complete = !is_serving || self.apply(&catalogue).await;
+        if is_serving && !was_serving {
+            let (storage, node_id) = (self.streams.storage(), self.streams.broker());
+            if let Err(error) = storage.report_unknown(Arc::clone(&catalogue), node_id).await {
+                tracing::warn!(%error, "the folder of the logs cannot be listed");
+            }
+        }
         if is_serving && !was_serving && self.member.is_some() {
             tracing::info!(
                 brokers = catalogue.members().len(),
@@ -111,7 +117,7 @@ impl Follower {
         let (storage, node_id, prepared) = (self.streams.storage(), self.streams.broker(), member.prepared);
         // The catalogue at the start may have lacked its last change. If all logs are lost too, nothing has opened the volume.
         if prepared > 0 && storage.volume().is_none() {
-            storage.start(Arc::clone(catalogue), node_id).await?;
+            storage.start(catalogue).await?;
         }
         let is_new = |shard: &felix_catalogue::ShardEntry| shard.placed_on(node_id) > Some(prepared);
         let mut version = prepared;
