@@ -57,7 +57,7 @@ pub(crate) fn bind_for_peers(address: SocketAddr) -> Result<(UdpSocket, Option<T
             Err(_) if address.port() == 0 && attempts < PORT_ATTEMPTS => attempts += 1,
             Err(error) => {
                 let error = BindError::new("peer_bind (TCP)", address, error);
-                tracing::warn!(%error, "peers can only send records to this broker over UDP, which is slower");
+                tracing::warn!(%error, "peers can only send records to this broker over UDP, which is slower; free the port and restart this broker");
                 return Ok((socket, None));
             }
         }

@@ -91,7 +91,7 @@ metrics! {
     PEERS_REFUSED = "counter" "felix_peers_refused_total" [""] "Connections to the peer port that were rejected";
     PEER_TRANSPORT = "gauge" "felix_peer_transport" ["peer, transport"]
         "1 for the transport that carries records to a connected peer, tcp or udp, and 0 for the other";
-    TCP_FALLBACKS = "counter" "felix_peer_tcp_fallbacks_total" [""] "Times that TCP to a live peer failed or stalled, and UDP took over";
+    TCP_FALLBACKS = "counter" "felix_peer_tcp_fallbacks_total" [""] "Times that working TCP to a live peer failed or stalled, and UDP took over";
     ABANDONED = "counter" "felix_abandoned_records_total" [""]
         "Upper limit of the records that memory shards took here after they had a new incarnation elsewhere";
     REPLICAS = "gauge" "felix_quorum_copies" [""] "Replicas of quorum shards on this broker";
