@@ -221,7 +221,7 @@ async fn run_link(cluster: &Cluster, other: &PeerHello, connection: Connection, 
             to: node_id,
         });
         let sending =
-            Arc::clone(&cluster.replication).send_over((node_id, peer.clone()), connection.clone(), over_tcp);
+            Arc::clone(&cluster.replication).send_over(node_id, peer.clone(), connection.clone(), over_tcp);
         cluster
             .port
             .run(sending)

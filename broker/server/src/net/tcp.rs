@@ -23,45 +23,61 @@ const PORT_ATTEMPTS: usize = 16;
 /// Adds the TCP listener to the lanes' UDP sockets, as the setting `listen_tcp` says. If the system has chosen their port and it is
 /// taken for TCP, they are replaced.
 pub(crate) fn bind_beside(
-    mut sockets: Vec<UdpSocket>,
+    sockets: Vec<UdpSocket>,
     settings: &Settings,
 ) -> Result<(Vec<UdpSocket>, Option<TcpListener>), BindError> {
-    let mut attempts = 1;
-    loop {
-        let first = sockets.first().filter(|_| settings.listen_tcp != Some(false));
-        let error = match first.map(|socket| listen(socket.local_addr()?)).transpose() {
-            Ok(listener) => return Ok((sockets, listener)),
-            Err(error) => error,
-        };
-        if settings.quic_bind.port() == 0 && attempts < PORT_ATTEMPTS {
-            attempts += 1;
-            sockets = udp::bind(settings.quic_bind, lanes::bounded(sockets.len()))?;
-            continue;
-        }
-        let error = BindError::new("quic_bind (TCP)", settings.quic_bind, error);
-        if settings.listen_tcp == Some(true) {
-            return Err(error);
-        }
-        tracing::warn!(%error, "clients can only connect over UDP; set listen_tcp to false if that is intended");
+    if settings.listen_tcp == Some(false) {
         return Ok((sockets, None));
+    }
+    let (address, lanes) = (settings.quic_bind, lanes::bounded(sockets.len()));
+    let (sockets, listener) = listen_at_same_port(
+        address,
+        sockets,
+        |sockets| sockets.first().map(listen_beside).transpose(),
+        || udp::bind(address, lanes),
+    )?;
+    match listener.map_err(|error| BindError::new("quic_bind (TCP)", address, error)) {
+        Ok(listener) => Ok((sockets, listener)),
+        Err(error) if settings.listen_tcp == Some(true) => Err(error),
+        Err(error) => {
+            tracing::warn!(%error, "clients can only connect over UDP; set listen_tcp to false if that is intended");
+            Ok((sockets, None))
+        }
     }
 }
 
 /// Binds the port for peers. It has no listener if it is taken for TCP.
 pub(crate) fn bind_for_peers(address: SocketAddr) -> Result<(UdpSocket, Option<TcpListener>), BindError> {
+    let bind = || udp::bind_alone("peer_bind", address);
+    let (socket, listener) = listen_at_same_port(address, bind()?, listen_beside, bind)?;
+    let listener = listener.map_err(|error| {
+        let error = BindError::new("peer_bind (TCP)", address, error);
+        tracing::warn!(%error, "peers can only send records to this broker over UDP, which costs more processor time; free the port and restart this broker");
+    });
+    Ok((socket, listener.ok()))
+}
+
+/// Returns the UDP sockets and the last result of `listen`. If `address` leaves the port to the system, a failure is answered with
+/// sockets on another port.
+fn listen_at_same_port<Sockets, Listener>(
+    address: SocketAddr,
+    mut sockets: Sockets,
+    listen: impl Fn(&Sockets) -> io::Result<Listener>,
+    bind_again: impl Fn() -> Result<Sockets, BindError>,
+) -> Result<(Sockets, io::Result<Listener>), BindError> {
     let mut attempts = 1;
     loop {
-        let socket = udp::bind_alone("peer_bind", address)?;
-        match socket.local_addr().and_then(listen) {
-            Ok(listener) => return Ok((socket, Some(listener))),
-            Err(_) if address.port() == 0 && attempts < PORT_ATTEMPTS => attempts += 1,
-            Err(error) => {
-                let error = BindError::new("peer_bind (TCP)", address, error);
-                tracing::warn!(%error, "peers can only send records to this broker over UDP, which is slower; free the port and restart this broker");
-                return Ok((socket, None));
-            }
+        let listener = listen(&sockets);
+        if listener.is_ok() || address.port() != 0 || attempts == PORT_ATTEMPTS {
+            return Ok((sockets, listener));
         }
+        attempts += 1;
+        sockets = bind_again()?;
     }
+}
+
+fn listen_beside(socket: &UdpSocket) -> io::Result<TcpListener> {
+    listen(socket.local_addr()?)
 }
 
 fn listen(address: SocketAddr) -> io::Result<TcpListener> {

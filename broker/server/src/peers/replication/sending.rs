@@ -88,7 +88,8 @@ impl ReplicationTransport {
     /// Sends to a peer from the moment that it serves, until the link fails.
     pub(crate) async fn send_over(
         self: Arc<Self>,
-        (peer, name): (u64, String),
+        peer: u64,
+        name: String,
         connection: Connection,
         over_tcp: Option<RecordsOpening>,
     ) -> anyhow::Result<()> {
