@@ -255,8 +255,8 @@ def network() -> list[Panel]:
         ),
         graph(
             "Replication over UDP",
-            "Peers that get records over UDP, which is slower, and times that TCP to a peer failed or stalled. If peers stay, "
-            "open TCP port 5001 between the brokers.",
+            "Peers that get records over UDP, which costs more processor time, and times that TCP to a peer failed or stalled. "
+            "If peers stay, open TCP port 5001 between the brokers.",
             {
                 # A broker without peers shows 0.
                 "peers " + POD: f"{by_pod(over_udp)} or 0 * {value_of('felix_peer_tcp_fallbacks_total')}",

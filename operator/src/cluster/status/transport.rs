@@ -1,5 +1,5 @@
 //! Computes the condition ReplicatesOverTcp, which only clusters of several brokers have. No other condition depends on it, because
-//! UDP is only slower. Pure.
+//! UDP only costs more processor time. Pure.
 //!
 //! A link also uses UDP for a moment after a restart or a stall. So the condition is Unknown at first, and its transition time
 //! tells a later reconcile how long that has lasted.

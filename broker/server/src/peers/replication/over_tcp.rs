@@ -70,7 +70,7 @@ impl ReplicationTransport {
             if !sender.lacks_tcp.swap(true, Relaxed) {
                 tracing::warn!(
                     peer, address = %sender.connection.remote_address(), error = format!("{error:#}"),
-                    "records go to a peer over UDP, which is slower; if that lasts, let the brokers reach each other at this TCP port"
+                    "records go to a peer over UDP, which costs more processor time; if that lasts, let the brokers reach each other at this TCP port"
                 );
             }
             time::sleep(backoff).await;
