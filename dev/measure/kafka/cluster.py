@@ -83,6 +83,12 @@ class Cluster:
             for brokers in BROKERS:
                 self._client(brokers, ["-mode=create", f"-fsync={self._is_synced}"])
 
+    def end_warm_up(self) -> None:
+        """The topics have small segments until then."""
+        with self._running(max(BROKERS)):
+            for brokers in BROKERS:
+                self._client(brokers, ["-mode=end-warm-up"])
+
     def run(self, brokers: int, load: Load, times: Times, way: Way) -> Window:
         flags = [f"-mode={load}", f"-warmup={times.warmup}s", f"-window={times.window}s", f"-payload={PAYLOAD_BYTES}"]
         flags += [f"-batch-bytes={way.batch_bytes}", f"-in-flight={way.in_flight_bytes}"]

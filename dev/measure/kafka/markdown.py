@@ -132,8 +132,9 @@ def jit_table(results: Results) -> str:
         samples = results.samples(side, brokers, load).values()
         percents = [100 * sample.jit_share for sample in samples if sample.jit_share is not None]
         cold = sum(sample.is_cold() for sample in samples)
-        rows.append([f"{side}, {brokers_text(brokers)}, {load}", spread_text(Spread.of(percents)), str(cold)])
-    return table(["", "JIT, % of the brokers' CPU", f"Cold runs, above {100 * JIT_SHARE_MAX:.0f} %"], rows)
+        repeated = sum(sample.cold_runs_before for sample in samples)
+        rows.append([f"{side}, {brokers_text(brokers)}, {load}", spread_text(Spread.of(percents)), str(cold), str(repeated)])
+    return table(["", "JIT, % of the brokers' CPU", f"Cold runs, above {100 * JIT_SHARE_MAX:.0f} %", "Runs repeated"], rows)
 
 
 def warnings(results: Results) -> list[str]:

@@ -11,15 +11,16 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import replace
+from functools import partial
 from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import markdown
 from cluster import Cluster, Tools
-from plan import BROKERS, FORMS, LOADS, WARM_UP_CYCLE, WAYS, Form, Times, Way, best_way, is_warm
+from plan import BROKERS, FORMS, LOADS, WARM_UP_CYCLE, WAYS, Form, Times, Way, best_way, first_warm, is_warm
 from processes import RunError, output_of
-from results import BASELINE, FELIX, FELIX_UDP, KAFKA_DEFAULT, KAFKA_SYNCED, Results, Run, Sample, Setup, brokers_text
+from results import BASELINE, FELIX, FELIX_UDP, KAFKA_DEFAULT, KAFKA_SYNCED, Load, Results, Run, Sample, Setup, brokers_text
 from sides import FelixSide, KafkaSide, Side
 
 DISK_BYTES = 16 << 30
@@ -84,6 +85,7 @@ def warm_up(name: str, cluster: Cluster, form: Form) -> str:
         windows = [cluster.run(brokers, load, Times(0, seconds), way) for brokers, load, seconds in WARM_UP_CYCLE]
         shares.append(sum(window.jit_seconds for window in windows) / sum(window.cpu_seconds for window in windows))
         say(f"{name}: the JIT has {shares[-1]:.0%} of the processor time")
+    cluster.end_warm_up()
     return f"{name}: after {elapsed():.0f} s of warming up, the JIT had {shares[-1]:.1%} of the processor time."
 
 
@@ -132,21 +134,24 @@ def felix_sides(options: argparse.Namespace, data: Path) -> list[Side]:
     return sides
 
 
+def run_once(side: Side, brokers: int, load: Load, times: Times, data: Path) -> Sample:
+    settle(data)
+    try:
+        return side.measure(brokers, load, times)
+    except RunError as error:
+        say(f"{side.name}, {brokers_text(brokers)}, {load}: {error}")
+        return Sample(failure=str(error))
+
+
 def take_turns(sides: list[Side], form: Form, data: Path) -> Iterator[Run]:
     """A run that fails is kept and not repeated, because that would hide a loss."""
     for number in range(form.rounds):
         say(f"round {number + 1} of {form.rounds}")
         for load, brokers in product(LOADS, BROKERS):
             for side in random.sample(sides, len(sides)):
-                if load not in side.loads:
-                    continue
-                settle(data)
-                try:
-                    sample = side.measure(brokers, load, form.times[load])
-                except RunError as error:
-                    sample = Sample(failure=str(error))
-                    say(f"{side.name}, {brokers_text(brokers)}, {load}: {error}")
-                yield Run(side.name, brokers, load, number, sample)
+                if load in side.loads:
+                    run = partial(run_once, side, brokers, load, form.times[load], data)
+                    yield Run(side.name, brokers, load, number, first_warm(run, form.cold_runs_max))
 
 
 def measure(options: argparse.Namespace) -> Results:

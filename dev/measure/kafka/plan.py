@@ -1,9 +1,10 @@
 """What is measured and for how long, and the decisions on the way. Pure."""
 
 import statistics
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import dataclass, replace
 
-from results import JIT_SHARE_MAX, Load
+from results import JIT_SHARE_MAX, Load, Sample
 
 PAYLOAD_BYTES = 1024
 BROKERS = (1, 3)
@@ -27,12 +28,14 @@ class Form:
     # How often each way is tried, and for how long.
     tries: int
     try_times: Times
+    # So many cold runs of one turn count as further warm-up.
+    cold_runs_max: int
 
 
 FORMS = {
-    "tiny": Form(1, {"throughput": Times(0.5, 1), "latency": Times(0.2, 0.5)}, 0, 1, Times(0, 0.1)),
-    "default": Form(5, {"throughput": Times(0.5, 1.5), "latency": Times(0.3, 0.8)}, 300, 2, Times(0.3, 0.8)),
-    "long": Form(15, {"throughput": Times(1, 5), "latency": Times(0.5, 2)}, 1200, 5, Times(0.5, 2)),
+    "tiny": Form(1, {"throughput": Times(0.5, 1), "latency": Times(0.2, 0.5)}, 0, 1, Times(0, 0.1), 1),
+    "default": Form(5, {"throughput": Times(0.5, 1.5), "latency": Times(0.3, 0.8)}, 300, 2, Times(0.3, 0.8), 5),
+    "long": Form(15, {"throughput": Times(1, 5), "latency": Times(0.5, 2)}, 1200, 5, Times(0.5, 2), 5),
 }
 
 
@@ -60,6 +63,14 @@ WARM_UP_CYCLE: tuple[tuple[int, Load, float], ...] = (
 def is_warm(jit_shares: list[float]) -> bool:
     """By the shares of the cycles so far. One quiet cycle may be chance, and the margin keeps the runs below their limit."""
     return len(jit_shares) >= 2 and max(jit_shares[-2:]) <= JIT_SHARE_MAX / 4
+
+
+def first_warm(run: Callable[[], Sample], cold_runs_max: int) -> Sample:
+    """Even after the warm-up the JIT works in bursts, which may fill a short run. Only its share decides, never a figure."""
+    sample, cold_runs = run(), 0
+    while sample.is_cold() and cold_runs < cold_runs_max:
+        sample, cold_runs = run(), cold_runs + 1
+    return replace(sample, cold_runs_before=cold_runs)
 
 
 def best_way(rates: dict[Way, list[float]]) -> Way:

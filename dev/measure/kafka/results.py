@@ -33,6 +33,8 @@ class Sample:
     jit_share: float | None = None
     warnings: list[str] = field(default_factory=list)
     failure: str | None = None
+    # The runs of the same turn that served as warm-up.
+    cold_runs_before: int = 0
 
     def is_cold(self) -> bool:
         return self.jit_share is not None and self.jit_share > JIT_SHARE_MAX

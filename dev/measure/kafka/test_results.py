@@ -4,7 +4,7 @@ from dataclasses import replace
 from itertools import product
 
 import markdown
-from plan import BROKERS, LOADS, WAYS, best_way, is_warm
+from plan import BROKERS, LOADS, WAYS, best_way, first_warm, is_warm
 from results import BASELINE, FELIX, FELIX_UDP, KAFKA_DEFAULT, KAFKA_SYNCED, Results, Run, Sample, Setup, Spread, ratio
 from sides import latency_figures, throughput_figures
 
@@ -112,6 +112,19 @@ def test_one_quiet_cycle_does_not_end_the_warm_up() -> None:
     assert not is_warm([0.01])
     assert not is_warm([0.01, 0.3, 0.01])
     assert is_warm([0.3, 0.02, 0.01])
+
+
+def test_a_turn_takes_its_first_warm_run_even_if_a_later_one_is_faster() -> None:
+    slow, fast = (Sample(latency_figures(ack, ack), jit_share=0.1) for ack in (9000, 1000))
+    assert first_warm(iter([COLD, COLD, slow, fast]).__next__, 5) == replace(slow, cold_runs_before=2)
+
+
+def test_a_turn_that_stays_cold_ends_and_counts_as_cold() -> None:
+    assert first_warm(iter([COLD] * 3).__next__, 2).is_cold()
+
+
+def test_a_failed_run_is_not_repeated() -> None:
+    assert first_warm(iter([COLD, Sample(failure="lost"), Sample()]).__next__, 5).failure == "lost"
 
 
 def test_one_lucky_try_does_not_choose_the_way() -> None:

@@ -78,6 +78,10 @@ func newConsumer(o options, from int64) *kgo.Client {
 	)
 }
 
+// A log rolls and deletes its segments only after a GiB. When that first happens, the JVM discards the compiled code of appends
+// and reads. With these settings it happens early in the warm-up. The log still keeps more than is ever in flight.
+var warmUpSettings = map[string]int{"segment.bytes": 8 << 20, "retention.bytes": 48 << 20}
+
 // createTopic waits for the brokers. The partition gets the brokers from 1 on, and broker 1 leads it.
 func createTopic(ctx context.Context, o options) {
 	partition := kmsg.NewCreateTopicsRequestTopicReplicaAssignment()
@@ -91,6 +95,9 @@ func createTopic(ctx context.Context, o options) {
 		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: new(fmt.Sprint(value))})
 	}
 	set("min.insync.replicas", o.replicas/2+1)
+	for name, value := range warmUpSettings {
+		set(name, value)
+	}
 	if o.fsync {
 		set("flush.messages", 1)
 	}
@@ -109,6 +116,19 @@ func createTopic(ctx context.Context, o options) {
 		return nil
 	})
 	retry(func() error { return checkInSync(ctx, client, o) })
+}
+
+// endWarmUp gives the topic the segments of server.properties.
+func endWarmUp(ctx context.Context, o options) {
+	topic := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: o.topic}
+	for name := range warmUpSettings {
+		topic.Configs = append(topic.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Op: kmsg.IncrementalAlterConfigOpDelete})
+	}
+	request := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	request.Resources = append(request.Resources, topic)
+	response, err := newClient(o).SeedBrokers()[0].Request(ctx, request)
+	must(err)
+	must(kerr.ErrorForCode(response.(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode))
 }
 
 func retry(try func() error) {

@@ -33,7 +33,7 @@ type options struct {
 
 func readOptions() options {
 	var o options
-	flag.StringVar(&o.mode, "mode", "", "create, throughput or latency")
+	flag.StringVar(&o.mode, "mode", "", "create, end-warm-up, throughput or latency")
 	flag.StringVar(&o.address, "address", "", "the partition's leader")
 	flag.StringVar(&o.ca, "ca", "", "the file of the brokers' CA, for TLS")
 	flag.StringVar(&o.topic, "topic", "", "the topic")
@@ -75,10 +75,12 @@ func main() {
 	switch o.mode {
 	case "create":
 		createTopic(ctx, o)
+	case "end-warm-up":
+		endWarmUp(ctx, o)
 	case "throughput", "latency":
 		result = measure(ctx, o)
 	default:
-		must(fmt.Errorf("-mode is create, throughput or latency, not %q", o.mode))
+		must(fmt.Errorf("-mode is create, end-warm-up, throughput or latency, not %q", o.mode))
 	}
 	must(json.NewEncoder(os.Stdout).Encode(result))
 }
