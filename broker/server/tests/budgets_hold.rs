@@ -688,9 +688,19 @@ async fn subscriptions_that_hold_all_memory_in_unread_writes_are_ended_and_publi
     let broker = broker_of(small, small_ring).await;
     let config = narrow(&broker, 1000);
     let (_endpoint, connection, _control, _answers) = greeted_by(&broker, config).await;
-    // Together they pin more than the share, so the broker has to end some.
+    // Together they pin more than the share, so the broker has to end some once a publisher waits for memory.
     let stalled = stalled_subscriptions(&broker, &connection).await;
-    assert_eq!(first_reset(stalled).await, ErrorCode::Overloaded.to_wire());
+    let good = client_of(&broker).await;
+    let publishing = async {
+        for number in STALLED.. {
+            publish(&good, number..number + 1, LARGE).await;
+        }
+    };
+    tokio::select! {
+        code = first_reset(stalled) => assert_eq!(code, ErrorCode::Overloaded.to_wire()),
+        () = publishing => panic!("the publisher stopped"),
+    }
+    publish(&good, 0..1, LARGE).await;
     broker.shutdown().await;
 }
 
