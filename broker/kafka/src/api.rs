@@ -1,0 +1,59 @@
+//! The table of the APIs that the broker advertises. Only ApiVersions has a version with tagged fields.
+
+use std::ops::RangeInclusive;
+
+macro_rules! apis {
+    ($($name:ident = $code:literal, $versions:expr;)+) => {
+        /// An API that the broker advertises.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+        pub enum ApiKey {
+            $(#[doc = concat!("API key ", $code, ".")] $name,)+
+        }
+
+        impl ApiKey {
+            /// All of them, by ascending key.
+            pub const ALL: &[Self] = &[$(Self::$name),+];
+
+            /// The API with this key, if it is advertised.
+            pub const fn from_code(code: i16) -> Option<Self> {
+                match code {
+                    $($code => Some(Self::$name),)+
+                    _ => None,
+                }
+            }
+
+            /// The key in a request's header.
+            pub const fn code(self) -> i16 {
+                match self {
+                    $(Self::$name => $code,)+
+                }
+            }
+
+            /// Kafka's name, for logs and metrics.
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$name => stringify!($name),)+
+                }
+            }
+
+            /// The advertised versions.
+            pub const fn versions(self) -> RangeInclusive<i16> {
+                match self {
+                    $(Self::$name => $versions,)+
+                }
+            }
+        }
+    };
+}
+
+apis! {
+    // Served from version 3. Without the older ones in the list, librdkafka silently stops compressing.
+    Produce = 0, 0..=8;
+    Fetch = 1, 4..=11;
+    ListOffsets = 2, 1..=5;
+    Metadata = 3, 0..=8;
+    SaslHandshake = 17, 0..=1;
+    ApiVersions = 18, 0..=3;
+    InitProducerId = 22, 0..=1;
+    SaslAuthenticate = 36, 0..=1;
+}

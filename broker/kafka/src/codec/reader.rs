@@ -1,0 +1,157 @@
+//! Reads the fields of a request. Nothing here panics on foreign bytes or allocates from a count.
+
+use bytes::{Buf, Bytes};
+
+/// The most elements of all arrays of one request. An element may take two bytes in a request, and a hundred in memory.
+pub const MAX_ELEMENTS: usize = 16_384;
+
+/// Why a request cannot be read. Kafka's protocol has no answer for this, so the connection is closed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum DecodeError {
+    /// The request is shorter than its fields say.
+    #[error("the request ends inside `{0}`")]
+    Truncated(&'static str),
+    /// A length is negative where null is not allowed.
+    #[error("`{0}` must not be null")]
+    Null(&'static str),
+    /// A string is not UTF-8.
+    #[error("`{0}` is not UTF-8")]
+    NotUtf8(&'static str),
+    /// The arrays exceed [`MAX_ELEMENTS`].
+    #[error("with `{0}`, the request has more than {MAX_ELEMENTS} array elements; send smaller requests")]
+    TooManyElements(&'static str),
+}
+
+/// Takes fields from the front of a request. Each method gets the field's name, for the error.
+#[derive(Debug)]
+pub struct Reader {
+    rest: Bytes,
+    elements_left: usize,
+}
+
+macro_rules! numbers {
+    ($($type:ident),+) => {
+        $(/// A big-endian number.
+        pub fn $type(&mut self, field: &'static str) -> Result<$type, DecodeError> {
+            let (bytes, _) = self.rest.split_first_chunk().ok_or(DecodeError::Truncated(field))?;
+            let number = $type::from_be_bytes(*bytes);
+            self.rest.advance(size_of::<$type>());
+            Ok(number)
+        })+
+    };
+}
+
+impl Reader {
+    /// Reads `request`, which comes without its length.
+    pub fn new(request: Bytes) -> Self {
+        Self {
+            rest: request,
+            elements_left: MAX_ELEMENTS,
+        }
+    }
+
+    numbers!(i8, i16, i32, i64);
+
+    /// A byte; all but 0 is true.
+    pub fn bool(&mut self, field: &'static str) -> Result<bool, DecodeError> {
+        Ok(self.i8(field)? != 0)
+    }
+
+    /// A string with a length of 16 bits.
+    pub fn string(&mut self, field: &'static str) -> Result<String, DecodeError> {
+        self.nullable_string(field)?.ok_or(DecodeError::Null(field))
+    }
+
+    /// A string, or `None` for a negative length.
+    pub fn nullable_string(&mut self, field: &'static str) -> Result<Option<String>, DecodeError> {
+        let length = self.i16(field)?;
+        let Some(bytes) = self.take(field, length.into())? else {
+            return Ok(None);
+        };
+        let text = str::from_utf8(&bytes).map_err(|_| DecodeError::NotUtf8(field))?;
+        Ok(Some(text.to_owned()))
+    }
+
+    /// Bytes with a length of 32 bits. They share the request's memory, so copy what outlives the request.
+    pub fn bytes(&mut self, field: &'static str) -> Result<Bytes, DecodeError> {
+        self.nullable_bytes(field)?.ok_or(DecodeError::Null(field))
+    }
+
+    /// Bytes, or `None` for a negative length.
+    pub fn nullable_bytes(&mut self, field: &'static str) -> Result<Option<Bytes>, DecodeError> {
+        let length = self.i32(field)?;
+        self.take(field, length)
+    }
+
+    /// An array with a count of 32 bits, whose elements `element` reads.
+    pub fn array<T>(
+        &mut self,
+        field: &'static str,
+        element: impl FnMut(&mut Self) -> Result<T, DecodeError>,
+    ) -> Result<Vec<T>, DecodeError> {
+        self.nullable_array(field, element)?
+            .ok_or(DecodeError::Null(field))
+    }
+
+    /// An array, or `None` for a negative count.
+    pub fn nullable_array<T>(
+        &mut self,
+        field: &'static str,
+        mut element: impl FnMut(&mut Self) -> Result<T, DecodeError>,
+    ) -> Result<Option<Vec<T>>, DecodeError> {
+        let Ok(count) = usize::try_from(self.i32(field)?) else {
+            return Ok(None);
+        };
+        if count > self.rest.len() {
+            return Err(DecodeError::Truncated(field));
+        }
+        self.elements_left = self
+            .elements_left
+            .checked_sub(count)
+            .ok_or(DecodeError::TooManyElements(field))?;
+        let mut elements = Vec::with_capacity(count);
+        for _ in 0..count {
+            elements.push(element(self)?);
+        }
+        Ok(Some(elements))
+    }
+
+    /// How many array elements have been read.
+    pub fn elements(&self) -> usize {
+        MAX_ELEMENTS - self.elements_left
+    }
+
+    fn take(&mut self, field: &'static str, length: i32) -> Result<Option<Bytes>, DecodeError> {
+        match usize::try_from(length) {
+            Err(_) => Ok(None),
+            Ok(length) if length > self.rest.len() => Err(DecodeError::Truncated(field)),
+            Ok(length) => Ok(Some(self.rest.split_to(length))),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn numbers(count: i32, present: usize) -> Vec<u8> {
+        [&count.to_be_bytes()[..], &vec![7; present]].concat()
+    }
+
+    #[test]
+    fn a_count_beyond_the_request_is_refused() {
+        let mut reader = Reader::new(numbers(i32::MAX, 3).into());
+        assert_eq!(reader.array("a", |r| r.i8("b")), Err(DecodeError::Truncated("a")));
+    }
+
+    #[test]
+    fn all_arrays_of_a_request_share_one_limit() {
+        let most = numbers(MAX_ELEMENTS.try_into().unwrap(), MAX_ELEMENTS);
+        let mut reader = Reader::new([most, numbers(1, 1)].concat().into());
+        assert_eq!(reader.array("a", |r| r.i8("b")).unwrap().len(), MAX_ELEMENTS);
+        assert_eq!(
+            reader.array("c", |r| r.i8("d")),
+            Err(DecodeError::TooManyElements("c"))
+        );
+    }
+}

@@ -1,0 +1,15 @@
+//! Kafka's protocol as values, and its records as Felix's. The crate has no IO and no clock.
+//!
+//! A request is a length, a [`RequestHeader`] and a body. Each API has a module in [`messages`], with a type that implements
+//! [`Decode`] for its request and one that implements [`Encode`] for its response. [`ApiKey`] lists the APIs and their versions.
+
+mod api;
+mod codec;
+mod error_code;
+mod header;
+pub mod messages;
+
+pub use api::ApiKey;
+pub use codec::{Decode, DecodeError, Encode, MAX_ELEMENTS, Reader, Writer};
+pub use error_code::ErrorCode;
+pub use header::{RequestHeader, encode_response};
