@@ -8,8 +8,17 @@ mod codec;
 mod error_code;
 mod header;
 pub mod messages;
+mod records;
+mod refusal;
+mod sequence;
 
 pub use api::ApiKey;
 pub use codec::{Decode, DecodeError, Encode, MAX_ELEMENTS, Reader, Writer};
 pub use error_code::ErrorCode;
 pub use header::{RequestHeader, encode_response};
+pub use records::{BatchLimits, Converted, NANOS_PER_MILLI, Producer, RecordBatch, append_batch};
+pub use refusal::Refusal;
+pub use sequence::widen_sequence;
+
+/// The leader epoch in every response. With it, clients never ask where an epoch ends: they read only committed records.
+pub const NO_LEADER_EPOCH: i32 = -1;

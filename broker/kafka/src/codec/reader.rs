@@ -2,8 +2,10 @@
 
 use bytes::{Buf, Bytes};
 
-/// The most elements of all arrays of one request. An element may take two bytes in a request, and a hundred in memory.
+/// The most elements of all arrays of one request. An element may take two bytes in a request, and far more in memory.
 pub const MAX_ELEMENTS: usize = 16_384;
+/// The memory of an element, of the broker's work on it, and of its part of the response.
+const ELEMENT_BYTES: usize = 256;
 
 /// Why a request cannot be read. Kafka's protocol has no answer for this, so the connection is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -27,6 +29,7 @@ pub enum DecodeError {
 pub struct Reader {
     rest: Bytes,
     elements_left: usize,
+    string_bytes: usize,
 }
 
 macro_rules! numbers {
@@ -47,6 +50,7 @@ impl Reader {
         Self {
             rest: request,
             elements_left: MAX_ELEMENTS,
+            string_bytes: 0,
         }
     }
 
@@ -69,6 +73,7 @@ impl Reader {
             return Ok(None);
         };
         let text = str::from_utf8(&bytes).map_err(|_| DecodeError::NotUtf8(field))?;
+        self.string_bytes += text.len();
         Ok(Some(text.to_owned()))
     }
 
@@ -116,9 +121,9 @@ impl Reader {
         Ok(Some(elements))
     }
 
-    /// How many array elements have been read.
-    pub fn elements(&self) -> usize {
-        MAX_ELEMENTS - self.elements_left
+    /// About how much memory the fields that were read take, with their part of the response. It leaves out [`Self::bytes`].
+    pub fn memory_bytes(&self) -> usize {
+        (MAX_ELEMENTS - self.elements_left) * ELEMENT_BYTES + 2 * self.string_bytes
     }
 
     fn take(&mut self, field: &'static str, length: i32) -> Result<Option<Bytes>, DecodeError> {

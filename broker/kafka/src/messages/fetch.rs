@@ -1,0 +1,125 @@
+//! Fetch. The broker declines fetch sessions, so each request names all its partitions.
+
+use bytes::Bytes;
+
+use super::Topic;
+use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, Writer};
+
+/// Asks for the records of some partitions.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FetchRequest {
+    /// How long the broker may wait for `min_bytes`.
+    pub max_wait_ms: i32,
+    /// With this many bytes of records, the broker responds at once.
+    pub min_bytes: i32,
+    /// The limit for all partitions. The first batch may exceed it.
+    pub max_bytes: i32,
+    /// Not 0 if the request continues a session, which the client has from another process.
+    pub session_id: i32,
+    /// The partitions.
+    pub topics: Vec<Topic<FetchPartition>>,
+}
+
+/// Where to read one partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FetchPartition {
+    /// The partition.
+    pub index: i32,
+    /// The first offset.
+    pub offset: i64,
+    /// The limit for this partition. The response's first batch may exceed it.
+    pub max_bytes: i32,
+}
+
+impl Decode for FetchRequest {
+    /// The fields after the topics concern sessions and racks, and are not read.
+    fn decode(body: &mut Reader, version: i16) -> Result<Self, DecodeError> {
+        body.i32("replica_id")?;
+        let max_wait_ms = body.i32("max_wait_ms")?;
+        let min_bytes = body.i32("min_bytes")?;
+        let max_bytes = body.i32("max_bytes")?;
+        body.i8("isolation_level")?;
+        let mut session_id = 0;
+        if version >= 7 {
+            session_id = body.i32("session_id")?;
+            // With this epoch or -1, a request is complete and closes its session.
+            if body.i32("session_epoch")? <= 0 {
+                session_id = 0;
+            }
+        }
+        let topics = Topic::decode_all(body, |body| {
+            let index = body.i32("partition")?;
+            if version >= 9 {
+                body.i32("current_leader_epoch")?;
+            }
+            let offset = body.i64("fetch_offset")?;
+            if version >= 5 {
+                body.i64("log_start_offset")?;
+            }
+            let max_bytes = body.i32("partition_max_bytes")?;
+            Ok(FetchPartition {
+                index,
+                offset,
+                max_bytes,
+            })
+        })?;
+        Ok(Self {
+            max_wait_ms,
+            min_bytes,
+            max_bytes,
+            session_id,
+            topics,
+        })
+    }
+}
+
+/// The records of each partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FetchResponse {
+    /// An error of the whole request.
+    pub error: ErrorCode,
+    /// In the order of the request.
+    pub topics: Vec<Topic<Fetched>>,
+}
+
+/// The records of one partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Fetched {
+    /// The partition.
+    pub index: i32,
+    /// With an error there are no records.
+    pub error: ErrorCode,
+    /// The offset after the partition's last record, or -1.
+    pub high_watermark: i64,
+    /// The partition's first offset, or -1.
+    pub log_start_offset: i64,
+    /// What [`append_batch`](crate::append_batch) has written.
+    pub records: Bytes,
+}
+
+impl Encode for FetchResponse {
+    fn encode(&self, out: &mut Writer, version: i16) {
+        out.no_throttle();
+        if version >= 7 {
+            out.error(self.error);
+            // No session.
+            out.i32(0);
+        }
+        Topic::encode_all(&self.topics, out, |out, partition| {
+            out.i32(partition.index);
+            out.error(partition.error);
+            out.i64(partition.high_watermark);
+            // Without transactions, every offset is stable and none is aborted.
+            out.i64(partition.high_watermark);
+            if version >= 5 {
+                out.i64(partition.log_start_offset);
+            }
+            out.empty_array();
+            if version >= 11 {
+                // No preferred replica.
+                out.i32(-1);
+            }
+            out.bytes(&partition.records);
+        });
+    }
+}

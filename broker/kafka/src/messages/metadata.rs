@@ -1,0 +1,128 @@
+//! Metadata.
+
+use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, Writer};
+
+/// Says that the operations which a client may do are not listed.
+const NO_OPERATIONS: i32 = i32::MIN;
+
+/// Asks for the brokers, and for the partitions of topics.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MetadataRequest {
+    /// `None` for all topics.
+    pub topics: Option<Vec<String>>,
+}
+
+impl Decode for MetadataRequest {
+    /// The flags after the topics are not read: no topic is created, and no operations are listed.
+    fn decode(body: &mut Reader, version: i16) -> Result<Self, DecodeError> {
+        let topics = body.nullable_array("topics", |body| body.string("name"))?;
+        Ok(Self {
+            // Version 0 has no null, and asks for all with an empty array.
+            topics: topics.filter(|topics| version > 0 || !topics.is_empty()),
+        })
+    }
+}
+
+/// The brokers and the topics.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MetadataResponse {
+    /// The brokers that a client can reach.
+    pub brokers: Vec<Broker>,
+    /// The cluster's id.
+    pub cluster_id: String,
+    /// The broker to which clients send administrative requests.
+    pub controller_id: i32,
+    /// The topics.
+    pub topics: Vec<TopicMetadata>,
+}
+
+/// Where a broker listens.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Broker {
+    /// Its id.
+    pub node_id: i32,
+    /// A name, or an IP address without brackets.
+    pub host: String,
+    /// Its TCP port.
+    pub port: u16,
+    /// Its zone.
+    pub rack: Option<String>,
+}
+
+/// One topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopicMetadata {
+    /// Its name.
+    pub name: String,
+    /// Its partitions, from 0 on.
+    pub partitions: Result<Vec<PartitionMetadata>, ErrorCode>,
+}
+
+/// The node ids of one partition's brokers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartitionMetadata {
+    /// `None` while it has no leader that a client can reach.
+    pub leader: Option<i32>,
+    /// Those that are up.
+    pub online: Vec<i32>,
+    /// Those that are down.
+    pub offline: Vec<i32>,
+}
+
+impl Encode for MetadataResponse {
+    fn encode(&self, out: &mut Writer, version: i16) {
+        if version >= 3 {
+            out.no_throttle();
+        }
+        out.array(&self.brokers, |out, broker| {
+            out.i32(broker.node_id);
+            out.string(&broker.host);
+            out.i32(broker.port.into());
+            if version >= 1 {
+                out.nullable_string(broker.rack.as_deref());
+            }
+        });
+        if version >= 2 {
+            out.string(&self.cluster_id);
+        }
+        if version >= 1 {
+            out.i32(self.controller_id);
+        }
+        out.array(&self.topics, |out, topic| topic.encode(out, version));
+        if version >= 8 {
+            out.i32(NO_OPERATIONS);
+        }
+    }
+}
+
+impl TopicMetadata {
+    fn encode(&self, out: &mut Writer, version: i16) {
+        out.error(*self.partitions.as_ref().err().unwrap_or(&ErrorCode::None));
+        out.string(&self.name);
+        if version >= 1 {
+            // It is not internal.
+            out.bool(false);
+        }
+        let partitions = self.partitions.as_deref().unwrap_or_default();
+        out.array((0..i32::MAX).zip(partitions), |out, (index, partition)| {
+            out.error(
+                partition
+                    .leader
+                    .map_or(ErrorCode::LeaderNotAvailable, |_| ErrorCode::None),
+            );
+            out.i32(index);
+            out.i32(partition.leader.unwrap_or(-1));
+            if version >= 7 {
+                out.i32(crate::NO_LEADER_EPOCH);
+            }
+            out.array([&partition.online[..], &partition.offline].concat(), Writer::i32);
+            out.array(partition.online.iter().copied(), Writer::i32);
+            if version >= 5 {
+                out.array(partition.offline.iter().copied(), Writer::i32);
+            }
+        });
+        if version >= 8 {
+            out.i32(NO_OPERATIONS);
+        }
+    }
+}

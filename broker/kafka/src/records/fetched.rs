@@ -1,0 +1,87 @@
+//! Turns a stored batch into the one that a consumer gets.
+
+use bytes::BufMut;
+use felix_wire::{Batch, Nanos, Offset, Record, RecordError};
+
+use super::{MAGIC, NANOS_PER_MILLI, at, checksum, varint};
+use crate::NO_LEADER_EPOCH;
+
+/// A record takes at most about this many bytes more than in Felix's format, unless it has many headers.
+const GROWTH_PER_RECORD: usize = 8;
+
+/// Appends the records of `batch` from the offset `from` on as one uncompressed batch, and returns their number. Kafka's offsets are
+/// Felix's plus `base`. Without such records nothing is appended, because some clients cannot read an empty batch.
+pub fn append_batch(out: &mut Vec<u8>, batch: &Batch, from: Offset, base: i64) -> Result<u32, RecordError> {
+    let (start, header) = (out.len(), batch.header());
+    let (base_timestamp, skipped) = (
+        millis(header.first_timestamp),
+        batch.base_offset().distance_to(from),
+    );
+    out.reserve(batch.len() + GROWTH_PER_RECORD * header.record_count as usize);
+    out.put_bytes(0, at::RECORDS);
+    let (mut count, mut first, mut last) = (0, None, 0);
+    for record in batch.records() {
+        let record = record.inspect_err(|_| out.truncate(start))?;
+        if u64::from(record.offset_delta) >= skipped {
+            last = record.offset_delta - *first.get_or_insert(record.offset_delta);
+            put_record(
+                out,
+                &record,
+                last.into(),
+                millis(record.timestamp) - base_timestamp,
+            );
+            count += 1;
+        }
+    }
+    let Some(first) = first else {
+        out.truncate(start);
+        return Ok(0);
+    };
+    let written = &mut out[start..];
+    let length = (written.len() - at::LEADER_EPOCH) as u32;
+    let mut fields = &mut written[..at::RECORDS];
+    fields.put_i64(base.saturating_add_unsigned(batch.base_offset().plus(first.into()).0));
+    fields.put_u32(length);
+    fields.put_i32(NO_LEADER_EPOCH);
+    fields.put_u8(MAGIC);
+    // The checksum follows below, and no attribute is set.
+    fields.put_bytes(0, at::LAST_OFFSET_DELTA - at::CHECKSUM);
+    fields.put_u32(last);
+    fields.put_i64(base_timestamp);
+    fields.put_i64(millis(header.max_timestamp));
+    // Producer id, epoch and sequence are all -1.
+    fields.put_bytes(0xff, at::RECORD_COUNT - at::PRODUCER_ID);
+    fields.put_u32(count);
+    let checksum = checksum(written);
+    written[at::CHECKSUM..at::ATTRIBUTES].copy_from_slice(&checksum);
+    Ok(count)
+}
+
+const fn millis(time: Nanos) -> i64 {
+    (time.0 / NANOS_PER_MILLI).cast_signed()
+}
+
+#[inline]
+fn put_record(out: &mut Vec<u8>, record: &Record<'_>, offset_delta: i64, timestamp_delta: i64) {
+    let (value, header_count) = (
+        (!record.deletes).then_some(record.value),
+        record.headers.len() as i64,
+    );
+    let header_parts = || {
+        record
+            .headers
+            .flat_map(|header| [Some(header.name.as_bytes()), Some(header.value)])
+    };
+    let numbers = varint::len(timestamp_delta) + varint::len(offset_delta) + varint::len(header_count);
+    let headers: usize = header_parts().map(varint::bytes_len).sum();
+    let length = 1 + numbers + varint::bytes_len(record.key) + varint::bytes_len(value) + headers;
+    varint::put(out, length as i64);
+    // Records have no attributes.
+    out.put_u8(0);
+    varint::put(out, timestamp_delta);
+    varint::put(out, offset_delta);
+    varint::put_bytes(out, record.key);
+    varint::put_bytes(out, value);
+    varint::put(out, header_count);
+    header_parts().for_each(|part| varint::put_bytes(out, part));
+}

@@ -1,0 +1,236 @@
+//! Checks the batch of a producer, and turns it into one that a shard takes.
+
+use bytes::{Bytes, BytesMut};
+use felix_wire::{
+    BatchBuilder, FRAME_HEAD_LEN, HEADER_LEN, Header, IncomingBatch, MAX_BATCH_RECORDS, MAX_RECORD_HEADERS,
+    Nanos, Origin, PushError, record_fits,
+};
+
+use super::{MAGIC, NANOS_PER_MILLI, at, checksum, compression::decompress, varint};
+use crate::{ErrorCode, Refusal};
+
+/// The bits of the attributes that name the compression.
+const COMPRESSION: u16 = 0b111;
+/// The bits of a transaction's batches and markers.
+const TRANSACTIONAL: u16 = 0b11_0000;
+const NO_TIMESTAMP: i64 = -1;
+
+/// A producer's batch whose header and checksum are good.
+#[derive(Debug)]
+pub struct RecordBatch<'a>(&'a [u8]);
+
+/// What the batch of an idempotent producer says about it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Producer {
+    /// The id from InitProducerId.
+    pub id: u64,
+    /// The producer raises it by itself, and then begins at sequence 0.
+    pub epoch: u16,
+    /// The sequence of the first record; see [`widen_sequence`](crate::widen_sequence).
+    pub sequence: u32,
+}
+
+/// What a stream takes.
+#[derive(Debug, Clone, Copy)]
+pub struct BatchLimits {
+    /// Bytes of a batch without compression, in either format.
+    pub batch_bytes: usize,
+    /// Bytes of a record's key, headers and value.
+    pub record_bytes: usize,
+}
+
+/// A batch in Felix's format.
+#[derive(Debug)]
+pub struct Converted {
+    /// It has passed the checks of [`IncomingBatch::check`].
+    pub batch: IncomingBatch,
+    /// Whether any record has a key.
+    pub has_keys: bool,
+}
+
+struct Record<'a> {
+    timestamp_delta: i64,
+    offset_delta: i64,
+    key: Option<&'a [u8]>,
+    value: Option<&'a [u8]>,
+}
+
+impl<'a> RecordBatch<'a> {
+    /// Reads the records of one partition of a Produce request, which have to be one batch.
+    pub fn check(bytes: &'a [u8]) -> Result<Self, Refusal> {
+        if bytes.get(at::MAGIC).is_some_and(|magic| *magic != MAGIC) {
+            let message = "only record batches of format 2 are taken; use a client for Kafka 0.11 or later";
+            return Err(Refusal::new(ErrorCode::UnsupportedForMessageFormat, message));
+        }
+        let batch = Self(bytes);
+        if bytes.len() < at::RECORDS
+            || u32::from_be_bytes(batch.field(at::LENGTH)) as usize != bytes.len() - at::LEADER_EPOCH
+        {
+            return Err(invalid("the records of a partition have to be exactly one batch"));
+        }
+        if batch.field(at::CHECKSUM) != checksum(bytes) {
+            return Err(Refusal::new(
+                ErrorCode::CorruptMessage,
+                "the batch's checksum does not match",
+            ));
+        }
+        if batch.attributes() & TRANSACTIONAL != 0 {
+            return Err(invalid("Felix has no transactions; remove transactional.id"));
+        }
+        let last_delta = u32::from_be_bytes(batch.field(at::LAST_OFFSET_DELTA));
+        if batch.record_count().checked_sub(1) != Some(last_delta) {
+            return Err(invalid(
+                "the batch is empty, or its count differs from its offsets",
+            ));
+        }
+        if batch.record_count() > MAX_BATCH_RECORDS {
+            let message = format!("a batch has at most {MAX_BATCH_RECORDS} records; lower batch.size");
+            return Err(Refusal::new(ErrorCode::MessageTooLarge, message));
+        }
+        Ok(batch)
+    }
+
+    /// `None` unless the producer is idempotent.
+    pub fn producer(&self) -> Option<Producer> {
+        Some(Producer {
+            id: i64::from_be_bytes(self.field(at::PRODUCER_ID)).try_into().ok()?,
+            epoch: i16::from_be_bytes(self.field(at::PRODUCER_EPOCH))
+                .try_into()
+                .ok()?,
+            sequence: i32::from_be_bytes(self.field(at::BASE_SEQUENCE))
+                .try_into()
+                .ok()?,
+        })
+    }
+
+    /// Whether the conversion may take much longer than the batch's size suggests.
+    pub fn is_compressed(&self) -> bool {
+        self.attributes() & COMPRESSION != 0
+    }
+
+    /// Converts all records, or none. Those without a timestamp get `now`.
+    pub fn convert(&self, origin: Origin, limits: BatchLimits, now: Nanos) -> Result<Converted, Refusal> {
+        let codec = self.attributes() & COMPRESSION;
+        let records = decompress(codec, &self.0[at::RECORDS..], limits.batch_bytes)?;
+        let base_timestamp = i64::from_be_bytes(self.field(at::BASE_TIMESTAMP));
+        let buffer = BytesMut::with_capacity(FRAME_HEAD_LEN + HEADER_LEN + records.len());
+        let mut builder = BatchBuilder::new(buffer, limits.batch_bytes);
+        let (mut rest, mut headers, mut has_keys) = (&records[..], Vec::new(), false);
+        for index in 0..self.record_count() {
+            let record = take_record(&mut rest, &mut headers)
+                .filter(|record| record.offset_delta == i64::from(index))
+                .ok_or_else(|| invalid(format!("record {index} of the batch is malformed")))?;
+            let timestamp = timestamp(base_timestamp.saturating_add(record.timestamp_delta), now)?;
+            push(&mut builder, &record, (&headers, timestamp), limits)?;
+            has_keys |= record.key.is_some();
+        }
+        let sealed = builder.seal(origin).filter(|_| rest.is_empty());
+        let bytes = sealed
+            .ok_or_else(|| invalid("bytes follow the batch's last record"))?
+            .batch();
+        let batch = IncomingBatch::trust(without_slack(bytes)).map_err(|error| invalid(error.to_string()))?;
+        Ok(Converted { batch, has_keys })
+    }
+
+    fn attributes(&self) -> u16 {
+        u16::from_be_bytes(self.field(at::ATTRIBUTES))
+    }
+
+    fn record_count(&self) -> u32 {
+        u32::from_be_bytes(self.field(at::RECORD_COUNT))
+    }
+
+    fn field<const N: usize>(&self, at: usize) -> [u8; N] {
+        self.0[at..].first_chunk().copied().unwrap_or([0; N])
+    }
+}
+
+/// Takes a record from the front, and puts its headers into `headers`: at most one more than Felix takes.
+#[inline]
+fn take_record<'a>(rest: &mut &'a [u8], headers: &mut Vec<Header<'a>>) -> Option<Record<'a>> {
+    // The first byte is the record's attributes, of which there are none.
+    let fields = &mut varint::take_bytes(rest)??.get(1..)?;
+    let record = Record {
+        timestamp_delta: varint::take(fields)?,
+        offset_delta: varint::take(fields)?,
+        key: varint::take_bytes(fields)?,
+        value: varint::take_bytes(fields)?,
+    };
+    headers.clear();
+    for _ in 0..u64::try_from(varint::take(fields)?).ok()? {
+        let name = str::from_utf8(varint::take_bytes(fields)??).ok()?;
+        // Felix's headers have no null.
+        let value = varint::take_bytes(fields)?.unwrap_or_default();
+        if headers.len() <= MAX_RECORD_HEADERS {
+            headers.push(Header { name, value });
+        }
+    }
+    fields.is_empty().then_some(record)
+}
+
+#[inline]
+fn push(
+    builder: &mut BatchBuilder,
+    record: &Record<'_>,
+    (headers, timestamp): (&[Header<'_>], Nanos),
+    limits: BatchLimits,
+) -> Result<(), Refusal> {
+    let headers = headers.iter().copied();
+    let size = record.key.map_or(0, <[u8]>::len)
+        + record.value.map_or(0, <[u8]>::len)
+        + headers
+            .clone()
+            .map(|header| header.name.len() + header.value.len())
+            .sum::<usize>();
+    if !record_fits(size, headers.clone(), limits.record_bytes) {
+        let message = format!(
+            "a record has {size} bytes, and max_record_bytes is {}",
+            limits.record_bytes
+        );
+        return Err(Refusal::new(ErrorCode::MessageTooLarge, message));
+    }
+    let pushed = match (record.key, record.value) {
+        (key, Some(value)) => builder.push(timestamp, key, headers, value),
+        (Some(key), None) => builder.push_deletion(timestamp, key, headers),
+        (None, None) => return Err(invalid("a record whose value is null needs a key")),
+    };
+    pushed.map(drop).map_err(|error| match error {
+        PushError::Full | PushError::TooLarge { .. } => too_large(limits.batch_bytes),
+        PushError::Key | PushError::HeaderCount | PushError::HeaderName => invalid(error.to_string()),
+    })
+}
+
+#[inline]
+fn timestamp(millis: i64, now: Nanos) -> Result<Nanos, Refusal> {
+    if millis == NO_TIMESTAMP {
+        return Ok(now);
+    }
+    let nanos = millis.checked_mul(NANOS_PER_MILLI.cast_signed());
+    nanos
+        .and_then(|nanos| nanos.try_into().ok())
+        .map(Nanos)
+        .ok_or_else(|| {
+            let message =
+                format!("the timestamp {millis} is not between 1970 and 2262; give it in milliseconds");
+            Refusal::new(ErrorCode::InvalidTimestamp, message)
+        })
+}
+
+/// A ring counts the length of a batch, so its buffer must not be much larger. Small records shrink the most in Felix's format.
+fn without_slack(bytes: Bytes) -> BytesMut {
+    let bytes = BytesMut::from(bytes);
+    if bytes.capacity() - bytes.len() > bytes.len() / 16 {
+        return BytesMut::from(&bytes[..]);
+    }
+    bytes
+}
+
+fn invalid(message: impl Into<std::borrow::Cow<'static, str>>) -> Refusal {
+    Refusal::new(ErrorCode::InvalidRecord, message)
+}
+
+pub(super) fn too_large(limit: usize) -> Refusal {
+    let message =
+        format!("the stream takes batches of at most {limit} bytes without compression; lower batch.size");
+    Refusal::new(ErrorCode::MessageTooLarge, message)
+}
