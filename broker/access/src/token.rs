@@ -229,6 +229,11 @@ impl Checked {
         }
     }
 
+    /// When it expires, in seconds since 1970. This is known if the signature is good.
+    pub fn expiry(&self) -> Option<u64> {
+        Some(self.0.as_ref().ok()?.lifetime.as_ref().ok()?.expiry)
+    }
+
     /// Whose token it is, for logs and lists. This is known if the signature is good, even if the token is refused.
     pub fn owner(&self) -> Option<String> {
         self.0

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use crate::spec::{SpecError, StreamClass, StreamSpec};
 pub use access::PutAuthentication;
 pub use change::Change;
-pub use cluster::{Contact, MAX_BROKERS, Member, REPLICATION_LEVEL};
+pub use cluster::{Contact, MAX_BROKERS, Member, REPLICATION_LEVEL, kafka_node_id};
 pub use limits::Limits;
 pub use moves::Move;
 pub(crate) use replicas::MAJORITY;

@@ -16,7 +16,7 @@ mod zones;
 pub use catalogue::{
     Announcement, Catalogue, Change, ChangeError, Contact, Limits, MAX_BROKERS, Member, Move,
     PutAuthentication, PutOutcome, PutStream, REPLICATION_FACTOR, REPLICATION_LEVEL, ReplicaEntry, Replicas,
-    ShardEntry, ShardRef, StreamEntry, UpgradeError, ZONE_GRAMMAR, is_zone,
+    ShardEntry, ShardRef, StreamEntry, UpgradeError, ZONE_GRAMMAR, is_zone, kafka_node_id,
 };
 pub use file::{FileStore, OpenError};
 pub use release::Release;

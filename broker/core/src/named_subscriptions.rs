@@ -172,15 +172,23 @@ impl NamedSubscriptions {
     /// Each name with its committed offset and its lag. The lag counts the offsets up to the last record, including control batches
     /// in between.
     pub fn list(&self, tail: Offset) -> impl Iterator<Item = (&SubscriptionName, Offset, u64)> {
-        let records_end = if self.controls.end >= tail {
-            self.controls.start.min(tail)
-        } else {
-            tail
-        };
+        let records_end = self.records_end(tail);
         self.entries.iter().map(move |(name, entry)| {
             let committed = entry.state.committed.min(tail);
             (name, committed, records_end.0.saturating_sub(committed.0))
         })
+    }
+
+    pub(crate) fn records_end(&self, tail: Offset) -> Offset {
+        if self.controls.end >= tail {
+            self.controls.start.min(tail)
+        } else {
+            tail
+        }
+    }
+
+    pub(crate) fn latest_controls(&self) -> Range<Offset> {
+        self.controls.clone()
     }
 
     /// Records that the holder of a name has processed everything below `offset`. A committed offset never moves back.

@@ -174,6 +174,16 @@ impl Producers {
         self.absent_bytes
     }
 
+    /// See [`Shard::next_sequence`](crate::Shard::next_sequence).
+    pub(crate) fn next_sequence(&self, id: ProducerId, epoch: ProducerEpoch) -> Option<Sequence> {
+        let known = self.present.get(&id)?.known.as_ref()?;
+        Some(if known.epoch == epoch {
+            known.next
+        } else {
+            Sequence(0)
+        })
+    }
+
     /// Checks epoch and sequence number of a batch of `records` records, whose producer has an open publisher.
     pub(crate) fn check_sequence(&self, origin: Origin, records: u64) -> Verdict {
         let refuse = |code, detail| Verdict::Refuse(Refusal { code, detail });

@@ -9,11 +9,12 @@ mod recovery;
 mod replicated;
 
 use alloc::vec::Vec;
+use core::ops::Range;
 use core::time::Duration;
 
 use felix_wire::{
     Ack, AckEntry, Batch, BatchHeader, ErrorCode, Gap, Incarnation, IncomingBatch, Nanos, Offset, Origin,
-    ProducerEpoch, ProducerId, Reached, Refusal, ShardId, Stamp, Term,
+    ProducerEpoch, ProducerId, Reached, Refusal, Sequence, ShardId, Stamp, Term,
 };
 
 use crate::acks::Acks;
@@ -118,6 +119,8 @@ pub struct Shard {
     synced_by_all: Offset,
     producers: Producers,
     control: ControlStates,
+    /// The run of control batches that was the latest when this leader began, or when retention reached it.
+    early_controls: Range<Offset>,
     acks: Acks,
     cursors: Cursors,
     filters: Filters,
@@ -140,6 +143,7 @@ impl Shard {
             synced_by_all: Offset::ZERO,
             producers: Producers::new(config.limits.max_producers),
             control: ControlStates::default(),
+            early_controls: Range::default(),
             acks: Acks::default(),
             cursors: Cursors::new(),
             filters: Filters::default(),
@@ -167,6 +171,11 @@ impl Shard {
     /// this epoch and was forgotten, all its batches are refused, because they might be duplicates.
     pub fn open_publisher(&mut self, producer: ProducerId, epoch: ProducerEpoch, sent_before: bool) {
         self.producers.enter(producer, epoch, sent_before);
+    }
+
+    /// The sequence that the shard expects next of a producer with an open publisher; `None` if it does not know the producer.
+    pub fn next_sequence(&self, producer: ProducerId, epoch: ProducerEpoch) -> Option<Sequence> {
+        self.producers.next_sequence(producer, epoch)
     }
 
     /// A publisher of this producer was closed at the time `now`. Waiting publishers have to call [`Self::admit`] again, because

@@ -10,6 +10,7 @@ mod direct_segments;
 pub(crate) mod embedded;
 #[cfg(any(test, feature = "fuzzer"))]
 pub(crate) mod fuzz;
+mod kafka_listener;
 pub(crate) mod maintenance;
 pub(crate) mod peer_listener;
 #[cfg(any(test, feature = "fuzzer"))]

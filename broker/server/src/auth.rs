@@ -3,6 +3,7 @@
 
 pub(crate) mod audit;
 mod identities;
+pub(crate) mod link;
 pub(crate) mod metrics;
 pub(crate) mod policy;
 pub(crate) mod providers;

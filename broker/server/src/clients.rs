@@ -8,7 +8,7 @@ mod control;
 pub(crate) mod forward;
 pub(crate) mod frames;
 mod member;
-mod open;
+pub(crate) mod open;
 pub(crate) mod publish;
 pub(crate) mod refusal;
 mod route;

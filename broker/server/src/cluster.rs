@@ -50,6 +50,7 @@ const DISCOVERY_TIME: Duration = Duration::from_secs(1);
 pub(crate) struct Cluster {
     pub(crate) node_id: u64,
     pub(crate) contact: Contact,
+    kafka_address: Option<String>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) port: PeerPort,
     pub(crate) replication: Arc<ReplicationTransport>,
@@ -67,6 +68,7 @@ pub(crate) struct Cluster {
 pub(crate) struct ClusterParts {
     pub(crate) port: PeerPort,
     pub(crate) contact: Contact,
+    pub(crate) kafka_address: Option<String>,
     pub(crate) stored: StoredState,
     /// The limit in bytes for batches that wait to be sent.
     pub(crate) replication_memory: usize,
@@ -81,6 +83,7 @@ impl Cluster {
         let ClusterParts {
             port,
             contact,
+            kafka_address,
             stored,
             replication_memory,
             logs,
@@ -117,6 +120,7 @@ impl Cluster {
             raft: Arc::new(raft),
             node_id,
             contact,
+            kafka_address,
             peers,
             port,
             level: settings.formats().level(),
@@ -215,6 +219,7 @@ impl Cluster {
             has_catalogue: catalogue.version() > 1,
             level: self.level,
             listens_on_tcp: self.port.tcp_listener.is_some(),
+            kafka_address: self.kafka_address.clone(),
         }
     }
 

@@ -138,6 +138,9 @@ fn run(settings: Settings) -> anyhow::Result<End> {
             quic = %addresses.quic, lanes = server.lanes(), metrics = %addresses.metrics, admin = %addresses.admin,
             "the broker serves"
         );
+        if let Some(address) = server.kafka_address() {
+            tracing::info!(kafka = %address, "the broker listens for Kafka's clients");
+        }
         if let Some(path) = server.ca_file() {
             tracing::info!(ca = %path.display(), "clients need the certificate of the broker's own CA");
         }

@@ -17,6 +17,7 @@ const BROKER: Layered = Layered {
     layers: &[
         "app",
         "admin",
+        "kafka",
         "clients",
         "subscriptions",
         "auth",

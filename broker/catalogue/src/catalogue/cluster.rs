@@ -74,6 +74,11 @@ pub struct Member {
     pub zone: Option<String>,
 }
 
+/// The id by which Kafka's clients know the broker with this node id. No two members have the same.
+pub const fn kafka_node_id(broker: u64) -> i32 {
+    (broker & 0x7fff_ffff) as i32
+}
+
 impl Catalogue {
     /// The random number that was drawn when the cluster was bootstrapped; 0 for a broker without peers.
     pub fn bootstrap_id(&self) -> u64 {
@@ -176,7 +181,11 @@ impl Catalogue {
         if known.is_some_and(|member| member.contact.id == contact.id) {
             return Ok(());
         }
-        let reason = if known.is_some() || cluster.removed.contains(&broker) {
+        let is_taken = cluster
+            .members
+            .keys()
+            .any(|member| kafka_node_id(*member) == kafka_node_id(broker));
+        let reason = if is_taken || cluster.removed.contains(&broker) {
             "this id was used before; move the data directory aside, so that the broker joins as a new one"
                 .to_owned()
         } else if cluster.members.values().filter(|member| !member.silent).count() >= MAX_BROKERS {

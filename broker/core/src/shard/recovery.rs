@@ -70,6 +70,7 @@ impl Shard {
         }
         self.last_append_time = last_time;
         self.control.truncate(offset);
+        self.early_controls = self.names().latest_controls();
         self.history = History::new(offset, self.last_term);
     }
 }

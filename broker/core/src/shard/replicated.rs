@@ -123,6 +123,7 @@ impl ReplicatedState {
             last_append_time: time,
             producers: self.producers.clone(),
             control: self.control.clone(),
+            early_controls: self.control.named_subscriptions.latest_controls(),
             ..Shard::new(config)
         }
     }

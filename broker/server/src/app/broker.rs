@@ -115,6 +115,7 @@ impl Basis {
         prepared: &Prepared,
         stored_catalogue: StoredCatalogue,
         client_port: u16,
+        kafka_address: Option<String>,
     ) -> Result<Self, StartError> {
         let memory = settings
             .memory_budget
@@ -145,6 +146,7 @@ impl Basis {
         let parts = ClusterParts {
             port,
             contact,
+            kafka_address,
             stored,
             replication_memory: replication_memory(&budget),
             logs: Arc::clone(&metrics.log),

@@ -136,6 +136,11 @@ impl EmbeddedBroker {
         self.server.addresses()
     }
 
+    /// Where Kafka's clients connect to, if the setting `kafka_bind` is set.
+    pub fn kafka_addr(&self) -> Option<SocketAddr> {
+        self.server.kafka_address()
+    }
+
     /// Where the admin API listens.
     pub fn admin_addr(&self) -> SocketAddr {
         self.server.addresses().admin

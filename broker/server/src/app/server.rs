@@ -22,7 +22,9 @@ use crate::{
     app::{
         broker::{Basis, Broker, Startup},
         client_port::QuicPort,
-        cluster_tasks, maintenance,
+        cluster_tasks,
+        kafka_listener::KafkaPort,
+        maintenance,
         prepare::{Prepared, prepare},
         start_error::StartError,
     },
@@ -60,6 +62,7 @@ pub struct Server {
     /// The metrics read the dropped packets through this for as long as it lives.
     _sockets: Arc<BufferHandle>,
     addresses: Addresses,
+    kafka_address: Option<SocketAddr>,
     ca_file: Option<PathBuf>,
     drain_timeout: Duration,
     stop_serving: CancellationToken,
@@ -102,6 +105,7 @@ impl Server {
         let sockets = udp::bind(settings.quic_bind, lanes::bounded(lanes.len()))?;
         let metrics_port = HttpPort::bind("metrics_bind", settings.metrics_bind).await?;
         let admin_port = HttpPort::bind("admin_bind", settings.admin_bind).await?;
+        let kafka = KafkaPort::bind(&settings, &prepared.certificates)?;
         // This comes last, because an HTTP port may have the same number.
         let (sockets, tcp) = tcp::bind_beside(sockets, &settings)?;
         let handle = BufferHandle::new(&sockets, settings.udp_recv_buffer.0, settings.udp_send_buffer.0)?;
@@ -116,7 +120,14 @@ impl Server {
             metrics: metrics_port.address(),
             admin: admin_port.address(),
         };
-        let basis = Basis::new(&settings, &prepared, stored_catalogue, addresses.quic.port())?;
+        let advertised = kafka.as_ref().and_then(|kafka| kafka.advertised.clone());
+        let basis = Basis::new(
+            &settings,
+            &prepared,
+            stored_catalogue,
+            addresses.quic.port(),
+            advertised,
+        )?;
         let lanes = &lanes[..port.lanes()];
         let startup = Startup {
             settings: &settings,
@@ -132,6 +143,10 @@ impl Server {
         let admin = api::router(Arc::clone(&broker.admin), Arc::clone(&prepared.token));
         let plain = probes::router(Arc::clone(&broker.metrics_source));
         let mut tasks = port.listen(&broker);
+        let kafka_address = kafka.as_ref().map(|kafka| kafka.address);
+        tasks.extend(
+            kafka.map(|kafka| lanes[0].spawn(essential("Kafka listener", kafka.listen(Arc::clone(&broker))))),
+        );
         let table_file = ResetTableFile::new(prepared.data_dir.reset_table_file(), &prepared.keys.reset);
         let table = Arc::clone(&broker.reset_table);
         let keep_table = reset_table::keep(table, table_file, reset_sender, stop_serving.clone());
@@ -151,6 +166,7 @@ impl Server {
             port,
             _sockets: handle,
             addresses,
+            kafka_address,
             ca_file: prepared.ca_file,
             drain_timeout: settings.shutdown_drain_timeout_ms.0,
             stop_serving,
@@ -167,6 +183,11 @@ impl Server {
     /// Where it listens.
     pub fn addresses(&self) -> Addresses {
         self.addresses
+    }
+
+    /// Where it listens for Kafka's clients, if it does.
+    pub fn kafka_address(&self) -> Option<SocketAddr> {
+        self.kafka_address
     }
 
     /// The certificate of the broker's own CA, if it has one.

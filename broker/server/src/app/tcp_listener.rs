@@ -33,7 +33,7 @@ const FIRST_DATAGRAM_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of sockets without a `Hello` while permits are few. Clients over UDP cannot displace them, so they must not take the rest.
 const FEW_UNAUTHENTICATED: usize = 4;
 /// Pause after `accept` has failed. The usual cause is a lack of file descriptors, which lasts for a while.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+pub(super) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The tasks of all TCP sockets. Clones share them.
 #[derive(Clone)]
@@ -81,25 +81,7 @@ impl TcpClients {
         unauthenticated: &UnauthenticatedConnections,
         peer: SocketAddr,
     ) -> Option<TcpClient> {
-        if !takes_clients(broker) {
-            return None;
-        }
-        let permits = &broker.connections.permits;
-        let admitted = permits
-            .try_acquire_tcp_socket()
-            .ok_or(Limit::TcpSockets)
-            .and_then(|socket| {
-                let must_displace = permits.are_few() && unauthenticated.count() >= FEW_UNAUTHENTICATED;
-                let free_permit = permits.try_acquire().filter(|_| !must_displace);
-                let admission = unauthenticated.admit(peer.ip(), free_permit);
-                Ok((socket, admission.ok_or(Limit::Connections)?))
-            });
-        let (socket, admission) = admitted
-            .inspect_err(|limit| {
-                broker.metrics.observe_connection_refused();
-                broker.limits.record_refusal(*limit);
-            })
-            .ok()?;
+        let (socket, admission) = admit_socket(broker, unauthenticated, peer)?;
         Some(TcpClient {
             all: self.clone(),
             broker: Arc::clone(broker),
@@ -118,6 +100,33 @@ impl TcpClients {
         // Each task waits for at most this timeout too, and then needs a moment to close its socket.
         time::timeout(2 * CLOSE_TIMEOUT, self.tasks.wait()).await.ok();
     }
+}
+
+/// Takes the permits of a new socket and of its connection, or counts its refusal.
+pub(super) fn admit_socket(
+    broker: &Broker,
+    unauthenticated: &UnauthenticatedConnections,
+    peer: SocketAddr,
+) -> Option<(Permit, Admission)> {
+    if !takes_clients(broker) {
+        return None;
+    }
+    let permits = &broker.connections.permits;
+    let admitted = permits
+        .try_acquire_tcp_socket()
+        .ok_or(Limit::TcpSockets)
+        .and_then(|socket| {
+            let must_displace = permits.are_few() && unauthenticated.count() >= FEW_UNAUTHENTICATED;
+            let free_permit = permits.try_acquire().filter(|_| !must_displace);
+            let admission = unauthenticated.admit(peer.ip(), free_permit);
+            Ok((socket, admission.ok_or(Limit::Connections)?))
+        });
+    admitted
+        .inspect_err(|limit| {
+            broker.metrics.observe_connection_refused();
+            broker.limits.record_refusal(*limit);
+        })
+        .ok()
 }
 
 /// One admitted socket.

@@ -11,7 +11,7 @@ use felix_wire::StreamName;
 use tokio::sync::watch;
 
 /// What a client wants to do with a stream.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Action {
     Publish,
     Subscribe,

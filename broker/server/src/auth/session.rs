@@ -7,18 +7,18 @@ use std::{
     collections::HashMap,
     net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use felix_access::{Checked, Mode, TokenRefusal, Verifier, printable};
 use felix_admin::{ClientInfo, Transport};
-use felix_quic::Connection;
 use felix_wire::{AuthMethod, ErrorCode, Hello, StreamName, VERSION};
 use tokio::sync::oneshot;
 
 use super::{
     audit::{Denial, Subject},
     identities::IdentityPermit,
+    link::Link,
     policy::{Action, Policy},
     report::{self, Detail},
     sessions::Sessions,
@@ -28,7 +28,7 @@ use crate::base::{limiter::Permit, memory::STREAM_BYTES, request_error::RequestE
 /// A client that has sent `Hello`.
 pub(crate) struct Session {
     sessions: Arc<Sessions>,
-    connection: Connection,
+    connection: Link,
     /// The address of a client that another broker forwards.
     forwarded_for: Option<SocketAddr>,
     agent: String,
@@ -100,7 +100,7 @@ impl Session {
     /// Authenticates a new client.
     pub(crate) fn begin(
         sessions: &Arc<Sessions>,
-        connection: &Connection,
+        connection: impl Into<Link>,
         hello: &Hello,
         forwarded_for: Option<SocketAddr>,
     ) -> Result<Arc<Self>, RequestError> {
@@ -110,7 +110,7 @@ impl Session {
         };
         let session = Arc::new(Self {
             sessions: Arc::clone(sessions),
-            connection: connection.clone(),
+            connection: connection.into(),
             forwarded_for,
             agent: printable(&hello.agent),
             since: Instant::now(),
@@ -132,7 +132,7 @@ impl Session {
         )?;
         session.authenticate(&mut state, &policy)?;
         drop(state);
-        sessions.add(connection.stable_id(), &session);
+        sessions.add(session.connection.stable_id(), &session);
         Ok(session)
     }
 
@@ -182,6 +182,26 @@ impl Session {
     pub(crate) fn check(&self, stream: &StreamName, action: Action) -> Result<(), RequestError> {
         let (mut state, policy) = self.lock_with_policy();
         self.authorize(&mut state, &policy, stream, action).map(drop)
+    }
+
+    /// Whether a request would be let through. Nothing is logged or counted, so this suits the filtering of lists.
+    pub(crate) fn may(&self, stream: &StreamName, action: Action) -> bool {
+        let (state, policy) = self.lock_with_policy();
+        let who = state.token.checked.at(policy.now);
+        policy.mode() != Mode::Token || who.is_ok_and(|who| policy.denial(who, stream, action).is_none())
+    }
+
+    /// Whose token the client has shown.
+    pub(crate) fn owner(&self) -> Option<String> {
+        self.lock().token.checked.owner()
+    }
+
+    /// The time until the token expires, and a second at least. `None` without a good token.
+    pub(crate) fn token_lifetime(&self) -> Option<Duration> {
+        let (state, policy) = self.lock_with_policy();
+        state.token.checked.at(policy.now).ok()?;
+        let left = state.token.checked.expiry()?.saturating_sub(policy.now);
+        Some(Duration::from_secs(left.max(1)))
     }
 
     /// Refuses early what the final check would refuse. In audit mode only the final check counts a violation, so that it is counted
@@ -285,9 +305,9 @@ impl Session {
         let is_new = std::mem::replace(&mut state.last_logged, outcome) != outcome;
         match verdict {
             Err(refusal) if policy.mode() == Mode::Token => {
-                if is_new || self.connection.close_reason().is_none() {
+                if is_new || self.connection.is_open() {
                     self.record_refused(&state.token, policy, &refusal);
-                    RequestError::from(refusal.clone()).close(&self.connection);
+                    self.connection.close(refusal.clone().into());
                 }
                 return Err(refusal.into());
             }
@@ -416,6 +436,11 @@ impl Grant {
         (&mut self.revoked)
             .await
             .unwrap_or_else(|_| RequestError::new(ErrorCode::Forbidden, "the right was taken away"))
+    }
+
+    /// Whether the right is not revoked, for a holder that does not wait for [`Self::revoked`].
+    pub(crate) fn holds(&self) -> bool {
+        self.revoked.is_empty()
     }
 
     /// Lets the list of clients show more than the stream.

@@ -2,6 +2,7 @@
 
 pub(crate) mod cluster;
 mod histogram;
+mod kafka;
 pub(crate) mod log;
 pub(crate) mod table;
 mod totals;
@@ -17,6 +18,7 @@ use prometheus_client::{
 
 pub(crate) use cluster::ClusterMetrics;
 pub(crate) use histogram::LatencyHistogram;
+pub(crate) use kafka::KafkaMetrics;
 pub(crate) use log::LogMetrics;
 pub(crate) use table::TABLE;
 pub(crate) use totals::{Dropped, LaneTotals, QuicTotals};
@@ -27,6 +29,7 @@ pub(crate) use traffic::{LaneCounters, StreamCounters, Traffic};
 pub(crate) struct Metrics {
     pub(crate) log: Arc<LogMetrics>,
     pub(crate) cluster: Arc<ClusterMetrics>,
+    pub(crate) kafka: KafkaMetrics,
     pub(crate) stored: Counter,
     pub(crate) refused: Family<ResultLabel, Counter>,
     pub(crate) publish_records: Counter,

@@ -1,6 +1,7 @@
 //! Every setting of the broker: one table that gives flag, variable, YAML key, default and documentation the same name.
 
 mod error;
+mod kafka;
 mod peers;
 mod sources;
 mod value;
@@ -94,6 +95,13 @@ settings! {
     /// Whether clients may connect over TCP too: true or false. With true, the broker does not start if the TCP port of
     /// quic_bind is in use. Unset: it listens there if it can, and warns otherwise.
     listen_tcp: Option<bool> = None;
+    /// Address and TCP port for Kafka's clients, such as 0.0.0.0:9092. Unset: the broker does not listen for them.
+    kafka_bind: Option<SocketAddr> = None;
+    /// Whether Kafka's clients connect without TLS. They are refused while tokens are checked or audited. Unset: false.
+    kafka_plaintext: Option<bool> = None;
+    /// Host and port at which Kafka's clients reach this broker. Unset: what each has connected to, or with peers
+    /// advertised_tls_name and the port of kafka_bind.
+    kafka_advertised_address: Option<String> = None;
     /// Address and TCP port for /livez, /readyz and /metrics, without encryption.
     metrics_bind: SocketAddr = Some("0.0.0.0:8080");
     /// Address and TCP port for the admin API, with TLS and a bearer token.
@@ -236,6 +244,7 @@ impl Settings {
     fn check(&self) -> Result<(), (&'static str, String)> {
         self.check_network()?;
         self.check_peers()?;
+        self.check_kafka()?;
         if self
             .memory_budget
             .is_some_and(|budget| budget.0 < MIN_MEMORY_BUDGET)

@@ -136,6 +136,18 @@ pub(crate) fn server_config(
     Ok(config)
 }
 
+/// The configuration for Kafka's clients. They name no protocol, and some of them have only TLS 1.2.
+pub(crate) fn kafka_config(
+    certificate: Arc<dyn ResolvesServerCert>,
+) -> Result<rustls::ServerConfig, rustls::Error> {
+    let builder = rustls::ServerConfig::builder_with_provider(felix_tls::server_provider())
+        .with_safe_default_protocol_versions()?
+        .with_no_client_auth();
+    let mut config = builder.with_cert_resolver(certificate);
+    config.ignore_client_order = true;
+    Ok(config)
+}
+
 fn read(files: &CertificateFiles) -> Result<(Vec<u8>, Vec<u8>), TlsError> {
     let read = |path: &Path| {
         fs::read(path)

@@ -90,7 +90,7 @@ pub(crate) fn find_stream(
 
 /// Looks up a stream and authorizes the request with `decide`. Only a client with a right learns whether the stream exists. The
 /// lookup comes first, so that the rules of a deleted stream never open a new one of the same name.
-fn find_allowed<T>(
+pub(crate) fn find_allowed<T>(
     context: &ClientContext,
     name: &StreamName,
     decide: impl FnOnce() -> Result<T, RequestError>,

@@ -28,6 +28,7 @@ use tokio::time;
 use acks::{PendingAcks, Sent};
 use pacing::Pacing;
 pub(super) use reading::read_body;
+pub(crate) use reading::{BATCH_GRACE, BATCH_TIMEOUT, MIN_BATCH_THROUGHPUT};
 use reading::{Incoming, Read};
 use replies::Requests;
 use throttling::RateWaits;
@@ -199,8 +200,7 @@ impl Publisher {
         (stream, shard): (Arc<Stream>, Arc<ShardHandle>),
         open: &OpenPublish,
     ) -> Self {
-        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
-        let id = PublisherId(NEXT_ID.fetch_add(1, Relaxed));
+        let id = next_publisher_id();
         // The stream's spec is read after this, so that the publisher is woken for every change that it has not seen.
         let mailbox = shard.open_publisher(id, open);
         if shard.disk_log().is_some() {
@@ -433,9 +433,14 @@ impl Drop for Publisher {
     }
 }
 
+pub(crate) fn next_publisher_id() -> PublisherId {
+    static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+    PublisherId(NEXT_ID.fetch_add(1, Relaxed))
+}
+
 /// The maximum batch size for publishers of a stream. It holds a record of the maximum size, unless the ring or the memory budget
 /// is smaller.
-fn max_batch_bytes(context: &ClientContext, stream: &Stream) -> usize {
+pub(crate) fn max_batch_bytes(context: &ClientContext, stream: &Stream) -> usize {
     let usual = USUAL_BATCH_BYTES.max(context.max_record_bytes + HEADER_LEN + (64 << 10));
     let ring = stream.spec().ring_bytes.saturating_sub(BATCH_OVERHEAD);
     let permit = context.budget.max_batch_bytes();

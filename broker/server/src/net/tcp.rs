@@ -80,7 +80,7 @@ fn listen_beside(socket: &UdpSocket) -> io::Result<TcpListener> {
     listen(socket.local_addr()?)
 }
 
-fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     if address.is_ipv6() {
         socket.set_only_v6(false)?;

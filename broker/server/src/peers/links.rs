@@ -171,6 +171,13 @@ impl Peers {
         self.lock().hellos.get(&node_id).map(PeerHello::announcement)
     }
 
+    /// Where Kafka's clients reach a peer to which this broker has a link.
+    pub(crate) fn kafka_address(&self, node_id: u64) -> Option<String> {
+        let state = self.lock();
+        state.link(node_id)?;
+        state.hellos.get(&node_id)?.kafka_address.clone()
+    }
+
     /// Records that a peer has become a member since its hello.
     pub(crate) fn record_member(&self, node_id: u64) {
         if let Some(hello) = self.lock().hellos.get_mut(&node_id) {

@@ -80,6 +80,9 @@ pub(crate) struct PeerHello {
     /// Whether its port takes TCP connections too. Otherwise that port may belong to another program.
     #[serde(default)]
     pub(crate) listens_on_tcp: bool,
+    /// The host and port for Kafka's clients, if the broker listens for them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) kafka_address: Option<String>,
 }
 
 impl PeerHello {

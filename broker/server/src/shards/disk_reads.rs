@@ -79,13 +79,7 @@ impl DiskReads {
     /// Reads at most `credit` bytes, but one batch at least. The caller counts what it holds on to.
     pub(crate) async fn read(&self, reader: &mut Reader, from: Offset, credit: u64) -> io::Result<Read> {
         let permit = Self::permit(&self.reads).await?;
-        // The sender is a field of `self`, so the watch does not end.
-        self.unsent
-            .subscribe()
-            .wait_for(|unsent| self.has_capacity(*unsent))
-            .await
-            .ok();
-        self.wait_for_memory().await;
+        self.wait_for_capacity().await;
         let most = if self.memory.held_by_writes() > self.memory.budget() / 4 {
             SMALL_READ
         } else {
@@ -100,6 +94,17 @@ impl DiskReads {
         let (read, moved, _permit) = reading.await?;
         *reader = moved;
         read
+    }
+
+    /// Waits until there is memory for more that may have to wait for its subscriber.
+    pub(crate) async fn wait_for_capacity(&self) {
+        // The sender is a field of `self`, so the watch does not end.
+        self.unsent
+            .subscribe()
+            .wait_for(|unsent| self.has_capacity(*unsent))
+            .await
+            .ok();
+        self.wait_for_memory().await;
     }
 
     /// Begins to read the chunk after the batches `just_read`, if `credit` covers both and nobody else needs the memory or the thread.

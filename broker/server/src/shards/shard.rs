@@ -7,16 +7,17 @@ mod groups;
 mod log;
 mod named_subscriptions;
 
-use std::{sync::Arc, time::Duration};
+use std::{ops::Range, sync::Arc, time::Duration};
 
 use felix_catalogue::StreamSpec;
 use felix_core::{Admission, Dropped, Publish, PublisherId, RequestTime, Requester, Shard, UnreadBatch};
 use felix_wire::{
-    AckEntry, BatchHeader, ErrorCode, Incarnation, IncomingBatch, Nanos, Offset, OpenPublish, ProducerId,
-    Refusal,
+    AckEntry, BatchHeader, ErrorCode, Incarnation, IncomingBatch, Nanos, Offset, OpenPublish, ProducerEpoch,
+    ProducerId, Refusal, Sequence,
 };
 use tokio::sync::Notify;
 
+use crate::base::clock::Clock;
 use crate::shards::{
     backend::Backend,
     memory_account::Holder,
@@ -41,6 +42,8 @@ const DEPOSED_WITHIN_TICKS: u32 = 18;
 #[derive(Debug)]
 pub(crate) struct ShardHandle {
     pub(crate) incarnation: Incarnation,
+    /// When the term began on this broker. A memory shard has one term in each incarnation.
+    pub(crate) opened_at: Nanos,
     slot: Arc<ShardSlot>,
     leadership: Arc<Leadership>,
 }
@@ -51,6 +54,7 @@ impl ShardHandle {
         Some(Arc::new(Self {
             incarnation: slot.incarnation,
             leadership: slot.leadership()?,
+            opened_at: Clock::start().now(),
             slot: Arc::clone(slot),
         }))
     }
@@ -90,6 +94,28 @@ impl ShardHandle {
     pub(crate) fn admit(&self) -> Admission {
         let locked = self.lock().ok().filter(|_| !self.has_ended());
         locked.map_or(Admission::Open, |locked| self.admit_locked(locked))
+    }
+
+    /// Waits until subscriptions, the log and the memory budget admit a batch. Returns false if memory is full and the stream `sheds`.
+    pub(crate) async fn until_admitted(&self, sheds: bool) -> bool {
+        let request = self.slot.memory.request_memory();
+        loop {
+            // These are made before the checks, so that no wake-up between checking and waiting is missed.
+            let woken = self.publishers().notified();
+            let freed = self.slot.memory.freed();
+            let has_memory = request.poll();
+            if !has_memory && sheds {
+                request.give_up();
+                return false;
+            }
+            if self.has_ended() || (has_memory && self.admit() == Admission::Open) {
+                return true;
+            }
+            tokio::select! {
+                () = woken => {}
+                () = freed => {}
+            }
+        }
     }
 
     /// Charges a batch to the rate limit, and then does the same as [`Self::admit`].
@@ -277,6 +303,21 @@ impl ShardHandle {
     /// The offset after the last record that subscriptions can get, or 0 once the term is over.
     pub(crate) fn tail(&self) -> Offset {
         self.read_core(Shard::tail)
+    }
+
+    /// See [`Shard::records_end`].
+    pub(crate) fn records_end(&self) -> Offset {
+        self.read_core(Shard::records_end)
+    }
+
+    /// See [`Shard::has_only_control`].
+    pub(crate) fn has_only_control(&self, offsets: Range<Offset>) -> bool {
+        self.read_core(|core| core.has_only_control(offsets))
+    }
+
+    /// See [`Shard::next_sequence`].
+    pub(crate) fn next_sequence(&self, producer: ProducerId, epoch: ProducerEpoch) -> Option<Sequence> {
+        self.read_core(|core| core.next_sequence(producer, epoch))
     }
 
     /// See [`ShardSlot::change_spec`].

@@ -145,6 +145,13 @@ metrics! {
         "Largest datagram size that is tried, for clients on this machine and on others";
     LARGE_ARRIVE = "gauge" "felix_udp_large_datagrams_arrive" [""]
         "Whether large datagrams arrived in a test when the broker started, 1 or 0; if not, it uses 1,200 bytes";
+    KAFKA_CONNECTIONS = "gauge" "felix_kafka_connections" [""] "Connections of Kafka's clients";
+    KAFKA_CLOSED = "counter" "felix_kafka_closed_connections_total" ["reason"]
+        "Those that the broker has closed because of an error, which it also logs";
+    KAFKA_REQUESTS = "counter" "felix_kafka_requests_total" ["api"] "Requests of Kafka's clients";
+    KAFKA_ERRORS = "counter" "felix_kafka_errors_total" ["api, error"] "Errors for partitions in the responses";
+    KAFKA_GAPS = "counter" "felix_kafka_gaps_total" ["reason"]
+        "Gaps that Kafka's consumers have passed without being told: damaged or former_incarnation";
     LANE_CONNECTIONS = "gauge" "felix_lane_connections" ["lane"] "Client connections by lane";
     LANE_RECEIVED = "counter" "felix_lane_received_bytes_total" ["lane"] "Bytes received from clients by lane";
     LANE_SENT = "counter" "felix_lane_sent_bytes_total" ["lane"] "Bytes sent to clients by lane";

@@ -85,7 +85,7 @@ fn is_host(text: &str) -> bool {
     ServerName::try_from(text).is_ok()
 }
 
-fn is_address(text: &str) -> bool {
+pub(super) fn is_address(text: &str) -> bool {
     text.rsplit_once(':').is_some_and(|(host, port)| {
         port.parse::<u16>().is_ok_and(|port| port > 0)
             && (text.parse::<SocketAddr>().is_ok() || (is_host(host) && !host.contains(':')))

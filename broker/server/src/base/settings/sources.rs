@@ -62,11 +62,14 @@ fn argument(entry: &Entry) -> Arg {
     let default = entry
         .default
         .map_or(String::new(), |default| format!(" [default: {default}]"));
+    let is_switch = entry.kind == Kind::Switch;
     Arg::new(entry.name)
         .long(entry.name.replace('_', "-"))
         .alias(entry.name)
         .value_name(entry.kind.placeholder())
-        .allow_hyphen_values(true)
+        .allow_hyphen_values(!is_switch)
+        .num_args(usize::from(!is_switch)..=1)
+        .default_missing_values(is_switch.then_some("true"))
         .help(format!(
             "{}{default} [env: {}]",
             entry.description(),

@@ -18,12 +18,12 @@ use crate::{
 };
 
 /// Timeout from the head of a batch to its last byte.
-pub(super) const BATCH_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const BATCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// While other publishers wait for memory, a batch has to arrive at this rate, in bytes a second. Otherwise a client could begin many
 /// batches, finish none, and hold up all others.
-pub(super) const MIN_BATCH_THROUGHPUT: u64 = 128 << 10;
+pub(crate) const MIN_BATCH_THROUGHPUT: u64 = 128 << 10;
 /// How long a batch may arrive more slowly than that.
-pub(super) const BATCH_GRACE: Duration = Duration::from_secs(1);
+pub(crate) const BATCH_GRACE: Duration = Duration::from_secs(1);
 /// While other publishers of the same connection wait for memory, a batch is abandoned if nothing of it arrives for this long. What
 /// the others have sent may fill the connection's window, so that the rest of the batch cannot come. A slow rate is no reason here,
 /// because it may be that of the connection.
@@ -160,24 +160,8 @@ impl Publisher {
 
     async fn wait_for_admission(&self, length: u32) -> Option<InFlightPermit> {
         let sheds = self.stream.sheds();
-        let request = self.context.memory.request_memory();
-        loop {
-            // These are made before the checks, so that no wake-up between checking and waiting is missed.
-            let woken = self.shard.publishers().notified();
-            let freed = self.context.memory.freed();
-            let has_memory = request.poll();
-            if !has_memory && sheds {
-                request.give_up();
-                return None;
-            }
-            if self.shard.has_ended() || (has_memory && self.shard.admit() == Admission::Open) {
-                drop(request);
-                break;
-            }
-            tokio::select! {
-                () = woken => {}
-                () = freed => {}
-            }
+        if !self.shard.until_admitted(sheds).await {
+            return None;
         }
         let in_flight = self.connection.in_flight();
         if sheds {

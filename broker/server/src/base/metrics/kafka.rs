@@ -1,0 +1,31 @@
+//! The counters of the port for Kafka's clients.
+
+use prometheus_client::metrics::{counter::Counter, family::Family, gauge::Gauge};
+
+type Counters<const LABELS: usize> = Family<[(&'static str, &'static str); LABELS], Counter>;
+
+#[derive(Debug)]
+pub(crate) struct KafkaMetrics {
+    pub(crate) connections: Gauge,
+    pub(crate) closed: Counters<1>,
+    pub(crate) requests: Counters<1>,
+    pub(crate) errors: Counters<2>,
+    pub(crate) gaps: Counters<1>,
+}
+
+impl Default for KafkaMetrics {
+    /// The gaps begin at 0, because their alert would otherwise miss the first one.
+    fn default() -> Self {
+        let gaps = Counters::default();
+        for reason in ["damaged", "former_incarnation"] {
+            drop(gaps.get_or_create(&[("reason", reason)]));
+        }
+        Self {
+            connections: Gauge::default(),
+            closed: Counters::default(),
+            requests: Counters::default(),
+            errors: Counters::default(),
+            gaps,
+        }
+    }
+}

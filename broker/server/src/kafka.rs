@@ -1,0 +1,17 @@
+//! Serves Kafka's clients. A topic is a stream and a partition is a shard. `broker/kafka/DESIGN.md` has the reasons.
+
+mod brokers;
+mod client;
+mod closed;
+pub(crate) mod connection;
+pub(crate) mod context;
+mod dispatch;
+mod fetch;
+mod input;
+mod list_offsets;
+mod metadata;
+mod output;
+mod partition;
+mod produce;
+mod request;
+mod sasl;

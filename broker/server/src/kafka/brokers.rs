@@ -1,0 +1,43 @@
+//! The brokers as Kafka's clients know them. Each tells its address in its hello to the others, so the catalogue stores nothing.
+
+use felix_catalogue::kafka_node_id;
+use felix_kafka::messages::metadata::Broker;
+
+use super::client::Client;
+
+/// The brokers that listen for Kafka's clients, and that this one reaches. It is among them.
+pub(super) fn list(client: &Client) -> Vec<Broker> {
+    let Some(cluster) = &client.context.clients.cluster else {
+        return Vec::from_iter(find(client, 0));
+    };
+    let catalogue = cluster.catalogue();
+    catalogue
+        .members()
+        .keys()
+        .filter_map(|id| find(client, *id))
+        .collect()
+}
+
+/// The broker with this node id of the catalogue, if it is one of the [`list`].
+pub(super) fn find(client: &Client, id: u64) -> Option<Broker> {
+    let (context, cluster) = (&client.context, client.context.clients.cluster.as_ref());
+    let (host, port) = if id != context.clients.catalogue.streams().broker() {
+        split(&cluster?.peers.kafka_address(id)?)?
+    } else if let Some(address) = &context.advertised {
+        split(address)?
+    } else {
+        client.peer.connected_to.clone()
+    };
+    let rack = cluster.and_then(|cluster| cluster.catalogue().members().get(&id)?.zone.clone());
+    Some(Broker {
+        node_id: kafka_node_id(id),
+        host,
+        port,
+        rack,
+    })
+}
+
+fn split(address: &str) -> Option<(String, u16)> {
+    let (host, port) = address.rsplit_once(':')?;
+    Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
+}

@@ -1,0 +1,132 @@
+//! The client of one connection: its session, and the streams that it may use.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, PoisonError, Weak},
+};
+
+use felix_kafka::{ErrorCode, Refusal};
+use felix_wire::{AuthMethod, Hello, Incarnation, StreamName, VERSION};
+
+use super::{context::KafkaContext, produce::Publishers};
+use crate::{
+    auth::{
+        link::{Link, Socket},
+        policy::Action,
+        session::{Grant, Session},
+    },
+    base::{limiter::Permit, metrics::Limit, request_error::RequestError},
+    clients::open::find_allowed,
+    shards::streams::Stream,
+};
+
+/// The memory of a TCP socket covers this many grants, and as many publishers.
+const OWN_ENTRIES: usize = 16;
+
+/// The other end of a connection.
+#[derive(Clone)]
+pub(super) struct Peer {
+    pub(super) socket: Arc<Socket>,
+    pub(super) lane: u8,
+    /// The host that it has asked for in TLS, or else the IP address at which it has reached this broker; and the port.
+    pub(super) connected_to: (String, u16),
+}
+
+pub(super) struct Client {
+    pub(super) context: Arc<KafkaContext>,
+    pub(super) peer: Peer,
+    pub(super) session: Arc<Session>,
+    /// The `client.id` of its first request.
+    pub(super) id: String,
+    pub(super) publishers: Publishers,
+    /// A right is checked at its first use, and from then on by the session's review, as over QUIC.
+    grants: Mutex<HashMap<(Incarnation, Action), Granted>>,
+}
+
+struct Granted {
+    grant: Grant,
+    stream: Weak<Stream>,
+    _memory: Permit,
+}
+
+impl Client {
+    /// Authenticates a client. `token` is empty if it has none.
+    pub(super) fn begin(
+        context: &Arc<KafkaContext>,
+        peer: &Peer,
+        id: &str,
+        token: &[u8],
+    ) -> Result<Self, RequestError> {
+        let (clients, id) = (&context.clients, felix_access::printable(id));
+        let hello = Hello {
+            min_version: VERSION,
+            max_version: VERSION,
+            features: 0,
+            agent: format!("kafka/{id}"),
+            auth: AuthMethod::Token,
+            token: token.to_vec().into(),
+        };
+        let link = Link::Kafka(Arc::clone(&peer.socket));
+        let session = Session::begin(&clients.sessions, link, &hello, None).inspect_err(|refused| {
+            if refused.refusal.code == felix_wire::ErrorCode::TooManyConnections {
+                clients.limits.record_refusal(Limit::ConnectionsPerIdentity);
+            }
+        })?;
+        Ok(Self {
+            context: Arc::clone(context),
+            peer: peer.clone(),
+            session,
+            id,
+            publishers: Publishers::default(),
+            grants: Mutex::default(),
+        })
+    }
+
+    /// The stream of a topic, if the client has the right. Only then does it learn whether the stream exists.
+    pub(super) fn stream(&self, topic: &str, action: Action) -> Result<Arc<Stream>, Refusal> {
+        let clients = &self.context.clients;
+        let mut grants = self.grants.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(stream) = clients.catalogue.streams().get(topic)
+            && grants
+                .get(&(stream.incarnation(), action))
+                .is_some_and(|granted| granted.grant.holds())
+        {
+            return Ok(stream);
+        }
+        let name = stream_name(topic)?;
+        let (stream, grant) = find_allowed(clients, &name, || self.session.open(&name, action))?;
+        if grants.len() == grants.capacity() {
+            grants.retain(|_, granted| granted.grant.holds() && granted.stream.strong_count() > 0);
+        }
+        let granted = Granted {
+            grant,
+            stream: Arc::downgrade(&stream),
+            _memory: self.reserve_entry(grants.len())?,
+        };
+        grants.insert((stream.incarnation(), action), granted);
+        Ok(stream)
+    }
+
+    /// Reserves the memory of a grant or a publisher, of which the connection has `present`.
+    pub(super) fn reserve_entry(&self, present: usize) -> Result<Permit, Refusal> {
+        let clients = &self.context.clients;
+        let permit = clients
+            .open_streams
+            .try_acquire_many(usize::from(present >= OWN_ENTRIES));
+        permit.ok_or_else(|| {
+            clients.limits.record_refusal(Limit::Streams);
+            let message = "the broker has no memory for more partitions; raise memory_budget";
+            Refusal::new(ErrorCode::RequestTimedOut, message)
+        })
+    }
+}
+
+pub(super) fn stream_name(topic: &str) -> Result<StreamName, Refusal> {
+    StreamName::new(topic).map_err(|error| Refusal::new(ErrorCode::InvalidTopicException, error.to_string()))
+}
+
+impl From<RequestError> for Refusal {
+    fn from(error: RequestError) -> Self {
+        Self::new(error.refusal.code.into(), error.message)
+    }
+}

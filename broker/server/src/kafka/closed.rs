@@ -1,0 +1,61 @@
+//! Why a connection ends. Kafka's protocol has no message for that, so the broker logs and counts it.
+
+use std::io;
+
+use felix_kafka::DecodeError;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Closed {
+    /// The client has left or was idle, or the broker stops.
+    #[error("it has ended")]
+    Ended,
+    #[error(
+        "the TLS handshake has failed ({0}); set security.protocol to SSL or SASL_SSL, and trust the broker's CA"
+    )]
+    Tls(io::Error),
+    #[error("plaintext is refused while tokens are checked or audited; remove kafka_plaintext")]
+    Plaintext,
+    #[error("{0}")]
+    Unauthenticated(String),
+    #[error(transparent)]
+    Malformed(#[from] DecodeError),
+    #[error(
+        "version {version} of the API with key {api_key} is not supported; let the client ask for the versions, or set it to Kafka 2.3"
+    )]
+    Unsupported { api_key: i16, version: i16 },
+    #[error(
+        "a request has {bytes} bytes, and the limit is {limit}; check security.protocol, send smaller requests, or raise memory_budget"
+    )]
+    TooLarge { bytes: u32, limit: u64 },
+    #[error("the client sends or reads too slowly")]
+    Slow,
+    #[error("there is no memory for a request of so many partitions or bytes; raise memory_budget")]
+    Overloaded,
+    /// The end of the connection makes the client look for the leaders again.
+    #[error("a batch with acks=0 was refused")]
+    Unacknowledged,
+}
+
+impl Closed {
+    /// The label in the metrics; `None` for an ordinary end.
+    pub(super) const fn reason(&self) -> Option<&'static str> {
+        Some(match self {
+            Self::Ended => return None,
+            Self::Tls(_) => "tls",
+            Self::Plaintext => "plaintext",
+            Self::Unauthenticated(_) => "unauthenticated",
+            Self::Malformed(_) => "malformed",
+            Self::Unsupported { .. } => "unsupported",
+            Self::TooLarge { .. } => "too_large",
+            Self::Slow => "slow",
+            Self::Overloaded => "overloaded",
+            Self::Unacknowledged => "unacknowledged",
+        })
+    }
+}
+
+impl From<io::Error> for Closed {
+    fn from(_: io::Error) -> Self {
+        Self::Ended
+    }
+}

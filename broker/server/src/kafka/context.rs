@@ -1,0 +1,73 @@
+//! What all connections of Kafka's clients share.
+
+use std::{
+    collections::HashMap,
+    fmt::Display,
+    sync::{Arc, Mutex, PoisonError},
+    time::{Duration, Instant},
+};
+
+use felix_kafka::{ApiKey, ErrorCode};
+use tokio_rustls::TlsAcceptor;
+
+use crate::{
+    base::{limiter::Limiter, memory::InFlight, metrics::KafkaMetrics},
+    clients::context::ClientContext,
+};
+
+/// Minimum time between two warnings of one kind. Kafka's clients retry without end.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+
+pub(crate) struct KafkaContext {
+    pub(super) clients: Arc<ClientContext>,
+    pub(super) in_flight: InFlight,
+    pub(super) handshakes: Limiter,
+    /// `None` with `kafka_plaintext`.
+    pub(super) tls: Option<TlsAcceptor>,
+    /// This broker's host and port in Metadata. `None` if each client is told what it has connected to.
+    pub(super) advertised: Option<String>,
+    /// When each kind of warning was last logged.
+    warned: Mutex<HashMap<&'static str, Instant>>,
+}
+
+impl KafkaContext {
+    pub(crate) fn new(
+        clients: Arc<ClientContext>,
+        in_flight: InFlight,
+        handshakes: Limiter,
+        tls: Option<TlsAcceptor>,
+        advertised: Option<String>,
+    ) -> Self {
+        Self {
+            clients,
+            in_flight,
+            handshakes,
+            tls,
+            advertised,
+            warned: Mutex::default(),
+        }
+    }
+
+    pub(super) fn metrics(&self) -> &KafkaMetrics {
+        &self.clients.metrics.kafka
+    }
+
+    /// Counts an error in a response.
+    pub(super) fn count_error(&self, api: ApiKey, error: ErrorCode) {
+        let labels = [("api", api.name()), ("error", error.name())];
+        self.metrics().errors.get_or_create(&labels).inc();
+    }
+
+    /// Logs what Kafka's protocol cannot tell a client, or what clients do not show.
+    pub(super) fn warn(&self, kind: &'static str, message: impl Display) {
+        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
+        if warned
+            .get(kind)
+            .is_some_and(|last| last.elapsed() < WARNING_INTERVAL)
+        {
+            return tracing::debug!(kind, "{message}");
+        }
+        warned.insert(kind, Instant::now());
+        tracing::warn!(kind, "{message}");
+    }
+}

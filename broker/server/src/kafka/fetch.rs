@@ -1,0 +1,133 @@
+//! Fetch: reads the partitions in turn, and waits until there are enough records or the time is up. Nothing outlives the request.
+
+mod reading;
+
+use std::{future::poll_fn, task::Poll, time::Duration};
+
+use felix_kafka::{
+    ApiKey, ErrorCode,
+    messages::{
+        Topic,
+        fetch::{FetchPartition, FetchRequest, FetchResponse, Fetched},
+    },
+};
+use tokio::time::{self, Instant};
+
+use super::{client::Client, partition::Partition};
+use crate::auth::policy::Action;
+use reading::{Reading, Room};
+
+/// The longest wait for records, whatever the client asks for.
+const MAX_WAIT: Duration = Duration::from_secs(30);
+/// Timeout for one round over the partitions, which may wait for the disk and for memory.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// The highest `min_bytes`. What a request has gathered stays in memory while it waits for more.
+const MAX_MIN_BYTES: usize = 64 << 10;
+/// Maximum bytes of records in a response, unless its first batch is larger. Throughput gains nothing from more.
+const MAX_RESPONSE_BYTES: u64 = 4 << 20;
+/// A response also takes no more than the share for rings divided by this.
+const RESPONSE_PART: u64 = 16;
+
+/// A partition that was found, with what the request asks of it.
+type Found = (FetchPartition, Result<Partition, ErrorCode>);
+
+pub(super) async fn fetch(client: &Client, request: FetchRequest) -> FetchResponse {
+    if request.session_id != 0 {
+        return FetchResponse {
+            error: ErrorCode::FetchSessionIdNotFound,
+            topics: Vec::new(),
+        };
+    }
+    let wait = Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0));
+    let deadline = Instant::now() + wait.min(MAX_WAIT);
+    let most = MAX_RESPONSE_BYTES.min(client.context.clients.memory.budget() / RESPONSE_PART) as usize;
+    let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(most);
+    let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(MAX_MIN_BYTES);
+
+    let found = find_all(client, request.topics, deadline).await;
+    let partitions = found.iter().flat_map(|topic| &topic.partitions);
+    let mut readings: Vec<_> = partitions
+        .map(|(asked, partition)| Reading::new(client, *asked, partition.as_ref().map_err(|error| *error)))
+        .collect();
+    gather(&mut readings, (min_bytes, max_bytes), deadline).await;
+
+    let mut fetched = readings
+        .into_iter()
+        .map(Reading::finish)
+        .inspect(|fetched: &Fetched| {
+            if fetched.error != ErrorCode::None {
+                client.context.count_error(ApiKey::Fetch, fetched.error);
+            }
+        });
+    let topics = found.iter().map(|topic| Topic {
+        name: topic.name.clone(),
+        partitions: fetched.by_ref().take(topic.partitions.len()).collect(),
+    });
+    FetchResponse {
+        error: ErrorCode::None,
+        topics: topics.collect(),
+    }
+}
+
+async fn find_all(
+    client: &Client,
+    topics: Vec<Topic<FetchPartition>>,
+    deadline: Instant,
+) -> Vec<Topic<Found>> {
+    let mut found = Vec::with_capacity(topics.len());
+    for Topic {
+        name,
+        partitions: asked,
+    } in topics
+    {
+        let mut partitions = Vec::with_capacity(asked.len());
+        for asked in asked {
+            let partition = Partition::find(client, (&name, asked.index), Action::Subscribe, deadline).await;
+            partitions.push((asked, partition.map_err(|refusal| refusal.code)));
+        }
+        found.push(Topic { name, partitions });
+    }
+    found
+}
+
+async fn gather(readings: &mut [Reading<'_>], (min_bytes, max_bytes): (usize, usize), deadline: Instant) {
+    loop {
+        // Made before the round, so that no wake-up between reading and waiting is missed.
+        let mut changes: Vec<_> = readings
+            .iter()
+            .filter_map(Reading::changed)
+            .map(Box::pin)
+            .collect();
+        let round = async {
+            let mut bytes = readings.iter().map(Reading::bytes).sum::<usize>();
+            for reading in readings.iter_mut() {
+                let before = reading.bytes();
+                reading
+                    .read(Room {
+                        bytes: max_bytes.saturating_sub(bytes),
+                        is_first: bytes == 0,
+                    })
+                    .await;
+                bytes = bytes - before + reading.bytes();
+            }
+            bytes
+        };
+        let bytes = time::timeout(READ_TIMEOUT, round).await.unwrap_or(usize::MAX);
+        if bytes >= min_bytes || readings.iter().any(Reading::is_done) {
+            return;
+        }
+        let changed = poll_fn(|cx| {
+            let has_changed = changes
+                .iter_mut()
+                .any(|change| change.as_mut().poll(cx).is_ready());
+            if has_changed {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        });
+        if Instant::now() >= deadline || time::timeout_at(deadline, changed).await.is_err() {
+            return;
+        }
+    }
+}

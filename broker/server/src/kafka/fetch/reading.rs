@@ -1,0 +1,260 @@
+//! Reads one partition for a Fetch, and decides what its consumer learns of offsets without records.
+
+use std::ops::Range;
+
+use felix_core::{Delivery, Source};
+use felix_kafka::{
+    ErrorCode, Refusal, append_batch,
+    messages::fetch::{FetchPartition, Fetched},
+};
+use felix_wire::{Batch, GapReason, Offset, Start};
+use tokio::sync::futures::Notified;
+
+use crate::{
+    auth::policy::Action,
+    kafka::{client::Client, partition::Partition},
+    shards::memory_account::HeldByWrite,
+    subscriptions::cursor::ReadCredit,
+};
+
+/// Bounds of the bytes of one poll. Below the upper one the log reads nothing ahead, which no later request could use.
+const POLLED_BYTES: Range<usize> = 16 << 10..1 << 20;
+
+/// What a response can still take.
+#[derive(Clone, Copy)]
+pub(super) struct Room {
+    pub(super) bytes: usize,
+    /// It has no records yet, so it takes one batch of any size.
+    pub(super) is_first: bool,
+}
+
+pub(super) struct Reading<'a> {
+    client: &'a Client,
+    asked: FetchPartition,
+    partition: Result<&'a Partition, ErrorCode>,
+    /// The consumer's offset after the records that it gets.
+    next: i64,
+    /// The partition's first offset and high watermark, for this consumer.
+    offsets: Range<i64>,
+    records: Vec<u8>,
+    record_count: u64,
+    /// There are more records than the response takes.
+    is_full: bool,
+    _held: Option<HeldByWrite<'a>>,
+}
+
+impl<'a> Reading<'a> {
+    pub(super) fn new(
+        client: &'a Client,
+        asked: FetchPartition,
+        partition: Result<&'a Partition, ErrorCode>,
+    ) -> Self {
+        Self {
+            client,
+            asked,
+            partition,
+            next: asked.offset,
+            offsets: -1..-1,
+            records: Vec::new(),
+            record_count: 0,
+            is_full: false,
+            _held: None,
+        }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.records.len()
+    }
+
+    /// Whether the response should not wait for more.
+    pub(super) const fn is_done(&self) -> bool {
+        self.is_full || self.partition.is_err()
+    }
+
+    /// Completes when a read may have a new result.
+    pub(super) fn changed(&self) -> Option<Notified<'a>> {
+        Some(self.partition.ok()?.shard.readers().notified())
+    }
+
+    /// Adds the records that there are now. If the future is dropped, those that were added stay.
+    pub(super) async fn read(&mut self, room: Room) {
+        let Ok(partition) = self.partition else { return };
+        if let Err(refusal) = self.try_read(partition, room).await {
+            (self.partition, self.records, self.offsets) = (Err(refusal.code), Vec::new(), -1..-1);
+        }
+    }
+
+    async fn try_read(&mut self, partition: &Partition, room: Room) -> Result<(), Refusal> {
+        let context = &self.client.context.clients.subscription_context;
+        let offsets = partition.offsets()?;
+        self.offsets = partition.to_kafka(offsets.start)..partition.to_kafka(offsets.end);
+        let Some(start) = self.start(partition, offsets.end)? else {
+            self.end_here();
+            return Ok(());
+        };
+        let own = usize::try_from(self.asked.max_bytes).unwrap_or(0);
+        let limit = own.min(self.bytes() + room.bytes);
+        if room.is_first {
+            context.disk_reads.wait_for_capacity().await;
+        } else if self.bytes() >= limit {
+            self.is_full = true;
+            return Ok(());
+        }
+        // The right may have been revoked while the request waited.
+        self.client
+            .stream(partition.stream.name().as_str(), Action::Subscribe)?;
+        let (mut cursor, mut position) = partition.cursor(context, start).await?;
+        let mut gap = (start == Start::Earliest).then_some(GapReason::FormerIncarnation);
+        let mut deliveries = Vec::new();
+        while position < offsets.end {
+            let credit = limit
+                .saturating_sub(self.bytes())
+                .clamp(POLLED_BYTES.start, POLLED_BYTES.end) as u64;
+            let source = cursor
+                .poll(
+                    ReadCredit {
+                        ring: credit,
+                        log: credit,
+                    },
+                    &mut deliveries,
+                )
+                .await?;
+            // The next batch waits for its repair.
+            let Some(end) = deliveries.last().and_then(Delivery::end) else {
+                return Ok(());
+            };
+            position = end;
+            self.records.reserve(deliveries.iter().map(batch_bytes).sum());
+            for delivery in deliveries.drain(..) {
+                match delivery {
+                    Delivery::Batch { batch, .. } if batch.is_control() => {}
+                    Delivery::Batch { from, batch, .. } => {
+                        let limit = if room.is_first && self.records.is_empty() {
+                            usize::MAX
+                        } else {
+                            limit
+                        };
+                        if !self.append(partition, (from, &batch), limit, gap.take())? {
+                            return Ok(());
+                        }
+                    }
+                    Delivery::Gap(skipped) if skipped.reason == GapReason::Damaged => {
+                        gap = Some(skipped.reason)
+                    }
+                    Delivery::Gap(_) => return Err(out_of_range()),
+                }
+            }
+            // A second read of the log would mostly bring a batch that does not fit.
+            if source == Source::Log && position < offsets.end && !self.records.is_empty() {
+                self.is_full = true;
+                return Ok(());
+            }
+            tokio::task::consume_budget().await;
+        }
+        self.end_here();
+        Ok(())
+    }
+
+    /// Where to read; `None` if the consumer has all records below `end`.
+    fn start(&self, partition: &Partition, end: Offset) -> Result<Option<Start>, Refusal> {
+        let shard = &partition.shard;
+        Ok(match partition.to_felix(self.next) {
+            _ if self.next < 0 => return Err(out_of_range()),
+            None => Some(Start::Earliest),
+            Some(next) if end <= next && next <= shard.tail() => None,
+            Some(next) => {
+                // If retention has removed only control batches, the consumer has lost nothing.
+                let first = shard.status().offsets.start;
+                Some(Start::Offset(
+                    if next < first && shard.has_only_control(next..first) {
+                        first
+                    } else {
+                        next
+                    },
+                ))
+            }
+        })
+    }
+
+    /// No record follows. Any other high watermark would show a lag that never ends.
+    fn end_here(&mut self) {
+        self.offsets = self.offsets.start.min(self.next)..self.next;
+    }
+
+    /// Appends a batch, unless the records would then exceed `limit`. `gap` lies before it.
+    fn append(
+        &mut self,
+        partition: &Partition,
+        (from, batch): (Offset, &Batch),
+        limit: usize,
+        gap: Option<GapReason>,
+    ) -> Result<bool, Refusal> {
+        let before = self.bytes();
+        let count = append_batch(&mut self.records, batch, from, partition.base())
+            .map_err(|error| Refusal::new(ErrorCode::CorruptMessage, error.to_string()))?;
+        if self.bytes() > limit {
+            self.records.truncate(before);
+            self.records.shrink_to_fit();
+            self.is_full = true;
+            return Ok(false);
+        }
+        if let Some(reason) = gap {
+            self.report_gap(partition, reason, partition.to_kafka(from));
+        }
+        self.record_count += u64::from(count);
+        self.next = partition.to_kafka(batch.next_offset());
+        self.offsets.end = self.offsets.end.max(self.next);
+        self._held = Some(self.client.context.clients.memory.hold(self.bytes() as u64));
+        Ok(true)
+    }
+
+    /// Kafka's protocol cannot tell the consumer, so the broker's log and metrics have to.
+    fn report_gap(&self, partition: &Partition, reason: GapReason, to: i64) {
+        let (context, stream, shard) = (&self.client.context, partition.stream.name(), partition.id);
+        let reason = if reason == GapReason::Damaged {
+            "damaged"
+        } else {
+            "former_incarnation"
+        };
+        context.metrics().gaps.get_or_create(&[("reason", reason)]).inc();
+        let (client, from) = (&self.client.id, self.next);
+        context.warn(
+            reason,
+            format_args!("the Kafka client {client} skips from offset {from} to {to} in shard {shard} of stream {stream}, and is not told that records may be lost"),
+        );
+    }
+
+    pub(super) fn finish(self) -> Fetched {
+        if let (Ok(partition), 1..) = (self.partition, self.record_count) {
+            let (records, bytes) = (self.record_count, self.bytes() as u64);
+            self.client
+                .context
+                .clients
+                .metrics
+                .observe_delivered(records, bytes, None);
+            partition
+                .stream
+                .counters()
+                .of_lane(self.client.peer.lane)
+                .observe_delivered(records, bytes);
+        }
+        Fetched {
+            index: self.asked.index,
+            error: self.partition.err().unwrap_or(ErrorCode::None),
+            high_watermark: self.offsets.end,
+            log_start_offset: self.offsets.start,
+            records: self.records.into(),
+        }
+    }
+}
+
+fn batch_bytes(delivery: &Delivery) -> usize {
+    match delivery {
+        Delivery::Batch { batch, .. } if !batch.is_control() => batch.len(),
+        Delivery::Batch { .. } | Delivery::Gap(_) => 0,
+    }
+}
+
+fn out_of_range() -> Refusal {
+    Refusal::new(ErrorCode::OffsetOutOfRange, "the shard does not keep this offset")
+}

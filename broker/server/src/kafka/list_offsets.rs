@@ -1,0 +1,111 @@
+//! ListOffsets: the first offset of a partition, its end, or the first record that was appended at a time or later.
+
+use std::time::Duration;
+
+use felix_core::Delivery;
+use felix_kafka::{
+    ApiKey, ErrorCode, NANOS_PER_MILLI, Refusal,
+    messages::{
+        Topic,
+        list_offsets::{
+            EARLIEST, LATEST, ListOffsetsRequest, ListOffsetsResponse, ListedOffset, OffsetQuery,
+        },
+    },
+};
+use felix_wire::{Nanos, Start};
+use tokio::time::{self, Instant};
+
+use super::{client::Client, partition::Partition};
+use crate::{
+    auth::policy::Action,
+    subscriptions::{context::SubscriptionContext, cursor::ReadCredit},
+};
+
+/// Timeout for all partitions of a request. It is below that of clients.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The search for a record reads this much at a time.
+const CREDIT: ReadCredit = ReadCredit {
+    ring: 1,
+    log: 16 << 10,
+};
+/// No timestamp, or no offset.
+const NONE: i64 = -1;
+
+pub(super) async fn list_offsets(client: &Client, request: ListOffsetsRequest) -> ListOffsetsResponse {
+    let (deadline, mut topics) = (Instant::now() + TIMEOUT, Vec::new());
+    for Topic {
+        name,
+        partitions: queries,
+    } in request.topics
+    {
+        let mut partitions = Vec::new();
+        for query in queries {
+            let found = time::timeout_at(deadline, find(client, &name, query, deadline)).await;
+            let found = found.map_or(Err(ErrorCode::RequestTimedOut), |found| {
+                found.map_err(|refusal| refusal.code)
+            });
+            let error = found
+                .err()
+                .inspect(|error| client.context.count_error(ApiKey::ListOffsets, *error));
+            let (offset, timestamp) = found.unwrap_or((NONE, NONE));
+            partitions.push(ListedOffset {
+                index: query.index,
+                error: error.unwrap_or(ErrorCode::None),
+                timestamp,
+                offset,
+            });
+            tokio::task::consume_budget().await;
+        }
+        topics.push(Topic { name, partitions });
+    }
+    ListOffsetsResponse { topics }
+}
+
+/// An offset and its timestamp.
+async fn find(
+    client: &Client,
+    topic: &str,
+    query: OffsetQuery,
+    deadline: Instant,
+) -> Result<(i64, i64), Refusal> {
+    let context = &client.context.clients.subscription_context;
+    // As in Kafka, whoever may see a topic may see its offsets.
+    let partition = Partition::find(client, (topic, query.index), Action::Metadata, deadline).await?;
+    match (query.timestamp, u64::try_from(query.timestamp)) {
+        (EARLIEST, _) => Ok((partition.to_kafka(partition.offsets()?.start), NONE)),
+        (LATEST, _) => Ok((partition.to_kafka(partition.end_of_records(context).await?), NONE)),
+        (_, Ok(millis)) => {
+            find_time(context, &partition, Nanos(millis.saturating_mul(NANOS_PER_MILLI))).await
+        }
+        (_, Err(_)) => Err(Refusal::new(
+            ErrorCode::UnsupportedVersion,
+            "the timestamp is negative",
+        )),
+    }
+}
+
+async fn find_time(
+    context: &SubscriptionContext,
+    partition: &Partition,
+    time: Nanos,
+) -> Result<(i64, i64), Refusal> {
+    let (_, found) = partition.cursor(context, Start::Time(time)).await?;
+    // Nobody has asked for the records that retention has removed, so they are not read as a gap.
+    let from = found.max(partition.shard.status().offsets.start);
+    let (mut cursor, _) = partition.cursor(context, Start::Offset(from)).await?;
+    loop {
+        let mut deliveries = Vec::new();
+        let _source = cursor.poll(CREDIT, &mut deliveries).await?;
+        if deliveries.is_empty() {
+            return Ok((NONE, NONE));
+        }
+        for delivery in deliveries {
+            if let Delivery::Batch { from, batch, .. } = delivery
+                && !batch.is_control()
+            {
+                let millis = batch.header().first_timestamp.0 / NANOS_PER_MILLI;
+                return Ok((partition.to_kafka(from), millis.cast_signed()));
+            }
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Writes the responses of one connection, in the order of their requests.
+
+use std::{
+    io::IoSlice,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use tokio::{
+    io::{AsyncWrite, AsyncWriteExt},
+    sync::{SemaphorePermit, mpsc},
+};
+
+use super::{closed::Closed, context::KafkaContext, produce::PendingProduce};
+use crate::clients::{
+    context::ClientContext,
+    stall_timeout::{StallOutcome, StallTimeout},
+    subscribe::MIN_BLOCKING_THROUGHPUT,
+};
+
+/// A client that reads nothing of a response for this long is closed, even if it blocks nobody.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) enum Response {
+    Ready(Vec<Bytes>),
+    /// It is complete when the shards have acknowledged its batches.
+    Produce(PendingProduce),
+}
+
+/// A response with its request's permits, which bound the queue.
+pub(super) type Queued<'a> = (Response, SemaphorePermit<'a>);
+
+/// Writes responses until the queue ends.
+pub(super) async fn write_responses(
+    context: &KafkaContext,
+    mut socket: impl AsyncWrite + Unpin,
+    mut queue: mpsc::UnboundedReceiver<Queued<'_>>,
+) -> Result<(), Closed> {
+    while let Some((response, _permit)) = queue.recv().await {
+        let chunks = match response {
+            Response::Ready(chunks) => chunks,
+            Response::Produce(pending) => pending.finish(context).await?,
+        };
+        let written = AtomicU64::new(0);
+        tokio::select! {
+            biased;
+            done = write(&mut socket, &chunks, &written) => done?,
+            // This is polled only if the socket cannot take the response at once.
+            () = hold(&context.clients, &chunks, &written) => return Err(Closed::Slow),
+        }
+    }
+    Ok(socket.shutdown().await?)
+}
+
+async fn write(
+    socket: &mut (impl AsyncWrite + Unpin),
+    chunks: &[Bytes],
+    written: &AtomicU64,
+) -> Result<(), Closed> {
+    let mut slices: Vec<_> = chunks.iter().map(|chunk| IoSlice::new(chunk)).collect();
+    let mut rest = &mut slices[..];
+    while !rest.is_empty() {
+        let bytes = socket.write_vectored(rest).await?;
+        if bytes == 0 {
+            return Err(Closed::Ended);
+        }
+        written.fetch_add(bytes as u64, Relaxed);
+        IoSlice::advance_slices(&mut rest, bytes);
+    }
+    Ok(socket.flush().await?)
+}
+
+/// Counts the memory of a blocked response. Completes when others have waited for that memory for too long.
+async fn hold(context: &ClientContext, chunks: &[Bytes], written: &AtomicU64) {
+    let bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
+    let (memory, reads) = (&context.memory, &context.subscription_context.disk_reads);
+    let _held = (memory.hold(bytes), reads.hold(bytes));
+    let blocks_others = async {
+        let mut stall_timeout = StallTimeout::new(context.block_timeout, MIN_BLOCKING_THROUGHPUT);
+        let poll = || {
+            (
+                memory.keeps_publishers_out() || reads.are_held_up(),
+                written.load(Relaxed),
+            )
+        };
+        while stall_timeout.watch(poll).await == StallOutcome::NotBlocking {}
+    };
+    let mut stall_timeout = StallTimeout::new(WRITE_TIMEOUT, 1);
+    tokio::select! {
+        () = blocks_others => {}
+        _ = stall_timeout.watch(|| (true, written.load(Relaxed))) => {}
+    }
+}

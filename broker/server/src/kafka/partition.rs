@@ -1,0 +1,136 @@
+//! A shard that this broker leads, with the offsets that Kafka's clients see of it.
+
+use std::{io, ops::Range, sync::Arc};
+
+use felix_kafka::{ErrorCode, NANOS_PER_MILLI, Refusal};
+use felix_log::{OFFSET_JUMP, Read, Reader};
+use felix_wire::{Incarnation, Offset, ShardId, SlowPolicy, Start, Subscribe};
+use tokio::time::{self, Instant};
+
+use super::client::Client;
+use crate::{
+    auth::policy::Action,
+    base::request_error::RequestError,
+    shards::{lookup::find_shard, shard::ShardHandle, streams::Stream},
+    subscriptions::{context::SubscriptionContext, cursor::Cursor},
+};
+
+/// The base of a memory shard's offsets rises by this much with each millisecond, which is more than a shard takes records.
+const BASE_PER_MILLI: u64 = 100_000;
+
+pub(super) struct Partition {
+    pub(super) stream: Arc<Stream>,
+    pub(super) id: ShardId,
+    pub(super) shard: Arc<ShardHandle>,
+}
+
+impl Partition {
+    /// Authorizes the request and finds the shard. Waits up to the deadline while its log is recovered. Nothing is forwarded.
+    pub(super) async fn find(
+        client: &Client,
+        (topic, index): (&str, i32),
+        action: Action,
+        deadline: Instant,
+    ) -> Result<Self, Refusal> {
+        let (stream, id) = (client.stream(topic, action)?, ShardId(index.cast_unsigned()));
+        let shard = find_shard(&stream, id)?;
+        time::timeout_at(deadline, shard.recovered())
+            .await
+            .map_err(|_| {
+                Refusal::new(
+                    ErrorCode::NotLeaderOrFollower,
+                    "the shard's log is being recovered",
+                )
+            })?
+            .map_err(|reason| Refusal::new(ErrorCode::KafkaStorageError, reason))?;
+        Ok(Self { stream, id, shard })
+    }
+
+    /// What Kafka's offsets are above Felix's. Those of a memory shard begin at 0 in each incarnation, which Kafka's clients cannot
+    /// be told, so the time of its start lifts them above all former ones.
+    pub(super) fn base(&self) -> i64 {
+        match self.shard.disk_log() {
+            Some(_) => 0,
+            None => (self.shard.opened_at.0 / NANOS_PER_MILLI * BASE_PER_MILLI).cast_signed(),
+        }
+    }
+
+    pub(super) fn to_kafka(&self, offset: Offset) -> i64 {
+        self.base().saturating_add_unsigned(offset.0)
+    }
+
+    /// `None` for an offset of a former incarnation.
+    pub(super) fn to_felix(&self, offset: i64) -> Option<Offset> {
+        offset.checked_sub(self.base())?.try_into().ok().map(Offset)
+    }
+
+    /// From the first offset that is kept to the end of the records. Control batches after the last record do not count, because
+    /// they would look like a lag.
+    pub(super) fn offsets(&self) -> Result<Range<Offset>, RequestError> {
+        let (start, end) = (self.shard.status().offsets.start, self.shard.records_end());
+        self.shard.check_served()?;
+        Ok(start.min(end)..end)
+    }
+
+    /// The end of [`Self::offsets`], but before an offset jump that no record follows yet. It may read the log.
+    pub(super) async fn end_of_records(&self, context: &SubscriptionContext) -> Result<Offset, Refusal> {
+        let offsets = self.offsets()?;
+        let may_have_jump = offsets.start.distance_to(offsets.end) >= OFFSET_JUMP;
+        let Some(log) = self.shard.disk_log().filter(|_| may_have_jump) else {
+            return Ok(offsets.end);
+        };
+        let mut reader = Reader::new(Arc::clone(log));
+        let found = context
+            .disk_reads
+            .search(move || search_end(&mut reader, offsets))
+            .await;
+        found.map_err(|error| Refusal::new(ErrorCode::KafkaStorageError, error.to_string()))
+    }
+
+    /// A cursor for one request, and its first offset. It never makes publishers wait.
+    pub(super) async fn cursor<'a>(
+        &'a self,
+        context: &'a SubscriptionContext,
+        start: Start,
+    ) -> Result<(Cursor<'a>, Offset), RequestError> {
+        let request = Subscribe {
+            stream: self.stream.name().clone(),
+            shard: self.id,
+            start,
+            incarnation: Incarnation(0),
+            policy: self.shard.disk_log().is_none().then_some(SlowPolicy::DropOld),
+            window: u64::MAX,
+            credit: 0,
+            filter: None,
+        };
+        let (cursor, terms) = Cursor::open(context, &self.stream, &self.shard, &request, None).await?;
+        Ok((cursor, terms.from))
+    }
+}
+
+/// The offset after the last record among `offsets`, by bisection. Mostly the last offset has one, so that is tried first.
+fn search_end(reader: &mut Reader, mut offsets: Range<Offset>) -> io::Result<Offset> {
+    let mut tried = Offset(offsets.end.0.saturating_sub(1));
+    while !offsets.is_empty() {
+        match end_of_next_records(reader, tried..offsets.end)? {
+            Some(end) => offsets.start = end,
+            None => offsets.end = tried,
+        }
+        tried = offsets.start.plus(offsets.start.distance_to(offsets.end) / 2);
+    }
+    Ok(offsets.end)
+}
+
+/// The offset after the first batch of records that is among `offsets`.
+fn end_of_next_records(reader: &mut Reader, mut offsets: Range<Offset>) -> io::Result<Option<Offset>> {
+    while !offsets.is_empty() {
+        offsets.start = match reader.read(offsets.start, 0)? {
+            Read::Gap(gap) => gap.to.unwrap_or(offsets.end),
+            Read::Batches(batches) => match batches.first() {
+                Some(batch) if batch.is_control() => batch.next_offset(),
+                first => return Ok(first.map(felix_wire::Batch::next_offset)),
+            },
+        };
+    }
+    Ok(None)
+}

@@ -1,0 +1,284 @@
+//! Produce and InitProducerId. The batches of a request go to their shards at once, and its response waits for their acks.
+
+mod publisher;
+
+use std::{ops::RangeInclusive, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use felix_kafka::{
+    ApiKey, BatchLimits, ErrorCode, RecordBatch, Refusal,
+    messages::{
+        Topic,
+        init_producer_id::{InitProducerIdRequest, InitProducerIdResponse},
+        produce::{FIRST_SERVED_VERSION, ProducePartition, ProduceRequest, ProduceResponse, Produced},
+    },
+};
+use tokio::time::{self, Instant};
+use tokio_util::task::task_tracker::TaskTrackerToken;
+
+use super::{
+    client::Client, closed::Closed, context::KafkaContext, output::Response, partition::Partition,
+    request::Request,
+};
+use crate::{
+    auth::policy::Action,
+    base::{request_error::RequestError, shutdown::Phase},
+    clients::publish::max_batch_bytes,
+    shards::streams::Stream,
+};
+pub(super) use publisher::Publishers;
+use publisher::{Publisher, Sent};
+
+/// The bounds of the timeout that a request asks for.
+const TIMEOUT: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(30);
+/// A request holds memory while it waits for a rate limit or for backpressure to end. If others need that memory, it may do so for
+/// this long. Then it is refused, and the client sends it again.
+const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often a waiting request checks whether it has to give up.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Ids are random, so no broker stores them. A shard knows a producer by its id and its identity together.
+pub(super) async fn init_producer_id(_: &Client, request: InitProducerIdRequest) -> InitProducerIdResponse {
+    let producer_id = if request.is_transactional {
+        Err(ErrorCode::TransactionalIdAuthorizationFailed)
+    } else {
+        Ok(rand::random_range(0..i64::MAX))
+    };
+    InitProducerIdResponse { producer_id }
+}
+
+/// A request whose batches the shards have taken or refused.
+pub(super) struct PendingProduce {
+    request: Request,
+    wants_response: bool,
+    topics: Vec<Topic<(i32, Result<Sent, Refusal>)>>,
+    read_at: Instant,
+    deadline: Instant,
+    /// A broker that stops waits for the acks.
+    _task: TaskTrackerToken,
+}
+
+pub(super) async fn produce(client: &Client, mut request: Request) -> Result<Response, Closed> {
+    let ProduceRequest {
+        acks,
+        timeout_ms,
+        topics: batches,
+    } = request.decode()?;
+    let timeout = Duration::from_millis(timeout_ms.try_into().unwrap_or(0));
+    let (read_at, _task) = (
+        Instant::now(),
+        client.context.clients.stopping.publisher_tasks.token(),
+    );
+    let deadline = read_at + timeout.clamp(*TIMEOUT.start(), *TIMEOUT.end());
+    let mut topics = Vec::with_capacity(batches.len());
+    for Topic {
+        name,
+        partitions: batches,
+    } in batches
+    {
+        let mut partitions = Vec::with_capacity(batches.len());
+        for batch in batches {
+            let offer = Offer {
+                client,
+                topic: &name,
+                read_at,
+                deadline,
+            };
+            let sent = match check_request(client, request.header.version, acks) {
+                Ok(()) => offer.send(&batch).await,
+                Err(refusal) => Err(refusal),
+            };
+            partitions.push((batch.index, sent.inspect_err(|refusal| offer.log(refusal))));
+            tokio::task::consume_budget().await;
+        }
+        topics.push(Topic { name, partitions });
+    }
+    let wants_response = acks != 0;
+    Ok(Response::Produce(PendingProduce {
+        request,
+        wants_response,
+        topics,
+        read_at,
+        deadline,
+        _task,
+    }))
+}
+
+fn check_request(client: &Client, version: i16, acks: i16) -> Result<(), Refusal> {
+    if client.context.clients.stopping.has_reached(Phase::Leaving) {
+        Err(RequestError::stopping().into())
+    } else if version < FIRST_SERVED_VERSION {
+        Err(Refusal::new(
+            ErrorCode::UnsupportedVersion,
+            "use a client for Kafka 0.11 or later",
+        ))
+    } else if !(-1..=1).contains(&acks) {
+        Err(Refusal::new(
+            ErrorCode::InvalidRequiredAcks,
+            "acks has to be 0, 1 or all",
+        ))
+    } else {
+        Ok(())
+    }
+}
+
+/// One batch on its way to its shard.
+#[derive(Clone, Copy)]
+struct Offer<'a> {
+    client: &'a Client,
+    topic: &'a str,
+    read_at: Instant,
+    deadline: Instant,
+}
+
+impl Offer<'_> {
+    async fn send(self, batch: &ProducePartition) -> Result<Sent, Refusal> {
+        let context = &self.client.context.clients;
+        let recovered_by = self.deadline.min(self.read_at + HOLD_TIMEOUT);
+        let partition = Partition::find(
+            self.client,
+            (self.topic, batch.index),
+            Action::Publish,
+            recovered_by,
+        )
+        .await?;
+        let batch = RecordBatch::check(&batch.records)?;
+        if batch.is_compressed() {
+            // A small request may be much work, which the lane's other clients must not wait for.
+            tokio::task::yield_now().await;
+        }
+        let publisher = self.admitted_publisher(partition, &batch).await?;
+        let stream = &publisher.partition.stream;
+        let limits = BatchLimits {
+            batch_bytes: max_batch_bytes(context, stream),
+            record_bytes: context.max_record_bytes,
+        };
+        let converted = batch.convert(publisher.origin(batch.producer()), limits, context.clock.now())?;
+        if converted.has_keys {
+            check_partitioner(stream)?;
+        }
+        let bytes = converted.batch.len() as u64;
+        tokio::select! {
+            biased;
+            sent = publisher.publish(converted.batch) => sent,
+            // This is polled only while the batch waits, so the shard has not taken it.
+            refusal = self.give_up(Some(bytes)) => Err(refusal),
+        }
+    }
+
+    /// Waits until subscriptions, the log and the memory budget admit a batch. It is not decompressed before that.
+    async fn admitted_publisher(
+        self,
+        partition: Partition,
+        batch: &RecordBatch<'_>,
+    ) -> Result<Arc<Publisher>, Refusal> {
+        let admitted = async {
+            let publisher = self
+                .client
+                .publishers
+                .get(self.client, partition, batch.producer())
+                .await?;
+            let Partition { stream, shard, .. } = &publisher.partition;
+            if !shard.until_admitted(stream.sheds()).await {
+                return Err(Refusal::new(
+                    ErrorCode::RequestTimedOut,
+                    "the broker's memory is used up; slow down",
+                ));
+            }
+            Ok(publisher)
+        };
+        tokio::select! {
+            biased;
+            admitted = admitted => admitted,
+            refusal = self.give_up(None) => Err(refusal),
+        }
+    }
+
+    /// Completes when the batch may wait no longer. Meanwhile it counts the bytes of the `converted` batch.
+    async fn give_up(self, converted: Option<u64>) -> Refusal {
+        let (context, clients) = (&self.client.context, &self.client.context.clients);
+        let held = converted.map(|bytes| clients.memory.hold(bytes));
+        loop {
+            let others_wait =
+                context.in_flight.is_short() || (held.is_some() && clients.memory.keeps_publishers_out());
+            if Instant::now() >= self.deadline || (others_wait && self.read_at.elapsed() >= HOLD_TIMEOUT) {
+                let message =
+                    "the batch has waited too long for the stream's rate limit, for memory or for a move";
+                return Refusal::new(ErrorCode::RequestTimedOut, message);
+            }
+            time::sleep(CHECK_INTERVAL).await;
+            if clients.stopping.has_reached(Phase::Leaving) {
+                return RequestError::stopping().into();
+            }
+            if let Err(refusal) = self.client.stream(self.topic, Action::Publish) {
+                return refusal;
+            }
+        }
+    }
+
+    /// Most clients do not show the message of a refusal, so the broker logs those that a user has to mend.
+    fn log(self, refusal: &Refusal) {
+        let is_final = [
+            ErrorCode::InvalidRecord,
+            ErrorCode::InvalidTimestamp,
+            ErrorCode::MessageTooLarge,
+            ErrorCode::UnsupportedForMessageFormat,
+            ErrorCode::UnsupportedVersion,
+        ];
+        if is_final.contains(&refusal.code) {
+            let (client, topic) = (&self.client.id, felix_access::printable(self.topic));
+            let message =
+                format_args!("a batch of the Kafka client {client} for stream {topic} is refused: {refusal}");
+            self.client.context.warn(refusal.code.name(), message);
+        }
+    }
+}
+
+/// Kafka's clients place keys by other hashes than Felix's, so a subscription by key would miss their records.
+fn check_partitioner(stream: &Stream) -> Result<(), Refusal> {
+    if stream.shard_count() == 1 {
+        return Ok(());
+    }
+    let message = "a stream of several shards takes records with keys from Kafka's clients only if it was created with `partitioner: kafka`";
+    Err(Refusal::new(ErrorCode::InvalidRecord, message))
+}
+
+impl PendingProduce {
+    /// Waits for the acks, and returns the response. With acks=0 that is empty.
+    pub(super) async fn finish(self, context: &KafkaContext) -> Result<Vec<Bytes>, Closed> {
+        let (mut topics, mut has_refusal) = (Vec::with_capacity(self.topics.len()), false);
+        for Topic {
+            name,
+            partitions: batches,
+        } in self.topics
+        {
+            let mut partitions = Vec::with_capacity(batches.len());
+            for (index, sent) in batches {
+                let (base_offset, log_start_offset) = match sent {
+                    Ok(sent) => (sent.acknowledged(self.deadline).await, sent.log_start_offset()),
+                    Err(refusal) => (Err(refusal), -1),
+                };
+                if let Err(refusal) = &base_offset {
+                    context.count_error(ApiKey::Produce, refusal.code);
+                    has_refusal = true;
+                }
+                partitions.push(Produced {
+                    index,
+                    base_offset,
+                    log_start_offset,
+                });
+            }
+            topics.push(Topic { name, partitions });
+        }
+        let nanoseconds = self.read_at.elapsed().as_nanos();
+        context
+            .clients
+            .metrics
+            .observe_ack(nanoseconds.try_into().unwrap_or(u64::MAX));
+        match (self.wants_response, has_refusal) {
+            (true, _) => Ok(self.request.encode(&ProduceResponse { topics })),
+            (false, false) => Ok(Vec::new()),
+            (false, true) => Err(Closed::Unacknowledged),
+        }
+    }
+}

@@ -1,0 +1,318 @@
+//! The publishers of one connection, one for each partition that it writes to. To a shard they are like those over QUIC.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use felix_core::{Publish, PublisherId};
+use felix_kafka::{ErrorCode, Producer, Refusal, widen_sequence};
+use felix_wire::{
+    AckEntry, Incarnation, IncomingBatch, OpenPublish, Origin, ProducerEpoch, ProducerId, Sequence, ShardId,
+};
+use ring::digest;
+use tokio::time::{self, Instant};
+
+use crate::{
+    base::{
+        limiter::Permit,
+        metrics::{LaneCounters, Limit},
+        request_error::RequestError,
+    },
+    clients::{context::ClientContext, publish::next_publisher_id},
+    kafka::{client::Client, partition::Partition},
+    shards::shard::{Mailbox, ShardHandle},
+};
+
+/// A waiting publisher asks the token bucket at least this often, because its wait shrinks when others have sent all they had.
+const RATE_RECHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A publisher stays open for as long as its connection, so that the shard does not forget an idle producer.
+#[derive(Default)]
+pub(in crate::kafka) struct Publishers(Mutex<HashMap<(Incarnation, ShardId), Arc<Publisher>>>);
+
+impl Publishers {
+    /// The publisher for a batch of this producer. It replaces one of another producer, epoch or term.
+    pub(super) async fn get(
+        &self,
+        client: &Client,
+        partition: Partition,
+        producer: Option<Producer>,
+    ) -> Result<Arc<Publisher>, Refusal> {
+        let key = (partition.stream.incarnation(), partition.id);
+        if let Some(known) = self
+            .lock()
+            .get(&key)
+            .filter(|known| known.suits(&partition, producer))
+        {
+            return Ok(Arc::clone(known));
+        }
+        let memory = client.reserve_entry(self.lock().len())?;
+        let publisher = Arc::new(Publisher::open(client, partition, producer, memory)?);
+        // The target of a move knows only the producers that were registered before the log was sealed.
+        publisher.shard().unsealed().await.map_err(RequestError::from)?;
+        let mut all = self.lock();
+        if all.len() == all.capacity() {
+            all.retain(|_, known| !known.shard().has_ended());
+        }
+        all.insert(key, Arc::clone(&publisher));
+        Ok(publisher)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<(Incarnation, ShardId), Arc<Publisher>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub(super) struct Publisher {
+    pub(super) partition: Partition,
+    context: Arc<ClientContext>,
+    id: PublisherId,
+    /// Kafka's id and epoch of an idempotent producer.
+    named: Option<(u64, u16)>,
+    producer: ProducerId,
+    epoch: ProducerEpoch,
+    mailbox: Arc<Mailbox>,
+    acks: Mutex<Acks>,
+    counters: Arc<LaneCounters>,
+    _permits: (Permit, Permit),
+}
+
+/// The shard acknowledges batches in their order, so each ack is known by the number of its batch.
+#[derive(Default)]
+struct Acks {
+    sent: u64,
+    /// The number of the first in `received`.
+    first: u64,
+    received: Vec<AckEntry>,
+}
+
+/// A batch that the shard has taken.
+pub(super) struct Sent {
+    publisher: Arc<Publisher>,
+    number: u64,
+    /// The records and bytes that it adds to the shard; none for a duplicate.
+    added: (u32, usize),
+}
+
+impl Publisher {
+    fn open(
+        client: &Client,
+        partition: Partition,
+        producer: Option<Producer>,
+        memory: Permit,
+    ) -> Result<Self, Refusal> {
+        let context = &client.context.clients;
+        let permit = context.publishers.try_acquire().ok_or_else(|| {
+            context.limits.record_refusal(Limit::Publishers);
+            Refusal::new(
+                ErrorCode::RequestTimedOut,
+                "the broker has as many publishers as it may",
+            )
+        })?;
+        let open = OpenPublish {
+            stream: partition.stream.name().clone(),
+            shard: partition.id,
+            producer: producer.map_or_else(
+                || ProducerId(rand::random()),
+                |producer| producer_id(client, producer),
+            ),
+            epoch: ProducerEpoch(producer.map_or(0, |producer| producer.epoch.into())),
+            sent_before: producer.is_some_and(|producer| producer.sequence > 0),
+        };
+        let id = next_publisher_id();
+        Ok(Self {
+            mailbox: partition.shard.open_publisher(id, &open),
+            counters: partition.stream.counters().of_lane(client.peer.lane),
+            partition,
+            context: Arc::clone(context),
+            id,
+            named: producer.map(|producer| (producer.id, producer.epoch)),
+            producer: open.producer,
+            epoch: open.epoch,
+            acks: Mutex::default(),
+            _permits: (memory, permit),
+        })
+    }
+
+    fn shard(&self) -> &ShardHandle {
+        &self.partition.shard
+    }
+
+    fn suits(&self, partition: &Partition, producer: Option<Producer>) -> bool {
+        // A later batch may have opened the publisher, after the first one was refused. Only the first makes the producer known.
+        let has_to_begin =
+            producer.is_some_and(|producer| producer.sequence == 0) && self.next_sequence().is_none();
+        Arc::ptr_eq(&self.partition.shard, &partition.shard)
+            && self.named == producer.map(|producer| (producer.id, producer.epoch))
+            && !has_to_begin
+    }
+
+    fn next_sequence(&self) -> Option<Sequence> {
+        self.shard().next_sequence(self.producer, self.epoch)
+    }
+
+    /// The origin of the next batch. That of a producer without idempotence always has the sequence that the shard expects.
+    pub(super) fn origin(&self, producer: Option<Producer>) -> Origin {
+        let expected = self.next_sequence().unwrap_or_default();
+        Origin {
+            producer: self.producer,
+            epoch: self.epoch,
+            sequence: producer.map_or(expected, |producer| widen_sequence(producer.sequence, expected)),
+        }
+    }
+
+    /// Charges the rate limit, and offers the batch until the shard has taken it. If the future is dropped, it has not.
+    pub(super) async fn publish(self: &Arc<Self>, mut batch: IncomingBatch) -> Result<Sent, Refusal> {
+        let (shard, added) = (self.shard(), (batch.header().record_count, batch.len()));
+        let mut charge = Charge {
+            publisher: self,
+            bytes: 0,
+        };
+        charge.bytes = self.charge(batch.len().try_into().unwrap_or(u32::MAX)).await?;
+        loop {
+            let woken = shard.publishers().notified();
+            {
+                let mut acks = self.acks();
+                let added =
+                    match shard.publish(&self.mailbox, batch, self.context.clock.now(), &mut acks.received) {
+                        Publish::Taken => Ok(added),
+                        Publish::Known => Ok((0, 0)),
+                        Publish::Wait(waiting) => Err(waiting),
+                    };
+                // The response to an earlier request may wait for an ack that has come along.
+                if !acks.received.is_empty() {
+                    self.mailbox.woken.notify_one();
+                }
+                match added {
+                    Ok(added) => {
+                        std::mem::forget(charge);
+                        acks.sent += 1;
+                        return Ok(Sent {
+                            publisher: Arc::clone(self),
+                            number: acks.sent - 1,
+                            added,
+                        });
+                    }
+                    Err(waiting) => batch = waiting,
+                }
+            }
+            woken.await;
+        }
+    }
+
+    /// Returns `bytes` once they are charged.
+    async fn charge(&self, bytes: u32) -> Result<u32, Refusal> {
+        let Partition { stream, shard, .. } = &self.partition;
+        if shard.charge_and_admit(self.id, bytes).is_ok() {
+            return Ok(bytes);
+        }
+        stream.record_throttled();
+        if stream.sheds() {
+            let message = "the shard has reached its rate limit; slow down, or raise publishBytesPerSecond";
+            return Err(Refusal::new(ErrorCode::RequestTimedOut, message));
+        }
+        loop {
+            let changed = shard.publishers().notified();
+            let Err(estimate) = shard.charge_or_queue(self.id, bytes) else {
+                return Ok(bytes);
+            };
+            time::timeout(estimate.min(RATE_RECHECK_INTERVAL), changed)
+                .await
+                .ok();
+        }
+    }
+
+    fn acks(&self) -> MutexGuard<'_, Acks> {
+        self.acks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits for the ack of a batch. Those of earlier batches, for which nobody waits any more, are dropped.
+    async fn ack(&self, number: u64) -> Result<AckEntry, RequestError> {
+        loop {
+            // This is read first, so that the last acks of a former leader are in the mailbox.
+            let served = self.shard().check_served();
+            {
+                let mut acks = self.acks();
+                self.mailbox.empty_into(&mut acks.received);
+                let index = (number - acks.first) as usize;
+                if let Some(&entry) = acks.received.get(index) {
+                    acks.received.drain(..=index);
+                    acks.first = number + 1;
+                    return Ok(entry);
+                }
+            }
+            served?;
+            self.mailbox.woken.notified().await;
+        }
+    }
+}
+
+impl Drop for Publisher {
+    fn drop(&mut self) {
+        self.shard()
+            .close_publisher(self.id, self.producer, self.context.clock.now());
+    }
+}
+
+/// Returns a batch's place in the queue of the rate limit, or the bytes that it was charged, if the batch is given up.
+struct Charge<'a> {
+    publisher: &'a Publisher,
+    bytes: u32,
+}
+
+impl Drop for Charge<'_> {
+    fn drop(&mut self) {
+        self.publisher
+            .shard()
+            .leave_rate_limit(self.publisher.id, self.bytes);
+    }
+}
+
+impl Sent {
+    /// Waits for the ack, and returns the offset of the first record.
+    pub(super) async fn acknowledged(&self, deadline: Instant) -> Result<i64, Refusal> {
+        let Publisher {
+            partition,
+            context,
+            counters,
+            ..
+        } = &*self.publisher;
+        let entry = time::timeout_at(deadline, self.publisher.ack(self.number)).await;
+        let too_late = |_| Refusal::new(ErrorCode::RequestTimedOut, "the log did not answer in time");
+        match entry.map_err(too_late)?? {
+            Ok(ack) => {
+                context.metrics.observe_stored(self.added.0, self.added.1);
+                counters.observe_stored(self.added.0, self.added.1);
+                Ok(partition.to_kafka(ack.base_offset))
+            }
+            Err(refusal) => {
+                context.metrics.observe_refused(refusal.code);
+                Err(Refusal::new(
+                    refusal.code.into(),
+                    refusal.code.meaning().trim_start(),
+                ))
+            }
+        }
+    }
+
+    pub(super) fn log_start_offset(&self) -> i64 {
+        let partition = &self.publisher.partition;
+        partition.to_kafka(partition.shard.status().offsets.start)
+    }
+}
+
+/// With the identity in it, no client can fence another's producer or have its batches taken for duplicates.
+fn producer_id(client: &Client, producer: Producer) -> ProducerId {
+    let identity = client.session.owner().unwrap_or_default();
+    let hash = digest::digest(
+        &digest::SHA256,
+        &[&producer.id.to_be_bytes(), identity.as_bytes()].concat(),
+    );
+    ProducerId(
+        hash.as_ref()
+            .first_chunk()
+            .map_or(0, |first| u128::from_le_bytes(*first)),
+    )
+}

@@ -1,0 +1,148 @@
+//! Begins the session of a connection: with the token from SASL, or else without one at its first other request.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use felix_kafka::{
+    ErrorCode, Refusal, RequestHeader,
+    messages::sasl::{
+        Mechanism, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+        SaslHandshakeResponse,
+    },
+};
+use felix_wire::MAX_TOKEN_BYTES;
+use tokio::time;
+
+use super::{
+    client::{Client, Peer},
+    closed::Closed,
+    context::KafkaContext,
+    output::Response,
+    request::Request,
+};
+use crate::auth::link::Socket;
+
+/// Pause before a client authenticates again, because each time costs the check of a signature.
+const RENEWAL_PAUSE: Duration = Duration::from_millis(100);
+
+/// Who the client of a connection is, as far as it has said.
+pub(super) struct Login {
+    context: Arc<KafkaContext>,
+    peer: Peer,
+    step: Step,
+    client: Option<Client>,
+}
+
+enum Step {
+    Idle,
+    /// SaslAuthenticate has to follow.
+    Chosen(Mechanism),
+    /// The mechanism's message has to follow without a header. The string is the client's id.
+    ChosenBare(Mechanism, String),
+    /// The connection ends after the response that says why.
+    Failed(String),
+}
+
+impl Login {
+    pub(super) const fn new(context: Arc<KafkaContext>, peer: Peer) -> Self {
+        Self {
+            context,
+            peer,
+            step: Step::Idle,
+            client: None,
+        }
+    }
+
+    pub(super) fn socket(&self) -> Arc<Socket> {
+        Arc::clone(&self.peer.socket)
+    }
+
+    pub(super) const fn has_session(&self) -> bool {
+        self.client.is_some()
+    }
+
+    /// Fails once the client has failed to authenticate.
+    pub(super) fn check(&self) -> Result<(), Closed> {
+        match &self.step {
+            Step::Failed(reason) => Err(Closed::Unauthenticated(reason.clone())),
+            Step::Idle | Step::Chosen(_) | Step::ChosenBare(..) => Ok(()),
+        }
+    }
+
+    /// The client behind a request. Fails if it needs a token and has shown none.
+    pub(super) fn client(&mut self, header: &RequestHeader) -> Result<&Client, Closed> {
+        let client = match self.client.take() {
+            Some(client) => client,
+            None => Client::begin(&self.context, &self.peer, &header.client_id, &[]).map_err(|refused| {
+                let remedy = "Kafka's clients send their token with security.protocol SASL_SSL";
+                Closed::Unauthenticated(format!("{}; {remedy}", refused.message))
+            })?,
+        };
+        Ok(self.client.insert(client))
+    }
+
+    pub(super) fn handshake(&mut self, mut request: Request) -> Result<Response, Closed> {
+        let SaslHandshakeRequest { mechanism } = request.decode()?;
+        self.step = match mechanism {
+            Some(mechanism) if request.header.version == 0 => {
+                Step::ChosenBare(mechanism, request.header.client_id.clone())
+            }
+            Some(mechanism) => Step::Chosen(mechanism),
+            None => Step::Failed("its sasl.mechanism is neither PLAIN nor OAUTHBEARER".to_owned()),
+        };
+        let error = mechanism.map_or(ErrorCode::UnsupportedSaslMechanism, |_| ErrorCode::None);
+        Ok(request.respond(&SaslHandshakeResponse { error }))
+    }
+
+    pub(super) async fn authenticate(&mut self, mut request: Request) -> Result<Response, Closed> {
+        let SaslAuthenticateRequest { message } = request.decode()?;
+        let session_lifetime_ms = match std::mem::replace(&mut self.step, Step::Idle) {
+            Step::Chosen(mechanism) => {
+                let taken = self
+                    .take_token(mechanism.token(&message), &request.header.client_id)
+                    .await;
+                taken.map_err(|reason| Refusal::new(ErrorCode::SaslAuthenticationFailed, reason))
+            }
+            Step::Idle | Step::ChosenBare(..) | Step::Failed(_) => Err(Refusal::new(
+                ErrorCode::IllegalSaslState,
+                "SaslHandshake has to come first",
+            )),
+        };
+        if let Err(refusal) = &session_lifetime_ms {
+            self.step = Step::Failed(refusal.message.to_string());
+        }
+        Ok(request.respond(&SaslAuthenticateResponse { session_lifetime_ms }))
+    }
+
+    pub(super) const fn expects_bare_message(&self) -> bool {
+        matches!(self.step, Step::ChosenBare(..))
+    }
+
+    /// The response to a good token is an empty message. There is none for a bad one.
+    pub(super) async fn take_bare_message(&mut self, message: &[u8]) -> Result<Response, Closed> {
+        if let Step::ChosenBare(mechanism, client_id) = std::mem::replace(&mut self.step, Step::Idle) {
+            let taken = self.take_token(mechanism.token(message), &client_id).await;
+            taken.map_err(Closed::Unauthenticated)?;
+        }
+        Ok(Response::Ready(vec![Bytes::from_static(&[0; 4])]))
+    }
+
+    /// Begins or renews the session. Returns the milliseconds for which the token counts, or 0 if nobody asks for it.
+    async fn take_token(&mut self, token: Option<&[u8]>, client_id: &str) -> Result<i64, String> {
+        let token = token.filter(|token| token.len() <= MAX_TOKEN_BYTES);
+        let token = token.ok_or("the SASL message is malformed, or its token is longer than 16 KiB")?;
+        let client = match &mut self.client {
+            Some(client) => {
+                time::sleep(RENEWAL_PAUSE).await;
+                client.session.renew(token).map_err(|refused| refused.message)?;
+                client
+            }
+            none => {
+                let begun = Client::begin(&self.context, &self.peer, client_id, token);
+                none.insert(begun.map_err(|refused| refused.message)?)
+            }
+        };
+        let left = client.session.token_lifetime().unwrap_or_default();
+        Ok(left.as_millis().try_into().unwrap_or(0))
+    }
+}
