@@ -78,6 +78,11 @@ use crate::{
 #[x_kube(validation = Rule::new("has(self.streamName) == has(oldSelf.streamName)").message(
     "streamName cannot be added or removed later: make another FelixStream instead"
 ))]
+#[x_kube(validation = Rule::new(
+    "(has(self.partitioner) && self.partitioner == 'kafka') == (has(oldSelf.partitioner) && oldSelf.partitioner == 'kafka')"
+).message(
+    "partitioner cannot change: keys would move between shards; make another FelixStream instead"
+))]
 pub struct FelixStreamSpec {
     /// The FelixCluster that holds the stream, in the same namespace. It cannot change.
     #[x_kube(validation = Rule::new("self == oldSelf").message(
@@ -110,6 +115,9 @@ pub struct FelixStreamSpec {
         "shards cannot change: records would move between shards; make another FelixStream instead"
     ))]
     pub shards: i32,
+    /// With kafka, Kafka's producers may send records with keys to several shards. felix by default. It cannot change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partitioner: Option<Partitioner>,
     /// When the oldest records of a durable or quorum stream are deleted: beyond either limit, by whole segments, so somewhat
     /// more is kept. It can change at any time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -171,6 +179,16 @@ pub enum StreamClass {
     Durable,
     /// The record is on two of three disks.
     Quorum,
+}
+
+/// Who chooses the shard of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Partitioner {
+    /// Felix's clients, by one hash.
+    Felix,
+    /// Kafka's producers too, each by its own hash.
+    Kafka,
 }
 
 /// What happens to publishers when memory is used up, or the rate limit is reached.

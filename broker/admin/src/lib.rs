@@ -38,7 +38,7 @@ pub use self::{
     limits::{Limits, LimitsResponse, PutLimits},
     shard::{OffsetRange, Placement, Shard, ShardList, ShardOffset, Subscription, SubscriptionList},
     stream::{
-        CatalogueVersion, Overload, PutStream, Retention, SlowSubscriber, SlowSubscriberPolicy, Stream,
-        StreamClass, StreamList, StreamResponse, StreamSpec, state_allowance,
+        CatalogueVersion, Overload, Partitioner, PutStream, Retention, SlowSubscriber, SlowSubscriberPolicy,
+        Stream, StreamClass, StreamList, StreamResponse, StreamSpec, state_allowance,
     },
 };

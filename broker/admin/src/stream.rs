@@ -90,6 +90,9 @@ pub struct StreamSpec {
     pub class: StreamClass,
     /// Number of shards. Cannot change.
     pub shards: u32,
+    /// How keys are placed. Cannot change. Brokers before 0.4.0 reject the field.
+    #[serde(skip_serializing_if = "is_default")]
+    pub partitioner: Partitioner,
     /// Bytes of recent batches that each shard keeps in memory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ring_bytes: Option<u64>,
@@ -114,6 +117,7 @@ impl Default for StreamSpec {
         Self {
             class: StreamClass::default(),
             shards: 1,
+            partitioner: Partitioner::default(),
             ring_bytes: None,
             overload: Overload::default(),
             slow_subscriber: SlowSubscriber::default(),
@@ -126,6 +130,20 @@ impl Default for StreamSpec {
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
+}
+
+/// Who chooses the shard of a key.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Partitioner {
+    /// Felix's clients, by one hash.
+    #[default]
+    Felix,
+    /// Kafka's producers too, each by its own hash.
+    Kafka,
+    /// A partitioner of a later version.
+    #[serde(untagged)]
+    Unknown(String),
 }
 
 /// What an ack means.

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use felix_access::{Invalid, Trust};
 use serde::{Deserialize, Serialize};
 
-use crate::spec::{SpecError, StreamClass, StreamSpec};
+use crate::spec::{Partitioner, SpecError, StreamClass, StreamSpec};
 pub use access::PutAuthentication;
 pub use change::Change;
 pub use cluster::{Contact, MAX_BROKERS, Member, REPLICATION_LEVEL, kafka_node_id};
@@ -108,7 +108,7 @@ pub struct StreamEntry {
 }
 
 /// Fields with their default value are not serialised, so that brokers which do not know them can read the document.
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
@@ -178,6 +178,9 @@ pub enum ChangeError {
     /// The change sets a limit, which 0.2.0 could not read. It succeeds after [`Catalogue::finalize_upgrade`].
     #[error("limits need all brokers at 0.3.0 or later, without held formats; finish the upgrade")]
     NotFinalized,
+    /// The same for a stream with Kafka's partitioner, and 0.3.0.
+    #[error("spec.partitioner needs all brokers at 0.4.0 or later, without held formats; finish the upgrade")]
+    PartitionerNotFinalized,
 }
 
 impl Catalogue {
@@ -278,7 +281,12 @@ impl Catalogue {
             self.check_access(put.name, rules)?;
         }
         let full = self.streams.len() + self.deleted.len() >= MAX_STREAMS;
-        let finalized = self.check_finalized(put.spec.publish_bytes_per_second.is_some());
+        let finalized =
+            if put.spec.partitioner == Partitioner::Kafka && !self.is_finalized(crate::Release::V0_4) {
+                Err(ChangeError::PartitionerNotFinalized)
+            } else {
+                self.check_finalized(put.spec.publish_bytes_per_second.is_some())
+            };
         let Some(entry) = self.streams.get_mut(put.name) else {
             if full {
                 return Err(ChangeError::Full);

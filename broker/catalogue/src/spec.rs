@@ -46,6 +46,17 @@ impl StreamClass {
     }
 }
 
+/// Who chooses the shard of a key, and how.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Partitioner {
+    /// Every key has one shard, which Felix's clients compute.
+    #[default]
+    Felix,
+    /// Kafka's producers choose the shard, so a key may be in any. Felix's publishers choose as Kafka's Java client does.
+    Kafka,
+}
+
 /// What a durable stream keeps. Old records are removed when either limit is reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
@@ -133,6 +144,9 @@ pub struct StreamSpec {
     pub class: StreamClass,
     /// Number of ordered logs, 1 to [`MAX_SHARDS`]. Cannot change.
     pub shards: u16,
+    /// How keys are placed. Cannot change.
+    #[serde(skip_serializing_if = "crate::catalogue::is_default")]
+    pub partitioner: Partitioner,
     /// Bytes of recent batches kept in memory for each shard.
     pub ring_bytes: u64,
     /// What happens to publishers when the broker's memory budget is used up, or when they reach the rate limit.
@@ -155,6 +169,7 @@ impl Default for StreamSpec {
         Self {
             class: StreamClass::default(),
             shards: 1,
+            partitioner: Partitioner::default(),
             ring_bytes: DEFAULT_RING_BYTES,
             overload: OverloadPolicy::default(),
             slow_subscriber: SlowSubscriberSpec::default(),
@@ -262,6 +277,8 @@ impl StreamSpec {
             Some("spec.class")
         } else if self.shards != next.shards {
             Some("spec.shards")
+        } else if self.partitioner != next.partitioner {
+            Some("spec.partitioner")
         } else {
             None
         }

@@ -295,7 +295,7 @@ pub enum PublishError {
         "the stream got a new incarnation after the record was sent: the record may have been stored in the former one"
     )]
     NewIncarnation,
-    /// The stream was deleted and created again with a different number of shards, so keys map to other shards than before.
+    /// The stream was deleted and created again with other shards or another partitioner, so keys map to other shards than before.
     #[error("the stream was created again with {shards} shards; open a new publisher")]
     ShardsChanged {
         /// The new number of shards.
@@ -442,7 +442,7 @@ pub enum SubscribeError {
         /// The broker's explanation.
         message: String,
     },
-    /// The stream was deleted and created again with a different number of shards, which this subscription does not read.
+    /// The stream was deleted and created again with other shards or another partitioner, which this subscription does not read.
     #[error("the stream was created again with {shards} shards; open a new subscription")]
     ShardsChanged {
         /// The new number of shards.

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant, SystemTime};
 use felix_quic::{RecvStream, SendStream, VarInt};
 use felix_wire::{
     Commit, ErrorCode, ErrorFrame, ErrorKind, FEATURE_LEADERS, FEATURE_RENEWAL, Frame, Metadata,
-    MetadataRequest, Owner, StreamName, Welcome,
+    MetadataRequest, Owner, Partitioner, StreamName, Welcome,
 };
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::{AbortHandle, JoinHandle};
@@ -516,12 +516,16 @@ impl Link {
     }
 
     /// Requests a stream's metadata.
-    pub(crate) async fn metadata(&self, stream: StreamName) -> Result<Metadata, MetadataError> {
+    pub(crate) async fn metadata(
+        &self,
+        stream: StreamName,
+    ) -> Result<(Metadata, Partitioner), MetadataError> {
         match self
             .ask(Frame::MetadataRequest(MetadataRequest { stream }))
             .await?
         {
-            Ok(Frame::Metadata(metadata)) => Ok(metadata),
+            Ok(Frame::Metadata(metadata)) => Ok((metadata, Partitioner::Felix)),
+            Ok(Frame::KafkaMetadata(metadata)) => Ok((metadata, Partitioner::Kafka)),
             Ok(other) => Err(wrong_response(&other).into()),
             Err(ErrorFrame { code, message, .. }) => Err(MetadataError::Refused { code, message }),
         }

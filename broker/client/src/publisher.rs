@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use felix_wire::{
-    BatchBuilder, HEADER_LEN, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, Nanos, ProducerId, PushError, ShardId,
-    StreamName, shard_of_key,
+    BatchBuilder, HEADER_LEN, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, Nanos, Partitioner, ProducerId, PushError,
+    ShardId, StreamName,
 };
 use tokio::sync::oneshot;
 
@@ -97,7 +97,7 @@ impl PublisherBuilder {
 
     pub(crate) async fn open_once(&self) -> Result<Publisher, PublishError> {
         let stream = StreamName::new(&self.stream)?;
-        let metadata = self.client.links().metadata(&stream).await?;
+        let (metadata, partitioner) = self.client.links().describe(&stream).await?;
         let producer = ProducerId(rand::random());
         let delivery_timeout = self.client.delivery_timeout();
         let mut shards = Vec::with_capacity(metadata.shards as usize);
@@ -106,6 +106,7 @@ impl PublisherBuilder {
                 stream: stream.clone(),
                 incarnation: metadata.incarnation,
                 shards: metadata.shards,
+                partitioner,
                 shard: ShardId(shard),
                 producer,
                 request_timeout: self.request_timeout,
@@ -126,6 +127,7 @@ impl PublisherBuilder {
         // From here on, dropping the publisher ends the tasks.
         let publisher = Publisher::new(Arc::new(Inner {
             producer,
+            partitioner,
             shards,
             next_shard: AtomicUsize::new(0),
         }));
@@ -166,6 +168,7 @@ impl Clone for Publisher {
 
 struct Inner {
     producer: ProducerId,
+    partitioner: Partitioner,
     shards: Vec<Arc<ShardPublisher>>,
     /// The round-robin counter for records without a key.
     next_shard: AtomicUsize,
@@ -181,6 +184,7 @@ pub struct Batch {
     begun: Option<Nanos>,
     shard: ShardId,
     shards: u32,
+    partitioner: Partitioner,
     /// Maximum size of a record that the broker accepts, in bytes of key, headers and value.
     record_bytes: usize,
 }
@@ -254,6 +258,7 @@ impl Publisher {
             begun: None,
             shard: shard.map_or(ShardId(0), |shard| shard.shard()),
             shards,
+            partitioner: self.inner.partitioner,
             record_bytes: record_bytes.unwrap_or_default(),
         }
     }
@@ -367,7 +372,8 @@ impl Publisher {
         let shards = &self.inner.shards;
         let shard = match key {
             Some(key) if shards.len() > 1 => {
-                shards.get(shard_of_key(key, u32::try_from(shards.len()).unwrap_or(u32::MAX)).0 as usize)
+                let count = u32::try_from(shards.len()).unwrap_or(u32::MAX);
+                shards.get(self.inner.partitioner.shard_of_key(key, count).0 as usize)
             }
             Some(_) | None => self.next_shard(),
         };
@@ -400,7 +406,7 @@ impl Batch {
             return Err(PushBatchError::RecordTooLarge { bytes, limit });
         }
         if let Some(key) = record.key_bytes() {
-            let key_shard = shard_of_key(key, self.shards);
+            let key_shard = self.partitioner.shard_of_key(key, self.shards);
             if self.is_empty() {
                 self.shard = key_shard;
             } else if key_shard != self.shard {
@@ -521,7 +527,7 @@ impl Drop for Inner {
 #[cfg(test)]
 mod tests {
     use bytes::BytesMut;
-    use felix_wire::{FRAME_HEAD_LEN, Origin, ProducerEpoch, Sequence, Stamp};
+    use felix_wire::{FRAME_HEAD_LEN, Origin, ProducerEpoch, Sequence, Stamp, shard_of_key};
 
     use super::*;
 
@@ -532,6 +538,7 @@ mod tests {
             begun: None,
             shard: ShardId(0),
             shards,
+            partitioner: Partitioner::Felix,
             record_bytes: 100,
         }
     }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use felix_wire::{ErrorCode, ErrorKind, StreamName};
+use felix_wire::{ErrorCode, ErrorKind, Partitioner, StreamName};
 
 use crate::backoff::Backoff;
 use crate::error::{ConnectError, MetadataError, SubscribeError};
@@ -87,14 +87,17 @@ impl OpenFailure {
     }
 }
 
-/// Checks that a stream that was created again has as many shards as before. Otherwise a reader would not read all of it.
+/// Checks that a stream that was created again has as many shards as before. Otherwise a reader would not read all of it. So would a
+/// filter that has chosen its shards by a `partitioner` which the stream no longer has.
 pub(crate) async fn check_shard_count(
     links: &Links,
     stream: &StreamName,
     before: u32,
+    partitioner: Option<Partitioner>,
 ) -> Result<(), OpenFailure> {
-    let shards = links.metadata(stream).await.map_err(failure_of_metadata)?.shards;
-    if shards == before {
+    let (metadata, present) = links.describe(stream).await.map_err(failure_of_metadata)?;
+    let shards = metadata.shards;
+    if shards == before && partitioner.is_none_or(|former| former == present) {
         Ok(())
     } else {
         Err(OpenFailure::Final(SubscribeError::ShardsChanged { shards }))

@@ -15,7 +15,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use felix_quic::{SendStream, WriteError};
-use felix_wire::{BatchBuilder, ErrorCode, Incarnation, ProducerId, ShardId, StreamName};
+use felix_wire::{BatchBuilder, ErrorCode, Incarnation, Partitioner, ProducerId, ShardId, StreamName};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use crate::ack::{Ack, UnreportedFailures};
@@ -37,6 +37,7 @@ pub(crate) struct Destination {
     /// The incarnation in which the stream had `shards` shards.
     pub(crate) incarnation: Incarnation,
     pub(crate) shards: u32,
+    pub(crate) partitioner: Partitioner,
     pub(crate) shard: ShardId,
     pub(crate) producer: ProducerId,
     /// For a requester, how long each request waits for its reply.

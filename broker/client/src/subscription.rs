@@ -156,7 +156,7 @@ impl SubscribeBuilder {
         let name = self.checked_name()?;
         let filter = self.checked_filter()?;
         let (links, delivery_timeout) = (self.client.links(), self.client.delivery_timeout());
-        let metadata = links.metadata(&stream).await?;
+        let (metadata, partitioner) = links.describe(&stream).await?;
         if let Some(shard) = self.shard.filter(|shard| *shard >= metadata.shards) {
             let last = metadata.shards.saturating_sub(1);
             return Err(SubscribeError::Refused {
@@ -169,6 +169,7 @@ impl SubscribeBuilder {
             stream,
             incarnation: metadata.incarnation,
             shards: metadata.shards,
+            partitioner,
             named: name.map(|name| Named::new(name, metadata.shards)),
             filter,
             policy: self.policy,
@@ -198,7 +199,7 @@ impl SubscribeBuilder {
         params: &Arc<SubscribeParams>,
         unavailable: &mut Option<SubscribeError>,
     ) -> Result<Vec<ShardReader>, SubscribeError> {
-        let numbers = filter::shards_to_read(params.filter.as_ref(), self.shard, params.shards)?;
+        let numbers = filter::shards_to_read(params, self.shard)?;
         let reader = |&shard: &u32| {
             let cursor = match &self.position {
                 None => Cursor::new(self.start.into()),

@@ -35,7 +35,7 @@ pub use base::{
 };
 pub use felix_access::{Authentication, Issuer, Kubernetes, Mode as AuthenticationMode, Right, Rule};
 pub use felix_catalogue::{
-    OverloadPolicy, RetentionSpec, SlowSubscriberPolicy, SlowSubscriberSpec, StreamClass,
+    OverloadPolicy, Partitioner, RetentionSpec, SlowSubscriberPolicy, SlowSubscriberSpec, StreamClass,
 };
 pub use net::{lanes::LaneThreads, transport::ConfigError, udp::BindError};
 pub use shards::catalogue::CatalogueError;

@@ -95,6 +95,13 @@ impl IncomingBatch {
         self.bytes.len()
     }
 
+    /// Whether any record has a key. This walks over the records.
+    pub fn has_keys(&self) -> bool {
+        let mut cursor = RecordCursor::new(&self.header);
+        core::iter::from_fn(|| cursor.read(&self.bytes[HEADER_LEN..])?.ok())
+            .any(|record| record.key.is_some())
+    }
+
     /// Writes the leader's part of the header, with the batch's offset. The producer's part and the records do not change.
     pub fn stamp(mut self, stamp: &Stamp) -> Batch {
         write_stamp(&mut self.bytes, stamp);

@@ -75,6 +75,8 @@ frame_kinds! {
     Leaders = 0x08,
     /// [`Brokers`], broker to client.
     Brokers = 0x09,
+    /// [`Metadata`] of a stream with Kafka's partitioner, broker to client.
+    KafkaMetadata = 0x0a,
     /// [`OpenPublish`], client to broker.
     OpenPublish = 0x10,
     /// [`PublishOpened`], broker to client.
@@ -205,6 +207,8 @@ pub enum Frame {
     MetadataRequest(MetadataRequest),
     /// The response to a metadata request.
     Metadata(Metadata),
+    /// The same for a stream with [`Partitioner::Kafka`](crate::Partitioner::Kafka).
+    KafkaMetadata(Metadata),
     /// A new token for the connection.
     RenewToken(RenewToken),
     /// The broker has accepted the new token.
@@ -296,6 +300,7 @@ impl Frame {
             FrameKind::Welcome => Self::Welcome(Welcome::decode(body)?),
             FrameKind::MetadataRequest => Self::MetadataRequest(MetadataRequest::decode(body)?),
             FrameKind::Metadata => Self::Metadata(Metadata::decode(body)?),
+            FrameKind::KafkaMetadata => Self::KafkaMetadata(Metadata::decode(body)?),
             FrameKind::RenewToken => Self::RenewToken(RenewToken::decode(body)?),
             FrameKind::TokenRenewed => Self::TokenRenewed,
             FrameKind::Routes => Self::Routes(Routes::decode(body)?),
@@ -344,6 +349,7 @@ impl Frame {
             Self::Welcome(_) => FrameKind::Welcome,
             Self::MetadataRequest(_) => FrameKind::MetadataRequest,
             Self::Metadata(_) => FrameKind::Metadata,
+            Self::KafkaMetadata(_) => FrameKind::KafkaMetadata,
             Self::RenewToken(_) => FrameKind::RenewToken,
             Self::TokenRenewed => FrameKind::TokenRenewed,
             Self::Routes(_) => FrameKind::Routes,
@@ -393,7 +399,7 @@ impl Frame {
             Self::Hello(frame) => frame.encode(out),
             Self::Welcome(frame) => frame.encode(out),
             Self::MetadataRequest(frame) => frame.encode(out),
-            Self::Metadata(frame) => frame.encode(out),
+            Self::Metadata(frame) | Self::KafkaMetadata(frame) => frame.encode(out),
             Self::RenewToken(frame) => frame.encode(out),
             Self::Routes(frame) => frame.encode(out),
             Self::Leaders(frame) => frame.encode(out),

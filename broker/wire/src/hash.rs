@@ -1,4 +1,4 @@
-//! Partitioning by key: the hash that chooses a record's shard.
+//! Partitioning by key: the hashes that choose a record's shard.
 
 use twox_hash::XxHash64;
 
@@ -15,6 +15,48 @@ pub fn shard_of_key(key: &[u8], shards: u32) -> ShardId {
     ShardId(rest as u32)
 }
 
+/// The feature bit of [`Frame::KafkaMetadata`](crate::Frame::KafkaMetadata). A client without it knows only [`Partitioner::Felix`].
+pub const FEATURE_PARTITIONER: u64 = 1 << 9;
+
+/// How the keys of a stream are placed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Partitioner {
+    /// By [`shard_of_key`].
+    #[default]
+    Felix,
+    /// As Kafka's Java client does. Other clients of Kafka use other hashes, so a key may be in any shard.
+    Kafka,
+}
+
+impl Partitioner {
+    /// The shard to which a publisher sends a key.
+    #[inline]
+    pub fn shard_of_key(self, key: &[u8], shards: u32) -> ShardId {
+        match self {
+            Self::Felix => shard_of_key(key, shards),
+            Self::Kafka => ShardId((murmur2(key) & 0x7fff_ffff) % shards.max(1)),
+        }
+    }
+}
+
+/// MurmurHash2 with Kafka's seed.
+fn murmur2(key: &[u8]) -> u32 {
+    const FACTOR: u32 = 0x5bd1_e995;
+    const SEED: u32 = 0x9747_b28c;
+    let (words, rest) = key.as_chunks();
+    let mut hash = SEED ^ key.len() as u32;
+    for word in words {
+        let word = u32::from_le_bytes(*word).wrapping_mul(FACTOR);
+        hash = hash.wrapping_mul(FACTOR) ^ (word ^ word >> 24).wrapping_mul(FACTOR);
+    }
+    if !rest.is_empty() {
+        let word = rest.iter().rfold(0, |word, byte| word << 8 | u32::from(*byte));
+        hash = (hash ^ word).wrapping_mul(FACTOR);
+    }
+    hash = (hash ^ hash >> 13).wrapping_mul(FACTOR);
+    hash ^ hash >> 15
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -25,6 +67,16 @@ mod tests {
         assert_eq!([of(""), of("a"), of("order-1"), of("order-2")], [29, 27, 36, 35]);
         assert_eq!(shard_of_key(b"a", 0), ShardId(0));
         assert_eq!(shard_of_key(b"a", 1), ShardId(0));
+    }
+
+    /// The numbers are those of kafka-python's partitioner, which follows Java's.
+    #[test]
+    fn kafka_places_these_keys_in_the_same_shards() {
+        let of = |key: &str| Partitioner::Kafka.shard_of_key(key.as_bytes(), 1000).0;
+        assert_eq!(
+            ["", "a", "ab", "abc", "123456789"].map(of),
+            [681, 524, 434, 107, 566]
+        );
     }
 
     #[test]

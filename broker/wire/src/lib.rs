@@ -66,7 +66,7 @@ pub use frame::{DecodeError, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, take_f
 pub use group::{
     Assignment, FEATURE_GROUPS, FEATURE_ORDERED_GROUPS, GROUP_IS_NEW_FOR, GroupJoined, GroupKind, JoinGroup,
 };
-pub use hash::{KEY_HASH_SEED, shard_of_key};
+pub use hash::{FEATURE_PARTITIONER, KEY_HASH_SEED, Partitioner, shard_of_key};
 pub use header::{BatchHeader, Codec, HEADER_LEN, Origin, Stamp};
 pub use ids::{
     Incarnation, MemberId, Nanos, Offset, ParseIdError, ProducerEpoch, ProducerId, Sequence, ShardId, Term,

@@ -1,8 +1,8 @@
 //! Converts between the types of the custom resources and those of the admin API. Pure.
 
 use felix_admin::{
-    Limits, Mode, Overload, Retention, Right, Rule, SlowSubscriber, SlowSubscriberPolicy, StreamClass,
-    StreamSpec, UdpBuffer, UdpBuffers,
+    Limits, Mode, Overload, Partitioner, Retention, Right, Rule, SlowSubscriber, SlowSubscriberPolicy,
+    StreamClass, StreamSpec, UdpBuffer, UdpBuffers,
 };
 use felix_crds::{
     self as crds, AccessRule, AuthenticationKind, BufferStatus, FelixStreamSpec, LimitsSpec, UdpBufferStatus,
@@ -21,6 +21,10 @@ pub(crate) fn stream_spec(spec: &FelixStreamSpec) -> StreamSpec {
             crds::StreamClass::Quorum => StreamClass::Quorum,
         },
         shards: spec.shards.unsigned_abs(),
+        partitioner: match spec.partitioner {
+            None | Some(crds::Partitioner::Felix) => Partitioner::Felix,
+            Some(crds::Partitioner::Kafka) => Partitioner::Kafka,
+        },
         ring_bytes: Some(spec.ring_bytes.unsigned_abs()),
         overload: match spec.overload {
             crds::OverloadPolicy::Pace => Overload::Pace,

@@ -76,6 +76,9 @@ pub(super) fn to_usage_error(error: Error) -> Failure {
     if error.is_unknown_field("publishBytesPerSecond") {
         return Failure::permanent("this broker has no rate limits; upgrade it");
     }
+    if error.is_unknown_field("partitioner") {
+        return Failure::permanent("this broker has no --partitioner; upgrade it");
+    }
     error.into()
 }
 

@@ -115,6 +115,9 @@ fn render_shards(stream: &Stream, shards: &[Shard], subscriptions: &[Subscriptio
     if let Some(bytes) = stream.spec.publish_bytes_per_second {
         add("RATE LIMIT", &|_| exact_bytes(bytes) + "/s");
     }
+    if stream.spec.partitioner == felix_admin::Partitioner::Kafka {
+        add("PARTITIONER", &|_| "kafka".to_owned());
+    }
     if !subscriptions.is_empty() {
         add("COMMITTED", &|shard| committed(subscriptions, shard.shard));
     }

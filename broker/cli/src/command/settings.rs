@@ -4,7 +4,7 @@ use clap::{
     Args,
     builder::{PossibleValuesParser, TypedValueParser},
 };
-use felix_admin::{Retention, SlowSubscriber, StreamClass, StreamSpec};
+use felix_admin::{Partitioner, Retention, SlowSubscriber, StreamClass, StreamSpec};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -26,6 +26,10 @@ pub(crate) struct Settings {
     /// Number of shards, among which records are divided by their keys
     #[arg(long, default_value_t = 1, value_name = "NUMBER", value_parser = values::shards)]
     shards: u32,
+    /// With kafka, Kafka's producers may send records with keys to several shards [default: felix]
+    #[arg(long, ignore_case = true, value_parser = partitioner())]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    partitioner: Option<Partitioner>,
     /// How long a durable or quorum stream keeps records, for example 36h [default: 7d]
     #[arg(long, value_name = "DURATION", value_parser = values::seconds)]
     retention_age: Option<u64>,
@@ -55,6 +59,7 @@ impl Settings {
         StreamSpec {
             class: self.class.clone(),
             shards: self.shards,
+            partitioner: self.partitioner.clone().unwrap_or_default(),
             ring_bytes: self.ring_bytes,
             slow_subscriber: SlowSubscriber {
                 window_bytes: self.ring_bytes.filter(|ring| *ring < DEFAULT_WINDOW_BYTES),
@@ -82,6 +87,16 @@ impl Settings {
                 "the stream {name} exists with --class {} --shards {}, which cannot change; give these flags to use it as it is, or choose another name",
                 text(&json!(existing.class)),
                 existing.shards
+            )));
+        }
+        if self
+            .partitioner
+            .as_ref()
+            .is_some_and(|wanted| *wanted != existing.partitioner)
+        {
+            return Err(Failure::permanent(format!(
+                "the stream {name} exists with --partitioner {}, which cannot change; choose another name",
+                text(&json!(existing.partitioner))
             )));
         }
         let other = |flag, wanted: Option<u64>, found, print: fn(u64) -> String| {
@@ -125,6 +140,7 @@ impl Settings {
         match field {
             "spec.class" => Some("--class"),
             "spec.shards" => Some("--shards"),
+            "spec.partitioner" => Some("--partitioner"),
             "spec.retention.ageSeconds" => Some("--retention-age"),
             "spec.retention.bytes" => Some("--retention-bytes"),
             "spec.ringBytes" => Some("--ring-bytes"),
@@ -143,5 +159,10 @@ pub(crate) fn retention_age(spec: &StreamSpec) -> u64 {
 
 pub(super) fn class() -> impl TypedValueParser<Value = StreamClass> {
     PossibleValuesParser::new(["memory", "durable", "quorum"])
+        .try_map(|name| serde_json::from_value(name.to_lowercase().into()))
+}
+
+fn partitioner() -> impl TypedValueParser<Value = Partitioner> {
+    PossibleValuesParser::new(["felix", "kafka"])
         .try_map(|name| serde_json::from_value(name.to_lowercase().into()))
 }

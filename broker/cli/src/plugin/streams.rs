@@ -253,6 +253,9 @@ fn manifest(cluster: &Cluster, stream: &str, wanted: &StreamSpec, others: &[Valu
         metadata["generateName"] = json!(format!("{prefix:.50}-"));
         spec["streamName"] = json!(stream);
     }
+    if wanted.partitioner != felix_admin::Partitioner::Felix {
+        spec["partitioner"] = json!(wanted.partitioner);
+    }
     if let Some(seconds) = wanted.retention.age_seconds {
         spec["retention"]["age"] = json!(values::exact_age(seconds));
     }
@@ -278,6 +281,7 @@ fn spec_of(object: &Value) -> StreamSpec {
     StreamSpec {
         class: serde_json::from_value(spec["class"].clone()).unwrap_or_default(),
         shards: serde_json::from_value(spec["shards"].clone()).unwrap_or(1),
+        partitioner: serde_json::from_value(spec["partitioner"].clone()).unwrap_or_default(),
         ring_bytes: bytes(&spec["ringBytes"]),
         publish_bytes_per_second: bytes(&spec["publishBytesPerSecond"]),
         retention: Retention {
@@ -307,6 +311,7 @@ mod tests {
         let wanted = StreamSpec {
             class: StreamClass::Durable,
             shards: 4,
+            partitioner: felix_admin::Partitioner::Kafka,
             ring_bytes: Some(1 << 30),
             publish_bytes_per_second: Some(1 << 20),
             retention: Retention {

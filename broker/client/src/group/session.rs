@@ -255,7 +255,7 @@ impl Session {
     }
 
     async fn check_shard_count(&self) -> Result<(), OpenFailure> {
-        check_shard_count(&self.params.links, &self.params.stream, self.params.shards).await
+        check_shard_count(&self.params.links, &self.params.stream, self.params.shards, None).await
     }
 
     async fn join_at(&self, link: Arc<Link>) -> Result<((Joined, GroupJoined), Option<Owner>), OpenFailure> {

@@ -7,7 +7,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use felix_wire::{Metadata, StreamName};
+use felix_wire::{Metadata, Partitioner, StreamName};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::{sleep, timeout};
@@ -25,6 +25,14 @@ const HEAD_START: Duration = Duration::from_millis(500);
 impl Links {
     /// Requests a stream's metadata. If the connection is lost meanwhile, the request is repeated on the next one.
     pub(crate) async fn metadata(&self, stream: &StreamName) -> Result<Metadata, MetadataError> {
+        Ok(self.describe(stream).await?.0)
+    }
+
+    /// Like [`Self::metadata`], for those who place keys.
+    pub(crate) async fn describe(
+        &self,
+        stream: &StreamName,
+    ) -> Result<(Metadata, Partitioner), MetadataError> {
         let asked = async {
             let mut failures = Backoff::default();
             loop {
@@ -38,7 +46,7 @@ impl Links {
                 match answered {
                     // The connection was lost before the response came.
                     Err(MetadataError::Connect(_)) => sleep(failures.next_pause(rand::random())).await,
-                    answered => return answered.inspect(|metadata| self.follow(metadata)),
+                    answered => return answered.inspect(|(metadata, _)| self.follow(metadata)),
                 }
             }
         };
@@ -49,7 +57,7 @@ impl Links {
     }
 
     /// Repeats the request on the other connections if `first` is slow. Never returns unless one of them delivers the metadata.
-    async fn request_from_others(&self, first: &Arc<Link>, stream: &StreamName) -> Metadata {
+    async fn request_from_others(&self, first: &Arc<Link>, stream: &StreamName) -> (Metadata, Partitioner) {
         sleep(HEAD_START).await;
         let mut requests: FuturesUnordered<_> = self
             .connector

@@ -156,13 +156,13 @@ impl ShardPublisher {
         }
     }
 
-    /// Checks that a stream that was created again has as many shards as before. Otherwise keys belong to other shards.
+    /// Checks that a stream that was created again has the same shards and partitioner. Otherwise keys belong to other shards.
     async fn count_shards(&self) -> Result<(), StreamEnd> {
-        let asked = self.links.metadata(&self.destination.stream).await;
-        let metadata = asked.map_err(|error| failed(error.into()))?;
+        let asked = self.links.describe(&self.destination.stream).await;
+        let (metadata, partitioner) = asked.map_err(|error| failed(error.into()))?;
         let shards = metadata.shards;
         let mut state = self.lock();
-        if shards != self.destination.shards {
+        if (shards, partitioner) != (self.destination.shards, self.destination.partitioner) {
             // This makes the batches that were sent fail with an unknown outcome, because the former incarnation may have stored
             // them.
             state.outbox.opened(metadata.incarnation);

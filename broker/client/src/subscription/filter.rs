@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use felix_wire::{FEATURE_FILTERS, FilterError, KeyFilter, KeyPattern, shard_of_key};
+use felix_wire::{FEATURE_FILTERS, FilterError, KeyFilter, KeyPattern, Partitioner, shard_of_key};
 
-use super::SubscribeBuilder;
+use super::{SubscribeBuilder, opening::SubscribeParams};
 use crate::error::SubscribeError;
 use crate::link::Link;
 
@@ -14,7 +14,8 @@ impl SubscribeBuilder {
     /// which has at most 64 keys and prefixes of 2 KiB in all. The broker filters, and records without a key match nothing. The
     /// number of lost records in a gap is an upper limit, because it includes other keys.
     ///
-    /// A filter without prefixes reads only the shards of its keys. A [named](Self::name) subscription takes no filter.
+    /// A filter without prefixes reads only the shards of its keys, unless the stream has Kafka's partitioner.
+    /// A [named](Self::name) subscription takes no filter.
     #[must_use]
     pub fn key(mut self, key: impl AsRef<[u8]>) -> Self {
         let key = Bytes::copy_from_slice(key.as_ref());
@@ -41,11 +42,14 @@ impl SubscribeBuilder {
 
 /// The shards to read, in ascending order: those that can have a matching record, or `only` one of them.
 pub(super) fn shards_to_read(
-    filter: Option<&KeyFilter>,
+    params: &SubscribeParams,
     only: Option<u32>,
-    shards: u32,
 ) -> Result<BTreeSet<u32>, SubscribeError> {
-    let patterns = filter.map(KeyFilter::patterns);
+    let filter = params
+        .filter
+        .as_ref()
+        .filter(|_| params.partitioner == Partitioner::Felix);
+    let (patterns, shards) = (filter.map(KeyFilter::patterns), params.shards);
     let needed: BTreeSet<_> = match patterns.filter(|all| !all.iter().any(KeyPattern::is_prefix)) {
         Some(keys) => keys
             .iter()

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use felix_wire::{
-    ErrorCode, Frame, Incarnation, KeyFilter, MAX_FRAME_BYTES, Offset, Owner, ShardId, SlowPolicy,
-    StreamName, Subscribe, Subscribed,
+    ErrorCode, Frame, Incarnation, KeyFilter, MAX_FRAME_BYTES, Offset, Owner, Partitioner, ShardId,
+    SlowPolicy, StreamName, Subscribe, Subscribed,
 };
 
 use super::filter;
@@ -26,6 +26,7 @@ pub(super) struct SubscribeParams {
     /// The incarnation in which the stream had `shards` shards.
     pub(super) incarnation: Incarnation,
     pub(super) shards: u32,
+    pub(super) partitioner: Partitioner,
     pub(super) named: Option<Named>,
     pub(super) filter: Option<KeyFilter>,
     pub(super) policy: Option<SlowPolicy>,
@@ -81,7 +82,8 @@ impl SubscribeParams {
     }
 
     async fn count_shards(&self) -> Result<(), OpenFailure> {
-        check_shard_count(&self.links, &self.stream, self.shards).await
+        let partitioner = self.filter.as_ref().map(|_| self.partitioner);
+        check_shard_count(&self.links, &self.stream, self.shards, partitioner).await
     }
 }
 

@@ -10,8 +10,8 @@ use std::{
 };
 
 use felix_access::Authentication;
-use felix_catalogue::ChangeError;
 use felix_catalogue::PutAuthentication;
+use felix_catalogue::{ChangeError, Partitioner};
 use felix_wire::{NameError, StreamName};
 use tokio::runtime::Handle;
 
@@ -186,7 +186,11 @@ impl EmbeddedBroker {
         let broker = self.server.broker();
         let gate = &broker.admin.subscription_context.upgrade_gate;
         let changed = gate.change_limits(|| broker.catalogue.put(new.clone())).await;
-        changed.unwrap_or_else(|_| Err(ChangeError::NotFinalized.into()))?;
+        let not_finalized = match new.spec.partitioner {
+            Partitioner::Felix => ChangeError::NotFinalized,
+            Partitioner::Kafka => ChangeError::PartitionerNotFinalized,
+        };
+        changed.unwrap_or_else(|_| Err(not_finalized.into()))?;
         Ok(())
     }
 

@@ -6,8 +6,9 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use felix_quic::{Connection, SendStream};
 use felix_wire::{
     ErrorCode, FEATURE_FILTERS, FEATURE_GROUPS, FEATURE_LEADERS, FEATURE_NAMES, FEATURE_ORDERED_GROUPS,
-    FEATURE_PACING, FEATURE_RENEWAL, FEATURE_REQUESTS, FEATURE_ROUTES, Frame, FrameKind, GoAway, Hello,
-    MAX_HELLO_BYTES, MAX_REQUEST_BYTES, Metadata, MetadataRequest, RenewToken, VERSION, Welcome,
+    FEATURE_PACING, FEATURE_PARTITIONER, FEATURE_RENEWAL, FEATURE_REQUESTS, FEATURE_ROUTES, Frame, FrameKind,
+    GoAway, Hello, MAX_HELLO_BYTES, MAX_REQUEST_BYTES, Metadata, MetadataRequest, RenewToken, VERSION,
+    Welcome,
 };
 use tokio::time;
 
@@ -68,6 +69,7 @@ pub(super) async fn handshake(
             | FEATURE_GROUPS
             | FEATURE_ORDERED_GROUPS
             | FEATURE_PACING
+            | FEATURE_PARTITIONER
             | FEATURE_REQUESTS
             | cluster.map_or(0, |_| FEATURE_ROUTES | FEATURE_LEADERS));
     let welcome = Frame::Welcome(Welcome {
@@ -161,9 +163,15 @@ impl Writer {
         }
     }
 
-    fn metadata(&mut self, stream: &Arc<Stream>) -> Frame {
+    fn metadata(&mut self, stream: &Arc<Stream>, features: u64) -> Frame {
         self.routes.add(stream);
-        Frame::Metadata(Metadata {
+        let is_kafka = stream.has_kafka_partitioner() && features & FEATURE_PARTITIONER != 0;
+        let frame = if is_kafka {
+            Frame::KafkaMetadata
+        } else {
+            Frame::Metadata
+        };
+        frame(Metadata {
             stream: stream.name().clone(),
             incarnation: stream.incarnation(),
             class: stream.class(),
@@ -184,7 +192,9 @@ impl Control {
                 Ok(Ok(Frame::MetadataRequest(request))) => writer
                     .send_updates_during(context, Box::pin(lookup_stream(context, session, request)))
                     .await
-                    .map_or_else(RequestError::frame, |stream| writer.metadata(&stream)),
+                    .map_or_else(RequestError::frame, |stream| {
+                        writer.metadata(&stream, self.features)
+                    }),
                 Ok(Ok(Frame::Commit(commit))) => writer
                     .send_updates_during(
                         context,

@@ -20,8 +20,8 @@ use bytes::BytesMut;
 use felix_core::{BATCH_OVERHEAD, Publish, PublisherId, RequestTime};
 use felix_quic::SendStream;
 use felix_wire::{
-    AckEntry, BatchError, ErrorCode, FEATURE_PACING, Frame, HEADER_LEN, IncomingBatch, MAX_BATCH_BYTES,
-    OpenPublish, Origin, ProducerEpoch, ProducerId, PublishOpened, RecordError, Refusal,
+    AckEntry, BatchError, ErrorCode, FEATURE_PACING, FEATURE_PARTITIONER, Frame, HEADER_LEN, IncomingBatch,
+    MAX_BATCH_BYTES, OpenPublish, Origin, ProducerEpoch, ProducerId, PublishOpened, RecordError, Refusal,
 };
 use tokio::time;
 
@@ -182,6 +182,8 @@ struct Publisher {
     epoch: ProducerEpoch,
     max_batch_bytes: usize,
     max_record_bytes: usize,
+    /// The client does not know the stream's partitioner, and would put keys into the wrong shards.
+    misplaces_keys: bool,
     /// Whether a part of a batch has been read. The batch holds memory, or waits for some.
     begun: AtomicBool,
     rate_waits: RateWaits,
@@ -217,6 +219,7 @@ impl Publisher {
             epoch: open.epoch,
             max_batch_bytes,
             max_record_bytes: context.max_record_bytes.min(max_batch_bytes - HEADER_LEN),
+            misplaces_keys: stream.has_kafka_partitioner() && features & FEATURE_PARTITIONER == 0,
             stream,
             begun: AtomicBool::new(false),
             rate_waits: RateWaits::default(),
@@ -411,6 +414,9 @@ impl Publisher {
         let batch = IncomingBatch::check(bytes, self.max_record_bytes).map_err(refusal)?;
         if !self.is_own(&batch.header().origin) {
             return Err(ErrorCode::InvalidBatch.into());
+        }
+        if self.misplaces_keys && batch.has_keys() {
+            return Err(ErrorCode::UnsupportedVersion.into());
         }
         Ok(batch)
     }

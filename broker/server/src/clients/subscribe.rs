@@ -41,7 +41,7 @@ use crate::{
         named::{self, Named},
     },
 };
-use filtered::open_filter;
+use filtered::{check_partitioner, open_filter};
 pub(super) use write::COPIED_BELOW;
 use write::{MAX_HEADS_BYTES, Write};
 
@@ -148,8 +148,9 @@ async fn open_and_serve(
     )
     .await?;
     let subscriptions = &context.subscription_context;
-    if request.filter.is_some() {
+    if let Some(filter) = &request.filter {
         subscriptions.upgrade_gate.check(Feature::Filters)?;
+        check_partitioner(&stream, filter, caller.features)?;
     }
     let (cursor, Terms { from, policy, window }) =
         Cursor::open(subscriptions, &stream, &shard, request, named.as_mut()).await?;

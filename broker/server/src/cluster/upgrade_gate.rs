@@ -19,6 +19,7 @@ pub(crate) enum Feature {
     GroupDeltas,
     Groups,
     Limits,
+    Partitioners,
     Requests,
     Zones,
 }
@@ -95,7 +96,7 @@ impl UpgradeGate {
         }
     }
 
-    /// Makes a change of the catalogue that may set a limit, and finalizes the upgrade if that is all that the change lacks. The
+    /// Makes a change of the catalogue that may set a limit or a partitioner, and finalizes the upgrade if that is all that the change lacks. The
     /// outer error is the refusal of this gate.
     pub(crate) async fn change_limits<T, F>(
         &self,
@@ -104,11 +105,12 @@ impl UpgradeGate {
     where
         F: Future<Output = Result<T, CatalogueError>>,
     {
-        match change().await {
-            Err(CatalogueError::Change(ChangeError::NotFinalized)) => {}
+        let feature = match change().await {
+            Err(CatalogueError::Change(ChangeError::NotFinalized)) => Feature::Limits,
+            Err(CatalogueError::Change(ChangeError::PartitionerNotFinalized)) => Feature::Partitioners,
             outcome => return Ok(outcome),
-        }
-        self.finalize_upgrade(Feature::Limits).await?;
+        };
+        self.finalize_upgrade(feature).await?;
         Ok(change().await)
     }
 
@@ -132,7 +134,7 @@ impl Feature {
             | Self::Limits
             | Self::Requests
             | Self::Zones => Release::V0_3,
-            Self::GroupDeltas => Release::V0_4,
+            Self::GroupDeltas | Self::Partitioners => Release::V0_4,
         }
     }
 
@@ -143,6 +145,7 @@ impl Feature {
             Self::GroupDeltas => "deltas of groups",
             Self::Groups => "groups",
             Self::Limits => "limits",
+            Self::Partitioners => "streams with `partitioner: kafka`",
             Self::Requests => "requests",
             Self::Zones => "zones",
         }

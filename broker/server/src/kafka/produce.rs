@@ -236,7 +236,7 @@ impl Offer<'_> {
 
 /// Kafka's clients place keys by other hashes than Felix's, so a subscription by key would miss their records.
 fn check_partitioner(stream: &Stream) -> Result<(), Refusal> {
-    if stream.shard_count() == 1 {
+    if stream.shard_count() == 1 || stream.has_kafka_partitioner() {
         return Ok(());
     }
     let message = "a stream of several shards takes records with keys from Kafka's clients only if it was created with `partitioner: kafka`";

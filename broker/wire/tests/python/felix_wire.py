@@ -342,6 +342,7 @@ _FRAMES = {
     0x07: ("routes", _routes),
     0x08: ("leaders", _leaders),
     0x09: ("brokers", _brokers),
+    0x0A: ("kafka metadata", _metadata),
     0x10: ("open publish", _open_publish),
     0x11: ("publish opened", _publish_opened),
     0x12: ("publish", _publish),

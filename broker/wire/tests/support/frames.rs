@@ -216,6 +216,15 @@ fn publishing() -> Vec<(&'static str, Frame)> {
         ("publish", Frame::Publish(sealed(false).slice(FRAME_HEAD_LEN..))),
         ("acks", Frame::Acks(Acks::take_from(&mut acks))),
         (
+            "kafka-metadata",
+            Frame::KafkaMetadata(Metadata {
+                stream: stream(),
+                incarnation: LIFE,
+                class: StreamClass::Memory,
+                shards: 12,
+            }),
+        ),
+        (
             "throttled",
             Frame::Throttled(Throttled {
                 bytes_per_second: 5 << 30,

@@ -13,6 +13,7 @@ pub(crate) fn of(frame: &Frame) -> Value {
         | Frame::Welcome(_)
         | Frame::MetadataRequest(_)
         | Frame::Metadata(_)
+        | Frame::KafkaMetadata(_)
         | Frame::Error(_)
         | Frame::GoAway(_)
         | Frame::Optional { .. } => session(frame),
@@ -87,8 +88,8 @@ fn session(frame: &Frame) -> Value {
             "frame": "metadata request",
             "stream name": request.stream.as_str(),
         }),
-        Frame::Metadata(metadata) => json!({
-            "frame": "metadata",
+        Frame::Metadata(metadata) | Frame::KafkaMetadata(metadata) => json!({
+            "frame": if matches!(frame, Frame::Metadata(_)) { "metadata" } else { "kafka metadata" },
             "stream name": metadata.stream.as_str(),
             "incarnation": id(metadata.incarnation.0),
             "class": match metadata.class {

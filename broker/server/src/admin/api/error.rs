@@ -183,7 +183,9 @@ impl From<ChangeError> for ApiError {
                 response
             }
             ChangeError::Full => conflict("Full", ErrorKind::DoNotRetry),
-            ChangeError::NotFinalized => conflict(ErrorCode::UpgradeInProgress.name(), ErrorKind::DoNotRetry),
+            ChangeError::NotFinalized | ChangeError::PartitionerNotFinalized => {
+                conflict(ErrorCode::UpgradeInProgress.name(), ErrorKind::DoNotRetry)
+            }
             ChangeError::Invalid(error) => Self::invalid(error.field, error.message),
             ChangeError::Access(error) => Self::invalid(&error.field, error.message),
             ChangeError::NotFound => Self::no_such_stream(),

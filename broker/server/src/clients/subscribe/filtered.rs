@@ -4,14 +4,14 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use felix_core::{MAX_BATCHES_PER_POLL, Source};
 use felix_quic::SendStream;
-use felix_wire::{Offset, Subscribe};
+use felix_wire::{ErrorCode, FEATURE_PARTITIONER, KeyFilter, KeyPattern, Offset, Subscribe};
 use tokio::{sync::futures::Notified, task};
 
 use super::{Subscription, write::Write};
 use crate::{
     base::request_error::RequestError,
     clients::context::ClientContext,
-    shards::shard::ShardHandle,
+    shards::{shard::ShardHandle, streams::Stream},
     subscriptions::{
         cursor::{Cursor, ReadCredit},
         filter::{Filter, FilterContext},
@@ -87,4 +87,20 @@ impl Subscription<'_> {
         self.progress.advance(filter.lags_from());
         filter.changed(cursor_changed).await;
     }
+}
+
+/// Refuses a client that would look for its keys only in the shards that Felix's partitioner gives, and miss records.
+pub(super) fn check_partitioner(
+    stream: &Stream,
+    filter: &KeyFilter,
+    features: u64,
+) -> Result<(), RequestError> {
+    let reads_all_shards =
+        features & FEATURE_PARTITIONER != 0 || filter.patterns().iter().any(KeyPattern::is_prefix);
+    if reads_all_shards || !stream.has_kafka_partitioner() {
+        return Ok(());
+    }
+    let message =
+        "a subscription by key to a stream with `partitioner: kafka` needs a client of 0.4.0 or later";
+    Err(RequestError::new(ErrorCode::UnsupportedVersion, message))
 }

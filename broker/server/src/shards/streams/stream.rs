@@ -6,7 +6,9 @@ use std::sync::{
 };
 
 use arc_swap::ArcSwap;
-use felix_catalogue::{OverloadPolicy, ShardEntry, SlowSubscriberPolicy, StreamEntry, StreamSpec};
+use felix_catalogue::{
+    OverloadPolicy, Partitioner, ShardEntry, SlowSubscriberPolicy, StreamEntry, StreamSpec,
+};
 use felix_core::{Dropped, Limits, ShardConfig};
 use felix_log::{ShardKey, Status, Volume};
 use felix_wire::{Incarnation, Reached, ShardId, SlowPolicy, StreamClass, StreamName, Term};
@@ -127,6 +129,12 @@ impl Stream {
     /// Whether batches are refused, rather than delayed, when memory is used up or the rate limit is reached.
     pub(crate) fn sheds(&self) -> bool {
         self.spec.load().overload == OverloadPolicy::Shed
+    }
+
+    /// Whether Kafka's clients choose among several shards, so that a key may be in any of them.
+    pub(crate) fn has_kafka_partitioner(&self) -> bool {
+        let spec = self.spec.load();
+        spec.partitioner == Partitioner::Kafka && spec.shards > 1
     }
 
     /// What clients of this broker publish and receive, in whichever term or incarnation of a shard.
