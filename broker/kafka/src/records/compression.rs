@@ -18,7 +18,7 @@ const XERIAL_HEADER_LEN: usize = 16;
 pub(super) fn decompress(codec: u16, packed: &[u8], limit: usize) -> Result<Cow<'_, [u8]>, Refusal> {
     let unpacked = match codec {
         0 => return Ok(Cow::Borrowed(packed)),
-        1 => read(flate2::bufread::MultiGzDecoder::new(packed), limit),
+        1 => read(flate2::bufread::GzDecoder::new(packed), limit),
         2 => snappy(packed, limit),
         3 => read(lz4_flex::frame::FrameDecoder::new(packed), limit),
         4 => zstd(packed, limit),
@@ -73,18 +73,9 @@ fn snappy(packed: &[u8], limit: usize) -> Unpacked {
 
 /// The library's reader yields nothing before it has filled a window, whose size the frame chooses. So this counts the blocks' bytes.
 fn zstd(mut packed: &[u8], limit: usize) -> Unpacked {
-    let mut out = Vec::new();
-    while !packed.is_empty() {
-        let mut decoder = FrameDecoder::new();
-        decoder.init(&mut packed).map_err(io::Error::other)?;
-        let enough = BlockDecodingStrategy::UptoBytes(limit - out.len() + 1);
-        let is_finished = decoder
-            .decode_blocks(&mut packed, enough)
-            .map_err(io::Error::other)?;
-        if !is_finished || decoder.can_collect() > limit - out.len() {
-            return Ok(None);
-        }
-        decoder.collect_to_writer(&mut out)?;
-    }
-    Ok(Some(out))
+    let mut decoder = FrameDecoder::new();
+    decoder.init(&mut packed).map_err(io::Error::other)?;
+    let enough = BlockDecodingStrategy::UptoBytes(limit + 1);
+    let is_finished = decoder.decode_blocks(packed, enough).map_err(io::Error::other)?;
+    Ok((is_finished && decoder.can_collect() <= limit).then(|| decoder.collect().unwrap_or_default()))
 }
