@@ -99,6 +99,27 @@ impl World {
     }
 }
 
+#[test]
+fn a_shard_remembers_that_retention_has_removed_only_control_batches() {
+    let mut world = World::new();
+    let sync = |world: &mut World| world.shard.synced_to(world.shard.end(), &mut Vec::new());
+    world.publish();
+    world.take_over(&name(0)).unwrap();
+    world.take_over(&name(1)).unwrap();
+    sync(&mut world);
+    assert_eq!(
+        (world.shard.records_end(), world.shard.tail()),
+        (Offset(2), Offset(4))
+    );
+    world.shard.remove_below(Offset(3));
+    world.publish();
+    world.take_over(&name(2)).unwrap();
+    sync(&mut world);
+    assert_eq!(world.shard.records_end(), Offset(6));
+    assert!(world.shard.has_only_control(Offset(2)..Offset(3)));
+    assert!(!world.shard.has_only_control(Offset(1)..Offset(3)));
+}
+
 proptest! {
     #[test]
     fn no_crash_skips_a_record_or_loses_a_name(steps in vec((0..9, 0..2_usize), 0..120)) {

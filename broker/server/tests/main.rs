@@ -16,6 +16,7 @@ mod durable_streams;
 mod groups;
 mod groups_are_administered;
 mod hostile_clients;
+mod kafka;
 mod key_filters;
 mod limits_hold;
 mod logging_never_blocks;

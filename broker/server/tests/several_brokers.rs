@@ -17,6 +17,7 @@ mod group_admin;
 mod group_faults;
 mod groups;
 mod growing;
+mod kafka;
 mod key_filters;
 mod leaders;
 mod lost_durable_shards;

@@ -462,6 +462,10 @@ mod tests {
     fn the_table_and_the_exposition_agree() {
         let metrics = Metrics::default();
         metrics.observe_refused(ErrorCode::UnknownStream);
+        for family in [&metrics.kafka.closed, &metrics.kafka.requests] {
+            family.get_or_create(&[("a", "b")]).inc();
+        }
+        metrics.kafka.errors.get_or_create(&[("a", "b"); 2]).inc();
         let text = metrics.render(&snapshot());
         let mut exposed = BTreeSet::new();
         for line in text.lines().filter_map(|line| line.strip_prefix("# TYPE ")) {

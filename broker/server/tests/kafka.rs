@@ -1,0 +1,9 @@
+//! Kafka's protocol against a whole broker. The crate kafka-protocol writes the requests.
+
+mod access;
+mod bad_clients;
+pub(crate) mod client;
+mod keys;
+mod offsets;
+mod producers;
+mod records;

@@ -1,0 +1,145 @@
+//! What consumers see of offsets without records: control batches, retention, offset jumps and former incarnations.
+
+use std::{path::Path, time::UNIX_EPOCH};
+
+use felix_broker::EmbeddedBroker;
+use kafka_protocol::ResponseError;
+use serde_json::json;
+
+use super::client::{EARLIEST, Kafka, LATEST, batch, broker_with, plaintext};
+use crate::{
+    authentication::setup::{put_stream, start, until},
+    support::{STREAM, client_of, metric, within},
+};
+
+async fn broker_in(directory: &Path, restores: Option<u32>) -> (EmbeddedBroker, Kafka) {
+    let broker = start(|config| {
+        plaintext(config);
+        (config.data_dir, config.settings.restores) = (Some(directory.to_owned()), restores);
+    })
+    .await;
+    let kafka = Kafka::of(&broker).await;
+    (broker, kafka)
+}
+
+/// A new named subscription takes an offset.
+async fn append_control_batch(broker: &EmbeddedBroker, name: &str) {
+    within(client_of(broker).await.subscribe(STREAM).name(name).open())
+        .await
+        .unwrap();
+}
+
+fn gaps(broker: &EmbeddedBroker, reason: &str) -> Option<u64> {
+    metric(
+        &broker.metrics_text(),
+        &format!("felix_kafka_gaps_total{{reason=\"{reason}\"}}"),
+    )
+}
+
+#[tokio::test]
+async fn control_batches_are_skipped_and_leave_no_lag() {
+    let (broker, mut kafka) = broker_with(json!({"class": "durable"})).await;
+    kafka.produce(&batch(0..1, 8)).await.unwrap();
+    append_control_batch(&broker, "a").await;
+    assert_eq!(
+        (
+            kafka.offset(LATEST).await,
+            kafka.fetch(0).await.unwrap().high_watermark
+        ),
+        (Ok(1), 1)
+    );
+    let offset = kafka.produce(&batch(1..2, 8)).await.unwrap();
+    append_control_batch(&broker, "b").await;
+
+    let fetched = kafka.fetch(1).await.unwrap();
+    assert!(offset > 1);
+    assert_eq!(
+        (fetched.numbers(), fetched.high_watermark),
+        (vec![(offset, 1)], offset + 1)
+    );
+    assert_eq!(kafka.offset(LATEST).await, Ok(offset + 1));
+    assert_eq!(
+        kafka.fetch(offset + 99).await,
+        Err(ResponseError::OffsetOutOfRange)
+    );
+    assert_eq!(gaps(&broker, "damaged"), Some(0));
+}
+
+#[tokio::test]
+async fn offsets_that_retention_or_the_ring_has_removed_are_out_of_range() {
+    let durable = json!({"class": "durable", "retention": {"bytes": 1 << 20}});
+    let memory = json!({"ringBytes": 1 << 20, "slowSubscriber": {"windowBytes": 4096}});
+    for spec in [durable, memory] {
+        let (_broker, mut kafka) = broker_with(spec).await;
+        let first = kafka.offset(EARLIEST).await.unwrap();
+        for number in 0..45 {
+            kafka.produce(&batch(number..number + 1, 100_000)).await.unwrap();
+        }
+        until(async || kafka.offset(EARLIEST).await.unwrap() > first).await;
+        assert_eq!(kafka.fetch(first).await, Err(ResponseError::OffsetOutOfRange));
+        assert!(
+            kafka.offset(0).await.unwrap() > first,
+            "a search by time stays in range"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_search_by_time_finds_the_first_record_that_was_appended_since() {
+    let now = || i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
+    for class in ["memory", "durable"] {
+        let (_broker, mut kafka) = broker_with(json!({"class": class})).await;
+        let first = kafka.produce(&batch(0..2, 8)).await.unwrap();
+        let between = now() + 1;
+        until(async || now() >= between).await;
+        assert_eq!(kafka.offset(between).await, Ok(-1));
+        kafka.produce(&batch(2..3, 8)).await.unwrap();
+        assert_eq!(
+            [kafka.offset(0).await, kafka.offset(between).await],
+            [Ok(first), Ok(first + 2)]
+        );
+    }
+}
+
+#[tokio::test]
+async fn an_offset_jump_leaves_no_lag_and_is_counted_when_a_consumer_passes_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let (broker, mut kafka) = broker_in(directory.path(), None).await;
+    put_stream(&broker, json!({"class": "durable"})).await;
+    kafka.produce(&batch(0..3, 8)).await.unwrap();
+    within(broker.shutdown()).await;
+
+    let (broker, mut kafka) = broker_in(directory.path(), Some(1)).await;
+    assert_eq!(kafka.offset(LATEST).await, Ok(3));
+    assert_eq!(kafka.read_all().await, [0, 1, 2]);
+    assert_eq!(gaps(&broker, "damaged"), Some(0));
+    let after = kafka.produce(&batch(3..4, 8)).await.unwrap();
+    assert!(after >= 1 << 32);
+    for from in [3, after / 2] {
+        assert_eq!(kafka.fetch(from).await.unwrap().numbers(), [(after, 3)]);
+    }
+    assert_eq!(gaps(&broker, "damaged"), Some(2));
+}
+
+#[tokio::test]
+async fn the_offsets_of_a_memory_stream_rise_across_incarnations() {
+    let directory = tempfile::tempdir().unwrap();
+    let (broker, mut kafka) = broker_in(directory.path(), None).await;
+    put_stream(&broker, json!({})).await;
+    let position = kafka.produce(&batch(0..2, 8)).await.unwrap() + 2;
+    within(broker.shutdown()).await;
+
+    let (broker, mut kafka) = broker_in(directory.path(), None).await;
+    assert_eq!(
+        kafka.fetch(position).await.unwrap().high_watermark,
+        position,
+        "no lag"
+    );
+    let first = kafka.produce(&batch(2..5, 8)).await.unwrap();
+    assert!(first > position);
+    assert_eq!(
+        kafka.fetch(position).await.unwrap().numbers(),
+        [(first, 2), (first + 1, 3), (first + 2, 4)]
+    );
+    assert_eq!(gaps(&broker, "former_incarnation"), Some(1));
+}

@@ -1,0 +1,113 @@
+//! Idempotent producers, and the limits that hold for all publishers.
+
+use std::time::Instant;
+
+use kafka_protocol::{ResponseError, messages::InitProducerIdRequest, protocol::StrBytes};
+use serde_json::json;
+
+use super::client::{Kafka, batch, broker_with, idempotent, plaintext};
+use crate::{
+    authentication::setup::{put_stream, start},
+    support::{metric, within},
+};
+
+#[tokio::test]
+async fn producers_get_ids_of_their_own_and_transactions_are_refused() {
+    let (_broker, mut kafka) = broker_with(json!({})).await;
+    let request = InitProducerIdRequest::default().with_transactional_id(None);
+    let ids = [
+        kafka.call(&request, 1).await.producer_id.0,
+        kafka.call(&request, 1).await.producer_id.0,
+    ];
+    assert!(ids[0] >= 0 && ids[1] >= 0 && ids[0] != ids[1], "{ids:?}");
+    let request = request.with_transactional_id(Some(StrBytes::from("a").into()));
+    assert_eq!(
+        kafka.call(&request, 1).await.error_code,
+        ResponseError::TransactionalIdAuthorizationFailed.code()
+    );
+}
+
+#[tokio::test]
+async fn a_batch_is_stored_once_across_connections_and_restarts() {
+    let directory = tempfile::tempdir().unwrap();
+    for is_first_start in [true, false] {
+        let broker = start(|config| {
+            plaintext(config);
+            config.data_dir = Some(directory.path().to_owned());
+        })
+        .await;
+        if is_first_start {
+            put_stream(&broker, json!({"class": "durable"})).await;
+            assert_eq!(
+                Kafka::of(&broker).await.produce(&idempotent(0, 0..2)).await,
+                Ok(0)
+            );
+        }
+        let mut kafka = Kafka::of(&broker).await;
+        assert_eq!(kafka.produce(&idempotent(0, 2..5)).await, Ok(2));
+        assert_eq!(kafka.produce(&idempotent(0, 0..2)).await, Ok(0));
+        assert_eq!(kafka.read_all().await, [0, 1, 2, 3, 4]);
+        within(broker.shutdown()).await;
+    }
+}
+
+#[tokio::test]
+async fn wrong_sequences_and_epochs_get_the_errors_of_kafka() {
+    let (_broker, mut kafka) = broker_with(json!({"class": "durable"})).await;
+    assert_eq!(
+        kafka.produce(&idempotent(0, 2..3)).await,
+        Err(ResponseError::UnknownProducerId)
+    );
+    assert_eq!(
+        kafka.produce(&idempotent(0, 0..2)).await,
+        Ok(0),
+        "its first batch makes it known"
+    );
+    assert_eq!(
+        kafka.produce(&idempotent(0, 3..4)).await,
+        Err(ResponseError::OutOfOrderSequenceNumber)
+    );
+    assert_eq!(kafka.produce(&idempotent(1, 0..1)).await, Ok(2));
+    assert_eq!(
+        kafka.produce(&idempotent(0, 2..3)).await,
+        Err(ResponseError::InvalidProducerEpoch)
+    );
+}
+
+#[tokio::test]
+async fn a_batch_that_is_too_large_does_not_hold_up_the_next() {
+    let (_broker, mut kafka) = broker_with(json!({"class": "durable", "ringBytes": 65536})).await;
+    assert_eq!(
+        kafka.produce(&batch(0..70, 1000)).await,
+        Err(ResponseError::MessageTooLarge)
+    );
+    assert_eq!(kafka.produce(&batch(0..1, 1000)).await, Ok(0));
+}
+
+#[tokio::test]
+async fn the_rate_limit_delays_producers_or_refuses_them() {
+    const RATE: usize = 100_000;
+    let (broker, mut kafka) = broker_with(json!({"publishBytesPerSecond": RATE})).await;
+    let begun = Instant::now();
+    for number in 0..4 {
+        kafka.produce(&batch(number..number + 1, RATE / 2)).await.unwrap();
+    }
+    assert!(begun.elapsed().as_millis() >= 400, "{:?}", begun.elapsed());
+    assert!(
+        metric(
+            &broker.metrics_text(),
+            "felix_publish_throttled_total{stream=\"orders\"}"
+        ) > Some(0)
+    );
+
+    for overload in ["shed", "pace"] {
+        let (_broker, mut kafka) =
+            broker_with(json!({"publishBytesPerSecond": 1024, "overload": overload})).await;
+        kafka.produce(&batch(0..1, 500_000)).await.unwrap();
+        kafka
+            .send(&kafka.produce_request(&batch(1..2, 8)).with_timeout_ms(1), 8)
+            .await;
+        assert_eq!(kafka.produced().await, Err(ResponseError::RequestTimedOut));
+        assert_eq!(kafka.read_all().await, [0]);
+    }
+}

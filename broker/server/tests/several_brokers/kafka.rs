@@ -1,0 +1,69 @@
+//! Kafka's clients find the leaders of a cluster, and an idempotent producer stores nothing twice across a failover.
+
+use std::net::SocketAddr;
+
+use kafka_protocol::ResponseError;
+use serde_json::json;
+
+use super::site::{Site, until};
+use crate::{
+    kafka::client::{Kafka, LATEST, idempotent},
+    support::STREAM,
+};
+
+const KAFKA_PORT: u16 = 15_002;
+
+/// The address of the leader of partition 0, if this broker knows one.
+async fn leader(kafka: &mut Kafka) -> Option<SocketAddr> {
+    let metadata = kafka.metadata().await;
+    let leader = metadata.topics.first()?.partitions[0].leader_id;
+    let broker = metadata.brokers.iter().find(|broker| broker.node_id == leader)?;
+    Some(format!("{}:{}", broker.host, broker.port).parse().unwrap())
+}
+
+#[tokio::test]
+async fn a_producer_follows_the_leader_and_stores_each_batch_once() {
+    let mut site = Site::new();
+    site.flags.insert("kafka-plaintext", "true".to_owned());
+    for number in 0..3 {
+        site.flags
+            .insert("kafka-bind", site.address(number, KAFKA_PORT).to_string());
+        site.start(number).await;
+    }
+    assert_eq!(site.call(0, hyper::Method::POST, "cluster/found").await.0, 200);
+    site.until_healthy().await;
+    site.put_stream(0, STREAM, json!({"class": "quorum"})).await;
+    let first = site.stable_leaders(STREAM).await[0];
+
+    let mut other = Kafka::connect(site.address((first + 1) % 3, KAFKA_PORT)).await;
+    assert_eq!(other.metadata().await.brokers.len(), 3);
+    assert_eq!(
+        other.produce(&idempotent(0, 0..2)).await,
+        Err(ResponseError::NotLeaderOrFollower)
+    );
+    assert_eq!(other.fetch(0).await, Err(ResponseError::NotLeaderOrFollower));
+    let address = leader(&mut other).await.unwrap();
+    assert_eq!(address, site.address(first, KAFKA_PORT));
+    let offset = Kafka::connect(address)
+        .await
+        .produce(&idempotent(0, 0..2))
+        .await
+        .unwrap();
+
+    site.kill(first).await;
+    let next = until(
+        async || leader(&mut other).await,
+        |next| next.is_some_and(|next| next != address),
+    )
+    .await;
+    let mut kafka = Kafka::connect(next.unwrap()).await;
+    let again = until(async || kafka.produce(&idempotent(0, 0..2)).await, Result::is_ok).await;
+    assert_eq!(again, Ok(offset));
+    assert_eq!(
+        kafka.offset(LATEST).await,
+        Ok(offset + 2),
+        "the batch of the new leader is no lag"
+    );
+    kafka.produce(&idempotent(0, 2..3)).await.unwrap();
+    assert_eq!(kafka.read_all().await, [0, 1, 2]);
+}
