@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Fuzzes the parsers of stored files, of messages between brokers and of QUIC over TCP, coverage-guided, on the stable compiler.
+# Fuzzes the parsers of stored files, of messages between brokers, of QUIC over TCP and of Kafka's protocol, coverage-guided, on the stable compiler.
 #
 #   broker/fuzz/fuzz.sh [minutes [target...]]     10 minutes; the targets are the files of corpus/, and run at the same time
 #

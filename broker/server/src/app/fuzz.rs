@@ -1,6 +1,8 @@
-//! The fuzz targets for messages from peers, for the framing of QUIC over TCP, and for the files of the catalogue's Raft group. `broker/fuzz` runs them. Each fails by
+//! The fuzz targets for messages from peers, for the framing of QUIC over TCP, for Kafka's protocol, and for the files of the catalogue's Raft group. `broker/fuzz` runs them. Each fails by
 //! panicking.
 #![allow(clippy::unwrap_used, reason = "a target fails by panicking")]
+
+mod kafka;
 
 use felix_catalogue::Catalogue;
 use felix_catalogue_raft::{Document, Log, RaftNode, RollbackDetector};
@@ -20,6 +22,8 @@ pub const FUZZ_TARGETS: &[(&str, Target)] = &[
     ("peer-frames", frames),
     ("catalogue-files", files),
     ("tcp-datagrams", tcp_datagrams),
+    ("kafka-requests", kafka::requests),
+    ("kafka-records", kafka::records),
 ];
 
 /// A JSON message of any type. What is parsed can be sent and parsed again.
