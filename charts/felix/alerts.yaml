@@ -154,6 +154,14 @@ groups:
           runbook_url: docs/src/alerts.md#felixlogsdamaged
           summary: Broker {{ $labels.pod }} in {{ $labels.namespace }} has damaged records in {{ $value }} shards
           description: Subscribers get gaps in their place. The condition LogsIntact of the FelixStreams names the shards. Check the disk.
+      - alert: FelixKafkaConsumersSkip
+        expr: sum by (namespace, pod, reason) (increase(felix_kafka_gaps_total[10m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: docs/src/alerts.md#felixkafkaconsumersskip
+          summary: Kafka consumers of {{ $labels.pod }} in {{ $labels.namespace }} have passed a gap ({{ $labels.reason }})
+          description: They may have missed records, and are not told. The broker's log names client, stream and offsets.
       - alert: FelixStreamsLost
         expr: max by (namespace, felix_cluster) (felix_cluster_lost_streams{felix_cluster!=""} or label_replace(felix_cluster_lost_streams{felix_cluster=""}, "felix_cluster", "$1", "cluster", "(.+)")) > 0
         labels:
