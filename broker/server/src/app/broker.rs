@@ -14,6 +14,7 @@ use crate::{
         readiness::Readiness,
     },
     app::{
+        kafka_listener::KafkaPort,
         prepare::{Prepared, StoredCatalogue},
         start_error::StartError,
     },
@@ -114,8 +115,7 @@ impl Basis {
         settings: &Settings,
         prepared: &Prepared,
         stored_catalogue: StoredCatalogue,
-        client_port: u16,
-        kafka_address: Option<String>,
+        (client_port, kafka): (u16, Option<&KafkaPort>),
     ) -> Result<Self, StartError> {
         let memory = settings
             .memory_budget
@@ -146,7 +146,7 @@ impl Basis {
         let parts = ClusterParts {
             port,
             contact,
-            kafka_address,
+            kafka_address: kafka.and_then(|kafka| kafka.advertised.clone()),
             stored,
             replication_memory: replication_memory(&budget),
             logs: Arc::clone(&metrics.log),

@@ -111,8 +111,7 @@ impl Server {
         let handle = BufferHandle::new(&sockets, settings.udp_recv_buffer.0, settings.udp_send_buffer.0)?;
         let (buffers, handle) = (handle.ask()?, Arc::new(handle));
         let configs = server_configs(&settings, &prepared)?;
-        let admin_tls =
-            tls::server_config(prepared.certificates.main.clone(), HTTP_1_1).map_err(ConfigError::from)?;
+        let acceptor = Some(admin_acceptor(&prepared)?);
         let reset_sender = reset_sender(&sockets, &prepared.keys)?;
         let mut port = QuicPort::open((sockets, tcp), lanes, configs, &prepared.keys)?;
         let addresses = Addresses {
@@ -120,14 +119,8 @@ impl Server {
             metrics: metrics_port.address(),
             admin: admin_port.address(),
         };
-        let advertised = kafka.as_ref().and_then(|kafka| kafka.advertised.clone());
-        let basis = Basis::new(
-            &settings,
-            &prepared,
-            stored_catalogue,
-            addresses.quic.port(),
-            advertised,
-        )?;
+        let ports = (addresses.quic.port(), kafka.as_ref());
+        let basis = Basis::new(&settings, &prepared, stored_catalogue, ports)?;
         let lanes = &lanes[..port.lanes()];
         let startup = Startup {
             settings: &settings,
@@ -139,14 +132,12 @@ impl Server {
         let (broker, follower) = Broker::assemble(startup, basis, buffers).await?;
         let broker = Arc::new(broker);
         let stop_serving = CancellationToken::new();
-        let acceptor = Some(TlsAcceptor::from(Arc::new(admin_tls)));
         let admin = api::router(Arc::clone(&broker.admin), Arc::clone(&prepared.token));
         let plain = probes::router(Arc::clone(&broker.metrics_source));
         let mut tasks = port.listen(&broker);
         let kafka_address = kafka.as_ref().map(|kafka| kafka.address);
-        tasks.extend(
-            kafka.map(|kafka| lanes[0].spawn(essential("Kafka listener", kafka.listen(Arc::clone(&broker))))),
-        );
+        let serve_kafka = kafka.map(|kafka| essential("Kafka listener", kafka.listen(Arc::clone(&broker))));
+        tasks.extend(serve_kafka.map(|task| lanes[0].spawn(task)));
         let table_file = ResetTableFile::new(prepared.data_dir.reset_table_file(), &prepared.keys.reset);
         let table = Arc::clone(&broker.reset_table);
         let keep_table = reset_table::keep(table, table_file, reset_sender, stop_serving.clone());
@@ -261,6 +252,11 @@ impl Server {
         leave.cancel();
         task.await.ok();
     }
+}
+
+fn admin_acceptor(prepared: &Prepared) -> Result<TlsAcceptor, ConfigError> {
+    let config = tls::server_config(prepared.certificates.main.clone(), HTTP_1_1)?;
+    Ok(Arc::new(config).into())
 }
 
 fn server_configs(settings: &Settings, prepared: &Prepared) -> Result<ServerConfigs, StartError> {

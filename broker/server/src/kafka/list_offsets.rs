@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Timeout for all partitions of a request. It is below that of clients.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// The search for a record reads this much at a time.
 const CREDIT: ReadCredit = ReadCredit {
     ring: 1,

@@ -10,9 +10,11 @@ use bytes::Bytes;
 use tokio::{
     io::{AsyncWrite, AsyncWriteExt},
     sync::{SemaphorePermit, mpsc},
+    time,
 };
 
 use super::{closed::Closed, context::KafkaContext, produce::PendingProduce};
+use crate::base::shutdown::Phase;
 use crate::clients::{
     context::ClientContext,
     stall_timeout::{StallOutcome, StallTimeout},
@@ -21,6 +23,8 @@ use crate::clients::{
 
 /// A client that reads nothing of a response for this long is closed, even if it blocks nobody.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for a blocked response after the broker has begun to stop, because acks may wait behind it.
+const SHUTDOWN_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) enum Response {
     Ready(Vec<Bytes>),
@@ -87,8 +91,13 @@ async fn hold(context: &ClientContext, chunks: &[Bytes], written: &AtomicU64) {
         while stall_timeout.watch(poll).await == StallOutcome::NotBlocking {}
     };
     let mut stall_timeout = StallTimeout::new(WRITE_TIMEOUT, 1);
+    let delays_stop = async {
+        context.stopping.reached(Phase::Leaving).await;
+        time::sleep(SHUTDOWN_WRITE_TIMEOUT).await;
+    };
     tokio::select! {
         () = blocks_others => {}
+        () = delays_stop => {}
         _ = stall_timeout.watch(|| (true, written.load(Relaxed))) => {}
     }
 }

@@ -134,20 +134,21 @@ struct Offer<'a> {
 impl Offer<'_> {
     async fn send(self, batch: &ProducePartition) -> Result<Sent, Refusal> {
         let context = &self.client.context.clients;
-        let recovered_by = self.deadline.min(self.read_at + HOLD_TIMEOUT);
-        let partition = Partition::find(
+        let found = Partition::find(
             self.client,
             (self.topic, batch.index),
             Action::Publish,
-            recovered_by,
-        )
-        .await?;
+            self.deadline,
+        );
+        let partition = self.wait_for(found, None).await?;
         let batch = RecordBatch::check(&batch.records)?;
         if batch.is_compressed() {
             // A small request may be much work, which the lane's other clients must not wait for.
             tokio::task::yield_now().await;
         }
-        let publisher = self.admitted_publisher(partition, &batch).await?;
+        let publisher = self
+            .wait_for(self.admitted_publisher(partition, &batch), None)
+            .await?;
         let stream = &publisher.partition.stream;
         let limits = BatchLimits {
             batch_bytes: max_batch_bytes(context, stream),
@@ -158,12 +159,8 @@ impl Offer<'_> {
             check_partitioner(stream)?;
         }
         let bytes = converted.batch.len() as u64;
-        tokio::select! {
-            biased;
-            sent = publisher.publish(converted.batch) => sent,
-            // This is polled only while the batch waits, so the shard has not taken it.
-            refusal = self.give_up(Some(bytes)) => Err(refusal),
-        }
+        self.wait_for(publisher.publish(converted.batch), Some(bytes))
+            .await
     }
 
     /// Waits until subscriptions, the log and the memory budget admit a batch. It is not decompressed before that.
@@ -172,25 +169,31 @@ impl Offer<'_> {
         partition: Partition,
         batch: &RecordBatch<'_>,
     ) -> Result<Arc<Publisher>, Refusal> {
-        let admitted = async {
-            let publisher = self
-                .client
-                .publishers
-                .get(self.client, partition, batch.producer())
-                .await?;
-            let Partition { stream, shard, .. } = &publisher.partition;
-            if !shard.until_admitted(stream.sheds()).await {
-                return Err(Refusal::new(
-                    ErrorCode::RequestTimedOut,
-                    "the broker's memory is used up; slow down",
-                ));
-            }
-            Ok(publisher)
-        };
+        let publisher = self
+            .client
+            .publishers
+            .get(self.client, partition, batch.producer())
+            .await?;
+        let Partition { stream, shard, .. } = &publisher.partition;
+        if !shard.until_admitted(stream.sheds()).await {
+            return Err(Refusal::new(
+                ErrorCode::RequestTimedOut,
+                "the broker's memory is used up; slow down",
+            ));
+        }
+        Ok(publisher)
+    }
+
+    /// Runs a step, unless it waits for too long. A step that waits has given the shard nothing, so it can be dropped.
+    async fn wait_for<T>(
+        self,
+        step: impl Future<Output = Result<T, Refusal>>,
+        converted: Option<u64>,
+    ) -> Result<T, Refusal> {
         tokio::select! {
             biased;
-            admitted = admitted => admitted,
-            refusal = self.give_up(None) => Err(refusal),
+            done = step => done,
+            refusal = self.give_up(converted) => Err(refusal),
         }
     }
 
@@ -203,7 +206,7 @@ impl Offer<'_> {
                 context.in_flight.is_short() || (held.is_some() && clients.memory.keeps_publishers_out());
             if Instant::now() >= self.deadline || (others_wait && self.read_at.elapsed() >= HOLD_TIMEOUT) {
                 let message =
-                    "the batch has waited too long for the stream's rate limit, for memory or for a move";
+                    "the batch has waited too long for the stream's rate limit, for memory or for its log";
                 return Refusal::new(ErrorCode::RequestTimedOut, message);
             }
             time::sleep(CHECK_INTERVAL).await;
