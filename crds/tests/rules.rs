@@ -498,6 +498,7 @@ fn what_a_stream_is_made_of_cannot_change() {
         ("/streamName", Value::Null, "cannot be added or removed"),
         ("/class", json!("durable"), "class cannot change"),
         ("/shards", json!(2), "shards cannot change"),
+        ("/partitioner", json!("kafka"), "partitioner cannot change"),
     ] {
         let spec = with(
             with(small_stream(), "/streamName", json!("orders")),

@@ -412,7 +412,10 @@ fn refused(wanted: &ValidatedStream, error: BrokerApiError) -> Result<Outcome, R
 fn cannot_change(stream: &FelixStream, refusal: &ErrorBody, held: &StreamSpec) -> String {
     let field = refusal.field.as_deref().unwrap_or_default();
     let field = field.trim_start_matches("spec.");
-    let value = &json!(held)[field];
+    let mut spec = json!(held);
+    // The JSON leaves out the default partitioner.
+    spec["partitioner"] = json!(held.partitioner);
+    let value = &spec[field];
     let delete = how_to_delete_streams(
         &stream.namespace().unwrap_or_default(),
         &stream.spec.cluster_ref.name,

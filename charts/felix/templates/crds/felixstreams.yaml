@@ -147,6 +147,12 @@ spec:
                 - pace
                 - shed
                 type: string
+              partitioner:
+                description: With kafka, Kafka's producers may send records with keys to several shards. felix by default. It cannot change.
+                enum:
+                - felix
+                - kafka
+                type: string
               publishBytesPerSecond:
                 description: |-
                   Bytes per second that each shard takes from all its publishers, for example 10Mi; at least 1Ki. No limit by default. It can
@@ -263,6 +269,8 @@ spec:
               rule: self.class != 'memory' || !has(self.retention)
             - message: 'streamName cannot be added or removed later: make another FelixStream instead'
               rule: has(self.streamName) == has(oldSelf.streamName)
+            - message: 'partitioner cannot change: keys would move between shards; make another FelixStream instead'
+              rule: (has(self.partitioner) && self.partitioner == 'kafka') == (has(oldSelf.partitioner) && oldSelf.partitioner == 'kafka')
           status:
             description: Observed state of a stream.
             properties:
