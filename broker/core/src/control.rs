@@ -15,6 +15,7 @@ use felix_wire::{Batch, IncomingBatch, Nanos, Offset};
 use crate::groups::Groups;
 use crate::named_subscriptions::NamedSubscriptions;
 use crate::summary::{CONTROL_SIZES, write_section};
+use crate::table::Table;
 use sizes::ControlSizes;
 pub(crate) use sizes::bytes_in_log;
 
@@ -60,26 +61,29 @@ pub(crate) trait ControlState {
 pub(crate) struct ControlStates {
     pub(crate) named_subscriptions: NamedSubscriptions,
     pub(crate) groups: Groups,
+    pub(crate) table: Table,
     pub(crate) sizes: ControlSizes,
 }
 
 impl ControlStates {
-    fn all(&self) -> [&dyn ControlState; 2] {
+    fn all(&self) -> [&dyn ControlState; 3] {
         let Self {
             named_subscriptions,
             groups,
+            table,
             sizes: _,
         } = self;
-        [named_subscriptions, groups]
+        [named_subscriptions, groups, table]
     }
 
-    fn all_mut(&mut self) -> [&mut dyn ControlState; 2] {
+    fn all_mut(&mut self) -> [&mut dyn ControlState; 3] {
         let Self {
             named_subscriptions,
             groups,
+            table,
             sizes: _,
         } = self;
-        [named_subscriptions, groups]
+        [named_subscriptions, groups, table]
     }
 
     pub(crate) fn apply(&mut self, batch: &Batch, tail: Offset) {
@@ -153,9 +157,10 @@ impl ControlStates {
         let Self {
             named_subscriptions,
             groups,
+            table,
             sizes: _,
         } = self;
-        named_subscriptions.bytes() + groups.bytes()
+        named_subscriptions.bytes() + groups.bytes() + table.bytes()
     }
 
     pub(crate) fn written_to(&self) -> Offset {

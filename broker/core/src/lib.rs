@@ -66,6 +66,7 @@ mod ring;
 mod selector;
 mod shard;
 mod summary;
+mod table;
 
 pub use attach::{Attach, AttachError};
 pub use cursor::{CursorId, Delivery};
@@ -86,3 +87,4 @@ pub use shard::{
     Admission, ClientAccess, GroupAccess, LogStart, Publish, ReplicatedState, RequestTime, Requester, Shard,
     ShardConfig, Source, StateUpdate, UnreadBatch, leader_batch,
 };
+pub use table::{MAX_TABLE_BYTES, Table, TableChange, TableFull};

@@ -6,6 +6,7 @@ mod a_producer_stores_each_record_once;
 mod a_shard_agrees_with_its_model;
 mod a_shard_recovers_from_its_log;
 mod a_slow_subscription_loses_what_its_policy_says;
+mod a_table_survives_crashes;
 mod acks_wait_for_the_log;
 mod committed_offsets_survive_crashes;
 mod groups;

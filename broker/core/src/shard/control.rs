@@ -4,11 +4,17 @@ use felix_wire::{Batch, Generation, IncomingBatch, Nanos, Offset, SubscriptionNa
 
 use super::Shard;
 use crate::named_subscriptions::{NameRefusal, NamedSubscriptions};
+use crate::table::Table;
 
 impl Shard {
     /// The shard's named subscriptions.
     pub const fn names(&self) -> &NamedSubscriptions {
         &self.control.named_subscriptions
+    }
+
+    /// The shard's table of keys and values.
+    pub const fn table(&self) -> &Table {
+        &self.control.table
     }
 
     /// Records that the holder of a name has processed everything below `offset`. The next control batch stores that.

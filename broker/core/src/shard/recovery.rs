@@ -19,7 +19,7 @@ impl Shard {
             self.producers
                 .write_summary(self.tail(), self.last_append_time, out)
         });
-        if self.control.written_to() > Offset::ZERO || !self.groups().is_empty() {
+        if self.control.written_to() > Offset::ZERO || !self.groups().is_empty() || !self.table().is_empty() {
             self.control.snapshot(self.tail(), &mut out);
         }
         out
