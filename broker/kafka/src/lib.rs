@@ -6,6 +6,7 @@
 mod api;
 mod codec;
 mod error_code;
+pub mod groups;
 mod header;
 pub mod messages;
 mod records;

@@ -36,6 +36,11 @@ impl Writer {
         self.i16(error.code());
     }
 
+    /// The error code of an outcome; `None` for a success.
+    pub fn outcome<T>(&mut self, outcome: &Result<T, ErrorCode>) {
+        self.error(outcome.as_ref().err().copied().unwrap_or(ErrorCode::None));
+    }
+
     /// A `throttle_time_ms` of 0.
     pub fn no_throttle(&mut self) {
         self.i32(0);

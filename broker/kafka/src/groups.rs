@@ -1,0 +1,252 @@
+//! The groups of a coordinator: their members and generations, and the limits on their number, size and idle time.
+//!
+//! A join or a sync may have to wait for other members. So the caller passes a *waiter* of any type `W` with it, and gets that
+//! back with its [`Answer`] from [`Groups::take_answers`], exactly once. Committed offsets are not kept here but in the caller's
+//! table, in the format of [`stored`].
+
+mod group;
+mod member;
+mod rebalance;
+pub mod stored;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::BTreeMap, time::Duration};
+
+use bytes::Bytes;
+
+use crate::{
+    ErrorCode,
+    messages::{
+        join_group::{JoinGroupRequest, JoinGroupResponse},
+        member::{MemberRef, Membership},
+        sync_group::SyncGroupRequest,
+    },
+};
+pub use group::Group;
+pub use member::{Client, subscribed_topics};
+
+/// Maximum number of groups of a cluster.
+pub const MAX_GROUPS: usize = 10_000;
+/// Maximum length of a group's id in bytes.
+pub const MAX_GROUP_ID_BYTES: usize = 255;
+/// Maximum number of members of a group.
+pub const MAX_MEMBERS: usize = 1000;
+/// Maximum memory of a group with its subscriptions and assignments. It is stored as one batch.
+pub const MAX_GROUP_BYTES: u64 = 4 << 20;
+/// Maximum length of the metadata of a committed offset in bytes, as in Kafka.
+pub const MAX_METADATA_BYTES: usize = 4096;
+/// A group without members and commits is deleted after this time, as in Kafka.
+pub const MAX_IDLE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+/// The same for a group that has no committed offsets.
+pub const MAX_IDLE_WITHOUT_OFFSETS: Duration = Duration::from_secs(10 * 60);
+
+/// The time of an event.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Now {
+    /// By a monotonic clock, for sessions and rebalances.
+    pub session: Duration,
+    /// Milliseconds since 1970, for the idle time, which outlives a coordinator.
+    pub wall_ms: i64,
+}
+
+/// What a waiter gets.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Answer {
+    /// The response to a join.
+    Joined(JoinGroupResponse),
+    /// The assignment for a sync.
+    Assigned(Bytes),
+    /// The error of either.
+    Refused(ErrorCode),
+}
+
+/// What one call may use, and what it causes.
+struct Step<'a, W> {
+    now: Now,
+    /// The bytes by which the group may grow.
+    room: u64,
+    answers: &'a mut Vec<(W, Answer)>,
+    /// The group as it has to be stored.
+    to_store: Option<Vec<u8>>,
+}
+
+/// All groups of a coordinator.
+#[derive(Debug)]
+pub struct Groups<W> {
+    groups: BTreeMap<String, Group<W>>,
+    bytes: u64,
+    answers: Vec<(W, Answer)>,
+    unstored: BTreeMap<String, Vec<u8>>,
+}
+
+/// Refuses an id that cannot be stored, or shown in a log.
+pub fn check_group_id(group_id: &str) -> Result<(), ErrorCode> {
+    let is_good = (1..=MAX_GROUP_ID_BYTES).contains(&group_id.len()) && !group_id.contains(char::is_control);
+    is_good.then_some(()).ok_or(ErrorCode::InvalidGroupId)
+}
+
+impl<W> Groups<W> {
+    /// The groups that the entries of a table describe. Each member gets a whole session to find this coordinator.
+    pub fn load<'a>(entries: impl IntoIterator<Item = (&'a [u8], &'a [u8])>, now: Now) -> Self {
+        let mut groups = BTreeMap::new();
+        for (key, value) in entries {
+            let Some(key) = stored::Key::decode(key) else {
+                continue;
+            };
+            // A group's own entry sorts before those of its offsets.
+            let group = groups.entry(key.group.to_owned()).or_insert_with(|| {
+                let own = key.partition.is_none().then(|| stored::decode_group(value, now));
+                own.flatten().unwrap_or_else(|| Group::new(0))
+            });
+            if let Some(commit) = key.partition.and_then(|_| stored::Commit::decode(value)) {
+                group.used_at_ms = group.used_at_ms.max(commit.time_ms);
+            }
+        }
+        Self {
+            bytes: groups.values().map(Group::bytes).sum(),
+            groups,
+            answers: Vec::new(),
+            unstored: BTreeMap::new(),
+        }
+    }
+
+    /// The group with this id.
+    pub fn get(&self, group_id: &str) -> Option<&Group<W>> {
+        self.groups.get(group_id)
+    }
+
+    /// All groups, by id.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &Group<W>)> {
+        self.groups.iter().map(|(id, group)| (id.as_str(), group))
+    }
+
+    /// Bytes of memory that the groups take.
+    pub const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Takes a JoinGroup. The groups may grow by `room` bytes.
+    pub fn join(&mut self, (request, client): (JoinGroupRequest, Client), waiter: W, now: Now, room: u64) {
+        let group_id = request.group_id.clone();
+        let is_new = !self.groups.contains_key(&group_id);
+        let created = if is_new && !request.member.member_id.is_empty() {
+            check_group_id(&group_id).and(Err(ErrorCode::UnknownMemberId))
+        } else {
+            self.create(&group_id, now, room)
+        };
+        match created {
+            Ok(room) => self.change(&group_id, (now, room), |group, step| {
+                group.join(request, client, waiter, step);
+            }),
+            Err(error) => return self.answers.push((waiter, Answer::Refused(error))),
+        };
+        if is_new && self.get(&group_id).is_some_and(Group::is_unused) {
+            self.remove(&group_id);
+        }
+    }
+
+    /// Takes a SyncGroup. The groups may grow by `room` bytes.
+    pub fn sync(&mut self, request: SyncGroupRequest, waiter: W, now: Now, room: u64) {
+        let group_id = request.membership.group_id.clone();
+        if !self.groups.contains_key(&group_id) {
+            let refused = Answer::Refused(ErrorCode::UnknownMemberId);
+            return self.answers.push((waiter, refused));
+        }
+        self.change(&group_id, (now, room), |group, step| {
+            group.sync(request, waiter, step);
+        });
+    }
+
+    /// Takes a Heartbeat.
+    pub fn heartbeat(&mut self, membership: &Membership, now: Now) -> Result<(), ErrorCode> {
+        let group = self.groups.get_mut(&membership.group_id);
+        group
+            .ok_or(ErrorCode::UnknownMemberId)?
+            .heartbeat(membership, now)
+    }
+
+    /// Removes a member.
+    pub fn leave(&mut self, group_id: &str, member: &MemberRef, now: Now) -> Result<(), ErrorCode> {
+        self.change(group_id, (now, 0), |group, step| group.leave(member, step))
+            .unwrap_or(Err(ErrorCode::UnknownMemberId))
+    }
+
+    /// Decides whether a client may commit offsets now. One that is no member may if the group has none, and creates it.
+    pub fn admit_commit(&mut self, membership: &Membership, now: Now, room: u64) -> Result<(), ErrorCode> {
+        if membership.generation < 0 {
+            self.create(&membership.group_id, now, room)?;
+        }
+        let group = self.groups.get_mut(&membership.group_id);
+        group
+            .ok_or(ErrorCode::IllegalGeneration)?
+            .admit_commit(membership, now)
+    }
+
+    /// Ends the sessions and the phases of rebalances that have timed out.
+    pub fn tick(&mut self, now: Now) {
+        let due = self.iter().filter(|(_, group)| group.is_due(now.session));
+        for group_id in Vec::from_iter(due.map(|(id, _)| id.to_owned())) {
+            self.change(&group_id, (now, 0), Group::tick);
+        }
+    }
+
+    /// Forgets a group that nobody waits in, after the caller has deleted its entries.
+    pub fn remove(&mut self, group_id: &str) {
+        self.unstored.remove(group_id);
+        self.bytes -= self.groups.remove(group_id).map_or(0, |group| group.bytes());
+    }
+
+    /// The waiters that have got their answer since the last call.
+    pub fn take_answers(&mut self) -> Vec<(W, Answer)> {
+        std::mem::take(&mut self.answers)
+    }
+
+    /// Offers `store` the id and the stored value of each group that has become stable or empty, until it returns false or fails.
+    /// Returns whether it has taken all. No assignment may leave before its group is synced.
+    pub fn store<E>(&mut self, mut store: impl FnMut(&str, &[u8]) -> Result<bool, E>) -> Result<bool, E> {
+        while let Some(entry) = self.unstored.first_entry() {
+            if !store(entry.key(), entry.get())? {
+                return Ok(false);
+            }
+            entry.remove();
+        }
+        Ok(true)
+    }
+
+    /// Creates a group unless it exists. Returns the room that is left.
+    fn create(&mut self, group_id: &str, now: Now, room: u64) -> Result<u64, ErrorCode> {
+        if self.groups.contains_key(group_id) {
+            return Ok(room);
+        }
+        check_group_id(group_id)?;
+        let group = Group::new(now.wall_ms);
+        let left = room.checked_sub(group.bytes());
+        let left = left.filter(|_| self.groups.len() < MAX_GROUPS);
+        let left = left.ok_or(ErrorCode::GroupMaxSizeReached)?;
+        self.bytes += group.bytes();
+        self.groups.insert(group_id.to_owned(), group);
+        Ok(left)
+    }
+
+    fn change<T>(
+        &mut self,
+        group_id: &str,
+        (now, room): (Now, u64),
+        change: impl FnOnce(&mut Group<W>, &mut Step<'_, W>) -> T,
+    ) -> Option<T> {
+        let group = self.groups.get_mut(group_id)?;
+        let before = group.bytes();
+        let mut step = Step {
+            now,
+            room: room.min(MAX_GROUP_BYTES.saturating_sub(before)),
+            answers: &mut self.answers,
+            to_store: None,
+        };
+        let outcome = change(group, &mut step);
+        self.bytes = self.bytes - before + group.bytes();
+        self.unstored
+            .extend(step.to_store.map(|value| (group_id.to_owned(), value)));
+        Some(outcome)
+    }
+}
