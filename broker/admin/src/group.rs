@@ -6,6 +6,9 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+/// What precedes the id of a group of Kafka's clients. No other group can have such a name.
+pub const KAFKA_GROUP_PREFIX: &str = "kafka:";
+
 /// The response of `GET /api/v1/streams/{name}/groups`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupList {
@@ -43,6 +46,8 @@ pub enum GroupKind {
     Ordered,
     /// The members reply to requests.
     Responders,
+    /// A group of Kafka's clients. Its name begins with [`KAFKA_GROUP_PREFIX`].
+    Kafka,
     /// A kind of a newer broker.
     #[default]
     #[serde(other)]

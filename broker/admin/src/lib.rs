@@ -34,7 +34,7 @@ pub use self::{
     client::{Client, Config},
     cluster::{ClusterStatus, MayStop, Member, MemberState, PutZone},
     error::{Error, ErrorBody, Setting},
-    group::{Group, GroupKind, GroupList, GroupShard, ResetGroup},
+    group::{Group, GroupKind, GroupList, GroupShard, KAFKA_GROUP_PREFIX, ResetGroup},
     limits::{Limits, LimitsResponse, PutLimits},
     shard::{OffsetRange, Placement, Shard, ShardList, ShardOffset, Subscription, SubscriptionList},
     stream::{

@@ -19,7 +19,8 @@ const DEFAULT_AGE_SECONDS: u64 = 7 * DAY_SECONDS;
 /// A shorter age, or fewer bytes, is more likely a mistaken unit than intended.
 const MIN_AGE_SECONDS: u64 = 60;
 pub(crate) const MIN_RETENTION_BYTES: u64 = 1024 * 1024;
-const MAX_AGE_SECONDS: u64 = 36_600 * DAY_SECONDS;
+/// Longest retention in seconds.
+pub const MAX_AGE_SECONDS: u64 = 36_600 * DAY_SECONDS;
 /// A lower rate is more likely a mistaken unit than intended.
 const MIN_PUBLISH_BYTES_PER_SECOND: u64 = 1024;
 

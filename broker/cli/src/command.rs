@@ -237,8 +237,8 @@ pub(crate) struct ResetGroup {
     /// Name of the stream
     #[arg(value_parser = values::stream)]
     pub(crate) stream: String,
-    /// Name of the group
-    #[arg(value_parser = values::subscription)]
+    /// Name of the group; kafka:ID for one of Kafka's clients
+    #[arg(value_parser = values::group)]
     pub(crate) name: String,
     /// Where it resumes: earliest, latest, an age such as 10m, or a time such as 2026-05-04T12:00Z
     #[arg(long, value_name = "START", value_parser = values::group_origin, allow_negative_numbers = true)]
@@ -254,8 +254,8 @@ pub(crate) struct DeleteGroup {
     /// Name of the stream
     #[arg(value_parser = values::stream)]
     pub(crate) stream: String,
-    /// Name of the group
-    #[arg(value_parser = values::subscription)]
+    /// Name of the group; kafka:ID for one of Kafka's clients
+    #[arg(value_parser = values::group)]
     pub(crate) name: String,
     /// Do not ask for confirmation
     #[arg(long, short)]

@@ -52,8 +52,26 @@ apis! {
     Fetch = 1, 4..=11;
     ListOffsets = 2, 1..=5;
     Metadata = 3, 0..=8;
+    OffsetCommit = 8, 1..=7;
+    OffsetFetch = 9, 1..=5;
+    FindCoordinator = 10, 0..=2;
+    JoinGroup = 11, 0..=5;
+    Heartbeat = 12, 0..=3;
+    LeaveGroup = 13, 0..=3;
+    SyncGroup = 14, 0..=3;
+    DescribeGroups = 15, 0..=4;
+    ListGroups = 16, 0..=2;
     SaslHandshake = 17, 0..=1;
     ApiVersions = 18, 0..=3;
+    CreateTopics = 19, 0..=4;
+    DeleteTopics = 20, 0..=3;
     InitProducerId = 22, 0..=1;
+    DescribeAcls = 29, 0..=1;
+    CreateAcls = 30, 0..=1;
+    DeleteAcls = 31, 0..=1;
+    DescribeConfigs = 32, 0..=2;
+    DescribeLogDirs = 35, 0..=1;
     SaslAuthenticate = 36, 0..=1;
+    DeleteGroups = 42, 0..=1;
+    OffsetDelete = 47, 0..=0;
 }

@@ -7,6 +7,8 @@ use core::str::FromStr;
 
 use crate::limits::MAX_STREAM_NAME_BYTES;
 
+const INTERNAL: &str = "__";
+
 /// The name of a stream: 1 to 253 ASCII letters, digits, `.`, `_` and `-`, the first and the last a letter or a digit.
 /// Names are compared byte by byte. Cloning is cheap.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -30,6 +32,17 @@ impl StreamName {
         } else {
             Err(NameError::Edge)
         }
+    }
+
+    /// Like [`Self::new`], but also takes the name of a stream that brokers keep for themselves, which is a name after `__`.
+    /// No client can send such a name.
+    pub fn in_catalogue(name: &str) -> Result<Self, NameError> {
+        Self::new(name.strip_prefix(INTERNAL).unwrap_or(name)).map(|_| Self(name.into()))
+    }
+
+    /// Whether brokers keep the stream for themselves.
+    pub fn is_internal(&self) -> bool {
+        self.0.starts_with(INTERNAL)
     }
 
     /// The name as text.

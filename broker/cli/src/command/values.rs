@@ -19,6 +19,14 @@ pub(super) fn subscription(text: &str) -> Result<String, String> {
         .map_err(|error| error.to_string())
 }
 
+/// The id of a group of Kafka's clients may be any text.
+pub(super) fn group(text: &str) -> Result<String, String> {
+    if text.starts_with(felix_admin::KAFKA_GROUP_PREFIX) {
+        return Ok(text.to_owned());
+    }
+    subscription(text)
+}
+
 /// The broker knows the upper limit.
 pub(super) fn shards(text: &str) -> Result<u32, &'static str> {
     let shards = text.trim().parse::<u16>().ok().filter(|shards| *shards > 0);

@@ -8,6 +8,7 @@ use crate::{
     auth::sessions::Sessions,
     base::{clock::Clock, data_dir::Identity},
     cluster::Cluster,
+    kafka::coordinator::Coordinator,
     net::udp::Buffers,
     shards::{catalogue::CatalogueService, disk_reads::DiskReads},
     subscriptions::context::SubscriptionContext,
@@ -20,6 +21,7 @@ pub(crate) struct AdminContext {
     pub(crate) cluster: Option<Arc<Cluster>>,
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) subscription_context: Arc<SubscriptionContext>,
+    pub(crate) kafka: Arc<Coordinator>,
     pub(crate) disk_reads: Arc<DiskReads>,
     pub(crate) clock: Clock,
     /// The sizes of the UDP buffers that the kernel has granted.

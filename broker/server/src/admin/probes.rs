@@ -39,5 +39,6 @@ async fn ready(State(source): State<Arc<MetricsSource>>) -> impl IntoResponse {
 }
 
 async fn metrics(State(source): State<Arc<MetricsSource>>) -> impl IntoResponse {
-    ([(header::CONTENT_TYPE, OPENMETRICS)], source.render())
+    let bounds = source.kafka.bounds_of_peers(None).await;
+    ([(header::CONTENT_TYPE, OPENMETRICS)], source.render(bounds))
 }

@@ -36,6 +36,7 @@ use crate::{
         context::{ClientContext, ForwardLimits, MAX_PUBLISHERS, MAX_SUBSCRIPTIONS},
     },
     cluster::{self, Cluster, ClusterParts, disk::Disk, upgrade_gate::UpgradeGate},
+    kafka::coordinator::Coordinator,
     net::{
         lanes,
         reset_table::ResetTable,
@@ -278,6 +279,7 @@ impl Broker {
             cluster,
             sessions,
             subscription_context,
+            kafka: Arc::new(Coordinator::new(Arc::clone(&clients))),
             disk_reads,
             clock,
             buffers,
@@ -318,6 +320,7 @@ impl Broker {
                 access,
                 streams: StreamMetrics::default(),
                 groups: GroupMetrics::default(),
+                kafka: Arc::clone(&admin.kafka),
                 lanes: lanes.to_vec(),
                 certificates: Arc::clone(&prepared.certificates),
                 in_flight,

@@ -227,7 +227,7 @@ impl EmbeddedBroker {
 
     /// The metrics, as `/metrics` answers them.
     pub fn metrics_text(&self) -> String {
-        self.server.broker().metrics_source.render()
+        self.server.broker().metrics_source.render(Vec::new())
     }
 
     /// Stops the broker. It first delivers the stored records, and then closes all connections with the code `ShuttingDown`.

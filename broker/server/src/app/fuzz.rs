@@ -24,6 +24,7 @@ pub const FUZZ_TARGETS: &[(&str, Target)] = &[
     ("tcp-datagrams", tcp_datagrams),
     ("kafka-requests", kafka::requests),
     ("kafka-records", kafka::records),
+    ("kafka-groups", kafka::stored_groups),
 ];
 
 /// A JSON message of any type. What is parsed can be sent and parsed again.

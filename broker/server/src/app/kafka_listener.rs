@@ -33,6 +33,7 @@ pub(super) struct KafkaPort {
     /// See [`Settings::kafka_address`].
     pub(super) advertised: Option<String>,
     tls: Option<TlsAcceptor>,
+    manages_topics: bool,
 }
 
 impl KafkaPort {
@@ -50,6 +51,7 @@ impl KafkaPort {
         Ok(Some(Self {
             listener,
             address,
+            manages_topics: settings.kafka_manage_topics == Some(true),
             advertised: settings.kafka_address(address.port()),
             tls: (settings.kafka_plaintext != Some(true)).then(|| Arc::new(config).into()),
         }))
@@ -65,11 +67,11 @@ impl KafkaPort {
             }
         };
         let context = Arc::new(KafkaContext::new(
-            Arc::clone(&broker.clients),
+            (Arc::clone(&broker.clients), Arc::clone(&broker.admin.kafka)),
             broker.metrics_source.in_flight.clone(),
             broker.handshakes.clone(),
             self.tls,
-            self.advertised,
+            (self.advertised, self.manages_topics),
         ));
         tokio::select! {
             () = accept(listener, &broker, &context) => {}

@@ -101,7 +101,7 @@ const TICK: Duration = Duration::from_secs(1);
 const DELETION_PAUSE: Duration = Duration::from_secs(30);
 
 /// Ticks the logs, writes the committed offsets of named subscriptions to them, removes those of deleted streams, and allows direct
-/// segments and the deltas of groups.
+/// segments and the deltas of groups. It also runs the coordinator of Kafka's groups.
 pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
     let ticks = async {
         loop {
@@ -140,6 +140,7 @@ pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
         () = ticks => {}
         () = positions => {}
         () = deletions => {}
+        () = broker.admin.kafka.run() => {}
         () = direct_segments::manage(&broker.clients) => {}
         () = groups::storage::switch_to_deltas(&broker.clients.subscription_context) => {}
     }

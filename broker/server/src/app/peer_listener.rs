@@ -373,6 +373,7 @@ impl Router {
                     groups::lookup::for_peer(&self.broker.clients.subscription_context, &query).await?
                 ));
             }
+            Request::Kafka(request) => return self.broker.admin.kafka.handle_peer_request(request).await,
             Request::Admin(question) => return api::handle_peer_request(&self.broker.admin, &question).await,
         }
         Ok(Value::Null)

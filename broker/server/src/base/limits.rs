@@ -94,6 +94,9 @@ const fn advice(limit: Limit) -> &'static str {
         Limit::Unauthenticated => {
             "connections that have not shown a token yet, or over TCP their hello, displace each other; if this lasts, look for who floods the port"
         }
+        Limit::KafkaGroups => {
+            "groups, members or commits of Kafka's clients are refused; delete groups that nobody needs, or raise memory_budget"
+        }
         Limit::Streams => "publishers and subscriptions are refused; raise memory_budget",
         Limit::Publishers => {
             "publishers are refused; close those that are not needed, or use another cluster"

@@ -114,10 +114,11 @@ pub(crate) enum Limit {
     Streams,
     Publishers,
     Subscriptions,
+    KafkaGroups,
 }
 
 impl Limit {
-    pub(crate) const ALL: [Self; 9] = [
+    pub(crate) const ALL: [Self; 10] = [
         Self::Retry,
         Self::Handshakes,
         Self::Connections,
@@ -127,6 +128,7 @@ impl Limit {
         Self::Streams,
         Self::Publishers,
         Self::Subscriptions,
+        Self::KafkaGroups,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -140,6 +142,7 @@ impl Limit {
             Self::Streams => "streams",
             Self::Publishers => "publishers",
             Self::Subscriptions => "subscriptions",
+            Self::KafkaGroups => "kafka_groups",
         }
     }
 }

@@ -102,6 +102,8 @@ settings! {
     /// Host and port at which Kafka's clients reach this broker. Unset: what each has connected to, or with peers
     /// advertised_tls_name and the port of kafka_bind.
     kafka_advertised_address: Option<String> = None;
+    /// Whether Kafka's clients may create topics, and delete those, while no tokens are checked or audited. Unset: false.
+    kafka_manage_topics: Option<bool> = None;
     /// Address and TCP port for /livez, /readyz and /metrics, without encryption.
     metrics_bind: SocketAddr = Some("0.0.0.0:8080");
     /// Address and TCP port for the admin API, with TLS and a bearer token.

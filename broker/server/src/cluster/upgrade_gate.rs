@@ -18,8 +18,8 @@ pub(crate) enum Feature {
     Filters,
     GroupDeltas,
     Groups,
+    Kafka,
     Limits,
-    Partitioners,
     Requests,
     Zones,
 }
@@ -107,7 +107,7 @@ impl UpgradeGate {
     {
         let feature = match change().await {
             Err(CatalogueError::Change(ChangeError::NotFinalized)) => Feature::Limits,
-            Err(CatalogueError::Change(ChangeError::PartitionerNotFinalized)) => Feature::Partitioners,
+            Err(CatalogueError::Change(ChangeError::PartitionerNotFinalized)) => Feature::Kafka,
             outcome => return Ok(outcome),
         };
         self.finalize_upgrade(feature).await?;
@@ -134,7 +134,7 @@ impl Feature {
             | Self::Limits
             | Self::Requests
             | Self::Zones => Release::V0_3,
-            Self::GroupDeltas | Self::Partitioners => Release::V0_4,
+            Self::GroupDeltas | Self::Kafka => Release::V0_4,
         }
     }
 
@@ -144,8 +144,8 @@ impl Feature {
             Self::Filters => "key filters",
             Self::GroupDeltas => "deltas of groups",
             Self::Groups => "groups",
+            Self::Kafka => "Kafka's groups and streams with `partitioner: kafka`",
             Self::Limits => "limits",
-            Self::Partitioners => "streams with `partitioner: kafka`",
             Self::Requests => "requests",
             Self::Zones => "zones",
         }

@@ -10,6 +10,7 @@ use std::{
 use felix_kafka::{ApiKey, ErrorCode};
 use tokio_rustls::TlsAcceptor;
 
+use super::coordinator::Coordinator;
 use crate::{
     base::{limiter::Limiter, memory::InFlight, metrics::KafkaMetrics},
     clients::context::ClientContext,
@@ -26,17 +27,20 @@ pub(crate) struct KafkaContext {
     pub(super) tls: Option<TlsAcceptor>,
     /// This broker's host and port in Metadata. `None` if each client is told what it has connected to.
     pub(super) advertised: Option<String>,
+    pub(super) coordinator: Arc<Coordinator>,
+    /// Whether clients of an open cluster may create and delete topics.
+    pub(super) manages_topics: bool,
     /// When each kind of warning was last logged.
     warned: Mutex<HashMap<&'static str, Instant>>,
 }
 
 impl KafkaContext {
     pub(crate) fn new(
-        clients: Arc<ClientContext>,
+        (clients, coordinator): (Arc<ClientContext>, Arc<Coordinator>),
         in_flight: InFlight,
         handshakes: Limiter,
         tls: Option<TlsAcceptor>,
-        advertised: Option<String>,
+        (advertised, manages_topics): (Option<String>, bool),
     ) -> Self {
         Self {
             clients,
@@ -44,6 +48,8 @@ impl KafkaContext {
             handshakes,
             tls,
             advertised,
+            coordinator,
+            manages_topics,
             warned: Mutex::default(),
         }
     }

@@ -3,7 +3,8 @@
 use felix_kafka::{ApiKey, ErrorCode, messages::api_versions::ApiVersionsResponse};
 
 use super::{
-    closed::Closed, fetch, list_offsets, metadata, output::Response, produce, request::Request, sasl::Login,
+    closed::Closed, describe, fetch, groups, list_offsets, metadata, output::Response, produce,
+    request::Request, sasl::Login, topics,
 };
 
 /// Handles a request. The future is dropped if the connection ends meanwhile.
@@ -31,5 +32,23 @@ pub(super) async fn dispatch(
         ApiKey::ListOffsets => handle!(list_offsets::list_offsets),
         ApiKey::Metadata => handle!(metadata::metadata),
         ApiKey::InitProducerId => handle!(produce::init_producer_id),
+        ApiKey::FindCoordinator => handle!(groups::find_coordinator),
+        ApiKey::JoinGroup => handle!(groups::join_group),
+        ApiKey::SyncGroup => handle!(groups::sync_group),
+        ApiKey::Heartbeat => handle!(groups::heartbeat),
+        ApiKey::LeaveGroup => handle!(groups::leave_group),
+        ApiKey::OffsetCommit => handle!(groups::offsets::offset_commit),
+        ApiKey::OffsetFetch => handle!(groups::offsets::offset_fetch),
+        ApiKey::OffsetDelete => handle!(groups::offsets::offset_delete),
+        ApiKey::ListGroups => handle!(groups::admin::list_groups),
+        ApiKey::DescribeGroups => handle!(groups::admin::describe_groups),
+        ApiKey::DeleteGroups => handle!(groups::admin::delete_groups),
+        ApiKey::CreateTopics => handle!(topics::create_topics),
+        ApiKey::DeleteTopics => handle!(topics::delete_topics),
+        ApiKey::DescribeConfigs => handle!(describe::describe_configs),
+        ApiKey::DescribeLogDirs => handle!(describe::describe_log_dirs),
+        ApiKey::DescribeAcls => handle!(describe::describe_acls),
+        ApiKey::CreateAcls => handle!(describe::create_acls),
+        ApiKey::DeleteAcls => handle!(describe::delete_acls),
     }
 }

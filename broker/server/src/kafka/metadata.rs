@@ -22,9 +22,9 @@ pub(super) async fn metadata(client: &Client, request: MetadataRequest) -> Metad
     let (brokers, catalogue) = (brokers::list(client), context.catalogue.current());
     let mut names = request.topics.unwrap_or_else(|| {
         let streams = context.catalogue.streams().all();
-        let permitted = streams
-            .iter()
-            .filter(|stream| client.session.may(stream.name(), Action::Metadata));
+        let permitted = streams.iter().filter(|stream| {
+            !stream.name().is_internal() && client.session.may(stream.name(), Action::Metadata)
+        });
         permitted.map(|stream| stream.name().to_string()).collect()
     });
     // A name that is repeated must not multiply the response.

@@ -126,6 +126,7 @@ pub(crate) enum Request {
     /// Asks the leader of a shard what it knows of a consumer group.
     Group(GroupQuery),
     Admin(AdminRequest),
+    Kafka(KafkaRequest),
     /// Asks for the status of a broker's replicas. The response comes when it has applied this version of the catalogue.
     #[serde(rename = "Statement")]
     BrokerStatus {
@@ -171,6 +172,27 @@ pub(crate) enum AdminRequest {
         name: String,
         up_to: u64,
     },
+}
+
+/// What is asked about the groups of Kafka's clients. Offsets are those that these clients see.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum KafkaRequest {
+    /// Asks the leader of their durable stream for the entries of its table that follow a key, which is in Base64.
+    Entries { after: String },
+    /// Asks where the receiver's shards of one stream, or of all, begin and end.
+    Bounds(Option<String>),
+    /// Asks where a reset goes in the receiver's shards.
+    Offsets { stream: String, to: ResetTo },
+    /// Asks the coordinator for the groups of a stream.
+    Groups(String),
+    /// Has the coordinator commit an offset for each shard.
+    Reset {
+        stream: String,
+        group: String,
+        offsets: Vec<(i32, i64)>,
+    },
+    /// Has the coordinator delete a group's offsets in a stream.
+    Delete { stream: String, group: String },
 }
 
 /// Where a group resumes after a reset.

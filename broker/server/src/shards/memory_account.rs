@@ -151,6 +151,11 @@ impl MemoryAccount {
         self.0.in_control_state.load(Relaxed) + bytes <= self.0.budget / CONTROL_STATE_PART
     }
 
+    /// How many more bytes control state may take.
+    pub(crate) fn control_state_room(&self) -> u64 {
+        (self.0.budget / CONTROL_STATE_PART).saturating_sub(self.0.in_control_state.load(Relaxed))
+    }
+
     /// Whether control state takes more than half of its part. Groups then take few records at a time, so that the other half is left
     /// for new members and names.
     pub(crate) fn is_short_for_groups(&self) -> bool {

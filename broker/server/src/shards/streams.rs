@@ -140,7 +140,7 @@ impl LiveStreams {
         }
         let mut abandoned = 0;
         for (name, entry) in catalogue.streams() {
-            let Ok(name) = StreamName::new(name) else {
+            let Ok(name) = StreamName::in_catalogue(name) else {
                 tracing::error!(name, "the catalogue names a stream that cannot be served");
                 continue;
             };

@@ -72,7 +72,7 @@ impl ApiError {
     }
 
     pub(super) fn group_has_members() -> Self {
-        let message = "the group has members; stop them, and repeat the reset".to_owned();
+        let message = "the group has members; stop them, and try again".to_owned();
         Self::conflict("HasMembers", message)
     }
 

@@ -7,7 +7,7 @@ use axum::{
     extract::{Path, State},
     http::StatusCode,
 };
-use felix_admin::{Group, GroupList};
+use felix_admin::{Group, GroupList, KAFKA_GROUP_PREFIX};
 use felix_wire::{ErrorCode, SubscriptionName};
 use jiff::Timestamp;
 use serde::Deserialize;
@@ -36,7 +36,10 @@ pub(super) async fn list(
     State(api): State<Api>,
     Path(stream): Path<String>,
 ) -> Result<Json<GroupList>, ApiError> {
-    let groups = groups_of(&api, &*find_stream(&api, &stream)?).await?;
+    let stream = find_stream(&api, &stream)?;
+    let mut groups = groups_of(&api, &stream).await?;
+    groups.extend(api.broker.kafka.groups(&stream).await?);
+    groups.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(Json(GroupList { groups }))
 }
 
@@ -45,9 +48,14 @@ pub(super) async fn reset(
     Path((stream, name)): Path<(String, String)>,
     JsonBody(body): JsonBody<ResetBody>,
 ) -> Result<StatusCode, ApiError> {
-    let (stream, name) = (find_stream(&api, &stream)?, parse_name(&name)?);
+    let stream = find_stream(&api, &stream)?;
     let to = parse_start(&body.to, api.broker.clock.now().0)
         .map_err(|message| ApiError::invalid("to", message.to_owned()))?;
+    if let Some(group_id) = name.strip_prefix(KAFKA_GROUP_PREFIX) {
+        api.broker.kafka.reset(&stream, group_id, to).await?;
+        return Ok(StatusCode::NO_CONTENT);
+    }
+    let name = parse_name(&name)?;
     // All shards are checked first, so that a refused reset usually changes none.
     let groups = groups_of(&api, &stream).await?;
     let group = groups.iter().find(|group| group.name == name.as_str());
@@ -68,7 +76,12 @@ pub(super) async fn delete(
     State(api): State<Api>,
     Path((stream, name)): Path<(String, String)>,
 ) -> Result<StatusCode, ApiError> {
-    let (stream, name) = (find_stream(&api, &stream)?, parse_name(&name)?);
+    let stream = find_stream(&api, &stream)?;
+    if let Some(group_id) = name.strip_prefix(KAFKA_GROUP_PREFIX) {
+        api.broker.kafka.delete(&stream, group_id).await?;
+        return Ok(StatusCode::NO_CONTENT);
+    }
+    let name = parse_name(&name)?;
     let request = |up_to| AdminRequest::DeleteGroup {
         stream: stream.name().to_string(),
         name: name.to_string(),

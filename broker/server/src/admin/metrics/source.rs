@@ -20,6 +20,7 @@ use crate::{
     },
     clients::{connections::Connections, context::ClientContext},
     cluster::report::ClusterGauges,
+    kafka::coordinator::{Bounds, Coordinator},
     net::{
         mtu::DatagramSizes,
         udp::{BufferHandle, Buffers},
@@ -39,6 +40,7 @@ pub(crate) struct MetricsSource {
     pub(crate) access: AccessMetrics,
     pub(crate) streams: StreamMetrics,
     pub(crate) groups: GroupMetrics,
+    pub(crate) kafka: Arc<Coordinator>,
     pub(crate) lanes: Vec<Handle>,
     pub(crate) certificates: Arc<Certificates>,
     pub(crate) in_flight: InFlight,
@@ -50,8 +52,8 @@ pub(crate) struct MetricsSource {
 }
 
 impl MetricsSource {
-    /// The text of `/metrics`.
-    pub(crate) fn render(&self) -> String {
+    /// The text of `/metrics`. The lag of Kafka's groups needs the `bounds` of other brokers' shards.
+    pub(crate) fn render(&self, bounds: Vec<Bounds>) -> String {
         let clients = &self.clients;
         let catalogue = clients.catalogue.current();
         let totals = self.connections.totals();
@@ -62,7 +64,8 @@ impl MetricsSource {
         let streams = clients.catalogue.streams().all();
         let groups = streams
             .iter()
-            .map(|stream| (stream.name().to_string(), group_admin::list(stream)));
+            .map(|stream| (stream.name().to_string(), group_admin::list(stream)))
+            .chain(self.kafka.groups_for_metrics(bounds));
         let readings = streams.iter().map(|stream| Reading::take(stream)).collect();
         clients.metrics.render(&Snapshot {
             cluster_id: clients.identity.cluster_id.clone(),

@@ -1,11 +1,13 @@
 //! The fuzz targets for Kafka's protocol.
 
 use bytes::Bytes;
+use felix_core::{Limits, ReplicatedState, ShardConfig, StateUpdate};
 use felix_kafka::{
     ApiKey, BatchLimits, Decode, Reader, RecordBatch, RequestHeader, append_batch,
-    messages::{fetch, init_producer_id, list_offsets, metadata, produce, sasl},
+    groups::{Groups, Now, stored},
+    messages::{self, fetch, init_producer_id, list_offsets, metadata, produce, sasl},
 };
-use felix_wire::{IncomingBatch, Nanos, Offset, Origin, Stamp};
+use felix_wire::{Incarnation, IncomingBatch, Nanos, Offset, Origin, Reached, ShardId, Stamp, Term};
 
 /// A request without its length.
 pub(super) fn requests(input: &[u8]) {
@@ -28,6 +30,23 @@ pub(super) fn requests(input: &[u8]) {
         Some(ApiKey::SaslHandshake) => decode::<sasl::SaslHandshakeRequest>,
         Some(ApiKey::InitProducerId) => decode::<init_producer_id::InitProducerIdRequest>,
         Some(ApiKey::SaslAuthenticate) => decode::<sasl::SaslAuthenticateRequest>,
+        Some(ApiKey::FindCoordinator) => decode::<messages::find_coordinator::FindCoordinatorRequest>,
+        Some(ApiKey::JoinGroup) => decode::<messages::join_group::JoinGroupRequest>,
+        Some(ApiKey::SyncGroup) => decode::<messages::sync_group::SyncGroupRequest>,
+        Some(ApiKey::Heartbeat) => decode::<messages::heartbeat::HeartbeatRequest>,
+        Some(ApiKey::LeaveGroup) => decode::<messages::leave_group::LeaveGroupRequest>,
+        Some(ApiKey::OffsetCommit) => decode::<messages::offset_commit::OffsetCommitRequest>,
+        Some(ApiKey::OffsetFetch) => decode::<messages::offset_fetch::OffsetFetchRequest>,
+        Some(ApiKey::OffsetDelete) => decode::<messages::offset_delete::OffsetDeleteRequest>,
+        Some(ApiKey::ListGroups) => decode::<messages::list_groups::ListGroupsRequest>,
+        Some(ApiKey::DescribeGroups) => decode::<messages::describe_groups::DescribeGroupsRequest>,
+        Some(ApiKey::DeleteGroups) => decode::<messages::delete_groups::DeleteGroupsRequest>,
+        Some(ApiKey::CreateTopics) => decode::<messages::create_topics::CreateTopicsRequest>,
+        Some(ApiKey::DeleteTopics) => decode::<messages::delete_topics::DeleteTopicsRequest>,
+        Some(ApiKey::DescribeConfigs) => decode::<messages::describe_configs::DescribeConfigsRequest>,
+        Some(ApiKey::DescribeLogDirs) => decode::<messages::describe_log_dirs::DescribeLogDirsRequest>,
+        Some(ApiKey::DescribeAcls) => decode::<messages::acls::DescribeAclsRequest>,
+        Some(ApiKey::CreateAcls | ApiKey::DeleteAcls) => decode::<messages::acls::ChangeAclsRequest>,
     };
     decode(&mut request, header.version);
 }
@@ -58,4 +77,40 @@ pub(super) fn records(input: &[u8]) {
         Ok(stored.record_count())
     );
     assert_eq!(convert(&fetched, limits), Some(stored));
+}
+
+/// The table of the groups, as the value of a control record and as a section of a state file. It is the same after a snapshot,
+/// and its groups can be loaded and run out.
+pub(super) fn stored_groups(input: &[u8]) {
+    let (tag, length) = (
+        8_u32.to_le_bytes(),
+        u32::try_from(input.len()).unwrap().to_le_bytes(),
+    );
+    let mut state = ReplicatedState::from_summary(&[&tag, &length, input].concat(), Limits::default());
+    let batch = IncomingBatch::control(Nanos(0), b"table", input).unwrap();
+    state.apply(&StateUpdate::Control(batch.stamp(&Stamp::default())));
+    let mut summary = Vec::new();
+    state.summarize(&mut summary);
+    let config = ShardConfig {
+        incarnation: Incarnation(1),
+        shard: ShardId(0),
+        term: Term(1),
+        reached: Reached::Synced,
+        ring_bytes: 0,
+        limits: Limits::default(),
+    };
+    let [before, after] = [state, ReplicatedState::from_summary(&summary, Limits::default())]
+        .map(|state| state.leader_shard(config, Offset(1), Nanos(0)));
+    let entries = || before.table().with_prefix(&[]);
+    assert!(entries().eq(after.table().with_prefix(&[])));
+    for commit in entries().filter_map(|(_, value)| stored::Commit::decode(value)) {
+        assert_eq!(stored::Commit::decode(&commit.encode()), Some(commit));
+    }
+    let mut groups = Groups::<()>::load(entries(), Now::default());
+    groups.iter().for_each(|(_, group)| drop(group.describe()));
+    groups.tick(Now {
+        session: std::time::Duration::from_secs(u32::MAX.into()),
+        wall_ms: 0,
+    });
+    assert!(groups.iter().all(|(_, group)| !group.has_members()));
 }

@@ -23,7 +23,8 @@ impl Settings {
 
     /// Gives the name of the first setting that is wrong, and what it is expected to be.
     pub(super) fn check_kafka(&self) -> Result<(), (&'static str, String)> {
-        let has_others = self.kafka_plaintext == Some(true) || self.kafka_advertised_address.is_some();
+        let has_others = [self.kafka_plaintext, self.kafka_manage_topics].contains(&Some(true))
+            || self.kafka_advertised_address.is_some();
         if has_others && self.kafka_bind.is_none() {
             return Err((
                 "kafka_bind",

@@ -1,0 +1,113 @@
+//! The coordinator of Kafka's groups. The broker that leads the one shard of an [internal stream](home) coordinates all groups, and
+//! stores them in that shard's table. Each [`Term`] of the shard loads them anew.
+
+mod changes;
+mod growth;
+pub(crate) mod home;
+mod peers;
+mod report;
+mod term;
+
+use std::{sync::Arc, time::Duration};
+
+use arc_swap::ArcSwapOption;
+use felix_kafka::ErrorCode;
+use felix_wire::ShardId;
+use tokio::time::sleep;
+
+use crate::{
+    clients::context::ClientContext,
+    shards::{shard::ShardHandle, streams::Stream},
+    subscriptions::context::SubscriptionContext,
+};
+pub(crate) use report::Bounds;
+pub(super) use term::Term;
+
+/// The interval at which a broker looks whether it has become the coordinator, and at which that runs the timers of groups.
+const TICK: Duration = Duration::from_millis(250);
+/// The interval at which idle groups and the offsets of deleted streams are removed.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+
+/// This broker's part in the coordination of groups. It works also while Kafka's port is closed, for the admin API.
+pub(crate) struct Coordinator {
+    clients: Arc<ClientContext>,
+    term: ArcSwapOption<Term>,
+}
+
+impl Coordinator {
+    pub(crate) fn new(clients: Arc<ClientContext>) -> Self {
+        Self {
+            clients,
+            term: ArcSwapOption::empty(),
+        }
+    }
+
+    /// Coordinates the groups whenever this broker leads their shard. It sleeps until the first group, and never completes.
+    pub(crate) async fn run(&self) {
+        let mut catalogues = self.clients.catalogue.watch();
+        while catalogues
+            .wait_for(|catalogue| home::name(catalogue).is_some())
+            .await
+            .is_ok()
+        {
+            if let Some((stream, shard)) = self.led_here() {
+                self.serve(&stream, shard).await;
+            }
+            sleep(TICK).await;
+        }
+        std::future::pending().await
+    }
+
+    /// The groups, if this broker coordinates them and has loaded them.
+    pub(super) fn term(&self) -> Result<Arc<Term>, ErrorCode> {
+        match self.term.load_full().filter(|term| term.is_current()) {
+            Some(term) => Ok(term),
+            None if self.led_here().is_some() => Err(ErrorCode::CoordinatorLoadInProgress),
+            None => Err(ErrorCode::NotCoordinator),
+        }
+    }
+
+    fn context(&self) -> &SubscriptionContext {
+        &self.clients.subscription_context
+    }
+
+    fn led_here(&self) -> Option<(Arc<Stream>, Arc<ShardHandle>)> {
+        let stream = home::stream(&self.clients.catalogue)?;
+        let shard = stream.location(ShardId(0))?.shard?;
+        (!shard.has_ended()).then_some((stream, shard))
+    }
+
+    /// Serves one term. It returns early if the groups cannot be loaded yet.
+    async fn serve(&self, stream: &Stream, shard: Arc<ShardHandle>) {
+        if let Err(error) = growth::import(self, stream, &shard).await {
+            return tracing::debug!(
+                error.message,
+                "Kafka's groups are not copied to their quorum stream yet"
+            );
+        }
+        let Ok(term) = Term::load(&self.clients, stream, shard) else {
+            return;
+        };
+        let term = Arc::new(term);
+        self.term.store(Some(Arc::clone(&term)));
+        let sweeps = async {
+            loop {
+                sleep(SWEEP_INTERVAL).await;
+                // What is left is tried again the next time.
+                term.sweep().await.ok();
+            }
+        };
+        let ticks = async {
+            while term.tick().is_ok() {
+                sleep(TICK).await;
+            }
+        };
+        tokio::select! {
+            () = ticks => {}
+            () = sweeps => {}
+            () = growth::begin_when_possible(self.context()) => {}
+        }
+        term.close();
+        self.term.store(None);
+    }
+}

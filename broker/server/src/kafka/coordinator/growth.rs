@@ -1,0 +1,131 @@
+//! Copies the groups from the durable stream to the quorum stream, once, when a cluster has grown to three brokers.
+//!
+//! The catalogue alone says how far that is. With the quorum stream in it, the durable one takes no more changes. While both are
+//! in it, each leader of the quorum stream copies the table before it serves, and then deletes the durable stream.
+
+use std::{future::pending, time::Duration};
+
+use base64::{Engine, prelude::BASE64_STANDARD as BASE64};
+use felix_catalogue::{Catalogue, ChangeError, REPLICATION_FACTOR};
+use felix_core::TableChange;
+use felix_wire::{ErrorCode, ShardId};
+use tokio::time::sleep;
+
+use super::{
+    Coordinator,
+    home::{self, DURABLE, OWNER, QUORUM},
+};
+use crate::{
+    base::request_error::RequestError,
+    peers::protocol::KafkaRequest,
+    shards::{
+        lookup::{find_location, find_shard},
+        shard::ShardHandle,
+        streams::Stream,
+    },
+    subscriptions::context::SubscriptionContext,
+};
+
+/// A response ends at about this many bytes of entries.
+const PAGE_BYTES: usize = 256 << 10;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Keys and values in Base64.
+type Page = Vec<(String, String)>;
+
+/// Creates the quorum stream as soon as three brokers run. Never completes.
+pub(super) async fn begin_when_possible(context: &SubscriptionContext) {
+    let is_possible = |catalogue: &Catalogue| {
+        let members = catalogue.members().values();
+        let running = members.filter(|member| !member.silent && !member.draining && member.boot_id != 0);
+        home::name(catalogue) == Some(DURABLE) && running.count() >= REPLICATION_FACTOR
+    };
+    let mut catalogues = context.catalogue.watch();
+    while catalogues
+        .wait_for(|catalogue| is_possible(catalogue))
+        .await
+        .is_ok()
+    {
+        if let Err(error) = home::create(context).await {
+            tracing::warn!(error.message, "Kafka's groups are not replicated yet");
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+    pending().await
+}
+
+/// Finishes the copy, if `stream` is the quorum stream and the durable one still exists.
+pub(super) async fn import(
+    coordinator: &Coordinator,
+    stream: &Stream,
+    shard: &ShardHandle,
+) -> Result<(), RequestError> {
+    let context = coordinator.context();
+    if stream.name().as_str() != QUORUM || !context.catalogue.current().streams().contains_key(DURABLE) {
+        return Ok(());
+    }
+    let source = context
+        .catalogue
+        .streams()
+        .get(DURABLE)
+        .ok_or_else(|| retry("no source"))?;
+    let (leader, mut after) = (find_location(&source, ShardId(0))?.broker, String::new());
+    loop {
+        let page: Page = coordinator
+            .request(leader, KafkaRequest::Entries { after })
+            .await?;
+        let Some((last, _)) = page.last() else { break };
+        after = last.clone();
+        let decode = |(key, value): &(String, String)| Ok((decode(key)?, decode(value)?));
+        let changes = page
+            .iter()
+            .map(decode)
+            .collect::<Result<Vec<TableChange>, RequestError>>()?;
+        // The memory budget has admitted these entries before.
+        let append = || shard.try_change_table(&changes, u64::MAX, context.clock.now());
+        shard.sync_table(append).await?;
+    }
+    let deleted = context
+        .catalogue
+        .change(|next| match next.delete_stream(DURABLE, OWNER, None) {
+            Err(ChangeError::NotFound) => Ok(()),
+            outcome => outcome,
+        });
+    deleted.await.map_err(retry)?;
+    tracing::info!("Kafka's groups are now stored on three brokers");
+    Ok(())
+}
+
+/// The entries of the durable stream whose keys follow `after`. No commit is accepted there from now on.
+pub(super) async fn export(coordinator: &Coordinator, after: &str) -> Result<Page, RequestError> {
+    let catalogue = &coordinator.clients.catalogue;
+    // Now the catalogue has the quorum stream, and says whether this broker still leads the durable one.
+    catalogue.catch_up().await.map_err(retry)?;
+    if let Some(term) = coordinator.term.load_full().filter(|term| !term.is_current()) {
+        // This waits for a change that was admitted a moment before.
+        term.close();
+    }
+    let source = catalogue
+        .streams()
+        .get(DURABLE)
+        .ok_or_else(|| retry("the copy is finished"))?;
+    let (after, mut bytes) = (decode(after)?, 0);
+    Ok(find_shard(&source, ShardId(0))?.with_table(|table| {
+        let later = table.with_prefix(&[]).skip_while(|(key, _)| **key <= *after);
+        let page = later.take_while(|(key, value)| {
+            let has_room = bytes < PAGE_BYTES;
+            bytes += key.len() + value.len();
+            has_room
+        });
+        page.map(|(key, value)| (BASE64.encode(key), BASE64.encode(value)))
+            .collect()
+    })?)
+}
+
+fn decode(text: &str) -> Result<Vec<u8>, RequestError> {
+    BASE64.decode(text).map_err(retry)
+}
+
+fn retry(reason: impl ToString) -> RequestError {
+    RequestError::new(ErrorCode::NotLeader, reason.to_string())
+}

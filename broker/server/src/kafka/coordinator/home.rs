@@ -1,0 +1,102 @@
+//! The internal stream that stores Kafka's groups. It is a quorum stream if the cluster can have one, and a durable one until then.
+//!
+//! Its names are outside the grammar of stream names, so no client can publish to it, read it, or create it.
+
+use std::sync::Arc;
+
+use felix_catalogue::{Catalogue, ChangeError, PutStream, RetentionSpec, StreamClass, StreamSpec};
+use felix_wire::{ErrorCode, Incarnation, ShardId};
+use tokio::time::Instant;
+
+use crate::{
+    base::request_error::RequestError,
+    cluster::{
+        shard_leader::{ELECTION_TIMEOUT, ShardLeader},
+        upgrade_gate::Feature,
+    },
+    shards::{catalogue::CatalogueService, streams::Stream},
+    subscriptions::context::SubscriptionContext,
+};
+
+pub(super) const QUORUM: &str = "__kafka_groups";
+pub(super) const DURABLE: &str = "__kafka_groups_durable";
+pub(super) const OWNER: &str = "felix-broker";
+/// Retention makes a durable shard repeat the entries that it would remove. It keeps more than a full table, so that this ends.
+const RETENTION_BYTES: u64 = felix_core::MAX_TABLE_BYTES * 4 / 3;
+/// The bytes that may wait for their sync.
+const RING_BYTES: u64 = 1 << 20;
+
+/// The stream whose leader is the coordinator; `None` before the first group.
+pub(super) fn name(catalogue: &Catalogue) -> Option<&'static str> {
+    let exists = |name: &&str| catalogue.streams().contains_key(*name);
+    [QUORUM, DURABLE].into_iter().find(exists)
+}
+
+pub(super) fn stream(catalogue: &CatalogueService) -> Option<Arc<Stream>> {
+    catalogue.streams().get(name(&catalogue.current())?)
+}
+
+/// Whether any client has asked for a coordinator so far.
+pub(crate) fn exists(context: &SubscriptionContext) -> bool {
+    name(&context.catalogue.current()).is_some()
+}
+
+/// The node id of the coordinator.
+pub(crate) async fn leader(context: &SubscriptionContext) -> Result<u64, RequestError> {
+    let stream = stream(&context.catalogue).ok_or_else(|| {
+        RequestError::new(
+            ErrorCode::NotLeader,
+            "the stream of Kafka's groups is being created",
+        )
+    })?;
+    let deadline = Instant::now() + ELECTION_TIMEOUT;
+    let leader = ShardLeader::find(context.cluster.as_deref(), &stream, ShardId(0), deadline).await?;
+    Ok(leader.broker)
+}
+
+/// Creates the quorum stream if the cluster can have one. Otherwise creates the durable one, unless it exists.
+pub(crate) async fn create(context: &SubscriptionContext) -> Result<(), RequestError> {
+    context.upgrade_gate.finalize_upgrade(Feature::Kafka).await?;
+    let (incarnation, now_ms) = (
+        Incarnation(rand::random()).to_string(),
+        context.clock.now().0 / 1_000_000,
+    );
+    let away = context
+        .cluster
+        .as_ref()
+        .map(|cluster| cluster.without_heartbeat());
+    let put = |next: &mut Catalogue, name: &str, class| -> Result<(), ChangeError> {
+        if next.streams().contains_key(name) {
+            return Ok(());
+        }
+        let put = PutStream {
+            name,
+            owner: OWNER,
+            expected_version: None,
+            spec: spec(class),
+            incarnation: &incarnation,
+            now_ms,
+        };
+        next.put_stream_avoiding(put, away.as_deref().unwrap_or_default())
+            .map(drop)
+    };
+    let either = |next: &mut Catalogue| {
+        put(next, QUORUM, StreamClass::Quorum).or_else(|_| put(next, DURABLE, StreamClass::Durable))
+    };
+    context.catalogue.change(either).await.map(drop).map_err(|error| {
+        let message = format!("the stream of Kafka's groups cannot be created: {error}");
+        RequestError::new(ErrorCode::NotLeader, message)
+    })
+}
+
+fn spec(class: StreamClass) -> StreamSpec {
+    StreamSpec {
+        class,
+        ring_bytes: RING_BYTES,
+        retention: Some(RetentionSpec {
+            age_seconds: None,
+            bytes: Some(RETENTION_BYTES),
+        }),
+        ..StreamSpec::default()
+    }
+}

@@ -1,0 +1,175 @@
+//! Kafka's groups as the admin API and the metrics show them: under each stream that they read, with a prefix to their name.
+//!
+//! The coordinator has the committed offsets, and asks the other brokers where their shards end.
+
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
+
+use felix_admin::{Group, GroupKind, GroupShard, KAFKA_GROUP_PREFIX};
+use felix_kafka::{ErrorCode, groups::stored::Key};
+use felix_log::start_of_offset_epoch;
+use felix_wire::ShardId;
+use serde::{Deserialize, Serialize};
+
+use super::{Coordinator, Term, home};
+use crate::{
+    base::request_error::RequestError,
+    clients::context::ClientContext,
+    kafka::partition::Partition,
+    peers::protocol::{KafkaRequest, Request, SHORT_TIMEOUT},
+    shards::streams::Stream,
+};
+
+/// The offsets of one shard that may hold records, as Kafka's clients see them. This is part of the protocol between brokers.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Bounds {
+    stream: String,
+    shard: usize,
+    offsets: Range<i64>,
+}
+
+/// The shards that this broker leads, as partitions.
+pub(super) fn partitions(stream: &Arc<Stream>) -> impl Iterator<Item = Partition> {
+    stream.shards().into_iter().map(|(number, shard)| Partition {
+        stream: Arc::clone(stream),
+        id: ShardId(number as u32),
+        shard,
+    })
+}
+
+/// The bounds of this broker's shards of one stream, or of all.
+pub(super) fn bounds(clients: &ClientContext, stream: Option<&str>) -> Vec<Bounds> {
+    let live = clients.catalogue.streams();
+    let streams = stream.map_or_else(|| live.all(), |name| Vec::from_iter(live.get(name)));
+    let of = |partition: Partition| {
+        let is_open = partition.shard.disk_log().is_none() || partition.shard.check_log().is_ok();
+        let offsets = partition.offsets().ok().filter(|_| is_open)?;
+        // Offsets that an offset jump has skipped are no records.
+        let start = offsets.start.max(start_of_offset_epoch(offsets.end));
+        Some(Bounds {
+            stream: partition.stream.name().to_string(),
+            shard: partition.id.0 as usize,
+            offsets: partition.to_kafka(start)..partition.to_kafka(offsets.end),
+        })
+    };
+    streams.iter().flat_map(partitions).filter_map(of).collect()
+}
+
+impl Coordinator {
+    /// The groups of a stream, from whichever broker coordinates them.
+    pub(crate) async fn groups(&self, stream: &Stream) -> Result<Vec<Group>, RequestError> {
+        if !home::exists(self.context()) {
+            return Ok(Vec::new());
+        }
+        let request = KafkaRequest::Groups(stream.name().to_string());
+        self.request(home::leader(self.context()).await?, request).await
+    }
+
+    pub(super) async fn groups_here(&self, stream: &str) -> Result<Vec<Group>, RequestError> {
+        let (term, of_peers) = (self.term()?, self.bounds_of_peers(Some(stream)).await);
+        let mut groups = self.report(&term, Some(stream), of_peers)?;
+        Ok(groups.remove(stream).unwrap_or_default())
+    }
+
+    /// The groups by stream, if this broker coordinates them. A shard without bounds is left out, like one of Felix's groups whose
+    /// leader is down.
+    pub(crate) fn groups_for_metrics(&self, of_peers: Vec<Bounds>) -> BTreeMap<String, Vec<Group>> {
+        let report = |term: Arc<Term>| self.report(&term, None, of_peers);
+        self.term().and_then(report).unwrap_or_default()
+    }
+
+    /// The bounds that the other brokers send in time; none unless this broker coordinates the groups.
+    pub(crate) async fn bounds_of_peers(&self, stream: Option<&str>) -> Vec<Bounds> {
+        let Some(cluster) = self.clients.cluster.as_ref().filter(|_| self.term().is_ok()) else {
+            return Vec::new();
+        };
+        let request = Request::Kafka(KafkaRequest::Bounds(stream.map(str::to_owned)));
+        let parts = cluster
+            .peers
+            .request_all::<Vec<Bounds>>(&request, SHORT_TIMEOUT)
+            .await;
+        parts.into_iter().flatten().flatten().collect()
+    }
+
+    fn report(
+        &self,
+        term: &Term,
+        stream: Option<&str>,
+        mut all: Vec<Bounds>,
+    ) -> Result<BTreeMap<String, Vec<Group>>, ErrorCode> {
+        all.extend(bounds(&self.clients, stream));
+        let bounds = BTreeMap::from_iter(
+            all.iter()
+                .map(|each| ((&*each.stream, each.shard), &each.offsets)),
+        );
+        let catalogue = self.clients.catalogue.current();
+        let is_shown =
+            |topic: &str| stream.is_none_or(|name| name == topic) && catalogue.streams().contains_key(topic);
+        let mut streams = BTreeMap::<_, Vec<_>>::new();
+        for group_id in term.group_ids()? {
+            let mut parts = term.with_groups(|groups, _| {
+                let subscriptions = groups
+                    .get(&group_id)
+                    .into_iter()
+                    .flat_map(|group| group.subscriptions());
+                let mut parts = BTreeMap::<_, Group>::new();
+                for (member, topic) in subscriptions.filter(|(_, topic)| is_shown(topic)) {
+                    parts
+                        .entry(topic.to_owned())
+                        .or_default()
+                        .members
+                        .insert(member.to_owned());
+                }
+                parts
+            })?;
+            let offsets = term.offsets(&Key::of_group(&group_id))?;
+            for (topic, partition, committed) in offsets.into_iter().filter(|(topic, ..)| is_shown(topic)) {
+                let shard = partition.cast_unsigned() as usize;
+                let known = bounds
+                    .get(&(&*topic, shard))
+                    .map(|offsets| describe(shard, committed.offset, offsets));
+                parts.entry(topic).or_default().shards.extend(known);
+            }
+            for (topic, part) in parts {
+                streams.entry(topic).or_default().push(Group {
+                    name: format!("{KAFKA_GROUP_PREFIX}{group_id}"),
+                    kind: GroupKind::Kafka,
+                    lag: part.shards.iter().map(|shard| shard.lag).sum(),
+                    ..part
+                });
+            }
+        }
+        Ok(streams)
+    }
+}
+
+fn describe(shard: usize, committed: i64, offsets: &Range<i64>) -> GroupShard {
+    GroupShard {
+        shard,
+        position: committed.try_into().unwrap_or(0),
+        lag: (offsets.end - committed.max(offsets.start))
+            .try_into()
+            .unwrap_or(0),
+        ..GroupShard::default()
+    }
+}
+
+/// For the admin API, whose client tries again unless the group is missing or has members.
+impl From<ErrorCode> for RequestError {
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "all other errors of a coordinator may pass"
+    )]
+    fn from(error: ErrorCode) -> Self {
+        let code = match error {
+            ErrorCode::GroupIdNotFound | ErrorCode::InvalidGroupId => felix_wire::ErrorCode::UnknownGroup,
+            ErrorCode::UnknownMemberId | ErrorCode::GroupSubscribedToTopic => {
+                felix_wire::ErrorCode::TooManyMembers
+            }
+            _ => felix_wire::ErrorCode::NotLeader,
+        };
+        Self::new(
+            code,
+            format!("the coordinator of Kafka's groups answers {}", error.name()),
+        )
+    }
+}

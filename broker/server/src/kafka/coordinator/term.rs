@@ -1,0 +1,386 @@
+//! The groups during one term of their shard: members in memory, and committed offsets in the shard's table.
+//!
+//! A change of the table is decided and appended under the lock of the groups. So a commit that was admitted in one generation
+//! never overwrites one of the next.
+
+use std::{
+    collections::BTreeSet,
+    ops::Bound::{Included, Unbounded},
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use felix_catalogue::Catalogue;
+use felix_core::TableChange;
+use felix_kafka::{
+    ErrorCode, NANOS_PER_MILLI,
+    groups::{
+        self, Answer, Now,
+        stored::{Commit, Key, StreamStamp},
+    },
+    messages::{member::Membership, offset_commit::CommittedOffset},
+};
+use felix_wire::MAX_STREAM_NAME_BYTES;
+use tokio::{sync::oneshot, time::timeout};
+
+use super::home;
+use crate::{
+    base::{fatal, metrics::Limit},
+    clients::context::ClientContext,
+    shards::{
+        memory_account::MemoryAccount,
+        shard::{ControlStateError, ShardHandle},
+        streams::Stream,
+    },
+};
+
+/// Timeout for a sync, as in Kafka. The client then looks for the coordinator again.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(in crate::kafka) type Waiter = oneshot::Sender<Answer>;
+pub(in crate::kafka) type Groups = groups::Groups<Waiter>;
+
+/// A committed offset with its topic and partition.
+pub(in crate::kafka) type Offset = (String, i32, CommittedOffset);
+
+pub(in crate::kafka) struct Term {
+    context: Arc<ClientContext>,
+    stream: String,
+    shard: Arc<ShardHandle>,
+    /// `None` once the term is closed.
+    groups: Mutex<Option<Groups>>,
+}
+
+impl Term {
+    /// Fails until the shard's log is recovered.
+    pub(super) fn load(
+        context: &Arc<ClientContext>,
+        stream: &Stream,
+        shard: Arc<ShardHandle>,
+    ) -> Result<Self, ControlStateError> {
+        // The clone is decoded without the shard's lock.
+        let table = shard.with_table(Clone::clone)?;
+        let groups = Groups::load(table.with_prefix(&[]), now(context));
+        count(&context.memory, 0, groups.bytes());
+        tracing::info!(
+            groups = groups.iter().count(),
+            "this broker coordinates Kafka's groups"
+        );
+        Ok(Self {
+            context: Arc::clone(context),
+            stream: stream.name().to_string(),
+            shard,
+            groups: Mutex::new(Some(groups)),
+        })
+    }
+
+    /// Whether this broker still leads the stream that stores the groups.
+    pub(super) fn is_current(&self) -> bool {
+        !self.shard.has_ended() && home::name(&self.context.catalogue.current()) == Some(&self.stream)
+    }
+
+    /// Frees the groups. Members that wait are told to look for the coordinator.
+    pub(super) fn close(&self) {
+        if let Some(groups) = self.groups.lock().unwrap_or_else(fatal::poisoned).take() {
+            count(&self.context.memory, groups.bytes(), 0);
+        }
+    }
+
+    /// Reads or changes the groups, and then answers the members that need not wait any more.
+    pub(in crate::kafka) fn with_groups<T>(
+        &self,
+        change: impl FnOnce(&mut Groups, Now) -> T,
+    ) -> Result<T, ErrorCode> {
+        let mut groups = self.groups.lock().unwrap_or_else(fatal::poisoned);
+        let groups = groups.as_mut().filter(|_| self.is_current());
+        let groups = groups.ok_or(ErrorCode::NotCoordinator)?;
+        let before = groups.bytes();
+        let outcome = change(groups, now(&self.context));
+        count(&self.context.memory, before, groups.bytes());
+        for (waiter, answer) in groups.take_answers() {
+            // Its connection may be closed. The member stays until its session ends.
+            waiter.send(answer).ok();
+        }
+        Ok(outcome)
+    }
+
+    pub(in crate::kafka) fn group_ids(&self) -> Result<Vec<String>, ErrorCode> {
+        self.with_groups(|groups, _| groups.iter().map(|(id, _)| id.to_owned()).collect())
+    }
+
+    /// Gives the groups a join or a sync with the bytes that they may grow by, and waits for its answer. A group that has become
+    /// stable is synced first, so that the next coordinator knows who has which partitions.
+    pub(in crate::kafka) async fn wait(
+        &self,
+        ask: impl FnOnce(&mut Groups, Waiter, Now, u64),
+    ) -> Result<Answer, ErrorCode> {
+        let (waiter, answer) = oneshot::channel();
+        // The table needs as much again.
+        self.with_groups(|groups, now| {
+            ask(groups, waiter, now, self.context.memory.control_state_room() / 2)
+        })?;
+        let answer = answer.await.map_err(|_| ErrorCode::NotCoordinator)?;
+        if let Answer::Refused(error) = &answer {
+            self.record_limit(error);
+        }
+        self.sync().await.map(|()| answer)
+    }
+
+    /// Waits until the groups are stored as they are now.
+    pub(in crate::kafka) async fn sync(&self) -> Result<(), ErrorCode> {
+        self.change(|_, _| Ok(Vec::new())).await
+    }
+
+    /// Stores offsets of streams that exist, and waits for their sync.
+    pub(in crate::kafka) async fn commit(
+        &self,
+        membership: &Membership,
+        offsets: &[Offset],
+    ) -> Result<(), ErrorCode> {
+        self.change(|groups, now| {
+            groups.admit_commit(membership, now, self.context.memory.control_state_room())?;
+            let catalogue = self.context.catalogue.current();
+            let change = |(topic, partition, committed): &Offset| {
+                let commit = Commit {
+                    committed: committed.clone(),
+                    time_ms: now.wall_ms,
+                    stream: StreamStamp {
+                        created_at_ms: catalogue.streams().get(topic)?.created_at_ms,
+                        catalogue_version: catalogue.version(),
+                    },
+                };
+                Some((
+                    Key::of_partition(&membership.group_id, topic, *partition),
+                    commit.encode(),
+                ))
+            };
+            let changes = offsets.iter().map(change).collect::<Option<_>>();
+            changes.ok_or(ErrorCode::UnknownTopicOrPartition)
+        })
+        .await
+    }
+
+    /// The committed offsets whose keys begin with `prefix`, without those of deleted streams. They may not be synced yet, and
+    /// another coordinator may have later ones, until [`Self::confirm`] has succeeded.
+    pub(in crate::kafka) fn offsets(&self, prefix: &[u8]) -> Result<Vec<Offset>, ErrorCode> {
+        let catalogue = self.context.catalogue.current();
+        let offsets = self.shard.with_table(|table| {
+            let entries = table.with_prefix(prefix);
+            entries
+                .filter_map(|(key, value)| live_offset(&catalogue, key, value))
+                .collect()
+        });
+        offsets.map_err(error_code)
+    }
+
+    /// Like [`Self::offsets`], for one partition.
+    pub(in crate::kafka) fn offset(
+        &self,
+        group_id: &str,
+        topic: &str,
+        partition: i32,
+    ) -> Result<Option<CommittedOffset>, ErrorCode> {
+        if topic.len() > MAX_STREAM_NAME_BYTES {
+            return Ok(None);
+        }
+        let mut found = self.offsets(&Key::of_partition(group_id, topic, partition))?;
+        Ok(found.pop().map(|(.., committed)| committed))
+    }
+
+    /// Makes sure that what was read before is synced, and was the latest.
+    pub(in crate::kafka) async fn confirm(&self) -> Result<(), ErrorCode> {
+        within_timeout(self.shard.confirm_table(self.context.clock.now())).await?;
+        self.with_groups(|_, _| ())
+    }
+
+    /// Deletes the entries whose keys begin with one of the prefixes, if `check` agrees. A group that has nothing left is gone.
+    pub(in crate::kafka) async fn delete(
+        &self,
+        group_id: &str,
+        prefixes: &[Vec<u8>],
+        check: impl Fn(&groups::Group<Waiter>, Now) -> Result<(), ErrorCode>,
+    ) -> Result<(), ErrorCode> {
+        let own = Key::of_group(group_id);
+        let prefixes = BTreeSet::from_iter(prefixes.iter().map(Vec::as_slice));
+        // No prefix begins with another, so only the last one before a key can match.
+        let is_deleted = |key: &[u8]| {
+            let mut before = prefixes.range::<[u8], _>((Unbounded, Included(key)));
+            before.next_back().is_some_and(|prefix| key.starts_with(prefix))
+        };
+        let mut refusal = Ok(());
+        let synced = self.sync_after(|groups, now| {
+            let group = groups.get(group_id).ok_or(ErrorCode::GroupIdNotFound);
+            refusal = group.and_then(|group| check(group, now));
+            let Some(group) = group.ok().filter(|_| refusal.is_ok()) else {
+                return Ok(true);
+            };
+            let mut keys = self.keys(&own, |_, _| true)?;
+            let is_gone = !group.has_members() && keys.iter().all(|(key, _)| *key == own || is_deleted(key));
+            keys.retain(|(key, _)| is_gone || is_deleted(key));
+            let is_appended = self.append(&keys, 0)?;
+            if is_appended && is_gone {
+                groups.remove(group_id);
+            }
+            Ok(is_appended)
+        });
+        synced.await.and(refusal)
+    }
+
+    /// Runs the timers of the groups. Fails when the term is over.
+    pub(super) fn tick(&self) -> Result<(), ErrorCode> {
+        self.with_groups(|groups, now| {
+            groups.tick(now);
+            // What the log does not take now is offered again.
+            self.store(groups).ok();
+        })
+    }
+
+    /// Deletes the offsets of deleted streams, and the groups that have been idle for too long.
+    pub(super) async fn sweep(&self) -> Result<(), ErrorCode> {
+        for group_id in self.group_ids()? {
+            let own = [Key::of_group(&group_id)];
+            self.change(|_, _| {
+                let catalogue = self.context.catalogue.current();
+                let is_dead = |key: &[u8], value: &[u8]| {
+                    *key != own[0] && live_offset(&catalogue, key, value).is_none()
+                };
+                self.keys(&own[0], is_dead).map_err(error_code)
+            })
+            .await?;
+            let has_offsets = !self.offsets(&own[0])?.is_empty();
+            let check = |group: &groups::Group<Waiter>, now| {
+                let has_expired = group.has_expired(now, has_offsets);
+                has_expired.then_some(()).ok_or(ErrorCode::NonEmptyGroup)
+            };
+            if self.delete(&group_id, &own, check).await.is_ok() && has_offsets {
+                tracing::warn!(
+                    group = group_id,
+                    "a Kafka group was idle for 7 days; its committed offsets are deleted"
+                );
+            }
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    /// Appends what `decide` returns, and waits for the sync. `decide` is called again if the log has had no space.
+    async fn change(
+        &self,
+        mut decide: impl FnMut(&mut Groups, Now) -> Result<Vec<TableChange>, ErrorCode>,
+    ) -> Result<(), ErrorCode> {
+        let mut refusal = Ok(());
+        let synced = self.sync_after(|groups, now| match decide(groups, now) {
+            Ok(changes) => self.append(&changes, self.context.memory.control_state_room()),
+            Err(error) => {
+                refusal = Err(error);
+                Ok(true)
+            }
+        });
+        let synced = synced.await;
+        refusal.and(synced).inspect_err(|error| self.record_limit(error))
+    }
+
+    /// Stores the groups that have changed, repeats `attempt` until it returns true, and waits for the sync.
+    async fn sync_after(
+        &self,
+        mut attempt: impl FnMut(&mut Groups, Now) -> Result<bool, ControlStateError>,
+    ) -> Result<(), ErrorCode> {
+        let mut attempt = |groups: &mut Groups, now| Ok(self.store(groups)? && attempt(groups, now)?);
+        let locked = || {
+            self.with_groups(&mut attempt)
+                .unwrap_or(Err(ControlStateError::NotLeader))
+        };
+        within_timeout(self.shard.sync_table(locked)).await
+    }
+
+    fn store(&self, groups: &mut Groups) -> Result<bool, ControlStateError> {
+        groups.store(|group_id, value| {
+            let key = Key::of_group(group_id);
+            match self.append(
+                &[(key.clone(), value.to_vec())],
+                self.context.memory.control_state_room(),
+            ) {
+                // The group goes on without its entry, and rebalances under the next coordinator.
+                Err(ControlStateError::NoMemory) => self.append(&[(key, Vec::new())], 0),
+                outcome => outcome,
+            }
+        })
+    }
+
+    fn append(&self, changes: &[TableChange], room: u64) -> Result<bool, ControlStateError> {
+        Ok(changes.is_empty()
+            || self
+                .shard
+                .try_change_table(changes, room, self.context.clock.now())?)
+    }
+
+    /// The deletions of the entries with this prefix that `choose` selects by key and value.
+    fn keys(
+        &self,
+        prefix: &[u8],
+        choose: impl Fn(&[u8], &[u8]) -> bool,
+    ) -> Result<Vec<TableChange>, ControlStateError> {
+        self.shard.with_table(|table| {
+            let chosen = table
+                .with_prefix(prefix)
+                .filter(|(key, value)| choose(key, value));
+            chosen.map(|(key, _)| (key.to_vec(), Vec::new())).collect()
+        })
+    }
+
+    /// Counts and logs a refusal at a limit, because Kafka's responses have no place for a reason.
+    fn record_limit(&self, error: &ErrorCode) {
+        if matches!(
+            error,
+            ErrorCode::GroupMaxSizeReached | ErrorCode::InvalidCommitOffsetSize
+        ) {
+            self.context.limits.record_refusal(Limit::KafkaGroups);
+        }
+    }
+}
+
+impl Drop for Term {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
+fn now(context: &ClientContext) -> Now {
+    Now {
+        session: context.subscription_context.session_clock.now(),
+        wall_ms: (context.clock.now().0 / NANOS_PER_MILLI).cast_signed(),
+    }
+}
+
+/// Members count as control state, like those of Felix's groups.
+fn count(memory: &MemoryAccount, before: u64, after: u64) {
+    if before != after {
+        memory.change(before, after);
+        memory.change_control_state(before, after);
+    }
+}
+
+fn live_offset(catalogue: &Catalogue, key: &[u8], value: &[u8]) -> Option<Offset> {
+    let ((topic, partition), commit) = (Key::decode(key)?.partition?, Commit::decode(value)?);
+    let created_at_ms = catalogue.streams().get(topic).map(|entry| entry.created_at_ms);
+    let is_deleted = commit.stream.is_deleted(catalogue.version(), created_at_ms);
+    (!is_deleted).then(|| (topic.to_owned(), partition, commit.committed))
+}
+
+async fn within_timeout(sync: impl Future<Output = Result<(), ControlStateError>>) -> Result<(), ErrorCode> {
+    let outcome = timeout(SYNC_TIMEOUT, sync).await;
+    outcome
+        .map_err(|_| ErrorCode::CoordinatorNotAvailable)?
+        .map_err(error_code)
+}
+
+const fn error_code(error: ControlStateError) -> ErrorCode {
+    match error {
+        ControlStateError::Opening => ErrorCode::CoordinatorLoadInProgress,
+        ControlStateError::NoMemory => ErrorCode::InvalidCommitOffsetSize,
+        ControlStateError::Full | ControlStateError::Failed => ErrorCode::CoordinatorNotAvailable,
+        ControlStateError::NotLeader | ControlStateError::NotDurable | ControlStateError::Refused(_) => {
+            ErrorCode::NotCoordinator
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! What consoles read: DescribeConfigs and DescribeLogDirs, and the refusal of ACLs.
+
+use felix_catalogue::{Partitioner, StreamClass, StreamSpec, kafka_node_id};
+use felix_kafka::{
+    ErrorCode, Refusal, groups,
+    messages::{
+        acls::{AclsResponse, ChangeAclsRequest, DescribeAclsRequest},
+        by_topic,
+        describe_configs::{
+            BROKER, Configs, DescribeConfigsRequest, DescribeConfigsResponse, Resource, TOPIC,
+        },
+        describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResponse},
+    },
+};
+
+use super::{
+    client::{Client, stream_name},
+    topics,
+};
+use crate::{
+    auth::policy::Action,
+    clients::{open::find_stream, publish::max_batch_bytes},
+};
+
+pub(super) async fn describe_configs(
+    client: &Client,
+    request: DescribeConfigsRequest,
+) -> DescribeConfigsResponse {
+    let describe = |resource: Resource| {
+        let configs = match resource.kind {
+            TOPIC => topic_configs(client, &resource.name).map_err(|refusal| refusal.code),
+            BROKER => Ok(broker_configs(client)),
+            _ => Err(ErrorCode::InvalidRequest),
+        };
+        let is_asked = |(name, _): &(&str, String)| {
+            resource.keys.is_empty() || resource.keys.iter().any(|key| key == name)
+        };
+        let configs = configs.map(|all| all.into_iter().filter(is_asked).collect());
+        (resource, configs)
+    };
+    DescribeConfigsResponse(request.0.into_iter().map(describe).collect())
+}
+
+fn topic_configs(client: &Client, topic: &str) -> Result<Configs, Refusal> {
+    let clients = &client.context.clients;
+    let stream = find_stream(clients, &client.session, &stream_name(topic)?, Action::Metadata)?;
+    let spec = stream.spec();
+    let (millis, bytes) = retention(&spec);
+    let (class, acks) = match spec.class {
+        StreamClass::Memory => ("memory", 1),
+        StreamClass::Durable => ("durable", 1),
+        StreamClass::Quorum => ("quorum", 2),
+    };
+    let partitioner = match spec.partitioner {
+        Partitioner::Felix => "felix",
+        Partitioner::Kafka => "kafka",
+    };
+    let limit = |limit: Option<u64>| limit.map_or_else(|| "-1".to_owned(), |limit| limit.to_string());
+    Ok(vec![
+        ("cleanup.policy", "delete".to_owned()),
+        ("compression.type", "uncompressed".to_owned()),
+        ("felix.class", class.to_owned()),
+        ("felix.partitioner", partitioner.to_owned()),
+        ("max.message.bytes", max_batch_bytes(clients, &stream).to_string()),
+        ("message.timestamp.type", "CreateTime".to_owned()),
+        ("min.insync.replicas", acks.to_string()),
+        ("retention.bytes", limit(bytes)),
+        ("retention.ms", limit(millis)),
+    ])
+}
+
+/// What a shard keeps, in milliseconds and in bytes.
+fn retention(spec: &StreamSpec) -> (Option<u64>, Option<u64>) {
+    if !spec.class.has_logs() {
+        return (None, Some(spec.ring_bytes));
+    }
+    let retention = spec.retention.unwrap_or_default();
+    (Some(retention.age().as_secs() * 1000), retention.bytes)
+}
+
+fn broker_configs(client: &Client) -> Configs {
+    let broker = client.context.clients.catalogue.streams().broker();
+    vec![
+        ("auto.create.topics.enable", false.to_string()),
+        ("broker.id", kafka_node_id(broker).to_string()),
+        ("delete.topic.enable", topics::are_managed(client).to_string()),
+        ("group.max.size", groups::MAX_MEMBERS.to_string()),
+        ("num.partitions", 1.to_string()),
+        (
+            "offset.metadata.max.bytes",
+            groups::MAX_METADATA_BYTES.to_string(),
+        ),
+        (
+            "offsets.retention.minutes",
+            (groups::MAX_IDLE.as_secs() / 60).to_string(),
+        ),
+    ]
+}
+
+/// The shards that this broker stores, of the streams that the client may use. A memory shard has the size of its ring.
+pub(super) async fn describe_log_dirs(
+    client: &Client,
+    request: DescribeLogDirsRequest,
+) -> DescribeLogDirsResponse {
+    let clients = &client.context.clients;
+    clients.subscription_context.disk_reads.wait_for_capacity().await;
+    let asked = request.0.as_ref().map(|topics| {
+        let partitions = topics
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().map(|(index, ())| (&*topic.name, *index)));
+        std::collections::BTreeSet::from_iter(partitions)
+    });
+    let mut streams = clients.catalogue.streams().all();
+    streams
+        .retain(|stream| !stream.name().is_internal() && client.session.may(stream.name(), Action::Metadata));
+    streams.sort_by(|one, other| one.name().cmp(other.name()));
+    let sizes = streams.iter().flat_map(|stream| {
+        let shards = stream.stored().into_iter();
+        shards.map(|(shard, status)| {
+            (
+                stream.name().to_string(),
+                shard as i32,
+                status.bytes.cast_signed(),
+            )
+        })
+    });
+    let is_asked = |(topic, index, _): &(String, i32, i64)| {
+        asked
+            .as_ref()
+            .is_none_or(|asked| asked.contains(&(&**topic, *index)))
+    };
+    DescribeLogDirsResponse {
+        directory: "/logs",
+        topics: by_topic::collect(sizes.filter(is_asked)),
+    }
+}
+
+pub(super) async fn describe_acls(_: &Client, _: DescribeAclsRequest) -> AclsResponse {
+    AclsResponse::Describe
+}
+
+pub(super) async fn create_acls(_: &Client, request: ChangeAclsRequest) -> AclsResponse {
+    AclsResponse::Create(request)
+}
+
+pub(super) async fn delete_acls(_: &Client, request: ChangeAclsRequest) -> AclsResponse {
+    AclsResponse::Delete(request)
+}

@@ -1,0 +1,146 @@
+//! The requests of a group's members: FindCoordinator, JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
+
+pub(super) mod admin;
+pub(super) mod offsets;
+mod rights;
+
+use std::sync::Arc;
+
+use felix_kafka::{
+    ApiKey, ErrorCode, Refusal,
+    groups::{self, Answer},
+    messages::{
+        find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse},
+        heartbeat::{HeartbeatRequest, HeartbeatResponse},
+        join_group::{JoinGroupRequest, JoinGroupResponse},
+        leave_group::{LeaveGroupRequest, LeaveGroupResponse},
+        metadata::Broker,
+        sync_group::{SyncGroupRequest, SyncGroupResponse},
+    },
+};
+
+use super::{
+    brokers,
+    client::Client,
+    coordinator::{Term, home},
+};
+use crate::base::request_error::RequestError;
+
+/// The groups, if this broker coordinates them and the id is valid.
+fn term_of(client: &Client, group_id: &str) -> Result<Arc<Term>, ErrorCode> {
+    groups::check_group_id(group_id)?;
+    client.context.coordinator.term()
+}
+
+/// Counts the error of an outcome.
+fn counted<T>(client: &Client, api: ApiKey, outcome: Result<T, ErrorCode>) -> Result<T, ErrorCode> {
+    outcome.inspect_err(|error| client.context.count_error(api, *error))
+}
+
+pub(super) async fn find_coordinator(
+    client: &Client,
+    request: FindCoordinatorRequest,
+) -> FindCoordinatorResponse {
+    match coordinator(client, &request).await {
+        Ok(Broker {
+            node_id, host, port, ..
+        }) => FindCoordinatorResponse::Found {
+            node_id,
+            host,
+            port: port.into(),
+        },
+        Err(refusal) => {
+            client.context.count_error(ApiKey::FindCoordinator, refusal.code);
+            FindCoordinatorResponse::Refused(refusal)
+        }
+    }
+}
+
+async fn coordinator(client: &Client, request: &FindCoordinatorRequest) -> Result<Broker, Refusal> {
+    if !request.is_group {
+        // Clients give up at this error, and retry most others without end.
+        let message = "Felix has no transactions; remove transactional.id";
+        client.context.warn("transactions", message);
+        return Err(Refusal::new(
+            ErrorCode::TransactionalIdAuthorizationFailed,
+            message,
+        ));
+    }
+    let context = &client.context.clients.subscription_context;
+    let unavailable = |error: RequestError| Refusal::new(ErrorCode::CoordinatorNotAvailable, error.message);
+    if !home::exists(context) {
+        let message = "a group needs the right to subscribe to a stream; add a rule to its spec.access";
+        rights::check_any(client).map_err(|error| Refusal::new(error, message))?;
+        let created = home::create(context).await.map_err(unavailable);
+        created.inspect_err(|refusal| client.context.warn("groups", &refusal.message))?;
+    }
+    let leader = home::leader(context).await.map_err(unavailable)?;
+    brokers::find(client, leader).ok_or_else(|| {
+        let message = "the coordinator is down, or lacks the setting kafka_bind";
+        Refusal::new(ErrorCode::CoordinatorNotAvailable, message)
+    })
+}
+
+pub(super) async fn join_group(client: &Client, request: JoinGroupRequest) -> JoinGroupResponse {
+    let member_id = request.member.member_id.clone();
+    let joined = async {
+        let term = term_of(client, &request.group_id)?;
+        rights::check_join(client, &term, &request)?;
+        let who = groups::Client {
+            id: client.id.clone(),
+            host: format!("/{}", client.peer.socket.address.ip().to_canonical()),
+            random: rand::random(),
+        };
+        let join = term.wait(|groups, waiter, now, room| groups.join((request, who), waiter, now, room));
+        match join.await? {
+            Answer::Joined(response) => Ok(response),
+            Answer::Refused(error) => Err(error),
+            Answer::Assigned(_) => Err(ErrorCode::UnknownServerError),
+        }
+    };
+    counted(client, ApiKey::JoinGroup, joined.await)
+        .unwrap_or_else(|error| JoinGroupResponse::refused(error, member_id))
+}
+
+pub(super) async fn sync_group(client: &Client, request: SyncGroupRequest) -> SyncGroupResponse {
+    let assigned = async {
+        let term = term_of(client, &request.membership.group_id)?;
+        rights::check_member(client, &term, &request.membership)?;
+        let sync = term.wait(|groups, waiter, now, room| groups.sync(request, waiter, now, room));
+        match sync.await? {
+            Answer::Assigned(assignment) => Ok(assignment),
+            Answer::Refused(error) => Err(error),
+            Answer::Joined(_) => Err(ErrorCode::UnknownServerError),
+        }
+    };
+    SyncGroupResponse(counted(client, ApiKey::SyncGroup, assigned.await))
+}
+
+pub(super) async fn heartbeat(
+    client: &Client,
+    HeartbeatRequest(membership): HeartbeatRequest,
+) -> HeartbeatResponse {
+    let outcome = term_of(client, &membership.group_id).and_then(|term| {
+        // A member that has lost its right cannot fetch, so it must not keep its partitions.
+        rights::check_member(client, &term, &membership)?;
+        term.with_groups(|groups, now| groups.heartbeat(&membership, now))?
+    });
+    HeartbeatResponse(counted(client, ApiKey::Heartbeat, outcome))
+}
+
+pub(super) async fn leave_group(client: &Client, request: LeaveGroupRequest) -> LeaveGroupResponse {
+    let LeaveGroupRequest { group_id, members } = request;
+    let left = async {
+        let term = term_of(client, &group_id)?;
+        rights::check_members(client, &term, &group_id)?;
+        let mut left = Vec::new();
+        for member in members {
+            let outcome = term.with_groups(|groups, now| groups.leave(&group_id, &member, now))?;
+            left.push((member, outcome));
+            tokio::task::consume_budget().await;
+        }
+        // Otherwise the next coordinator might wait for the last member's session to end.
+        term.sync().await.map(|()| left)
+    };
+    LeaveGroupResponse(counted(client, ApiKey::LeaveGroup, left.await))
+}

@@ -1,0 +1,101 @@
+//! ListGroups, DescribeGroups and DeleteGroups.
+
+use felix_kafka::{
+    ApiKey, ErrorCode,
+    groups::stored::Key,
+    messages::{
+        delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse},
+        describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup},
+        list_groups::{ListGroupsRequest, ListGroupsResponse},
+    },
+};
+use tokio::task::consume_budget;
+
+use super::{counted, rights, term_of};
+use crate::kafka::client::Client;
+
+/// Clients ask every broker, so one that is not the coordinator has no groups.
+pub(in crate::kafka) async fn list_groups(client: &Client, _: ListGroupsRequest) -> ListGroupsResponse {
+    let listed = async {
+        let term = match client.context.coordinator.term() {
+            Err(ErrorCode::NotCoordinator) => return Ok(Vec::new()),
+            found => found?,
+        };
+        client
+            .context
+            .clients
+            .subscription_context
+            .disk_reads
+            .wait_for_capacity()
+            .await;
+        let mut listed = Vec::new();
+        for group_id in term.group_ids()? {
+            let topics = rights::guarded_topics(client, &term, &group_id)?;
+            if topics.iter().all(|topic| rights::may_subscribe(client, topic)) {
+                let kind =
+                    term.with_groups(|groups, _| Some(groups.get(&group_id)?.protocol_type().to_owned()))?;
+                listed.extend(kind.map(|kind| (group_id, kind)));
+            }
+            consume_budget().await;
+        }
+        Ok(listed)
+    };
+    ListGroupsResponse(counted(client, ApiKey::ListGroups, listed.await))
+}
+
+pub(in crate::kafka) async fn describe_groups(
+    client: &Client,
+    DescribeGroupsRequest(mut ids): DescribeGroupsRequest,
+) -> DescribeGroupsResponse {
+    // An id that is repeated must not multiply the response.
+    let mut seen = std::collections::BTreeSet::new();
+    ids.retain(|group_id| seen.insert(group_id.clone()));
+    client
+        .context
+        .clients
+        .subscription_context
+        .disk_reads
+        .wait_for_capacity()
+        .await;
+    let mut described = Vec::new();
+    for group_id in ids {
+        let outcome = counted(client, ApiKey::DescribeGroups, describe(client, &group_id));
+        described.push((group_id, outcome));
+        consume_budget().await;
+    }
+    DescribeGroupsResponse(described)
+}
+
+fn describe(client: &Client, group_id: &str) -> Result<DescribedGroup, ErrorCode> {
+    let term = term_of(client, group_id)?;
+    rights::check_group(client, &term, group_id)?;
+    let found = term.with_groups(|groups, _| groups.get(group_id).map(|group| group.describe()))?;
+    Ok(found.unwrap_or_else(|| DescribedGroup {
+        state: "Dead",
+        ..DescribedGroup::default()
+    }))
+}
+
+pub(in crate::kafka) async fn delete_groups(
+    client: &Client,
+    DeleteGroupsRequest(ids): DeleteGroupsRequest,
+) -> DeleteGroupsResponse {
+    let mut deleted = Vec::new();
+    for group_id in ids {
+        let outcome = counted(client, ApiKey::DeleteGroups, delete(client, &group_id).await);
+        deleted.push((group_id, outcome));
+        consume_budget().await;
+    }
+    DeleteGroupsResponse(deleted)
+}
+
+async fn delete(client: &Client, group_id: &str) -> Result<(), ErrorCode> {
+    let (term, all) = (term_of(client, group_id)?, [Key::of_group(group_id)]);
+    rights::check_group(client, &term, group_id)?;
+    let deleted = term.delete(group_id, &all, |group, _| {
+        (!group.has_members())
+            .then_some(())
+            .ok_or(ErrorCode::NonEmptyGroup)
+    });
+    deleted.await
+}

@@ -1,0 +1,152 @@
+//! OffsetCommit, OffsetFetch and OffsetDelete.
+
+use std::collections::BTreeSet;
+
+use felix_kafka::{
+    ApiKey, ErrorCode,
+    groups::{MAX_METADATA_BYTES, stored::Key},
+    messages::{
+        by_topic::{self, ByTopic},
+        offset_commit::{OffsetCommitRequest, OffsetCommitResponse},
+        offset_delete::{OffsetDeleteRequest, OffsetDeleteResponse},
+        offset_fetch::{OffsetFetchRequest, OffsetFetchResponse},
+    },
+};
+
+use super::{counted, rights, term_of};
+use crate::kafka::client::Client;
+
+/// Refuses the partitions that the client has no right to, or that do not exist.
+fn check_partitions<T>(client: &Client, topics: &ByTopic<T>) -> ByTopic<Result<(), ErrorCode>> {
+    let catalogue = client.context.clients.catalogue.current();
+    let mut checked = by_topic::map(topics, |_, _, _| Ok(()));
+    for topic in &mut checked {
+        let is_allowed = rights::check_topic(client, &topic.name);
+        let stream = catalogue
+            .streams()
+            .get(&topic.name)
+            .filter(|_| !topic.name.starts_with('_'));
+        let count = stream.map_or(0, |entry| entry.spec.shards.into());
+        for (index, outcome) in &mut topic.partitions {
+            let exists = (0..count).contains(index).then_some(());
+            let exists = exists.ok_or(ErrorCode::UnknownTopicOrPartition);
+            *outcome = is_allowed.and(exists);
+        }
+    }
+    checked
+}
+
+/// Stores all offsets that are valid, or none.
+pub(in crate::kafka) async fn offset_commit(
+    client: &Client,
+    request: OffsetCommitRequest,
+) -> OffsetCommitResponse {
+    let OffsetCommitRequest { membership, topics } = request;
+    let (mut outcomes, mut offsets) = (check_partitions(client, &topics), Vec::new());
+    for (topic, outcomes) in topics.into_iter().zip(&mut outcomes) {
+        for ((index, committed), (_, outcome)) in topic.partitions.into_iter().zip(&mut outcomes.partitions) {
+            if outcome.is_ok() && committed.metadata.len() > MAX_METADATA_BYTES {
+                *outcome = Err(ErrorCode::OffsetMetadataTooLarge);
+            }
+            offsets.extend(outcome.is_ok().then(|| (topic.name.clone(), index, committed)));
+        }
+    }
+    let stored = match term_of(client, &membership.group_id) {
+        Ok(term) if !offsets.is_empty() => term.commit(&membership, &offsets).await,
+        found => found.map(drop),
+    };
+    let outcome =
+        |_: &str, _, checked: &Result<(), _>| counted(client, ApiKey::OffsetCommit, checked.and(stored));
+    OffsetCommitResponse(by_topic::map(&outcomes, outcome))
+}
+
+pub(in crate::kafka) async fn offset_fetch(
+    client: &Client,
+    mut request: OffsetFetchRequest,
+) -> OffsetFetchResponse {
+    // A partition that is repeated must not multiply the response.
+    let mut seen = BTreeSet::new();
+    for topic in request.topics.iter_mut().flatten() {
+        let name = &topic.name;
+        topic
+            .partitions
+            .retain(|(index, ())| name.len() > u8::MAX.into() || seen.insert((name.clone(), *index)));
+    }
+    let fetched = counted(client, ApiKey::OffsetFetch, fetch(client, &request).await);
+    fetched.unwrap_or_else(|error| OffsetFetchResponse::refused(&request, error))
+}
+
+async fn fetch(client: &Client, request: &OffsetFetchRequest) -> Result<OffsetFetchResponse, ErrorCode> {
+    let (term, group_id) = (term_of(client, &request.group_id)?, &request.group_id);
+    // The response may have megabytes, and counts like a read of the log until it is sent.
+    client
+        .context
+        .clients
+        .subscription_context
+        .disk_reads
+        .wait_for_capacity()
+        .await;
+    let topics = if let Some(topics) = &request.topics {
+        by_topic::map(
+            &check_partitions(client, topics),
+            |topic, index, checked| match checked {
+                // This broker's catalogue may lack a new stream, whose offsets the table has already.
+                Ok(()) | Err(ErrorCode::UnknownTopicOrPartition) => term.offset(group_id, topic, index),
+                Err(error) => Err(*error),
+            },
+        )
+    } else {
+        let offsets = term.offsets(&Key::of_group(group_id))?.into_iter();
+        let mut topics =
+            by_topic::collect(offsets.map(|(topic, index, offset)| (topic, index, Ok(Some(offset)))));
+        topics.retain(|topic| rights::may_subscribe(client, &topic.name));
+        topics
+    };
+    term.confirm().await?;
+    Ok(OffsetFetchResponse {
+        error: ErrorCode::None,
+        topics,
+    })
+}
+
+pub(in crate::kafka) async fn offset_delete(
+    client: &Client,
+    request: OffsetDeleteRequest,
+) -> OffsetDeleteResponse {
+    OffsetDeleteResponse(counted(
+        client,
+        ApiKey::OffsetDelete,
+        delete(client, &request).await,
+    ))
+}
+
+async fn delete(
+    client: &Client,
+    request: &OffsetDeleteRequest,
+) -> Result<ByTopic<Result<(), ErrorCode>>, ErrorCode> {
+    let (term, group_id) = (term_of(client, &request.group_id)?, &request.group_id);
+    let (checked, mut keys) = (check_partitions(client, &request.topics), Vec::new());
+    let mut deleted_from = BTreeSet::new();
+    let outcomes = term.with_groups(|groups, _| {
+        let subscribed = groups
+            .get(group_id)
+            .map(|group| group.topics())
+            .unwrap_or_default();
+        by_topic::map(&checked, |topic, index, checked| {
+            (*checked)?;
+            if subscribed.contains(topic) {
+                return Err(ErrorCode::GroupSubscribedToTopic);
+            }
+            keys.push(Key::of_partition(group_id, topic, index));
+            deleted_from.insert(topic.to_owned());
+            Ok(())
+        })
+    })?;
+    let deleted = term.delete(group_id, &keys, |group, _| {
+        // A member may have joined meanwhile.
+        let is_used =
+            group.has_opaque_members() || group.topics().iter().any(|topic| deleted_from.contains(*topic));
+        (!is_used).then_some(()).ok_or(ErrorCode::NonEmptyGroup)
+    });
+    deleted.await.map(|()| outcomes)
+}

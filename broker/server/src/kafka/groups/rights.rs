@@ -1,0 +1,123 @@
+//! Who may use a group. Rules name streams and not groups, so a group needs the right to subscribe to the streams that it reads.
+
+use std::collections::BTreeSet;
+
+use felix_access::Mode;
+use felix_kafka::{
+    ErrorCode,
+    groups::{stored::Key, subscribed_topics},
+    messages::{join_group::JoinGroupRequest, member::Membership},
+};
+use felix_wire::StreamName;
+
+use crate::{
+    auth::policy::Action,
+    kafka::{client::Client, coordinator::Term},
+};
+
+/// In the other modes everybody is let in, and the audit log learns of a missing right from the client's fetches.
+fn are_enforced(client: &Client) -> bool {
+    client.context.clients.catalogue.current().mode() == Mode::Token
+}
+
+/// Whether a client may subscribe to a topic. Nothing is logged, so this suits the filtering of lists.
+pub(super) fn may_subscribe(client: &Client, topic: &str) -> bool {
+    !are_enforced(client)
+        || StreamName::new(topic).is_ok_and(|name| client.session.may(&name, Action::Subscribe))
+}
+
+/// The same with a line in the audit log. A name that no stream can have needs no right.
+pub(super) fn check_topic(client: &Client, topic: &str) -> Result<(), ErrorCode> {
+    let name = StreamName::new(topic).ok().filter(|_| are_enforced(client));
+    let checked = name.map_or(Ok(()), |name| client.session.check(&name, Action::Subscribe));
+    checked.map_err(|_| ErrorCode::TopicAuthorizationFailed)
+}
+
+/// Refuses a client that may subscribe to no stream at all.
+pub(super) fn check_any(client: &Client) -> Result<(), ErrorCode> {
+    let catalogue = client.context.clients.catalogue.current();
+    let may = !are_enforced(client)
+        || catalogue
+            .streams()
+            .keys()
+            .any(|topic| may_subscribe(client, topic));
+    may.then_some(()).ok_or(ErrorCode::GroupAuthorizationFailed)
+}
+
+/// A new member may become the leader and assign all partitions, so it needs the rights of the other members too.
+pub(super) fn check_join(client: &Client, term: &Term, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
+    if !are_enforced(client) {
+        return Ok(());
+    }
+    let topics = subscribed_topics(&request.protocol_type, &request.protocols);
+    check_all(client, &topics)?;
+    if !topics.iter().any(|topic| may_subscribe(client, topic)) {
+        check_any(client)?;
+    }
+    check_members(client, term, &request.group_id)
+}
+
+/// Checks the topics of one member.
+pub(super) fn check_member(client: &Client, term: &Term, membership: &Membership) -> Result<(), ErrorCode> {
+    let member_id = Some(membership.member.member_id.as_str());
+    check_all(
+        client,
+        &subscribed(client, term, &membership.group_id, member_id)?,
+    )
+}
+
+/// Checks the topics of all members.
+pub(super) fn check_members(client: &Client, term: &Term, group_id: &str) -> Result<(), ErrorCode> {
+    check_all(client, &subscribed(client, term, group_id, None)?)
+}
+
+/// Checks the topics of all members and of all committed offsets.
+pub(super) fn check_group(client: &Client, term: &Term, group_id: &str) -> Result<(), ErrorCode> {
+    check_all(client, &guarded_topics(client, term, group_id)?)
+}
+
+/// The topics whose rights [`check_group`] asks for.
+pub(super) fn guarded_topics(
+    client: &Client,
+    term: &Term,
+    group_id: &str,
+) -> Result<BTreeSet<String>, ErrorCode> {
+    let mut topics = subscribed(client, term, group_id, None)?;
+    if are_enforced(client) {
+        topics.extend(
+            term.offsets(&Key::of_group(group_id))?
+                .into_iter()
+                .map(|(topic, ..)| topic),
+        );
+    }
+    Ok(topics)
+}
+
+/// The topics of one member, or of all. A deleted stream is left out: its rules are gone, and would lock everybody out.
+fn subscribed(
+    client: &Client,
+    term: &Term,
+    group_id: &str,
+    member_id: Option<&str>,
+) -> Result<BTreeSet<String>, ErrorCode> {
+    if !are_enforced(client) {
+        return Ok(BTreeSet::new());
+    }
+    let catalogue = client.context.clients.catalogue.current();
+    term.with_groups(|groups, _| {
+        let topics = groups.get(group_id).map(|group| match member_id {
+            Some(member_id) => group.topics_of(member_id).collect(),
+            None => group.topics(),
+        });
+        let existing = topics
+            .into_iter()
+            .flatten()
+            .filter(|topic| catalogue.streams().contains_key(*topic));
+        existing.map(str::to_owned).collect()
+    })
+}
+
+fn check_all(client: &Client, topics: &BTreeSet<String>) -> Result<(), ErrorCode> {
+    let checked = topics.iter().try_for_each(|topic| check_topic(client, topic));
+    checked.map_err(|_| ErrorCode::GroupAuthorizationFailed)
+}

@@ -1,0 +1,186 @@
+//! CreateTopics and DeleteTopics. No rule gives the right to them, so they work only in an open cluster that allows them.
+
+use felix_access::Mode;
+use felix_catalogue::{
+    Catalogue, ChangeError, MAX_AGE_SECONDS, Partitioner, PutStream, REPLICATION_FACTOR, RetentionSpec,
+    StreamClass, StreamSpec,
+};
+use felix_kafka::{
+    ApiKey, ErrorCode, Refusal,
+    messages::{
+        create_topics::{CreateTopicsRequest, CreateTopicsResponse, NewTopic},
+        delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse},
+    },
+};
+use felix_wire::Incarnation;
+
+use super::client::{Client, stream_name};
+use crate::{auth::policy::Action, cluster::upgrade_gate::Feature, shards::catalogue::CatalogueError};
+
+/// The owner of the streams that Kafka's clients create. They cannot delete those of other owners.
+const OWNER: &str = "kafka";
+const NOT_MANAGED: &str = "Kafka's clients may not create or delete topics here; use a FelixStream or `felix streams`, or set kafka_manage_topics in a cluster without tokens";
+
+pub(super) fn are_managed(client: &Client) -> bool {
+    client.context.manages_topics && client.context.clients.catalogue.current().mode() == Mode::None
+}
+
+pub(super) async fn create_topics(client: &Client, request: CreateTopicsRequest) -> CreateTopicsResponse {
+    let mut created = Vec::new();
+    for topic in request.topics {
+        let outcome = create(client, &topic, request.validate_only).await;
+        let outcome =
+            outcome.inspect_err(|refusal| client.context.count_error(ApiKey::CreateTopics, refusal.code));
+        created.push((topic.name, outcome));
+        tokio::task::consume_budget().await;
+    }
+    CreateTopicsResponse(created)
+}
+
+async fn create(client: &Client, topic: &NewTopic, validate_only: bool) -> Result<(), Refusal> {
+    let (clients, name) = (&client.context.clients, stream_name(&topic.name)?);
+    let exists = || {
+        Refusal::new(
+            ErrorCode::TopicAlreadyExists,
+            format!("Topic '{name}' already exists."),
+        )
+    };
+    // Many programs make sure of their topic at each start, and go on after this error.
+    let catalogue = clients.catalogue.current();
+    if catalogue.streams().contains_key(name.as_str()) && client.session.may(&name, Action::Metadata) {
+        return Err(exists());
+    }
+    if !are_managed(client) {
+        return Err(Refusal::new(ErrorCode::PolicyViolation, NOT_MANAGED));
+    }
+    let staying = catalogue.members().values().filter(|member| !member.draining);
+    let spec = spec_of(topic, staying.count())?;
+    if validate_only {
+        return spec
+            .check()
+            .map_err(|error| refusal(ChangeError::Invalid(error).into()));
+    }
+    let gate = &clients.subscription_context.upgrade_gate;
+    let finalized = gate.finalize_upgrade(Feature::Kafka).await;
+    finalized.map_err(|error| Refusal::new(ErrorCode::PolicyViolation, error.message))?;
+    let away = clients
+        .cluster
+        .as_ref()
+        .map(|cluster| cluster.without_heartbeat());
+    let incarnation = Incarnation(rand::random()).to_string();
+    let put_if_new = |next: &mut Catalogue| {
+        let put = PutStream {
+            name: name.as_str(),
+            owner: OWNER,
+            expected_version: None,
+            spec: spec.clone(),
+            incarnation: &incarnation,
+            now_ms: clients.clock.now().0 / 1_000_000,
+        };
+        let is_new = !next.streams().contains_key(name.as_str());
+        is_new
+            .then(|| next.put_stream_avoiding(put, away.as_deref().unwrap_or_default()))
+            .transpose()
+    };
+    let (outcome, _) = clients.catalogue.change(put_if_new).await.map_err(refusal)?;
+    outcome.map(drop).ok_or_else(exists)
+}
+
+/// The stream for a topic in a cluster with this number of brokers. A setting that Felix would not keep is refused.
+fn spec_of(topic: &NewTopic, brokers: usize) -> Result<StreamSpec, Refusal> {
+    if topic.has_assignments {
+        return Err(Refusal::new(
+            ErrorCode::InvalidRequest,
+            "Felix places partitions itself; give only their number",
+        ));
+    }
+    let class = match (topic.replication_factor, brokers >= REPLICATION_FACTOR) {
+        (-1 | 3, true) => StreamClass::Quorum,
+        (-1, false) | (1, _) => StreamClass::Durable,
+        _ => {
+            let message = "the replication factor is 1 for a durable stream, or with three brokers 3 for a quorum stream";
+            return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message));
+        }
+    };
+    let mut retention = RetentionSpec::default();
+    for (key, value) in &topic.configs {
+        let Some(value) = value else { continue };
+        match (key.as_str(), value.as_str(), value.parse::<u64>()) {
+            ("retention.ms", "-1", _) => retention.age_seconds = Some(MAX_AGE_SECONDS),
+            ("retention.ms", _, Ok(millis)) => retention.age_seconds = Some(millis.div_ceil(1000)),
+            ("retention.bytes", _, Ok(bytes)) => retention.bytes = Some(bytes),
+            ("retention.bytes", "-1", _) | ("cleanup.policy", "delete", _) => {}
+            _ => {
+                let message = format!(
+                    "{key}={value} is not supported; a topic takes retention.ms, retention.bytes and cleanup.policy=delete"
+                );
+                return Err(Refusal::new(ErrorCode::InvalidConfig, message));
+            }
+        }
+    }
+    Ok(StreamSpec {
+        class,
+        shards: match topic.partitions {
+            -1 => 1,
+            partitions => partitions.clamp(0, u16::MAX.into()) as u16,
+        },
+        partitioner: Partitioner::Kafka,
+        retention: (retention != RetentionSpec::default()).then_some(retention),
+        ..StreamSpec::default()
+    })
+}
+
+pub(super) async fn delete_topics(client: &Client, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+    let mut deleted = Vec::new();
+    for topic in request.0 {
+        let outcome = delete(client, &topic).await.map_err(|refusal| {
+            client.context.count_error(ApiKey::DeleteTopics, refusal.code);
+            // The response has no place for the message.
+            let topic = felix_access::printable(&topic);
+            client.context.warn(
+                "topics",
+                format_args!("the topic {topic} is not deleted: {}", refusal.message),
+            );
+            refusal.code
+        });
+        deleted.push((topic, outcome));
+        tokio::task::consume_budget().await;
+    }
+    DeleteTopicsResponse(deleted)
+}
+
+async fn delete(client: &Client, topic: &str) -> Result<(), Refusal> {
+    let name = stream_name(topic)?;
+    if !are_managed(client) {
+        return Err(Refusal::new(ErrorCode::TopicDeletionDisabled, NOT_MANAGED));
+    }
+    let deleted = client.context.clients.catalogue.change(|next| {
+        // A stream without an owner was kept on purpose when its FelixStream was deleted.
+        let is_kept = next
+            .streams()
+            .get(name.as_str())
+            .is_some_and(|entry| entry.owner.is_none());
+        if is_kept {
+            return Err(ChangeError::OwnedByAnother {
+                owner: "nobody".to_owned(),
+            });
+        }
+        next.delete_stream(name.as_str(), OWNER, None)
+    });
+    deleted.await.map(drop).map_err(refusal)
+}
+
+fn refusal(error: CatalogueError) -> Refusal {
+    let code = match &error {
+        CatalogueError::Change(ChangeError::Invalid(invalid)) => match invalid.field {
+            "spec.shards" => ErrorCode::InvalidPartitions,
+            "spec.class" => ErrorCode::InvalidReplicationFactor,
+            _ => ErrorCode::InvalidConfig,
+        },
+        CatalogueError::Change(ChangeError::NotFound) => ErrorCode::UnknownTopicOrPartition,
+        CatalogueError::Change(ChangeError::OwnedByAnother { .. }) => ErrorCode::TopicDeletionDisabled,
+        CatalogueError::Change(_) => ErrorCode::PolicyViolation,
+        CatalogueError::Store(_) | CatalogueError::Logs(_) => ErrorCode::RequestTimedOut,
+    };
+    Refusal::new(code, error.to_string())
+}
