@@ -3,7 +3,10 @@
 mod access;
 mod bad_clients;
 pub(crate) mod client;
+mod consoles;
+mod groups;
 mod keys;
+pub(crate) mod member;
 mod offsets;
 mod producers;
 mod records;

@@ -18,6 +18,7 @@ mod group_faults;
 mod groups;
 mod growing;
 mod kafka;
+mod kafka_groups;
 mod key_filters;
 mod leaders;
 mod lost_durable_shards;

@@ -86,7 +86,7 @@ pub(crate) async fn set_rules(broker: &EmbeddedBroker, rules: &[Value]) {
     put_stream(broker, with(spec, "access", rules)).await;
 }
 
-fn api(broker: &EmbeddedBroker) -> Api {
+pub(crate) fn api(broker: &EmbeddedBroker) -> Api {
     Api {
         address: broker.admin_addr(),
         ca_pem: broker.ca_pem().to_vec(),

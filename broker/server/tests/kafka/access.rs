@@ -16,7 +16,7 @@ use crate::{
     support::until_metric,
 };
 
-async fn closed_broker() -> EmbeddedBroker {
+pub(super) async fn closed_broker() -> EmbeddedBroker {
     let broker = start(|config| config.settings.kafka_bind = Some(([127, 0, 0, 1], 0).into())).await;
     set_document(&broker, document("token")).await;
     put_stream(
@@ -49,7 +49,7 @@ async fn authenticate(kafka: &mut Kafka, mechanism: &'static str, token: &str) -
     outcome(response.error_code, response.session_lifetime_ms)
 }
 
-async fn client_as(broker: &EmbeddedBroker, account: &str) -> Kafka {
+pub(super) async fn client_as(broker: &EmbeddedBroker, account: &str) -> Kafka {
     let mut kafka = Kafka::with_tls(broker).await;
     authenticate(&mut kafka, "OAUTHBEARER", &token(account))
         .await

@@ -1,0 +1,232 @@
+//! Kafka's groups keep their commits and members through kills, pauses, and the growth from one broker to three.
+
+use std::{cell::Cell, fs, path::Path};
+
+use hyper::Method;
+use kafka_protocol::ResponseError;
+use rustix::process::Signal;
+use serde_json::json;
+
+use super::{
+    released_volumes::copy_stored_volume,
+    site::{Site, Syncs, until},
+};
+use crate::{
+    kafka::{
+        client::{Kafka, batch},
+        member::Member,
+    },
+    support::{STREAM, metric},
+};
+
+const KAFKA_PORT: u16 = 15_002;
+const HOME: &str = "__kafka_groups";
+
+async fn start(site: &mut Site, number: u8) {
+    site.flags.insert("kafka-plaintext", "true".to_owned());
+    site.flags
+        .insert("kafka-bind", site.address(number, KAFKA_PORT).to_string());
+    site.start(number).await;
+}
+
+/// Starts broker 0 without peers.
+async fn start_alone(site: &mut Site, more: &[&str]) {
+    let bind = format!("--kafka-bind={}", site.address(0, KAFKA_PORT));
+    site.start_with(0, &[&[bind.as_str(), "--kafka-plaintext=true"], more].concat())
+        .await;
+}
+
+async fn member_at(site: &Site, number: u8) -> Member {
+    Member::new(Kafka::connect(site.address(number, KAFKA_PORT)).await, "billing")
+}
+
+/// Connects a member to the coordinator that a broker names, and returns the first offset that any coordinator tells it.
+async fn resume(site: &Site, number: u8, member: &mut Member) -> i64 {
+    let mut seed = member_at(site, number).await;
+    let attempt = async || {
+        let address = seed.coordinator().await.ok()?.parse().unwrap();
+        // The broker may still name a coordinator that was killed.
+        tokio::net::TcpStream::connect(address).await.ok()?;
+        member.kafka = Kafka::connect(address).await;
+        member.committed().await.ok()
+    };
+    until(attempt, Option::is_some).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_commit_is_answered_when_it_is_synced_and_survives_a_kill() {
+    let mut site = Site::new().with_faulty_disks();
+    site.set_syncs(0, Syncs::Normal);
+    start_alone(&mut site, &[]).await;
+    // The offsets of a memory stream outlive its incarnations.
+    site.put_stream(0, STREAM, json!({})).await;
+    let mut member = member_at(&site, 0).await;
+    resume(&site, 0, &mut member).await;
+    member.enter().await.unwrap();
+    site.set_syncs(0, Syncs::Hang);
+    assert_eq!(
+        member.commit(1).await,
+        Err(ResponseError::CoordinatorNotAvailable)
+    );
+    site.set_syncs(0, Syncs::Normal);
+    until(async || member.commit(2).await, Result::is_ok)
+        .await
+        .unwrap();
+    site.kill(0).await;
+    start_alone(&mut site, &[]).await;
+    assert_eq!(resume(&site, 0, &mut member).await, 2);
+    assert_eq!(member.heartbeat().await, Ok(()));
+}
+
+/// Commits rising offsets until the quorum stream has its preferred leader. No coordinator may tell an older one.
+async fn commit_while_the_groups_are_copied(site: &Site, member: &mut Member) {
+    let (mut acknowledged, has_grown) = (0, Cell::new(false));
+    let commits = async {
+        while !has_grown.get() {
+            assert!((acknowledged..=acknowledged + 1).contains(&resume(site, 0, member).await));
+            while !has_grown.get() && member.commit(acknowledged + 1).await.is_ok() {
+                acknowledged += 1;
+            }
+        }
+    };
+    let growth = async {
+        site.until_healthy().await;
+        site.stable_leaders(HOME).await;
+        until(
+            async || {
+                site.call(0, Method::GET, "streams/__kafka_groups_durable")
+                    .await
+                    .0
+            },
+            |status| *status == 404,
+        )
+        .await;
+        has_grown.set(true);
+    };
+    tokio::join!(commits, growth);
+    assert!(resume(site, 0, member).await >= acknowledged);
+}
+
+#[tokio::test]
+async fn a_group_goes_on_while_one_broker_grows_to_three_and_its_coordinators_fail() {
+    let mut site = Site::new();
+    start_alone(&mut site, &["--cluster-id=test"]).await;
+    site.put_stream(0, STREAM, json!({"class": "durable"})).await;
+    let (mut member, mut idle) = (member_at(&site, 0).await, member_at(&site, 0).await);
+    resume(&site, 0, &mut member).await;
+    member.enter().await.unwrap();
+    member.commit(0).await.unwrap();
+    member.kafka.produce(&batch(0..10, 8)).await.unwrap();
+    // These take more than one page of the copy.
+    idle.metadata = "m".repeat(4096).into();
+    for number in 0..100 {
+        idle.group.0 = format!("idle-{number}").into();
+        idle.commit(4).await.unwrap();
+    }
+    site.stop(0).await;
+    for number in 0..3 {
+        start(&mut site, number).await;
+    }
+    assert_eq!(site.call(0, Method::POST, "cluster/found").await.0, 200);
+    site.until_view(0, |view| view["state"] == "serving").await;
+
+    commit_while_the_groups_are_copied(&site, &mut member).await;
+    assert_eq!(member.commit(3).await, Ok(()), "it is still a member");
+
+    let first = site.stable_leaders(HOME).await[0];
+    let other = (first + 1) % 3;
+    let series = r#"felix_group_lag_records{stream="orders",group="kafka:billing"}"#;
+    until(
+        async || metric(&site[first].metrics_text().await, series),
+        |lag| *lag == Some(7),
+    )
+    .await;
+    let groups = site
+        .change(other, Method::GET, "streams/orders/groups", None)
+        .await
+        .1;
+    assert_eq!(groups["groups"].as_array().unwrap().len(), 101);
+    assert_eq!(groups["groups"][0]["lag"], 7);
+    let path = "streams/orders/groups/kafka:idle-0/reset";
+    assert_eq!(
+        site.change(other, Method::POST, path, Some(json!({"to": "latest"})))
+            .await
+            .0,
+        204
+    );
+    assert_eq!(
+        member_at(&site, other).await.committed().await,
+        Err(ResponseError::NotCoordinator)
+    );
+
+    site.kill(first).await;
+    assert_eq!(resume(&site, other, &mut member).await, 3);
+    assert_eq!(member.heartbeat().await, Ok(()));
+    assert_eq!(resume(&site, other, &mut idle).await, 4);
+    (idle.group.0, idle.metadata) = ("idle-0".into(), "".into());
+    assert_eq!(idle.committed().await, Ok(10));
+}
+
+#[tokio::test]
+async fn a_coordinator_that_was_paused_tells_no_old_offset() {
+    let mut site = Site::new();
+    for number in 0..3 {
+        start(&mut site, number).await;
+    }
+    assert_eq!(site.call(0, Method::POST, "cluster/found").await.0, 200);
+    site.until_healthy().await;
+    site.put_stream(0, STREAM, json!({"class": "quorum"})).await;
+    let mut stale = member_at(&site, 0).await;
+    resume(&site, 0, &mut stale).await;
+    let first = site.stable_leaders(HOME).await[0];
+    resume(&site, first, &mut stale).await;
+    stale.commit(1).await.unwrap();
+
+    site.signal(first, Signal::STOP);
+    let (other, paused) = ((first + 1) % 3, site.address(first, KAFKA_PORT).to_string());
+    let mut fresh = member_at(&site, other).await;
+    until(
+        async || fresh.coordinator().await,
+        |found| found.as_ref().is_ok_and(|found| *found != paused),
+    )
+    .await
+    .unwrap();
+    assert_eq!(resume(&site, other, &mut fresh).await, 1);
+    fresh.commit(2).await.unwrap();
+    // The request is in the socket when the broker goes on.
+    let (told, ()) = tokio::join!(biased; stale.committed(), async { site.signal(first, Signal::CONT) });
+    assert!(told.is_err() || told == Ok(2), "{told:?}");
+}
+
+#[tokio::test]
+async fn groups_wait_while_formats_are_held() {
+    let mut site = Site::new();
+    start_alone(&mut site, &["--hold-formats-at=0.3"]).await;
+    let found = member_at(&site, 0).await.coordinator().await;
+    assert_eq!(found, Err(ResponseError::CoordinatorNotAvailable));
+    assert_eq!(site.get(0, "streams").await["streams"], json!([]));
+}
+
+/// In the sample, the group `billing` has one static member, and has committed offset 3 of the memory stream `orders`. The group `gone` was deleted.
+#[tokio::test]
+async fn the_first_format_opens_from_its_state_file_and_from_its_batches() {
+    for has_state_file in [true, false] {
+        let mut site = Site::new();
+        let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/kafka-groups-1");
+        copy_stored_volume(&sample, &site.volume(0));
+        for folder in fs::read_dir(site.volume(0).join("logs"))
+            .unwrap()
+            .filter(|_| !has_state_file)
+        {
+            fs::remove_file(folder.unwrap().path().join("state")).ok();
+        }
+        start_alone(&mut site, &[]).await;
+        let mut member = member_at(&site, 0).await;
+        assert_eq!(resume(&site, 0, &mut member).await, 3);
+        let group = member.describe().await.unwrap();
+        assert_eq!(group.group_state.as_str(), "Stable");
+        assert_eq!(group.members[0].group_instance_id.as_deref(), Some("billing-0"));
+        member.group.0 = "gone".into();
+        assert!(!member.is_listed().await);
+    }
+}
