@@ -13,7 +13,11 @@ use tokio::{
     time,
 };
 
-use super::{closed::Closed, context::KafkaContext, produce::PendingProduce};
+use super::{
+    closed::Closed,
+    context::KafkaContext,
+    produce::{PendingProduce, Refusals},
+};
 use crate::base::shutdown::Phase;
 use crate::clients::{
     context::ClientContext,
@@ -41,10 +45,11 @@ pub(super) async fn write_responses(
     mut socket: impl AsyncWrite + Unpin,
     mut queue: mpsc::UnboundedReceiver<Queued<'_>>,
 ) -> Result<(), Closed> {
+    let mut refusals = Refusals::default();
     while let Some((response, _permit)) = queue.recv().await {
         let chunks = match response {
             Response::Ready(chunks) => chunks,
-            Response::Produce(pending) => pending.finish(context).await?,
+            Response::Produce(pending) => pending.finish(context, &mut refusals).await?,
         };
         let written = AtomicU64::new(0);
         tokio::select! {

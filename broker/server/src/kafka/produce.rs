@@ -1,6 +1,7 @@
 //! Produce and InitProducerId. The batches of a request go to their shards at once, and its response waits for their acks.
 
 mod publisher;
+mod refusals;
 
 use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
@@ -28,6 +29,7 @@ use crate::{
 };
 pub(super) use publisher::Publishers;
 use publisher::{Publisher, Sent};
+pub(super) use refusals::Refusals;
 
 /// The bounds of the timeout that a request asks for.
 const TIMEOUT: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(30);
@@ -248,7 +250,11 @@ fn check_partitioner(stream: &Stream) -> Result<(), Refusal> {
 
 impl PendingProduce {
     /// Waits for the acks, and returns the response. With acks=0 that is empty.
-    pub(super) async fn finish(self, context: &KafkaContext) -> Result<Vec<Bytes>, Closed> {
+    pub(super) async fn finish(
+        self,
+        context: &KafkaContext,
+        refusals: &mut Refusals,
+    ) -> Result<Vec<Bytes>, Closed> {
         let (mut topics, mut has_refusal) = (Vec::with_capacity(self.topics.len()), false);
         for Topic {
             name,
@@ -261,6 +267,8 @@ impl PendingProduce {
                     Ok(sent) => (sent.acknowledged(self.deadline).await, sent.log_start_offset()),
                     Err(refusal) => (Err(refusal), -1),
                 };
+                let base_offset =
+                    base_offset.map_err(|refusal| refusals.explain(refusal, self.read_at, Instant::now()));
                 if let Err(refusal) = &base_offset {
                     context.count_error(ApiKey::Produce, refusal.code);
                     has_refusal = true;

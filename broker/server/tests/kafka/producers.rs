@@ -75,6 +75,23 @@ async fn wrong_sequences_and_epochs_get_the_errors_of_kafka() {
 }
 
 #[tokio::test]
+async fn a_batch_behind_a_refused_one_is_only_retried() {
+    let (_broker, mut kafka) = broker_with(json!({})).await;
+    kafka.produce(&idempotent(0, 0..1)).await.unwrap();
+    let mut refused = kafka.produce_request(&idempotent(0, 1..2));
+    refused.topic_data[0].partition_data[0].index = 1;
+    kafka.send(&refused, 8).await;
+    kafka.send_produce(&idempotent(0, 2..3)).await;
+    assert_eq!(
+        kafka.produced().await,
+        Err(ResponseError::UnknownTopicOrPartition)
+    );
+    assert_eq!(kafka.produced().await, Err(ResponseError::NotLeaderOrFollower));
+    kafka.produce(&idempotent(0, 1..3)).await.unwrap();
+    assert_eq!(kafka.read_all().await, [0, 1, 2]);
+}
+
+#[tokio::test]
 async fn a_batch_that_is_too_large_does_not_hold_up_the_next() {
     let (_broker, mut kafka) = broker_with(json!({"class": "durable", "ringBytes": 65536})).await;
     assert_eq!(

@@ -1,0 +1,60 @@
+//! Gives the batches that follow a refused one an error that is only retried.
+//!
+//! They have a gap in their sequence, and librdkafka answers that with a new epoch for all its partitions. It then sends the batches
+//! whose outcome it does not know again, and no shard can tell that they are duplicates.
+
+use std::time::Duration;
+
+use felix_kafka::{ErrorCode, Refusal};
+use tokio::time::Instant;
+
+/// A request that is read within this time after a refusal may have been sent before the client knew of that.
+const IN_FLIGHT: Duration = Duration::from_secs(5);
+
+/// When a connection last had a refusal that clients retry.
+#[derive(Default)]
+pub(in crate::kafka) struct Refusals(Option<Instant>);
+
+impl Refusals {
+    /// Takes the refusals of a connection in their order, and returns what the client is told. A true gap is only told later.
+    pub(super) fn explain(&mut self, refusal: Refusal, read_at: Instant, now: Instant) -> Refusal {
+        let retried = [
+            ErrorCode::KafkaStorageError,
+            ErrorCode::NotLeaderOrFollower,
+            ErrorCode::RequestTimedOut,
+            ErrorCode::UnknownTopicOrPartition,
+        ];
+        if retried.contains(&refusal.code) {
+            self.0 = Some(now);
+        }
+        let is_gap =
+            [ErrorCode::OutOfOrderSequenceNumber, ErrorCode::UnknownProducerId].contains(&refusal.code);
+        if is_gap && self.0.is_some_and(|refused_at| read_at < refused_at + IN_FLIGHT) {
+            return Refusal::new(
+                ErrorCode::NotLeaderOrFollower,
+                "an earlier batch was refused; send that first",
+            );
+        }
+        refusal
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gap_that_lasts_is_told() {
+        let (mut refusals, start) = (Refusals::default(), Instant::now());
+        let mut explain = |code, second| {
+            let now = start + Duration::from_secs(second);
+            refusals.explain(Refusal::new(code, ""), now, now).code
+        };
+        let gap = ErrorCode::OutOfOrderSequenceNumber;
+        assert_eq!(explain(ErrorCode::RequestTimedOut, 0), ErrorCode::RequestTimedOut);
+        assert_eq!(
+            [explain(gap, 4), explain(gap, 6)],
+            [ErrorCode::NotLeaderOrFollower, gap]
+        );
+    }
+}
