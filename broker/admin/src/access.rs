@@ -49,6 +49,19 @@ pub struct Authentication {
     /// Identity providers, whose keys the broker fetches.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub issuers: Vec<Issuer>,
+    /// Users with a password, for Kafka's clients. Brokers before 0.4.0 refuse them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub users: Vec<User>,
+}
+
+/// A user with a password. Rules call it `password:NAME`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct User {
+    /// The user name of SASL PLAIN.
+    pub name: String,
+    /// What `felix hash-password` prints.
+    pub password_hash: String,
 }
 
 /// Whether clients need tokens.

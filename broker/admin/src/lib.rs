@@ -28,7 +28,7 @@ pub use hyper::Method;
 pub use self::{
     access::{
         Authentication, AuthenticationResponse, ClientInfo, ClientList, Issuer, Kubernetes, Mode,
-        PutAuthentication, Right, Rule, Transport,
+        PutAuthentication, Right, Rule, Transport, User,
     },
     broker::{BrokerInfo, Storage, UdpBuffer, UdpBuffers},
     client::{Client, Config},

@@ -41,6 +41,7 @@ pub(super) fn document(
         access: convert::rules(access),
         kubernetes: kubernetes.or_else(|| held.kubernetes.clone()),
         issuers,
+        users: Vec::new(),
     }
 }
 
