@@ -4,6 +4,7 @@ mod authentication;
 mod broker_config;
 mod external;
 mod image;
+mod kafka;
 mod limits;
 mod network;
 mod network_policy;
@@ -23,6 +24,7 @@ pub use self::{
     broker_config::{BrokerConfigSpec, LogFormat, LogLevel},
     external::{ExternalKind, ExternalSpec, ExternalTransport},
     image::{ImageSpec, PullPolicy, SecretReference},
+    kafka::KafkaSpec,
     limits::LimitsSpec,
     network::{ClientServiceSpec, MAX_CA_NAMESPACES, ManagedTls, TlsSpec, UdpBufferSpec},
     network_policy::{
@@ -125,6 +127,13 @@ pub const MAX_CLUSTER_NAME: usize = 40;
         priority = 1
     ),
     printcolumn(
+        name = "Kafka",
+        type_ = "string",
+        json_path = ".status.kafkaAddress",
+        description = "The bootstrap address for Kafka's clients",
+        priority = 1
+    ),
+    printcolumn(
         name = "Image",
         type_ = "string",
         json_path = ".status.image",
@@ -152,6 +161,12 @@ pub const MAX_CLUSTER_NAME: usize = 40;
 #[x_kube(validation = Rule::new(budget_fits_memory()).message("config.memoryBudgetBytes: lower it below resources.limits.memory (1Gi unless set)"))]
 #[x_kube(validation = Rule::new("!has(self.external) || self.authentication.type == 'Token'").message(
     "external: set authentication.type to Token, or remove external; otherwise everybody outside could use every stream"
+))]
+#[x_kube(validation = Rule::new(kafka::needs_open_cluster("plaintext")).message(
+    "kafka.plaintext: remove it, or set authentication.type to None; tokens and passwords are sent only over TLS"
+))]
+#[x_kube(validation = Rule::new(kafka::needs_open_cluster("manageTopics")).message(
+    "kafka.manageTopics: remove it and create topics as FelixStreams, or set authentication.type to None; no rule can allow it"
 ))]
 pub struct FelixClusterSpec {
     /// Number of brokers: 1, or 3 to 9. 0 stops the cluster and keeps its volumes and certificates. Growing from 1
@@ -203,6 +218,9 @@ pub struct FelixClusterSpec {
     /// default memory take about 250 such clients; the number grows with the memory budget.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external: Option<ExternalSpec>,
+    /// Opens port 9092 for Kafka's clients in this Kubernetes; write `kafka: {}`. A change restarts the brokers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kafka: Option<KafkaSpec>,
     /// Where the brokers may run, and benchmarks that have no scheduling of their own. A change restarts the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduling: Option<SchedulingSpec>,

@@ -31,11 +31,11 @@ pub use benchmark::{
 pub use cluster::{
     AuthenticationKind, AuthenticationSpec, AuthenticationStatus, BrokerClaim, BrokerConfigSpec,
     BrokerStatus, BufferStatus, ClientServiceSpec, ExternalKind, ExternalSpec, ExternalTransport,
-    FelixCluster, FelixClusterSpec, FelixClusterStatus, ImageSpec, IssuerSpec, LimitsSpec, LogFormat,
-    LogLevel, MAX_CA_NAMESPACES, MAX_CLUSTER_NAME, ManagedTls, MissingNode, NodeAffinitySpec, NodeOperator,
-    NodeRequirementSpec, NodeSelectorSpec, NodeSelectorTermSpec, PreferredNodesSpec, PullPolicy,
-    ReplaceLostVolumesSpec, SchedulingSpec, SecretReference, SpreadPolicy, SpreadSpec, StorageSpec,
-    TaintEffect, TlsSpec, TolerationOperator, TolerationSpec, UdpBufferSpec, UdpBufferStatus,
+    FelixCluster, FelixClusterSpec, FelixClusterStatus, ImageSpec, IssuerSpec, KafkaSpec, LimitsSpec,
+    LogFormat, LogLevel, MAX_CA_NAMESPACES, MAX_CLUSTER_NAME, ManagedTls, MissingNode, NodeAffinitySpec,
+    NodeOperator, NodeRequirementSpec, NodeSelectorSpec, NodeSelectorTermSpec, PreferredNodesSpec,
+    PullPolicy, ReplaceLostVolumesSpec, SchedulingSpec, SecretReference, SpreadPolicy, SpreadSpec,
+    StorageSpec, TaintEffect, TlsSpec, TolerationOperator, TolerationSpec, UdpBufferSpec, UdpBufferStatus,
 };
 pub use cluster::{
     FsGroupChangePolicy, IpBlockSpec, LabelOperator, LabelRequirementSpec, LabelSelectorSpec,

@@ -98,6 +98,27 @@ fn good_clusters_are_taken() {
 }
 
 #[test]
+fn only_an_open_cluster_has_plaintext_or_manages_topics() {
+    let of = |kind: &str, kafka: Value| {
+        cluster(&with(
+            with(small(), "/kafka", kafka),
+            "/authentication/type",
+            json!(kind),
+        ))
+    };
+    for switch in ["plaintext", "manageTopics"] {
+        check(&of("None", json!({ switch: true }))).unwrap();
+        for kind in ["Audit", "Token"] {
+            check(&of(kind, json!({}))).unwrap();
+            refused(
+                &of(kind, json!({ switch: true })),
+                &format!("kafka.{switch}: remove it"),
+            );
+        }
+    }
+}
+
+#[test]
 fn the_fields_for_strict_clusters_are_checked() {
     let peer = |peer: Value| json!({ "clients": [peer] });
     let expression = |operator: &str| {

@@ -18,7 +18,7 @@ pub struct FelixClusterStatus {
     /// and RetentionFits, with spec.limits LimitsApplied, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, with several
     /// brokers BrokersConnected, ReplicatesOverTcp and Spread, and with quorum streams ShardsReplicated. BudgetApplied appears while a policy
     /// keeps the disruption budget from forbidding evictions. VolumesReplaceable comes with storage.replaceLostVolumes.
-    /// tls.secretName adds CertificateAccepted, tls.caNamespaces CaCopied, and holdFormatsAt FormatsHeld. A marked claim adds Replacing.
+    /// tls.secretName adds CertificateAccepted, tls.caNamespaces CaCopied, kafka KafkaReady, and holdFormatsAt FormatsHeld. A marked claim adds Replacing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 24))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
@@ -69,6 +69,10 @@ pub struct FelixClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512))]
     pub external_address: Option<String>,
+    /// The bootstrap address for Kafka's clients.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 512))]
+    pub kafka_address: Option<String>,
     /// The authentication mode that the brokers report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authentication: Option<AuthenticationStatus>,

@@ -4,6 +4,7 @@ mod authentication;
 mod expiry;
 mod formats;
 mod health;
+mod kafka;
 mod logs;
 mod membership;
 mod own_certificate;
@@ -78,6 +79,7 @@ pub(crate) fn status(
         selector: Some(selector_text(&cluster.names.selector())),
         address: Some(cluster.names.client_address()),
         external_address: state.outcomes.external.address.clone(),
+        kafka_address: cluster.kafka.map(|_| cluster.names.kafka_address()),
         authentication: authentication::column(observed, cluster, state),
         ca_namespaces: ca_copies::namespaces(observed, state.outcomes.ca_copies.as_ref()),
         brokers: state.reports.brokers.clone(),
@@ -105,6 +107,8 @@ fn findings(
     let ready = ready.unwrap_or_else(|| readiness(cluster, state, &health));
     let ready = membership::readiness(ready, connected.as_ref(), observed, cluster);
     let ready = shards::readiness(ready, cluster, state);
+    let kafka = kafka::finding(cluster, state);
+    let ready = kafka::readiness(ready, kafka.as_ref());
     let mut findings = vec![
         with_warning(authentication::readiness(ready, applied.as_ref(), state), &logs),
         shards::progress(
@@ -131,6 +135,7 @@ fn findings(
     findings.extend(replacement::decide(&observed.cluster, cluster, state).map(|decided| decided.finding));
     findings.extend(retention::finding(&observed.cluster, cluster, state));
     findings.extend(applied);
+    findings.extend(kafka);
     findings.extend(limits::finding(&observed.cluster.spec, state));
     let finalized = state
         .reports

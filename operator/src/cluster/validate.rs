@@ -100,6 +100,7 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
         udp_buffers: spec.udp_buffers,
         authentication: spec.authentication.clone(),
         external: spec.external.clone(),
+        kafka: spec.kafka,
         certificate_names: certificate_names(observed, defaults.cluster_domain.as_deref()),
         has_own_certificate: spec.tls.secret_name.is_some(),
         common_labels: spec.common_labels.clone(),

@@ -68,6 +68,8 @@ pub(crate) const BROKER_CONTAINER: &str = "broker";
 pub(crate) const QUIC_PORT: u16 = 5000;
 /// The port for traffic between brokers, both UDP and TCP.
 pub(crate) const PEER_PORT: u16 = 5001;
+/// TCP port for Kafka's clients.
+pub(crate) const KAFKA_PORT: u16 = 9092;
 /// TCP port of /livez, /readyz and /metrics.
 pub(crate) const METRICS_PORT: u16 = 8080;
 /// TCP port of the admin API.
@@ -190,6 +192,11 @@ impl ClusterNames {
     /// Host and port that clients in this Kubernetes connect to.
     pub(crate) fn client_address(&self) -> String {
         format!("{}:{QUIC_PORT}", self.client_host())
+    }
+
+    /// The bootstrap address for Kafka's clients.
+    pub(crate) fn kafka_address(&self) -> String {
+        format!("{}:{KAFKA_PORT}", self.client_host())
     }
 
     /// The labels that select the broker pods. They must never change, because a StatefulSet's selector is immutable. Kubernetes

@@ -5,6 +5,7 @@ mod config;
 mod disruption_budget;
 mod extra_certificate;
 mod identity;
+mod kafka;
 mod metadata;
 mod network_policy;
 mod peers;
@@ -20,6 +21,7 @@ pub(crate) use self::{
     claims::{CLASS_MARK, ClaimTemplate, requested_text},
     disruption_budget::{disruption_budget, evictions_of},
     extra_certificate::has_extra_certificate,
+    kafka::has_kafka,
     network_policy::network_policy,
     peers::{PEER_FLAG, has_peers},
     secrets::ca_copy,

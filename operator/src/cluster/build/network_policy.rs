@@ -20,7 +20,7 @@ use super::metadata::owned;
 use crate::{
     cluster::validated::ValidatedCluster,
     k8s::{
-        names::{ADMIN_PORT, CLUSTER_LABEL, METRICS_PORT, PEER_PORT, QUIC_PORT, string_map},
+        names::{ADMIN_PORT, CLUSTER_LABEL, KAFKA_PORT, METRICS_PORT, PEER_PORT, QUIC_PORT, string_map},
         pods::not_empty,
     },
 };
@@ -60,11 +60,13 @@ pub(crate) fn network_policy(
             .as_ref()
             .map_or_else(|| vec![pods(BTreeMap::new())], listed),
     );
+    let mut client_ports = vec![CLIENTS_UDP, CLIENTS_TCP];
+    client_ports.extend(cluster.kafka.map(|_| ("TCP", KAFKA_PORT)));
     let metrics = [("TCP", METRICS_PORT)];
     let rules = [
         only_from(vec![brokers], &[("UDP", PEER_PORT), ("TCP", PEER_PORT)]),
         only_from(vec![operator, command_line], &[("TCP", ADMIN_PORT)]),
-        only_from(clients, &[CLIENTS_UDP, CLIENTS_TCP]),
+        only_from(clients, &client_ports),
         match &spec.metrics {
             Some(scrapers) => only_from(listed(scrapers), &metrics),
             None => Some(from_everybody(&metrics)),

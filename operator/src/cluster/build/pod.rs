@@ -14,7 +14,7 @@ use k8s_openapi::{
 
 use super::{
     config::{CONFIG_FILE, CONFIG_FOLDER, DATA_FOLDER, digest},
-    extra_certificate,
+    extra_certificate, kafka,
     metadata::with_common,
     peers, spread,
 };
@@ -51,6 +51,7 @@ pub(super) fn template(cluster: &ValidatedCluster, config: &ConfigMap) -> PodTem
         peers::add(&mut pod, cluster);
         spread::add(&mut pod, cluster);
     }
+    kafka::add(&mut pod, cluster);
     PodTemplateSpec {
         metadata: Some(without_mesh_injection(labels, annotations)),
         spec: Some(pod),
@@ -139,11 +140,6 @@ fn container(cluster: &ValidatedCluster) -> Container {
 /// The environment variables. They carry the settings that must not reach pods of an older template, because all pods share one
 /// configuration file.
 fn variables(cluster: &ValidatedCluster) -> Vec<EnvVar> {
-    let variable = |name: &str, value| EnvVar {
-        name: name.to_owned(),
-        value: Some(value),
-        value_from: None,
-    };
     let hold = cluster
         .hold_formats_at
         .iter()
@@ -197,7 +193,15 @@ fn config_volume(cluster: &ValidatedCluster) -> Volume {
     }
 }
 
-fn port(name: &str, protocol: &str, port: u16) -> ContainerPort {
+pub(super) fn variable(name: &str, value: String) -> EnvVar {
+    EnvVar {
+        name: name.to_owned(),
+        value: Some(value),
+        value_from: None,
+    }
+}
+
+pub(super) fn port(name: &str, protocol: &str, port: u16) -> ContainerPort {
     ContainerPort {
         name: Some(name.to_owned()),
         protocol: Some(protocol.to_owned()),

@@ -12,7 +12,8 @@ use super::metadata::{owned, with_common};
 use crate::{
     cluster::validated::ValidatedCluster,
     k8s::names::{
-        ADMIN_PORT, INSTANCE_LABEL, MANAGED_BY_LABEL, METRICS_PORT, PEER_PORT, QUIC_PORT, REQUESTED_CLASS,
+        ADMIN_PORT, INSTANCE_LABEL, KAFKA_PORT, MANAGED_BY_LABEL, METRICS_PORT, PEER_PORT, QUIC_PORT,
+        REQUESTED_CLASS,
     },
 };
 
@@ -24,14 +25,17 @@ pub(super) fn headless(cluster: &ValidatedCluster) -> Service {
             cluster_ip: Some("None".to_owned()),
             publish_not_ready_addresses: Some(true),
             selector: Some(cluster.names.selector()),
-            ports: Some(vec![
-                quic_over_udp(),
-                quic_over_tcp(),
-                port("peer", "UDP", PEER_PORT),
-                tcp_twin("tcp-peer", PEER_PORT),
-                port("metrics", "TCP", METRICS_PORT),
-                port("admin", "TCP", ADMIN_PORT),
-            ]),
+            ports: Some(with_kafka(
+                cluster,
+                vec![
+                    quic_over_udp(),
+                    quic_over_tcp(),
+                    port("peer", "UDP", PEER_PORT),
+                    tcp_twin("tcp-peer", PEER_PORT),
+                    port("metrics", "TCP", METRICS_PORT),
+                    port("admin", "TCP", ADMIN_PORT),
+                ],
+            )),
             ..ServiceSpec::default()
         }),
         status: None,
@@ -52,7 +56,7 @@ pub(super) fn client(cluster: &ValidatedCluster) -> Service {
         spec: Some(ServiceSpec {
             type_: Some("ClusterIP".to_owned()),
             selector: Some(selector_with(cluster, INSTANCE_LABEL)),
-            ports: Some(vec![quic_over_udp(), quic_over_tcp()]),
+            ports: Some(with_kafka(cluster, vec![quic_over_udp(), quic_over_tcp()])),
             ..ServiceSpec::default()
         }),
         status: None,
@@ -103,6 +107,15 @@ fn selector_with(cluster: &ValidatedCluster, label: &str) -> BTreeMap<String, St
     let mut selector = cluster.names.selector();
     selector.extend(cluster.names.labels().remove_entry(label));
     selector
+}
+
+/// Adds the port for Kafka's clients if the spec asks for it. Its target is named, so it leads only to pods that have restarted for it.
+fn with_kafka(cluster: &ValidatedCluster, mut ports: Vec<ServicePort>) -> Vec<ServicePort> {
+    ports.extend(cluster.kafka.map(|_| ServicePort {
+        name: Some("tcp-kafka".to_owned()),
+        ..port("kafka", "TCP", KAFKA_PORT)
+    }));
+    ports
 }
 
 fn quic_over_udp() -> ServicePort {

@@ -8,6 +8,7 @@ mod claims;
 mod external;
 mod growth;
 mod health;
+mod kafka;
 mod limits;
 mod lost_volumes;
 mod maintenance;

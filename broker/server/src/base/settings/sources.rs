@@ -17,12 +17,16 @@ const CONFIG_VARIABLE: &str = "FELIX_CONFIG";
 /// A second variable for `hold_formats_at`. 0.2.0 refuses unknown variables that begin with `FELIX_`, but ignores this one,
 /// so it can be set before an upgrade and stay during a rollback.
 const HOLD_VARIABLE: &str = "HOLD_FELIX_FORMATS_AT";
-/// The variables that 0.2.0 ignores, with their settings. The operator uses them where it cannot know the broker's version.
-const SECOND_VARIABLES: [(&str, &str); 4] = [
+/// The variables that older brokers ignore, with their settings. The operator uses them where it cannot know the broker's version.
+const SECOND_VARIABLES: [(&str, &str); 8] = [
     ("BUSY_POLL_FELIX_US", "busy_poll_us"),
     (HOLD_VARIABLE, "hold_formats_at"),
     ("EXTRA_FELIX_TLS_CERT", "extra_tls_cert"),
     ("EXTRA_FELIX_TLS_KEY", "extra_tls_key"),
+    ("KAFKA_FELIX_ADVERTISED_ADDRESS", "kafka_advertised_address"),
+    ("KAFKA_FELIX_BIND", "kafka_bind"),
+    ("KAFKA_FELIX_MANAGE_TOPICS", "kafka_manage_topics"),
+    ("KAFKA_FELIX_PLAINTEXT", "kafka_plaintext"),
 ];
 const PRINT_CONFIG: &str = "print-config";
 

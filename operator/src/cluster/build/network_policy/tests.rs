@@ -64,7 +64,11 @@ fn is_peer(peer: &NetworkPolicyPeer, sender: &Sender) -> bool {
 fn reached(policy: &NetworkPolicy, sender: &Sender) -> Vec<String> {
     let spec = policy.spec.as_ref().unwrap();
     assert!(selects(spec.pod_selector.as_ref().unwrap(), &broker_labels()));
-    let mut ports = services::headless(&validated()).spec.unwrap().ports.unwrap();
+    let with_kafka = ValidatedCluster {
+        kafka: serde_json::from_value(json!({})).unwrap(),
+        ..validated()
+    };
+    let mut ports = services::headless(&with_kafka).spec.unwrap().ports.unwrap();
     ports.retain(|port| {
         spec.ingress.iter().flatten().any(|rule| {
             // An absent or empty list matches everything.
@@ -208,4 +212,17 @@ fn outside_clients_reach_the_transports_of_the_service_from_its_source_ranges() 
         assert_eq!(reached(&limited, &inside), ports);
         assert_eq!(reached(&limited, &beyond), NOTHING);
     }
+}
+
+#[test]
+fn the_port_for_kafka_is_open_to_the_clients_but_not_to_the_outside() {
+    let policy = policy(json!({
+        "kafka": {}, "networkPolicy": { "metrics": [] }, "external": { "type": "LoadBalancer", "transport": "both" },
+    }));
+    assert_eq!(
+        reached(&policy, &app("ns", "shop")),
+        ["quic", "tcp-quic", "tcp-kafka"]
+    );
+    assert_eq!(reached(&policy, &app("other", "shop")), CLIENT_PORTS);
+    assert_eq!(reached(&policy, &Sender::Address("192.0.2.1")), CLIENT_PORTS);
 }

@@ -11,7 +11,7 @@ mod check;
 use serde::{Deserialize, Serialize};
 use time::{Duration, OffsetDateTime};
 
-pub(crate) use self::check::{Checked, check, expiry};
+pub(crate) use self::check::{Checked, check, expiry, has_host};
 use super::{KeyPairPem, authority::grace_period, key_pair};
 use crate::cluster::{
     build::has_extra_certificate,

@@ -63,6 +63,16 @@ pub(crate) fn expiry(chain: &str) -> Option<OffsetDateTime> {
     Some(leaf.not_after.min(issuer_end.unwrap_or(leaf.not_after)))
 }
 
+/// Whether a broker shows this chain to a client that asks for `host`.
+pub(crate) fn has_host(chain: &str, host: &str) -> bool {
+    let verify = || {
+        let der = CertificateDer::from_pem_slice(chain.as_bytes()).ok()?;
+        let leaf = ParsedCertificate::try_from(&der).ok()?;
+        verify_server_name(&leaf, &ServerName::try_from(host).ok()?).ok()
+    };
+    verify().is_some()
+}
+
 fn check_secret(observed: &Observed, now: OffsetDateTime) -> Result<Checked, Obstacle> {
     let secret = observed.own_certificate.as_ref();
     let secret =
