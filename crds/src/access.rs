@@ -18,7 +18,7 @@ pub struct AccessRule {
         "self.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/([*]|[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?)$')"
     ).message("serviceAccount: write namespace and name, such as shop/checkout, or shop/* for all of that namespace"))]
     pub service_account: Option<String>,
-    /// `ISSUER:USER`, where ISSUER is a name in authentication.issuers of the FelixCluster.
+    /// `ISSUER:USER`, where ISSUER is a name in authentication.issuers of the FelixCluster, or `password` for its users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 256))]
     #[x_kube(validation = Rule::new(ISSUER_AND_NAME).message(

@@ -20,7 +20,9 @@ use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
 pub use self::{
-    authentication::{AuthenticationKind, AuthenticationSpec, AuthenticationStatus, IssuerSpec},
+    authentication::{
+        AuthenticationKind, AuthenticationSpec, AuthenticationStatus, IssuerSpec, PasswordSecret, UserSpec,
+    },
     broker_config::{BrokerConfigSpec, LogFormat, LogLevel},
     external::{ExternalKind, ExternalSpec, ExternalTransport},
     image::{ImageSpec, PullPolicy, SecretReference},

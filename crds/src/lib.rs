@@ -39,8 +39,8 @@ pub use cluster::{
 };
 pub use cluster::{
     FsGroupChangePolicy, IpBlockSpec, LabelOperator, LabelRequirementSpec, LabelSelectorSpec,
-    NetworkPeerSpec, NetworkPolicySpec, PodSecurityContextSpec, SeLinuxOptionsSpec, SeccompKind,
-    SeccompProfileSpec, ServiceAccountSpec,
+    NetworkPeerSpec, NetworkPolicySpec, PasswordSecret, PodSecurityContextSpec, SeLinuxOptionsSpec,
+    SeccompKind, SeccompProfileSpec, ServiceAccountSpec, UserSpec,
 };
 pub use condition::{Condition, ConditionStatus, Finding, MAX_MESSAGE_BYTES, merge};
 pub use duration::{DurationError, DurationText};

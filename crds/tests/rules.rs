@@ -635,6 +635,35 @@ fn bad_access_rules_are_refused_by_field() {
 }
 
 #[test]
+fn users_with_a_password_are_checked() {
+    let user = |name: &str, secret: &str| json!({ "name": name, "passwordSecret": { "name": secret } });
+    let rules = |field: &str, who: &str| json!([{ field: who, "may": ["publish"] }]);
+    let authentication = json!({ "users": [user("beat", "a")], "access": rules("user", "password:beat") });
+    let good = with(small(), "/authentication", authentication);
+    check(&cluster(&good)).unwrap();
+    let issuers = json!([{ "name": "password", "url": "https://example.com", "audience": "felix" }]);
+    for (field, value, message) in [
+        ("users", Value::Null, "access[].user"),
+        ("access", rules("user", "password:beats"), "access[].user"),
+        ("access", rules("group", "password:beat"), "access[].group"),
+        (
+            "users",
+            json!([user("beat", "a"), user("beat", "b")]),
+            "of its own",
+        ),
+        ("users", json!([user("beat", "a"), user("Ann", "b")]), "name: use"),
+        ("users", json!([user("beat", "ns/a")]), "passwordSecret.name"),
+        ("issuers", issuers.clone(), "another name"),
+    ] {
+        let pointer = format!("/authentication/{field}");
+        refused(&cluster(&with(good.clone(), &pointer, value)), message);
+    }
+    // Released versions allow an issuer of this name.
+    let released = with(good, "/authentication/users", Value::Null);
+    check(&cluster(&with(released, "/authentication/issuers", issuers))).unwrap();
+}
+
+#[test]
 fn issuers_and_access_from_outside_are_checked() {
     let issuer = |name: &str, url: &str| json!({ "name": name, "url": url, "audience": "felix" });
     let company = issuer("company", "https://login.example.com/tenant/v2.0/");

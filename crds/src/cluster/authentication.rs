@@ -9,12 +9,16 @@ use crate::access::AccessRule;
 /// Authentication and authorization of clients.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new(issuer_is_known("user")).message(
-    "access[].user: the name before the colon is not in authentication.issuers; correct it, or add that issuer"
+#[x_kube(validation = Rule::new(each_rule("user", &format!("{} || {IS_USER}", issuer_is_known("user")))).message(
+    "access[].user: the name before the colon is not in authentication.issuers, or the one after password: is not in \
+     authentication.users; correct it, or add that issuer or user"
 ))]
-#[x_kube(validation = Rule::new(issuer_is_known("group")).message(
+#[x_kube(validation = Rule::new(each_rule("group", &issuer_is_known("group"))).message(
     "access[].group: the name before the colon is not in authentication.issuers; correct it, or add that issuer"
 ))]
+#[x_kube(validation = Rule::new(
+    "!has(self.users) || size(self.users) == 0 || !has(self.issuers) || self.issuers.all(i, i.name != 'password')"
+).message("issuers: give the issuer `password` another name; in rules, that one stands for authentication.users"))]
 pub struct AuthenticationSpec {
     /// None: everybody who can reach port 5000 may use every stream. Token: a client needs a token, and a rule that allows
     /// what it does. Audit: all clients are admitted, and the broker reports those that Token would refuse.
@@ -31,6 +35,13 @@ pub struct AuthenticationSpec {
         "issuers: give each issuer a name of its own, and another url or audience than the others"
     ))]
     pub issuers: Vec<IssuerSpec>,
+    /// Users with a password, for those of Kafka's clients that cannot read a token.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    #[x_kube(validation = Rule::new("self.all(a, self.exists_one(b, a.name == b.name))").message(
+        "users: give each user a name of its own"
+    ))]
+    pub users: Vec<UserSpec>,
 }
 
 /// The authentication modes.
@@ -93,10 +104,51 @@ pub struct IssuerSpec {
     pub ca_config_map: Option<String>,
 }
 
-/// CEL rule: this field of every access rule begins with the name of an issuer.
+/// A user with a password.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct UserSpec {
+    /// The user name of SASL PLAIN. Access rules call it `password:NAME`.
+    #[schemars(length(max = 63))]
+    #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')").message(
+        "name: use lower-case letters, digits and '-', with a letter or a digit at both ends"
+    ))]
+    pub name: String,
+    /// Where its password is, of 16 to 256 characters. Brokers get only a hash. A change or deletion holds within a minute.
+    pub password_secret: PasswordSecret,
+}
+
+/// The place of a password.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PasswordSecret {
+    /// A Secret of this namespace.
+    #[schemars(length(max = 253))]
+    #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')").message(
+        "passwordSecret.name: write the name of a Secret in the namespace of the FelixCluster"
+    ))]
+    pub name: String,
+    /// The key in that Secret. `password` by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub key: Option<String>,
+}
+
+impl PasswordSecret {
+    /// The key, or its default.
+    pub fn key(&self) -> &str {
+        self.key.as_deref().unwrap_or("password")
+    }
+}
+
+/// CEL expression: the access rule `r` names a user with a password.
+const IS_USER: &str = "(has(self.users) && self.users.exists(u, r.user == 'password:' + u.name))";
+
+/// CEL rule: `condition` holds for each access rule `r` that has this field.
+fn each_rule(field: &str, condition: &str) -> String {
+    format!("!has(self.access) || self.access.all(r, !has(r.{field}) || {condition})")
+}
+
+/// CEL expression: this field of the access rule `r` begins with the name of an issuer.
 fn issuer_is_known(field: &str) -> String {
-    format!(
-        "!has(self.access) || self.access.all(r, !has(r.{field}) || (has(self.issuers) && \
-         self.issuers.exists(i, r.{field}.startsWith(i.name + ':'))))"
-    )
+    format!("(has(self.issuers) && self.issuers.exists(i, r.{field}.startsWith(i.name + ':')))")
 }

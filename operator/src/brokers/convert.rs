@@ -69,6 +69,11 @@ pub(crate) fn rules(rules: Vec<AccessRule>) -> Vec<Rule> {
     rules.into_iter().map(rule).collect()
 }
 
+/// NAME, if the user of an access rule is `password:NAME`.
+pub(crate) fn password_user(user: &str) -> Option<&str> {
+    user.strip_prefix(felix_password::ISSUER)?.strip_prefix(':')
+}
+
 /// The broker's mode for `spec.authentication.type`.
 pub(crate) const fn mode(kind: AuthenticationKind) -> Mode {
     match kind {

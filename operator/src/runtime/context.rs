@@ -5,7 +5,7 @@ use std::{net::IpAddr, time::Duration};
 use kube::{Api, Client, Resource, core::NamespaceResourceScope};
 
 use crate::{
-    brokers::{BrokerBackoff, BrokerCache},
+    brokers::{BrokerBackoff, BrokerCache, PasswordHashes},
     config::{RunArgs, Scope},
     k8s::{events::Events, names::ADMIN_PORT, signing_keys::SigningKeys},
     metrics::Metrics,
@@ -54,6 +54,8 @@ pub(crate) struct Context {
     pub(crate) backoff: BrokerBackoff,
     /// The keys with which the API server signs tokens.
     pub(crate) signing_keys: SigningKeys,
+    /// The hashes of the users' passwords.
+    pub(crate) password_hashes: PasswordHashes,
 }
 
 impl Context {
@@ -79,6 +81,7 @@ impl Context {
             brokers: BrokerCache::default(),
             backoff: BrokerBackoff::default(),
             signing_keys: SigningKeys::default(),
+            password_hashes: PasswordHashes::default(),
             client,
         }
     }

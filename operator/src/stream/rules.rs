@@ -3,18 +3,27 @@
 use felix_admin::Stream;
 use felix_crds::{AuthenticationSpec, FelixStream, Finding};
 
-/// Names the first rule for an issuer that the cluster lacks. The API server cannot check that, since it sees one object at a time.
+use crate::brokers::convert;
+
+/// Names the first rule for an issuer or user that the cluster lacks. The API server cannot check that, since it sees one object at a
+/// time.
 pub(super) fn unknown_issuer(stream: &FelixStream, cluster: &AuthenticationSpec) -> Option<String> {
     stream.spec.access.iter().flatten().enumerate().find_map(|(index, rule)| {
         let issuer = rule.issuer()?;
+        if cluster.issuers.iter().any(|known| known.name == issuer) {
+            return None;
+        }
+        let (kind, name) = match rule.user.as_deref().and_then(convert::password_user) {
+            Some(user) if cluster.users.iter().any(|known| known.name == user) => return None,
+            Some(user) => ("user", user),
+            None => ("issuer", issuer),
+        };
         let field = if rule.user.is_some() { "user" } else { "group" };
-        cluster.issuers.iter().all(|known| known.name != issuer).then(|| {
-            format!(
-                "spec.access[{index}].{field}: FelixCluster {} has no issuer {issuer}, so this rule allows nobody; the other rules \
-                 are applied. Correct the name, or add the issuer to spec.authentication.issuers there",
-                stream.spec.cluster_ref.name
-            )
-        })
+        Some(format!(
+            "spec.access[{index}].{field}: FelixCluster {} has no {kind} {name}, so this rule allows nobody; the other rules are \
+             applied. Correct the name, or add the {kind} to spec.authentication.{kind}s there",
+            stream.spec.cluster_ref.name
+        ))
     })
 }
 

@@ -2,6 +2,7 @@
 //! restart.
 
 mod document;
+mod users;
 
 use std::collections::BTreeMap;
 
@@ -15,9 +16,13 @@ use rustls::{
 };
 
 use self::document::Sources;
+pub(crate) use self::users::NoPassword;
 use super::reports::Reached;
 use crate::{
-    brokers::{api::BrokerApi, convert},
+    brokers::{
+        api::{BrokerApi, BrokerApiError},
+        convert,
+    },
     cluster::validated::ValidatedCluster,
     k8s::{
         names::{ClusterNames, owner_of, stream_name},
@@ -51,6 +56,10 @@ pub(crate) enum Trouble {
     KeysUnreadable { failure: String, refuses_all_pods: bool },
     /// The ConfigMap of the issuer with this index holds no valid CA.
     CaMissing { index: usize, config_map: String },
+    /// The user with this index has no usable password.
+    NoPassword { index: usize, why: NoPassword },
+    /// It has all settings but the users, which it refuses with these words.
+    UsersRefused(String),
     /// A request has failed.
     Failed(String),
 }
@@ -120,19 +129,44 @@ async fn push(
         rules_of_streams(context, &cluster.names, broker).await?
     };
     tracing::info!(cluster = cluster.names.cluster(), ?mode, "putting keys and rules");
-    let request = PutAuthentication {
+    let mut request = PutAuthentication {
         catalogue_version: None,
         spec,
         streams,
     };
-    let response = broker.put_authentication(&request).await?;
-    Ok(Applied {
-        mode: response.spec.mode,
-        trouble,
+    let error = match broker.put_authentication(&request).await {
+        Ok(response) => {
+            let mode = response.spec.mode;
+            return Ok(Applied { mode, trouble });
+        }
+        Err(error) => error,
+    };
+    // The first users wait for the end of an upgrade. New keys and revocations must not wait with them.
+    let has_first_users = held.users.is_empty() && !request.spec.users.is_empty();
+    let refusal = refusal_of_users(&error)
+        .filter(|_| has_first_users)
+        .ok_or(error)?;
+    request.spec = document::without_users(request.spec);
+    if request.spec != held {
+        broker.put_authentication(&request).await?;
+    }
+    let trouble = Some(Trouble::UsersRefused(refusal));
+    Ok(Applied { mode, trouble })
+}
+
+/// The reason, if the broker has refused a request. The host is left out, so that the status stays the same whichever broker is asked.
+fn refusal_of_users(error: &BrokerApiError) -> Option<String> {
+    let BrokerApiError::Rejected { body, .. } = error else {
+        return None;
+    };
+    Some(if error.is_unknown_field("users") {
+        "they need brokers of 0.4.0; set spec.image".to_owned()
+    } else {
+        body.message.clone()
     })
 }
 
-/// Reads keys and CAs, and builds the settings from those that are available.
+/// Reads keys, CAs and passwords, and builds the settings from those that are available.
 async fn wanted(
     context: &Context,
     cluster: &ValidatedCluster,
@@ -152,18 +186,20 @@ async fn wanted(
             missing_ca.get_or_insert(Trouble::CaMissing { index, config_map });
         }
     }
+    let (users, no_password) = users::read(context, cluster, &held.users).await;
     let reading = context.signing_keys.read(&context.client).await;
     let sources = Sources {
         audience: cluster.names.audience(),
         signer: reading.last_good,
         cas,
+        users,
     };
     let document = document::document(mode, spec, sources, held);
     let missing_keys = reading.failure.map(|failure| Trouble::KeysUnreadable {
         failure,
         refuses_all_pods: document::refuses_all_pods(&document),
     });
-    Ok((document, missing_keys.or(missing_ca)))
+    Ok((document, missing_keys.or(missing_ca).or(no_password)))
 }
 
 /// The CA in a ConfigMap, if it is valid. It is checked here, because the broker would refuse all settings for one bad CA.

@@ -21,6 +21,7 @@ mod restarts;
 mod strict;
 mod transport;
 mod unmounted_disks;
+mod users;
 mod zones;
 
 use std::collections::BTreeMap;

@@ -6,7 +6,7 @@ use felix_crds::{AuthenticationKind, AuthenticationStatus, ConditionStatus, Find
 use super::{ClusterState, READY};
 use crate::{
     cluster::{
-        admin::authentication::{Applied, MAX_CA_BYTES, Trouble},
+        admin::authentication::{Applied, MAX_CA_BYTES, NoPassword, Trouble},
         observed::Observed,
         validated::ValidatedCluster,
     },
@@ -134,6 +134,33 @@ fn explain(trouble: &Trouble, names: &ClusterNames) -> (&'static str, String) {
                  holds certificates in PEM, at most {MAX_CA_BYTES} bytes. Until then the issuer keeps its former CA, or is left out"
             ),
         ),
+        Trouble::NoPassword { index, why } => {
+            let (reason, message) = explain_password(why);
+            (reason, format!("spec.authentication.users[{index}].passwordSecret: {message}"))
+        }
+        Trouble::UsersRefused(why) => (
+            "UsersRefused",
+            format!("spec.authentication.users: the brokers have all keys and rules, but no users: {why}"),
+        ),
         Trouble::Failed(error) => ("NotApplied", format!("spec.authentication was not applied: {error}")),
+    }
+}
+
+fn explain_password(why: &NoPassword) -> (&'static str, String) {
+    match why {
+        NoPassword::Missing { secret, key } => (
+            "PasswordMissing",
+            format!(
+                "make a Secret {secret} in this namespace with the key {key}. Until then the user is refused"
+            ),
+        ),
+        NoPassword::Invalid(why) => (
+            "PasswordInvalid",
+            format!("{why}. Until then the user is refused"),
+        ),
+        NoPassword::Unreadable(why) => (
+            "PasswordUnreadable",
+            format!("the user keeps its former password, if it has one: {why}"),
+        ),
     }
 }

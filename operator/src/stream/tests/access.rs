@@ -86,6 +86,23 @@ async fn an_unknown_issuer_is_named_and_holds_up_no_revocation() {
 }
 
 #[tokio::test]
+async fn a_rule_may_name_a_user_with_a_password_that_the_cluster_has() {
+    let lab = lab_of("Token", json!("token")).await;
+    let users = json!([{ "name": "beat", "passwordSecret": { "name": "beat" } }]);
+    lab.edit(
+        CLUSTER,
+        "/spec/authentication",
+        json!({ "type": "Token", "users": users }),
+    );
+    for (user, reason) in [("password:beat", "Serving"), ("password:beats", "Invalid")] {
+        let rules = json!([{ "user": user, "may": ["publish"] }]);
+        assert_eq!(write(&lab, &rules).await, rules);
+        assert_eq!(lab.ready(NAME), reason);
+    }
+    assert!(lab.message(NAME).contains("has no user beats"));
+}
+
+#[tokio::test]
 async fn a_change_that_others_overtake_is_tried_again_at_once() {
     let puts = AtomicUsize::new(0);
     let lab = lab_with(1, move |asked| {

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use felix_admin::{Authentication, Issuer, Kubernetes, Mode};
-use felix_crds::{AuthenticationSpec, IssuerSpec};
+use felix_admin::{Authentication, Issuer, Kubernetes, Mode, User};
+use felix_crds::{AccessRule, AuthenticationSpec, IssuerSpec};
 
 use crate::{brokers::convert, k8s::signing_keys::Signer};
 
@@ -17,6 +17,8 @@ pub(super) struct Sources {
     pub(super) signer: Option<Signer>,
     /// The CAs that could be read, by the name of their ConfigMap.
     pub(super) cas: BTreeMap<String, String>,
+    /// The users whose password is known.
+    pub(super) users: Vec<User>,
 }
 
 /// The settings for the mode `audit` or `token`. What `sources` lacks is kept from `held`, the broker's current settings.
@@ -29,8 +31,12 @@ pub(super) fn document(
     let issuers = spec.issuers.iter();
     let issuers: Vec<Issuer> = issuers.filter_map(|spec| issuer(spec, &sources, held)).collect();
     let is_known = |name: &str| issuers.iter().any(|issuer| issuer.name == name);
+    let is_user = |rule: &AccessRule| {
+        let name = rule.user.as_deref().and_then(convert::password_user);
+        sources.users.iter().any(|user| Some(user.name.as_str()) == name)
+    };
     let mut access = spec.access.clone();
-    access.retain(|rule| rule.issuer().is_none_or(is_known));
+    access.retain(|rule| rule.issuer().is_none_or(is_known) || is_user(rule));
     let kubernetes = sources.signer.map(|Signer { issuer, keys }| Kubernetes {
         issuer,
         audience: sources.audience,
@@ -41,8 +47,16 @@ pub(super) fn document(
         access: convert::rules(access),
         kubernetes: kubernetes.or_else(|| held.kubernetes.clone()),
         issuers,
-        users: Vec::new(),
+        users: sources.users,
     }
+}
+
+/// The same settings for brokers that take no users. Those of 0.3.0 refuse the rules for them too.
+pub(super) fn without_users(mut document: Authentication) -> Authentication {
+    document.users.clear();
+    let rules = &mut document.access;
+    rules.retain(|rule| rule.user.as_deref().and_then(convert::password_user).is_none());
+    document
 }
 
 /// Whether every pod is refused, because there are no keys to check its token with.

@@ -14,15 +14,22 @@ pub(super) struct Served {
     pub(super) broker: FakeBroker,
     /// The body of the last PUT. Null stands for a broker that knows no tokens.
     pub(super) put: Arc<Mutex<Value>>,
+    /// The error with which it responds to a PUT that has users, or rules for them. Null: it takes them.
+    pub(super) refusal_of_users: Arc<Mutex<Value>>,
 }
 
 /// The cluster is open, and has the stream `orders` of the FelixStream `first`.
 pub(super) async fn served() -> Served {
     let put = Arc::new(Mutex::new(json!({ "spec": { "type": "none" } })));
-    let state = put.clone();
+    let refusal_of_users = Arc::<Mutex<Value>>::default();
+    let (state, refusal) = (put.clone(), refusal_of_users.clone());
     let broker = FakeBroker::start(move |asked| {
         let mut put = state.lock().unwrap();
         if asked.method == "PUT" {
+            let refusal = refusal.lock().unwrap().clone();
+            if !refusal.is_null() && asked.body["spec"].to_string().contains("password") {
+                return (409, refusal);
+            }
             *put = asked.body;
         }
         let answer = match asked.path {
@@ -45,7 +52,12 @@ pub(super) async fn served() -> Served {
     lab.api
         .put(DISCOVERY_PATH, json!({ "issuer": "https://api.example.com" }));
     lab.api.put(KEYS_PATH, json!({ "keys": [{ "kid": "one" }] }));
-    Served { lab, broker, put }
+    Served {
+        lab,
+        broker,
+        put,
+        refusal_of_users,
+    }
 }
 
 impl Served {
@@ -56,7 +68,7 @@ impl Served {
         self.lab.settle().await;
     }
 
-    async fn set(&self, authentication: Value) {
+    pub(super) async fn set(&self, authentication: Value) {
         self.write(json!({ "authentication": authentication })).await;
     }
 
@@ -70,7 +82,7 @@ impl Served {
         format!("{:?} {}", column.unwrap(), self.lab.condition("Ready").reason)
     }
 
-    async fn a_minute_later(&self) -> Action {
+    pub(super) async fn a_minute_later(&self) -> Action {
         tokio::time::pause();
         tokio::time::advance(Duration::from_secs(60)).await;
         tokio::time::resume();
