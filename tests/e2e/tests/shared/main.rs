@@ -13,6 +13,7 @@ mod draining;
 mod durable;
 mod examples;
 mod idle;
+mod kafka;
 mod life;
 mod limits;
 mod on_call;
