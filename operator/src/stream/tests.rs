@@ -3,6 +3,7 @@
 mod access;
 mod durable;
 mod limits;
+mod partitioner;
 mod several_brokers;
 
 use std::{

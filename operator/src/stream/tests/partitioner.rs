@@ -1,0 +1,54 @@
+//! The partitioner of a stream: what the broker gets, and the status if it is too old or has another.
+
+use super::*;
+
+const NAME: &str = "stream-0";
+
+async fn write(lab: &Lab, partitioner: &str) {
+    let spec = json!({ "clusterRef": { "name": "demo" }, "partitioner": partitioner });
+    lab.edit(&path(NAME), "/spec", spec);
+    lab.reconcile(NAME).await;
+}
+
+#[tokio::test]
+async fn the_default_partitioner_is_left_out_for_older_brokers() {
+    for (partitioner, sent) in [("kafka", Some(json!("kafka"))), ("felix", None)] {
+        let lab = lab(1).await;
+        write(&lab, partitioner).await;
+        assert_eq!(lab.ready(NAME), "Serving");
+        assert_eq!(
+            lab.held.0.lock().unwrap()[NAME]["spec"].get("partitioner"),
+            sent.as_ref()
+        );
+        pass(Duration::from_secs(60)).await;
+        lab.count_from_here();
+        lab.reconcile(NAME).await;
+        assert_eq!(lab.broker.take_requests(), ["GET /api/v1/streams"]);
+    }
+}
+
+#[tokio::test]
+async fn a_refused_partitioner_names_the_remedy() {
+    for (status, refusal, remedy) in [
+        (
+            422,
+            json!({ "code": "Invalid", "message": "spec: unknown field `partitioner`" }),
+            "spec.partitioner needs brokers of 0.4.0",
+        ),
+        (
+            409,
+            json!({ "code": "Immutable", "message": "delete the stream", "field": "spec.partitioner" }),
+            "with partitioner: \"felix\"",
+        ),
+    ] {
+        let lab = lab_with(1, move |asked| {
+            let partitioner = asked.body["spec"].get("partitioner");
+            partitioner.map(|_| (status, refusal.clone()))
+        })
+        .await;
+        lab.reconcile(NAME).await;
+        write(&lab, "kafka").await;
+        assert_ne!(lab.ready(NAME), "Serving");
+        assert!(lab.message(NAME).contains(remedy), "{}", lab.message(NAME));
+    }
+}
