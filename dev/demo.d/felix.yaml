@@ -6,6 +6,7 @@ metadata: {name: demo, namespace: felix}
 spec:
   replicas: 3
   authentication: {type: Token} # only pods of this namespace get in
+  kafka: {}
   storage: {size: 1Gi}
 ---
 apiVersion: felix.dev/v1alpha1
