@@ -124,6 +124,16 @@ impl Producers {
         }
     }
 
+    /// See [`Shard::adopt_producer`](crate::Shard::adopt_producer).
+    pub(crate) fn adopt(&mut self, origin: Origin) {
+        if let Some(present) = self.present.get_mut(&origin.producer) {
+            present.known.get_or_insert_with(|| Producer {
+                next: origin.sequence,
+                ..Producer::new(origin.epoch)
+            });
+        }
+    }
+
     /// A producer has closed a publisher. After its last one, it may be forgotten.
     pub(crate) fn leave(&mut self, id: ProducerId, now: Nanos) {
         let Some(present) = self.present.get_mut(&id) else {

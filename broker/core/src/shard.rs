@@ -173,6 +173,12 @@ impl Shard {
         self.producers.enter(producer, epoch, sent_before);
     }
 
+    /// Lets a producer with an open publisher go on at `origin`, unless the shard knows it. Batches before that count as forgotten
+    /// duplicates, though they may never have been stored.
+    pub fn adopt_producer(&mut self, origin: Origin) {
+        self.producers.adopt(origin);
+    }
+
     /// The sequence that the shard expects next of a producer with an open publisher; `None` if it does not know the producer.
     pub fn next_sequence(&self, producer: ProducerId, epoch: ProducerEpoch) -> Option<Sequence> {
         self.producers.next_sequence(producer, epoch)

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use felix_wire::{
-    Generation, KeyFilter, Nanos, Offset, ProducerEpoch, ProducerId, Refusal, SubscriptionName,
+    Generation, KeyFilter, Nanos, Offset, Origin, ProducerEpoch, ProducerId, Refusal, SubscriptionName,
 };
 
 use super::{Admission, GroupAccess, Shard, UnreadBatch};
@@ -32,6 +32,11 @@ impl<'a> ClientAccess<'a> {
     /// See [`Shard::open_publisher`].
     pub fn open_publisher(self, producer: ProducerId, epoch: ProducerEpoch, sent_before: bool) {
         self.shard.open_publisher(producer, epoch, sent_before);
+    }
+
+    /// See [`Shard::adopt_producer`].
+    pub fn adopt_producer(self, origin: Origin) {
+        self.shard.adopt_producer(origin);
     }
 
     /// See [`Shard::close_publisher`].

@@ -15,8 +15,10 @@ use crate::{
     subscriptions::{context::SubscriptionContext, cursor::Cursor},
 };
 
-/// The base of a memory shard's offsets rises by this much with each millisecond, which is more than a shard takes records.
-const BASE_PER_MILLI: u64 = 100_000;
+/// The base of a memory shard's offsets rises by this much with each millisecond, which is more than one consumer reads records.
+const BASE_PER_MILLI: u64 = 10_000;
+/// It counts from the start of 2025. So offsets stay below 2⁵³ until 2053, and tools that hold them as doubles show them exactly.
+const BASE_EPOCH_MILLIS: u64 = 1_735_689_600_000;
 
 pub(super) struct Partition {
     pub(super) stream: Arc<Stream>,
@@ -49,10 +51,15 @@ impl Partition {
     /// What Kafka's offsets are above Felix's. Those of a memory shard begin at 0 in each incarnation, which Kafka's clients cannot
     /// be told, so the time of its start lifts them above all former ones.
     pub(super) fn base(&self) -> i64 {
-        match self.shard.disk_log() {
-            Some(_) => 0,
-            None => (self.shard.opened_at.0 / NANOS_PER_MILLI * BASE_PER_MILLI).cast_signed(),
+        if !self.is_in_memory() {
+            return 0;
         }
+        let millis = (self.shard.opened_at.0 / NANOS_PER_MILLI).saturating_sub(BASE_EPOCH_MILLIS);
+        (millis * BASE_PER_MILLI).cast_signed()
+    }
+
+    pub(super) fn is_in_memory(&self) -> bool {
+        self.shard.disk_log().is_none()
     }
 
     pub(super) fn to_kafka(&self, offset: Offset) -> i64 {
@@ -98,7 +105,7 @@ impl Partition {
             shard: self.id,
             start,
             incarnation: Incarnation(0),
-            policy: self.shard.disk_log().is_none().then_some(SlowPolicy::DropOld),
+            policy: self.is_in_memory().then_some(SlowPolicy::DropOld),
             window: u64::MAX,
             credit: 0,
             filter: None,

@@ -13,8 +13,8 @@ use std::{ops::Range, sync::Arc, time::Duration};
 use felix_catalogue::StreamSpec;
 use felix_core::{Admission, Dropped, Publish, PublisherId, RequestTime, Requester, Shard, UnreadBatch};
 use felix_wire::{
-    AckEntry, BatchHeader, ErrorCode, Incarnation, IncomingBatch, Nanos, Offset, OpenPublish, ProducerEpoch,
-    ProducerId, Refusal, Sequence,
+    AckEntry, BatchHeader, ErrorCode, Incarnation, IncomingBatch, Nanos, Offset, OpenPublish, Origin,
+    ProducerEpoch, ProducerId, Refusal, Sequence,
 };
 use tokio::sync::Notify;
 
@@ -173,6 +173,13 @@ impl ShardHandle {
             mailbox.woken.notify_one();
         }
         mailbox
+    }
+
+    /// See [`Shard::adopt_producer`].
+    pub(crate) fn adopt_producer(&self, origin: Origin) {
+        if let Ok(locked) = self.lock() {
+            locked.update(|backend| backend.client_access().adopt_producer(origin));
+        }
     }
 
     /// Lets a publisher's mailbox take replies.

@@ -194,5 +194,7 @@ async fn plaintext_ends_when_tokens_are_audited_or_checked() {
         new.send(&SaslHandshakeRequest::default().with_mechanism("PLAIN".into()), 1)
             .await;
         assert!(new.is_closed().await);
+        let series = r#"felix_kafka_closed_connections_total{reason="plaintext"}"#;
+        crate::support::until_metric(&broker, series, |count| count == 2).await;
     }
 }

@@ -6,6 +6,7 @@ use felix_broker::{
     EmbeddedBroker,
     settings::{Bytes, Millis, Settings},
 };
+use kafka_protocol::{ResponseError, messages::ProduceRequest};
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
@@ -47,6 +48,40 @@ async fn huge_lengths_huge_counts_and_unknown_requests_close_the_connection() {
         until_closed(&broker, reason).await;
     }
     good.produce(&batch(0..1, 8)).await.unwrap();
+}
+
+/// A batch of 128 KiB that zstd unpacks to 4 GiB: each of its blocks repeats a byte 128 Ki times.
+fn zstd_bomb(kafka: &Kafka) -> ProduceRequest {
+    let mut request = kafka.produce_request(&batch(0..1, 8));
+    let records = &mut request.topic_data[0].partition_data[0].records;
+    let header = &records.as_ref().unwrap()[..61];
+    let mut bomb = [
+        header,
+        b"\x28\xb5\x2f\xfd\x00\x80",
+        &[2, 0, 0x10, 0].repeat(1 << 15),
+    ]
+    .concat();
+    bomb[22] |= 4;
+    let length = u32::try_from(bomb.len() - 12).unwrap();
+    bomb[8..12].copy_from_slice(&length.to_be_bytes());
+    let checksum = crc32c::crc32c(&bomb[21..]);
+    bomb[17..21].copy_from_slice(&checksum.to_be_bytes());
+    *records = Some(bomb.into());
+    request
+}
+
+#[tokio::test]
+async fn batches_that_unpack_to_gigabytes_are_refused_while_others_are_stored() {
+    let (broker, mut good) = broker_of(smallest_budget, json!({})).await;
+    let mut bad = Kafka::of(&broker).await;
+    let bomb = zstd_bomb(&bad);
+    for number in 0..10 {
+        bad.send(&bomb, 8).await;
+        good.produce(&batch(number..number + 1, 8)).await.unwrap();
+        assert_eq!(bad.produced().await, Err(ResponseError::MessageTooLarge));
+    }
+    assert_eq!(good.read_all().await, Vec::from_iter(0..10));
+    until_metric(&broker, IN_FLIGHT, |bytes| bytes == 0).await;
 }
 
 #[tokio::test]

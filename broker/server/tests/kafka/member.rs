@@ -138,13 +138,18 @@ impl Member {
     }
 
     pub(crate) async fn commit(&mut self, offset: i64) -> Result<(), ResponseError> {
+        self.commit_repeated(offset, 1).await
+    }
+
+    /// One request that names its partition many times takes as much of the log.
+    pub(crate) async fn commit_repeated(&mut self, offset: i64, times: usize) -> Result<(), ResponseError> {
         let partition = OffsetCommitRequestPartition::default()
             .with_partition_index(self.kafka.partition)
             .with_committed_offset(offset)
             .with_committed_metadata(Some(self.metadata.clone()));
         let topic = OffsetCommitRequestTopic::default()
             .with_name(topic())
-            .with_partitions(vec![partition]);
+            .with_partitions(vec![partition; times]);
         let request = OffsetCommitRequest::default()
             .with_group_id(self.group.clone())
             .with_generation_id_or_member_epoch(self.generation)

@@ -136,7 +136,7 @@ async fn the_offsets_of_a_memory_stream_rise_across_incarnations() {
         "no lag"
     );
     let first = kafka.produce(&batch(2..5, 8)).await.unwrap();
-    assert!(first > position);
+    assert!(first > position && first < 1 << 53, "{first}");
     assert_eq!(
         kafka.fetch(position).await.unwrap().numbers(),
         [(first, 2), (first + 1, 3), (first + 2, 4)]

@@ -75,6 +75,22 @@ async fn wrong_sequences_and_epochs_get_the_errors_of_kafka() {
 }
 
 #[tokio::test]
+async fn a_memory_stream_lets_a_producer_go_on_that_it_does_not_know() {
+    let (broker, mut kafka) = broker_with(json!({})).await;
+    let first = kafka.produce(&idempotent(0, 7..9)).await.unwrap();
+    let mut kafka = Kafka::of(&broker).await;
+    let out_of_order = Err(ResponseError::OutOfOrderSequenceNumber);
+    assert_eq!(kafka.produce(&idempotent(0, 10..11)).await, out_of_order);
+    assert_eq!(kafka.produce(&idempotent(0, 7..9)).await, Ok(first));
+    assert_eq!(
+        kafka.produce(&idempotent(0, 5..7)).await,
+        out_of_order,
+        "it was never stored, so it is no duplicate"
+    );
+    assert_eq!(kafka.read_all().await, [7, 8]);
+}
+
+#[tokio::test]
 async fn a_batch_behind_a_refused_one_is_only_retried() {
     let (_broker, mut kafka) = broker_with(json!({})).await;
     kafka.produce(&idempotent(0, 0..1)).await.unwrap();

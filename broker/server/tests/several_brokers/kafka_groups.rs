@@ -1,11 +1,12 @@
-//! Kafka's groups keep their commits and members through kills, pauses, and the growth from one broker to three.
+//! Kafka's groups keep their commits and members through kills, pauses, moves, retention, and the growth from one broker to three.
 
-use std::{cell::Cell, fs, path::Path};
+use std::{cell::Cell, fs, path::Path, time::Duration};
 
 use hyper::Method;
 use kafka_protocol::ResponseError;
 use rustix::process::Signal;
-use serde_json::json;
+use serde_json::{Value, json};
+use tokio::time::{sleep, timeout};
 
 use super::{
     released_volumes::copy_stored_volume,
@@ -14,9 +15,9 @@ use super::{
 use crate::{
     kafka::{
         client::{Kafka, batch},
-        member::Member,
+        member::{Member, NO_OFFSET},
     },
-    support::{STREAM, metric},
+    support::{STREAM, TIMEOUT, metric, syncs::build_preloaded},
 };
 
 const KAFKA_PORT: u16 = 15_002;
@@ -78,33 +79,145 @@ async fn a_commit_is_answered_when_it_is_synced_and_survives_a_kill() {
     assert_eq!(member.heartbeat().await, Ok(()));
 }
 
-/// Commits rising offsets until the quorum stream has its preferred leader. No coordinator may tell an older one.
-async fn commit_while_the_groups_are_copied(site: &Site, member: &mut Member) {
-    let (mut acknowledged, has_grown) = (0, Cell::new(false));
+/// Commits rising offsets, beginning after 0, until `change` is complete. No coordinator may tell an older one.
+async fn commit_during(site: &Site, member: &mut Member, change: impl Future<Output = ()>) {
+    let (mut acknowledged, is_complete) = (0, Cell::new(false));
     let commits = async {
-        while !has_grown.get() {
+        while !is_complete.get() {
             assert!((acknowledged..=acknowledged + 1).contains(&resume(site, 0, member).await));
-            while !has_grown.get() && member.commit(acknowledged + 1).await.is_ok() {
+            while !is_complete.get() && member.commit(acknowledged + 1).await.is_ok() {
                 acknowledged += 1;
             }
         }
     };
-    let growth = async {
-        site.until_healthy().await;
-        site.stable_leaders(HOME).await;
-        until(
-            async || {
-                site.call(0, Method::GET, "streams/__kafka_groups_durable")
-                    .await
-                    .0
-            },
-            |status| *status == 404,
-        )
-        .await;
-        has_grown.set(true);
-    };
-    tokio::join!(commits, growth);
+    tokio::join!(commits, async {
+        change.await;
+        is_complete.set(true);
+    });
     assert!(resume(site, 0, member).await >= acknowledged);
+}
+
+async fn until_the_groups_are_copied(site: &Site) {
+    site.until_healthy().await;
+    site.stable_leaders(HOME).await;
+    let path = "streams/__kafka_groups_durable";
+    until(
+        async || site.call(0, Method::GET, path).await.0,
+        |status| *status == 404,
+    )
+    .await;
+}
+
+/// Three brokers and the number of their coordinator. The group `idle` has committed 5, and the member 0.
+async fn three_brokers_with_groups(mut site: Site) -> (Site, u8, Member) {
+    for number in 0..3 {
+        start(&mut site, number).await;
+    }
+    assert_eq!(site.call(0, Method::POST, "cluster/found").await.0, 200);
+    site.until_healthy().await;
+    site.put_stream(0, STREAM, json!({"class": "quorum"})).await;
+    let mut member = member_at(&site, 0).await;
+    resume(&site, 0, &mut member).await;
+    let coordinator = site.stable_leaders(HOME).await[0];
+    site.stable_leaders(STREAM).await;
+    resume(&site, coordinator, &mut member).await;
+    for (group, offset) in [("idle", 5), ("billing", 0)] {
+        member.group.0 = group.into();
+        member.commit(offset).await.unwrap();
+    }
+    (site, coordinator, member)
+}
+
+/// The offset of the group `idle` by the replica `asked`. Only that has the last commit in the end, so it has to lead.
+async fn idle_offset_at(site: &mut Site, asked: u8, [stopped, killed]: [u8; 2]) -> i64 {
+    site.stop(stopped).await;
+    let mut member = member_at(site, asked).await;
+    member.group.0 = "last".into();
+    let commit = async || {
+        resume(site, asked, &mut member).await;
+        member.commit(1).await
+    };
+    until(commit, Result::is_ok).await.unwrap();
+    site.kill(killed).await;
+    start(site, stopped).await;
+    member.group.0 = "idle".into();
+    resume(site, asked, &mut member).await
+}
+
+#[tokio::test]
+async fn commits_move_to_a_new_broker() {
+    let (mut site, first, mut member) = three_brokers_with_groups(Site::new()).await;
+    start(&mut site, 3).await;
+    site.until_view(3, |view| view["state"] == "serving").await;
+    let drain = format!("{}/drain", site.id(first).await);
+    let moved = async {
+        site.until_response(0, Method::PUT, &drain, "catalogueVersion")
+            .await;
+        let is_drained = |broker: &Value| broker["name"] == format!("b{first}") && broker["empty"] == true;
+        site.until_view(0, |view| {
+            view["brokers"].as_array().unwrap().iter().any(is_drained)
+        })
+        .await;
+        site.until_fully_replicated().await;
+    };
+    commit_during(&site, &mut member, moved).await;
+    assert_eq!(
+        idle_offset_at(&mut site, 3, [(first + 1) % 3, (first + 2) % 3]).await,
+        5
+    );
+}
+
+#[tokio::test]
+async fn a_commit_outlives_its_batch_also_at_a_replica_that_has_missed_the_retention() {
+    let (mut site, first, mut member) = three_brokers_with_groups(Site::new().with_little_memory()).await;
+    let (behind, path) = ((first + 1) % 3, format!("streams/{HOME}/shards"));
+    site.stop(behind).await;
+    (member.group.0, member.metadata) = ("flood".into(), "m".repeat(4096).into());
+    let flood = async || {
+        if member.commit_repeated(1, 100).await.is_err() {
+            resume(&site, first, &mut member).await;
+        }
+        site.get(first, &path).await["shards"][0]["firstOffset"].as_u64()
+    };
+    until(flood, |offset| *offset > Some(20)).await;
+    start(&mut site, behind).await;
+    site.until_fully_replicated().await;
+    assert_eq!(
+        idle_offset_at(&mut site, behind, [(first + 2) % 3, first]).await,
+        5
+    );
+}
+
+/// It takes the minute until the coordinator first looks for idle groups.
+#[tokio::test]
+async fn a_group_expires_after_seven_idle_days() {
+    let mut site = Site::new();
+    start_alone(&mut site, &[]).await;
+    site.put_stream(0, STREAM, json!({})).await;
+    let library = site.directory.path().join("clock.so");
+    build_preloaded(&library, include_str!("../support/clock.c"));
+    site.variables
+        .insert("LD_PRELOAD", library.display().to_string().leak());
+    let mut member = member_at(&site, 0).await;
+    for (group, days_ahead) in [("old", "2"), ("recent", "8")] {
+        member.group.0 = group.into();
+        resume(&site, 0, &mut member).await;
+        member.commit(5).await.unwrap();
+        site.stop(0).await;
+        site.variables.insert("DAYS_AHEAD", days_ahead);
+        start_alone(&mut site, &[]).await;
+    }
+    member.group.0 = "old".into();
+    assert_eq!(resume(&site, 0, &mut member).await, 5);
+    let expiry = async {
+        while member.is_listed().await {
+            sleep(Duration::from_secs(1)).await;
+        }
+    };
+    timeout(2 * TIMEOUT, expiry).await.unwrap();
+    assert_eq!(member.committed().await, Ok(NO_OFFSET));
+    member.group.0 = "recent".into();
+    assert_eq!(member.committed().await, Ok(5));
 }
 
 #[tokio::test]
@@ -130,7 +243,7 @@ async fn a_group_goes_on_while_one_broker_grows_to_three_and_its_coordinators_fa
     assert_eq!(site.call(0, Method::POST, "cluster/found").await.0, 200);
     site.until_view(0, |view| view["state"] == "serving").await;
 
-    commit_while_the_groups_are_copied(&site, &mut member).await;
+    commit_during(&site, &mut member, until_the_groups_are_copied(&site)).await;
     assert_eq!(member.commit(3).await, Ok(()), "it is still a member");
 
     let first = site.stable_leaders(HOME).await[0];
@@ -169,17 +282,7 @@ async fn a_group_goes_on_while_one_broker_grows_to_three_and_its_coordinators_fa
 
 #[tokio::test]
 async fn a_coordinator_that_was_paused_tells_no_old_offset() {
-    let mut site = Site::new();
-    for number in 0..3 {
-        start(&mut site, number).await;
-    }
-    assert_eq!(site.call(0, Method::POST, "cluster/found").await.0, 200);
-    site.until_healthy().await;
-    site.put_stream(0, STREAM, json!({"class": "quorum"})).await;
-    let mut stale = member_at(&site, 0).await;
-    resume(&site, 0, &mut stale).await;
-    let first = site.stable_leaders(HOME).await[0];
-    resume(&site, first, &mut stale).await;
+    let (site, first, mut stale) = three_brokers_with_groups(Site::new()).await;
     stale.commit(1).await.unwrap();
 
     site.signal(first, Signal::STOP);

@@ -29,8 +29,13 @@ impl Syncs {
 
 /// Builds the library for `LD_PRELOAD`.
 pub(crate) fn build_library(library: &Path) {
+    build_preloaded(library, include_str!("syncs.c"));
+}
+
+/// The same from any code in C.
+pub(crate) fn build_preloaded(library: &Path, code: &str) {
     let source = library.with_extension("c");
-    fs::write(&source, include_str!("syncs.c")).unwrap();
+    fs::write(&source, code).unwrap();
     let status = Command::new("cc")
         .args(["-shared", "-fPIC", "-o"])
         .args([library, &source])

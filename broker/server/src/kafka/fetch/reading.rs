@@ -124,7 +124,9 @@ impl<'a> Reading<'a> {
                 return Ok(());
             };
             position = end;
-            self.records.reserve(deliveries.iter().map(batch_bytes).sum());
+            let polled: usize = deliveries.iter().map(batch_bytes).sum();
+            self.records
+                .reserve(polled.min(limit.saturating_sub(self.bytes())));
             for delivery in deliveries.drain(..) {
                 match delivery {
                     Delivery::Batch { batch, .. } if batch.is_control() => {}
@@ -190,14 +192,18 @@ impl<'a> Reading<'a> {
         gap: Option<GapReason>,
     ) -> Result<bool, Refusal> {
         let before = self.bytes();
-        let count = append_batch(&mut self.records, batch, from, partition.base())
+        // Kafka's format is hardly ever smaller. Without this, a consumer that lags has each large batch converted twice.
+        let may_fit = before == 0 || before + batch.len() <= limit;
+        let count = may_fit
+            .then(|| append_batch(&mut self.records, batch, from, partition.base()))
+            .transpose()
             .map_err(|error| Refusal::new(ErrorCode::CorruptMessage, error.to_string()))?;
-        if self.bytes() > limit {
+        let Some(count) = count.filter(|_| self.bytes() <= limit) else {
             self.records.truncate(before);
             self.records.shrink_to_fit();
             self.is_full = true;
             return Ok(false);
-        }
+        };
         if let Some(reason) = gap {
             self.report_gap(partition, reason, partition.to_kafka(from));
         }

@@ -14,7 +14,7 @@ use felix_kafka::{
 };
 
 use super::{counted, rights, term_of};
-use crate::kafka::client::Client;
+use crate::kafka::client::{Client, stream_name};
 
 /// Refuses the partitions that the client has no right to, or that do not exist.
 fn check_partitions<T>(client: &Client, topics: &ByTopic<T>) -> ByTopic<Result<(), ErrorCode>> {
@@ -25,7 +25,7 @@ fn check_partitions<T>(client: &Client, topics: &ByTopic<T>) -> ByTopic<Result<(
         let stream = catalogue
             .streams()
             .get(&topic.name)
-            .filter(|_| !topic.name.starts_with('_'));
+            .filter(|_| stream_name(&topic.name).is_ok());
         let count = stream.map_or(0, |entry| entry.spec.shards.into());
         for (index, outcome) in &mut topic.partitions {
             let exists = (0..count).contains(index).then_some(());

@@ -122,8 +122,17 @@ impl Publisher {
             sent_before: producer.is_some_and(|producer| producer.sequence > 0),
         };
         let id = next_publisher_id();
+        let mailbox = partition.shard.open_publisher(id, &open);
+        // A memory shard forgets its producers with its records, and librdkafka gives up when it hears of that in a retry.
+        if let Some(producer) = producer.filter(|_| partition.is_in_memory()) {
+            partition.shard.adopt_producer(Origin {
+                producer: open.producer,
+                epoch: open.epoch,
+                sequence: Sequence(producer.sequence.into()),
+            });
+        }
         Ok(Self {
-            mailbox: partition.shard.open_publisher(id, &open),
+            mailbox,
             counters: partition.stream.counters().of_lane(client.peer.lane),
             partition,
             context: Arc::clone(context),
@@ -289,10 +298,13 @@ impl Sent {
             }
             Err(refusal) => {
                 context.metrics.observe_refused(refusal.code);
-                Err(Refusal::new(
-                    refusal.code.into(),
-                    refusal.code.meaning().trim_start(),
-                ))
+                let code = ErrorCode::from(refusal.code);
+                // Clients take this error for an ack, but a batch from before its producer's adoption may never have been stored.
+                if code == ErrorCode::DuplicateSequenceNumber && partition.is_in_memory() {
+                    let message = "the shard has taken later batches of the producer";
+                    return Err(Refusal::new(ErrorCode::OutOfOrderSequenceNumber, message));
+                }
+                Err(Refusal::new(code, refusal.code.meaning().trim_start()))
             }
         }
     }

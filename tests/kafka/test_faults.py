@@ -1,0 +1,99 @@
+"""Kills, stops and pauses the leaders of a quorum stream and the coordinator of its groups at random, under real clients.
+
+Each acknowledged record has to be at its offset, once and in order if its producer is idempotent. A group has to read all records,
+no acknowledged commit may be lost, and no client may give up.
+
+FELIX_FAULTS sets the number of faults, and FELIX_SEEDS repeats their choice.
+"""
+
+import os
+import random
+import signal
+import time
+from collections import Counter
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from brokers import Brokers, running, wait_for
+from clients import felix_program
+from fault_load import PARTITIONS, TOPIC, Load
+from processes import RunError
+
+GROUPS_STREAM = "__kafka_groups"
+# Three producers, the members, and the commits.
+KINDS_OF_CLIENTS = 5
+# Some faults end before the others have elected a leader, and some after.
+MAX_FAULT_SECONDS = 4
+
+
+def wait_under(load: Load, what: str, holds: Callable[[], bool]) -> None:
+    """Fails at once if a client gives up."""
+
+    def probe() -> bool:
+        result = holds()
+        load.check()
+        return result
+
+    wait_for(what, probe)
+
+
+def wait_for_progress(load: Load) -> None:
+    """Until each kind of client has succeeded in each partition."""
+    before = load.history.steps()
+    try:
+        wait_under(load, "the clients", lambda: len(load.history.steps() - before) == KINDS_OF_CLIENTS * len(PARTITIONS))
+    except RunError as error:
+        raise RunError(f"{error}; only these went on: {sorted(load.history.steps() - before)}") from None
+
+
+def leader_of(brokers: Brokers, stream: str, shard: int) -> int:
+    name = wait_for(f"a leader of {stream}", lambda: brokers.shards(stream)[shard].get("leaderName"))
+    return int(name.removeprefix("b"))
+
+
+def inject(brokers: Brokers, fault: str, number: int, seconds: float) -> None:
+    process = brokers.processes[number]
+    if fault == "pause":
+        process.send_signal(signal.SIGSTOP)
+        time.sleep(seconds)
+        process.send_signal(signal.SIGCONT)
+    else:
+        process.send_signal(signal.SIGKILL if fault == "kill" else signal.SIGTERM)
+        wait_for(f"the end of broker {number}", lambda: process.poll() is not None)
+        time.sleep(seconds)
+        brokers.start(number)
+    brokers.wait_until_serving()
+
+
+def inject_all(brokers: Brokers, load: Load, count: int, chance: random.Random) -> Counter[str]:
+    faults: Counter[str] = Counter()
+    wait_for_progress(load)
+    for index in range(count):
+        fault = chance.choice(["kill", "kill", "pause", "pause", "stop"])
+        role, stream, shard = chance.choice([("leader", TOPIC, chance.choice(PARTITIONS)), ("coordinator", GROUPS_STREAM, 0)])
+        number, seconds = leader_of(brokers, stream, shard), chance.uniform(0, MAX_FAULT_SECONDS)
+        print(f"{time.strftime('%T')} fault {index + 1}: {fault} the {role} b{number} for {seconds:.1f} s", flush=True)
+        inject(brokers, fault, number, seconds)
+        faults[fault] += 1
+        wait_for_progress(load)
+    return faults
+
+
+@pytest.mark.long
+def test_records_and_commits_survive_faults(tmp_path: Path) -> None:
+    seed = int(os.environ.get("FELIX_SEEDS", random.randrange(1 << 32)))
+    print(f"FELIX_SEEDS={seed}; the brokers' logs are in {tmp_path}")
+    with running(felix_program("felix-broker"), tmp_path) as brokers:
+        brokers.create_stream(TOPIC, {"class": "quorum", "shards": len(PARTITIONS)})
+        with closing(Load(brokers)) as load:
+            faults = inject_all(brokers, load, int(os.environ.get("FELIX_FAULTS", 5)), random.Random(seed))
+            wait_under(load, "the last acks", load.stop_producers)
+            log = load.read_log()
+            wait_under(load, "the group to read all records", lambda: load.history.has_consumed(log))
+            wait_under(load, "the clients to end", load.stop)
+    assert load.history.violations(log) == []
+    commits = sum(load.history.steps()["commits", partition] for partition in PARTITIONS)
+    print(f"{len(log)} records and {commits} commits have survived these faults: {dict(faults)}")
