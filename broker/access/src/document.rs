@@ -8,10 +8,11 @@ use crate::{
     key::{Key, MAX_KEY_BYTES, MAX_KEYS},
     provider::https_url,
     rule::{Rule, check_rules},
+    user::{User, check_users},
 };
 
 const MAX_ISSUERS: usize = 4;
-const MAX_NAME_BYTES: usize = 63;
+pub(crate) const MAX_NAME_BYTES: usize = 63;
 /// Maximum length of a URL, audience, or name of a claim, user or group.
 pub(crate) const MAX_TEXT_BYTES: usize = 2048;
 /// A bundle of all public CAs fits twice.
@@ -46,6 +47,9 @@ pub struct Authentication {
     /// Identity providers, whose keys the broker fetches.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub issuers: Vec<Issuer>,
+    /// Users with a password, for Kafka's clients.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub users: Vec<User>,
 }
 
 /// The issuer of the tokens of service accounts.
@@ -115,10 +119,18 @@ impl Authentication {
         for (index, issuer) in self.issuers.iter().enumerate() {
             issuer.check(&format!("spec.issuers[{index}]"), &self.issuers[..index])?;
         }
+        check_users(&self.users)?;
+        let has_issuer = |name: &str| self.issuers.iter().any(|issuer| issuer.name == name);
+        if !self.users.is_empty() && has_issuer(felix_password::ISSUER) {
+            let message =
+                "rules could not tell them from the users of the issuer `password`; rename that issuer";
+            return Err(Invalid::new("spec.users", message));
+        }
         check_rules("spec.access", &self.access)?;
         for (index, rule) in self.access.iter().enumerate() {
             if let Some((field, name)) = rule.issuer()
-                && !self.issuers.iter().any(|issuer| issuer.name == name)
+                && !has_issuer(name)
+                && (field, name) != ("user", felix_password::ISSUER)
             {
                 let message = format!("there is no issuer {name}; add it to issuers, or correct the name");
                 return Err(Invalid::new(format!("spec.access[{index}].{field}"), message));

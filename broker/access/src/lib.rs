@@ -14,10 +14,12 @@ pub mod testing;
 mod text;
 mod token;
 mod trust;
+mod user;
 
 pub use document::{Authentication, Invalid, Issuer, Kubernetes, Mode};
 pub use refusal::TokenRefusal;
 pub use rule::{Identity, Right, Rule, check_rules};
 pub use text::printable;
-pub use token::{Checked, Verifier};
+pub use token::{Checked, Verifier, is_token};
 pub use trust::{ProviderKeys, Trust};
+pub use user::{Credential, User};

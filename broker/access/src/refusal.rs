@@ -60,11 +60,16 @@ pub enum TokenRefusal {
     /// Its expiry is too far ahead.
     #[error("the token expires more than 24 hours from now; ask for one with a shorter life")]
     TooLong,
+    /// The client has sent a password that is not, or no longer, that of its user name.
+    #[error(
+        "the user name or the password is wrong, or has changed; send those of one of the broker's users, or an unchanged token as the password"
+    )]
+    Password,
 }
 
 impl TokenRefusal {
     /// Every value of [`Self::kind`].
-    pub const KINDS: [&str; 12] = [
+    pub const KINDS: [&str; 13] = [
         "missing",
         "malformed",
         "algorithm",
@@ -77,6 +82,7 @@ impl TokenRefusal {
         "expired",
         "too_early",
         "too_long",
+        "password",
     ];
 
     /// One word for logs and metrics.
@@ -94,6 +100,7 @@ impl TokenRefusal {
             Self::Expired(_) => "expired",
             Self::TooEarly(_) => "too_early",
             Self::TooLong => "too_long",
+            Self::Password => "password",
         }
     }
 

@@ -1,11 +1,13 @@
 //! Validates a JSON Web Token in two steps: its signature and claims once, and its lifetime as often as needed.
 
+use std::iter;
+
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use jsonwebtoken::{Header, TokenData};
 use serde_json::Value;
 
 use crate::{
-    Identity, Issuer, TokenRefusal,
+    Credential, Identity, Issuer, TokenRefusal, User,
     key::{self, Key},
     printable,
 };
@@ -17,10 +19,11 @@ pub(crate) const MAX_LIFETIME: u64 = 24 * 60 * 60;
 /// Maximum number of keys that are tried for a token without a key id, because anybody can cause this work.
 const MAX_TRIES: usize = 4;
 
-/// The issuers and keys that are trusted at one time. Equal verifiers give the same result for every token. The default trusts nobody.
+/// The issuers, keys and users that are trusted at one time. Equal verifiers give the same result for every token. The default trusts nobody.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Verifier {
     pub(crate) signers: Vec<Signer>,
+    pub(crate) users: Vec<User>,
 }
 
 /// An issuer with its keys.
@@ -37,11 +40,12 @@ pub(crate) struct Signer {
 #[derive(Clone, Debug)]
 pub struct Checked(Result<Signed, TokenRefusal>);
 
-/// A token whose signature is good.
+/// A token whose signature is good, or a right password.
 #[derive(Clone, Debug)]
 struct Signed {
     identity: Identity,
-    lifetime: Result<Lifetime, TokenRefusal>,
+    /// `None` for a password.
+    lifetime: Result<Option<Lifetime>, TokenRefusal>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -64,6 +68,21 @@ impl Verifier {
         Checked(self.verify(token.trim_ascii()))
     }
 
+    /// The same for a token or a password. A password counts while its user has the hash that it was checked against.
+    pub fn check_credential(&self, credential: &Credential) -> Checked {
+        let user = match credential {
+            Credential::Token(token) => return self.check(token),
+            Credential::Password(user) => user.as_deref().filter(|user| self.users.contains(user)),
+        };
+        let identity =
+            user.and_then(|user| Identity::user(felix_password::ISSUER, &user.name, Some(iter::empty())));
+        let signed = identity.map(|identity| Signed {
+            identity,
+            lifetime: Ok(None),
+        });
+        Checked(signed.ok_or(TokenRefusal::Password))
+    }
+
     fn verify(&self, token: &[u8]) -> Result<Signed, TokenRefusal> {
         if token.is_empty() {
             let audience = self.signers.first().map(|signer| signer.audience.clone());
@@ -77,7 +96,7 @@ impl Verifier {
         signer.check_signature(&token)?;
         Ok(Signed {
             identity: signer.identity(&token.claims)?,
-            lifetime: signer.lifetime(&token.claims),
+            lifetime: signer.lifetime(&token.claims).map(Some),
         })
     }
 
@@ -100,6 +119,11 @@ impl Verifier {
                 }
             })
     }
+}
+
+/// Whether this has the form of a token. SASL PLAIN carries tokens and passwords in one field.
+pub fn is_token(secret: &[u8]) -> bool {
+    Unverified::read(secret.trim_ascii()).is_some()
 }
 
 impl<'a> Unverified<'a> {
@@ -217,7 +241,9 @@ impl Checked {
     /// Why the token is refused at that time.
     pub fn at(&self, now: u64) -> Result<&Identity, TokenRefusal> {
         let signed = self.0.as_ref().map_err(Clone::clone)?;
-        let Lifetime { not_before, expiry } = signed.lifetime.clone()?;
+        let Some(Lifetime { not_before, expiry }) = signed.lifetime.clone()? else {
+            return Ok(&signed.identity);
+        };
         if now.saturating_sub(expiry) >= SKEW {
             Err(TokenRefusal::Expired(now - expiry))
         } else if expiry.saturating_sub(now) > MAX_LIFETIME + SKEW {
@@ -231,7 +257,7 @@ impl Checked {
 
     /// When it expires, in seconds since 1970. This is known if the signature is good.
     pub fn expiry(&self) -> Option<u64> {
-        Some(self.0.as_ref().ok()?.lifetime.as_ref().ok()?.expiry)
+        Some(self.0.as_ref().ok()?.lifetime.as_ref().ok()?.as_ref()?.expiry)
     }
 
     /// Whose token it is, for logs and lists. This is known if the signature is good, even if the token is refused.

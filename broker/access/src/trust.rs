@@ -149,6 +149,9 @@ impl Trust {
                 provider: Some(provider.clone()),
             }));
         }
-        Verifier { signers }
+        Verifier {
+            signers,
+            users: self.spec.users.clone(),
+        }
     }
 }

@@ -181,6 +181,9 @@ pub enum ChangeError {
     /// The same for a stream with Kafka's partitioner, and 0.3.0.
     #[error("spec.partitioner needs all brokers at 0.4.0 or later, without held formats; finish the upgrade")]
     PartitionerNotFinalized,
+    /// The same for users with a password.
+    #[error("spec.users needs all brokers at 0.4.0 or later, without held formats; finish the upgrade")]
+    UsersNotFinalized,
 }
 
 impl Catalogue {

@@ -8,6 +8,7 @@ mod confirm;
 mod connection;
 mod escape;
 mod exit;
+mod hash_password;
 mod input;
 mod json;
 mod json_record;

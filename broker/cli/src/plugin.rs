@@ -18,7 +18,7 @@ use crate::{
     command::{Command, Line, Options, Request},
     completions, confirm,
     exit::{self, Exit, Failure},
-    publish,
+    hash_password, publish,
     stop::Stop,
 };
 use cluster::Cluster;
@@ -65,6 +65,7 @@ struct Flags {
 pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failure> {
     let Arguments { task, options, flags } = arguments;
     let request = match task {
+        Task::Line(Line::HashPassword) => return stop.guard(hash_password::run()).await,
         Task::Line(Line::Completions { shell }) => {
             return completions::print::<Task, Flags>("kubectl-felix", shell).await;
         }

@@ -19,6 +19,7 @@ use crate::{
     completions, confirm,
     connection::Connection,
     exit::{self, Exit, Failure},
+    hash_password,
     input::Input,
     publish, relay, reply, request,
     stop::Stop,
@@ -88,6 +89,7 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
         connection,
     } = arguments;
     let (request, relayed) = match task {
+        Task::Line(Line::HashPassword) => return stop.guard(hash_password::run()).await,
         Task::Line(Line::Completions { shell }) => {
             return completions::print::<Line, Connection>("felix", shell).await;
         }

@@ -5,6 +5,7 @@ pub(crate) mod audit;
 mod identities;
 pub(crate) mod link;
 pub(crate) mod metrics;
+pub(crate) mod passwords;
 pub(crate) mod policy;
 pub(crate) mod providers;
 pub(crate) mod report;

@@ -33,7 +33,7 @@ pub use base::{
     logging, settings,
     tls::TlsError,
 };
-pub use felix_access::{Authentication, Issuer, Kubernetes, Mode as AuthenticationMode, Right, Rule};
+pub use felix_access::{Authentication, Issuer, Kubernetes, Mode as AuthenticationMode, Right, Rule, User};
 pub use felix_catalogue::{
     OverloadPolicy, Partitioner, RetentionSpec, SlowSubscriberPolicy, SlowSubscriberSpec, StreamClass,
 };

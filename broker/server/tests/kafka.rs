@@ -8,5 +8,6 @@ mod groups;
 mod keys;
 pub(crate) mod member;
 mod offsets;
+mod passwords;
 mod producers;
 mod records;

@@ -7,6 +7,7 @@ use felix_access::{
 };
 
 use super::{Catalogue, ChangeError};
+use crate::Release;
 
 /// Maximum memory for the rules of all streams together, which is enough for about 45,000 rules. The document is cloned for each
 /// change.
@@ -70,6 +71,9 @@ impl Catalogue {
                 .iter()
                 .filter_map(|(name, entry)| put.streams.get(name).or(entry.spec.access.as_ref()));
             check_total_size("streams", lists.flatten())?;
+            if !put.spec.users.is_empty() && !self.is_finalized(Release::V0_4) {
+                return Err(ChangeError::UsersNotFinalized);
+            }
             trust
                 .insert(self.authentication.clone().unwrap_or_default())
                 .set_spec(put.spec, now);

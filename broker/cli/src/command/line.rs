@@ -15,6 +15,8 @@ use crate::{completions::Shell, exit::Failure};
 pub(crate) enum Line {
     #[command(flatten)]
     Command(CommandLine),
+    /// Print the hash of the password on standard input, for a user of the admin API's authentication
+    HashPassword,
     /// Print the completions for a shell
     Completions {
         #[arg(ignore_case = true)]

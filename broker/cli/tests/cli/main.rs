@@ -6,6 +6,7 @@ mod admin;
 mod completions;
 mod groups;
 mod guides;
+mod hash_password;
 mod limits;
 mod patterns;
 mod plugin;

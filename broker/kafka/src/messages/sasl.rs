@@ -7,7 +7,7 @@ use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, Refusal, Writer};
 /// How a client sends its token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mechanism {
-    /// RFC 4616. The password is the token, and the user name is ignored.
+    /// RFC 4616. It carries a user's password, or a token with any user name.
     Plain,
     /// RFC 7628.
     OAuthBearer,
@@ -23,7 +23,15 @@ impl Mechanism {
         }
     }
 
-    /// The token in a client's first message; `None` if the message is malformed.
+    /// The user name in a client's first message, if the mechanism has one. A request to act as somebody else is ignored.
+    pub fn user_name(self, message: &[u8]) -> Option<&[u8]> {
+        match self {
+            Self::Plain => message.split(|byte| *byte == 0).nth(1),
+            Self::OAuthBearer => None,
+        }
+    }
+
+    /// The token or password in a client's first message; `None` if the message is malformed.
     pub fn token(self, message: &[u8]) -> Option<&[u8]> {
         match self {
             Self::Plain => message.splitn(3, |byte| *byte == 0).nth(2),
@@ -110,6 +118,10 @@ mod tests {
         let token = Some(&b"a.b.c"[..]);
         assert_eq!(Mechanism::Plain.token(b"\0user\0a.b.c"), token);
         assert_eq!(Mechanism::Plain.token(b"user\0a.b.c"), None);
+        assert_eq!(
+            Mechanism::Plain.user_name(b"other\0user\0a.b.c"),
+            Some(&b"user"[..])
+        );
         let bearer = |message| Mechanism::OAuthBearer.token(message);
         assert_eq!(bearer(b"n,,\x01auth=Bearer a.b.c\x01\x01"), token);
         assert_eq!(

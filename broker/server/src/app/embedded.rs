@@ -209,11 +209,15 @@ impl EmbeddedBroker {
             spec,
             ..PutAuthentication::default()
         };
-        self.server
-            .broker()
-            .sessions
-            .put_authentication(&self.server.broker().catalogue, put)
-            .await?;
+        let broker = self.server.broker();
+        let change = || broker.sessions.put_authentication(&broker.catalogue, put.clone());
+        let changed = broker
+            .admin
+            .subscription_context
+            .upgrade_gate
+            .change_limits(change)
+            .await;
+        changed.unwrap_or_else(|_| Err(ChangeError::UsersNotFinalized.into()))?;
         Ok(())
     }
 

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use felix_access::{Checked, Mode, TokenRefusal, Verifier, printable};
+use felix_access::{Checked, Credential, Mode, TokenRefusal, Verifier, printable};
 use felix_admin::{ClientInfo, Transport};
 use felix_wire::{AuthMethod, ErrorCode, Hello, StreamName, VERSION};
 use tokio::sync::oneshot;
@@ -48,8 +48,9 @@ struct State {
     next_id: u64,
 }
 
+/// A token, or what stands for a password.
 struct Token {
-    bytes: Box<[u8]>,
+    credential: Credential,
     checked: Checked,
     checked_by: Arc<Verifier>,
     _memory: Permit,
@@ -73,11 +74,11 @@ pub(crate) struct Grant {
 }
 
 impl Token {
-    fn new(sessions: &Sessions, bytes: &[u8], policy: &Policy) -> Result<Self, RequestError> {
+    fn new(sessions: &Sessions, credential: Credential, policy: &Policy) -> Result<Self, RequestError> {
         Ok(Self {
-            _memory: reserve(sessions, bytes.len())?,
-            bytes: bytes.into(),
-            checked: policy.verifier.check(bytes),
+            _memory: reserve(sessions, credential.token().len())?,
+            checked: policy.verifier.check_credential(&credential),
+            credential,
             checked_by: Arc::clone(&policy.verifier),
         })
     }
@@ -108,14 +109,32 @@ impl Session {
             AuthMethod::Token => &hello.token[..],
             AuthMethod::None | AuthMethod::Unlisted(_) => &[],
         };
+        let credential = Credential::Token(token.into());
+        Self::begin_with(
+            sessions,
+            connection.into(),
+            &hello.agent,
+            credential,
+            forwarded_for,
+        )
+    }
+
+    /// The same for a client without a `Hello`.
+    pub(crate) fn begin_with(
+        sessions: &Arc<Sessions>,
+        connection: Link,
+        agent: &str,
+        credential: Credential,
+        forwarded_for: Option<SocketAddr>,
+    ) -> Result<Arc<Self>, RequestError> {
         let session = Arc::new(Self {
             sessions: Arc::clone(sessions),
-            connection: connection.into(),
+            connection,
             forwarded_for,
-            agent: printable(&hello.agent),
+            agent: printable(agent),
             since: Instant::now(),
             state: Mutex::new(State {
-                token: Token::new(sessions, token, &sessions.policies.current())?,
+                token: Token::new(sessions, credential, &sessions.policies.current())?,
                 last_logged: None,
                 reviewed: None,
                 identity_permit: None,
@@ -138,7 +157,7 @@ impl Session {
 
     /// The `Hello` that the client would send now, with its newest token. A forwarding broker sends it to the leader.
     pub(crate) fn hello(&self, features: u64) -> Hello {
-        let token = self.lock().token.bytes.clone();
+        let token = self.lock().token.credential.token().to_vec();
         let auth = if token.is_empty() {
             AuthMethod::None
         } else {
@@ -159,10 +178,10 @@ impl Session {
         reserve(&self.sessions, bytes)
     }
 
-    /// Takes a new token. A bad one never replaces a good one.
-    pub(crate) fn renew(&self, token: &[u8]) -> Result<(), RequestError> {
+    /// Takes a new token or password. A bad one never replaces a good one.
+    pub(crate) fn renew(&self, credential: Credential) -> Result<(), RequestError> {
         let (mut state, policy) = self.lock_with_policy();
-        let token = Token::new(&self.sessions, token, &policy)?;
+        let token = Token::new(&self.sessions, credential, &policy)?;
         let was_good = state.token.checked.at(policy.now).is_ok();
         match token.checked.at(policy.now) {
             Err(refusal) if was_good || policy.mode() == Mode::Token => {
@@ -412,7 +431,7 @@ impl Session {
         let mut state = self.lock();
         let policy = self.sessions.policies.current();
         if !Arc::ptr_eq(&state.token.checked_by, &policy.verifier) {
-            state.token.checked = policy.verifier.check(&state.token.bytes);
+            state.token.checked = policy.verifier.check_credential(&state.token.credential);
             state.token.checked_by = Arc::clone(&policy.verifier);
             state.reviewed = None;
         }

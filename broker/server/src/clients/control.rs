@@ -3,6 +3,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use felix_access::Credential;
 use felix_quic::{Connection, SendStream};
 use felix_wire::{
     ErrorCode, FEATURE_FILTERS, FEATURE_GROUPS, FEATURE_LEADERS, FEATURE_NAMES, FEATURE_ORDERED_GROUPS,
@@ -238,7 +239,7 @@ async fn read_request(
 }
 
 async fn renew(session: &Session, relays: Option<&Relays>, renewal: RenewToken) -> Result<(), RequestError> {
-    session.renew(&renewal.token)?;
+    session.renew(Credential::Token(renewal.token[..].into()))?;
     if let Some(relays) = relays {
         relays.renew(renewal).await;
     }

@@ -96,8 +96,8 @@ impl UpgradeGate {
         }
     }
 
-    /// Makes a change of the catalogue that may set a limit or a partitioner, and finalizes the upgrade if that is all that the change lacks. The
-    /// outer error is the refusal of this gate.
+    /// Makes a change of the catalogue that may set a limit, a partitioner or users, and finalizes the upgrade if that is all that the change
+    /// lacks. The outer error is the refusal of this gate.
     pub(crate) async fn change_limits<T, F>(
         &self,
         change: impl Fn() -> F,
@@ -107,7 +107,9 @@ impl UpgradeGate {
     {
         let feature = match change().await {
             Err(CatalogueError::Change(ChangeError::NotFinalized)) => Feature::Limits,
-            Err(CatalogueError::Change(ChangeError::PartitionerNotFinalized)) => Feature::Kafka,
+            Err(CatalogueError::Change(
+                ChangeError::PartitionerNotFinalized | ChangeError::UsersNotFinalized,
+            )) => Feature::Kafka,
             outcome => return Ok(outcome),
         };
         self.finalize_upgrade(feature).await?;
@@ -144,7 +146,7 @@ impl Feature {
             Self::Filters => "key filters",
             Self::GroupDeltas => "deltas of groups",
             Self::Groups => "groups",
-            Self::Kafka => "Kafka's groups and streams with `partitioner: kafka`",
+            Self::Kafka => "Kafka's groups, users with a password and streams with `partitioner: kafka`",
             Self::Limits => "limits",
             Self::Requests => "requests",
             Self::Zones => "zones",

@@ -5,8 +5,9 @@ use std::{
     sync::{Arc, Mutex, PoisonError, Weak},
 };
 
+use felix_access::Credential;
 use felix_kafka::{ErrorCode, Refusal};
-use felix_wire::{AuthMethod, Hello, Incarnation, StreamName, VERSION};
+use felix_wire::{Incarnation, StreamName};
 
 use super::{context::KafkaContext, produce::Publishers};
 use crate::{
@@ -50,24 +51,18 @@ struct Granted {
 }
 
 impl Client {
-    /// Authenticates a client. `token` is empty if it has none.
+    /// Authenticates a client.
     pub(super) fn begin(
         context: &Arc<KafkaContext>,
         peer: &Peer,
         id: &str,
-        token: &[u8],
+        credential: Credential,
     ) -> Result<Self, RequestError> {
         let (clients, id) = (&context.clients, felix_access::printable(id));
-        let hello = Hello {
-            min_version: VERSION,
-            max_version: VERSION,
-            features: 0,
-            agent: format!("kafka/{id}"),
-            auth: AuthMethod::Token,
-            token: token.to_vec().into(),
-        };
+        let agent = format!("kafka/{id}");
         let link = Link::Kafka(Arc::clone(&peer.socket));
-        let session = Session::begin(&clients.sessions, link, &hello, None).inspect_err(|refused| {
+        let begun = Session::begin_with(&clients.sessions, link, &agent, credential, None);
+        let session = begun.inspect_err(|refused| {
             if refused.refusal.code == felix_wire::ErrorCode::TooManyConnections {
                 clients.limits.record_refusal(Limit::ConnectionsPerIdentity);
             }

@@ -12,6 +12,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::coordinator::Coordinator;
 use crate::{
+    auth::passwords::Passwords,
     base::{limiter::Limiter, memory::InFlight, metrics::KafkaMetrics},
     clients::context::ClientContext,
 };
@@ -23,6 +24,7 @@ pub(crate) struct KafkaContext {
     pub(super) clients: Arc<ClientContext>,
     pub(super) in_flight: InFlight,
     pub(super) handshakes: Limiter,
+    pub(super) passwords: Arc<Passwords>,
     /// `None` with `kafka_plaintext`.
     pub(super) tls: Option<TlsAcceptor>,
     /// This broker's host and port in Metadata. `None` if each client is told what it has connected to.
@@ -46,6 +48,7 @@ impl KafkaContext {
             clients,
             in_flight,
             handshakes,
+            passwords: Passwords::new(),
             tls,
             advertised,
             coordinator,

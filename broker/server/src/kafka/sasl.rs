@@ -1,8 +1,9 @@
-//! Begins the session of a connection: with the token from SASL, or else without one at its first other request.
+//! Begins the session of a connection: with the token or password from SASL, or else without one at its first other request.
 
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use felix_access::Credential;
 use felix_kafka::{
     ErrorCode, Refusal, RequestHeader,
     messages::sasl::{
@@ -73,8 +74,14 @@ impl Login {
     pub(super) fn client(&mut self, header: &RequestHeader) -> Result<&Client, Closed> {
         let client = match self.client.take() {
             Some(client) => client,
-            None => Client::begin(&self.context, &self.peer, &header.client_id, &[]).map_err(|refused| {
-                let remedy = "Kafka's clients send their token with security.protocol SASL_SSL";
+            None => Client::begin(
+                &self.context,
+                &self.peer,
+                &header.client_id,
+                Credential::Token(Box::default()),
+            )
+            .map_err(|refused| {
+                let remedy = "Kafka's clients send a token or password with security.protocol SASL_SSL";
                 Closed::Unauthenticated(format!("{}; {remedy}", refused.message))
             })?,
         };
@@ -99,7 +106,7 @@ impl Login {
         let session_lifetime_ms = match std::mem::replace(&mut self.step, Step::Idle) {
             Step::Chosen(mechanism) => {
                 let taken = self
-                    .take_token(mechanism.token(&message), &request.header.client_id)
+                    .take_message(mechanism, &message, &request.header.client_id)
                     .await;
                 taken.map_err(|reason| Refusal::new(ErrorCode::SaslAuthenticationFailed, reason))
             }
@@ -121,24 +128,46 @@ impl Login {
     /// The response to a good token is an empty message. There is none for a bad one.
     pub(super) async fn take_bare_message(&mut self, message: &[u8]) -> Result<Response, Closed> {
         if let Step::ChosenBare(mechanism, client_id) = std::mem::replace(&mut self.step, Step::Idle) {
-            let taken = self.take_token(mechanism.token(message), &client_id).await;
+            let taken = self.take_message(mechanism, message, &client_id).await;
             taken.map_err(Closed::Unauthenticated)?;
         }
         Ok(Response::Ready(vec![Bytes::from_static(&[0; 4])]))
     }
 
-    /// Begins or renews the session. Returns the milliseconds for which the token counts, or 0 if nobody asks for it.
-    async fn take_token(&mut self, token: Option<&[u8]>, client_id: &str) -> Result<i64, String> {
-        let token = token.filter(|token| token.len() <= MAX_TOKEN_BYTES);
-        let token = token.ok_or("the SASL message is malformed, or its token is longer than 16 KiB")?;
+    /// Begins or renews the session. Returns the milliseconds for which the token counts, or 0 if the session does not expire.
+    async fn take_message(
+        &mut self,
+        mechanism: Mechanism,
+        message: &[u8],
+        client_id: &str,
+    ) -> Result<i64, String> {
+        let secret = mechanism
+            .token(message)
+            .filter(|secret| secret.len() <= MAX_TOKEN_BYTES);
+        let secret = secret.ok_or("the SASL message is malformed, or its token is longer than 16 KiB")?;
+        let credential = match mechanism.user_name(message) {
+            Some(name) if !felix_access::is_token(secret) => {
+                let catalogue = self.context.clients.catalogue.current();
+                let users = catalogue.trust().map_or(&[][..], |trust| &trust.spec().users);
+                let (address, passwords) = (self.peer.socket.address.ip(), &self.context.passwords);
+                let attempt = passwords.check(users, address, name, secret);
+                drop(catalogue);
+                let user = attempt.await;
+                Credential::Password(user.map(Box::new))
+            }
+            Some(_) | None => Credential::Token(secret.into()),
+        };
         let client = match &mut self.client {
             Some(client) => {
                 time::sleep(RENEWAL_PAUSE).await;
-                client.session.renew(token).map_err(|refused| refused.message)?;
+                client
+                    .session
+                    .renew(credential)
+                    .map_err(|refused| refused.message)?;
                 client
             }
             none => {
-                let begun = Client::begin(&self.context, &self.peer, client_id, token);
+                let begun = Client::begin(&self.context, &self.peer, client_id, credential);
                 none.insert(begun.map_err(|refused| refused.message)?)
             }
         };

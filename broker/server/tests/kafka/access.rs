@@ -3,7 +3,10 @@
 use felix_broker::EmbeddedBroker;
 use kafka_protocol::{
     ResponseError,
-    messages::{MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest},
+    messages::{
+        MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest, TopicName,
+        metadata_request::MetadataRequestTopic,
+    },
 };
 use serde_json::json;
 
@@ -13,7 +16,7 @@ use crate::{
         BOTH, CHECKOUT, HOUR, KEY, NOW, claims, document, get, put_stream, rule, set_document, set_rules,
         start, token, until, with,
     },
-    support::until_metric,
+    support::{STREAM, until_metric},
 };
 
 pub(super) async fn closed_broker() -> EmbeddedBroker {
@@ -197,4 +200,46 @@ async fn plaintext_ends_when_tokens_are_audited_or_checked() {
         let series = r#"felix_kafka_closed_connections_total{reason="plaintext"}"#;
         crate::support::until_metric(&broker, series, |count| count == 2).await;
     }
+}
+
+#[tokio::test]
+async fn authenticating_again_replaces_the_rights_or_ends_the_connection() {
+    let broker = closed_broker().await;
+    for (mechanism, offset) in [("PLAIN", 0), ("OAUTHBEARER", 1)] {
+        let mut kafka = client_as(&broker, CHECKOUT).await;
+        assert_eq!(kafka.produce(&batch(0..1, 8)).await, Ok(offset));
+        kafka.fetch(0).await.unwrap();
+        authenticate(&mut kafka, mechanism, &token("other/pod"))
+            .await
+            .unwrap();
+        let forbidden = ResponseError::TopicAuthorizationFailed;
+        assert_eq!(
+            (kafka.produce(&batch(1..2, 8)).await, kafka.fetch(0).await),
+            (Err(forbidden), Err(forbidden))
+        );
+        assert!(kafka.metadata().await.topics.is_empty());
+
+        let expired = KEY.sign(&with(claims(CHECKOUT), "exp", NOW - HOUR));
+        assert_eq!(
+            authenticate(&mut kafka, mechanism, &expired).await,
+            Err(ResponseError::SaslAuthenticationFailed)
+        );
+        assert!(kafka.is_closed().await);
+    }
+}
+
+#[tokio::test]
+async fn metadata_does_not_tell_a_stranger_whether_a_stream_exists() {
+    let broker = closed_broker().await;
+    let named = |name: &'static str| MetadataRequestTopic::default().with_name(Some(TopicName(name.into())));
+    let request = MetadataRequest::default().with_topics(Some([STREAM, "missing"].map(named).into()));
+    let response = client_as(&broker, "other/pod").await.call(&request, 8).await;
+    let topics = response
+        .topics
+        .iter()
+        .map(|topic| (topic.error_code, topic.partitions.len()));
+    assert_eq!(
+        Vec::from_iter(topics),
+        [(ResponseError::TopicAuthorizationFailed.code(), 0); 2]
+    );
 }

@@ -45,11 +45,10 @@ pub(super) async fn put(
         spec: body.spec,
         streams: body.streams.unwrap_or_default(),
     };
-    let catalogue = api
-        .broker
-        .sessions
-        .put_authentication(&api.broker.catalogue, put)
-        .await?;
+    let broker = &api.broker;
+    let change = || broker.sessions.put_authentication(&broker.catalogue, put.clone());
+    let gate = &broker.subscription_context.upgrade_gate;
+    let catalogue = gate.change_limits(change).await??;
     Ok(view(&catalogue))
 }
 

@@ -183,7 +183,9 @@ impl From<ChangeError> for ApiError {
                 response
             }
             ChangeError::Full => conflict("Full", ErrorKind::DoNotRetry),
-            ChangeError::NotFinalized | ChangeError::PartitionerNotFinalized => {
+            ChangeError::NotFinalized
+            | ChangeError::PartitionerNotFinalized
+            | ChangeError::UsersNotFinalized => {
                 conflict(ErrorCode::UpgradeInProgress.name(), ErrorKind::DoNotRetry)
             }
             ChangeError::Invalid(error) => Self::invalid(error.field, error.message),

@@ -15,7 +15,8 @@ pub(super) fn requests(input: &[u8]) {
         T::decode(body, version).ok();
     }
     for mechanism in [sasl::Mechanism::Plain, sasl::Mechanism::OAuthBearer] {
-        mechanism.token(input);
+        mechanism.user_name(input);
+        felix_access::is_token(mechanism.token(input).unwrap_or_default());
     }
     let mut request = Reader::new(Bytes::copy_from_slice(input));
     let Ok(header) = RequestHeader::decode(&mut request) else {
