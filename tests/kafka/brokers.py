@@ -1,6 +1,7 @@
 """One or three Felix brokers as processes, which listen for Kafka's clients with TLS on a loopback address of their own."""
 
 import json
+import os
 import random
 import secrets
 import socket
@@ -13,7 +14,7 @@ from http.client import HTTPException, HTTPSConnection
 from pathlib import Path
 from typing import Any, TypeVar
 
-from processes import RunError, output_of, started
+from processes import Command, RunError, output_of, started
 
 # Only ends the wait for an event that does not come, so it is long enough for an overloaded machine.
 DEADLINE_SECONDS = 180
@@ -71,7 +72,9 @@ class Brokers:
             peers = ",".join(self.address(peer, "peer") for peer in self.numbers)
             flags += [f"--peer-ca={self.ca}", f"--peer-cert={cert}", f"--peer-key={key}", f"--join={peers}"]
         log = self._running[number].enter_context((self.folder / f"{number}.log").open("a"))
-        self.processes[number] = self._running[number].enter_context(started([self._program, *flags, *self._flags], log, log))
+        # A broker refuses unknown variables with its prefix, such as those of the test scripts.
+        command: Command = ["env", *(f"--unset={name}" for name in os.environ if name.startswith("FELIX_")), self._program]
+        self.processes[number] = self._running[number].enter_context(started([*command, *flags, *self._flags], log, log))
 
     def kill(self, number: int) -> None:
         self._running[number].close()
@@ -112,14 +115,18 @@ class Brokers:
         wait_for("all brokers to serve", lambda: all(serves(number) for number in self.numbers))
 
     def create_stream(self, name: str, spec: dict[str, object]) -> None:
-        """Waits until each broker knows the stream, and its shards are open."""
+        """Waits until each broker knows the stream, and its shards are open at their preferred leaders."""
         self.call("PUT", f"streams/{name}", {"owner": "test", "spec": spec})
 
         def is_known(number: int) -> bool:
             return any(stream["name"] == name for stream in self.call("GET", "streams", number=number)["streams"])
 
+        def is_ready(shard: dict[str, Any]) -> bool:
+            # Any replica can win the first election, and transfers its leadership a little later.
+            return bool(shard["state"] == "open" and shard.get("preferredLeader") in (None, shard.get("leader")))
+
         wait_for(f"all brokers to know {name}", lambda: all(is_known(number) for number in self.numbers))
-        wait_for(f"the shards of {name}", lambda: all(shard["state"] == "open" for shard in self.shards(name)))
+        wait_for(f"the shards of {name}", lambda: all(map(is_ready, self.shards(name))))
 
     def shards(self, stream: str) -> list[dict[str, Any]]:
         return list(self.call("GET", f"streams/{stream}/shards")["shards"])
