@@ -1,0 +1,59 @@
+// Kafka's Java client. ../clients.py describes the command line.
+
+import java.io.BufferedReader;
+import java.io.InputStreamReader;
+import java.time.Duration;
+import java.util.List;
+import java.util.Properties;
+import java.util.concurrent.atomic.AtomicBoolean;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.serialization.StringDeserializer;
+import org.apache.kafka.common.serialization.StringSerializer;
+
+public class Driver {
+    public static void main(String[] arguments) throws Exception {
+        String mode = arguments[1], topic = arguments[4], token = arguments[5];
+        var settings = new Properties();
+        settings.put("bootstrap.servers", arguments[2]);
+        settings.put("security.protocol", token.isEmpty() ? "SSL" : "SASL_SSL");
+        settings.put("ssl.truststore.type", "PEM");
+        settings.put("ssl.truststore.location", arguments[3]);
+        if (!token.isEmpty()) {
+            settings.put("sasl.mechanism", "PLAIN");
+            settings.put("sasl.jaas.config",
+                "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"token\" password=\"" + token + "\";");
+        }
+        if (mode.equals("produce")) {
+            produce(settings, topic);
+        } else {
+            consume(settings, topic);
+        }
+    }
+
+    static void produce(Properties settings, String topic) throws Exception {
+        try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
+            var lines = new BufferedReader(new InputStreamReader(System.in)).lines();
+            for (var ack : lines.map(line -> producer.send(new ProducerRecord<>(topic, line, line))).toList()) {
+                ack.get();
+            }
+        }
+    }
+
+    static void consume(Properties settings, String topic) {
+        settings.put("group.id", topic);
+        settings.put("auto.offset.reset", "earliest");
+        var stopped = new AtomicBoolean();
+        // A shutdown hook could not choose the exit code.
+        sun.misc.Signal.handle(new sun.misc.Signal("TERM"), signal -> stopped.set(true));
+        try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
+            consumer.subscribe(List.of(topic));
+            while (!stopped.get()) {
+                for (var record : consumer.poll(Duration.ofMillis(200))) {
+                    System.out.println(record.partition() + " " + record.value());
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,32 @@
+// kafkajs. ../clients.py describes the command line.
+
+const { readFileSync } = require('node:fs')
+const { Kafka } = require('kafkajs')
+
+const [, mode, bootstrap, ca, topic, token] = process.argv.slice(2)
+const kafka = new Kafka({
+  brokers: bootstrap.split(','),
+  ssl: { ca: readFileSync(ca) },
+  sasl: token ? { mechanism: 'oauthbearer', oauthBearerProvider: async () => ({ value: token }) } : undefined,
+  // It would log to standard output.
+  logCreator: () => ({ log }) => console.error(JSON.stringify(log)),
+})
+
+async function produce() {
+  const lines = readFileSync(0, 'utf8').trimEnd().split('\n')
+  const producer = kafka.producer()
+  await producer.connect()
+  await producer.send({ topic, messages: lines.map(line => ({ key: line, value: line })) })
+  await producer.disconnect()
+}
+
+async function consume() {
+  const consumer = kafka.consumer({ groupId: topic })
+  process.once('SIGTERM', () => consumer.disconnect())
+  await consumer.connect()
+  await consumer.subscribe({ topic, fromBeginning: true })
+  await consumer.run({ eachMessage: async ({ partition, message }) => console.log(`${partition} ${message.value}`) })
+}
+
+if (mode === 'produce') produce()
+else consume()

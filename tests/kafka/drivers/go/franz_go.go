@@ -1,0 +1,41 @@
+package main
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
+)
+
+type franzGo target
+
+func (c franzGo) connect(options ...kgo.Opt) *kgo.Client {
+	options = append(options, kgo.SeedBrokers(c.brokers...), kgo.DialTLSConfig(c.tls))
+	if c.token != "" {
+		options = append(options, kgo.SASL(oauth.Auth{Token: c.token}.AsMechanism()))
+	}
+	return must(kgo.NewClient(options...))
+}
+
+func (c franzGo) produce(lines []string) {
+	producer := c.connect(kgo.DefaultProduceTopic(c.topic))
+	defer producer.Close()
+	var records []*kgo.Record
+	for _, line := range lines {
+		records = append(records, kgo.KeyStringRecord(line, line))
+	}
+	check(producer.ProduceSync(context.Background(), records...).FirstErr())
+}
+
+func (c franzGo) consume(stopped context.Context) {
+	consumer := c.connect(kgo.ConsumerGroup(c.topic), kgo.ConsumeTopics(c.topic))
+	defer consumer.Close()
+	for {
+		fetches := consumer.PollFetches(stopped)
+		if stopped.Err() != nil {
+			return
+		}
+		check(fetches.Err())
+		fetches.EachRecord(func(record *kgo.Record) { show(int(record.Partition), record.Value) })
+	}
+}

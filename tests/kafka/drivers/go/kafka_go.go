@@ -1,0 +1,49 @@
+package main
+
+import (
+	"context"
+	"log"
+
+	"github.com/segmentio/kafka-go"
+	"github.com/segmentio/kafka-go/sasl"
+	"github.com/segmentio/kafka-go/sasl/plain"
+)
+
+type kafkaGo target
+
+func (c kafkaGo) mechanism() sasl.Mechanism {
+	if c.token == "" {
+		return nil
+	}
+	return plain.Mechanism{Username: "token", Password: c.token}
+}
+
+// By default it asks for no acks.
+func (c kafkaGo) produce(lines []string) {
+	writer := kafka.Writer{Addr: kafka.TCP(c.brokers...), Topic: c.topic, Transport: &kafka.Transport{TLS: c.tls, SASL: c.mechanism()}}
+	var records []kafka.Message
+	for _, line := range lines {
+		records = append(records, kafka.Message{Key: []byte(line), Value: []byte(line)})
+	}
+	check(writer.WriteMessages(context.Background(), records...))
+	check(writer.Close())
+}
+
+func (c kafkaGo) consume(stopped context.Context) {
+	reader := kafka.NewReader(kafka.ReaderConfig{
+		Brokers:     c.brokers,
+		Topic:       c.topic,
+		GroupID:     c.topic,
+		Dialer:      &kafka.Dialer{TLS: c.tls, SASLMechanism: c.mechanism()},
+		ErrorLogger: log.Default(),
+	})
+	for {
+		record, err := reader.ReadMessage(stopped)
+		if stopped.Err() != nil {
+			break
+		}
+		check(err)
+		show(record.Partition, record.Value)
+	}
+	check(reader.Close())
+}

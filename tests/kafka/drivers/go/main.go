@@ -1,0 +1,54 @@
+// franz-go, sarama and kafka-go. ../../clients.py describes the command line.
+package main
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"log"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+)
+
+type target struct {
+	brokers      []string
+	tls          *tls.Config
+	topic, token string
+}
+
+type client interface {
+	produce(lines []string)
+	consume(stopped context.Context)
+}
+
+func main() {
+	name, mode := os.Args[1], os.Args[2]
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(must(os.ReadFile(os.Args[4])))
+	to := target{strings.Split(os.Args[3], ","), &tls.Config{RootCAs: roots}, os.Args[5], os.Args[6]}
+	chosen := map[string]client{"franz-go": franzGo(to), "sarama": saramaClient(to), "kafka-go": kafkaGo(to)}[name]
+	if mode == "produce" {
+		chosen.produce(strings.Fields(string(must(io.ReadAll(os.Stdin)))))
+		return
+	}
+	stopped, release := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer release()
+	chosen.consume(stopped)
+}
+
+func show(partition int, value []byte) { fmt.Printf("%d %s\n", partition, value) }
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func must[T any](value T, err error) T {
+	check(err)
+	return value
+}

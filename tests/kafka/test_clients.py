@@ -1,0 +1,98 @@
+"""Each client produces, shares a topic between two members, commits and resumes: with TLS alone, and with a token."""
+
+import base64
+import json
+import time
+from collections.abc import Iterator
+from operator import itemgetter
+from pathlib import Path
+
+import pytest
+from confluent_kafka import ConsumerGroupState
+from confluent_kafka.admin import AdminClient
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+from brokers import DEADLINE_SECONDS, Brokers, running, wait_for
+from clients import SHARDS, Driver, Member, felix_program, librdkafka_settings, tail
+
+QUICK = ["librdkafka", "aiokafka"]
+OTHERS = ["kafka-python", "java-3", "java-4", "franz-go", "sarama", "kafka-go", "kafkajs"]
+FIRST, SECOND = range(500), range(500, 1000)
+
+
+@pytest.mark.parametrize("client", [*QUICK, *(pytest.param(client, marks=pytest.mark.long) for client in OTHERS)])
+def test_members_share_commit_and_resume(client: str, brokers: Brokers, topic: str, tmp_path: Path) -> None:
+    driver = Driver(client, brokers, topic)
+    with driver.member(tmp_path / "one") as one, driver.member(tmp_path / "other") as other:
+        wait_for_two_members(driver)
+        driver.produce(FIRST)
+        expect_records(driver, FIRST, one, other)
+        wait_for("the commits", lambda: has_no_lag(driver))
+    partitions = [{partition for partition, _ in member.records()} for member in (one, other)]
+    assert [len(own) for own in partitions] == [SHARDS // 2] * 2
+    assert partitions[0].isdisjoint(partitions[1])
+
+    driver.produce(SECOND)
+    with driver.member(tmp_path / "next") as successor:
+        expect_records(driver, SECOND, successor)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("client", QUICK + OTHERS)
+def test_a_token_gives_access(client: str, closed: tuple[Brokers, str], tmp_path: Path) -> None:
+    brokers, token = closed
+    rule = {"serviceAccount": "shop/checkout", "may": ["publish", "subscribe"]}
+    brokers.create_stream(client, {"class": "quorum", "shards": SHARDS, "partitioner": "kafka", "access": [rule]})
+    driver = Driver(client, brokers, client, token)
+    driver.produce(FIRST)
+    with driver.member(tmp_path / "member") as member:
+        expect_records(driver, FIRST, member)
+        wait_for("the commits", lambda: has_no_lag(driver))
+
+
+@pytest.fixture(scope="module")
+def closed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Brokers, str]]:
+    """Brokers that check tokens, and one of the ServiceAccount shop/checkout."""
+
+    def encode(data: bytes) -> str:
+        return base64.urlsafe_b64encode(data).decode().rstrip("=")
+
+    key, issuer = Ed25519PrivateKey.generate(), "https://kubernetes.test"
+    claims = {"iss": issuer, "aud": ["felix"], "sub": "system:serviceaccount:shop:checkout", "exp": int(time.time()) + 7200}
+    signed = ".".join(encode(json.dumps(part).encode()) for part in ({"alg": "EdDSA", "kid": "1"}, claims))
+    public = {"kty": "OKP", "crv": "Ed25519", "kid": "1", "x": encode(key.public_key().public_bytes_raw())}
+    spec = {"type": "token", "kubernetes": {"issuer": issuer, "audience": "felix", "keys": [public]}}
+    with running(felix_program("felix-broker"), tmp_path_factory.mktemp("closed")) as brokers:
+        brokers.call("PUT", "authentication", {"spec": spec})
+        yield brokers, f"{signed}.{encode(key.sign(signed.encode()))}"
+
+
+def wait_for_two_members(driver: Driver) -> None:
+    """Until both have partitions. A later rebalance could repeat records."""
+    admin = AdminClient(librdkafka_settings(driver.brokers))
+
+    def is_shared() -> bool:
+        group = admin.describe_consumer_groups([driver.topic], request_timeout=DEADLINE_SECONDS)[driver.topic].result()
+        shares = [len(member.assignment.topic_partitions) for member in group.members]
+        return bool(group.state == ConsumerGroupState.STABLE and shares == [SHARDS // 2] * 2)
+
+    wait_for("two members", is_shared)
+
+
+def expect_records(driver: Driver, values: range, *members: Member) -> None:
+    """Together they get just these, as `felix tail` does. A producer without idempotence may have stored some twice."""
+
+    def received() -> list[tuple[int, int]]:
+        return [record for member in members for record in member.records()]
+
+    wait_for("the records", lambda: set(values) <= {value for _, value in received()})
+    records = tail(driver.brokers, driver.topic, driver.token)
+    assert all(record["key"] == record["value"] for record in records)
+    stored = [(record["shard"], int(record["value"])) for record in records if int(record["value"]) in values]
+    wait_for("the repeated records", lambda: len(received()) >= len(stored))
+    assert sorted(received(), key=itemgetter(0)) == sorted(stored, key=itemgetter(0))
+
+
+def has_no_lag(driver: Driver) -> bool:
+    groups = driver.brokers.call("GET", f"streams/{driver.topic}/groups")["groups"]
+    return [(group["name"], group["lag"], len(group["shards"])) for group in groups] == [(f"kafka:{driver.topic}", 0, SHARDS)]
