@@ -4,7 +4,6 @@ Broker 1 is the controller and leads both topics, so it can also be measured alo
 turn are stopped with SIGSTOP. They stay warm, and take no processor time from the system that is measured.
 """
 
-import json
 import signal
 import subprocess
 from collections.abc import Iterator
@@ -13,7 +12,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from string import Template
 
-from plan import BROKERS, PAYLOAD_BYTES, Times, Way
+from go_client import Client, Window
+from plan import BROKERS, Times, Way
 from processes import RunError, output_of, started
 from results import Load
 
@@ -47,18 +47,6 @@ class Tools:
         return next(self.jars.glob("kafka-clients-*.jar")).stem.removeprefix("kafka-clients-")
 
 
-@dataclass(frozen=True)
-class Window:
-    """What the client has seen in the window of a run. Only single records have times to an ack."""
-
-    seconds: float
-    delivered_bytes: int
-    cpu_seconds: float
-    jit_seconds: float
-    ack_p50_nanoseconds: int
-    ack_p99_nanoseconds: int
-
-
 class Cluster:
     """It listens at `port` and the three that follow. If it `is_synced`, it has TLS and syncs before each ack."""
 
@@ -81,28 +69,18 @@ class Cluster:
         """Waits for the brokers, and leaves them stopped."""
         with self._running(max(BROKERS)):
             for brokers in BROKERS:
-                self._client(brokers, ["-mode=create", f"-fsync={self._is_synced}"])
+                self._client(brokers).call("-mode=create", f"-fsync={self._is_synced}")
 
     def end_warm_up(self) -> None:
         """The topics have small segments until then."""
         with self._running(max(BROKERS)):
             for brokers in BROKERS:
-                self._client(brokers, ["-mode=end-warm-up"])
+                self._client(brokers).call("-mode=end-warm-up")
 
     def run(self, brokers: int, load: Load, times: Times, way: Way) -> Window:
-        flags = [f"-mode={load}", f"-warmup={times.warmup}s", f"-window={times.window}s", f"-payload={PAYLOAD_BYTES}"]
-        flags += [f"-batch-bytes={way.batch_bytes}", f"-in-flight={way.in_flight_bytes}"]
         with self._running(brokers):
-            flags += [f"-jit={thread}" for broker in self._brokers[:brokers] for thread in compiler_threads(broker.pid)]
-            seen = json.loads(self._client(brokers, flags))
-        return Window(
-            seconds=seen["seconds"],
-            delivered_bytes=seen["deliveredBytes"],
-            cpu_seconds=seen["brokerCpuSeconds"],
-            jit_seconds=seen["jitSeconds"],
-            ack_p50_nanoseconds=seen["ackP50Nanoseconds"],
-            ack_p99_nanoseconds=seen["ackP99Nanoseconds"],
-        )
+            client = self._client(brokers)
+            return client.run(load, times, way, [thread for pid in client.pids for thread in compiler_threads(pid)])
 
     @contextmanager
     def _running(self, brokers: int) -> Iterator[None]:
@@ -121,11 +99,9 @@ class Cluster:
             if broker.poll() is not None:
                 raise RunError(f"Kafka's broker {number} has ended: {(self._folder / f'{number}.log').read_text()[-2000:]}")
 
-    def _client(self, brokers: int, flags: list[str]) -> str:
-        where = [f"-address={self._address(1)}", f"-topic=replicas-{brokers}", f"-replicas={brokers}"]
-        where += [f"-broker={broker.pid}" for broker in self._brokers[:brokers]]
-        tls = [f"-ca={self._folder}/ca.crt"] if self._is_synced else []
-        return output_of([self._tools.client, *where, *tls, *flags])
+    def _client(self, brokers: int) -> Client:
+        ca, pids = self._folder / "ca.crt" if self._is_synced else None, [broker.pid for broker in self._brokers[:brokers]]
+        return Client(self._tools.client, self._address(1), f"replicas-{brokers}", ca, pids)
 
     def _address(self, number: int) -> str:
         """Number 0 is the controller's."""
