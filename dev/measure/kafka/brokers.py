@@ -131,6 +131,10 @@ class Brokers:
     def shards(self, stream: str) -> list[dict[str, Any]]:
         return list(self.call("GET", f"streams/{stream}/shards")["shards"])
 
+    def leader(self, stream: str) -> int:
+        """The number of the broker that leads the first shard."""
+        return 1 if len(self.numbers) == 1 else int(self.shards(stream)[0]["leaderName"].removeprefix("b"))
+
 
 @contextmanager
 def running(program: Path, folder: Path, count: int = 3, flags: Sequence[str] = ()) -> Iterator[Brokers]:

@@ -6,6 +6,7 @@ from plan import BROKERS, LOADS
 from results import (
     BASELINE,
     FELIX,
+    FELIX_LISTENER,
     FELIX_UDP,
     JIT_SHARE_MAX,
     KAFKA_DEFAULT,
@@ -46,7 +47,8 @@ def report(results: Results) -> str:
         f"Felix {setup.felix} and Kafka {setup.kafka} with {setup.java}, on {setup.machine}.{baseline} "
         f"Medians of {setup.rounds} rounds, with their ranges. A ratio is taken in each round.",
         *(figures_table(results, brokers) for brokers in BROKERS),
-        ratios_table(results)[0],
+        *([ratios_table(results)[0]] if results.has(FELIX) else []),
+        *(f"{sentence} The target is 1.5×." for sentence in listener_sentence(results)),
         *([targets_table(results)] if setup.baseline else []),
         jit_table(results),
         bullets(results.notes + warnings(results)),
@@ -61,14 +63,23 @@ def verdict(results: Results) -> list[str]:
 
 def published(results: Results) -> list[str]:
     setup = results.setup
-    ratios, wins = ratios_table(results)
     return [
         f"Felix {setup.felix} over TCP, and [warm Kafka {setup.kafka}](measurements.md#kafka-at-its-best): records of 1 KiB, "
         f"medians and ranges of up to {setup.rounds} rounds. Felix always encrypts and syncs. "
         "Kafka waits for three replicas, Felix for two.",
-        ratios,
-        wins,
+        *(ratios_table(results) if results.has(FELIX) else ()),
+        *listener_sentence(results),
     ]
+
+
+def listener_sentence(results: Results) -> list[str]:
+    if not results.has(FELIX_LISTENER):
+        return []
+    one, three = (
+        ratio_text(ratio(results.series(FELIX_LISTENER, brokers, RATE), results.series(KAFKA_SYNCED, brokers, RATE)))
+        for brokers in BROKERS
+    )
+    return [f"Kafka's client gets {one} the throughput of {KAFKA_SYNCED} from one Felix broker, and {three} from three."]
 
 
 def ratios_table(results: Results) -> tuple[str, str]:
@@ -129,7 +140,8 @@ def targets_table(results: Results) -> str:
 def jit_table(results: Results) -> str:
     rows = []
     for side, brokers, load in product(KAFKAS, BROKERS, LOADS):
-        samples = results.samples(side, brokers, load).values()
+        if not (samples := results.samples(side, brokers, load).values()):
+            continue
         percents = [100 * sample.jit_share for sample in samples if sample.jit_share is not None]
         cold = sum(sample.is_cold() for sample in samples)
         repeated = sum(sample.cold_runs_before for sample in samples)

@@ -7,7 +7,7 @@ import shutil
 import signal
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import replace
@@ -18,10 +18,24 @@ from tempfile import TemporaryDirectory
 
 import markdown
 from cluster import Cluster, Tools
-from plan import BROKERS, FORMS, LOADS, WARM_UP_CYCLE, WAYS, Form, Times, Way, best_way, first_warm, is_warm
+from go_client import Window
+from plan import BROKERS, FORMS, WARM_UP_CYCLE, WAYS, Form, Times, Way, best_way, first_warm, is_warm, listener_form
 from processes import RunError, output_of
-from results import BASELINE, FELIX, FELIX_UDP, KAFKA_DEFAULT, KAFKA_SYNCED, Load, Results, Run, Sample, Setup, brokers_text
-from sides import FelixSide, KafkaSide, Side
+from results import (
+    BASELINE,
+    FELIX,
+    FELIX_LISTENER,
+    FELIX_UDP,
+    KAFKA_DEFAULT,
+    KAFKA_SYNCED,
+    Load,
+    Results,
+    Run,
+    Sample,
+    Setup,
+    brokers_text,
+)
+from sides import FelixSide, KafkaSide, Listener, ListenerSide, Side
 
 DISK_BYTES = 16 << 30
 BEGAN = time.monotonic()
@@ -39,7 +53,9 @@ def read_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="compare", usage="--help lists the options", add_help=False)
     for name in ("java", "jars", "client", "programs", "results"):
         parser.add_argument(f"--{name}", type=Path, required=True)
-    parser.add_argument("--baseline", type=Path)
+    sides = parser.add_mutually_exclusive_group()
+    sides.add_argument("--baseline", type=Path)
+    sides.add_argument("--only-listener", action="store_true")
     parser.add_argument("--warm-up", type=float)
     parser.add_argument("--data-dir", type=Path, default=Path("/var/tmp"))
     for form in ("tiny", "long"):
@@ -89,24 +105,22 @@ def warm_up(name: str, cluster: Cluster, form: Form) -> str:
     return f"{name}: after {elapsed():.0f} s of warming up, the JIT had {shares[-1]:.1%} of the processor time."
 
 
-def choose_way(cluster: Cluster, brokers: int, form: Form, data: Path) -> tuple[Way, str]:
+def choose_way(name: str, run: Callable[[Times, Way], Window], form: Form, data: Path) -> tuple[Way, str]:
     """Returns the fastest, and a note."""
     rates: dict[Way, list[float]] = {way: [] for way in WAYS}
     for way in WAYS * form.tries:
         settle(data)
-        window = cluster.run(brokers, "throughput", form.try_times, way)
+        window = run(form.try_times, way)
         rates[way].append(window.delivered_bytes / window.seconds / 1e6)
     best = best_way(rates)
     tried = "; ".join(f"{way.batch_bytes >> 10} KiB: {', '.join(f'{rate:.0f}' for rate in rates[way])}" for way in WAYS)
-    return best, f"batches of {best.batch_bytes >> 10} KiB, {best.in_flight_bytes >> 20} MiB in flight (MB/s with {tried})."
+    note = f"{name}: batches of {best.batch_bytes >> 10} KiB, {best.in_flight_bytes >> 20} MiB in flight (MB/s with {tried})."
+    say(note)
+    return best, note
 
 
-def kafka_sides(tools: Tools, form: Form, data: Path, cleanup: ExitStack) -> tuple[list[Side], list[str]]:
+def kafka_sides(clusters: dict[str, Cluster], form: Form, data: Path, cleanup: ExitStack) -> tuple[list[Side], list[str]]:
     """Returns them at their best, and notes on how they got there."""
-    clusters = {
-        KAFKA_SYNCED: Cluster(tools, data / "synced", 9100, is_synced=True),
-        KAFKA_DEFAULT: Cluster(tools, data / "default", 9200, is_synced=False),
-    }
     # Both warm up at once, so that no processor idles while one waits for the disk. After an error the threads are awaited last,
     # because they end only when their brokers have.
     threads = cleanup.enter_context(ThreadPoolExecutor())
@@ -117,11 +131,22 @@ def kafka_sides(tools: Tools, form: Form, data: Path, cleanup: ExitStack) -> tup
     for name, cluster in clusters.items():
         ways = {}
         for brokers in BROKERS:
-            ways[brokers], note = choose_way(cluster, brokers, form, data)
-            notes.append(f"{name}, {brokers_text(brokers)}: {note}")
-            say(notes[-1])
+            run = partial(cluster.run, brokers, "throughput")
+            ways[brokers], note = choose_way(f"{name}, {brokers_text(brokers)}", run, form, data)
+            notes.append(note)
         sides.append(KafkaSide(name, cluster, ways))
     return sides, notes
+
+
+def listener_side(listener: Listener, form: Form) -> tuple[Side, list[str]]:
+    """Its client gets the same choice as against Kafka."""
+    ways, notes = {}, []
+    for brokers in BROKERS:
+        with listener.started(brokers) as client:
+            name = f"{FELIX_LISTENER}, {brokers_text(brokers)}"
+            ways[brokers], note = choose_way(name, partial(client.run, "throughput"), form, listener.data)
+            notes.append(note)
+    return ListenerSide(FELIX_LISTENER, listener, ways), notes
 
 
 def felix_sides(options: argparse.Namespace, data: Path) -> list[Side]:
@@ -147,7 +172,7 @@ def take_turns(sides: list[Side], form: Form, data: Path) -> Iterator[Run]:
     """A run that fails is kept and not repeated, because that would hide a loss."""
     for number in range(form.rounds):
         say(f"round {number + 1} of {form.rounds}")
-        for load, brokers in product(LOADS, BROKERS):
+        for load, brokers in product(form.times, BROKERS):
             for side in random.sample(sides, len(sides)):
                 if load in side.loads:
                     run = partial(run_once, side, brokers, load, form.times[load], data)
@@ -156,13 +181,21 @@ def take_turns(sides: list[Side], form: Form, data: Path) -> Iterator[Run]:
 
 def measure(options: argparse.Namespace) -> Results:
     tools, form = Tools(options.java, options.jars, options.client), FORMS[options.form]
+    if options.only_listener:
+        form = listener_form(form)
     if options.warm_up is not None:
         form = replace(form, warm_up_limit=options.warm_up)
     setup = setup_of(options, tools)
     with TemporaryDirectory(prefix="felix-kafka-", dir=options.data_dir) as folder, ExitStack() as cleanup:
         data = Path(folder).resolve()
-        kafkas, notes = kafka_sides(tools, form, data, cleanup)
-        return Results(setup, notes, list(take_turns(felix_sides(options, data) + kafkas, form, data)))
+        clusters = {KAFKA_SYNCED: Cluster(tools, data / "synced", 9100, is_synced=True)}
+        sides: list[Side] = []
+        if not options.only_listener:
+            clusters[KAFKA_DEFAULT] = Cluster(tools, data / "default", 9200, is_synced=False)
+            sides = felix_sides(options, data)
+        kafkas, notes = kafka_sides(clusters, form, data, cleanup)
+        listener, more_notes = listener_side(Listener(options.programs, tools.client, data), form)
+        return Results(setup, notes + more_notes, list(take_turns([*sides, listener, *kafkas], form, data)))
 
 
 def main() -> int:

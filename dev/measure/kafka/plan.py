@@ -39,6 +39,11 @@ FORMS = {
 }
 
 
+def listener_form(form: Form) -> Form:
+    """For Felix's listener alone. One Kafka warms up sooner than two, and large batches leave the JIT less to do."""
+    return replace(form, times={"throughput": form.times["throughput"]}, warm_up_limit=form.warm_up_limit * 0.45)
+
+
 @dataclass(frozen=True)
 class Way:
     """Settings of Kafka's producer."""

@@ -17,6 +17,7 @@ LOAD_OF: dict[Figure, Load] = {
 
 FELIX = "Felix over TCP"
 FELIX_UDP = "Felix over UDP"
+FELIX_LISTENER = "Felix with Kafka's client"
 BASELINE = "the baseline over TCP"
 KAFKA_SYNCED = "Kafka with TLS and fsync"
 KAFKA_DEFAULT = "Kafka as it comes"
@@ -89,6 +90,9 @@ class Results:
     def is_trial(self) -> bool:
         """The tiny form cannot warm Kafka. Its runs count all the same, so that it tries the tables."""
         return self.setup.form == "tiny"
+
+    def has(self, side: str) -> bool:
+        return any(run.side == side for run in self.runs)
 
     def samples(self, side: str, brokers: int, load: Load) -> dict[int, Sample]:
         """By round."""

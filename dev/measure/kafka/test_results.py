@@ -5,7 +5,20 @@ from itertools import product
 
 import markdown
 from plan import BROKERS, LOADS, WAYS, best_way, first_warm, is_warm
-from results import BASELINE, FELIX, FELIX_UDP, KAFKA_DEFAULT, KAFKA_SYNCED, Results, Run, Sample, Setup, Spread, ratio
+from results import (
+    BASELINE,
+    FELIX,
+    FELIX_LISTENER,
+    FELIX_UDP,
+    KAFKA_DEFAULT,
+    KAFKA_SYNCED,
+    Results,
+    Run,
+    Sample,
+    Setup,
+    Spread,
+    ratio,
+)
 from sides import latency_figures, throughput_figures
 
 # MB/s, seconds for a GB, and µs to an ack; with one broker and with three.
@@ -71,6 +84,17 @@ def test_the_section_is_short_even_if_kafka_wins_everywhere() -> None:
 def test_the_section_says_if_kafka_wins_nowhere() -> None:
     section = markdown.section(made_up(FIGURES | {KAFKA_DEFAULT: FIGURES[KAFKA_SYNCED]}))
     assert section.endswith("Kafka wins in none of these.\n")
+
+
+def test_the_listener_is_compared_with_the_kafka_that_promises_the_same() -> None:
+    listener = {FELIX_LISTENER: {1: (240, 3, 400), 3: (70, 9, 900)}}
+    sentence = "gets 1.60× (1.60–1.60×) the throughput of Kafka with TLS and fsync from one Felix broker, and 1.40× (1.40–1.40×)"
+    assert sentence in markdown.section(made_up(FIGURES | listener))
+    alone = made_up(listener | {KAFKA_SYNCED: FIGURES[KAFKA_SYNCED]})
+    alone = replace(alone, setup=replace(alone.setup, baseline=None))
+    for text in (markdown.section(alone), markdown.report(alone)):
+        assert sentence in text
+        assert KAFKA_DEFAULT not in text
 
 
 def test_cold_runs_are_left_out() -> None:

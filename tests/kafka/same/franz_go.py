@@ -1,0 +1,40 @@
+"""Runs the tests of franz-go that need a broker, unchanged. Left out are those of transactions, share groups and KIP-848."""
+
+import os
+import re
+import subprocess
+from pathlib import Path
+
+TESTS = """
+    TestAddRemovePartitions TestClient_Produce TestClient_ProduceLargeMessages TestConsumeMaxDecompressBatchBytes TestConsumeRegex
+    TestConsumeTopicRetrieval TestConsumeTopicRetrieval_Many TestDirectPartitionPurge TestGroupETL TestGroupSimple
+    TestHookPollStart TestIssue325 TestIssue337 TestIssue434 TestIssue523 TestIssue648 TestIssue769 TestIssue810 TestIssue831
+    TestIssue865 TestIssue1034 TestIssueFetchLargerThanBrokerMaxReadBytes TestIssueProduceBrokerTooOldFailsRecords
+    TestIssueProduceSyncManualPartitionNegativeDoesNotPanic TestPauseIssue489 TestPauseIssueOct2023 TestPing TestPooling
+    TestUnknownGroupOffsetFetchPinned
+"""
+
+# The tests that fail: what their output has, and why.
+FAILURES: dict[str, tuple[str, str]] = {}
+
+
+def run_tests(program: Path, seeds: str, replicas: int) -> list[bool]:
+    """Returns for each whether it has ended as expected."""
+    sizes = {"KGO_TEST_RECORDS": "5000", "KGO_TEST_MAX_TOPIC_PARTS": "7", "KGO_TEST_RF": str(replicas)}
+    variables = os.environ | sizes | {"KGO_SEEDS": seeds, "KGO_LOG_LEVEL": "none"}
+    return [run_test(program, name, variables) for name in TESTS.split()]
+
+
+def run_test(program: Path, name: str, variables: dict[str, str]) -> bool:
+    """In a process of its own, because a panic or a timeout would end the other tests too."""
+    command: list[str | Path] = [program, "-test.v", f"-test.run=^{name}$", "-test.timeout=5m"]
+    ended = subprocess.run(command, env=variables, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+    if name in FAILURES:
+        sign, reason = FAILURES[name]
+        is_expected, told = ended.returncode != 0 and sign in ended.stdout, f"fails as expected: {reason}"
+    else:
+        is_expected = ended.returncode == 0 and f"--- PASS: {name} " in ended.stdout
+        skipped = re.findall(r"--- SKIP: \w+/(\S+)", ended.stdout)
+        told = f"passes, and skips {', '.join(skipped)}" if skipped else "passes"
+    print(f"franz-go's {name} {told}" if is_expected else f"franz-go's {name} FAILED:\n{ended.stdout[-3000:]}", flush=True)
+    return is_expected
