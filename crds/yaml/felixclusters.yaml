@@ -53,6 +53,11 @@ spec:
       name: External
       priority: 1
       type: string
+    - description: The bootstrap address for Kafka's clients
+      jsonPath: .status.kafkaAddress
+      name: Kafka
+      priority: 1
+      type: string
     - description: The broker image in use
       jsonPath: .status.image
       name: Image
@@ -107,7 +112,7 @@ spec:
                           - message: 'serviceAccount: write namespace and name, such as shop/checkout, or shop/* for all of that namespace'
                             rule: self.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/([*]|[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?)$')
                         user:
-                          description: '`ISSUER:USER`, where ISSUER is a name in authentication.issuers of the FelixCluster.'
+                          description: '`ISSUER:USER`, where ISSUER is a name in authentication.issuers of the FelixCluster, or `password` for its users.'
                           maxLength: 256
                           type: string
                           x-kubernetes-validations:
@@ -184,12 +189,53 @@ spec:
                     - Audit
                     - Token
                     type: string
+                  users:
+                    description: Users with a password, for those of Kafka's clients that cannot read a token.
+                    items:
+                      description: A user with a password.
+                      properties:
+                        name:
+                          description: The user name of SASL PLAIN. Access rules call it `password:NAME`.
+                          maxLength: 63
+                          type: string
+                          x-kubernetes-validations:
+                          - message: 'name: use lower-case letters, digits and ''-'', with a letter or a digit at both ends'
+                            rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
+                        passwordSecret:
+                          description: Where its password is, of 16 to 256 characters. Brokers get only a hash. A change or deletion holds within a minute.
+                          properties:
+                            key:
+                              description: The key in that Secret. `password` by default.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                            name:
+                              description: A Secret of this namespace.
+                              maxLength: 253
+                              type: string
+                              x-kubernetes-validations:
+                              - message: 'passwordSecret.name: write the name of a Secret in the namespace of the FelixCluster'
+                                rule: self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                          required:
+                          - name
+                          type: object
+                      required:
+                      - name
+                      - passwordSecret
+                      type: object
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-validations:
+                    - message: 'users: give each user a name of its own'
+                      rule: self.all(a, self.exists_one(b, a.name == b.name))
                 type: object
                 x-kubernetes-validations:
-                - message: 'access[].user: the name before the colon is not in authentication.issuers; correct it, or add that issuer'
-                  rule: '!has(self.access) || self.access.all(r, !has(r.user) || (has(self.issuers) && self.issuers.exists(i, r.user.startsWith(i.name + '':''))))'
+                - message: 'access[].user: the name before the colon is not in authentication.issuers, or the one after password: is not in authentication.users; correct it, or add that issuer or user'
+                  rule: '!has(self.access) || self.access.all(r, !has(r.user) || (has(self.issuers) && self.issuers.exists(i, r.user.startsWith(i.name + '':''))) || (has(self.users) && self.users.exists(u, r.user == ''password:'' + u.name)))'
                 - message: 'access[].group: the name before the colon is not in authentication.issuers; correct it, or add that issuer'
                   rule: '!has(self.access) || self.access.all(r, !has(r.group) || (has(self.issuers) && self.issuers.exists(i, r.group.startsWith(i.name + '':''))))'
+                - message: 'issuers: give the issuer `password` another name; in rules, that one stands for authentication.users'
+                  rule: '!has(self.users) || size(self.users) == 0 || !has(self.issuers) || self.issuers.all(i, i.name != ''password'')'
               clientService:
                 description: The Service that clients connect to.
                 properties:
@@ -466,6 +512,18 @@ spec:
                   type: object
                 maxItems: 8
                 type: array
+              kafka:
+                description: 'Opens port 9092 for Kafka''s clients in this Kubernetes; write `kafka: {}`. A change restarts the brokers.'
+                properties:
+                  manageTopics:
+                    default: false
+                    description: Clients may create topics, and delete those. They get no FelixStream. It needs authentication.type None.
+                    type: boolean
+                  plaintext:
+                    default: false
+                    description: Clients connect without TLS. It needs authentication.type None.
+                    type: boolean
+                type: object
               limits:
                 description: Limits for streams and clients. A change restarts nothing.
                 properties:
@@ -496,7 +554,7 @@ spec:
                 properties:
                   clients:
                     description: |-
-                      Who may connect to port 5000, written like `from` in a NetworkPolicy. By default the pods of this namespace. An empty list
+                      Who may connect to ports 5000 and 9092, written like `from` in a NetworkPolicy. By default the pods of this namespace. An empty list
                       admits nobody.
                     items:
                       description: Pods or addresses, as in a NetworkPolicy.
@@ -1297,6 +1355,10 @@ spec:
               rule: '!has(self.config.memoryBudgetBytes) || !(self.config.memoryBudgetBytes != string(self.config.memoryBudgetBytes) || isQuantity(self.config.memoryBudgetBytes)) || (has(self.resources) ? !has(self.resources.limits) || !has(self.resources.limits.memory) || !(self.resources.limits.memory != string(self.resources.limits.memory) || isQuantity(self.resources.limits.memory)) || (self.resources.limits.memory == string(self.resources.limits.memory) ? quantity(self.resources.limits.memory) : quantity(''0'').add(self.resources.limits.memory)).isGreaterThan((self.config.memoryBudgetBytes == string(self.config.memoryBudgetBytes) ? quantity(self.config.memoryBudgetBytes) : quantity(''0'').add(self.config.memoryBudgetBytes))) : (self.config.memoryBudgetBytes == string(self.config.memoryBudgetBytes) ? quantity(self.config.memoryBudgetBytes) : quantity(''0'').add(self.config.memoryBudgetBytes)).isLessThan(quantity(''1Gi'')))'
             - message: 'external: set authentication.type to Token, or remove external; otherwise everybody outside could use every stream'
               rule: '!has(self.external) || self.authentication.type == ''Token'''
+            - message: 'kafka.plaintext: remove it, or set authentication.type to None; tokens and passwords are sent only over TLS'
+              rule: '!has(self.kafka) || !self.kafka.plaintext || self.authentication.type == ''None'''
+            - message: 'kafka.manageTopics: remove it and create topics as FelixStreams, or set authentication.type to None; no rule can allow it'
+              rule: '!has(self.kafka) || !self.kafka.manageTopics || self.authentication.type == ''None'''
           status:
             description: Observed state of a cluster.
             properties:
@@ -1426,7 +1488,7 @@ spec:
                   and RetentionFits, with spec.limits LimitsApplied, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, with several
                   brokers BrokersConnected, ReplicatesOverTcp and Spread, and with quorum streams ShardsReplicated. BudgetApplied appears while a policy
                   keeps the disruption budget from forbidding evictions. VolumesReplaceable comes with storage.replaceLostVolumes.
-                  tls.secretName adds CertificateAccepted, tls.caNamespaces CaCopied, and holdFormatsAt FormatsHeld. A marked claim adds Replacing.
+                  tls.secretName adds CertificateAccepted, tls.caNamespaces CaCopied, kafka KafkaReady, and holdFormatsAt FormatsHeld. A marked claim adds Replacing.
                 items:
                   description: One aspect of an object's state.
                   properties:
@@ -1490,6 +1552,10 @@ spec:
                 description: The broker image in use.
                 maxLength: 512
                 minLength: 1
+                type: string
+              kafkaAddress:
+                description: The bootstrap address for Kafka's clients.
+                maxLength: 512
                 type: string
               keptStreamCount:
                 description: Number of streams that stay on the brokers although their FelixStream was deleted. Clients can still use them.

@@ -198,7 +198,7 @@ async fn plaintext_ends_when_tokens_are_audited_or_checked() {
             .await;
         assert!(new.is_closed().await);
         let series = r#"felix_kafka_closed_connections_total{reason="plaintext"}"#;
-        crate::support::until_metric(&broker, series, |count| count == 2).await;
+        until_metric(&broker, series, |count| count == 2).await;
     }
 }
 

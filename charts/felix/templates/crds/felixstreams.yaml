@@ -89,7 +89,7 @@ spec:
                       - message: 'serviceAccount: write namespace and name, such as shop/checkout, or shop/* for all of that namespace'
                         rule: self.matches('^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/([*]|[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?)$')
                     user:
-                      description: '`ISSUER:USER`, where ISSUER is a name in authentication.issuers of the FelixCluster.'
+                      description: '`ISSUER:USER`, where ISSUER is a name in authentication.issuers of the FelixCluster, or `password` for its users.'
                       maxLength: 256
                       type: string
                       x-kubernetes-validations:
@@ -148,7 +148,7 @@ spec:
                 - shed
                 type: string
               partitioner:
-                description: With kafka, Kafka's producers may send records with keys to several shards. felix by default. It cannot change.
+                description: Who chooses the shard of a key.
                 enum:
                 - felix
                 - kafka
