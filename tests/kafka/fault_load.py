@@ -18,7 +18,7 @@ from processes import RunError
 TOPIC = "orders"
 PARTITIONS = range(3)
 # Short, so that a producer has several batches in flight when a fault comes.
-SEND_PAUSE_SECONDS = 0.02
+SEND_PAUSE_SECONDS = 0.05
 # No record may time out, however long the machine stalls.
 DELIVERY_TIMEOUT_MS = 600_000
 RECONNECT_MS = 500

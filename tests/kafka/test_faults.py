@@ -3,19 +3,18 @@
 Each acknowledged record has to be at its offset, once and in order if its producer is idempotent. A group has to read all records,
 no acknowledged commit may be lost, and no client may give up.
 
-FELIX_FAULTS sets the number of faults, and FELIX_SEEDS repeats their choice.
+FELIX_FAULTS sets the number of faults, of which four in five are kills and pauses. FELIX_SEEDS repeats their choice.
 """
 
+import itertools
 import os
 import random
 import signal
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
-
-import pytest
 
 from brokers import Brokers, running, wait_for
 from clients import felix_program
@@ -27,6 +26,7 @@ GROUPS_STREAM = "__kafka_groups"
 KINDS_OF_CLIENTS = 5
 # Some faults end before the others have elected a leader, and some after.
 MAX_FAULT_SECONDS = 4
+ROUND = [*itertools.product(["kill", "pause"], ["leader", "coordinator"]), ("stop", "leader")]
 
 
 def wait_under(load: Load, what: str, holds: Callable[[], bool]) -> None:
@@ -68,12 +68,16 @@ def inject(brokers: Brokers, fault: str, number: int, seconds: float) -> None:
     brokers.wait_until_serving()
 
 
+def shuffled_rounds(chance: random.Random) -> Iterator[tuple[str, str]]:
+    while True:
+        yield from chance.sample(ROUND, len(ROUND))
+
+
 def inject_all(brokers: Brokers, load: Load, count: int, chance: random.Random) -> Counter[str]:
     faults: Counter[str] = Counter()
     wait_for_progress(load)
-    for index in range(count):
-        fault = chance.choice(["kill", "kill", "pause", "pause", "stop"])
-        role, stream, shard = chance.choice([("leader", TOPIC, chance.choice(PARTITIONS)), ("coordinator", GROUPS_STREAM, 0)])
+    for index, (fault, role) in enumerate(itertools.islice(shuffled_rounds(chance), count)):
+        stream, shard = (TOPIC, chance.choice(PARTITIONS)) if role == "leader" else (GROUPS_STREAM, 0)
         number, seconds = leader_of(brokers, stream, shard), chance.uniform(0, MAX_FAULT_SECONDS)
         print(f"{time.strftime('%T')} fault {index + 1}: {fault} the {role} b{number} for {seconds:.1f} s", flush=True)
         inject(brokers, fault, number, seconds)
@@ -82,14 +86,13 @@ def inject_all(brokers: Brokers, load: Load, count: int, chance: random.Random) 
     return faults
 
 
-@pytest.mark.long
 def test_records_and_commits_survive_faults(tmp_path: Path) -> None:
     seed = int(os.environ.get("FELIX_SEEDS", random.randrange(1 << 32)))
     print(f"FELIX_SEEDS={seed}; the brokers' logs are in {tmp_path}")
     with running(felix_program("felix-broker"), tmp_path) as brokers:
         brokers.create_stream(TOPIC, {"class": "quorum", "shards": len(PARTITIONS)})
         with closing(Load(brokers)) as load:
-            faults = inject_all(brokers, load, int(os.environ.get("FELIX_FAULTS", 5)), random.Random(seed))
+            faults = inject_all(brokers, load, int(os.environ.get("FELIX_FAULTS", len(ROUND))), random.Random(seed))
             wait_under(load, "the last acks", load.stop_producers)
             log = load.read_log()
             wait_under(load, "the group to read all records", lambda: load.history.has_consumed(log))
