@@ -35,11 +35,12 @@ KAFKA: list[tuple[int, bytes | None, bytes | None, list[Any]]] = [
 
 def test_felix_reads_what_kafka_clients_write(brokers: Brokers, topic: str) -> None:
     compressions = ["none", "gzip", "snappy", "lz4", "zstd"]
-    for compression in compressions:
-        producer = Producer(librdkafka_settings(brokers) | {"compression.type": compression, "enable.idempotence": True})
+    settings = librdkafka_settings(brokers) | {"enable.idempotence": True}
+    producers = [Producer(settings | {"compression.type": compression}) for compression in compressions]
+    for producer in producers:
         for timestamp, key, value, headers in KAFKA:
             producer.produce(topic, value, key, timestamp=timestamp, headers=headers)
-        assert producer.flush(DEADLINE_SECONDS) == 0
+    assert all(producer.flush(DEADLINE_SECONDS) == 0 for producer in producers)
     records = [
         {name: value for name, value in record.items() if name not in ("shard", "offset")} for record in tail(brokers, topic)
     ]

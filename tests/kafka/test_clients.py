@@ -8,7 +8,7 @@ from operator import itemgetter
 from pathlib import Path
 
 import pytest
-from confluent_kafka import ConsumerGroupState
+from confluent_kafka import ConsumerGroupState, KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
@@ -18,13 +18,15 @@ from clients import SHARDS, Driver, Member, felix_program, librdkafka_settings, 
 QUICK = ["librdkafka", "aiokafka"]
 OTHERS = ["kafka-python", "java-3", "java-4", "franz-go", "sarama", "kafka-go", "kafkajs"]
 FIRST, SECOND = range(500), range(500, 1000)
+# The first group creates the stream of the groups, whose leadership may still move. librdkafka's admin client does not retry these.
+NO_COORDINATOR_YET = (KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError.COORDINATOR_LOAD_IN_PROGRESS)
 
 
 @pytest.mark.parametrize("client", [*QUICK, *(pytest.param(client, marks=pytest.mark.long) for client in OTHERS)])
 def test_members_share_commit_and_resume(client: str, brokers: Brokers, topic: str, tmp_path: Path) -> None:
     driver = Driver(client, brokers, topic)
     with driver.member(tmp_path / "one") as one, driver.member(tmp_path / "other") as other:
-        wait_for_two_members(driver)
+        wait_for_two_members(driver, one, other)
         driver.produce(FIRST)
         expect_records(driver, FIRST, one, other)
         wait_for("the commits", lambda: has_no_lag(driver))
@@ -67,12 +69,18 @@ def closed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Brokers, 
         yield brokers, f"{signed}.{encode(key.sign(signed.encode()))}"
 
 
-def wait_for_two_members(driver: Driver) -> None:
+def wait_for_two_members(driver: Driver, *members: Member) -> None:
     """Until both have partitions. A later rebalance could repeat records."""
     admin = AdminClient(librdkafka_settings(driver.brokers))
 
     def is_shared() -> bool:
-        group = admin.describe_consumer_groups([driver.topic], request_timeout=DEADLINE_SECONDS)[driver.topic].result()
+        assert all(member.process.poll() is None for member in members), "a consumer has ended"
+        try:
+            group = admin.describe_consumer_groups([driver.topic], request_timeout=DEADLINE_SECONDS)[driver.topic].result()
+        except KafkaException as error:
+            if error.args[0].code() in NO_COORDINATOR_YET:
+                return False
+            raise
         shares = [len(member.assignment.topic_partitions) for member in group.members]
         return bool(group.state == ConsumerGroupState.STABLE and shares == [SHARDS // 2] * 2)
 
