@@ -63,23 +63,27 @@ def verdict(results: Results) -> list[str]:
 
 def published(results: Results) -> list[str]:
     setup = results.setup
+    if not results.has(FELIX):
+        return listener_sentence(results)
     return [
         f"Felix {setup.felix} over TCP, and [warm Kafka {setup.kafka}](measurements.md#kafka-at-its-best): records of 1 KiB, "
         f"medians and ranges of up to {setup.rounds} rounds. Felix always encrypts and syncs. "
         "Kafka waits for three replicas, Felix for two.",
-        *(ratios_table(results) if results.has(FELIX) else ()),
+        *ratios_table(results),
         *listener_sentence(results),
     ]
 
 
 def listener_sentence(results: Results) -> list[str]:
+    """It names its commit, so that it can stand beside the table of another measurement."""
     if not results.has(FELIX_LISTENER):
         return []
     one, three = (
         ratio_text(ratio(results.series(FELIX_LISTENER, brokers, RATE), results.series(KAFKA_SYNCED, brokers, RATE)))
         for brokers in BROKERS
     )
-    return [f"Kafka's client gets {one} the throughput of {KAFKA_SYNCED} from one Felix broker, and {three} from three."]
+    client = f"**With the same Kafka client**, Felix {results.setup.felix}"
+    return [f"{client} has {one} the throughput of {KAFKA_SYNCED} on one broker, and {three} on three."]
 
 
 def ratios_table(results: Results) -> tuple[str, str]:

@@ -88,7 +88,7 @@ def test_the_section_says_if_kafka_wins_nowhere() -> None:
 
 def test_the_listener_is_compared_with_the_kafka_that_promises_the_same() -> None:
     listener = {FELIX_LISTENER: {1: (240, 3, 400), 3: (70, 9, 900)}}
-    sentence = "gets 1.60× (1.60–1.60×) the throughput of Kafka with TLS and fsync from one Felix broker, and 1.40× (1.40–1.40×)"
+    sentence = "(0123456789ab) has 1.60× (1.60–1.60×) the throughput of Kafka with TLS and fsync on one broker, and 1.40× (1.40"
     assert sentence in markdown.section(made_up(FIGURES | listener))
     alone = made_up(listener | {KAFKA_SYNCED: FIGURES[KAFKA_SYNCED]})
     alone = replace(alone, setup=replace(alone.setup, baseline=None))
