@@ -1,3 +1,63 @@
+// Where Felix answers otherwise than Kafka.
+
 package main
 
-var differences = []difference{}
+const (
+	none          = "NONE"
+	invalidRecord = "INVALID_RECORD"
+	invalidTopic  = "INVALID_TOPIC_EXCEPTION"
+	tooLarge      = "MESSAGE_TOO_LARGE"
+	unknownTopic  = "UNKNOWN_TOPIC_OR_PARTITION"
+	noTransaction = "TRANSACTIONAL_ID_AUTHORIZATION_FAILED"
+
+	// Words of the manual that explain several steps.
+	onBatches    = "at most 65,536 records and 4 MiB without compression"
+	onHeaders    = "at most 64 headers, with names of 1 to 255 bytes"
+	onTimestamps = "any timestamp from 1970 to 2262"
+	onNames      = "begin and end with a letter or digit, or all requests get `INVALID_TOPIC_EXCEPTION`"
+	onRebalances = "A group shows no assignments while it rebalances"
+	onAdmins     = "cannot change a configuration, add partitions, delete records"
+	onAbsent     = "| transactions, share groups, compaction, automatic creation of topics | no"
+
+	preparing  = "REBALANCE_IN_PROGRESS NONE REBALANCE_IN_PROGRESS '' NONE PreparingRebalance 'consumer' '' "
+	completing = "NONE REBALANCE_IN_PROGRESS NONE CompletingRebalance 'consumer' '' "
+)
+
+var differences = []difference{
+	{"too-large: 70,000 records", none, tooLarge, onBatches},
+	{"too-large: a batch of 2 MB", tooLarge, none, onBatches},
+	{"too-large: the same, compressed", none, tooLarge, onBatches},
+	{"compressions: fetched with compression", "true", "false", "Records are stored and fetched without it"},
+	{"headers: 65", none, invalidRecord, onHeaders},
+	{"headers: a name of 256 bytes", none, invalidRecord, onHeaders},
+	{"headers: an empty name", none, invalidRecord, onHeaders},
+	{"headers: a null value", "[1:null='v' h=null] of 0..2, stable 2", "[1:null='v' h=''] of 0..2, stable 2", "A null header value becomes empty"},
+	{"null-keys-and-values: a key of 100 kB", none, invalidRecord, "a key below 64 KiB"},
+	{"null-keys-and-values: both null", none, invalidRecord, "A null value needs a key"},
+	{"timestamps: before 1970", none, "INVALID_TIMESTAMP", onTimestamps},
+	{"timestamps: tomorrow", "INVALID_TIMESTAMP", none, onTimestamps},
+	{"offsets-by-time: between timestamps", "offset 1", "offset 0", "uses the time at which the broker appended a record"},
+
+	{"old-repeated-sequence: before them", "OUT_OF_ORDER_SEQUENCE_NUMBER", "offset 1", "beyond the last five batches"},
+	{"unknown-producer: begins at 5", none, "UNKNOWN_PRODUCER_ID", "An unknown producer has to begin at sequence 0"},
+
+	{"rebalance-in-progress: preparing", preparing + "[same '' 0 same '0' 0]", preparing + "[same '' 0 same '' 0]", onRebalances},
+	{"rebalance-in-progress: completing", completing + "[same '' 0 same '0' 0]", completing + "[same '' 0 same '' 0]", onRebalances},
+	{"advertised-apis: ConsumerGroupHeartbeat", "true", "false", "Leave `group.protocol` at `classic`"},
+
+	{"creating-topics: a name that begins with _", none, invalidTopic, onNames},
+	{"invalid-topic: produce", unknownTopic, invalidTopic, onNames},
+	{"invalid-topic: fetch", unknownTopic, invalidTopic, onNames},
+	{"invalid-topic: list offsets", unknownTopic, invalidTopic, onNames},
+	{"advertised-apis: IncrementalAlterConfigs", "true", "false", onAdmins},
+	{"advertised-apis: CreatePartitions", "true", "false", onAdmins},
+	{"advertised-apis: DeleteRecords", "true", "false", onAdmins},
+
+	{"transactions: coordinator", none, noTransaction, onAbsent},
+	{"transactions: producer id", none, noTransaction, onAbsent},
+	{"advertised-apis: AddPartitionsToTxn", "true", "false", onAbsent},
+	{"advertised-apis: EndTxn", "true", "false", onAbsent},
+	{"advertised-apis: ShareFetch", "true", "false", onAbsent},
+	{"creating-topics: compaction", none, "INVALID_CONFIG", onAbsent},
+	{"automatic-creation: metadata", none, unknownTopic, onAbsent},
+}

@@ -1,4 +1,7 @@
-"""Runs the tests of franz-go that need a broker, unchanged. Left out are those of transactions, share groups and KIP-848."""
+"""Runs the tests of franz-go that need a broker, unchanged.
+
+Left out are those of transactions, share groups, KIP-848 and SASL, and one that skips itself if Produce is advertised from version 0.
+"""
 
 import os
 import re
@@ -9,13 +12,18 @@ TESTS = """
     TestAddRemovePartitions TestClient_Produce TestClient_ProduceLargeMessages TestConsumeMaxDecompressBatchBytes TestConsumeRegex
     TestConsumeTopicRetrieval TestConsumeTopicRetrieval_Many TestDirectPartitionPurge TestGroupETL TestGroupSimple
     TestHookPollStart TestIssue325 TestIssue337 TestIssue434 TestIssue523 TestIssue648 TestIssue769 TestIssue810 TestIssue831
-    TestIssue865 TestIssue1034 TestIssueFetchLargerThanBrokerMaxReadBytes TestIssueProduceBrokerTooOldFailsRecords
+    TestIssue865 TestIssue1034 TestIssueFetchLargerThanBrokerMaxReadBytes
     TestIssueProduceSyncManualPartitionNegativeDoesNotPanic TestPauseIssue489 TestPauseIssueOct2023 TestPing TestPooling
     TestUnknownGroupOffsetFetchPinned
 """
 
 # The tests that fail: what their output has, and why.
-FAILURES: dict[str, tuple[str, str]] = {}
+FAILURES: dict[str, tuple[str, str]] = {
+    "TestClient_ProduceLargeMessages": ("INVALID_CONFIG", "a topic does not take max.message.bytes"),
+    "TestIssueFetchLargerThanBrokerMaxReadBytes": ("INVALID_CONFIG", "a topic does not take max.message.bytes"),
+    "TestConsumeMaxDecompressBatchBytes": ("got err <nil>, want ErrDecompressTooLarge", "records are fetched without compression"),
+    "TestConsumeRegex": ("is missing __consumer_offsets", "Felix has no topic __consumer_offsets"),
+}
 
 
 def run_tests(program: Path, seeds: str, replicas: int) -> list[bool]:
