@@ -44,6 +44,11 @@ async fn a_producer_follows_the_leader_and_stores_each_batch_once() {
     assert_eq!(other.fetch(0).await, Err(ResponseError::NotLeaderOrFollower));
     let address = leader(&mut other).await.unwrap();
     assert_eq!(address, site.address(first, KAFKA_PORT));
+    assert_eq!(
+        Kafka::connect(address).await.produce(&idempotent(0, 2..3)).await,
+        Err(ResponseError::UnknownProducerId),
+        "as a producer from before the stream was created gets it"
+    );
     let offset = Kafka::connect(address)
         .await
         .produce(&idempotent(0, 0..2))

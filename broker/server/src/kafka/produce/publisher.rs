@@ -298,6 +298,11 @@ impl Sent {
             }
             Err(refusal) => {
                 context.metrics.observe_refused(refusal.code);
+                // The shard expects sequence 0, as after its stream was created anew. librdkafka gives up at a gap, but not at this error.
+                if refusal.code == felix_wire::ErrorCode::SequenceGap && refusal.detail == 0 {
+                    let message = "the shard has no batch of the producer";
+                    return Err(Refusal::new(ErrorCode::UnknownProducerId, message));
+                }
                 let code = ErrorCode::from(refusal.code);
                 // Clients take this error for an ack, but a batch from before its producer's adoption may never have been stored.
                 if code == ErrorCode::DuplicateSequenceNumber && partition.is_in_memory() {
