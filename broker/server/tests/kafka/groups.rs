@@ -212,6 +212,14 @@ async fn a_group_needs_the_right_to_subscribe_to_all_its_streams() {
     assert_eq!(stranger.leave().await, forbidden);
     stranger.group.0 = "own".into();
     stranger.enter().await.unwrap();
+    let mut outsider = Member::new(client_as(&broker, CHECKOUT).await, "own");
+    assert_eq!(outsider.commit(0).await, forbidden);
+
+    member.leave().await.unwrap();
+    stranger.group.0 = "billing".into();
+    assert_eq!(stranger.join().await.map(drop), forbidden, "the group is idle");
+    let mut member = Member::ready(client_as(&broker, CHECKOUT).await, "billing").await;
+    member.enter().await.unwrap();
 
     assert_eq!(member.heartbeat().await, Ok(()));
     set_rules(&broker, &[]).await;

@@ -51,7 +51,14 @@ pub(in crate::kafka) async fn offset_commit(
             offsets.extend(outcome.is_ok().then(|| (topic.name.clone(), index, committed)));
         }
     }
-    let stored = match term_of(client, &membership.group_id) {
+    let allowed = term_of(client, &membership.group_id).and_then(|term| {
+        // A member was checked when it joined. An outsider's commit would lock the owners out of their group.
+        if membership.generation < 0 && !offsets.is_empty() {
+            rights::check_group(client, &term, &membership.group_id)?;
+        }
+        Ok(term)
+    });
+    let stored = match allowed {
         Ok(term) if !offsets.is_empty() => term.commit(&membership, &offsets).await,
         found => found.map(drop),
     };

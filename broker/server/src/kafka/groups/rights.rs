@@ -44,7 +44,8 @@ pub(super) fn check_any(client: &Client) -> Result<(), ErrorCode> {
     may.then_some(()).ok_or(ErrorCode::GroupAuthorizationFailed)
 }
 
-/// A new member may become the leader and assign all partitions, so it needs the rights of the other members too.
+/// A new member may become the leader and assign all partitions, so it needs the rights of the other members too. Those of the
+/// committed offsets keep it from taking over an idle group.
 pub(super) fn check_join(client: &Client, term: &Term, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
     if !are_enforced(client) {
         return Ok(());
@@ -54,7 +55,7 @@ pub(super) fn check_join(client: &Client, term: &Term, request: &JoinGroupReques
     if !topics.iter().any(|topic| may_subscribe(client, topic)) {
         check_any(client)?;
     }
-    check_members(client, term, &request.group_id)
+    check_group(client, term, &request.group_id)
 }
 
 /// Checks the topics of one member.
