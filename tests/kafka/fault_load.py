@@ -33,7 +33,9 @@ class Load:
         self._producers_stop, self._all_stop = threading.Event(), threading.Event()
         self._commit_start("billing")
         self._producers = [
-            in_thread(partial(self._produce_by_librdkafka, "librdkafka", {"enable.idempotence": True, "compression.type": "lz4"})),
+            in_thread(
+                partial(self._produce_by_librdkafka, "librdkafka", {"enable.idempotence": True, "compression.type": "lz4"})
+            ),
             in_thread(partial(self._produce_by_librdkafka, "librdkafka-plain", {})),
             in_thread(self._produce_by_kafka_python),
         ]

@@ -18,7 +18,7 @@ from clients import SHARDS, Driver, Member, felix_program, librdkafka_settings, 
 QUICK = ["librdkafka", "aiokafka"]
 OTHERS = ["kafka-python", "java-3", "java-4", "franz-go", "sarama", "kafka-go", "kafkajs"]
 FIRST, SECOND = range(500), range(500, 1000)
-# The first group creates the stream of the groups, whose leadership may still move. librdkafka's admin client does not retry these.
+# The first group creates the stream of the groups, whose leader may still change. librdkafka's admin client does not retry these.
 NO_COORDINATOR_YET = (KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError.COORDINATOR_LOAD_IN_PROGRESS)
 
 

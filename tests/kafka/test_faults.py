@@ -1,7 +1,7 @@
 """Kills, stops and pauses the leaders of a quorum stream and the coordinator of its groups at random, under real clients.
 
-Each acknowledged record has to be at its offset, once and in order if its producer is idempotent. A group has to read all records,
-no acknowledged commit may be lost, and no client may give up.
+Each acknowledged record has to be at its offset, once and in order if its producer is idempotent. A group has to read all
+records, no acknowledged commit may be lost, and no client may give up.
 
 FELIX_FAULTS sets the number of faults, of which four in five are kills and pauses. FELIX_SEEDS repeats their choice.
 """

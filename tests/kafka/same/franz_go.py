@@ -1,6 +1,6 @@
 """Runs the tests of franz-go that need a broker, unchanged.
 
-Left out are those of transactions, share groups, KIP-848 and SASL, and one that skips itself if Produce is advertised from version 0.
+Left out are those of transactions, share groups, KIP-848 and SASL, and one that skips itself if Produce begins at version 0.
 """
 
 import os
@@ -21,7 +21,10 @@ TESTS = """
 FAILURES: dict[str, tuple[str, str]] = {
     "TestClient_ProduceLargeMessages": ("INVALID_CONFIG", "a topic does not take max.message.bytes"),
     "TestIssueFetchLargerThanBrokerMaxReadBytes": ("INVALID_CONFIG", "a topic does not take max.message.bytes"),
-    "TestConsumeMaxDecompressBatchBytes": ("got err <nil>, want ErrDecompressTooLarge", "records are fetched without compression"),
+    "TestConsumeMaxDecompressBatchBytes": (
+        "got err <nil>, want ErrDecompressTooLarge",
+        "records are fetched without compression",
+    ),
     "TestConsumeRegex": ("is missing __consumer_offsets", "Felix has no topic __consumer_offsets"),
 }
 
