@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 import confluent_kafka
-import kafka
+import kafka  # type: ignore[import-untyped]
 from confluent_kafka import KafkaError, KafkaException, TopicPartition
 
 from brokers import Brokers, wait_for
