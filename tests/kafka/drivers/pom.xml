@@ -34,7 +34,7 @@
         <dependency>
           <groupId>org.apache.kafka</groupId>
           <artifactId>connect-file</artifactId>
-          <version>4.4.0</version>
+          <version>4.3.0</version>
         </dependency>
       </dependencies>
     </profile>

@@ -11,6 +11,7 @@ const (
 	noTransaction = "TRANSACTIONAL_ID_AUTHORIZATION_FAILED"
 
 	// Words of the manual that explain several steps.
+	onSequences  = "has to begin at sequence 0, or gets `UNKNOWN_PRODUCER_ID`"
 	onBatches    = "at most 65,536 records and 4 MiB without compression"
 	onHeaders    = "at most 64 headers, with names of 1 to 255 bytes"
 	onTimestamps = "any timestamp from 1970 to 2262"
@@ -39,7 +40,8 @@ var differences = []difference{
 	{"offsets-by-time: between timestamps", "offset 1", "offset 0", "uses the time at which the broker appended a record"},
 
 	{"old-repeated-sequence: before them", "OUT_OF_ORDER_SEQUENCE_NUMBER", "offset 1", "beyond the last five batches"},
-	{"unknown-producer: begins at 5", none, "UNKNOWN_PRODUCER_ID", "An unknown producer has to begin at sequence 0"},
+	{"unknown-producer: begins at 5", none, "UNKNOWN_PRODUCER_ID", onSequences},
+	{"epochs: a new one that does not begin at 0", "OUT_OF_ORDER_SEQUENCE_NUMBER", "UNKNOWN_PRODUCER_ID", onSequences},
 
 	{"rebalance-in-progress: preparing", preparing + "[same '' 0 same '0' 0]", preparing + "[same '' 0 same '' 0]", onRebalances},
 	{"rebalance-in-progress: completing", completing + "[same '' 0 same '0' 0]", completing + "[same '' 0 same '' 0]", onRebalances},

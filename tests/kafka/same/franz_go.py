@@ -25,6 +25,7 @@ FAILURES: dict[str, tuple[str, str]] = {
         "got err <nil>, want ErrDecompressTooLarge",
         "records are fetched without compression",
     ),
+    "TestPooling": ("did not put decompress!", "records are fetched without compression"),
     "TestConsumeRegex": ("is missing __consumer_offsets", "Felix has no topic __consumer_offsets"),
 }
 
