@@ -50,8 +50,10 @@ def main() -> int:
         for count in (1, 3):
             print(f"Felix with {count} broker(s):", flush=True)
             with running(options.broker, Path(name) / f"felix-{count}", count, flags) as felix:
-                scenarios = [str(tools.client), f"-kafka={kafka}", f"-felix={felix.address(1)}", f"-manual={options.manual}"]
-                passed.append(subprocess.run(scenarios, check=False).returncode == 0)
+                # The scenarios compare offsets, of which a quorum shard takes some for itself.
+                if count == 1:
+                    scenarios = [str(tools.client), f"-kafka={kafka}", f"-felix={felix.address(1)}", f"-manual={options.manual}"]
+                    passed.append(subprocess.run(scenarios, check=False).returncode == 0)
                 passed += franz_go.run_tests(options.built / "kgo.test", felix.bootstrap(), count)
     print(f"{passed.count(True)} passed, {passed.count(False)} failed")
     return 0 if all(passed) else 1

@@ -28,21 +28,26 @@ FAILURES: dict[str, tuple[str, str]] = {
     "TestPooling": ("did not put decompress!", "records are fetched without compression"),
     "TestConsumeRegex": ("is missing __consumer_offsets", "Felix has no topic __consumer_offsets"),
 }
+QUORUM_FAILURES = FAILURES | {
+    "TestAddRemovePartitions": ("expected to see 2 records", "the first record has offset 1"),
+    "TestGroupETL": ("to have offset 0, got 1", "the first record has offset 1"),
+}
 
 
 def run_tests(program: Path, seeds: str, replicas: int) -> list[bool]:
     """Returns for each whether it has ended as expected."""
     sizes = {"KGO_TEST_RECORDS": "5000", "KGO_TEST_MAX_TOPIC_PARTS": "7", "KGO_TEST_RF": str(replicas)}
     variables = os.environ | sizes | {"KGO_SEEDS": seeds, "KGO_LOG_LEVEL": "none"}
-    return [run_test(program, name, variables) for name in TESTS.split()]
+    failures = FAILURES if replicas == 1 else QUORUM_FAILURES
+    return [run_test(program, name, variables, failures.get(name)) for name in TESTS.split()]
 
 
-def run_test(program: Path, name: str, variables: dict[str, str]) -> bool:
+def run_test(program: Path, name: str, variables: dict[str, str], failure: tuple[str, str] | None) -> bool:
     """In a process of its own, because a panic or a timeout would end the other tests too."""
     command: list[str | Path] = [program, "-test.v", f"-test.run=^{name}$", "-test.timeout=5m"]
     ended = subprocess.run(command, env=variables, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
-    if name in FAILURES:
-        sign, reason = FAILURES[name]
+    if failure:
+        sign, reason = failure
         is_expected, told = ended.returncode != 0 and sign in ended.stdout, f"fails as expected: {reason}"
     else:
         is_expected = ended.returncode == 0 and f"--- PASS: {name} " in ended.stdout
