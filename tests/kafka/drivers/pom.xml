@@ -29,7 +29,7 @@
         <dependency>
           <groupId>org.apache.kafka</groupId>
           <artifactId>kafka-tools</artifactId>
-          <version>4.4.0</version>
+          <version>4.3.0</version>
         </dependency>
         <dependency>
           <groupId>org.apache.kafka</groupId>
