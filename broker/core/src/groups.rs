@@ -49,6 +49,7 @@ pub use output::{MemberOutput, MemberProgress};
 pub use stall::StallLimit;
 use stored::Format;
 pub use stored::GROUPS_SPLIT_BYTES;
+pub(crate) use stored::restored;
 
 /// Maximum number of groups of a stream.
 pub const MAX_GROUPS: usize = 100;

@@ -62,6 +62,7 @@ mod limits;
 mod named_subscriptions;
 mod pins;
 mod producers;
+mod restore;
 mod ring;
 mod selector;
 mod shard;
@@ -82,6 +83,7 @@ pub use limits::{BATCH_OVERHEAD, Limits, MAX_BATCHES_PER_POLL, filter_bytes};
 pub use named_subscriptions::{
     Claim, MAX_NAMED_SUBSCRIPTIONS, NAMED_SUBSCRIPTION_BYTES, NameRefusal, NamedSubscriptions,
 };
+pub use restore::Positions;
 pub use selector::{Matches, Selected, Selector};
 pub use shard::{
     Admission, ClientAccess, GroupAccess, LogStart, Publish, ReplicatedState, RequestTime, Requester, Shard,

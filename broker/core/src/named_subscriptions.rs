@@ -13,6 +13,7 @@ use felix_wire::{Batch, ErrorCode, Generation, IncomingBatch, Nanos, Offset, Sub
 
 use crate::control::ControlState;
 use crate::summary::{NAMED_SUBSCRIPTIONS, write_section};
+pub(crate) use stored::restored;
 
 /// Maximum number of named subscriptions of a stream.
 pub const MAX_NAMED_SUBSCRIPTIONS: usize = 1000;

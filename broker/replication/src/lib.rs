@@ -23,6 +23,7 @@ mod publish;
 mod raft_storage;
 mod read;
 mod replica;
+mod restore;
 mod status;
 mod writes;
 
@@ -40,4 +41,5 @@ pub use replica::{
     lifecycle::{floor_after_restores, offset_beyond_lost_replicas},
     log_events::LogEvent,
 };
+pub use restore::{RestoreError, RestoredLog, Sink};
 pub use status::{Progress, Role, Status};

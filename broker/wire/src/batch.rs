@@ -65,13 +65,18 @@ impl IncomingBatch {
 
     /// A control batch that takes as many offsets as a batch can. It stands for records that may have had them and are lost.
     pub fn loss(now: Nanos, value: &[u8]) -> Option<Self> {
+        Self::loss_of(u32::MAX, now, value)
+    }
+
+    /// The same for `last_offset_delta` + 1 offsets. Releases before 0.4.0 take a shorter loss for an ordinary control batch.
+    pub fn loss_of(last_offset_delta: u32, now: Nanos, value: &[u8]) -> Option<Self> {
         let dense = Self::control(now, b"lost", value)?;
         let mut bytes = BytesMut::zeroed(HEADER_LEN + 1);
         // The zero after the header is the record's offset delta.
         bytes.extend_from_slice(&dense.bytes[HEADER_LEN..]);
         let header = BatchHeader {
             dense: false,
-            last_offset_delta: u32::MAX,
+            last_offset_delta,
             uncompressed_len: dense.header.uncompressed_len + 1,
             ..dense.header
         };
@@ -195,9 +200,9 @@ impl Batch {
         is_control(&self.bytes)
     }
 
-    /// Whether it was made by [`IncomingBatch::loss`].
+    /// Whether it was made by [`IncomingBatch::loss_of`]. All other control batches are dense.
     pub fn is_loss(&self) -> bool {
-        self.is_control() && last_offset_delta(&self.bytes) == u32::MAX
+        self.is_control() && !self.header().dense
     }
 
     /// The records, borrowed from the batch. Nothing is allocated.

@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::{Buf, BufMut};
-use felix_wire::{Batch, MemberId, Nanos, Offset, SubscriptionName};
+use felix_wire::{Batch, GroupKind, MemberId, Nanos, Offset, SubscriptionName};
 
 use super::Groups;
 use super::allowance::Pacing;
@@ -390,6 +390,31 @@ impl ControlState for Groups {
     fn written_to(&self) -> Offset {
         self.written_to
     }
+}
+
+/// The key and the value of a control record with groups from a backup. Each has no members, and goes on at its position.
+pub(crate) fn restored<'a>(
+    groups: impl Iterator<Item = (&'a SubscriptionName, GroupKind, Offset)>,
+    now: Nanos,
+) -> (&'static [u8], Vec<u8>) {
+    let mut value = Vec::new();
+    value.put_u64_le(0);
+    for (name, kind, position) in groups {
+        let entry = Entry {
+            is_whole: true,
+            generation: crate::restore::GENERATION,
+            kind,
+            resets: 0,
+            time: since_1970(now),
+            open: position..position,
+            begins_at: None,
+            gap: None,
+            members: Vec::new(),
+            replacements: Vec::new(),
+        };
+        put_entry(&mut value, name, &Format::Two.encode(&entry));
+    }
+    (Format::Two.key(), value)
 }
 
 /// Appends a name and its state. An empty state deletes the group.

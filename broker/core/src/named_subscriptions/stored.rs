@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use felix_wire::{Batch, Generation, Offset, SubscriptionName};
 
 use super::{Claim, Entry, NamedSubscriptions, SubscriptionState};
+use crate::restore;
 
 /// The key of the control record for named subscriptions.
 pub(super) const KEY: &[u8] = b"names";
@@ -27,6 +28,18 @@ pub(super) fn encode_changes<'a>(
         put_name(&mut value, name, state.unwrap_or(DELETED));
     }
     value
+}
+
+/// The key and the value of a control record with names from a backup.
+pub(crate) fn restored<'a>(
+    names: impl Iterator<Item = (&'a SubscriptionName, Offset)>,
+) -> (&'static [u8], Vec<u8>) {
+    let claim = Claim {
+        created: restore::GENERATION,
+        generation: restore::GENERATION,
+    };
+    let changes = names.map(|(name, committed)| (name, Some(SubscriptionState { claim, committed })));
+    (KEY, encode_changes(changes))
 }
 
 /// The changes in a control batch, in their order. `None` deletes a name.

@@ -42,7 +42,10 @@ impl Shard {
     /// Replays the next batch of the log.
     pub fn replay_batch(&mut self, batch: &Batch) {
         let header = batch.header();
-        if header.control {
+        if batch.is_loss() {
+            // Committed offsets must not move past it as past other control batches, or their subscriptions would get no gap.
+            self.replay_hole();
+        } else if header.control {
             self.control.apply(batch, batch.base_offset());
         } else {
             self.producers.restore(

@@ -18,7 +18,8 @@ pub struct End {
 }
 
 impl End {
-    pub(crate) fn after(batch: &Batch, index: u64) -> Self {
+    /// The end after the batch with this log index.
+    pub fn after(batch: &Batch, index: u64) -> Self {
         Self {
             offset: batch.next_offset(),
             index,
@@ -29,7 +30,7 @@ impl End {
 
     /// Skips missing batches. The index advances by the number of offsets: each batch took at least one, so no index is used twice.
     /// An absurd offset in a file cannot push the index so far that later batches would count as damaged.
-    pub(crate) fn skip_to(&mut self, offset: Offset) {
+    pub fn skip_to(&mut self, offset: Offset) {
         let headroom = (MAX_INDEX / 2).saturating_sub(self.index);
         self.index += self.offset.distance_to(offset).min(headroom);
         self.offset = offset;

@@ -7,6 +7,7 @@
 
 mod export;
 mod import;
+mod rebuild;
 
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use felix_wire::Offset;
 use crate::formats::frame::Location;
 pub use export::Export;
 pub use import::Import;
+pub use rebuild::Rebuild;
 
 /// The header that precedes the bytes of a piece.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

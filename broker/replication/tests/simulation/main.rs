@@ -38,6 +38,7 @@ mod model;
 mod network;
 mod producer;
 mod replica;
+mod restores;
 mod scenarios;
 mod seeds;
 #[path = "../../../log/tests/fake_disk/threads.rs"]

@@ -22,8 +22,8 @@ const UNSYNCED_BYTES: usize = 8 << 20;
 
 /// A log that is being received.
 pub struct Import {
-    disk: Arc<Disk>,
-    key: ShardKey,
+    pub(super) disk: Arc<Disk>,
+    pub(super) key: ShardKey,
     segments: VecDeque<Offset>,
     /// The segment that is not closed yet, and where it ends.
     open: Option<(Arc<dyn File>, Location)>,
@@ -59,6 +59,10 @@ impl Import {
         let header = Header::decode(&mut piece)
             .filter(|_| !self.is_complete)
             .ok_or_else(out_of_order)?;
+        self.put(header, piece)
+    }
+
+    pub(super) fn put(&mut self, header: Header, piece: &[u8]) -> io::Result<()> {
         self.open.take_if(|(_, end)| end.segment < header.first);
         while let Some(base) = self.segments.pop_front_if(|base| *base < header.first) {
             self.disk

@@ -1,0 +1,37 @@
+//! The control batch that gives a restored shard its named subscriptions and groups. The counterpart of a backup's positions.
+
+use alloc::vec::Vec;
+
+use felix_wire::{Generation, GroupKind, IncomingBatch, Nanos, Offset, SubscriptionName};
+
+use crate::{groups, named_subscriptions};
+
+/// The generation of all that is restored. It is the lowest, and the same in all shards, so it fences nobody.
+pub(crate) const GENERATION: Generation = Generation(1);
+
+/// How far the consumers of one shard had come: each has processed everything below its offset.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Positions {
+    /// Those of named subscriptions.
+    pub subscriptions: Vec<(SubscriptionName, Offset)>,
+    /// Those of consumer groups.
+    pub groups: Vec<(SubscriptionName, GroupKind, Offset)>,
+}
+
+impl Positions {
+    /// The batch that stores them in a log that ends at `end`. `None` if they are more than a stream may have.
+    pub fn to_batch(&self, end: Offset, now: Nanos) -> Option<IncomingBatch> {
+        if self.subscriptions.len() > named_subscriptions::MAX_NAMED_SUBSCRIPTIONS
+            || self.groups.len() > groups::MAX_GROUPS
+        {
+            return None;
+        }
+        let subscriptions = self.subscriptions.iter();
+        let names = named_subscriptions::restored(subscriptions.map(|(name, at)| (name, end.min(*at))));
+        let all = self.groups.iter();
+        let groups = groups::restored(all.map(|(name, kind, at)| (name, *kind, end.min(*at))), now);
+        let records = [Some(&names), (!self.groups.is_empty()).then_some(&groups)];
+        let records = records.into_iter().flatten();
+        IncomingBatch::control_records(now, records.map(|(key, value)| (*key, &value[..])))
+    }
+}

@@ -1,0 +1,151 @@
+//! Makes the batches of a restored log from those of a backup. It is pure. A replica can bootstrap its group from that log, and a
+//! durable shard skips what only replicas need.
+//!
+//! A backup has neither control batches nor lost records, but a log has no holes. So their offsets get batches of their own.
+
+use std::ops::Range;
+
+use bytes::BytesMut;
+use felix_core::{Positions, StateUpdate};
+use felix_log::{End, ShardKey, start_of_offset_epoch};
+use felix_wire::{Batch, BatchError, IncomingBatch, MAX_BATCH_BYTES, Nanos, Offset, Term};
+
+use crate::log_state::LogState;
+
+/// The term of all restored batches. The terms of the backup mean nothing in the new incarnation.
+const TERM: Term = Term(1);
+/// Maximum number of offsets of former control batches that one batch takes.
+const MAX_SKIPPED: u64 = 4096;
+
+/// Why a backup cannot become a log.
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    /// A batch is damaged, or not one of a publisher.
+    #[error(transparent)]
+    Batch(#[from] BatchError),
+    /// Something begins before the end of the log.
+    #[error("offset {0} does not follow what came before")]
+    OutOfOrder(Offset),
+    /// Replicas skip offsets with batches, and an offset epoch would take 200,000 of them.
+    #[error("the shard has begun a new offset epoch, which only a durable stream can; restore it as one")]
+    OffsetEpoch,
+    /// See [`Positions::to_batch`].
+    #[error("the shard has more named subscriptions or groups than a stream may have")]
+    TooManyPositions,
+    /// The error of the function that got a batch.
+    #[error(transparent)]
+    Write(#[from] std::io::Error),
+}
+
+/// Gets each batch of the log, with its log index.
+pub type Sink<'a> = &'a mut dyn FnMut(Batch, u64) -> std::io::Result<()>;
+
+/// A log that is being restored.
+#[derive(Debug)]
+pub struct RestoredLog {
+    key: ShardKey,
+    is_replicated: bool,
+    state: LogState,
+    has_batches: bool,
+}
+
+impl RestoredLog {
+    /// A log that begins at `first`, as if retention had removed what is before.
+    pub fn new(key: ShardKey, is_replicated: bool, first: Offset) -> Self {
+        let mut log = Self {
+            key,
+            is_replicated,
+            state: LogState::default(),
+            has_batches: false,
+        };
+        log.skip_to(first);
+        log
+    }
+
+    /// Appends a batch of the backup. The offsets since the last one have had control batches.
+    pub fn append(&mut self, bytes: BytesMut, sink: Sink<'_>) -> Result<(), RestoreError> {
+        let stored = Batch::check(bytes.freeze())?;
+        let (base, time) = (stored.base_offset(), stored.append_time());
+        let batch = IncomingBatch::check(stored.into_bytes().into(), MAX_BATCH_BYTES)?;
+        self.fill_to(base, time, sink)?;
+        self.push(batch, time, sink)
+    }
+
+    /// Appends offsets for which readers get a gap.
+    pub fn append_gap(&mut self, gap: Range<Offset>, sink: Sink<'_>) -> Result<(), RestoreError> {
+        let End { offset, time, .. } = self.state.applied;
+        if gap.start < offset || gap.is_empty() {
+            return Err(RestoreError::OutOfOrder(gap.start));
+        }
+        if !self.has_batches {
+            self.skip_to(gap.end);
+            return Ok(());
+        }
+        self.fill_to(gap.start, time, sink)?;
+        let epoch = start_of_offset_epoch(gap.end);
+        if epoch > gap.start {
+            if self.is_replicated {
+                return Err(RestoreError::OffsetEpoch);
+            }
+            self.skip_to(epoch);
+        }
+        while let left @ 1.. = self.state.applied.offset.distance_to(gap.end) {
+            let last = u32::try_from(left - 1).unwrap_or(u32::MAX);
+            let loss = IncomingBatch::loss_of(last, time, &self.state.applied.index.to_le_bytes());
+            self.push(loss.ok_or(BatchError::Length)?, time, sink)?;
+        }
+        Ok(())
+    }
+
+    /// Ends the records at `end`, and appends the positions. Returns the summary for the state file.
+    pub fn finish(
+        mut self,
+        (end, positions): (Offset, &Positions),
+        now: Nanos,
+        sink: Sink<'_>,
+    ) -> Result<Vec<u8>, RestoreError> {
+        // The positions are as old as the last record, so that they do not keep its segment from retention.
+        let time = if self.has_batches {
+            self.state.applied.time
+        } else {
+            now
+        };
+        self.fill_to(end, time, sink)?;
+        let batch = positions.to_batch(end, time);
+        self.push(batch.ok_or(RestoreError::TooManyPositions)?, time, sink)?;
+        Ok(self.state.summary(self.state.applied.offset))
+    }
+
+    /// The log index moves too, so that a follower knows that it lacks the beginning.
+    fn skip_to(&mut self, offset: Offset) {
+        let mut end = self.state.applied;
+        if offset > end.offset {
+            end.skip_to(offset);
+            self.state.jump_to(End { term: TERM, ..end });
+        }
+    }
+
+    fn fill_to(&mut self, offset: Offset, time: Nanos, sink: Sink<'_>) -> Result<(), RestoreError> {
+        if offset < self.state.applied.offset {
+            return Err(RestoreError::OutOfOrder(offset));
+        }
+        while let left @ 1.. = self.state.applied.offset.distance_to(offset) {
+            let records = (0..left.min(MAX_SKIPPED)).map(|_| (&b""[..], &b""[..]));
+            let skipped = IncomingBatch::control_records(time, records);
+            self.push(skipped.ok_or(BatchError::Length)?, time, sink)?;
+        }
+        Ok(())
+    }
+
+    /// Producers are left out of the state: one that goes on after the restore has sent more than the backup has.
+    fn push(&mut self, batch: IncomingBatch, time: Nanos, sink: Sink<'_>) -> Result<(), RestoreError> {
+        let batch = batch.stamp(&self.state.stamp(self.key, TERM, time));
+        if batch.is_control() {
+            self.state.state.apply(&StateUpdate::of(&batch));
+        }
+        let index = self.state.applied.index + 1;
+        self.state.jump_to(End::after(&batch, index));
+        self.has_batches = true;
+        Ok(sink(batch, index)?)
+    }
+}
