@@ -1,5 +1,6 @@
 //! The HTTP client of the admin API: bearer token, connection pool, timeouts and a limit on responses.
 
+mod body;
 mod connector;
 
 use std::{error::Error as StdError, fmt, iter, sync::Arc, time::Duration};
@@ -16,8 +17,12 @@ use hyper_util::{
     rt::{TokioExecutor, TokioTimer},
 };
 use serde::{Serialize, de::DeserializeOwned};
+use tokio::sync::mpsc;
 
-use self::connector::{ConnectError, Connector};
+use self::{
+    body::{Body, Chunks},
+    connector::{ConnectError, Connector},
+};
 use crate::{Error, ErrorBody, Setting};
 
 /// Maximum size of a response: 10,000 streams of some hundred bytes fit.
@@ -53,7 +58,7 @@ struct Shared {
     host: String,
     authorization: HeaderValue,
     request_timeout: Duration,
-    http: legacy::Client<Connector, Full<Bytes>>,
+    http: legacy::Client<Connector, Body>,
 }
 
 impl Client {
@@ -92,27 +97,42 @@ impl Client {
 
     /// Sends any body, and returns status and body of the response. An error status is not an [`Error`] here.
     pub async fn send(&self, method: Method, path: &str, body: Vec<u8>) -> Result<(u16, Bytes), Error> {
+        let exchange = self.exchange(method, path, Body::Left(Full::from(body)));
+        let timeout = self.0.request_timeout;
+        let response = tokio::time::timeout(timeout, exchange).await;
+        response.map_err(|_| Error::Timeout {
+            host: self.host_and_address(),
+            timeout,
+        })?
+    }
+
+    /// Sends the chunks until their channel is closed. This has no timeout.
+    pub(crate) async fn put_chunks(&self, path: &str, chunks: mpsc::Receiver<Bytes>) -> Result<(), Error> {
+        self.decode(
+            self.exchange(Method::PUT, path, Body::Right(Chunks(chunks)))
+                .await?,
+        )
+    }
+
+    async fn exchange(&self, method: Method, path: &str, body: Body) -> Result<(u16, Bytes), Error> {
+        let content_type = match body {
+            Body::Left(_) => "application/json",
+            Body::Right(_) => "application/octet-stream",
+        };
         let request = Request::builder()
             .method(method)
             .uri(format!("https://{}{path}", self.0.address))
             .header(header::HOST, &self.0.host)
             .header(header::AUTHORIZATION, &self.0.authorization)
-            .header(header::CONTENT_TYPE, "application/json")
-            .body(Full::from(body))
+            .header(header::CONTENT_TYPE, content_type)
+            .body(body)
             .map_err(|error| self.bad_request(&error))?;
         let exchange = async {
             let (head, body) = self.0.http.request(request).await?.into_parts();
             let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await?;
             Ok::<_, tower::BoxError>((head.status.as_u16(), body.to_bytes()))
         };
-        let timeout = self.0.request_timeout;
-        match tokio::time::timeout(timeout, exchange).await {
-            Ok(response) => response.map_err(|error| self.classify(&*error)),
-            Err(_) => Err(Error::Timeout {
-                host: self.host_and_address(),
-                timeout,
-            }),
-        }
+        exchange.await.map_err(|error| self.classify(&*error))
     }
 
     pub(crate) async fn call<T: DeserializeOwned>(&self, method: Method, path: &str) -> Result<T, Error> {

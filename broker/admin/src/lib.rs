@@ -17,6 +17,7 @@ mod error;
 mod group;
 mod limits;
 pub mod paths;
+mod restore;
 mod routes;
 mod shard;
 mod stream;
@@ -36,6 +37,7 @@ pub use self::{
     error::{Error, ErrorBody, Setting},
     group::{Group, GroupKind, GroupList, GroupShard, KAFKA_GROUP_PREFIX, ResetGroup},
     limits::{Limits, LimitsResponse, PutLimits},
+    restore::{BeginRestore, Piece, Restore, ShardEnd, Upload},
     shard::{OffsetRange, Placement, Shard, ShardList, ShardOffset, Subscription, SubscriptionList},
     stream::{
         CatalogueVersion, Overload, Partitioner, PutStream, Retention, SlowSubscriber, SlowSubscriberPolicy,

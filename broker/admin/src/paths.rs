@@ -46,6 +46,11 @@ pub fn groups(name: &str) -> String {
     stream(name) + "/groups"
 }
 
+/// The restore of a stream.
+pub(crate) fn restore(name: &str) -> String {
+    format!("/api/v1/restores/{}", encode(name))
+}
+
 /// One member of the cluster.
 pub(crate) fn member(id: &str) -> String {
     format!("{CLUSTER}/brokers/{}", encode(id))

@@ -2,13 +2,14 @@
 //!
 //! The routes that recover from disasters have no method, because only a person should call them.
 
-use hyper::Method;
+use hyper::{Method, body::Bytes};
 use serde::{Serialize, de::IgnoredAny};
+use tokio::sync::mpsc;
 
 use crate::{
-    AuthenticationResponse, BrokerInfo, CatalogueVersion, Client, ClientList, ClusterStatus, Error,
-    GroupList, LimitsResponse, MayStop, PutAuthentication, PutLimits, PutStream, PutZone, ResetGroup,
-    ShardList, StreamList, StreamResponse, SubscriptionList,
+    AuthenticationResponse, BeginRestore, BrokerInfo, CatalogueVersion, Client, ClientList, ClusterStatus,
+    Error, GroupList, LimitsResponse, MayStop, PutAuthentication, PutLimits, PutStream, PutZone, ResetGroup,
+    Restore, ShardList, StreamList, StreamResponse, SubscriptionList, Upload,
     paths::{self, encode},
 };
 
@@ -97,6 +98,53 @@ impl Client {
         self.call_without_result(Method::DELETE, &path).await
     }
 
+    /// Begins to restore a stream, and cancels an earlier restore of it. A broker before 0.4.0 responds with 404.
+    pub async fn begin_restore(
+        &self,
+        name: &str,
+        request: &BeginRestore<impl Serialize>,
+    ) -> Result<Restore, Error> {
+        self.call_with(Method::PUT, &paths::restore(name), request).await
+    }
+
+    /// Uploads the [`Piece`](crate::Piece)s of a shard, in chunks of any size. The caller has to bound how long that takes.
+    pub async fn upload_shard(
+        &self,
+        restore: &Restore,
+        (shard, upload): (u32, Upload),
+        chunks: mpsc::Receiver<Bytes>,
+    ) -> Result<(), Error> {
+        let path = restore_path(restore, &format!("/shards/{shard}"));
+        let path = format!("{path}&first={}&bytes={}", upload.first, upload.bytes);
+        self.put_chunks(&path, chunks).await
+    }
+
+    /// Commits an offset in each shard for a group of Kafka's clients.
+    pub async fn restore_kafka_group(
+        &self,
+        restore: &Restore,
+        id: &str,
+        offsets: &[u64],
+    ) -> Result<(), Error> {
+        let path = restore_path(restore, &format!("/kafka-groups/{}", encode(id)));
+        self.call_with(Method::PUT, &path, &offsets).await
+    }
+
+    /// Lets clients see the stream, once all its shards are uploaded.
+    pub async fn finish_restore(&self, restore: &Restore) -> Result<(), Error> {
+        self.call(Method::POST, &restore_path(restore, "/finish")).await
+    }
+
+    /// Cancels the restore of a stream; with an `incarnation`, only that one. The broker responds with 404 if there is none.
+    pub async fn cancel_restore(&self, name: &str, incarnation: Option<&str>) -> Result<(), Error> {
+        let query = incarnation.map(|incarnation| format!("?incarnation={}", encode(incarnation)));
+        self.call(
+            Method::DELETE,
+            &(paths::restore(name) + &query.unwrap_or_default()),
+        )
+        .await
+    }
+
     /// The clients of all brokers. A broker of 0.1.0 responds with 404.
     pub async fn clients(&self) -> Result<ClientList, Error> {
         self.get(paths::CLIENTS).await
@@ -182,4 +230,12 @@ impl Client {
 fn owner_query(owner: &str, version: Option<u64>) -> String {
     let version = version.map(|version| format!("&catalogueVersion={version}"));
     format!("?owner={}{}", encode(owner), version.unwrap_or_default())
+}
+
+fn restore_path(restore: &Restore, rest: &str) -> String {
+    format!(
+        "{}{rest}?incarnation={}",
+        paths::restore(&restore.name),
+        encode(&restore.incarnation)
+    )
 }

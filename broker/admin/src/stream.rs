@@ -15,6 +15,9 @@ pub struct StreamList<Spec: Default = StreamSpec> {
     pub catalogue_version: u64,
     /// All streams, ordered by name.
     pub streams: Vec<Stream<Spec>>,
+    /// The names of the streams that are being restored. They are not among `streams` yet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub restoring: Vec<String>,
 }
 
 /// The response of `GET` and `PUT /api/v1/streams/{name}`.
@@ -215,6 +218,13 @@ pub struct Retention {
     /// Maximum size of each shard; no limit unless set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
+}
+
+impl Retention {
+    /// For how many seconds a durable or quorum stream keeps its records.
+    pub fn age(&self) -> u64 {
+        self.age_seconds.unwrap_or(7 * 86_400)
+    }
 }
 
 /// The bytes that groups and named subscriptions may take in each shard's log, beside its `retention_bytes` of records.

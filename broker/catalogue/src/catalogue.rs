@@ -10,6 +10,7 @@ mod placement;
 mod planner;
 mod removal;
 mod replicas;
+mod restores;
 mod shard;
 mod upgrade;
 mod zones;
@@ -27,6 +28,7 @@ pub use limits::Limits;
 pub use moves::Move;
 pub(crate) use replicas::MAJORITY;
 pub use replicas::{REPLICATION_FACTOR, ReplicaEntry, Replicas};
+pub use restores::{BeginRestore, Restore, RestoreRefusal};
 pub use shard::{ShardEntry, ShardRef};
 use upgrade::FinalizedLevel;
 pub use upgrade::{Announcement, UpgradeError};
@@ -86,6 +88,8 @@ pub struct Catalogue {
     finalized_level: Option<FinalizedLevel>,
     #[serde(default, skip_serializing_if = "is_default")]
     limits: Limits,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    restores: BTreeMap<String, Restore>,
 }
 
 /// The catalogue's entry for one stream.
@@ -184,6 +188,9 @@ pub enum ChangeError {
     /// The same for users with a password.
     #[error("spec.users needs all brokers at 0.4.0 or later, without held formats; finish the upgrade")]
     UsersNotFinalized,
+    /// A step of a restore is refused, or a restore has the name.
+    #[error(transparent)]
+    Restore(#[from] RestoreRefusal),
 }
 
 impl Catalogue {
@@ -201,6 +208,7 @@ impl Catalogue {
             stores_groups: false,
             finalized_level: None,
             limits: Limits::default(),
+            restores: BTreeMap::new(),
         }
     }
 
@@ -283,7 +291,10 @@ impl Catalogue {
         if let Some(rules) = &put.spec.access {
             self.check_access(put.name, rules)?;
         }
-        let full = self.streams.len() + self.deleted.len() >= MAX_STREAMS;
+        if self.restores.contains_key(put.name) {
+            return Err(RestoreRefusal::InProgress.into());
+        }
+        let full = self.streams.len() + self.restores.len() + self.deleted.len() >= MAX_STREAMS;
         let finalized =
             if put.spec.partitioner == Partitioner::Kafka && !self.is_finalized(crate::Release::V0_4) {
                 Err(ChangeError::PartitionerNotFinalized)

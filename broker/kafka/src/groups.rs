@@ -183,6 +183,11 @@ impl<W> Groups<W> {
             .admit_commit(membership, now)
     }
 
+    /// Creates a group for the offsets of a restored stream. Its members do not matter, since none can have read that stream yet.
+    pub fn admit_restore(&mut self, group_id: &str, now: Now, room: u64) -> Result<(), ErrorCode> {
+        self.create(group_id, now, room).map(drop)
+    }
+
     /// Ends the sessions and the phases of rebalances that have timed out.
     pub fn tick(&mut self, now: Now) {
         let due = self.iter().filter(|(_, group)| group.is_due(now.session));

@@ -18,6 +18,7 @@ pub(crate) mod shard_leader;
 pub(crate) mod store;
 pub(crate) mod trust;
 pub(crate) mod upgrade_gate;
+pub(crate) mod upload;
 
 use std::{sync::Arc, time::Duration};
 

@@ -17,3 +17,4 @@ pub(crate) mod storage;
 pub(crate) mod storage_report;
 pub(crate) mod streams;
 pub(crate) mod token_bucket;
+pub(crate) mod upload;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use felix_access::Trust;
 use serde::{Deserialize, Serialize};
 
-use super::{Catalogue, FinalizedLevel, Limits, StreamEntry, cluster::Cluster, is_default};
+use super::{Catalogue, FinalizedLevel, Limits, Restore, StreamEntry, cluster::Cluster, is_default};
 
 /// Maximum number of change ids that the document remembers. A broker needs them if it learns the outcome of its own proposal
 /// from a later snapshot.
@@ -29,6 +29,8 @@ pub struct Change {
     finalized_level: Option<FinalizedLevel>,
     #[serde(default, skip_serializing_if = "is_default")]
     limits: Limits,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    restores: BTreeMap<String, Restore>,
 }
 
 impl Catalogue {
@@ -54,6 +56,7 @@ impl Catalogue {
             stores_groups: next.stores_groups,
             finalized_level: next.finalized_level,
             limits: next.limits,
+            restores: next.restores,
         }
     }
 
@@ -71,7 +74,7 @@ impl Catalogue {
         (self.version, self.authentication, self.cluster) =
             (change.to, change.authentication, change.cluster);
         (self.stores_groups, self.finalized_level) = (change.stores_groups, change.finalized_level);
-        self.limits = change.limits;
+        (self.limits, self.restores) = (change.limits, change.restores);
         self.changes.insert(change.from, change.id);
         if self.changes.len() > MAX_REMEMBERED_CHANGES {
             self.changes.pop_first();

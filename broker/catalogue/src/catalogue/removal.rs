@@ -227,7 +227,7 @@ impl Catalogue {
 
     /// Bootstraps a shard's Raft group again from the replica on the broker `seed`. All replicas get new ids, so that no vote or
     /// ack of the former group counts any more.
-    fn reseed(&mut self, at: &ShardRef, seed: Option<u64>) {
+    pub(super) fn reseed(&mut self, at: &ShardRef, seed: Option<u64>) {
         self.version += REPLICATION_FACTOR as u64;
         self.change_shard(at, |shard, version| {
             let replicas = shard.replicas.as_mut()?;

@@ -11,6 +11,7 @@ mod groups;
 mod limits;
 pub(crate) mod log_health;
 mod peers;
+mod restores;
 mod shards;
 mod streams;
 mod subscriptions;
@@ -25,6 +26,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{delete, get, post, put},
 };
+use tokio::sync::Semaphore;
 
 use error::ApiError;
 pub(crate) use peers::handle_peer_request;
@@ -41,6 +43,7 @@ const MAX_BODY_BYTES: usize = 64 << 10;
 struct Api {
     broker: Arc<AdminContext>,
     token: Arc<AdminToken>,
+    uploads: Arc<Semaphore>,
 }
 
 impl Api {
@@ -52,7 +55,12 @@ impl Api {
 
 /// The routes above `route_layer` need a broker that serves. Those below it also work before it has joined its cluster.
 pub(crate) fn router(broker: Arc<AdminContext>, token: Arc<AdminToken>) -> Router {
-    let api = Api { broker, token };
+    let uploads = Arc::new(Semaphore::new(restores::MAX_UPLOADS));
+    let api = Api {
+        broker,
+        token,
+        uploads,
+    };
     Router::new()
         .route(
             "/api/v1/authentication",
@@ -77,6 +85,19 @@ pub(crate) fn router(broker: Arc<AdminContext>, token: Arc<AdminToken>) -> Route
         .route("/api/v1/streams/{name}/groups", get(groups::list))
         .route("/api/v1/streams/{name}/groups/{group}", delete(groups::delete))
         .route("/api/v1/streams/{name}/groups/{group}/reset", post(groups::reset))
+        .route(
+            "/api/v1/restores/{name}",
+            put(restores::begin).delete(restores::cancel),
+        )
+        .route(
+            "/api/v1/restores/{name}/shards/{shard}",
+            put(restores::upload_shard),
+        )
+        .route(
+            "/api/v1/restores/{name}/kafka-groups/{group}",
+            put(restores::put_kafka_group),
+        )
+        .route("/api/v1/restores/{name}/finish", post(restores::finish))
         .route("/api/v1/cluster/brokers/{id}", delete(cluster::remove_broker))
         .route(
             "/api/v1/cluster/brokers/{id}/drain",

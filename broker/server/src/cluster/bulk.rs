@@ -1,5 +1,5 @@
-//! Bulk transfers between brokers, for moves and repairs. Each has a connection of its own, so that it delays neither replication nor
-//! another transfer.
+//! Bulk transfers between brokers, for moves, repairs and restores. Each has a connection of its own, so that it delays neither
+//! replication nor another transfer.
 
 use std::{io, net::SocketAddr};
 
@@ -110,6 +110,9 @@ pub(crate) async fn serve_bulk(
         Transfer::Move { id, bytes } => moves::receive(context, from, &id, bytes, stream).await,
         Transfer::Repair { incarnation, shard } => {
             repair::serve_repair(context, &incarnation, shard, stream).await
+        }
+        Transfer::Upload { at, upload } => {
+            super::upload::receive(context.service, (&at, upload), stream).await
         }
     };
     match served {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use felix_catalogue::{Announcement, Catalogue, ChangeError, Release, UpgradeError};
+use felix_catalogue::{Announcement, Catalogue, ChangeError, Release, RestoreRefusal, UpgradeError};
 use felix_wire::ErrorCode;
 
 use super::Cluster;
@@ -21,6 +21,7 @@ pub(crate) enum Feature {
     Kafka,
     Limits,
     Requests,
+    Restores,
     Zones,
 }
 
@@ -96,7 +97,7 @@ impl UpgradeGate {
         }
     }
 
-    /// Makes a change of the catalogue that may set a limit, a partitioner or users, and finalizes the upgrade if that is all that the change
+    /// Makes a change of the catalogue that may need a new format, and finalizes the upgrade if that is all that the change
     /// lacks. The outer error is the refusal of this gate.
     pub(crate) async fn change_limits<T, F>(
         &self,
@@ -110,6 +111,9 @@ impl UpgradeGate {
             Err(CatalogueError::Change(
                 ChangeError::PartitionerNotFinalized | ChangeError::UsersNotFinalized,
             )) => Feature::Kafka,
+            Err(CatalogueError::Change(ChangeError::Restore(RestoreRefusal::NotFinalized))) => {
+                Feature::Restores
+            }
             outcome => return Ok(outcome),
         };
         self.finalize_upgrade(feature).await?;
@@ -136,7 +140,7 @@ impl Feature {
             | Self::Limits
             | Self::Requests
             | Self::Zones => Release::V0_3,
-            Self::GroupDeltas | Self::Kafka => Release::V0_4,
+            Self::GroupDeltas | Self::Kafka | Self::Restores => Release::V0_4,
         }
     }
 
@@ -149,6 +153,7 @@ impl Feature {
             Self::Kafka => "Kafka's groups, users with a password and streams with `partitioner: kafka`",
             Self::Limits => "limits",
             Self::Requests => "requests",
+            Self::Restores => "restores",
             Self::Zones => "zones",
         }
     }

@@ -9,6 +9,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use anyhow::{Context, ensure};
 use bytes::{BufMut, Bytes};
+use felix_admin::{Restore, Upload};
 use felix_catalogue::{Announcement, Contact, ShardRef};
 use felix_quic::{RecvStream, SendStream};
 use felix_wire::ErrorCode;
@@ -191,6 +192,12 @@ pub(crate) enum KafkaRequest {
         group: String,
         offsets: Vec<(i32, i64)>,
     },
+    /// The same in a stream that is being restored.
+    Restore {
+        restore: Restore,
+        group: String,
+        offsets: Vec<i64>,
+    },
     /// Has the coordinator delete a group's offsets in a stream.
     Delete { stream: String, group: String },
 }
@@ -222,6 +229,8 @@ pub(crate) enum Transfer {
     Move { id: MoveId, bytes: u64 },
     /// The sender asks for batches that its replica of a quorum shard has lost.
     Repair { incarnation: String, shard: u32 },
+    /// The sender passes on the upload of a shard that is being restored.
+    Upload { at: ShardRef, upload: Upload },
 }
 
 /// Identifies one move: the shard, and the version of the catalogue in which the move began.

@@ -148,6 +148,10 @@ impl CatalogueService {
         until_applied(&self.streams, self.applied.subscribe(), version).await
     }
 
+    pub(crate) const fn clock(&self) -> Clock {
+        self.clock
+    }
+
     /// The live streams.
     pub(crate) fn streams(&self) -> &LiveStreams {
         &self.streams
@@ -308,7 +312,7 @@ async fn swap(
 ) -> Result<Arc<Catalogue>, CatalogueError> {
     let new = next
         .durable_streams()
-        .find(|(name, _)| !seen.streams().contains_key(*name));
+        .find(|(name, _)| seen.stream_or_restore(name).is_none());
     let Some(new) = new.map(|(_, entry)| entry.clone()) else {
         return Ok(store.compare_and_swap(seen.version(), next).await?);
     };

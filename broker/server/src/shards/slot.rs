@@ -206,7 +206,7 @@ impl Drop for ShardSlot {
     }
 }
 
-fn retention(spec: &StreamSpec) -> Retention {
+pub(super) fn retention(spec: &StreamSpec) -> Retention {
     let asked = spec.retention.unwrap_or_default();
     Retention {
         age: asked.age(),

@@ -24,6 +24,8 @@ use crate::base::{
     metrics::LogMetrics,
 };
 
+pub(crate) use arrival::Arrival;
+
 pub(crate) struct Storage {
     data_dir: PathBuf,
     /// Bytes that the journal may take while it is emptied.
@@ -96,9 +98,12 @@ impl Storage {
         }
         let this = Arc::clone(self);
         spawn_blocking(move || {
+            let restored = catalogue.restores().values().map(|restore| &restore.stream);
             let live = catalogue
                 .durable_streams()
-                .map(|(_, entry)| (&entry.incarnation, entry.shards.len()));
+                .map(|(_, entry)| entry)
+                .chain(restored);
+            let live = live.map(|entry| (&entry.incarnation, entry.shards.len()));
             let deleted = catalogue
                 .deleted(broker)
                 .iter()

@@ -6,12 +6,12 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use felix_admin::ErrorBody;
-use felix_catalogue::{ChangeError, SwapError};
+use felix_catalogue::{ChangeError, RestoreRefusal, SwapError};
 use felix_wire::{ErrorCode, ErrorKind};
 
 use crate::{
     base::request_error::RequestError,
-    shards::{catalogue::CatalogueError, shard::ControlStateError},
+    shards::{catalogue::CatalogueError, shard::ControlStateError, upload::UploadError},
 };
 
 /// An error with its status; the body says whether to try again.
@@ -130,6 +130,20 @@ impl From<CatalogueError> for ApiError {
     }
 }
 
+impl From<UploadError> for ApiError {
+    fn from(error: UploadError) -> Self {
+        if error.is_transient {
+            return Self::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "UploadFailed",
+                ErrorKind::Retry,
+                error.message,
+            );
+        }
+        Self::conflict("RestoreRefused", error.message)
+    }
+}
+
 impl From<ControlStateError> for ApiError {
     fn from(error: ControlStateError) -> Self {
         RequestError::from(error).into()
@@ -185,9 +199,12 @@ impl From<ChangeError> for ApiError {
             ChangeError::Full => conflict("Full", ErrorKind::DoNotRetry),
             ChangeError::NotFinalized
             | ChangeError::PartitionerNotFinalized
-            | ChangeError::UsersNotFinalized => {
+            | ChangeError::UsersNotFinalized
+            | ChangeError::Restore(RestoreRefusal::NotFinalized) => {
                 conflict(ErrorCode::UpgradeInProgress.name(), ErrorKind::DoNotRetry)
             }
+            ChangeError::Restore(RestoreRefusal::InProgress) => conflict("Restoring", ErrorKind::Retry),
+            ChangeError::Restore(_) => conflict("RestoreRefused", ErrorKind::DoNotRetry),
             ChangeError::Invalid(error) => Self::invalid(error.field, error.message),
             ChangeError::Access(error) => Self::invalid(&error.field, error.message),
             ChangeError::NotFound => Self::no_such_stream(),

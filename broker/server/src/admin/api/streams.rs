@@ -24,6 +24,7 @@ pub(super) async fn list(State(api): State<Api>) -> Json<StreamList<StreamSpec>>
     Json(StreamList {
         catalogue_version: catalogue.version(),
         streams,
+        restoring: catalogue.restores().keys().cloned().collect(),
     })
 }
 

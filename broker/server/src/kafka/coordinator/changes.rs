@@ -1,5 +1,6 @@
-//! Resets and deletes Kafka's groups for the admin API. Both concern only a group's offsets in one stream.
+//! Resets, restores and deletes Kafka's groups for the admin API. Each concerns only a group's offsets in one stream.
 
+use felix_admin::Restore;
 use felix_kafka::{
     ErrorCode,
     groups::{check_group_id, stored::Key},
@@ -7,7 +8,7 @@ use felix_kafka::{
 };
 use felix_wire::{Nanos, Start};
 
-use super::{Coordinator, home, report::partitions};
+use super::{Coordinator, home, report::partitions, term};
 use crate::{
     base::request_error::RequestError,
     peers::protocol::{KafkaRequest, ResetTo},
@@ -58,6 +59,38 @@ impl Coordinator {
             .await
     }
 
+    /// Commits an offset for each shard of a stream that is being restored.
+    pub(crate) async fn restore(
+        &self,
+        restore: Restore,
+        group: String,
+        offsets: Vec<i64>,
+    ) -> Result<(), RequestError> {
+        if !home::exists(self.context()) {
+            home::create(self.context()).await?;
+        }
+        let coordinator = self.find_for(&group).await?;
+        self.request(
+            coordinator,
+            KafkaRequest::Restore {
+                restore,
+                group,
+                offsets,
+            },
+        )
+        .await
+    }
+
+    pub(super) async fn restore_here(
+        &self,
+        restore: &Restore,
+        group_id: &str,
+        offsets: Vec<i64>,
+    ) -> Result<(), ErrorCode> {
+        let commits = commits(&restore.name, (0..).zip(offsets));
+        self.term()?.restore(restore, group_id, &commits).await
+    }
+
     async fn find_for(&self, group: &str) -> Result<u64, RequestError> {
         check_group_id(group)?;
         if !home::exists(self.context()) {
@@ -99,18 +132,13 @@ impl Coordinator {
         let term = self.term()?;
         let exists = term.with_groups(|groups, _| groups.get(&group_id).is_some())?;
         exists.then_some(()).ok_or(ErrorCode::GroupIdNotFound)?;
-        let commit = |(partition, offset)| {
-            let metadata = String::new();
-            (stream.to_owned(), partition, CommittedOffset { offset, metadata })
-        };
         // The commit of a client that is no member is refused while the group has any.
         let outsider = Membership {
             group_id,
             generation: -1,
             ..Membership::default()
         };
-        term.commit(&outsider, &Vec::from_iter(offsets.into_iter().map(commit)))
-            .await
+        term.commit(&outsider, &commits(stream, offsets)).await
     }
 
     pub(super) async fn delete_here(&self, stream: &str, group_id: &str) -> Result<(), ErrorCode> {
@@ -124,4 +152,12 @@ impl Coordinator {
         });
         deleted.await
     }
+}
+
+fn commits(stream: &str, offsets: impl IntoIterator<Item = (i32, i64)>) -> Vec<term::Offset> {
+    let commit = |(partition, offset)| {
+        let metadata = String::new();
+        (stream.to_owned(), partition, CommittedOffset { offset, metadata })
+    };
+    offsets.into_iter().map(commit).collect()
 }

@@ -21,6 +21,11 @@ impl Coordinator {
                 group,
                 offsets,
             } => json!(self.reset_here(&stream, group, offsets).await?),
+            KafkaRequest::Restore {
+                restore,
+                group,
+                offsets,
+            } => json!(self.restore_here(&restore, &group, offsets).await?),
             KafkaRequest::Delete { stream, group } => json!(self.delete_here(&stream, &group).await?),
         })
     }

@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use felix_admin::Restore;
 use felix_catalogue::Catalogue;
 use felix_core::TableChange;
 use felix_kafka::{
@@ -140,22 +141,24 @@ impl Term {
         self.change(|groups, now| {
             groups.admit_commit(membership, now, self.context.memory.control_state_room())?;
             let catalogue = self.context.catalogue.current();
-            let change = |(topic, partition, committed): &Offset| {
-                let commit = Commit {
-                    committed: committed.clone(),
-                    time_ms: now.wall_ms,
-                    stream: StreamStamp {
-                        created_at_ms: catalogue.streams().get(topic)?.created_at_ms,
-                        catalogue_version: catalogue.version(),
-                    },
-                };
-                Some((
-                    Key::of_partition(&membership.group_id, topic, *partition),
-                    commit.encode(),
-                ))
-            };
-            let changes = offsets.iter().map(change).collect::<Option<_>>();
-            changes.ok_or(ErrorCode::UnknownTopicOrPartition)
+            commits(&catalogue, &membership.group_id, offsets, now)
+        })
+        .await
+    }
+
+    /// The same for a stream that is being restored, whether the group has members or not.
+    pub(super) async fn restore(
+        &self,
+        restore: &Restore,
+        group_id: &str,
+        offsets: &[Offset],
+    ) -> Result<(), ErrorCode> {
+        self.change(|groups, now| {
+            let catalogue = self.context.catalogue.current();
+            let known = catalogue.restore(&restore.name, &restore.incarnation);
+            known.map_err(|_| ErrorCode::UnknownTopicOrPartition)?;
+            groups.admit_restore(group_id, now, self.context.memory.control_state_room())?;
+            commits(&catalogue, group_id, offsets, now)
         })
         .await
     }
@@ -360,9 +363,32 @@ fn count(memory: &MemoryAccount, before: u64, after: u64) {
     }
 }
 
+fn commits(
+    catalogue: &Catalogue,
+    group_id: &str,
+    offsets: &[Offset],
+    now: Now,
+) -> Result<Vec<TableChange>, ErrorCode> {
+    let change = |(topic, partition, committed): &Offset| {
+        let commit = Commit {
+            committed: committed.clone(),
+            time_ms: now.wall_ms,
+            stream: StreamStamp {
+                created_at_ms: catalogue.stream_or_restore(topic)?.created_at_ms,
+                catalogue_version: catalogue.version(),
+            },
+        };
+        Some((Key::of_partition(group_id, topic, *partition), commit.encode()))
+    };
+    let changes = offsets.iter().map(change).collect::<Option<_>>();
+    changes.ok_or(ErrorCode::UnknownTopicOrPartition)
+}
+
 fn live_offset(catalogue: &Catalogue, key: &[u8], value: &[u8]) -> Option<Offset> {
     let ((topic, partition), commit) = (Key::decode(key)?.partition?, Commit::decode(value)?);
-    let created_at_ms = catalogue.streams().get(topic).map(|entry| entry.created_at_ms);
+    let created_at_ms = catalogue
+        .stream_or_restore(topic)
+        .map(|entry| entry.created_at_ms);
     let is_deleted = commit.stream.is_deleted(catalogue.version(), created_at_ms);
     (!is_deleted).then(|| (topic.to_owned(), partition, commit.committed))
 }

@@ -1,4 +1,4 @@
-//! The logs that arrive from other brokers during a move. The volume does not know them yet, so their folders are guarded here.
+//! The logs that arrive by a move or a restore. The volume does not know them yet, so their folders are guarded here.
 
 use std::{io, sync::Arc};
 
@@ -38,6 +38,15 @@ impl Arrival {
     /// See [`Import::begin`]. Blocks.
     pub(crate) fn begin(&self, bytes: u64) -> io::Result<Import> {
         Import::begin(self.storage.open()?, self.key, bytes)
+    }
+
+    /// See [`felix_log::Volume::begin_offset_epoch`]. Blocks.
+    pub(crate) fn begin_offset_epoch(&self, losses: u32) -> io::Result<()> {
+        self.storage.open()?.begin_offset_epoch(self.key, losses)
+    }
+
+    pub(crate) const fn key(&self) -> ShardKey {
+        self.key
     }
 }
 

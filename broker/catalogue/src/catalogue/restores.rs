@@ -1,0 +1,179 @@
+//! Streams that are being restored from a backup. They are placed like others, but are not among the [`Catalogue::streams`] until all
+//! their logs are uploaded. So nothing serves, moves or counts them before.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Catalogue, ChangeError, PutStream, ShardRef, StreamEntry};
+use crate::{Release, SpecError};
+
+/// A stream whose logs are being uploaded, each to the broker in [`super::ShardEntry::broker`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Restore {
+    /// The entry that the stream will have.
+    pub stream: StreamEntry,
+    /// The shards whose logs are complete and synced.
+    pub uploaded: BTreeSet<u32>,
+}
+
+/// A request to begin a restore.
+#[derive(Clone, Debug)]
+pub struct BeginRestore<'a> {
+    /// The stream. It gets no owner, so that a FelixStream or a person can adopt it.
+    pub put: PutStream<'a>,
+    /// The [`StreamEntry::default_retention_bytes`] that it had. That of this cluster could delete restored records.
+    pub default_retention_bytes: Option<u64>,
+    /// For each shard, the number of the offset epoch in which its backup ends.
+    pub epochs: &'a [u32],
+}
+
+/// Why a step of a restore is refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RestoreRefusal {
+    /// A restore never overwrites.
+    #[error("a stream of this name exists; restore under another name, or delete that stream first")]
+    Exists,
+    /// The name is taken by a restore.
+    #[error("the stream is being restored; wait for that, or cancel it with `felix streams delete`")]
+    InProgress,
+    /// The catalogue lacks this restore.
+    #[error(
+        "the restore was cancelled, or another one has taken over; run one restore of a stream at a time"
+    )]
+    Ended,
+    /// The log of this shard is missing.
+    #[error("shard {0} is not uploaded, or its broker was removed; begin the restore again")]
+    Incomplete(u32),
+    /// It succeeds after [`Catalogue::finalize_upgrade`].
+    #[error("a restore needs all brokers at 0.4.0 or later, without held formats; finish the upgrade")]
+    NotFinalized,
+}
+
+impl Catalogue {
+    /// The streams that are being restored, by name.
+    pub fn restores(&self) -> &BTreeMap<String, Restore> {
+        &self.restores
+    }
+
+    /// The restore of a stream, if it has this incarnation.
+    ///
+    /// # Errors
+    /// [`RestoreRefusal::Ended`].
+    pub fn restore(&self, name: &str, incarnation: &str) -> Result<&Restore, ChangeError> {
+        let found = self.restores.get(name);
+        let found = found.filter(|restore| restore.stream.incarnation == incarnation);
+        Ok(found.ok_or(RestoreRefusal::Ended)?)
+    }
+
+    /// Places a stream for its restore. It cancels an earlier restore of that name, whose program may have been killed.
+    ///
+    /// # Errors
+    /// See [`ChangeError`]; the document is then unchanged.
+    pub fn begin_restore(&mut self, begin: BeginRestore<'_>, unreachable: &[u64]) -> Result<(), ChangeError> {
+        let (name, spec) = (begin.put.name, begin.put.spec.clone());
+        let invalid = |field, message: &str| {
+            let message = message.to_owned();
+            Err(SpecError { field, message }.into())
+        };
+        if self.streams.contains_key(name) {
+            return Err(RestoreRefusal::Exists.into());
+        } else if !spec.class.has_logs() {
+            return invalid("spec.class", "must be durable or quorum");
+        } else if begin.epochs.len() != usize::from(spec.shards) {
+            return invalid("ends", "must have one offset for each shard");
+        } else if !self.is_finalized(Release::V0_4) {
+            return Err(RestoreRefusal::NotFinalized.into());
+        }
+        let mut next = self.clone();
+        next.cancel_restore(name);
+        next.put_stream_avoiding(begin.put, unreachable)?;
+        let mut stream = next.streams.remove(name).ok_or(ChangeError::NotFound)?;
+        (stream.owner, stream.default_retention_bytes) = (None, begin.default_retention_bytes);
+        stream.set_spec(spec);
+        stream.spec.check()?;
+        for (shard, epoch) in stream.shards.iter_mut().zip(begin.epochs) {
+            if shard.replicas.is_none() {
+                // Its log begins the next epoch. As after a move, an empty folder would hide the loss of the upload.
+                (shard.losses, shard.placed) = (epoch.saturating_add(1), 0);
+            }
+        }
+        let uploaded = BTreeSet::new();
+        next.restores
+            .insert(name.to_owned(), Restore { stream, uploaded });
+        *self = next;
+        Ok(())
+    }
+
+    /// Records that the upload of a shard begins, or that it is complete. The version always rises, so that no delayed change can
+    /// call a log complete that is being written again.
+    ///
+    /// # Errors
+    /// [`RestoreRefusal::Ended`].
+    pub fn record_upload(&mut self, at: &ShardRef, is_complete: bool) -> Result<(), ChangeError> {
+        self.restore(&at.stream, &at.incarnation)?;
+        if let Some(restore) = self.restores.get_mut(&at.stream) {
+            restore.uploaded.remove(&at.shard);
+            restore.uploaded.extend(is_complete.then_some(at.shard));
+        }
+        self.version += 1;
+        Ok(())
+    }
+
+    /// Makes a restored stream one of the streams. A quorum shard bootstraps its group from the uploaded log. A repeat changes nothing.
+    ///
+    /// # Errors
+    /// See [`RestoreRefusal`]; the document is then unchanged.
+    pub fn finish_restore(&mut self, name: &str, incarnation: &str) -> Result<(), ChangeError> {
+        if self
+            .streams
+            .get(name)
+            .is_some_and(|entry| entry.incarnation == incarnation)
+        {
+            return Ok(());
+        }
+        let Restore { stream, uploaded } = self.restore(name, incarnation)?.clone();
+        for (number, shard) in (0..).zip(&stream.shards) {
+            if !uploaded.contains(&number) || !shard.holders().all(|broker| self.has_broker(broker)) {
+                return Err(RestoreRefusal::Incomplete(number).into());
+            }
+        }
+        self.restores.remove(name);
+        self.streams.insert(name.to_owned(), stream.clone());
+        self.version += 1;
+        for (number, shard) in (0..).zip(&stream.shards) {
+            if shard.replicas.is_some() {
+                self.reseed(&ShardRef::new(name, &stream, number), Some(shard.broker));
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends a restore, and has its logs removed. Returns whether there was one.
+    pub fn cancel_restore(&mut self, name: &str) -> bool {
+        let Some(Restore { stream, .. }) = self.restores.remove(name) else {
+            return false;
+        };
+        for shard in &stream.shards {
+            if self.has_broker(shard.broker) {
+                self.deleted_mut(shard.broker).insert(stream.incarnation.clone());
+            }
+        }
+        self.version += 1;
+        true
+    }
+
+    /// The entry of a stream, also while it is being restored.
+    pub fn stream_or_restore(&self, name: &str) -> Option<&StreamEntry> {
+        let restored = || self.restores.get(name).map(|restore| &restore.stream);
+        self.streams.get(name).or_else(restored)
+    }
+
+    fn has_broker(&self, broker: u64) -> bool {
+        self.cluster.is_none() || self.members().contains_key(&broker)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,120 @@
+use super::*;
+use crate::{Announcement, Contact, REPLICATION_LEVEL, StreamClass, StreamSpec};
+
+fn with_brokers(count: u64) -> Catalogue {
+    let contact = |broker: u64| Contact {
+        id: broker.to_string(),
+        name: format!("b{broker}"),
+        ..Contact::default()
+    };
+    let mut catalogue = Catalogue::new("c");
+    if count > 1 {
+        catalogue.bootstrap(7, 1, contact(1));
+        for broker in 1..=count {
+            catalogue.admit(broker, &contact(broker)).unwrap();
+            catalogue.record_running(broker, 9, &contact(broker));
+        }
+        catalogue.raise_level(REPLICATION_LEVEL);
+    }
+    let (boot_id, level) = (9, Release::CURRENT.level());
+    let hello = |_| Some(Announcement { boot_id, level });
+    catalogue.finalize_upgrade(Release::V0_4, hello).unwrap();
+    catalogue
+}
+
+fn put(class: StreamClass, incarnation: &str) -> PutStream<'_> {
+    PutStream {
+        name: "orders",
+        owner: "test",
+        expected_version: None,
+        spec: StreamSpec {
+            class,
+            shards: 2,
+            ..StreamSpec::default()
+        },
+        incarnation,
+        now_ms: 7,
+    }
+}
+
+fn begin(catalogue: &mut Catalogue, class: StreamClass, incarnation: &str) -> Result<(), ChangeError> {
+    let begin = BeginRestore {
+        put: put(class, incarnation),
+        default_retention_bytes: None,
+        epochs: &[0, 2],
+    };
+    catalogue.begin_restore(begin, &[])
+}
+
+fn upload(catalogue: &mut Catalogue, shard: u32, is_complete: bool) -> Result<(), ChangeError> {
+    let at = ShardRef {
+        stream: "orders".into(),
+        incarnation: "a".into(),
+        shard,
+    };
+    catalogue.record_upload(&at, is_complete)
+}
+
+#[test]
+fn a_stream_appears_only_when_all_its_logs_are_uploaded() {
+    let mut catalogue = with_brokers(1);
+    begin(&mut catalogue, StreamClass::Durable, "a").unwrap();
+    let refused = catalogue.put_stream(put(StreamClass::Durable, "b"));
+    assert_eq!(refused, Err(RestoreRefusal::InProgress.into()));
+    for (shard, is_complete, lacking) in [(0, true, 1), (0, false, 0), (1, true, 0)] {
+        upload(&mut catalogue, shard, is_complete).unwrap();
+        let refused = catalogue.finish_restore("orders", "a");
+        assert_eq!(refused, Err(RestoreRefusal::Incomplete(lacking).into()));
+        assert!(catalogue.streams().is_empty());
+    }
+    upload(&mut catalogue, 0, true).unwrap();
+    catalogue.finish_restore("orders", "a").unwrap();
+    let finished = catalogue.clone();
+    let entry = &finished.streams()["orders"];
+    assert_eq!(
+        (&entry.owner, entry.shards[0].losses, entry.shards[1].losses),
+        (&None, 1, 3)
+    );
+
+    assert_eq!(catalogue.finish_restore("orders", "a"), Ok(()));
+    assert_eq!(
+        upload(&mut catalogue, 0, false),
+        Err(RestoreRefusal::Ended.into())
+    );
+    let refused = begin(&mut catalogue, StreamClass::Durable, "b");
+    assert_eq!(refused, Err(RestoreRefusal::Exists.into()));
+    assert_eq!(catalogue, finished);
+}
+
+#[test]
+fn a_second_restore_takes_over_and_the_first_logs_are_removed() {
+    let mut catalogue = with_brokers(1);
+    begin(&mut catalogue, StreamClass::Durable, "a").unwrap();
+    let before = catalogue.clone();
+    assert!(begin(&mut catalogue, StreamClass::Quorum, "b").is_err());
+    assert_eq!(catalogue, before);
+    begin(&mut catalogue, StreamClass::Durable, "b").unwrap();
+    assert_eq!(upload(&mut catalogue, 0, true), Err(RestoreRefusal::Ended.into()));
+    assert_eq!(catalogue.deleted(0), &["a".to_owned()].into());
+}
+
+#[test]
+fn a_quorum_shard_is_seeded_by_the_broker_that_got_its_log_also_on_other_members() {
+    let mut follower = with_brokers(3);
+    let mut next = follower.clone();
+    begin(&mut next, StreamClass::Quorum, "a").unwrap();
+    follower.apply(follower.change_to(next, 1));
+    let placed = follower.restores()["orders"].stream.shards.clone();
+    (0..2).for_each(|shard| upload(&mut follower, shard, true).unwrap());
+    follower.finish_restore("orders", "a").unwrap();
+    for (shard, placed) in follower.streams()["orders"].shards.iter().zip(placed) {
+        let replicas = shard.replicas.as_ref().unwrap();
+        assert_eq!(replicas.broker_of(replicas.seed), Some(placed.broker));
+    }
+}
+
+#[test]
+fn a_restore_waits_for_its_feature_level() {
+    let refused = begin(&mut Catalogue::new("c"), StreamClass::Durable, "a");
+    assert_eq!(refused, Err(RestoreRefusal::NotFinalized.into()));
+}

@@ -1,0 +1,195 @@
+//! The routes that restore a stream: they begin, upload each shard, set the offsets of Kafka's groups, and finish or cancel.
+
+use std::time::Duration;
+
+use axum::{
+    Json,
+    body::Body,
+    extract::{Path, Query, State, rejection::QueryRejection},
+    http::StatusCode,
+};
+use felix_admin::{BeginRestore, Restore, Upload};
+use felix_catalogue::{PutStream, ShardRef, StreamSpec};
+use felix_log::losses_before;
+use felix_wire::{Incarnation, Offset, StreamName};
+use futures::{StreamExt as _, TryStreamExt as _};
+use serde::Deserialize;
+use tokio::time::timeout;
+
+use super::{Api, body::JsonBody, error::ApiError};
+use crate::{
+    cluster,
+    shards::upload::{self, UploadError},
+};
+
+/// Maximum number of uploads through one broker. Each may hold a batch of the largest size.
+pub(super) const MAX_UPLOADS: usize = 3;
+/// How long a refused upload is still read. A socket that is closed with unread bytes would take the response with it.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Of {
+    incarnation: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct UploadQuery {
+    incarnation: String,
+    first: u64,
+    bytes: u64,
+}
+
+fn parsed<T>(query: Result<Query<T>, QueryRejection>) -> Result<T, ApiError> {
+    let Query(query) = query.map_err(|rejection| ApiError::invalid("query", rejection.body_text()))?;
+    Ok(query)
+}
+
+fn incarnation(query: Result<Query<Of>, QueryRejection>) -> Result<String, ApiError> {
+    let missing = || ApiError::invalid("incarnation", "is missing; send that of the restore".to_owned());
+    parsed(query)?.incarnation.ok_or_else(missing)
+}
+
+pub(super) async fn begin(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+    JsonBody(body): JsonBody<BeginRestore<StreamSpec>>,
+) -> Result<Json<Restore>, ApiError> {
+    StreamName::new(&name).map_err(|error| ApiError::invalid("name", error.to_string()))?;
+    let (broker, incarnation) = (&api.broker, Incarnation(rand::random()).to_string());
+    let epochs = Vec::from_iter(body.ends.iter().map(|end| losses_before(Offset(*end))));
+    let begin = felix_catalogue::BeginRestore {
+        put: PutStream {
+            name: &name,
+            owner: "restore",
+            expected_version: None,
+            spec: body.spec,
+            incarnation: &incarnation,
+            now_ms: broker.clock.now().0 / 1_000_000,
+        },
+        default_retention_bytes: body.default_retention_bytes,
+        epochs: &epochs,
+    };
+    let away = broker.cluster.as_ref().map(|cluster| cluster.without_heartbeat());
+    let away = away.unwrap_or_default();
+    let change = || {
+        broker
+            .catalogue
+            .change(|next| next.begin_restore(begin.clone(), &away))
+    };
+    broker
+        .subscription_context
+        .upgrade_gate
+        .change_limits(change)
+        .await??;
+    tracing::info!(stream = name, "a restore begins");
+    Ok(Json(Restore { name, incarnation }))
+}
+
+pub(super) async fn upload_shard(
+    State(api): State<Api>,
+    Path((stream, shard)): Path<(String, u32)>,
+    query: Result<Query<UploadQuery>, QueryRejection>,
+    body: Body,
+) -> Result<StatusCode, ApiError> {
+    let mut body = body.into_data_stream();
+    let uploaded = async {
+        let UploadQuery {
+            incarnation,
+            first,
+            bytes,
+        } = parsed(query)?;
+        let _permit = api.uploads.try_acquire().map_err(|_| {
+            UploadError::transient(format!(
+                "the broker takes {MAX_UPLOADS} uploads at a time; try again"
+            ))
+        })?;
+        let service = &api.broker.catalogue;
+        service.catch_up().await?;
+        let catalogue = service.current();
+        let shards = &catalogue.restore(&stream, &incarnation)?.stream.shards;
+        let no_shard = || ApiError::invalid("shard", format!("must be below {}", shards.len()));
+        let to = shards.get(shard as usize).ok_or_else(no_shard)?.broker;
+        let at = ShardRef {
+            stream,
+            incarnation,
+            shard,
+        };
+        let (target, chunks) = (
+            (&at, Upload { first, bytes }),
+            (&mut body).map_err(UploadError::transient),
+        );
+        match api
+            .broker
+            .cluster
+            .as_deref()
+            .filter(|cluster| cluster.node_id != to)
+        {
+            Some(cluster) => cluster::upload::forward(cluster, to, target, chunks).await?,
+            None => upload::receive(service, target, chunks).await?,
+        }
+        Ok(StatusCode::NO_CONTENT)
+    };
+    let uploaded = uploaded.await;
+    tokio::spawn(timeout(DRAIN_TIMEOUT, async move {
+        while let Some(Ok(_)) = body.next().await {}
+    }));
+    uploaded
+}
+
+pub(super) async fn put_kafka_group(
+    State(api): State<Api>,
+    Path((name, group)): Path<(String, String)>,
+    query: Result<Query<Of>, QueryRejection>,
+    JsonBody(offsets): JsonBody<Vec<i64>>,
+) -> Result<StatusCode, ApiError> {
+    api.broker.catalogue.catch_up().await?;
+    let (catalogue, incarnation) = (api.broker.catalogue.current(), incarnation(query)?);
+    if offsets.len() != catalogue.restore(&name, &incarnation)?.stream.shards.len() {
+        return Err(ApiError::invalid(
+            "body",
+            "must have one offset for each shard".to_owned(),
+        ));
+    }
+    api.broker
+        .kafka
+        .restore(Restore { name, incarnation }, group, offsets)
+        .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub(super) async fn finish(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+    query: Result<Query<Of>, QueryRejection>,
+) -> Result<StatusCode, ApiError> {
+    let incarnation = incarnation(query)?;
+    let service = &api.broker.catalogue;
+    service
+        .change(|next| next.finish_restore(&name, &incarnation))
+        .await?;
+    tracing::info!(
+        stream = name,
+        "a stream is restored from a backup; its offsets jump, and subscribers get a gap there"
+    );
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub(super) async fn cancel(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+    query: Result<Query<Of>, QueryRejection>,
+) -> Result<StatusCode, ApiError> {
+    let incarnation = parsed(query)?.incarnation;
+    let cancelled = api.broker.catalogue.change(|next| {
+        let is_meant = incarnation
+            .as_ref()
+            .is_none_or(|meant| next.restore(&name, meant).is_ok());
+        Ok(is_meant && next.cancel_restore(&name))
+    });
+    let (was_there, _) = cancelled.await?;
+    was_there
+        .then_some(StatusCode::NO_CONTENT)
+        .ok_or_else(ApiError::no_such_stream)
+}

@@ -1,0 +1,92 @@
+//! Turns the pieces of an upload into the files of a log. Every function here blocks.
+
+use bytes::{Bytes, BytesMut};
+use felix_admin::{GroupKind, Piece, ShardEnd, Upload};
+use felix_catalogue::{ShardEntry, StreamSpec};
+use felix_core::Positions;
+use felix_log::{Rebuild, losses_before};
+use felix_replication::RestoredLog;
+use felix_wire::{Nanos, Offset, SubscriptionName};
+
+use super::UploadError;
+use crate::shards::{slot::retention, storage::Arrival};
+
+pub(super) struct Writer<'a> {
+    arrival: &'a Arrival,
+    log: RestoredLog,
+    files: Rebuild,
+    /// The offset epoch in which a durable shard goes on. Replicas skip offsets when they bootstrap their group.
+    next_epoch: Option<u32>,
+}
+
+impl<'a> Writer<'a> {
+    pub(super) fn begin(
+        arrival: &'a Arrival,
+        (spec, shard): (&StreamSpec, &ShardEntry),
+        upload: Upload,
+    ) -> Result<Self, UploadError> {
+        Ok(Self {
+            arrival,
+            log: RestoredLog::new(arrival.key(), shard.replicas.is_some(), Offset(upload.first)),
+            files: Rebuild::new(arrival.begin(upload.bytes)?, retention(spec)),
+            next_epoch: shard.replicas.is_none().then_some(shard.losses),
+        })
+    }
+
+    /// Writes up to the last piece, and syncs the log.
+    pub(super) fn write_all(
+        mut self,
+        chunks: impl Iterator<Item = Bytes>,
+        now: Nanos,
+    ) -> Result<(), UploadError> {
+        let mut arrived = BytesMut::new();
+        for chunk in chunks {
+            arrived.extend_from_slice(&chunk);
+            while let Some(piece) = Piece::decode(&mut arrived).map_err(UploadError::refused)? {
+                let sink = &mut |batch, index| self.files.append(batch, index);
+                match piece {
+                    Piece::Batch(batch) => self.log.append(batch, sink)?,
+                    Piece::Gap(gap) => self.log.append_gap(Offset(gap.start)..Offset(gap.end), sink)?,
+                    Piece::End(end) => return self.finish(end, now),
+                }
+            }
+        }
+        Err(UploadError::refused("the upload lacks its last piece"))
+    }
+
+    fn finish(mut self, end: ShardEnd, now: Nanos) -> Result<(), UploadError> {
+        let offset = Offset(end.offset);
+        if self
+            .next_epoch
+            .is_some_and(|epoch| epoch <= losses_before(offset))
+        {
+            return Err(UploadError::refused("the shard ends beyond its offset in `ends`"));
+        }
+        let sink = &mut |batch, index| self.files.append(batch, index);
+        let summary = self.log.finish((offset, &positions(end)?), now, sink)?;
+        self.files.finish(summary)?;
+        let begin = |epoch| self.arrival.begin_offset_epoch(epoch);
+        Ok(self.next_epoch.map_or(Ok(()), begin)?)
+    }
+}
+
+fn positions(end: ShardEnd) -> Result<Positions, UploadError> {
+    let parse = |name: &str| SubscriptionName::new(name).map_err(UploadError::refused);
+    let mut positions = Positions::default();
+    for (name, offset) in end.subscriptions {
+        positions.subscriptions.push((parse(&name)?, Offset(offset)));
+    }
+    for (name, (kind, offset)) in end.groups {
+        let kind = match kind {
+            GroupKind::Shared => felix_wire::GroupKind::Shared,
+            GroupKind::Ordered => felix_wire::GroupKind::Ordered,
+            GroupKind::Responders | GroupKind::Kafka | GroupKind::Unknown => {
+                return Err(UploadError::refused(format!(
+                    "group {name} is neither shared nor ordered"
+                )));
+            }
+        };
+        positions.groups.push((parse(&name)?, kind, Offset(offset)));
+    }
+    Ok(positions)
+}
