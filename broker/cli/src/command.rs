@@ -3,6 +3,7 @@
 //! The plugin sends these types to the `felix` of the broker's image, which may be of another version. So a new field needs a
 //! default, and must be left out of the JSON while it has that.
 
+pub(crate) mod backup;
 mod limits;
 mod line;
 mod requests;
@@ -21,7 +22,7 @@ use crate::exit::Failure;
 pub(crate) use limits::{ClusterLimits, LimitStream, NewLimit};
 pub(crate) use line::{CommandLine, Line};
 pub(crate) use requests::{Reply, SendRequest};
-pub(crate) use settings::{Settings, retention_age};
+pub(crate) use settings::Settings;
 pub(crate) use update::UpdateStream;
 
 /// What the user asks for.

@@ -1,6 +1,7 @@
 //! Felix on the command line. `felix` talks to a broker; `kubectl felix` takes the same commands and hands them to a `felix` in a pod.
 
 mod admin;
+mod backup;
 mod bench;
 mod command;
 mod completions;

@@ -1,5 +1,6 @@
 //! The command line of `kubectl felix`. The plugin reaches Kubernetes through `kubectl` alone, with the user's own rights.
 
+mod backup;
 mod bench;
 mod cluster;
 mod exec;
@@ -15,7 +16,7 @@ use std::io::{self, IsTerminal};
 use clap::{Args, Parser, Subcommand};
 
 use crate::{
-    command::{Command, Line, Options, Request},
+    command::{Command, Line, Options, Request, backup::Restore},
     completions, confirm,
     exit::{self, Exit, Failure},
     hash_password, publish,
@@ -48,6 +49,14 @@ enum Task {
     PortForward(PortForward),
     /// Move brokers to new volumes and nodes, one at a time, and show the progress
     Replace(Replace),
+    /// Run the backup of spec.backup now, or list or verify its backups
+    #[command(disable_help_subcommand = true)]
+    Backup {
+        #[command(subcommand)]
+        reading: Option<backup::Reading>,
+    },
+    /// Bring streams back from the store of spec.backup; an existing one is never changed
+    Restore(Restore),
 }
 
 #[derive(Args)]
@@ -71,6 +80,14 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
         }
         Task::Line(Line::Command(line)) => Request::new(line, options, io::stdout().is_terminal())?,
         Task::PortForward(forward) => return forward.run(flags, options, stop).await,
+        Task::Backup { reading } => {
+            let line = backup::line_of(reading);
+            return backup::run(&flags.kubectl, flags.cluster.as_deref(), (line, options), stop).await;
+        }
+        Task::Restore(restore) => {
+            let line = Some((vec!["restore"], restore.to_arguments()));
+            return backup::run(&flags.kubectl, flags.cluster.as_deref(), (line, options), stop).await;
+        }
         Task::Replace(replace) => {
             let replaced = replace
                 .run(&flags.kubectl, flags.cluster.as_deref(), options, stop)

@@ -11,11 +11,15 @@ use clap::{
     CommandFactory, Parser, Subcommand,
     error::{ContextKind, ContextValue},
 };
+use felix_backup::Location;
 
 use crate::{
     admin::{brokers, clients, groups, limits, reset, stream_changes, streams, subscriptions, update},
-    bench,
-    command::{Command, CommandLine, Line, Options, Request},
+    backup, bench,
+    command::{
+        Command, CommandLine, Line, Options, Request,
+        backup::{Backup, Restore},
+    },
     completions, confirm,
     connection::Connection,
     exit::{self, Exit, Failure},
@@ -43,6 +47,15 @@ pub(crate) struct Arguments {
 enum Task {
     #[command(flatten)]
     Line(Line),
+    /// Copy what is new in the durable and quorum streams to an object store, or list or verify its backups
+    Backup(Backup),
+    /// Bring streams back from a backup; an existing one is never changed
+    Restore {
+        /// Where the backups are
+        url: Location,
+        #[command(flatten)]
+        flags: Restore,
+    },
     /// Run the command that kubectl felix sends to standard input
     #[command(hide = true)]
     Relay,
@@ -111,6 +124,17 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
             }
             confirm::ask(&request.command, || connection.admin_address(), stop).await?;
             (request, None)
+        }
+        Task::Backup(flags) => {
+            return stop
+                .guard(backup::run(flags, &connection, options))
+                .await
+                .map(|()| Exit::Done);
+        }
+        Task::Restore { url, flags } => {
+            return backup::restore::run((url, flags), &connection, options, stop)
+                .await
+                .map(|()| Exit::Done);
         }
         // The plugin has checked the request, and has asked the user.
         Task::Relay => relay::receive(stop.clone()).map(|(request, input)| (request, Some(input)))?,

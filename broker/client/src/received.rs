@@ -109,6 +109,12 @@ impl ReceivedBatch {
         self.selection.shard.0
     }
 
+    /// The whole batch as the broker stores it, for backups. It may have records that do not belong to the delivery.
+    #[doc(hidden)]
+    pub fn stored(&self) -> &Batch {
+        &self.selection.batch
+    }
+
     /// Its records in the order of their offsets. An error means that the batch is damaged, and is the last item.
     pub fn records(&self) -> impl Iterator<Item = Result<ReceivedRef<'_>, SubscribeError>> {
         let mut state = self.state.clone();

@@ -47,6 +47,11 @@ pub(crate) async fn create(
 /// Returns whether the stream is new.
 async fn create_once(api: &Client, flags: &CreateStream) -> Result<bool, Failure> {
     let list = api.streams().await?;
+    if list.restoring.contains(&flags.name) {
+        return Err(Failure::permanent(
+            "the stream is being restored; wait for that, or cancel it with `streams delete`",
+        ));
+    }
     if let Some(existing) = list.streams.iter().find(|stream| stream.name == flags.name) {
         let update = |changes: &str| format!("felix streams update {} {changes}", flags.name);
         flags
@@ -82,11 +87,17 @@ pub(super) fn to_usage_error(error: Error) -> Failure {
     error.into()
 }
 
-/// Deletes the stream, unless the operator manages it. The request names the stream's current owner, because the broker refuses
-/// any other.
+/// Deletes the stream, unless the operator manages it, or cancels its restore. The request names the stream's current owner,
+/// because the broker refuses any other.
 pub(crate) async fn delete(name: &str, connection: &Connection, options: Options) -> Result<(), Failure> {
     let api = connection.admin(options)?;
-    let found = api.stream(name).await?.ok_or_else(|| no_such_stream(name))?;
+    let Some(found) = api.stream(name).await? else {
+        return match api.cancel_restore(name, None).await {
+            Ok(()) => report_deleted(name, options).await,
+            Err(error) if error.is_not_found() => Err(no_such_stream(name)),
+            Err(error) => Err(error.into()),
+        };
+    };
     let owner = found.stream.owner.as_deref().unwrap_or(OWNER);
     if owner.starts_with(OPERATOR_OWNER) {
         return Err(Failure::permanent(format!(

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::{get, no_such_stream, not_a_broker, typed};
 use crate::{
     command::{
-        Options, retention_age,
+        Options,
         values::{exact_age, exact_bytes},
     },
     connection::Connection,
@@ -49,6 +49,9 @@ pub(crate) async fn list(connection: &Connection, options: Options) -> Result<()
     if !options.json {
         let headings = headings(&STREAM_HEADINGS, ["COPIES", "LEADERS"], &rows);
         output::write(table::render(&headings, rows.into_iter())).await?;
+    }
+    for name in items(&response["restoring"]) {
+        output::note(&format!("stream {} is being restored", text(name)));
     }
     Ok(())
 }
@@ -126,7 +129,7 @@ fn render_shards(stream: &Stream, shards: &[Shard], subscriptions: &[Subscriptio
 
 /// The age, and the size of each shard if that is limited.
 pub(super) fn retention(stream: &Stream) -> String {
-    let age = exact_age(retention_age(&stream.spec));
+    let age = exact_age(stream.spec.retention.age());
     match stream.retention_bytes() {
         Some(bytes) => format!("{age} or {}", exact_bytes(bytes)),
         None => age,

@@ -14,9 +14,6 @@ use crate::{exit::Failure, json::text};
 /// The default of `slowSubscriber.windowBytes`. A window may not exceed the ring.
 const DEFAULT_WINDOW_BYTES: u64 = 8 << 20;
 
-/// What the broker uses if a stream has no `retention.ageSeconds`.
-const DEFAULT_AGE_SECONDS: u64 = 7 * 86_400;
-
 #[derive(Args, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Settings {
@@ -108,7 +105,7 @@ impl Settings {
             other(
                 "retention-age",
                 self.retention_age,
-                Some(retention_age(existing)),
+                Some(existing.retention.age()),
                 values::exact_age,
             ),
             other(
@@ -150,11 +147,6 @@ impl Settings {
             _ => None,
         }
     }
-}
-
-/// For how many seconds a durable or quorum stream keeps its records.
-pub(crate) fn retention_age(spec: &StreamSpec) -> u64 {
-    spec.retention.age_seconds.unwrap_or(DEFAULT_AGE_SECONDS)
 }
 
 pub(super) fn class() -> impl TypedValueParser<Value = StreamClass> {

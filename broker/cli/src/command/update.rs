@@ -4,7 +4,7 @@ use clap::{ArgGroup, Args};
 use felix_admin::{Stream, StreamClass, StreamSpec};
 use serde::{Deserialize, Serialize};
 
-use super::{LimitStream, NewLimit, limits, retention_age, settings, values};
+use super::{LimitStream, NewLimit, limits, settings, values};
 use crate::exit::Failure;
 
 #[derive(Args, Debug, Default, Deserialize, Serialize)]
@@ -87,7 +87,7 @@ impl UpdateStream {
         if stream.spec.class == StreamClass::Memory {
             return is_lower(self.ring_bytes, stream.spec.ring_bytes);
         }
-        is_lower(self.retention_age, Some(retention_age(&stream.spec)))
+        is_lower(self.retention_age, Some(stream.spec.retention.age()))
             || is_lower(
                 self.retention_bytes.and_then(NewLimit::value),
                 stream.retention_bytes(),

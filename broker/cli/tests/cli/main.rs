@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by a panic, also in its helpers")]
 
 mod admin;
+mod backup;
 mod completions;
 mod groups;
 mod guides;

@@ -1,0 +1,195 @@
+//! Copies the offsets of one shard that the store lacks.
+
+use std::{future::poll_fn, mem, ops::Range, pin::pin, task::Poll, time::Duration};
+
+use bytes::Bytes;
+use felix_client::{BatchDelivery, Client, GapReason, Position, Subscription};
+use felix_wire::Batch;
+use futures::future::try_join;
+use tokio::{sync::mpsc, time::timeout};
+
+use crate::{
+    Error, Store,
+    format::{
+        manifest::{BatchId, Entry, Shard},
+        object::{Filling, Object},
+    },
+    plan::coverage,
+};
+
+/// An object ends with the batch that makes it this large.
+const OBJECT_BYTES: usize = 8 << 20;
+
+pub(super) struct ShardCopy<'a> {
+    pub(super) client: &'a Client,
+    pub(super) store: &'a Store,
+    pub(super) entry: &'a Entry,
+    pub(super) number: usize,
+    /// How long the shard may be unavailable.
+    pub(super) timeout: Duration,
+}
+
+pub(super) struct Copied {
+    pub(super) shard: Shard,
+    /// Offsets that retention has removed although the backup has earlier ones.
+    pub(super) missed: Option<Range<u64>>,
+}
+
+impl ShardCopy<'_> {
+    /// `previous` is the shard in the last manifest.
+    pub(super) async fn run(&self, previous: Option<&Shard>) -> Result<Copied, Error> {
+        let (shard, folder) = (self.entry.shards[self.number], self.entry.folder(self.number));
+        let mut copied = Copied { shard, missed: None };
+        if let Some(previous) = previous {
+            self.check_continues(previous).await?;
+            copied.shard.last_batch = previous.last_batch;
+        }
+        let mut objects = self.store.objects(&folder).await?;
+        let wanted = previous.map_or(shard.first, |previous| previous.end.min(shard.first))..shard.end;
+        let parts = coverage::cover(&objects, wanted).into_iter();
+        let lacking =
+            Vec::from_iter(parts.filter_map(|(offsets, object)| object.is_none().then_some(offsets)));
+        let (sender, mut receiver) = mpsc::channel(1);
+        let reading = async {
+            for offsets in lacking {
+                self.read(offsets, &sender, &mut copied).await?;
+            }
+            drop(sender);
+            Ok(())
+        };
+        let writing = async {
+            while let Some((object, bytes)) = receiver.recv().await {
+                self.store.put(&folder, &Object::name(&object), bytes).await?;
+                objects.push(object);
+            }
+            Ok::<_, Error>(())
+        };
+        try_join(reading, writing).await?;
+        objects.sort_unstable_by_key(|object| object.offsets.start);
+        copied.shard.bytes = coverage::bytes(&objects, shard.first..shard.end);
+        // The first backup begins where retention lets it.
+        copied
+            .missed
+            .take_if(|missed| previous.is_none() && missed.start == shard.first);
+        Ok(copied)
+    }
+
+    /// A volume that was restored from a snapshot, and not marked as that, uses its offsets again. The backup would mix two logs.
+    async fn check_continues(&self, previous: &Shard) -> Result<(), Error> {
+        let shard = self.entry.shards[self.number];
+        let mut continues = shard.end >= previous.end;
+        if let Some(last) = previous
+            .last_batch
+            .filter(|last| continues && last.offset >= shard.first)
+        {
+            let mut subscription = self.subscribe(last.offset).await?;
+            continues = match self.next(&mut subscription, last.offset + 1).await? {
+                Some(BatchDelivery::Batch(batch)) => id_of(batch.stored()) == last,
+                Some(BatchDelivery::Gap(_)) => true,
+                None => false,
+            };
+        }
+        continues.then_some(()).ok_or_else(|| {
+            Error::Permanent(format!(
+                "shard {} no longer has the records that were backed up, as after a volume was put back from a snapshot; back up to a new prefix",
+                self.number
+            ))
+        })
+    }
+
+    async fn read(
+        &self,
+        offsets: Range<u64>,
+        objects: &mpsc::Sender<(Object, Bytes)>,
+        copied: &mut Copied,
+    ) -> Result<(), Error> {
+        // If the writer has failed, this future is dropped. With the permit first, no more than two objects are in memory.
+        let send = async |object: Option<(Object, Bytes)>| {
+            if let Some(object) = object {
+                objects.send(object).await.ok();
+                objects.reserve().await.ok();
+            }
+        };
+        let (mut subscription, mut filling) =
+            (self.subscribe(offsets.start).await?, Filling::new(offsets.start));
+        while let Some(delivery) = self.next(&mut subscription, offsets.end).await? {
+            match delivery {
+                BatchDelivery::Batch(batch) => {
+                    let (batch, next) = (batch.stored(), batch.stored().next_offset().0);
+                    if batch.base_offset().0 >= offsets.end {
+                        break;
+                    }
+                    filling.push(batch);
+                    if copied
+                        .shard
+                        .last_batch
+                        .is_none_or(|last| last.offset < batch.base_offset().0)
+                    {
+                        copied.shard.last_batch = Some(id_of(batch));
+                    }
+                    if filling.len() >= OBJECT_BYTES {
+                        send(mem::replace(&mut filling, Filling::new(next)).seal(next)).await;
+                    }
+                }
+                BatchDelivery::Gap(gap) => {
+                    let deleted = || {
+                        Error::Transient(
+                            "it was deleted and created again; the next run backs it up".to_owned(),
+                        )
+                    };
+                    let lost = gap.from..gap.to.ok_or_else(deleted)?.min(offsets.end);
+                    if lost.is_empty() {
+                        break;
+                    }
+                    if gap.reason == GapReason::NotKept {
+                        copied.missed = Some(lost.clone());
+                    }
+                    send(mem::replace(&mut filling, Filling::new(lost.end)).seal(lost.start)).await;
+                    send(Some((Object::gap(lost), Bytes::new()))).await;
+                }
+            }
+        }
+        send(filling.seal(offsets.end)).await;
+        Ok(())
+    }
+
+    async fn subscribe(&self, from: u64) -> Result<Subscription, Error> {
+        let offsets = vec![from.to_string(); self.entry.shards.len()].join(",");
+        let position = format!("{}:{offsets}", self.entry.incarnation).parse::<Position>();
+        let position = position.map_err(|error| Error::Permanent(error.to_string()))?;
+        let subscription = self.client.subscribe(&self.entry.name).shard(self.number as u32);
+        Ok(subscription.resume(position).open().await?)
+    }
+
+    /// `None` once the subscription has reached `end`. Control batches move it without a delivery.
+    async fn next(&self, subscription: &mut Subscription, end: u64) -> Result<Option<BatchDelivery>, Error> {
+        let has_reached =
+            |subscription: &Subscription| subscription.position().offsets().nth(self.number) >= Some(end);
+        let next = poll_fn(|cx| {
+            if has_reached(subscription) {
+                return Poll::Ready(Ok(None));
+            }
+            let polled = pin!(subscription.next_batch()).poll(cx);
+            match polled {
+                Poll::Pending if has_reached(subscription) => Poll::Ready(Ok(None)),
+                Poll::Ready(Ok(None)) => {
+                    Poll::Ready(Err(Error::Transient("the client was closed".to_owned())))
+                }
+                Poll::Pending | Poll::Ready(_) => polled.map_err(Error::from),
+            }
+        });
+        timeout(self.timeout, next).await.map_err(|_| {
+            Error::Transient(format!(
+                "shard {} has sent nothing for {:?}; check that its broker runs",
+                self.number, self.timeout
+            ))
+        })?
+    }
+}
+
+fn id_of(batch: &Batch) -> BatchId {
+    BatchId {
+        offset: batch.base_offset().0,
+        append_time: batch.append_time().0,
+    }
+}

@@ -1,0 +1,46 @@
+//! The admin API of the cluster, with retries while a broker restarts or a shard gets another leader.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use crate::Error;
+
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// The cluster that is backed up, or restored into.
+pub struct Cluster {
+    /// Any of its brokers.
+    pub admin: felix_admin::Client,
+    /// How long it may be unavailable.
+    pub timeout: Duration,
+}
+
+impl Cluster {
+    /// The streams that it has.
+    ///
+    /// # Errors
+    /// It stays unavailable, or refuses the token.
+    pub async fn streams(&self) -> Result<Vec<felix_admin::Stream>, Error> {
+        Ok(self.retry(async || self.admin.streams().await).await?.streams)
+    }
+
+    /// Repeats `attempt` after errors of the admin API that may pass, until the timeout has passed since the first.
+    pub(crate) async fn retry<T, E: Into<Error>>(
+        &self,
+        attempt: impl AsyncFn() -> Result<T, E>,
+    ) -> Result<T, Error> {
+        let mut first_failure = None;
+        loop {
+            match attempt().await.map_err(Into::into) {
+                Err(Error::Admin(error))
+                    if error.is_retryable()
+                        && first_failure.get_or_insert_with(Instant::now).elapsed() < self.timeout =>
+                {
+                    sleep(RETRY_PAUSE).await;
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+}

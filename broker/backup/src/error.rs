@@ -1,0 +1,31 @@
+//! The one error of this crate.
+
+/// Why a backup or a restore has failed.
+#[derive(Debug)]
+pub enum Error {
+    /// The caller knows which of its settings can mend this.
+    Admin(felix_admin::Error),
+    /// It may succeed later. The text names the remedy.
+    Transient(String),
+    /// It would fail again. The text names the remedy.
+    Permanent(String),
+    /// An object is damaged or missing. The text names it, and the caller adds the remedy.
+    Damaged(String),
+}
+
+impl From<felix_admin::Error> for Error {
+    fn from(error: felix_admin::Error) -> Self {
+        Self::Admin(error)
+    }
+}
+
+impl From<felix_client::SubscribeError> for Error {
+    fn from(error: felix_client::SubscribeError) -> Self {
+        match error.kind() {
+            felix_client::ErrorKind::DoNotRetry => Self::Permanent(error.to_string()),
+            felix_client::ErrorKind::Retry | felix_client::ErrorKind::Unknown => {
+                Self::Transient(error.to_string())
+            }
+        }
+    }
+}

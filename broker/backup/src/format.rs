@@ -1,0 +1,4 @@
+//! The names and bytes of what a store holds.
+
+pub(crate) mod manifest;
+pub(crate) mod object;

@@ -1,0 +1,160 @@
+//! The objects of a shard. Each stands for a range of offsets, and has their batches or says that they are lost.
+
+use std::ops::Range;
+
+use bytes::{Buf, BufMut, Bytes};
+use felix_wire::Batch;
+
+const MAGIC: &[u8] = b"FLXK\x01\0\0\0";
+/// The bytes of an object without batches.
+const EMPTY_BYTES: u64 = MAGIC.len() as u64 + TRAILER_BYTES as u64;
+const TRAILER_BYTES: usize = 8 + 8 + 4;
+
+/// What the listing of a store says about an object.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Object {
+    pub(crate) offsets: Range<u64>,
+    /// The records of these offsets are lost, and the object is empty.
+    pub(crate) is_gap: bool,
+    /// The size of its batches with their lengths.
+    pub(crate) bytes: u64,
+}
+
+impl Object {
+    pub(crate) const fn gap(offsets: Range<u64>) -> Self {
+        Self {
+            offsets,
+            is_gap: true,
+            bytes: 0,
+        }
+    }
+
+    pub(crate) fn name(&self) -> String {
+        let kind = if self.is_gap { "gap" } else { "batches" };
+        format!("{:020}-{:020}.{kind}", self.offsets.start, self.offsets.end)
+    }
+
+    /// `None` for a name that no object has.
+    pub(crate) fn parse(name: &str, size: u64) -> Option<Self> {
+        let (range, kind) = name.split_once('.')?;
+        let (from, to) = range.split_once('-')?;
+        let object = Self {
+            offsets: from.parse().ok()?..to.parse().ok()?,
+            is_gap: kind == "gap",
+            bytes: size.saturating_sub(EMPTY_BYTES),
+        };
+        (object.name() == name && !object.offsets.is_empty()).then_some(object)
+    }
+
+    /// The batches in the bytes of this object, if all are there and intact, and belong to this incarnation and shard.
+    pub(crate) fn decode(&self, (incarnation, shard): (&str, usize), mut bytes: Bytes) -> Option<Vec<Batch>> {
+        let mut trailer = bytes.split_off(bytes.len().checked_sub(TRAILER_BYTES)?);
+        if !bytes.starts_with(MAGIC) || (trailer.get_u64_le()..trailer.get_u64_le()) != self.offsets {
+            return None;
+        }
+        bytes.advance(MAGIC.len());
+        let (mut batches, mut next, owner) =
+            (Vec::new(), self.offsets.start, (incarnation.parse().ok()?, shard));
+        while !bytes.is_empty() {
+            let length = bytes.try_get_u32_le().ok()? as usize;
+            let batch = Batch::check((length <= bytes.len()).then(|| bytes.split_to(length))?).ok()?;
+            let stamp = batch.stamp();
+            if stamp.base_offset.0 < next || (stamp.incarnation, stamp.shard.0 as usize) != owner {
+                return None;
+            }
+            next = batch.next_offset().0;
+            batches.push(batch);
+        }
+        (next <= self.offsets.end && batches.len() == trailer.get_u32_le() as usize).then_some(batches)
+    }
+}
+
+/// An object that is being filled.
+pub(crate) struct Filling {
+    from: u64,
+    bytes: Vec<u8>,
+    batches: u32,
+}
+
+impl Filling {
+    pub(crate) fn new(from: u64) -> Self {
+        Self {
+            from,
+            bytes: MAGIC.to_vec(),
+            batches: 0,
+        }
+    }
+
+    pub(crate) fn push(&mut self, batch: &Batch) {
+        self.bytes.put_u32_le(batch.len() as u32);
+        self.bytes.put_slice(batch.bytes());
+        self.batches += 1;
+    }
+
+    pub(crate) const fn len(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// Ends it at the offset `to`. `None` if it would stand for no offset.
+    pub(crate) fn seal(mut self, to: u64) -> Option<(Object, Bytes)> {
+        self.bytes.put_u64_le(self.from);
+        self.bytes.put_u64_le(to);
+        self.bytes.put_u32_le(self.batches);
+        let object = Object {
+            offsets: self.from..to,
+            is_gap: false,
+            bytes: self.bytes.len() as u64 - EMPTY_BYTES,
+        };
+        (self.from < to).then(|| (object, self.bytes.into()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::BytesMut;
+    use felix_wire::{BatchBuilder, Incarnation, IncomingBatch, Nanos, Offset, Origin, Stamp};
+
+    use super::*;
+
+    fn batch(offset: u64) -> Batch {
+        let mut builder = BatchBuilder::new(BytesMut::new(), 1000);
+        builder
+            .push(Nanos(1), None, std::iter::empty(), b"two beers")
+            .unwrap();
+        let sealed = BytesMut::from(&builder.seal(Origin::default()).unwrap().batch()[..]);
+        IncomingBatch::check(sealed, 1000).unwrap().stamp(&Stamp {
+            incarnation: Incarnation(7),
+            base_offset: Offset(offset),
+            ..Stamp::default()
+        })
+    }
+
+    #[test]
+    fn an_object_comes_back_only_whole_and_in_its_own_place() {
+        let (mut filling, incarnation) = (Filling::new(3), Incarnation(7).to_string());
+        let batches = [batch(4), batch(7)];
+        batches.iter().for_each(|batch| filling.push(batch));
+        let (object, bytes) = filling.seal(9).unwrap();
+        assert_eq!(
+            Object::parse(&object.name(), bytes.len() as u64),
+            Some(object.clone())
+        );
+        assert_eq!(object.decode((&incarnation, 0), bytes.clone()).unwrap(), batches);
+        assert_eq!(object.decode((&incarnation, 1), bytes.clone()), None);
+        assert_eq!(Object::gap(3..8).decode((&incarnation, 0), bytes.clone()), None);
+        for at in 0..bytes.len() {
+            let mut flipped = bytes.to_vec();
+            flipped[at] ^= 1;
+            assert_eq!(object.decode((&incarnation, 0), flipped.into()), None, "{at}");
+            assert_eq!(object.decode((&incarnation, 0), bytes.slice(..at)), None, "{at}");
+        }
+    }
+
+    #[test]
+    fn other_names_are_no_objects() {
+        let unfinished = Object::gap(1..2).name() + "#1";
+        for name in ["1-2.gap", "README.md", &unfinished, &Object::gap(2..2).name()] {
+            assert_eq!(Object::parse(name, 0), None, "{name}");
+        }
+    }
+}

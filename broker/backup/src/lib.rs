@@ -1,0 +1,21 @@
+//! Backups of durable and quorum streams in an object store. `docs/src/backup.md` has the format, and `DESIGN.md` the reasons.
+//!
+//! [`back_up`] reads the streams as a subscriber, and writes a manifest last. [`restore`] uploads each shard through the admin API.
+//! The modules below `format` and `plan` are pure.
+
+mod backup;
+mod cluster;
+mod error;
+mod format;
+mod plan;
+mod read;
+mod restore;
+mod store;
+
+pub use backup::{BackedUp, back_up};
+pub use cluster::Cluster;
+pub use error::Error;
+pub use plan::history::{Backups, History};
+pub use read::{Verified, history, verify};
+pub use restore::{RestoreOptions, Restored, restore};
+pub use store::{Location, Store};

@@ -1,0 +1,5 @@
+//! The decisions: which objects stand for a range of offsets, which backup a restore takes, and what may be deleted.
+
+pub(crate) mod coverage;
+pub(crate) mod history;
+pub(crate) mod pruning;

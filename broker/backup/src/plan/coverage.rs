@@ -1,0 +1,72 @@
+//! Chooses an object for each offset of a range. Runs at the same time leave objects that overlap, and records win over a gap.
+
+use std::ops::Range;
+
+use crate::format::object::Object;
+
+/// What the store has for consecutive offsets. `None` if it has nothing.
+pub(crate) type Part<'a> = (Range<u64>, Option<&'a Object>);
+
+/// Divides `range` into parts. `objects` are sorted by their first offsets.
+pub(crate) fn cover(objects: &[Object], range: Range<u64>) -> Vec<Part<'_>> {
+    let (mut parts, mut at, mut later) = (Vec::new(), range.start, objects.iter().peekable());
+    // Of the objects that begin at `at` or before, those with records and with a gap that reach furthest.
+    let mut furthest: [Option<&Object>; 2] = [None; 2];
+    while at < range.end {
+        while let Some(object) = later.next_if(|object| object.offsets.start <= at) {
+            let known = &mut furthest[usize::from(object.is_gap)];
+            if known.is_none_or(|known| known.offsets.end < object.offsets.end) {
+                *known = Some(object);
+            }
+        }
+        let chosen = furthest
+            .into_iter()
+            .flatten()
+            .find(|object| object.offsets.end > at);
+        let next = later.peek().map_or(u64::MAX, |object| object.offsets.start);
+        let to = match chosen {
+            Some(records) if !records.is_gap => records.offsets.end,
+            Some(gap) => gap.offsets.end.min(next),
+            None => next,
+        };
+        parts.push((at..to.min(range.end), chosen));
+        at = to;
+    }
+    parts
+}
+
+/// The size of the objects with records that stand for `range`.
+pub(crate) fn bytes(objects: &[Object], range: Range<u64>) -> u64 {
+    let parts = cover(objects, range).into_iter();
+    parts.filter_map(|(_, object)| Some(object?.bytes)).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, prelude::*};
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn each_offset_gets_the_best_that_any_object_has(
+            listed in vec((0..40_u64, 1..15_u64, any::<bool>()), 0..12),
+            (from, length) in (0..30_u64, 0..30_u64),
+        ) {
+            let object = |(from, length, is_gap)| Object { offsets: from..from + length, is_gap, bytes: 0 };
+            let mut objects = Vec::from_iter(listed.into_iter().map(object));
+            objects.sort_by_key(|object| object.offsets.start);
+            let mut expected = from..from + length;
+            for (offsets, chosen) in cover(&objects, expected.clone()) {
+                prop_assert!(!offsets.is_empty());
+                for offset in offsets {
+                    prop_assert_eq!(Some(offset), expected.next());
+                    let having = objects.iter().filter(|object| object.offsets.contains(&offset));
+                    prop_assert_eq!(chosen.map(|object| object.is_gap), having.map(|object| object.is_gap).min());
+                    prop_assert!(chosen.is_none_or(|object| object.offsets.contains(&offset)));
+                }
+            }
+            prop_assert!(expected.is_empty());
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Decides what the expired manifests still have to keep. It needs only those and the oldest one that has not expired.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::Timestamp;
+
+use crate::format::manifest::{Entry, Manifest};
+
+/// A walk through the expired manifests, from the newest to the oldest.
+pub(crate) struct Pruning {
+    /// The oldest entry of each incarnation that stays, with the time of its manifest.
+    kept: BTreeMap<String, (Timestamp, Entry)>,
+    pruned: BTreeSet<String>,
+}
+
+impl Pruning {
+    /// Begins before the oldest manifest that has not expired.
+    pub(crate) fn before(next: Manifest) -> Self {
+        let kept = next
+            .streams
+            .into_iter()
+            .map(|entry| (entry.incarnation.clone(), (next.time, entry)));
+        Self {
+            kept: kept.collect(),
+            pruned: BTreeSet::new(),
+        }
+    }
+
+    /// Takes each entry out of a manifest whose incarnation is in a later one.
+    pub(crate) fn prune(&mut self, manifest: &mut Manifest) {
+        manifest.streams.retain(|entry| {
+            let kept = self.kept.entry(entry.incarnation.clone());
+            let (time, _) = kept.or_insert_with(|| (manifest.time, entry.clone()));
+            // A run that was killed leaves a manifest beside what it keeps of it. Neither may count as the later one.
+            let stays = *time <= manifest.time;
+            if !stays {
+                self.pruned.insert(entry.incarnation.clone());
+            }
+            stays
+        });
+    }
+
+    /// For each incarnation that has lost an entry, the oldest that is left. No manifest needs an offset below its first.
+    pub(crate) fn floors(&self) -> impl Iterator<Item = &Entry> {
+        self.pruned.iter().map(|incarnation| &self.kept[incarnation].1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::format::manifest::Shard;
+
+    fn manifest(second: i64, entries: &[(&str, u64)]) -> Manifest {
+        let entry = |&(incarnation, first): &(&str, u64)| Entry {
+            incarnation: incarnation.to_owned(),
+            shards: vec![Shard {
+                first,
+                ..Shard::default()
+            }],
+            ..Entry::default()
+        };
+        Manifest::new(
+            String::new(),
+            Timestamp::from_second(second).unwrap(),
+            entries.iter().map(entry).collect(),
+        )
+    }
+
+    #[test]
+    fn only_the_newest_entry_of_a_deleted_stream_outlives_its_manifest() {
+        let mut expired = [
+            manifest(1, &[("live", 1), ("deleted", 1), ("brief", 1)]),
+            manifest(2, &[("live", 2), ("deleted", 2)]),
+            manifest(2, &[("deleted", 2)]),
+            manifest(3, &[("live", 3)]),
+        ];
+        let mut pruning = Pruning::before(manifest(4, &[("live", 4), ("new", 4)]));
+        expired
+            .iter_mut()
+            .rev()
+            .for_each(|manifest| pruning.prune(manifest));
+        let deleted = manifest(2, &[("deleted", 2)]);
+        assert_eq!(
+            expired,
+            [
+                manifest(1, &[("brief", 1)]),
+                deleted.clone(),
+                deleted,
+                manifest(3, &[])
+            ]
+        );
+        assert!(
+            pruning
+                .floors()
+                .eq(&manifest(0, &[("deleted", 2), ("live", 4)]).streams)
+        );
+    }
+}

@@ -1,0 +1,139 @@
+//! Uploads one shard of a backup to the cluster.
+
+use std::{mem, pin::pin};
+
+use bytes::Bytes;
+use felix_admin::{GroupKind, Piece, Restore, ShardEnd, Upload};
+use futures::TryStreamExt as _;
+use tokio::{sync::mpsc, time::timeout};
+
+use crate::{
+    Cluster, Error, RestoreOptions, Store,
+    format::{manifest::Entry, object::Object},
+    plan::coverage,
+    read::{Content, contents},
+};
+
+/// Pieces are sent in chunks of about this size.
+const CHUNK_BYTES: usize = 256 << 10;
+
+pub(super) struct ShardUpload<'a> {
+    pub(super) cluster: &'a Cluster,
+    pub(super) store: &'a Store,
+    pub(super) entry: &'a Entry,
+    pub(super) number: usize,
+    pub(super) options: &'a RestoreOptions,
+}
+
+#[derive(Default)]
+pub(super) struct Uploaded {
+    /// The offset after what was uploaded.
+    pub(super) end: u64,
+    pub(super) records: u64,
+    pub(super) gaps: u64,
+}
+
+impl ShardUpload<'_> {
+    pub(super) async fn run(&self, restore: &Restore) -> Result<Uploaded, Error> {
+        let shard = self.entry.shards[self.number];
+        let objects = self.store.objects(&self.entry.folder(self.number)).await?;
+        let upload = Upload {
+            first: shard.first,
+            bytes: coverage::bytes(&objects, shard.first..shard.end),
+        };
+        let (sender, receiver) = mpsc::channel(2);
+        let mut response = pin!(self.cluster.admin.upload_shard(
+            restore,
+            (self.number as u32, upload),
+            receiver
+        ));
+        let mut sending = pin!(self.send(&objects, sender));
+        tokio::select! {
+            biased;
+            sent = &mut sending => {
+                let uploaded = sent?;
+                timeout(self.cluster.timeout, response).await.map_err(|_| self.stalled())??;
+                Ok(uploaded)
+            }
+            early = &mut response => {
+                early?;
+                sending.await
+            }
+        }
+    }
+
+    /// It ends early if the request has. Its response then has the error.
+    async fn send(&self, objects: &[Object], sender: mpsc::Sender<Bytes>) -> Result<Uploaded, Error> {
+        let (shard, mut chunk) = (self.entry.shards[self.number], Vec::new());
+        let mut uploaded = Uploaded {
+            end: shard.first,
+            ..Uploaded::default()
+        };
+        let flush = async |chunk: &mut Vec<u8>| {
+            let sent = timeout(self.cluster.timeout, sender.send(mem::take(chunk).into())).await;
+            sent.map(|sent| sent.is_ok()).map_err(|_| self.stalled())
+        };
+        let until = self
+            .options
+            .until
+            .map_or(i128::MAX, |until| until.as_nanosecond());
+        let mut contents = pin!(contents(
+            self.store,
+            (self.entry, self.number),
+            objects,
+            shard.first..shard.end
+        ));
+        'parts: while let Some((offsets, content)) = contents.try_next().await? {
+            match content {
+                Content::Damaged(what) if !self.options.skip_damaged => return Err(Error::Damaged(what)),
+                Content::Gap | Content::Damaged(_) => {
+                    Piece::Gap(offsets.clone()).encode(&mut chunk);
+                    uploaded.gaps += 1;
+                }
+                Content::Batches(batches) => {
+                    for batch in batches {
+                        if i128::from(batch.append_time().0) > until {
+                            break 'parts;
+                        }
+                        Piece::Batch(&batch.bytes()[..]).encode(&mut chunk);
+                        uploaded.end = batch.next_offset().0;
+                        uploaded.records += u64::from(batch.record_count());
+                        if chunk.len() >= CHUNK_BYTES && !flush(&mut chunk).await? {
+                            return Ok(uploaded);
+                        }
+                    }
+                }
+            }
+            uploaded.end = offsets.end;
+        }
+        Piece::End(self.last_piece(uploaded.end)).encode(&mut chunk);
+        flush(&mut chunk).await?;
+        Ok(uploaded)
+    }
+
+    fn last_piece(&self, offset: u64) -> ShardEnd {
+        let own = |positions: &[u64]| positions.get(self.number).copied().unwrap_or(0);
+        let subscriptions = self.entry.subscriptions.iter();
+        let groups = self
+            .entry
+            .groups
+            .iter()
+            .filter(|(_, group)| group.kind != GroupKind::Kafka);
+        ShardEnd {
+            offset,
+            subscriptions: subscriptions
+                .map(|(name, positions)| (name.clone(), own(positions)))
+                .collect(),
+            groups: groups
+                .map(|(name, group)| (name.clone(), (group.kind, own(&group.positions))))
+                .collect(),
+        }
+    }
+
+    fn stalled(&self) -> Error {
+        let (number, timeout) = (self.number, self.cluster.timeout);
+        Error::Transient(format!(
+            "the broker has taken nothing of shard {number} for {timeout:?}; check it and its disk"
+        ))
+    }
+}

@@ -1,0 +1,195 @@
+//! `felix backup`, with `list` and `verify`.
+
+pub(crate) mod restore;
+
+use std::time::Duration;
+
+use felix_backup::{Backups, Cluster, Error, History, Location, Store};
+use felix_latency::units;
+use jiff::Timestamp;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    command::{
+        Options,
+        backup::{Backup, Reading},
+    },
+    connection::{Connection, RESPONSE_TIMEOUT},
+    escape,
+    exit::{Exit, Failure},
+    output, table,
+};
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+const HEADINGS: [&str; 8] = [
+    "NAME",
+    "CLASS",
+    "SHARDS",
+    "SIZE",
+    "BACKUPS",
+    "OLDEST",
+    "NEWEST",
+    "INCARNATION",
+];
+
+pub(crate) async fn run(flags: Backup, connection: &Connection, options: Options) -> Result<(), Failure> {
+    match (flags.url, flags.reading) {
+        (Some(url), None) => back_up(&open(url, options)?, flags.keep, connection, options).await,
+        (None, Some(Reading::List { url })) => list(&open(url, options)?, options).await,
+        (None, Some(Reading::Verify { url })) => verify(&open(url, options)?, options).await,
+        (None, None) | (Some(_), Some(_)) => Err(Failure::usage(
+            "write `backup URL`, `backup list URL` or `backup verify URL`",
+        )),
+    }
+}
+
+async fn back_up(
+    store: &Store,
+    keep: Duration,
+    connection: &Connection,
+    options: Options,
+) -> Result<(), Failure> {
+    let (cluster, client) = (cluster(connection, options)?, connection.client(options).await?);
+    let done = with_progress(
+        store,
+        "backup",
+        felix_backup::back_up(&cluster, &client, store, keep),
+    )
+    .await?;
+    let (time, streams, bytes) = (done.time, done.streams, store.transferred());
+    let text = format!(
+        "{} backed up as of {time:.0}, {} transferred",
+        counted(streams as u64, "stream"),
+        units::volume(bytes)
+    );
+    let json = json!({ "time": time, "streams": streams, "transferredBytes": bytes, "failures": done.failures.len() });
+    output::result(&text, &json, options.json).await?;
+    let failures = done.failures.into_iter();
+    conclude(
+        failures
+            .map(|(what, error)| Failure::from(error).context(&what))
+            .collect(),
+    )
+}
+
+async fn list(store: &Store, options: Options) -> Result<(), Failure> {
+    let mut rows = Vec::new();
+    for backups in history(store, None).await?.all() {
+        let (spec, [oldest, newest]) = (backups.spec()?, backups.times());
+        let json = json!({
+            "name": backups.name(), "incarnation": backups.incarnation(), "class": spec.class, "shards": spec.shards,
+            "bytes": backups.bytes(), "backups": backups.count, "oldest": oldest, "newest": newest, "deleted": backups.is_deleted,
+        });
+        if options.json {
+            output::write(escape::json_line(&json)).await?;
+        }
+        rows.push(vec![
+            backups.name().to_owned() + if backups.is_deleted { " (deleted)" } else { "" },
+            table::cell(&json["class"]),
+            spec.shards.to_string(),
+            units::volume(backups.bytes()),
+            backups.count.to_string(),
+            format!("{oldest:.0}"),
+            format!("{newest:.0}"),
+            backups.incarnation().to_owned(),
+        ]);
+    }
+    if !options.json {
+        output::write(table::render(&HEADINGS, rows.into_iter())).await?;
+    }
+    Ok(())
+}
+
+async fn verify(store: &Store, options: Options) -> Result<(), Failure> {
+    let mut failures = Vec::new();
+    for backups in history(store, None).await?.all() {
+        let what = describe(backups);
+        let found = with_progress(store, &what, felix_backup::verify(store, backups)).await?;
+        let (records, gaps, damaged) = (found.records, found.gaps, found.damaged);
+        let text = format!(
+            "{what}: {} intact, {}",
+            counted(records, "record"),
+            counted(gaps, "gap")
+        );
+        let json = json!({ "name": backups.name(), "incarnation": backups.incarnation(), "records": records, "gaps": gaps, "damaged": damaged });
+        output::result(&text, &json, options.json).await?;
+        failures.extend(found.first_damage.map(|first| {
+            Failure::from(Error::Damaged(first))
+                .context(&format!("{} damaged or missing", counted(damaged, "object")))
+        }));
+    }
+    conclude(failures)
+}
+
+fn open(url: Location, options: Options) -> Result<Store, Failure> {
+    Ok(Store::open(url, options.timeout.unwrap_or(RESPONSE_TIMEOUT))?)
+}
+
+fn cluster(connection: &Connection, options: Options) -> Result<Cluster, Failure> {
+    connection.check_admin_is_known()?;
+    Ok(Cluster {
+        admin: connection.admin(options)?,
+        timeout: options.timeout.unwrap_or(RESPONSE_TIMEOUT),
+    })
+}
+
+async fn history(store: &Store, until: Option<Timestamp>) -> Result<History, Failure> {
+    let history = with_progress(store, "manifests", felix_backup::history(store, until)).await?;
+    if history.all().is_empty() {
+        return Err(Failure::permanent(format!(
+            "{} has no backup of a stream; check its bucket and prefix",
+            store.location()
+        )));
+    }
+    Ok(history)
+}
+
+/// Says every few seconds how much was transferred.
+async fn with_progress<T>(store: &Store, what: &str, work: impl Future<Output = T>) -> T {
+    let (began, before) = (Instant::now(), store.transferred());
+    let report = async {
+        loop {
+            sleep(PROGRESS_INTERVAL).await;
+            let (bytes, seconds) = (store.transferred() - before, began.elapsed().as_secs());
+            output::note(&format!("{what}: {} in {seconds} s so far", units::volume(bytes)));
+        }
+    };
+    tokio::select! {
+        done = work => done,
+        never = report => never,
+    }
+}
+
+/// Prints all failures but the last, which ends the command. It may succeed later only if all of them may.
+fn conclude(mut failures: Vec<Failure>) -> Result<(), Failure> {
+    failures.sort_by_key(|failure| failure.exit != Exit::Retry);
+    let last = failures.pop();
+    failures.iter().for_each(|failure| output::note(&failure.message));
+    last.map_or(Ok(()), Err)
+}
+
+fn describe(backups: &Backups) -> String {
+    format!("stream {} ({:.8})", backups.name(), backups.incarnation())
+}
+
+fn counted(count: u64, noun: &str) -> String {
+    format!(
+        "{} {noun}{}",
+        units::grouped(count),
+        if count == 1 { "" } else { "s" }
+    )
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Admin(error) => error.into(),
+            Error::Transient(message) => Self::retry(message),
+            Error::Permanent(message) => Self::permanent(message),
+            Error::Damaged(what) => Self::permanent(format!(
+                "{what}; put an intact version back, or remove a damaged one, and the next backup copies what the stream still has"
+            )),
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! The flags of `backup` and `restore`.
+
+use std::time::Duration;
+
+use clap::{
+    Args, Subcommand,
+    builder::{PossibleValuesParser, TypedValueParser as _},
+};
+use felix_admin::StreamClass;
+use felix_backup::Location;
+use jiff::Timestamp;
+
+use super::{Origin, values};
+
+#[derive(Args)]
+#[command(disable_help_subcommand = true, subcommand_negates_reqs = true)]
+pub(crate) struct Backup {
+    /// s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER; one for each cluster
+    #[arg(required = true)]
+    pub(crate) url: Option<Location>,
+    /// Delete older backups, but never the newest of a stream
+    #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = values::duration)]
+    pub(crate) keep: Duration,
+    #[command(subcommand)]
+    pub(crate) reading: Option<Reading>,
+}
+
+#[derive(Subcommand)]
+pub(crate) enum Reading {
+    /// Show what can be restored
+    List {
+        /// Where the backups are
+        url: Location,
+    },
+    /// Read all backups, and check them
+    Verify {
+        /// Where the backups are
+        url: Location,
+    },
+}
+
+#[derive(Args)]
+#[group(skip)]
+pub(crate) struct Restore {
+    /// Name of the stream [default: all that were not deleted]
+    #[arg(value_parser = values::stream)]
+    pub(crate) stream: Option<String>,
+    /// Restore it under this name
+    #[arg(long = "as", value_name = "NAME", requires = "stream", value_parser = values::stream)]
+    pub(crate) name: Option<String>,
+    /// Leave out the records after this time, such as 2026-05-04T12:00Z, or this age, such as 10m
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    pub(crate) until: Option<Timestamp>,
+    /// Take this one of several streams of that name; `backup list` shows them [default: the newest with records]
+    #[arg(long, value_name = "ID", requires = "stream")]
+    pub(crate) incarnation: Option<String>,
+    /// Restore with this class [default: that of the backup]
+    #[arg(long, ignore_case = true, value_parser = PossibleValuesParser::new(["durable", "quorum"]).try_map(|name| serde_json::from_value::<StreamClass>(name.to_lowercase().into())))]
+    pub(crate) class: Option<StreamClass>,
+    /// Restore with this retention, which counts from when a record was first stored [default: that of the backup]
+    #[arg(long, value_name = "DURATION", value_parser = values::seconds)]
+    pub(crate) retention_age: Option<u64>,
+    /// Restore a gap in place of each object that is damaged or missing
+    #[arg(long)]
+    pub(crate) skip_damaged: bool,
+}
+
+impl Restore {
+    /// The flags as another `felix` reads them.
+    pub(crate) fn to_arguments(&self) -> Vec<String> {
+        let class = self
+            .class
+            .as_ref()
+            .map(|class| crate::json::text(&serde_json::json!(class)).to_owned());
+        let flags = [
+            ("as", self.name.clone()),
+            ("until", self.until.map(|time| time.to_string())),
+            ("incarnation", self.incarnation.clone()),
+            ("class", class),
+            (
+                "retention-age",
+                self.retention_age.map(|seconds| format!("{seconds}s")),
+            ),
+        ];
+        let flags = flags
+            .into_iter()
+            .filter_map(|(flag, value)| Some(format!("--{flag}={}", value?)));
+        let skip = self.skip_damaged.then(|| "--skip-damaged".to_owned());
+        self.stream.iter().cloned().chain(flags).chain(skip).collect()
+    }
+}
+
+fn time(text: &str) -> Result<Timestamp, &'static str> {
+    match values::origin(text) {
+        Ok(Origin::Time(time)) => Ok(time),
+        Ok(Origin::Latest | Origin::Earliest | Origin::Offset(_)) | Err(_) => {
+            Err("write a time with its zone such as 2026-05-04T12:00Z, or an age such as 10m")
+        }
+    }
+}
