@@ -81,7 +81,7 @@ groups:
           description: The condition Ready of each says why and what to do.
       # Left out are the conditions that other alerts cover, and the reasons that are intended or pass by themselves.
       - alert: FelixConditionFalse
-        expr: count by (namespace, felix_cluster, kind, condition) (felix_resource_condition{status="False",kind!="FelixBenchmark",condition!~"Ready|Available|Progressing|StorageBound|BrokersConnected|ShardsReplicated|ReplicatesOverTcp|StorageWritable|LogsIntact|RecordsKept|AuthenticationApplied|CaReplaced",reason!~"Expired|Unlimited|Moving|WaitingForClients"})
+        expr: count by (namespace, felix_cluster, kind, condition) (felix_resource_condition{status="False",kind!="FelixBenchmark",condition!~"Ready|Available|Progressing|StorageBound|BrokersConnected|ShardsReplicated|ReplicatesOverTcp|StorageWritable|LogsIntact|RecordsKept|AuthenticationApplied|CaReplaced|BackedUp",reason!~"Expired|Unlimited|Moving|WaitingForClients"})
         for: 15m
         labels:
           severity: warning
@@ -162,6 +162,15 @@ groups:
           runbook_url: docs/src/alerts.md#felixkafkaconsumersskip
           summary: Kafka consumers of {{ $labels.pod }} in {{ $labels.namespace }} have passed a gap ({{ $labels.reason }})
           description: They may have missed records, and are not told. The broker's log names client, stream and offsets.
+      - alert: FelixBackupStale
+        expr: max by (namespace, felix_cluster) (felix_resource_condition{condition="BackedUp",reason=~"Stale|NoCronJob"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: docs/src/alerts.md#felixbackupstale
+          summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has no recent backup
+          description: Its last good backup is older than spec.backup.maxAge. The logs of the failed Jobs say why.
       - alert: FelixStreamsLost
         expr: max by (namespace, felix_cluster) (felix_cluster_lost_streams{felix_cluster!=""} or label_replace(felix_cluster_lost_streams{felix_cluster=""}, "felix_cluster", "$1", "cluster", "(.+)")) > 0
         labels:

@@ -1,6 +1,7 @@
 //! The FelixCluster resource: its spec, printer columns and validation rules.
 
 mod authentication;
+mod backup;
 mod broker_config;
 mod external;
 mod image;
@@ -23,6 +24,7 @@ pub use self::{
     authentication::{
         AuthenticationKind, AuthenticationSpec, AuthenticationStatus, IssuerSpec, PasswordSecret, UserSpec,
     },
+    backup::BackupSpec,
     broker_config::{BrokerConfigSpec, LogFormat, LogLevel},
     external::{ExternalKind, ExternalSpec, ExternalTransport},
     image::{ImageSpec, PullPolicy, SecretReference},
@@ -223,6 +225,9 @@ pub struct FelixClusterSpec {
     /// Opens port 9092 for Kafka's clients in this Kubernetes; write `kafka: {}`. A change restarts the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kafka: Option<KafkaSpec>,
+    /// Backs up the durable and quorum streams with a CronJob, NAME-backup. A change restarts nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupSpec>,
     /// Where the brokers may run, and benchmarks that have no scheduling of their own. A change restarts the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduling: Option<SchedulingSpec>,
@@ -249,7 +254,7 @@ pub struct FelixClusterSpec {
     /// The ServiceAccounts that the operator creates for the brokers and for each benchmark.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service_account: Option<ServiceAccountSpec>,
-    /// Asks for a NetworkPolicy, NAME-broker. It also admits the other brokers, the operator, benchmarks, kubectl felix and the
+    /// Asks for a NetworkPolicy, NAME-broker. It also admits the other brokers, the operator, benchmarks, backups, kubectl felix and the
     /// clients of `external`. A change restarts nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network_policy: Option<NetworkPolicySpec>,

@@ -29,7 +29,7 @@ pub use benchmark::{
     StreamReference, SweepSpec,
 };
 pub use cluster::{
-    AuthenticationKind, AuthenticationSpec, AuthenticationStatus, BrokerClaim, BrokerConfigSpec,
+    AuthenticationKind, AuthenticationSpec, AuthenticationStatus, BackupSpec, BrokerClaim, BrokerConfigSpec,
     BrokerStatus, BufferStatus, ClientServiceSpec, ExternalKind, ExternalSpec, ExternalTransport,
     FelixCluster, FelixClusterSpec, FelixClusterStatus, ImageSpec, IssuerSpec, KafkaSpec, LimitsSpec,
     LogFormat, LogLevel, MAX_CA_NAMESPACES, MAX_CLUSTER_NAME, ManagedTls, MissingNode, NodeAffinitySpec,

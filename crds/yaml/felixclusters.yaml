@@ -236,6 +236,60 @@ spec:
                   rule: '!has(self.access) || self.access.all(r, !has(r.group) || (has(self.issuers) && self.issuers.exists(i, r.group.startsWith(i.name + '':''))))'
                 - message: 'issuers: give the issuer `password` another name; in rules, that one stands for authentication.users'
                   rule: '!has(self.users) || size(self.users) == 0 || !has(self.issuers) || self.issuers.all(i, i.name != ''password'')'
+              backup:
+                description: Backs up the durable and quorum streams with a CronJob, NAME-backup. A change restarts nothing.
+                properties:
+                  keepDays:
+                    default: 7
+                    description: Older backups are deleted, but never the newest of a stream.
+                    format: int32
+                    maximum: 36500.0
+                    minimum: 1.0
+                    type: integer
+                  maxAge:
+                    default: 1h
+                    description: Condition BackedUp is False, and an alert fires, when the last good backup is older.
+                    maxLength: 20
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: write a duration as hours, minutes and seconds, for example 1h30m, 20m or 45s
+                      rule: self.matches('^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,6}s)?$')
+                  podLabels:
+                    additionalProperties:
+                      maxLength: 63
+                      type: string
+                    description: Additional labels for the Job's pods.
+                    maxProperties: 32
+                    type: object
+                  schedule:
+                    default: '*/5 * * * *'
+                    description: When a backup runs, as in a CronJob.
+                    maxLength: 128
+                    minLength: 1
+                    type: string
+                  secretName:
+                    description: A Secret whose keys become variables of the Job, such as AWS_ACCESS_KEY_ID.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  serviceAccountAnnotations:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: Annotations for the Job's ServiceAccount, NAME-backup, as a cloud's workload identity needs them.
+                    maxProperties: 32
+                    type: object
+                  url:
+                    description: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. No other running cluster may use it.
+                    maxLength: 512
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'backup.url: write s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX, with letters, digits and -._'
+                      rule: self.matches('^(s3|gs|az)://[-a-zA-Z0-9._]+(/[-a-zA-Z0-9._/]*)?$')
+                required:
+                - url
+                type: object
               clientService:
                 description: The Service that clients connect to.
                 properties:
@@ -549,7 +603,7 @@ spec:
                 type: object
               networkPolicy:
                 description: |-
-                  Asks for a NetworkPolicy, NAME-broker. It also admits the other brokers, the operator, benchmarks, kubectl felix and the
+                  Asks for a NetworkPolicy, NAME-broker. It also admits the other brokers, the operator, benchmarks, backups, kubectl felix and the
                   clients of `external`. A change restarts nothing.
                 properties:
                   clients:
@@ -1488,7 +1542,7 @@ spec:
                   and RetentionFits, with spec.limits LimitsApplied, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, with several
                   brokers BrokersConnected, ReplicatesOverTcp and Spread, and with quorum streams ShardsReplicated. BudgetApplied appears while a policy
                   keeps the disruption budget from forbidding evictions. VolumesReplaceable comes with storage.replaceLostVolumes.
-                  tls.secretName adds CertificateAccepted, tls.caNamespaces CaCopied, kafka KafkaReady, and holdFormatsAt FormatsHeld. A marked claim adds Replacing.
+                  tls.secretName adds CertificateAccepted, tls.caNamespaces CaCopied, kafka KafkaReady, backup BackedUp, and holdFormatsAt FormatsHeld. A marked claim adds Replacing.
                 items:
                   description: One aspect of an object's state.
                   properties:
@@ -1532,7 +1586,7 @@ spec:
                   - status
                   - type
                   type: object
-                maxItems: 24
+                maxItems: 32
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
@@ -1573,6 +1627,10 @@ spec:
                   type: string
                 maxItems: 100
                 type: array
+              lastBackupTime:
+                description: When the last good run of spec.backup has ended.
+                maxLength: 64
+                type: string
               minReplicas:
                 description: |-
                   Number of pods needed to run all brokers that have joined. It follows a lower spec.replicas as brokers are drained, and is

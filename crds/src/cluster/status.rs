@@ -18,9 +18,9 @@ pub struct FelixClusterStatus {
     /// and RetentionFits, with spec.limits LimitsApplied, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, with several
     /// brokers BrokersConnected, ReplicatesOverTcp and Spread, and with quorum streams ShardsReplicated. BudgetApplied appears while a policy
     /// keeps the disruption budget from forbidding evictions. VolumesReplaceable comes with storage.replaceLostVolumes.
-    /// tls.secretName adds CertificateAccepted, tls.caNamespaces CaCopied, kafka KafkaReady, and holdFormatsAt FormatsHeld. A marked claim adds Replacing.
+    /// tls.secretName adds CertificateAccepted, tls.caNamespaces CaCopied, kafka KafkaReady, backup BackedUp, and holdFormatsAt FormatsHeld. A marked claim adds Replacing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 24))]
+    #[schemars(length(max = 32))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
     pub conditions: Vec<Condition>,
     /// ID of the cluster. It is on the volumes, too, and outlives this object.
@@ -73,6 +73,10 @@ pub struct FelixClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512))]
     pub kafka_address: Option<String>,
+    /// When the last good run of spec.backup has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub last_backup_time: Option<String>,
     /// The authentication mode that the brokers report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authentication: Option<AuthenticationStatus>,

@@ -1,6 +1,7 @@
 //! The controller of FelixClusters, with its watches. `reconcile.rs` has the order of the steps.
 
 mod admin;
+mod backup;
 mod build;
 mod certificates;
 mod deletion;

@@ -12,6 +12,7 @@ use kube::{Api, api::PropagationPolicy};
 use time::OffsetDateTime;
 
 use super::{
+    backup,
     build::{self, ClaimTemplate, Objects},
     certificates::material::{self, own::OwnCertificate},
     network::network_policy,
@@ -81,6 +82,7 @@ pub(super) async fn apply_all(
             .map(drop),
     ];
     failures.record(apply(client, &objects.client_service).await)?;
+    failures.record(backup::sync(context, cluster).await)?;
     match plan {
         Err(Correction::Foreign(message)) => {
             let reason = FOREIGN_CLAIM;

@@ -1,6 +1,7 @@
 //! The state of a running cluster within one reconcile. It is the input of the plan and of the status.
 
 use felix_crds::{FelixCluster, Finding};
+use k8s_openapi::api::batch::v1::CronJob;
 
 use super::{
     admin::{
@@ -30,6 +31,8 @@ pub(crate) struct ClusterState {
     pub(crate) views: Views,
     /// Whether the external Service exists.
     pub(crate) is_exposed: bool,
+    /// The CronJob of `spec.backup`.
+    pub(crate) backup: Option<CronJob>,
     /// The nodes and zones of the pods.
     pub(crate) locations: Locations,
     /// The nodes of the volumes, if the spec asks for lost ones to be replaced.

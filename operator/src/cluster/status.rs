@@ -1,6 +1,7 @@
 //! Computes the status of a FelixCluster and its conditions from the cluster's state. Pure.
 
 mod authentication;
+mod backup;
 mod expiry;
 mod formats;
 mod health;
@@ -80,6 +81,7 @@ pub(crate) fn status(
         address: Some(cluster.names.client_address()),
         external_address: state.outcomes.external.address.clone(),
         kafka_address: cluster.kafka.map(|_| cluster.names.kafka_address()),
+        last_backup_time: backup::last_time(state.backup.as_ref()).map(|time| time.to_string()),
         authentication: authentication::column(observed, cluster, state),
         ca_namespaces: ca_copies::namespaces(observed, state.outcomes.ca_copies.as_ref()),
         brokers: state.reports.brokers.clone(),
@@ -136,6 +138,12 @@ fn findings(
     findings.extend(retention::finding(&observed.cluster, cluster, state));
     findings.extend(applied);
     findings.extend(kafka);
+    findings.extend(backup::finding(
+        &observed.cluster,
+        cluster,
+        state.backup.as_ref(),
+        now,
+    ));
     findings.extend(limits::finding(&observed.cluster.spec, state));
     let finalized = state
         .reports

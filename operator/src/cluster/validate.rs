@@ -99,6 +99,7 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
         deletion_policy: spec.storage.deletion_policy,
         udp_buffers: spec.udp_buffers,
         authentication: spec.authentication.clone(),
+        backup: spec.backup.clone(),
         external: spec.external.clone(),
         kafka: spec.kafka,
         certificate_names: certificate_names(observed, defaults.cluster_domain.as_deref()),
@@ -119,6 +120,10 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
         tuner_max_bytes: defaults.tuner_max_bytes,
         names: observed.names.clone(),
     };
+    if validated.backup.is_some() {
+        let rule = build::backup::access_rule(&validated.names);
+        validated.authentication.access.push(rule);
+    }
     if validated.has_peers() {
         // This name distinguishes a broker's peers from clients, and from the brokers of other clusters.
         let name = format!("peer.{}.felix.internal", validated.cluster_id);

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use felix_crds::{
-    AuthenticationSpec, BrokerConfigSpec, DeletionPolicy, ExternalSpec, KafkaSpec, NetworkPolicySpec,
-    PullPolicy, SchedulingSpec, ServiceAccountSpec, UdpBufferSpec,
+    AuthenticationSpec, BackupSpec, BrokerConfigSpec, DeletionPolicy, ExternalSpec, KafkaSpec,
+    NetworkPolicySpec, PullPolicy, SchedulingSpec, ServiceAccountSpec, UdpBufferSpec,
 };
 use k8s_openapi::{api::core::v1::PodSecurityContext, apimachinery::pkg::apis::meta::v1::OwnerReference};
 
@@ -40,6 +40,7 @@ pub(crate) struct ValidatedCluster {
     pub(crate) udp_buffers: UdpBufferSpec,
     pub(crate) authentication: AuthenticationSpec,
     pub(crate) external: Option<ExternalSpec>,
+    pub(crate) backup: Option<BackupSpec>,
     pub(crate) kafka: Option<KafkaSpec>,
     /// Every name that the server certificate carries.
     pub(crate) certificate_names: Vec<String>,

@@ -14,7 +14,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
 use crate::k8s::{
-    api_error::{is_conflict, is_not_found, message},
+    api_error::{is_conflict, is_forbidden, is_not_found, message},
     difference::{difference, hex_digest, without_nulls},
     names::{APPLIED_HASH, CLUSTER_LABEL, FIELD_MANAGER, MANAGED_BY_LABEL},
 };
@@ -398,5 +398,40 @@ where
         Ok(_) => Ok(()),
         Err(error) if is_not_found(&error) => Ok(()),
         Err(error) => Err(error),
+    }
+}
+/// The object of this name, if `owner` controls it; users may have one of their own. A refusal counts as none, so this suits the kinds
+/// whose permission is optional.
+pub(crate) async fn get_owned<K>(
+    api: &Api<K>,
+    name: &str,
+    owner: &OwnerReference,
+) -> Result<Option<K>, kube::Error>
+where
+    K: Resource + Clone + DeserializeOwned + Debug,
+{
+    let live = match api.get_opt(name).await {
+        Err(error) if is_forbidden(&error) => None,
+        result => result?,
+    };
+    Ok(live.filter(|object| {
+        let mut owners = object.owner_references().iter();
+        owners.any(|other| other.uid == owner.uid && other.controller == Some(true))
+    }))
+}
+
+/// Deletes what [`get_owned`] finds.
+pub(crate) async fn delete_owned<K>(
+    api: &Api<K>,
+    name: &str,
+    owner: &OwnerReference,
+) -> Result<(), kube::Error>
+where
+    K: Resource + Clone + DeserializeOwned + Debug,
+{
+    let live = get_owned(api, name, owner).await?;
+    match live.filter(|object| object.meta().deletion_timestamp.is_none()) {
+        Some(object) => delete_if_same_uid(api, &object, PropagationPolicy::Background).await,
+        None => Ok(()),
     }
 }

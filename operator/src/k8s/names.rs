@@ -106,6 +106,11 @@ impl ClusterNames {
         format!("{}-broker", self.cluster)
     }
 
+    /// CronJob and ServiceAccount of `spec.backup`.
+    pub(crate) fn backup(&self) -> String {
+        format!("{}-backup", self.cluster)
+    }
+
     /// The headless Service.
     pub(crate) fn headless_service(&self) -> String {
         format!("{}-brokers", self.cluster)

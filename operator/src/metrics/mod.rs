@@ -1,5 +1,6 @@
 //! The operator's Prometheus metrics: about its own reconciles, and about the resources that it manages.
 
+mod backups;
 mod benchmarks;
 mod conditions;
 mod readiness;
@@ -12,7 +13,7 @@ use prometheus_client::{
     registry::Registry,
 };
 
-use self::{benchmarks::Results, conditions::Conditions, readiness::ReadyMetrics};
+use self::{backups::Backups, benchmarks::Results, conditions::Conditions, readiness::ReadyMetrics};
 
 /// Histogram buckets for the duration of a reconcile, in seconds.
 const DURATION_BUCKETS: [f64; 10] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 30.0];
@@ -61,6 +62,7 @@ impl Metrics {
             streams: metrics.ready.streams.clone(),
             benchmarks: metrics.results.0.clone(),
         }));
+        registry.register_collector(Box::new(Backups(metrics.ready.clusters.clone())));
         let operator = registry.sub_registry_with_prefix("felix_operator");
         operator.register(
             "reconciles",

@@ -1,5 +1,6 @@
 //! Builds the Kubernetes objects of a validated cluster. Pure: no client, no clock, no random numbers.
 
+pub(super) mod backup;
 mod claims;
 mod config;
 mod disruption_budget;

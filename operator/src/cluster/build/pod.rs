@@ -58,7 +58,7 @@ pub(super) fn template(cluster: &ValidatedCluster, config: &ConfigMap) -> PodTem
     }
 }
 
-fn pod(cluster: &ValidatedCluster) -> PodSpec {
+pub(super) fn pod(cluster: &ValidatedCluster) -> PodSpec {
     let secrets = cluster
         .pull_secrets
         .iter()
@@ -76,7 +76,7 @@ fn pod(cluster: &ValidatedCluster) -> PodSpec {
     }
 }
 
-fn container(cluster: &ValidatedCluster) -> Container {
+pub(super) fn container(cluster: &ValidatedCluster) -> Container {
     Container {
         name: BROKER_CONTAINER.to_owned(),
         image: Some(cluster.image.reference.clone()),
@@ -224,7 +224,7 @@ fn probe(path: &str, period_seconds: i32, failure_threshold: i32) -> Probe {
     }
 }
 
-fn quantities(amounts: &BTreeMap<String, String>) -> Option<BTreeMap<String, Quantity>> {
+pub(super) fn quantities(amounts: &BTreeMap<String, String>) -> Option<BTreeMap<String, Quantity>> {
     not_empty_map(
         amounts
             .iter()

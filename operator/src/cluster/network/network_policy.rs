@@ -2,13 +2,12 @@
 //! without `spec.networkPolicy` must work without the permission.
 
 use k8s_openapi::api::networking::v1::NetworkPolicy;
-use kube::{Api, ResourceExt, api::PropagationPolicy};
 
 use crate::{
     cluster::{build, observed::Observed, validated::ValidatedCluster},
     k8s::{
         api_error::is_forbidden,
-        apply::{Desired, apply, delete_if_same_uid},
+        apply::{Desired, apply, delete_owned},
     },
     runtime::{
         context::{Context, WatchTarget},
@@ -24,30 +23,14 @@ pub(crate) async fn sync(
     cluster: &ValidatedCluster,
 ) -> Result<(), ReconcileError> {
     let Some(spec) = &cluster.network_policy else {
-        return Ok(delete(context, cluster).await?);
+        let policies = context.api::<NetworkPolicy>(cluster.names.namespace());
+        return Ok(delete_owned(&policies, &cluster.names.broker(), &cluster.owner).await?);
     };
     // The Service exists only while the brokers require tokens.
     let external = observed.external_service.as_ref().and(cluster.external.as_ref());
     let policy = build::network_policy(cluster, spec, external, &context.operator_namespace);
     apply(&context.client, &Desired::new(&policy)?).await?;
     Ok(())
-}
-
-async fn delete(context: &Context, cluster: &ValidatedCluster) -> Result<(), kube::Error> {
-    let api: Api<NetworkPolicy> = context.api(cluster.names.namespace());
-    let live = match api.get_opt(&cluster.names.broker()).await {
-        Err(error) if is_forbidden(&error) => None,
-        result => result?,
-    };
-    // Users may have a policy of their own with this name.
-    let is_ours = |policy: &NetworkPolicy| {
-        let mut owners = policy.owner_references().iter();
-        owners.any(|owner| owner.uid == cluster.owner.uid && owner.controller == Some(true))
-    };
-    match live.filter(|policy| is_ours(policy) && policy.metadata.deletion_timestamp.is_none()) {
-        Some(policy) => delete_if_same_uid(&api, &policy, PropagationPolicy::Background).await,
-        None => Ok(()),
-    }
 }
 
 /// Whether to watch the policies of a target. A forbidden watch would fail forever, and raise an alert. If the permission comes

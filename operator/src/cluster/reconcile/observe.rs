@@ -3,6 +3,7 @@
 use crate::{
     cluster::{
         admin::{admin_connection::credentials, membership, reports, zones},
+        backup,
         observed::{Observed, workload},
         state::ClusterState,
         validated::ValidatedCluster,
@@ -21,6 +22,7 @@ pub(super) async fn observe(
     let mut state = ClusterState {
         workload: workload(context, names).await?,
         is_exposed: observed.external_service.is_some(),
+        backup: backup::observe(context, cluster).await?,
         ..ClusterState::default()
     };
     let pods = &state.workload.pods;

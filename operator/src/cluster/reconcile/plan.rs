@@ -114,6 +114,8 @@ pub(super) enum Poll {
     UdpBuffers,
     /// A volume may fill up, or a log may fail.
     Logs,
+    /// A backup may end, or become stale.
+    Backup,
     /// The replacement of the CA waits for this.
     Ca(PendingStep),
     /// The certificate of `tls.secretName` may become valid, or the grace period for its CA may end.
@@ -279,6 +281,7 @@ fn polls(inputs: Inputs<'_>, state: &ClusterState) -> impl Iterator<Item = Poll>
         (cluster.replicas > 1).then(|| poll_peers(inputs, state)),
         reports.lacks_buffers(cluster).then_some(Poll::UdpBuffers),
         (!reports.storage.is_empty()).then_some(Poll::Logs),
+        cluster.backup.is_some().then_some(Poll::Backup),
         ca_replacement::awaited(inputs.observed, inputs.now).map(Poll::Ca),
         cluster.has_own_certificate.then_some(Poll::OwnCertificate),
         poll_expiry(inputs, state),
@@ -356,9 +359,9 @@ impl Step {
             Self::Poll(Poll::PeersBusy | Poll::Ca(PendingStep::Brokers)) => Some(FAST),
             Self::Poll(Poll::Expiry(left)) => Some(*left),
             Self::Poll(Poll::Pods) => Some(PENDING),
-            Self::Poll(Poll::PeersIdle | Poll::UdpBuffers | Poll::Logs | Poll::Ca(PendingStep::Other)) => {
-                Some(SLOW)
-            }
+            Self::Poll(
+                Poll::PeersIdle | Poll::UdpBuffers | Poll::Logs | Poll::Backup | Poll::Ca(PendingStep::Other),
+            ) => Some(SLOW),
         }
     }
 }

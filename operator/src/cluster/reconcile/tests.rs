@@ -2,6 +2,7 @@
 
 mod authentication;
 mod backoff;
+mod backup;
 mod ca;
 mod ca_copies;
 mod claims;
