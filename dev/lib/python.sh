@@ -3,8 +3,8 @@
 
 export PYTHONPYCACHEPREFIX=$cache/python/bytecode
 
-# need_python: sets $python_tools to the folder of their programs. The environment is renamed when it is complete, which breaks
-# the first line of its scripts; start those with `python -m`.
+# need_python: sets $python_tools to the folder of their programs, and $pytest to that command. The environment is renamed when it
+# is complete, which breaks the first line of its scripts; start those with `python -m`.
 need_python() {
   local dir
   python3 -c 'import ensurepip' 2>/dev/null || need_packages "the Python client" python3 python3-venv
@@ -12,6 +12,12 @@ need_python() {
   dir=$cache/python/$(python3 -V | cut -d ' ' -f 2)-$(content_hash "$root/dev/check/python.d/requirements.txt")
   [ -d "$dir" ] || step "install the tools for Python" cached "$dir" install_python_tools
   python_tools=$dir/bin
+  pytest=("$python_tools/python" -m pytest --quiet -p no:cacheprovider)
+}
+
+# counted COMMAND...: turns the summary of pytest into the line from which make test counts.
+counted() {
+  "$@" | sed 's/^\([0-9]* passed\)\(, [0-9]* \(deselected\|warnings\?\)\)* in .*/\1, 0 failed/'
 }
 
 install_python_tools() { # folder

@@ -218,6 +218,6 @@ async fn finish(child: Child, code: i32, words: &str) -> Result<Output> {
     Ok(output)
 }
 
-async fn expect(space: &Space, line: &str, code: i32, words: &str) -> Result<Output> {
+pub(crate) async fn expect(space: &Space, line: &str, code: i32, words: &str) -> Result<Output> {
     finish(start(space, line)?, code, words).await
 }

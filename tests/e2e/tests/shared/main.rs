@@ -2,6 +2,7 @@
 
 mod access;
 mod any_order;
+mod backup;
 mod bad_input;
 mod benchmarks;
 mod ca_key;

@@ -1,0 +1,85 @@
+"""The stores under test, and `felix` with their credentials. dev/check/backup names the programs in variables."""
+
+import json
+import os
+import secrets
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from brokers import DEADLINE_SECONDS, Brokers, free_ports, wait_for
+from clients import felix_program
+from processes import Command, started
+
+BUCKET = "backups"
+
+
+@dataclass(frozen=True)
+class Store:
+    url: str
+    variables: dict[str, str] = field(default_factory=dict)
+    server: "subprocess.Popen[str] | None" = None
+
+    def start(self, brokers: Brokers, *arguments: str) -> "subprocess.Popen[str]":
+        """Starts `felix` with the store's address in place of URL."""
+        addresses = {
+            variable: ",".join(brokers.address(number, listener) for number in brokers.numbers)
+            for variable, listener in (("FELIX_ADDRESS", "quic"), ("FELIX_ADMIN_API", "admin"))
+        }
+        command: Command = [felix_program("felix"), *(word.replace("URL", self.url) for word in arguments)]
+        env = brokers.cli_variables() | addresses | self.variables
+        return subprocess.Popen(command, env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+
+    def run(self, brokers: Brokers, *arguments: str, code: int = 0) -> str:
+        return ended(self.start(brokers, *arguments), code)
+
+
+def ended(process: "subprocess.Popen[str]", *codes: int) -> str:
+    """Returns the output of a process that must end with one of these codes."""
+    try:
+        output, _ = process.communicate(timeout=DEADLINE_SECONDS)
+    finally:
+        process.kill()
+    assert process.returncode in codes, output
+    return output
+
+
+@contextmanager
+def seaweedfs(folder: Path, host: str = "127.0.0.1") -> Iterator[Store]:
+    """A real S3 server with one bucket."""
+    folder.mkdir(parents=True)
+    key, secret = "felix", secrets.token_hex(16)
+    identity = {"name": key, "credentials": [{"accessKey": key, "secretKey": secret}], "actions": ["Read", "Write", "List"]}
+    (folder / "s3.json").write_text(json.dumps({"identities": [identity]}))
+    names = [f"{part}.port{suffix}" for part in ("master", "volume", "filer", "s3") for suffix in ("", ".grpc")]
+    ports = dict(zip(names, free_ports(host, len(names)), strict=True))
+    flags = [f"-dir={folder}", f"-ip={host}", f"-ip.bind={host}", "-s3", f"-s3.config={folder}/s3.json", "-s3.port.iceberg=0"]
+    flags += ["-s3.autoCreateBucket=false"] if b"autoCreateBucket" in server_help() else []
+    flags += ["-master.telemetry=false", "-volume.max=64", "-master.volumeSizeLimitMB=256", "-master.raftHashicorp"]
+    command: Command = [os.environ["WEED"], "server", *flags, *(f"-{name}={port}" for name, port in ports.items())]
+    with (folder / "log").open("w") as log, started(command, log, log) as server:
+        wait_for("the S3 server", lambda: accepts(host, ports["s3.port"]))
+        shell = [os.environ["WEED"], "shell", f"-master={host}:{ports['master.port']}.{ports['master.port.grpc']}"]
+        subprocess.run(shell, input=f"s3.bucket.create -name {BUCKET}\n", text=True, check=True, timeout=DEADLINE_SECONDS)
+        variables = {"AWS_ACCESS_KEY_ID": key, "AWS_SECRET_ACCESS_KEY": secret, "AWS_ALLOW_HTTP": "true"}
+        yield Store(f"s3://{BUCKET}/felix", variables | {"AWS_ENDPOINT_URL": f"http://{host}:{ports['s3.port']}"}, server)
+
+
+def server_help() -> bytes:
+    return subprocess.run([os.environ["WEED"], "server", "-h"], capture_output=True, check=False).stderr
+
+
+def accepts(host: str, port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex((host, port)) == 0
+
+
+if __name__ == "__main__":
+    with TemporaryDirectory() as name, seaweedfs(Path(name) / "s3", sys.argv[1]) as served:
+        print(json.dumps(served.variables), flush=True)
+        sys.stdin.read()
