@@ -3,6 +3,7 @@
 //! `log-1` has two segments with five records of producer 7, a named
 //! subscription that has committed the first record, and a state file. The last record is only in the journal, as after a power loss.
 //! `log-2` has a direct segment with the offsets 2 to 5. Retention has removed those before.
+//! `restored-1` comes from a backup whose last object was missing. A named subscription stands at that gap. Another restore is unfinished.
 
 use std::{fs, path::Path, process::Command};
 
@@ -137,5 +138,30 @@ async fn a_direct_segment_without_its_header_is_read_by_its_marker_or_else_leave
             }
         }
         assert!(matches!(next(&mut all).await, Delivery::Record(record) if record.offset >= 6));
+    }
+}
+
+#[tokio::test]
+async fn a_restored_log_tells_its_gap_with_and_without_its_state_file() {
+    for has_state_file in [true, false] {
+        let directory = copy("restored-1");
+        assert!(felix_broker::check(directory.path(), &mut Vec::new()).unwrap());
+        if !has_state_file {
+            remove_state_file(directory.path());
+        }
+        let broker = process::start(directory.path(), None).await;
+        let client = broker.client().await;
+        let mut named = within(client.subscribe(STREAM).name("billing").open())
+            .await
+            .unwrap();
+        let Delivery::Gap(gap) = next(&mut named).await else {
+            unreachable!("the subscription has had the only record");
+        };
+        assert_eq!((gap.from, gap.to), (3, Some(4)));
+        assert!(
+            fs::read_to_string(directory.path().join("catalogue.json"))
+                .unwrap()
+                .contains(r#""restores":{"half""#)
+        );
     }
 }
