@@ -27,7 +27,9 @@ pub enum RestoreError {
     #[error("offset {0} does not follow what came before")]
     OutOfOrder(Offset),
     /// Replicas skip offsets with batches, and an offset epoch would take 200,000 of them.
-    #[error("the shard has begun a new offset epoch, which only a durable stream can; restore it as one")]
+    #[error(
+        "the shard has begun a new offset epoch, which only a durable stream can; restore it with the class durable"
+    )]
     OffsetEpoch,
     /// See [`Positions::to_batch`].
     #[error("the shard has more named subscriptions or groups than a stream may have")]

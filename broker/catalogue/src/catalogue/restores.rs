@@ -94,7 +94,18 @@ impl Catalogue {
         stream.set_spec(spec);
         stream.spec.check()?;
         for (shard, epoch) in stream.shards.iter_mut().zip(begin.epochs) {
-            if shard.replicas.is_none() {
+            if let Some(replicas) = &shard.replicas {
+                // The upload needs a broker that runs.
+                let runs = |broker: &u64| {
+                    !unreachable.contains(broker)
+                        && self.members().get(broker).is_some_and(|member| !member.silent)
+                };
+                shard.broker = [shard.broker]
+                    .into_iter()
+                    .chain(replicas.brokers())
+                    .find(runs)
+                    .unwrap_or(shard.broker);
+            } else {
                 // Its log begins the next epoch. As after a move, an empty folder would hide the loss of the upload.
                 (shard.losses, shard.placed) = (epoch.saturating_add(1), 0);
             }

@@ -27,7 +27,11 @@ pub(crate) async fn forward(
     (at, upload): (&ShardRef, Upload),
     chunks: impl Stream<Item = Result<Bytes, UploadError>>,
 ) -> Result<(), UploadError> {
-    let failed = |error: anyhow::Error| UploadError::transient(format!("the broker for {at}: {error:#}"));
+    let failed = |error: anyhow::Error| {
+        UploadError::transient(format!(
+            "the broker for {at}: {error:#}; check that all brokers run"
+        ))
+    };
     let transfer = Transfer::Upload {
         at: at.clone(),
         upload,

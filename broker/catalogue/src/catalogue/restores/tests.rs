@@ -114,6 +114,31 @@ fn a_quorum_shard_is_seeded_by_the_broker_that_got_its_log_also_on_other_members
 }
 
 #[test]
+fn no_upload_goes_to_a_broker_that_is_down() {
+    for down in 1..=3 {
+        let mut catalogue = with_brokers(3);
+        let (put, default_retention_bytes) = (put(StreamClass::Quorum, "a"), None);
+        catalogue
+            .begin_restore(
+                BeginRestore {
+                    put,
+                    default_retention_bytes,
+                    epochs: &[0, 0],
+                },
+                &[down],
+            )
+            .unwrap();
+        assert!(
+            catalogue.restores()["orders"]
+                .stream
+                .shards
+                .iter()
+                .all(|shard| shard.broker != down)
+        );
+    }
+}
+
+#[test]
 fn a_restore_waits_for_its_feature_level() {
     let refused = begin(&mut Catalogue::new("c"), StreamClass::Durable, "a");
     assert_eq!(refused, Err(RestoreRefusal::NotFinalized.into()));
