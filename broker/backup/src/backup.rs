@@ -223,6 +223,7 @@ impl Run<'_> {
             subscriptions: subscriptions.collect(),
             groups: groups.collect(),
             shards,
+            deleted: false,
         })
     }
 

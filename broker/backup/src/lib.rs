@@ -6,6 +6,7 @@
 mod backup;
 mod cluster;
 mod error;
+mod forget;
 mod format;
 mod plan;
 mod read;
@@ -15,6 +16,7 @@ mod store;
 pub use backup::{BackedUp, back_up};
 pub use cluster::Cluster;
 pub use error::Error;
+pub use forget::forget;
 pub use plan::history::{Backups, History};
 pub use read::{Verified, history, verify};
 pub use restore::{RestoreOptions, Restored, restore};

@@ -40,14 +40,17 @@ pub struct Verified {
 /// Reads all manifests, for a restore up to `until`.
 ///
 /// # Errors
-/// The store fails, or a manifest is damaged.
+/// The store fails.
 pub async fn history(store: &Store, until: Option<Timestamp>) -> Result<History, Error> {
     let (names, mut history) = (store.manifests().await?, History::new(until));
     let mut manifests = stream::iter(&names)
         .map(|name| store.manifest(name))
         .buffered(MANIFESTS_AT_ONCE);
-    while let Some(manifest) = manifests.try_next().await? {
-        manifest.into_iter().for_each(|manifest| history.add(manifest));
+    while let Some(manifest) = manifests.next().await {
+        match manifest {
+            Err(Error::Damaged(what)) => history.damaged.push(what),
+            read => read?.into_iter().for_each(|manifest| history.add(manifest)),
+        }
     }
     Ok(history)
 }

@@ -46,7 +46,7 @@ pub struct Restored {
     pub gaps: u64,
     /// Its access rules were left out, because the cluster checks no tokens.
     pub lacks_rules: bool,
-    /// Whether it was served before the timeout. A quorum shard waits for a copy on a second broker.
+    /// Whether it was served before the timeout. A quorum shard waits for its copies on two other brokers.
     pub is_served: bool,
 }
 
@@ -114,7 +114,7 @@ pub async fn restore(
 fn spec(entry: &Entry, options: &RestoreOptions, age: Duration) -> Result<Value, Error> {
     let retention = options.retention_age.unwrap_or(spec_of(entry)?.retention.age());
     if age.as_secs() >= retention && entry.bytes() > 0 {
-        let days = age.as_secs().div_ceil(86_400) + retention.div_ceil(86_400);
+        let days = age.as_secs().div_ceil(86_400) + retention.div_ceil(86_400).max(1);
         return Err(Error::Permanent(format!(
             "the backup is older than the stream's retention, which would remove all its records at once; add --retention-age {days}d, and raise it in any FelixStream too"
         )));

@@ -1,4 +1,4 @@
-//! `felix backup`, with `list` and `verify`.
+//! `felix backup`, with `list`, `verify` and `forget`.
 
 pub(crate) mod restore;
 
@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use crate::{
     command::{
         Options,
-        backup::{Backup, Reading},
+        backup::{Action, Backup},
     },
     connection::{Connection, RESPONSE_TIMEOUT},
     escape,
@@ -34,10 +34,18 @@ const HEADINGS: [&str; 8] = [
 ];
 
 pub(crate) async fn run(flags: Backup, connection: &Connection, options: Options) -> Result<(), Failure> {
-    match (flags.url, flags.reading) {
+    match (flags.url, flags.action) {
         (Some(url), None) => back_up(&open(url, options)?, flags.keep, connection, options).await,
-        (None, Some(Reading::List { url })) => list(&open(url, options)?, options).await,
-        (None, Some(Reading::Verify { url })) => verify(&open(url, options)?, options).await,
+        (None, Some(Action::List { url })) => list(&open(url, options)?, options).await,
+        (None, Some(Action::Verify { url })) => verify(&open(url, options)?, options).await,
+        (
+            None,
+            Some(Action::Forget {
+                url,
+                stream,
+                incarnation,
+            }),
+        ) => forget(&open(url, options)?, (&stream, &incarnation), options).await,
         (None, None) | (Some(_), Some(_)) => Err(Failure::usage(
             "write `backup URL`, `backup list URL` or `backup verify URL`",
         )),
@@ -74,8 +82,8 @@ async fn back_up(
 }
 
 async fn list(store: &Store, options: Options) -> Result<(), Failure> {
-    let mut rows = Vec::new();
-    for backups in history(store, None).await?.all() {
+    let (history, mut rows) = (history(store, None).await?, Vec::new());
+    for backups in history.all() {
         let (spec, [oldest, newest]) = (backups.spec()?, backups.times());
         let json = json!({
             "name": backups.name(), "incarnation": backups.incarnation(), "class": spec.class, "shards": spec.shards,
@@ -98,12 +106,13 @@ async fn list(store: &Store, options: Options) -> Result<(), Failure> {
     if !options.json {
         output::write(table::render(&HEADINGS, rows.into_iter())).await?;
     }
-    Ok(())
+    conclude(damaged_manifests(&history))
 }
 
 async fn verify(store: &Store, options: Options) -> Result<(), Failure> {
-    let mut failures = Vec::new();
-    for backups in history(store, None).await?.all() {
+    let history = history(store, None).await?;
+    let mut failures = damaged_manifests(&history);
+    for backups in history.all() {
         let what = describe(backups);
         let found = with_progress(store, &what, felix_backup::verify(store, backups)).await?;
         let (records, gaps, damaged) = (found.records, found.gaps, found.damaged);
@@ -122,6 +131,43 @@ async fn verify(store: &Store, options: Options) -> Result<(), Failure> {
     conclude(failures)
 }
 
+async fn forget(store: &Store, (name, incarnation): (&str, &str), options: Options) -> Result<(), Failure> {
+    let history = history(store, None).await?;
+    let backups = find(&history, name, Some(incarnation), "")?;
+    felix_backup::forget(store, backups).await?;
+    let json = json!({ "name": name, "incarnation": backups.incarnation(), "deleted": true });
+    output::result(
+        &format!("the backups of {} are deleted", describe(backups)),
+        &json,
+        options.json,
+    )
+    .await
+}
+
+/// `when` ends the sentence that says that there is none.
+fn find<'a>(
+    history: &'a History,
+    name: &str,
+    incarnation: Option<&str>,
+    when: &str,
+) -> Result<&'a Backups, Failure> {
+    let incarnation = incarnation.map(|id| id.trim().to_lowercase());
+    history.find(name, incarnation.as_deref()).ok_or_else(|| {
+        let which = incarnation.map_or(when, |_| " with this incarnation");
+        Failure::permanent(format!(
+            "there is no backup of a stream {name}{which}; `backup list` shows what can be restored"
+        ))
+    })
+}
+
+fn damaged_manifests(history: &History) -> Vec<Failure> {
+    history
+        .damaged
+        .iter()
+        .map(|what| Error::Damaged(what.clone()).into())
+        .collect()
+}
+
 fn open(url: Location, options: Options) -> Result<Store, Failure> {
     Ok(Store::open(url, options.timeout.unwrap_or(RESPONSE_TIMEOUT))?)
 }
@@ -136,7 +182,7 @@ fn cluster(connection: &Connection, options: Options) -> Result<Cluster, Failure
 
 async fn history(store: &Store, until: Option<Timestamp>) -> Result<History, Failure> {
     let history = with_progress(store, "manifests", felix_backup::history(store, until)).await?;
-    if history.all().is_empty() {
+    if history.all().is_empty() && history.damaged.is_empty() {
         return Err(Failure::permanent(format!(
             "{} has no backup of a stream; check its bucket and prefix",
             store.location()

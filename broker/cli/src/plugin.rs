@@ -53,7 +53,7 @@ enum Task {
     #[command(disable_help_subcommand = true)]
     Backup {
         #[command(subcommand)]
-        reading: Option<backup::Reading>,
+        action: Option<backup::Action>,
     },
     /// Bring streams back from the store of spec.backup; an existing one is never changed
     Restore(Restore),
@@ -80,8 +80,8 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
         }
         Task::Line(Line::Command(line)) => Request::new(line, options, io::stdout().is_terminal())?,
         Task::PortForward(forward) => return forward.run(flags, options, stop).await,
-        Task::Backup { reading } => {
-            let line = backup::line_of(reading);
+        Task::Backup { action } => {
+            let line = backup::line_of(action);
             return backup::run(&flags.kubectl, flags.cluster.as_deref(), (line, options), stop).await;
         }
         Task::Restore(restore) => {

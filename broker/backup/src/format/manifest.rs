@@ -41,6 +41,9 @@ pub(crate) struct Entry {
     /// The committed offset in each shard.
     pub(crate) subscriptions: BTreeMap<String, Vec<u64>>,
     pub(crate) groups: BTreeMap<String, Group>,
+    /// Set by pruning, which removes the other evidence: other streams have gone on without this one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) deleted: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

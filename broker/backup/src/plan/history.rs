@@ -1,6 +1,9 @@
 //! What all manifests of a store say together, and which backup a restore takes.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use felix_admin::StreamSpec;
 use jiff::Timestamp;
@@ -16,13 +19,17 @@ use crate::{
 pub struct History {
     until: Option<Timestamp>,
     by_incarnation: BTreeMap<String, Backups>,
+    manifests: usize,
+    /// What is wrong with the manifests that were left out.
+    pub damaged: Vec<String>,
 }
 
 /// The backups of one incarnation of a stream.
 #[derive(Debug)]
 pub struct Backups {
-    cluster_id: String,
-    /// Whether a later manifest of its cluster lacks it.
+    /// The number of the last manifest that has it.
+    last_manifest: usize,
+    /// Whether it is known to have been deleted before the time of the restore.
     pub is_deleted: bool,
     /// How many there are.
     pub count: usize,
@@ -39,18 +46,28 @@ impl History {
         Self {
             until,
             by_incarnation: BTreeMap::new(),
+            manifests: 0,
+            damaged: Vec::new(),
         }
     }
 
-    /// Adds the next manifest, in the order of their times.
+    /// Adds the next manifest, in the order of their times. A stream that it lacks counts as deleted only if another stream has gone
+    /// on. Otherwise the cluster may have lost all, and a new one may have the old one's id.
     pub(crate) fn add(&mut self, manifest: Manifest) {
+        let is_past = |time| self.until.is_none_or(|until| time <= until);
+        let known = manifest
+            .streams
+            .iter()
+            .filter_map(|entry| self.by_incarnation.get(&entry.incarnation));
+        let continued = BTreeSet::from_iter(known.map(|backups| backups.last_manifest));
         for backups in self.by_incarnation.values_mut() {
-            backups.is_deleted |= backups.cluster_id == manifest.cluster_id;
+            backups.is_deleted |= continued.contains(&backups.last_manifest) && is_past(manifest.time);
         }
+        self.manifests += 1;
         for entry in manifest.streams {
             let known = self.by_incarnation.entry(entry.incarnation.clone());
             let backups = known.or_insert_with(|| Backups {
-                cluster_id: manifest.cluster_id.clone(),
+                last_manifest: 0,
                 is_deleted: false,
                 count: 1,
                 oldest: entry.clone(),
@@ -58,13 +75,14 @@ impl History {
                 before: None,
                 after: None,
             });
-            backups.is_deleted = false;
+            (backups.last_manifest, backups.is_deleted) =
+                (self.manifests, entry.deleted && is_past(entry.time));
             // A run in which the stream has failed repeats an older entry.
             if entry.time < backups.newest.time {
                 continue;
             }
             backups.count += usize::from(entry.time > backups.newest.time);
-            if self.until.is_none_or(|until| entry.time <= until) {
+            if is_past(entry.time) {
                 backups.before = Some(entry.clone());
             } else {
                 backups.after.get_or_insert_with(|| entry.clone());
@@ -80,24 +98,34 @@ impl History {
         all
     }
 
-    /// For each name, the incarnation that a restore takes: the newest that existed at its time. One without records comes last,
-    /// because a new cluster creates its streams empty, and may have backed them up already.
+    /// What a restore of all streams takes for each name, unless that is deleted.
     pub fn chosen(&self) -> BTreeMap<&str, &Backups> {
-        let mut all = self.all();
-        all.retain(|backups| self.until.is_none_or(|until| backups.newest.created_at <= until));
-        all.sort_by_key(|backups| backups.bytes() > 0);
-        all.into_iter().map(|backups| (backups.name(), backups)).collect()
+        self.choose(|earlier| earlier.bytes() > 0 && !earlier.is_deleted)
     }
 
-    /// The backups of a stream: those of this incarnation, or else the [`Self::chosen`] ones.
+    /// The backups of a stream: those whose incarnation begins like this, or else the newest with records.
     pub fn find(&self, name: &str, incarnation: Option<&str>) -> Option<&Backups> {
-        match incarnation {
-            Some(incarnation) => self
-                .by_incarnation
-                .get(incarnation)
-                .filter(|backups| backups.name() == name),
-            None => self.chosen().remove(name),
+        let Some(beginning) = incarnation else {
+            return self.choose(|earlier| earlier.bytes() > 0).remove(name);
+        };
+        let is_meant =
+            |backups: &&Backups| backups.name() == name && backups.incarnation().starts_with(beginning);
+        let mut meant = self.by_incarnation.values().filter(is_meant);
+        meant.next().filter(|_| meant.next().is_none())
+    }
+
+    /// For each name, the newest incarnation that existed at the time of the restore. An empty one does not hide one that
+    /// `is_preferred`: a new cluster creates its streams empty, and may have backed them up already.
+    fn choose(&self, is_preferred: impl Fn(&Backups) -> bool) -> BTreeMap<&str, &Backups> {
+        let mut chosen = BTreeMap::new();
+        let existed = |backups: &&Backups| self.until.is_none_or(|until| backups.newest.created_at <= until);
+        for backups in self.all().into_iter().filter(existed) {
+            let earlier = chosen.entry(backups.name()).or_insert(backups);
+            if backups.bytes() > 0 || !is_preferred(earlier) {
+                *earlier = backups;
+            }
         }
+        chosen
     }
 }
 
@@ -205,37 +233,48 @@ mod tests {
         }
     }
 
-    fn history(until: Option<i64>, runs: &[(&str, Option<Entry>)]) -> History {
+    /// One run every ten seconds.
+    fn history(until: Option<i64>, runs: &[Vec<Entry>]) -> History {
         let mut history = History::new(until.map(at));
-        for (cluster, entry) in runs.iter().cloned() {
-            history.add(Manifest::new(cluster.into(), at(0), Vec::from_iter(entry)));
+        for (run, entries) in (1..).zip(runs) {
+            history.add(Manifest::new("c".into(), at(10 * run), entries.clone()));
         }
         history
     }
 
+    fn summary(backups: &Backups) -> (&str, bool) {
+        (backups.incarnation(), backups.is_deleted)
+    }
+
     #[test]
     fn the_empty_stream_of_a_new_cluster_hides_no_backup() {
-        let mut runs = vec![
-            ("old", Some(entry("a", 10, 5))),
-            ("new", None),
-            ("new", Some(entry("b", 20, 0))),
-        ];
-        let chosen = |runs: &[_]| {
-            let history = history(None, runs);
-            let backups = history.find("orders", None).unwrap();
-            (backups.incarnation().to_owned(), backups.is_deleted)
+        let mut runs = vec![vec![entry("aa", 10, 5)], vec![], vec![entry("ab", 30, 0)]];
+        assert_eq!(summary(history(None, &runs).chosen()["orders"]), ("aa", false));
+        runs.push(vec![entry("ab", 40, 5)]);
+        let history = history(None, &runs);
+        assert_eq!(summary(history.chosen()["orders"]), ("ab", false));
+        let found = ["aa", "a"].map(|id| history.find("orders", Some(id)).map(summary));
+        assert_eq!(found, [Some(("aa", false)), None]);
+    }
+
+    #[test]
+    fn a_stream_is_deleted_once_another_has_gone_on_without_it() {
+        let other = |time| Entry {
+            name: "other".into(),
+            ..entry("o", time, 5)
         };
-        assert_eq!(chosen(&runs), ("a".into(), false));
-        runs.push(("new", Some(entry("b", 30, 5))));
-        assert_eq!(chosen(&runs), ("b".into(), false));
-        runs.push(("new", None));
-        assert_eq!(chosen(&runs), ("b".into(), true));
-        assert_eq!(history(None, &runs).find("orders", Some("a")).unwrap().bytes(), 5);
+        let mut runs = vec![vec![entry("a", 10, 5), other(10)], vec![other(20)]];
+        assert_eq!(summary(history(None, &runs).chosen()["orders"]), ("a", true));
+        assert_eq!(summary(history(Some(15), &runs).chosen()["orders"]), ("a", false));
+        runs.push(vec![entry("b", 30, 0), other(30)]);
+        let history = history(None, &runs);
+        assert_eq!(summary(history.chosen()["orders"]), ("b", false));
+        assert_eq!(history.find("orders", None).map(summary), Some(("a", true)));
     }
 
     #[test]
     fn a_restore_up_to_a_time_takes_no_position_from_after_it() {
-        let runs = [10, 20, 20, 30].map(|time| ("c", Some(entry("a", time, 5))));
+        let runs = [10, 20, 20, 30].map(|time| vec![entry("a", time, 5)]);
         for (until, offsets, audit) in [
             (5, 5..10, 5),
             (25, 10..30, 19),

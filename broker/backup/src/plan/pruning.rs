@@ -28,6 +28,7 @@ impl Pruning {
 
     /// Takes each entry out of a manifest whose incarnation is in a later one.
     pub(crate) fn prune(&mut self, manifest: &mut Manifest) {
+        let before = manifest.streams.len();
         manifest.streams.retain(|entry| {
             let kept = self.kept.entry(entry.incarnation.clone());
             let (time, _) = kept.or_insert_with(|| (manifest.time, entry.clone()));
@@ -38,6 +39,11 @@ impl Pruning {
             }
             stays
         });
+        let have_gone_on = manifest.streams.len() < before;
+        manifest
+            .streams
+            .iter_mut()
+            .for_each(|entry| entry.deleted |= have_gone_on);
     }
 
     /// For each incarnation that has lost an entry, the oldest that is left. No manifest needs an offset below its first.
@@ -80,14 +86,22 @@ mod tests {
             .iter_mut()
             .rev()
             .for_each(|manifest| pruning.prune(manifest));
-        let deleted = manifest(2, &[("deleted", 2)]);
+        let left = expired.map(|manifest| {
+            Vec::from_iter(
+                manifest
+                    .streams
+                    .into_iter()
+                    .map(|entry| (entry.incarnation, entry.deleted)),
+            )
+        });
+        let one = |incarnation: &str, deleted| vec![(incarnation.to_owned(), deleted)];
         assert_eq!(
-            expired,
+            left,
             [
-                manifest(1, &[("brief", 1)]),
-                deleted.clone(),
-                deleted,
-                manifest(3, &[])
+                one("brief", true),
+                one("deleted", true),
+                one("deleted", false),
+                vec![]
             ]
         );
         assert!(

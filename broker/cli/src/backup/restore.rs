@@ -3,7 +3,7 @@
 use felix_backup::{Backups, Cluster, Error, History, Location, RestoreOptions, Restored};
 use serde_json::json;
 
-use super::{cluster, conclude, counted, describe, history, open, with_progress};
+use super::{cluster, conclude, counted, describe, find, history, open, with_progress};
 use crate::{
     command::{Options, backup::Restore},
     connection::Connection,
@@ -20,8 +20,19 @@ pub(crate) async fn run(
 ) -> Result<(), Failure> {
     let (store, cluster) = (open(url, options)?, cluster(connection, options)?);
     let history = stop.guard(history(&store, flags.until)).await?;
+    if let Some(what) = history.damaged.first().filter(|_| !flags.skip_damaged) {
+        return Err(Failure::permanent(format!(
+            "{what}; put an intact version back, or take the other backups with --skip-damaged"
+        )));
+    }
+    let when = flags.until.map_or("", |_| " that existed at the time of --until");
     let chosen = match &flags.stream {
-        Some(name) => vec![find(&history, name, &flags)?],
+        Some(name) => vec![find(&history, name, flags.incarnation.as_deref(), when)?],
+        None if history.chosen().is_empty() => {
+            return Err(Failure::permanent(format!(
+                "there is no backup of a stream{when}"
+            )));
+        }
         None => stop.guard(lacking(&history, &cluster)).await?,
     };
     let changes = RestoreOptions {
@@ -46,20 +57,6 @@ pub(crate) async fn run(
         }
     }
     conclude(failures)
-}
-
-fn find<'a>(history: &'a History, name: &str, flags: &Restore) -> Result<&'a Backups, Failure> {
-    let incarnation = flags.incarnation.as_ref().map(|id| id.trim().to_lowercase());
-    history.find(name, incarnation.as_deref()).ok_or_else(|| {
-        let which = match (&incarnation, flags.until) {
-            (Some(_), _) => " with this incarnation",
-            (None, Some(_)) => " that existed at the time of --until",
-            (None, None) => "",
-        };
-        Failure::permanent(format!(
-            "there is no backup of a stream {name}{which}; `backup list` shows what can be restored"
-        ))
-    })
 }
 
 /// All streams but those that were deleted, are still there, or were restored before. So the command can be repeated. Any other
@@ -119,7 +116,7 @@ async fn report(restored: &Restored, backups: &Backups, options: Options) -> Res
     }
     if !restored.is_served {
         output::note(&format!(
-            "stream {name} is not served yet; a quorum shard waits for its second replica. See `streams {name}`"
+            "stream {name} is not served yet; a quorum shard waits for its copies on two other brokers. See `streams {name}`"
         ));
     }
     Ok(())

@@ -22,11 +22,11 @@ pub(crate) struct Backup {
     #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = values::duration)]
     pub(crate) keep: Duration,
     #[command(subcommand)]
-    pub(crate) reading: Option<Reading>,
+    pub(crate) action: Option<Action>,
 }
 
 #[derive(Subcommand)]
-pub(crate) enum Reading {
+pub(crate) enum Action {
     /// Show what can be restored
     List {
         /// Where the backups are
@@ -36,6 +36,15 @@ pub(crate) enum Reading {
     Verify {
         /// Where the backups are
         url: Location,
+    },
+    /// Delete all backups of one stream
+    Forget {
+        /// Where the backups are
+        url: Location,
+        /// Name of the stream
+        stream: String,
+        /// Its incarnation, as `backup list` shows it
+        incarnation: String,
     },
 }
 

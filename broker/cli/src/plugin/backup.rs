@@ -19,23 +19,31 @@ use crate::{
     stop::Stop,
 };
 
-#[derive(Clone, Copy, Subcommand)]
-pub(super) enum Reading {
+#[derive(Subcommand)]
+pub(super) enum Action {
     /// Show what can be restored
     List,
     /// Read all backups, and check them
     Verify,
+    /// Delete all backups of one stream
+    Forget {
+        /// Name of the stream
+        stream: String,
+        /// Its incarnation, as `backup list` shows it
+        incarnation: String,
+    },
 }
 
 /// The words before the URL and those after it; `None` keeps those of the CronJob.
 pub(super) type Line = Option<(Vec<&'static str>, Vec<String>)>;
 
-pub(super) fn line_of(reading: Option<Reading>) -> Line {
-    let word = match reading? {
-        Reading::List => "list",
-        Reading::Verify => "verify",
+pub(super) fn line_of(action: Option<Action>) -> Line {
+    let (word, after) = match action? {
+        Action::List => ("list", Vec::new()),
+        Action::Verify => ("verify", Vec::new()),
+        Action::Forget { stream, incarnation } => ("forget", vec![stream, incarnation]),
     };
-    Some((vec!["backup", word], Vec::new()))
+    Some((vec!["backup", word], after))
 }
 
 /// Shows the Job's output, and ends as its `felix` has. The Job goes on if the connection to Kubernetes is lost.

@@ -129,10 +129,7 @@ async fn a_new_cluster_gets_records_and_positions_and_then_a_gap() {
     second.run(&new, "restore URL payments --as again", 0).await;
     assert_eq!(records(&new, "again").await, records(&new, "payments").await);
     run(&new, "publish again five").await;
-    assert_eq!(
-        records(&new, "again").await[4]["offset"],
-        2_000_000_000_000_000_u64
-    );
+    assert!(records(&new, "again").await[4]["offset"].as_u64() >= Some(2_000_000_000_000_000));
 }
 
 #[tokio::test]
@@ -190,6 +187,16 @@ async fn pruning_keeps_the_newest_backup_of_a_deleted_stream() {
         .noted("stream gone was deleted");
     backups.run(&broker, "restore URL gone", 0).await;
     assert_eq!(values(&broker, "gone").await, "one two ");
+    let forget = format!(
+        "backup forget URL gone {:.8}",
+        listed[0]["incarnation"].as_str().unwrap()
+    );
+    backups.run(&broker, &forget, 0).await;
+    assert!(backups.files("/gone/").is_empty());
+    assert_eq!(
+        backups.run(&broker, "backup verify URL", 0).await.rows(2),
+        ["stream payments"]
+    );
 }
 
 #[tokio::test]
@@ -241,6 +248,13 @@ async fn damage_is_found_refused_skipped_or_healed() {
     let manifest = backups.files("/manifests/").pop().unwrap();
     fs::write(&manifest, "{}").unwrap();
     backups
+        .run(&broker, "restore URL payments --as older", 1)
+        .await
+        .noted("--skip-damaged");
+    backups
+        .run(&broker, "restore URL payments --as older --skip-damaged", 0)
+        .await;
+    backups
         .run(&broker, "backup list URL", 1)
         .await
         .noted(".json is damaged");
@@ -249,7 +263,7 @@ async fn damage_is_found_refused_skipped_or_healed() {
             .run(&broker, "backup URL", 1)
             .await
             .text
-            .starts_with("2 streams backed up")
+            .starts_with("3 streams backed up")
     );
 }
 

@@ -1,0 +1,34 @@
+//! Deletes all backups of one stream, which pruning never does.
+
+use crate::{Backups, Error, Store, format::manifest};
+
+/// Takes a stream out of all manifests, and then deletes its objects.
+///
+/// # Errors
+/// The store fails, or a manifest is damaged.
+pub async fn forget(store: &Store, backups: &Backups) -> Result<(), Error> {
+    let (entry, _) = backups.extent();
+    for name in store.manifests().await? {
+        let Some(mut manifest) = store.manifest(&name).await? else {
+            continue;
+        };
+        if manifest.entry(&entry.incarnation).is_some() {
+            manifest
+                .streams
+                .retain(|other| other.incarnation != entry.incarnation);
+            store.put_manifest(&manifest).await?;
+            store.delete(manifest::FOLDER, vec![name]).await?;
+        }
+    }
+    for number in 0..entry.shards.len() {
+        let folder = entry.folder(number);
+        let names = store
+            .objects(&folder)
+            .await?
+            .iter()
+            .map(|object| object.name())
+            .collect();
+        store.delete(&folder, names).await?;
+    }
+    Ok(())
+}
