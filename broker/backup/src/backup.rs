@@ -184,34 +184,24 @@ impl Run<'_> {
             }
         };
         let shards = Vec::from_iter(position.offsets().enumerate().map(shard));
-        // Where a consumer has no position, it repeats all records rather than skip one.
-        let positions = |known: &mut dyn Iterator<Item = (usize, u64)>| {
-            let mut positions = Vec::from_iter(shards.iter().map(|shard| shard.first));
-            for (number, offset) in known.filter(|(number, _)| *number < shards.len()) {
-                positions[number] = offset;
-            }
-            positions
-        };
         let subscriptions = subscriptions.subscriptions.into_iter().map(|named| {
-            let known = &mut named
+            let known = named
                 .shards
                 .iter()
                 .map(|part| (part.shard, part.committed_offset));
-            (named.name, positions(known))
+            (named.name, positions(&shards, known))
         });
         let stored = groups
             .groups
             .into_iter()
             .filter(|group| group.kind != GroupKind::Responders);
         let groups = stored.map(|group| {
-            let positions = positions(&mut group.shards.iter().map(|part| (part.shard, part.position)));
-            (
-                group.name,
-                Group {
-                    kind: group.kind,
-                    positions,
-                },
-            )
+            let positions = positions(
+                &shards,
+                group.shards.iter().map(|part| (part.shard, part.position)),
+            );
+            let kind = group.kind;
+            (group.name, Group { kind, positions })
         });
         Ok(Entry {
             name: name.clone(),
@@ -231,4 +221,13 @@ impl Run<'_> {
         let found = self.cluster.admin.stream(&stream.name).await;
         found.is_ok_and(|found| found.is_none_or(|found| found.stream.incarnation != stream.incarnation))
     }
+}
+
+/// A position for each shard. Where a consumer has none, it repeats all records rather than skip one.
+fn positions(shards: &[Shard], known: impl Iterator<Item = (usize, u64)>) -> Vec<u64> {
+    let mut positions = Vec::from_iter(shards.iter().map(|shard| shard.first));
+    for (number, offset) in known.filter(|(number, _)| *number < shards.len()) {
+        positions[number] = offset;
+    }
+    positions
 }

@@ -131,7 +131,7 @@ impl Store {
     /// A variable is wrong, or the folder is missing.
     pub fn open(location: Location, timeout: Duration) -> Result<Self, Error> {
         // It fails only if there is one already.
-        rustls::crypto::ring::default_provider().install_default().ok();
+        Arc::unwrap_or_clone(felix_tls::provider()).install_default().ok();
         let objects = connect(&location, timeout).map_err(|error| {
             Error::Permanent(format!(
                 "{location} cannot be used: {error}; {}",

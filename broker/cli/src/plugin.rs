@@ -95,6 +95,11 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
             return replaced.map(|()| Exit::Done);
         }
     };
+    execute(request, flags, stop).await
+}
+
+async fn execute(request: Request, flags: Flags, stop: &Stop) -> Result<Exit, Failure> {
+    let options = request.options;
     let identity = Identity::choose(&request.command, flags.service_account)?;
     let kubectl = flags.kubectl;
     let cluster = match stop

@@ -85,19 +85,7 @@ pub(crate) fn router(broker: Arc<AdminContext>, token: Arc<AdminToken>) -> Route
         .route("/api/v1/streams/{name}/groups", get(groups::list))
         .route("/api/v1/streams/{name}/groups/{group}", delete(groups::delete))
         .route("/api/v1/streams/{name}/groups/{group}/reset", post(groups::reset))
-        .route(
-            "/api/v1/restores/{name}",
-            put(restores::begin).delete(restores::cancel),
-        )
-        .route(
-            "/api/v1/restores/{name}/shards/{shard}",
-            put(restores::upload_shard),
-        )
-        .route(
-            "/api/v1/restores/{name}/kafka-groups/{group}",
-            put(restores::put_kafka_group),
-        )
-        .route("/api/v1/restores/{name}/finish", post(restores::finish))
+        .merge(restore_routes())
         .route("/api/v1/cluster/brokers/{id}", delete(cluster::remove_broker))
         .route(
             "/api/v1/cluster/brokers/{id}/drain",
@@ -127,6 +115,23 @@ pub(crate) fn router(broker: Arc<AdminContext>, token: Arc<AdminToken>) -> Route
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
         .layer(middleware::from_fn_with_state(api.clone(), authenticate))
         .with_state(api)
+}
+
+fn restore_routes() -> Router<Api> {
+    Router::new()
+        .route(
+            "/api/v1/restores/{name}",
+            put(restores::begin).delete(restores::cancel),
+        )
+        .route(
+            "/api/v1/restores/{name}/shards/{shard}",
+            put(restores::upload_shard),
+        )
+        .route(
+            "/api/v1/restores/{name}/kafka-groups/{group}",
+            put(restores::put_kafka_group),
+        )
+        .route("/api/v1/restores/{name}/finish", post(restores::finish))
 }
 
 async fn authenticate(State(api): State<Api>, request: Request, next: Next) -> Response {
