@@ -13,7 +13,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from brokers import DEADLINE_SECONDS, Brokers, free_ports, wait_for
-from clients import felix_program
+from clients import felix_program, run
 from processes import Command, started
 
 BUCKET = "backups"
@@ -59,19 +59,14 @@ def seaweedfs(folder: Path, host: str = "127.0.0.1") -> Iterator[Store]:
     names = [f"{part}.port{suffix}" for part in ("master", "volume", "filer", "s3") for suffix in ("", ".grpc")]
     ports = dict(zip(names, free_ports(host, len(names)), strict=True))
     flags = [f"-dir={folder}", f"-ip={host}", f"-ip.bind={host}", "-s3", f"-s3.config={folder}/s3.json", "-s3.port.iceberg=0"]
-    flags += ["-s3.autoCreateBucket=false"] if b"autoCreateBucket" in server_help() else []
     flags += ["-master.telemetry=false", "-volume.max=64", "-master.volumeSizeLimitMB=256", "-master.raftHashicorp"]
     command: Command = [os.environ["WEED"], "server", *flags, *(f"-{name}={port}" for name, port in ports.items())]
     with (folder / "log").open("w") as log, started(command, log, log) as server:
         wait_for("the S3 server", lambda: accepts(host, ports["s3.port"]))
         shell = [os.environ["WEED"], "shell", f"-master={host}:{ports['master.port']}.{ports['master.port.grpc']}"]
-        subprocess.run(shell, input=f"s3.bucket.create -name {BUCKET}\n", text=True, check=True, timeout=DEADLINE_SECONDS)
+        run(shell, f"s3.bucket.create -name {BUCKET}\n")
         variables = {"AWS_ACCESS_KEY_ID": key, "AWS_SECRET_ACCESS_KEY": secret, "AWS_ALLOW_HTTP": "true"}
         yield Store(f"s3://{BUCKET}/felix", variables | {"AWS_ENDPOINT_URL": f"http://{host}:{ports['s3.port']}"}, server)
-
-
-def server_help() -> bytes:
-    return subprocess.run([os.environ["WEED"], "server", "-h"], capture_output=True, check=False).stderr
 
 
 def accepts(host: str, port: int) -> bool:
