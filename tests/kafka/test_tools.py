@@ -29,7 +29,8 @@ class Tools:
 
     def __call__(self, tool: str, arguments: str, given: str = "") -> str:
         where = ["--bootstrap-server", self.brokers.bootstrap(), "--command-config", str(self.settings)]
-        return run([*java(), f"org.apache.kafka.tools.{tool}", *where, *arguments.split()], given)
+        package = "kafka.admin" if tool == "ConfigCommand" else "org.apache.kafka.tools"
+        return run([*java(), f"{package}.{tool}", *where, *arguments.split()], given)
 
 
 @pytest.fixture

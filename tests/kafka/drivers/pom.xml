@@ -31,6 +31,12 @@
           <artifactId>kafka-tools</artifactId>
           <version>4.3.0</version>
         </dependency>
+        <!-- For ConfigCommand. -->
+        <dependency>
+          <groupId>org.apache.kafka</groupId>
+          <artifactId>kafka_2.13</artifactId>
+          <version>4.3.0</version>
+        </dependency>
         <dependency>
           <groupId>org.apache.kafka</groupId>
           <artifactId>connect-file</artifactId>
