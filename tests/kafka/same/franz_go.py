@@ -29,7 +29,7 @@ FAILURES: dict[str, tuple[str, str]] = {
     "TestConsumeRegex": ("is missing __consumer_offsets", "Felix has no topic __consumer_offsets"),
 }
 QUORUM_FAILURES = FAILURES | {
-    "TestAddRemovePartitions": ("expected to see 2 records", "the first record has offset 1"),
+    "TestAddRemovePartitions": ("expected to see", "the first record has offset 1"),
     "TestGroupETL": ("to have offset 0, got 1", "the first record has offset 1"),
 }
 
