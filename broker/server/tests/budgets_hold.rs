@@ -624,6 +624,8 @@ async fn stalled_subscriptions(
             .unwrap();
         assert!(matches!(read_frame(&mut recv).await, Frame::Subscribed(_)));
         publish(&good, number..number + 1, LARGE).await;
+        // Its first bytes show that the subscription holds this batch, before the next one pushes it out of the window.
+        within(recv.read_exact(&mut [0; 6])).await.unwrap();
         stalled.push((send, recv));
     }
     stalled
