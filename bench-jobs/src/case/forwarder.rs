@@ -195,6 +195,7 @@ async fn subscriber(mut send: SendStream, subscribe: Subscribe, hub: Hub) -> any
         policy: subscribe.policy.or(Some(SlowPolicy::Block)),
         window: subscribe.window,
         owner: None,
+        end: Some(from),
     });
     send.write_chunk(encode(&subscribed)).await?;
     let mut taken: Vec<Forwarded> = Vec::with_capacity(QUEUE);

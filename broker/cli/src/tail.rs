@@ -94,8 +94,6 @@ struct Reader<'a> {
     flags: &'a Tail,
     json: bool,
     subscription: Subscription,
-    /// With `--exit`, the offset at which each shard ended at the start.
-    ends: Option<Vec<u64>>,
     records_left: u64,
     connected: bool,
     unwritten: Vec<u8>,
@@ -126,16 +124,15 @@ impl<'a> Reader<'a> {
         for prefix in &flags.prefixes {
             builder = builder.prefix(prefix.as_bytes());
         }
-        let origin = until_origin(flags).await;
-        let mut reading = builder.clone().start(origin.start());
         if let Some(name) = &flags.name {
-            reading = reading.name(name);
+            builder = builder.name(name);
         }
-        let subscription = reading.open().await?;
-        let mut ends = None;
         if flags.exit {
-            ends = Some(builder.open().await?.position().offsets().collect());
-        } else if !flags.quiet {
+            builder = builder.until_end();
+        }
+        let origin = until_origin(flags).await;
+        let subscription = builder.start(origin.start()).open().await?;
+        if !flags.exit && !flags.quiet {
             output::note(&format::start(flags, origin));
         }
         Ok(Self {
@@ -143,7 +140,6 @@ impl<'a> Reader<'a> {
             flags,
             json,
             subscription,
-            ends,
             records_left: flags.count.unwrap_or(u64::MAX),
             connected: true,
             unwritten: Vec::new(),
@@ -154,7 +150,7 @@ impl<'a> Reader<'a> {
     }
 
     async fn run(&mut self, stop: &Stop) -> Result<(), Failure> {
-        while self.records_left > 0 && !self.is_at_end() {
+        while self.records_left > 0 {
             let next = stop
                 .guard(async { Ok(timeout(POLL_INTERVAL, self.subscription.next()).await) })
                 .await?;
@@ -204,10 +200,6 @@ impl<'a> Reader<'a> {
         let mut next = Some(first);
         while let Some(delivery) = next.take() {
             match delivery {
-                // A named subscription drops nothing, since its next commit would cover the record.
-                Delivery::Record(record)
-                    if self.flags.name.is_none()
-                        && self.is_past_end(record.shard as usize, record.offset) => {}
                 Delivery::Record(record) => {
                     self.unwritten
                         .extend(format::record(&record, format::Style::of(self.flags, self.json)));
@@ -216,15 +208,6 @@ impl<'a> Reader<'a> {
                 Delivery::Gap(gap) => {
                     if self.json {
                         self.unwritten.extend(format::gap_json(&gap).bytes());
-                    }
-                    // The records that `--exit` waits for are gone with the stream's former incarnation.
-                    if gap.to.is_none()
-                        && let Some(end) = self
-                            .ends
-                            .as_mut()
-                            .and_then(|ends| ends.get_mut(gap.shard as usize))
-                    {
-                        *end = 0;
                     }
                     // The records before the gap go first, so that a terminal shows it in its place.
                     let written = self.write().await;
@@ -237,20 +220,6 @@ impl<'a> Reader<'a> {
             }
         }
         self.write().await
-    }
-
-    fn is_past_end(&self, shard: usize, offset: u64) -> bool {
-        self.ends
-            .as_ref()
-            .is_some_and(|ends| ends.get(shard).is_none_or(|end| offset >= *end))
-    }
-
-    fn is_at_end(&self) -> bool {
-        self.subscription
-            .position()
-            .offsets()
-            .enumerate()
-            .all(|(shard, offset)| self.is_past_end(shard, offset))
     }
 
     fn report_connection(&mut self) {

@@ -119,6 +119,7 @@ mod tests {
             policy: Some(SlowPolicy::DropNew),
             window: 1,
             owner: None,
+            end: None,
         }
     }
 

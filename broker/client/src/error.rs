@@ -486,6 +486,11 @@ pub enum SubscribeError {
     /// The broker's version does not support keys and prefixes.
     #[error("the broker does not know key filters; upgrade it, or subscribe without keys and prefixes")]
     FiltersUnsupported,
+    /// The version of a shard's leader does not tell where the shard ends.
+    #[error(
+        "the broker does not tell when a subscription is caught up; upgrade it to 0.4.0, or subscribe with until_end"
+    )]
+    CaughtUpUnsupported,
     /// An error that only members of consumer groups have.
     #[error(transparent)]
     Group(#[from] GroupError),
@@ -518,6 +523,7 @@ impl SubscribeError {
             | Self::Filter(_)
             | Self::KeysInOtherShards { .. }
             | Self::FiltersUnsupported
+            | Self::CaughtUpUnsupported
             | Self::NotNamed
             | Self::NamesUnsupported => ErrorKind::DoNotRetry,
         }

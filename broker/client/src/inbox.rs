@@ -49,8 +49,8 @@ impl Inbox {
             .filter(|_| self.reading.is_some() || self.gap.is_some())
     }
 
-    /// Handles a frame. Everything from the previous frame must have been yielded. A delivery is cut off at `end`, from where
-    /// another QUIC stream delivers: with a filter, one delivery may span many batches.
+    /// Handles a frame. Everything from the previous frame must have been yielded. A delivery is cut off at `end`, where the
+    /// subscription stops or another QUIC stream takes over: with a filter, one delivery may span many batches.
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "every other frame is equally unexpected"

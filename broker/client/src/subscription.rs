@@ -1,6 +1,7 @@
 //! [`Subscription`]: the public interface for reading. It has one QUIC stream for each shard, which the caller of `next` reads
 //! directly. There is no task and no queue behind it, so not calling `next` is the back-pressure.
 
+mod end;
 mod filter;
 mod named;
 mod opening;
@@ -63,6 +64,7 @@ pub struct SubscribeBuilder {
     pub(crate) position: Option<Position>,
     pub(crate) policy: Option<SlowPolicy>,
     pub(crate) window: u64,
+    pub(crate) until_end: bool,
 }
 
 impl SubscribeBuilder {
@@ -77,6 +79,7 @@ impl SubscribeBuilder {
             position: None,
             policy: None,
             window: 0,
+            until_end: false,
         }
     }
 
@@ -129,6 +132,14 @@ impl SubscribeBuilder {
         self
     }
 
+    /// Ends the subscription once it [is caught up](Subscription::is_caught_up). It yields no record that is stored after the
+    /// opening, and its [`position`](Subscription::position) and [`commit`](Subscription::commit) cover none.
+    #[must_use]
+    pub fn until_end(mut self) -> Self {
+        self.until_end = true;
+        self
+    }
+
     /// Opens the subscription on every shard that it reads, within the delivery timeout. Once this returns, every later record is
     /// either delivered or reported in a gap. See [`Builder::ready_timeout`](crate::Builder::ready_timeout) for a stream that does
     /// not exist yet.
@@ -174,6 +185,7 @@ impl SubscribeBuilder {
             filter,
             policy: self.policy,
             window: self.window,
+            until_end: self.until_end,
             delivery_timeout,
             links: links.clone(),
         });
@@ -247,10 +259,47 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// The next record or gap. Returns `None` after the client was closed, or after a final error. Dropping the future loses
-    /// nothing.
+    /// The next record or gap. Returns `None` after the client was closed, after a final error, or at the
+    /// [end](SubscribeBuilder::until_end). Dropping the future loses nothing.
     pub async fn next(&mut self) -> Result<Option<Delivery>, SubscribeError> {
         poll_fn(|cx| self.poll_with(cx, Inbox::next_record)).await
+    }
+
+    /// Like [`next`](Self::next), but also returns `None` while the subscription [is caught up](Self::is_caught_up). It stays open,
+    /// and `next` yields the later records. Some of those may come before, while another shard is behind.
+    pub async fn next_until_caught_up(&mut self) -> Result<Option<Delivery>, SubscribeError> {
+        poll_fn(|cx| {
+            if self.is_caught_up()? {
+                return Poll::Ready(Ok(None));
+            }
+            let polled = self.poll_with(cx, Inbox::next_record);
+            if polled.is_pending() && self.is_caught_up()? {
+                return Poll::Ready(Ok(None));
+            }
+            polled
+        })
+        .await
+    }
+
+    /// Whether all that was stored when the subscription opened has been yielded, as records or gaps. A shard whose leader was
+    /// unavailable then counts from its own opening. Fails with brokers of 0.3.0 or older, unless
+    /// [`until_end`](SubscribeBuilder::until_end) is set.
+    ///
+    /// The last offsets may have no record to yield, so this can turn true while `next` goes on waiting. To wait for it, use
+    /// [`next_until_caught_up`](Self::next_until_caught_up).
+    pub fn is_caught_up(&self) -> Result<bool, SubscribeError> {
+        // The shard that is being read is the most likely one to be behind.
+        for shard in self
+            .shards
+            .get(self.current_shard)
+            .into_iter()
+            .chain(&self.shards)
+        {
+            if !shard.is_caught_up()? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// The next record or gap that is already buffered, such as the rest of what arrived with the result of `next`. Also returns
@@ -384,6 +433,9 @@ impl Subscription {
                 Poll::Ready(Err(error)) => return Poll::Ready(self.fail(error)),
                 Poll::Pending => {}
             }
+        }
+        if self.params.until_end && self.shards.iter().all(ShardReader::is_finished) {
+            return Poll::Ready(Ok(None));
         }
         Poll::Pending
     }

@@ -21,6 +21,7 @@ mod several_addresses_may_be_given;
 mod shards_are_opened_at_their_leaders;
 mod shards_are_read_in_turn;
 mod streams_may_come_back_with_other_shards;
+mod subscriptions_catch_up;
 mod subscriptions_resume_where_they_were;
 mod support;
 mod the_manual_compiles;

@@ -77,6 +77,15 @@ async fn read(mut orders: Subscription, process: fn(Received)) -> Done {
 }
 
 #[allow(dead_code, reason = "it is only compiled")]
+async fn catch_up(client: Client, handle: fn(Delivery) -> Done) -> Done {
+    let mut orders = client.subscribe("orders").start(Start::Earliest).open().await?;
+    while let Some(delivery) = orders.next_until_caught_up().await? {
+        handle(delivery)?; // afterwards, `next` goes on with newer records
+    }
+    Ok(())
+}
+
+#[allow(dead_code, reason = "it is only compiled")]
 async fn consume_by_name(client: Client, handle: fn(Delivery) -> Done) -> Done {
     let orders = client.subscribe("orders").name("billing");
     let mut orders = orders.start(Start::Earliest).open().await?; // the start counts only if the name is new
@@ -178,7 +187,7 @@ fn the_programs_are_those_of_the_manual() {
     let programs: Vec<_> = blocks
         .map(|block| block.split_once('\n').unwrap().1.split("```").next().unwrap())
         .collect();
-    assert_eq!(programs.len(), 13);
+    assert_eq!(programs.len(), 14);
     for program in programs {
         assert!(
             words(HERE).contains(&words(program)),

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use felix_client::{Nanos, Position, SlowPolicy, Start, SubscribeBuilder};
+use felix_client::{Nanos, Position, SlowPolicy, Start, SubscribeBuilder, SubscribeError};
 use pyo3::exceptions::{PyRuntimeError, PyValueError};
 use pyo3::prelude::*;
 use tokio_util::task::AbortOnDropHandle;
@@ -27,6 +27,7 @@ pub(crate) struct Options {
     prefixes: Vec<Vec<u8>>,
     policy: Option<String>,
     window_bytes: u64,
+    until_end: bool,
 }
 
 impl Options {
@@ -46,6 +47,9 @@ impl Options {
         let mut builder = builder.start(start).window_bytes(self.window_bytes);
         builder = self.keys.into_iter().fold(builder, SubscribeBuilder::key);
         builder = self.prefixes.into_iter().fold(builder, SubscribeBuilder::prefix);
+        if self.until_end {
+            builder = builder.until_end();
+        }
         if let Some(name) = self.name {
             builder = builder.name(&name);
         }
@@ -75,36 +79,64 @@ impl Options {
 enum State {
     Open(felix_client::Subscription),
     /// A [`Commit`] has the subscription.
-    Committing(Position),
-    /// The last position is kept, because a program may save it after closing.
-    Closed(Position),
+    Committing(Progress),
+    /// The progress is kept, because a program may save or check it after closing.
+    Closed(Progress),
+}
+
+/// How far a subscription has been read.
+struct Progress {
+    position: Position,
+    is_caught_up: Result<bool, SubscribeError>,
 }
 
 impl State {
     fn position(&self) -> Position {
         match self {
             Self::Open(subscription) => subscription.position(),
-            Self::Committing(position) | Self::Closed(position) => position.clone(),
+            Self::Committing(progress) | Self::Closed(progress) => progress.position.clone(),
         }
     }
 
-    fn poll_next(&mut self, cx: &mut Context<'_>, errors: &StreamErrors) -> Poll<PyResult<Delivery>> {
+    fn is_caught_up(&self) -> Result<bool, SubscribeError> {
         match self {
-            Self::Open(subscription) => pin!(subscription.next()).poll(cx).map(|next| {
-                next.map_err(|error| errors.of_subscribe(error))?
-                    .map(Delivery)
-                    .ok_or_else(|| closed(errors))
-            }),
-            Self::Committing(_) => Poll::Pending,
-            Self::Closed(_) => Poll::Ready(Err(closed(errors))),
+            Self::Open(subscription) => subscription.is_caught_up(),
+            Self::Committing(progress) | Self::Closed(progress) => progress.is_caught_up.clone(),
         }
+    }
+
+    fn progress(&self) -> Progress {
+        Progress {
+            position: self.position(),
+            is_caught_up: self.is_caught_up(),
+        }
+    }
+
+    /// Fails with `ClosedError` if no delivery follows.
+    fn poll_next(
+        &mut self,
+        cx: &mut Context<'_>,
+        until_caught_up: bool,
+        errors: &StreamErrors,
+    ) -> Poll<PyResult<Delivery>> {
+        let next = match self {
+            Self::Open(subscription) if until_caught_up => pin!(subscription.next_until_caught_up()).poll(cx),
+            Self::Open(subscription) => pin!(subscription.next()).poll(cx),
+            Self::Committing(_) => Poll::Pending,
+            Self::Closed(_) => Poll::Ready(Ok(None)),
+        };
+        next.map(|next| {
+            next.map_err(|error| errors.of_subscribe(error))?
+                .map(Delivery)
+                .ok_or_else(|| closed(errors))
+        })
     }
 
     fn poll_begin_commit(&mut self, errors: &StreamErrors) -> Poll<PyResult<felix_client::Subscription>> {
         if matches!(self, Self::Closed(_)) {
             return Poll::Ready(Err(closed(errors)));
         }
-        match std::mem::replace(self, Self::Committing(self.position())) {
+        match std::mem::replace(self, Self::Committing(self.progress())) {
             Self::Open(subscription) => Poll::Ready(Ok(subscription)),
             Self::Committing(_) | Self::Closed(_) => Poll::Pending,
         }
@@ -153,18 +185,20 @@ impl Subscription {
 
 #[pymethods]
 impl Subscription {
-    fn receive(&self) -> PyResult<Operation> {
+    fn receive(&self, until_caught_up: bool) -> PyResult<Operation> {
         let (state, engine) = self.0.get()?;
         let (state, errors) = (state.clone(), self.1.clone());
         Ok(Operation::new(engine, async move {
-            state.wait(|state, cx| state.poll_next(cx, &errors)).await
+            state
+                .wait(|state, cx| state.poll_next(cx, until_caught_up, &errors))
+                .await
         }))
     }
 
     /// The next delivery, if it has arrived. That saves the operation for most records.
-    fn try_receive(&self) -> PyResult<Option<Delivery>> {
+    fn try_receive(&self, until_caught_up: bool) -> PyResult<Option<Delivery>> {
         let (state, engine) = self.0.get()?;
-        match engine.enter(|| state.poll_once(|state, cx| state.poll_next(cx, &self.1))) {
+        match engine.enter(|| state.poll_once(|state, cx| state.poll_next(cx, until_caught_up, &self.1))) {
             Poll::Ready(delivery) => delivery.map(Some),
             Poll::Pending => Ok(None),
         }
@@ -187,9 +221,15 @@ impl Subscription {
         Ok(state.read(State::position).to_string())
     }
 
+    fn is_caught_up(&self) -> PyResult<bool> {
+        let (state, _) = self.0.get()?;
+        let is_caught_up = state.read(State::is_caught_up);
+        is_caught_up.map_err(|error| self.1.of_subscribe(error))
+    }
+
     fn close(&self) -> PyResult<()> {
         let (state, engine) = self.0.get()?;
-        engine.enter(|| state.change(|state| *state = State::Closed(state.position())));
+        engine.enter(|| state.change(|state| *state = State::Closed(state.progress())));
         Ok(())
     }
 }

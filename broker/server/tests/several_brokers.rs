@@ -3,6 +3,7 @@
 mod bad_disks;
 mod bad_peers;
 mod balancers;
+mod catching_up;
 mod checked_load;
 mod client_failover;
 mod direct_routes;

@@ -50,6 +50,11 @@ impl Owner {
         put_text(out, &self.address);
         put_text(out, &self.server_name);
     }
+
+    /// Writes an owner that is none, to stand before later fields.
+    pub(crate) fn encode_none(out: &mut BytesMut) {
+        ["", "", ""].into_iter().for_each(|text| put_text(out, text));
+    }
 }
 
 /// Shards have another leader. A broker sends this unsolicited on the control stream.

@@ -161,6 +161,8 @@ pub struct Subscribed {
     pub window: u64,
     /// The broker that leads the shard; `None` from a broker without peers.
     pub owner: Option<Owner>,
+    /// The offset after all that the shard can deliver now; `None` from a broker of 0.3.0 or older.
+    pub end: Option<Offset>,
 }
 
 impl Subscribed {
@@ -172,6 +174,11 @@ impl Subscribed {
             policy: SlowPolicy::from_wire(fields.u8("policy")?),
             window: fields.u64("window")?,
             owner: Owner::decode_optional(&mut fields)?,
+            end: if fields.is_at_end() {
+                None
+            } else {
+                fields.optional_u64("end")?.map(Offset)
+            },
         })
     }
 
@@ -182,6 +189,11 @@ impl Subscribed {
         out.put_u64_le(self.window);
         if let Some(owner) = &self.owner {
             owner.encode(out);
+        } else if self.end.is_some() {
+            Owner::encode_none(out);
+        }
+        if let Some(end) = self.end {
+            put_optional_u64(out, Some(end.0));
         }
     }
 }

@@ -240,14 +240,20 @@ fn subscribing() -> impl Strategy<Value = Frame> {
                     filter: None,
                 })
             }),
-        (any::<u128>(), any::<u64>(), option::of(policy()), any::<u64>()).prop_map(
-            |(life, from, policy, window)| {
+        (any::<(u128, u64, u64, Option<u64>)>(), option::of(policy())).prop_map(
+            |((life, from, window, end), policy)| {
                 Frame::Subscribed(Subscribed {
                     incarnation: Incarnation(life),
                     from: Offset(from),
                     policy,
                     window,
-                    owner: None,
+                    // A body that is cut after an empty owner would be written shorter.
+                    owner: end.map(|_| Owner {
+                        broker_id: "b2".into(),
+                        address: "demo-2.example:5000".into(),
+                        server_name: String::new(),
+                    }),
+                    end: end.map(Offset),
                 })
             }
         ),
@@ -474,6 +480,7 @@ fn numbers_that_newer_versions_add_are_read_as_what_is_known() {
             policy,
             window: 1,
             owner: None,
+            end: None,
         })
     };
     let known = subscribed(Some(SlowPolicy::Block));

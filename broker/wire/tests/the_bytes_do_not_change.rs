@@ -61,6 +61,7 @@ const FROZEN: &[(&str, u32)] = &[
     ("token-renewed", 0xa2ac9329),
     ("publish-opened-owner", 0x7c604a98),
     ("subscribed-owner", 0xa0dfb97a),
+    ("subscribed-end", 0x3224b924),
     ("routes", 0x8bafa81d),
     ("leaders", 0xc97ca25a),
     ("brokers", 0x46e43903),

@@ -166,6 +166,7 @@ impl GroupBuilder {
             (subscribe.name.is_some(), "group()", "name()"),
             (subscribe.shard.is_some(), "group()", "shard()"),
             (subscribe.position.is_some(), "group()", "resume()"),
+            (subscribe.until_end, "group()", "until_end()"),
             (self.is_responder && self.is_ordered, "responder()", "ordered()"),
         ];
         if let Some((_, one, other)) = conflicts.into_iter().find(|(is_set, ..)| *is_set) {

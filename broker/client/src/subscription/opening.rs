@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use felix_wire::{
     ErrorCode, Frame, Incarnation, KeyFilter, MAX_FRAME_BYTES, Offset, Owner, Partitioner, ShardId,
-    SlowPolicy, StreamName, Subscribe, Subscribed,
+    SlowPolicy, Start, StreamName, Subscribe, Subscribed,
 };
 
 use super::filter;
@@ -31,6 +31,7 @@ pub(super) struct SubscribeParams {
     pub(super) filter: Option<KeyFilter>,
     pub(super) policy: Option<SlowPolicy>,
     pub(super) window: u64,
+    pub(super) until_end: bool,
     /// How long the stream or the right to it may be missing before the subscription ends.
     pub(super) delivery_timeout: Duration,
     pub(super) links: Arc<Links>,
@@ -209,11 +210,57 @@ async fn open_at(
         .map_err(OpenFailure::Final)?;
     let (send, recv) = link.open(&first).await?;
     let mut reader = FrameReader::new(recv, MAX_FRAME_BYTES);
-    let subscribed = match (reader.next().await?, &params.named) {
-        (Frame::Subscribed(subscribed), None) => subscribed,
+    let mut subscribed = read_response(&mut reader, params, shard, params.named.as_ref()).await?;
+    if params.until_end && subscribed.end.is_none() {
+        subscribed.end = Some(find_end(&link, params, shard, subscribed.incarnation).await?);
+    }
+    let leader = subscribed.owner.clone();
+    let opened = Opened {
+        reader,
+        credit: CreditLine::new(grant, send),
+        subscribed,
+        open_route: None,
+    };
+    Ok((opened, leader))
+}
+
+/// Brokers of 0.3.0 and older do not tell where a shard ends, but a subscription that starts at the latest record begins there.
+async fn find_end(
+    link: &Link,
+    params: &SubscribeParams,
+    shard: ShardId,
+    incarnation: Incarnation,
+) -> Result<Offset, OpenFailure> {
+    let subscribe = Frame::Subscribe(Subscribe {
+        stream: params.stream.clone(),
+        shard,
+        start: Start::Latest,
+        incarnation: Incarnation(0),
+        policy: params.policy,
+        window: params.window,
+        // 0 would mean no limit.
+        credit: 1,
+        filter: None,
+    });
+    let (_send, recv) = link.open(&subscribe).await?;
+    let latest = read_response(&mut FrameReader::new(recv, MAX_FRAME_BYTES), params, shard, None).await?;
+    if latest.incarnation != incarnation {
+        return Err(OpenFailure::Transient);
+    }
+    Ok(latest.from)
+}
+
+async fn read_response(
+    reader: &mut FrameReader,
+    params: &SubscribeParams,
+    shard: ShardId,
+    named: Option<&Named>,
+) -> Result<Subscribed, OpenFailure> {
+    match (reader.next().await?, named) {
+        (Frame::Subscribed(subscribed), None) => Ok(subscribed),
         (Frame::SubscribedNamed(answer), Some(named)) => {
             named.opened(shard, &answer);
-            answer.subscribed
+            Ok(answer.subscribed)
         }
         (Frame::Error(error), _) => {
             if error.code == ErrorCode::UnknownShard {
@@ -224,22 +271,14 @@ async fn open_at(
             } else {
                 error.message
             };
-            return Err(OpenFailure::Broker {
+            Err(OpenFailure::Broker {
                 code: error.code,
                 message,
-            });
+            })
         }
         (other, _) => {
             let reason = format!("{:?} in answer to a subscription", other.kind());
-            return Err(OpenFailure::Final(SubscribeError::Damaged { reason }));
+            Err(OpenFailure::Final(SubscribeError::Damaged { reason }))
         }
-    };
-    let leader = subscribed.owner.clone();
-    let opened = Opened {
-        reader,
-        credit: CreditLine::new(grant, send),
-        subscribed,
-        open_route: None,
-    };
-    Ok((opened, leader))
+    }
 }

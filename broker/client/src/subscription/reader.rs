@@ -12,6 +12,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 
 use super::Take;
+use super::end::End;
 use super::opening::{Opened, SubscribeParams, open_again, open_once};
 use crate::backoff::Backoff;
 use crate::credit::CreditLine;
@@ -30,6 +31,8 @@ enum State {
     /// The future is stored here, so that it does not start over when a caller stops waiting.
     Opening(Opening),
     Open(Box<StreamHalves>),
+    /// The shard has been read to the end at which the subscription stops.
+    Finished,
 }
 
 /// The two sides of a QUIC stream: the receive side has the records, and the send side renews the credit.
@@ -43,6 +46,7 @@ pub(super) struct ShardReader {
     params: Arc<SubscribeParams>,
     pub(super) shard: ShardId,
     cursor: Cursor,
+    end: End,
     pub(super) subscribed: Option<Subscribed>,
     pub(super) inbox: Inbox,
     reopen_backoff: ReopenBackoff,
@@ -58,6 +62,7 @@ impl ShardReader {
             params,
             shard,
             cursor,
+            end: End::NotOpened,
             subscribed: None,
             inbox: Inbox::new(shard),
             reopen_backoff: ReopenBackoff::new(Instant::now()),
@@ -103,6 +108,21 @@ impl ShardReader {
         self.inbox.position().or_else(|| self.cursor.position())
     }
 
+    pub(super) fn is_caught_up(&self) -> Result<bool, SubscribeError> {
+        self.end.is_reached(self.position())
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        matches!(self.state, State::Finished)
+    }
+
+    /// Closes the QUIC stream if the subscription stops here. Left unread, it would hold credit and could block publishers.
+    fn finish_at_end(&mut self) {
+        if self.params.until_end && matches!(self.is_caught_up(), Ok(true)) {
+            (self.state, self.moving) = (State::Finished, Move::None);
+        }
+    }
+
     fn opened(&mut self, opened: Opened) {
         let Opened {
             reader,
@@ -112,6 +132,7 @@ impl ShardReader {
         } = opened;
         self.reopen_backoff.begin(Instant::now());
         self.cursor.subscribed(&subscribed);
+        self.end.subscribed(&subscribed);
         self.subscribed = Some(subscribed);
         self.state = State::Open(Box::new(StreamHalves { reader, credit }));
         self.open_route = open_route;
@@ -123,8 +144,10 @@ impl ShardReader {
             if let Some(delivery) = take(&mut self.inbox)? {
                 return Poll::Ready(Ok(delivery));
             }
+            self.finish_at_end();
             ready!(self.poll_move(cx));
             match &mut self.state {
+                State::Finished => return Poll::Pending,
                 State::Opening(opening) => {
                     let opened = ready!(opening.as_mut().poll(cx)).inspect_err(|_| {
                         // Unless the error is final, the next call tries again after a pause.
@@ -154,6 +177,7 @@ impl ShardReader {
             if let Some(delivery) = take(&mut self.inbox)? {
                 return Ok(Some(delivery));
             }
+            self.finish_at_end();
             if matches!(self.moving, Move::Opening(_)) {
                 return Ok(None);
             }
@@ -174,7 +198,11 @@ impl ShardReader {
     }
 
     fn take_frame(&mut self, kind: FrameKind, body: bytes::Bytes) -> Result<(), SubscribeError> {
-        let end = self.successor_start();
+        let stop = self
+            .params
+            .until_end
+            .then(|| self.end.offset_for(self.cursor.position()));
+        let end = self.successor_start().into_iter().chain(stop.flatten()).min();
         match self.inbox.take(kind, body, &mut self.cursor, end)? {
             Taken::Delivery => Ok(()),
             Taken::Ended { code, message } => self.refused(code, message),

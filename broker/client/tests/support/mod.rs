@@ -72,6 +72,10 @@ struct World {
     damaged: Option<Offset>,
     /// The feature bits that it offers.
     features: u64,
+    /// Tell subscriptions where their shard ends, as brokers do since 0.4.0.
+    tells_ends: bool,
+    /// New subscriptions get their response and nothing else.
+    withholds_deliveries: bool,
     /// The tokens of all hellos and renewals, in order.
     tokens: Vec<Bytes>,
     /// Refuse this token with this code.
@@ -116,6 +120,8 @@ impl Broker {
             closed_to_subscribers: None,
             damaged: None,
             features: felix_wire::FEATURE_RENEWAL,
+            tells_ends: true,
+            withholds_deliveries: false,
             tokens: Vec::new(),
             bad_token: None,
             revoke_after: None,
@@ -181,6 +187,14 @@ impl Broker {
 
     pub(crate) fn offer_features(&self, features: u64) {
         self.change(|world| world.features = features);
+    }
+
+    pub(crate) fn tell_ends(&self, tells_ends: bool) {
+        self.change(|world| world.tells_ends = tells_ends);
+    }
+
+    pub(crate) fn withhold_deliveries(&self, withholds: bool) {
+        self.change(|world| world.withholds_deliveries = withholds);
     }
 
     pub(crate) fn refuse_token(&self, token: &'static str, code: ErrorCode) {
@@ -684,6 +698,10 @@ async fn subscriber(
         (world.incarnation, next, gap)
     };
     let (policy, window) = (SlowPolicy::DropNew, 1 << 20);
+    let end = {
+        let world = world.lock().unwrap();
+        world.tells_ends.then(|| Offset(world.shards[shard].next))
+    };
     // Everything that is due is sent with one write, so the stored batches arrive together with the response.
     let mut out = BytesMut::new();
     Frame::Subscribed(Subscribed {
@@ -692,8 +710,13 @@ async fn subscriber(
         policy: Some(policy),
         window,
         owner: world.lock().unwrap().cluster.owner(subscribe.shard),
+        end,
     })
     .encode(&mut out);
+    if world.lock().unwrap().withholds_deliveries {
+        send.write_chunk(out.freeze()).await.ok()?;
+        return send.stopped().await.ok().map(drop);
+    }
     if let Some(gap) = first {
         Frame::Gap(gap).encode(&mut out);
     }

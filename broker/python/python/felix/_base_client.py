@@ -96,6 +96,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, MemberT, Req
         name: str | None = None,
         shard: int | None = None,
         resume: str | None = None,
+        until_end: bool = False,
         policy: Policy | None = None,
         window_bytes: int | None = None,
         on_gap: OnGap | None = None,
@@ -110,6 +111,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, MemberT, Req
                 or a quorum stream.
             shard: Reads only this shard, counted from 0. Not with `name`.
             resume: Resumes at the `position()` of a former subscription.
+            until_end: Ends after the records that are stored when it opens. A loop then ends, and `receive` raises `ClosedError`.
             policy: What happens when it is too slow for a memory stream. The stream has a default.
             window_bytes: How far it may fall behind before the policy acts. The stream has a default.
             on_gap: Is called with each gap, in its place between the records. Without it, a gap raises `GapError`.
@@ -119,6 +121,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, MemberT, Req
         options["name"] = check.text("name", name)
         options["shard"] = None if shard is None else check.unsigned("shard", shard)
         options["resume"] = check.text("resume", resume)
+        options["until_end"] = check.boolean("until_end", until_end)
         return self._open_subscription(stream, options, on_gap)
 
     def member(
@@ -202,6 +205,7 @@ def _subscribe_options(start: Start, policy: Policy | None, window_bytes: int | 
         "name": None,
         "shard": None,
         "resume": None,
+        "until_end": False,
         "keys": [],
         "prefixes": [],
     }

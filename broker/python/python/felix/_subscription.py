@@ -31,7 +31,7 @@ class BaseSubscription:
         """Yields up to `limit` records that have arrived already, so that one commit can cover them."""
         for _ in range(check.unsigned("limit", limit)):
             try:
-                delivery = self._native.try_receive()
+                delivery = self._native.try_receive(False)
             except ClosedError:
                 return
             if delivery is None:
@@ -42,6 +42,11 @@ class BaseSubscription:
     def position(self) -> str:
         """The position after all yielded records: a line of text for `Client.subscribe(resume=...)`."""
         return self._native.position()
+
+    @property
+    def is_caught_up(self) -> bool:
+        """Whether all that was stored when it opened has been yielded. It can turn true without a record; see `until_caught_up`."""
+        return self._native.is_caught_up()
 
     def _close(self) -> None:
         if not self._connection.parts.is_inherited:
@@ -65,6 +70,18 @@ class Subscription(BaseSubscription):
         while (record := self._take(*self._next_delivery(left))) is None:
             left = deadline.left()
         return record
+
+    def until_caught_up(self) -> Iterator[Record]:
+        """Yields records until `is_caught_up`, and leaves the subscription open. Raises `ClosedError` if it is closed before."""
+        while True:
+            try:
+                delivery = self._next_delivery(None, until_caught_up=True)
+            except ClosedError:
+                if self.is_caught_up:
+                    return
+                raise
+            if (record := self._take(*delivery)) is not None:
+                yield record
 
     def commit(self, timeout: Seconds | None = None) -> None:
         """Commits the offsets of all yielded records, so that the next subscription of this name begins after them."""
@@ -95,5 +112,5 @@ class Subscription(BaseSubscription):
     def __repr__(self) -> str:
         return f"<felix.Subscription of {self.stream}>"
 
-    def _next_delivery(self, timeout: float | None) -> tuple[bool, tuple[Any, ...]]:
-        return self._native.try_receive() or self._native.receive().wait(timeout)
+    def _next_delivery(self, timeout: float | None, until_caught_up: bool = False) -> tuple[bool, tuple[Any, ...]]:
+        return self._native.try_receive(until_caught_up) or self._native.receive(until_caught_up).wait(timeout)

@@ -164,6 +164,7 @@ async fn open_and_serve(
         policy,
         window,
         owner: context.as_owner(),
+        end: Some(shard.tail()),
     };
     let response = match &named {
         Some(Named { generation, .. }) => Frame::SubscribedNamed(SubscribedNamed {

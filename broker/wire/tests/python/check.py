@@ -62,8 +62,8 @@ def each_changed_byte_of_a_batch_is_refused() -> str:
 def each_cut_is_refused() -> str:
     cuts = 0
     for name, data, values in goldens():
-        # A body may end before its owner, its filter or the number of further records.
-        older = {key: value for key, value in values.items() if key not in ("owner", "filter", "more")}
+        # A body may end before its owner, its end, its filter or the number of further records.
+        older = {key: value for key, value in values.items() if key not in ("owner", "end", "filter", "more")}
         allowed = (None, older) if older != values else (None,)
         for length in range(len(data)):
             assert read(data[:length]) is None, f"{name}: its first {length} bytes are taken for the whole"
@@ -78,8 +78,8 @@ def each_cut_is_refused() -> str:
 def what_later_versions_add_is_passed_over() -> None:
     for name, data, values in goldens():
         if values["frame"] not in ("publish", "acks", "deliver", "jobs", "reply", "skipped"):
-            # Where the owner or the filter is missing, an empty one stands before later fields.
-            added = bytes(6) + b"new"
+            # Where the owner, the end or the filter is missing, an empty one stands before later fields.
+            added = bytes(15) + b"new"
             longer = data[:2] + (len(data) - 6 + len(added)).to_bytes(4, "little") + data[6:] + added
             assert read(longer) == values, f"{name}: a field at its end is not passed over"
     assert read(bytes.fromhex("3f00 00000000")) is None, "an unknown kind that must be understood"

@@ -166,12 +166,13 @@ def _subscribe_without_filter(body: Fields) -> Values:
 
 
 def _subscribed(body: Fields) -> Values:
-    return {
-        "incarnation": body.id(),
-        "from": body.u64(),
-        "policy": body.u8(),
-        "window": body.u64(),
-    } | _owner_or_nothing(body)
+    values: Values = {"incarnation": body.id(), "from": body.u64(), "policy": body.u8(), "window": body.u64()}
+    values |= _owner_or_nothing(body)
+    if not body.is_at_end():
+        is_present, end = bounded(body.u8(), 0, 1, "present"), body.u64()
+        if is_present:
+            values["end"] = end
+    return values
 
 
 def _deliver(body: Fields) -> Values:

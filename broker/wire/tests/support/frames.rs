@@ -284,6 +284,18 @@ fn subscribing() -> Vec<(&'static str, Frame)> {
                 policy: Some(SlowPolicy::DropOld),
                 window: 1 << 20,
                 owner: None,
+                end: None,
+            }),
+        ),
+        (
+            "subscribed-end",
+            Frame::Subscribed(Subscribed {
+                incarnation: LIFE,
+                from: Offset(1000),
+                policy: None,
+                window: 0,
+                owner: None,
+                end: Some(Offset(1234)),
             }),
         ),
         ("credit", Frame::Credit(Credit { limit: 1 << 23 })),
@@ -315,6 +327,7 @@ fn named() -> Vec<(&'static str, Frame)> {
             policy: None,
             window: 0,
             owner: None,
+            end: None,
         },
     };
     let commit = Commit {
@@ -362,6 +375,7 @@ fn routes() -> Vec<(&'static str, Frame)> {
         policy: Some(SlowPolicy::Block),
         window: 1 << 20,
         owner: Some(owner.clone()),
+        end: None,
     };
     let leaders = Leaders {
         stream: StreamName::new("orders").unwrap(),

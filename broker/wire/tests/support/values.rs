@@ -49,7 +49,13 @@ pub(crate) fn of(frame: &Frame) -> Value {
             json!({ "frame": "brokers", "living": Vec::from_iter(brokers.living.iter().map(of_owner)) })
         }
         Frame::PublishOpened(opened) => with_owner(publishing(frame), opened.owner.as_ref()),
-        Frame::Subscribed(subscribed) => with_owner(subscribing(frame), subscribed.owner.as_ref()),
+        Frame::Subscribed(subscribed) => {
+            let mut values = with_owner(subscribing(frame), subscribed.owner.as_ref());
+            if let Some(end) = subscribed.end {
+                values["end"] = end.0.into();
+            }
+            values
+        }
         Frame::OpenPublish(_) | Frame::Publish(_) | Frame::Acks(_) => publishing(frame),
         Frame::Subscribe(_) | Frame::Deliver(_) | Frame::Gap(_) | Frame::Credit(_) => subscribing(frame),
         Frame::SubscribeNamed(_) | Frame::SubscribedNamed(_) | Frame::Commit(_) | Frame::Committed => {

@@ -1,5 +1,6 @@
 """Subscriptions for asyncio."""
 
+from collections.abc import AsyncIterator
 from typing import Any
 
 from .. import _arguments as check
@@ -21,6 +22,18 @@ class Subscription(BaseSubscription):
         while (record := self._take(*await self._next_delivery(left))) is None:
             left = deadline.left()
         return record
+
+    async def until_caught_up(self) -> AsyncIterator[Record]:
+        """Yields records until `is_caught_up`, and leaves the subscription open. Raises `ClosedError` if it is closed before."""
+        while True:
+            try:
+                delivery = await self._next_delivery(None, until_caught_up=True)
+            except ClosedError:
+                if self.is_caught_up:
+                    return
+                raise
+            if (record := self._take(*delivery)) is not None:
+                yield record
 
     async def commit(self, timeout: Seconds | None = None) -> None:
         """Commits the offsets of all yielded records. If it is cancelled, they may or may not be committed."""
@@ -51,6 +64,6 @@ class Subscription(BaseSubscription):
     def __repr__(self) -> str:
         return f"<felix.aio.Subscription of {self.stream}>"
 
-    async def _next_delivery(self, timeout: float | None) -> tuple[bool, tuple[Any, ...]]:
+    async def _next_delivery(self, timeout: float | None, until_caught_up: bool = False) -> tuple[bool, tuple[Any, ...]]:
         await checkpoint()
-        return self._native.try_receive() or await wait(self._native.receive(), timeout)
+        return self._native.try_receive(until_caught_up) or await wait(self._native.receive(until_caught_up), timeout)
