@@ -1,4 +1,4 @@
-//! `spec.retention` of a FelixStream: the maximum age and size of its log.
+//! `spec.retention` of a FelixStream, the maximum age and size of its log, and `spec.deletionRetention`.
 
 use std::time::Duration;
 
@@ -23,7 +23,8 @@ const MAX_AGE_SECONDS: u64 = 36_500 * 86_400;
 /// The limits beyond which the oldest records of a durable stream are deleted.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetentionSpec {
-    /// How long records are kept, in d, h, m and s, such as 7d or 1h30m; from 1m to 36500d. 7 days by default, also if bytes is set.
+    /// How long records are kept, in d, h, m and s, such as 7d or 1h30m; from 1m to 36500d. 7 days by default, also if bytes is set,
+    /// and 1h in a compacted stream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "age")]
     pub age: Option<String>,
@@ -41,11 +42,25 @@ pub struct RetentionSpec {
 impl RetentionSpec {
     /// The value of `age`. `None` if it is absent or invalid.
     pub fn max_age(&self) -> Option<Duration> {
-        parse(self.age.as_deref()?, &AGE_UNITS)
+        parse_age(self.age.as_deref()?)
     }
 }
 
+pub(crate) fn parse_age(text: &str) -> Option<Duration> {
+    parse(text, &AGE_UNITS)
+}
+
 fn age(_: &mut SchemaGenerator) -> Schema {
+    let bounds = "at least 1m (one minute) and at most 36500d (100 years), or leave it out for 7 days";
+    age_schema("retention.age", MIN_AGE_SECONDS, bounds)
+}
+
+pub(crate) fn deletion_age(_: &mut SchemaGenerator) -> Schema {
+    let bounds = "at least 1s and at most 36500d (100 years), or leave it out to keep deletions for ever";
+    age_schema("deletionRetention", 1, bounds)
+}
+
+fn age_schema(field: &str, min_seconds: u64, bounds: &str) -> Schema {
     let is_age = format!("self.matches('{AGE_PATTERN}')");
     // CEL's own duration() knows no days.
     let seconds = AGE_UNITS
@@ -59,11 +74,11 @@ fn age(_: &mut SchemaGenerator) -> Schema {
         "x-kubernetes-validations": [
             {
                 "rule": is_age,
-                "message": "retention.age: write whole days, hours, minutes and seconds in this order, for example 7d, 36h or 1h30m",
+                "message": format!("{field}: write whole days, hours, minutes and seconds in this order, for example 7d, 36h or 1h30m"),
             },
             {
-                "rule": format!("!{is_age} || [{seconds}].all(s, s >= {MIN_AGE_SECONDS} && s <= {MAX_AGE_SECONDS})"),
-                "message": "retention.age: use at least 1m (one minute) and at most 36500d (100 years), or leave it out for 7 days",
+                "rule": format!("!{is_age} || [{seconds}].all(s, s >= {min_seconds} && s <= {MAX_AGE_SECONDS})"),
+                "message": format!("{field}: use {bounds}"),
             },
         ],
     })

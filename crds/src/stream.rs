@@ -1,5 +1,7 @@
 //! FelixStream: a named, sharded log of records in a FelixCluster.
 
+use std::time::Duration;
+
 use kube::{CustomResource, KubeSchema};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
@@ -8,7 +10,7 @@ use crate::{
     access::{AccessRule, Right},
     condition::Condition,
     quantity::{at_most, byte_count, byte_count_schema, optional_byte_count},
-    retention::RetentionSpec,
+    retention::{RetentionSpec, deletion_age, parse_age},
     shared::{ClusterReference, DeletionPolicy},
 };
 
@@ -83,6 +85,17 @@ use crate::{
 ).message(
     "partitioner cannot change: keys would move between shards; make another FelixStream instead"
 ))]
+#[x_kube(validation = Rule::new("self.class != 'memory' || !has(self.compacted) || !self.compacted").message(
+    "compacted: leave it out, or make a stream with class durable or quorum"
+))]
+#[x_kube(validation = Rule::new("!has(self.deletionRetention) || (has(self.compacted) && self.compacted)").message(
+    "deletionRetention: leave it out, or make a stream with compacted: true"
+))]
+#[x_kube(validation = Rule::new(
+    "(has(self.compacted) && self.compacted) == (has(oldSelf.compacted) && oldSelf.compacted)"
+).message(
+    "compacted cannot change: make another FelixStream instead"
+))]
 pub struct FelixStreamSpec {
     /// The FelixCluster that holds the stream, in the same namespace. It cannot change.
     #[x_kube(validation = Rule::new("self == oldSelf").message(
@@ -118,6 +131,14 @@ pub struct FelixStreamSpec {
     /// With kafka, Kafka's producers may send records with keys to several shards. felix by default. It cannot change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitioner: Option<Partitioner>,
+    /// Whether a durable or quorum stream keeps the latest record of each key, whatever its retention. false by default. It cannot
+    /// change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compacted: Option<bool>,
+    /// How long a compacted stream keeps deletions, such as 7d. For ever by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "deletion_age")]
+    pub deletion_retention: Option<String>,
     /// When the oldest records of a durable or quorum stream are deleted: beyond either limit, by whole segments, so somewhat
     /// more is kept. It can change at any time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -151,6 +172,13 @@ pub struct FelixStreamSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub access: Option<Vec<AccessRule>>,
+}
+
+impl FelixStreamSpec {
+    /// The value of `deletionRetention`. `None` if it is absent or invalid.
+    pub fn max_deletion_age(&self) -> Option<Duration> {
+        parse_age(self.deletion_retention.as_deref()?)
+    }
 }
 
 impl FelixStream {

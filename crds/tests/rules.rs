@@ -595,6 +595,37 @@ fn an_age_is_taken_as_people_write_it_from_a_minute_to_a_hundred_years() {
 }
 
 #[test]
+fn only_a_stream_with_logs_is_compacted_and_only_from_its_creation() {
+    let compacted = durable("/compacted", json!(true));
+    let plain = durable("/compacted", json!(false));
+    check_update(&plain, &durable("/shards", json!(1))).unwrap();
+    change_refused(&compacted, &plain, "compacted cannot change");
+    change_refused(
+        &durable("/shards", json!(1)),
+        &compacted,
+        "compacted cannot change",
+    );
+    let in_memory = stream(&with(small_stream(), "/compacted", json!(true)));
+    refused(&in_memory, "compacted: leave it out");
+    refused(
+        &durable("/deletionRetention", json!("7d")),
+        "with compacted: true",
+    );
+    let expiring = |age: &str| {
+        let mut stream = compacted.clone();
+        stream.spec.deletion_retention = Some(age.to_owned());
+        stream
+    };
+    check_update(&expiring("1d1s"), &compacted).unwrap();
+    assert_eq!(
+        expiring("1d1s").spec.max_deletion_age().unwrap().as_secs(),
+        86_401
+    );
+    refused(&expiring("7"), "deletionRetention: write whole days");
+    refused(&expiring("0s"), "deletionRetention: use at least 1s");
+}
+
+#[test]
 fn bad_access_rules_are_refused_by_field() {
     let with_rule = |rule: Value| stream(&with(small_stream(), "/access", json!([rule])));
     let naming = |field: &str, who: &str| with_rule(json!({ field: who, "may": ["publish"] }));

@@ -40,7 +40,7 @@ pub use self::{
     restore::{BeginRestore, Piece, Restore, ShardEnd, Upload},
     shard::{OffsetRange, Placement, Shard, ShardList, ShardOffset, Subscription, SubscriptionList},
     stream::{
-        CatalogueVersion, Overload, Partitioner, PutStream, Retention, SlowSubscriber, SlowSubscriberPolicy,
-        Stream, StreamClass, StreamList, StreamResponse, StreamSpec, state_allowance,
+        CatalogueVersion, Compaction, Overload, Partitioner, PutStream, Retention, SlowSubscriber,
+        SlowSubscriberPolicy, Stream, StreamClass, StreamList, StreamResponse, StreamSpec, state_allowance,
     },
 };

@@ -107,6 +107,9 @@ pub struct StreamSpec {
     /// What a durable or quorum stream keeps. Brokers of 0.1.0 reject the field, so it is sent only if it sets a limit.
     #[serde(skip_serializing_if = "is_default")]
     pub retention: Retention,
+    /// Set for a compacted stream. Whether it is set cannot change. Brokers before 0.4.0 reject the field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub compaction: Option<Compaction>,
     /// Who may use the stream. Only a broker that checks tokens accepts the field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access: Option<Vec<Rule>>,
@@ -125,9 +128,22 @@ impl Default for StreamSpec {
             overload: Overload::default(),
             slow_subscriber: SlowSubscriber::default(),
             retention: Retention::default(),
+            compaction: None,
             access: None,
             publish_bytes_per_second: None,
         }
+    }
+}
+
+impl StreamSpec {
+    /// For how many seconds a durable or quorum stream keeps all its records.
+    pub fn retention_age(&self) -> u64 {
+        let default = if self.compaction.is_some() {
+            3600
+        } else {
+            7 * 86_400
+        };
+        self.retention.age_seconds.unwrap_or(default)
     }
 }
 
@@ -212,7 +228,7 @@ pub enum SlowSubscriberPolicy {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Retention {
-    /// Maximum age of records; 7 days unless set.
+    /// Maximum age of records; 7 days unless set, and one hour in a compacted stream.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub age_seconds: Option<u64>,
     /// Maximum size of each shard; no limit unless set.
@@ -220,11 +236,13 @@ pub struct Retention {
     pub bytes: Option<u64>,
 }
 
-impl Retention {
-    /// For how many seconds a durable or quorum stream keeps its records.
-    pub fn age(&self) -> u64 {
-        self.age_seconds.unwrap_or(7 * 86_400)
-    }
+/// The settings of a compacted stream. It keeps the latest record of each key, and its [`Retention`] limits only the full history.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Compaction {
+    /// For how long a deletion is kept; for ever unless set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deletion_retention_seconds: Option<u64>,
 }
 
 /// The bytes that groups and named subscriptions may take in each shard's log, beside its `retention_bytes` of records.

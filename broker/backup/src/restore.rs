@@ -112,7 +112,7 @@ pub async fn restore(
 
 /// The spec of the restored stream, whose newest records have this `age`.
 fn spec(entry: &Entry, options: &RestoreOptions, age: Duration) -> Result<Value, Error> {
-    let retention = options.retention_age.unwrap_or(spec_of(entry)?.retention.age());
+    let retention = options.retention_age.unwrap_or(spec_of(entry)?.retention_age());
     if age.as_secs() >= retention && entry.bytes() > 0 {
         let days = age.as_secs().div_ceil(86_400) + retention.div_ceil(86_400).max(1);
         return Err(Error::Permanent(format!(

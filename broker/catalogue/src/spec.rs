@@ -1,4 +1,4 @@
-//! The configuration of a stream, and its validation: class, shards, ring, retention and the defaults for slow subscribers.
+//! The configuration of a stream, and its validation: class, shards, ring, retention, compaction and the defaults for slow subscribers.
 
 use std::time::Duration;
 
@@ -16,6 +16,8 @@ pub const MIN_WINDOW_BYTES: u64 = 4 * 1024;
 
 const DAY_SECONDS: u64 = 24 * 60 * 60;
 const DEFAULT_AGE_SECONDS: u64 = 7 * DAY_SECONDS;
+/// A compacted stream keeps its keys anyway, so its history only serves readers that lag a little.
+const DEFAULT_COMPACTED_AGE_SECONDS: u64 = 60 * 60;
 /// A shorter age, or fewer bytes, is more likely a mistaken unit than intended.
 const MIN_AGE_SECONDS: u64 = 60;
 pub(crate) const MIN_RETENTION_BYTES: u64 = 1024 * 1024;
@@ -62,7 +64,7 @@ pub enum Partitioner {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct RetentionSpec {
-    /// For how long records are kept, in seconds; 7 days unless set.
+    /// For how long records are kept, in seconds; 7 days unless set, and one hour in a compacted stream.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub age_seconds: Option<u64>,
     /// How many bytes each shard keeps; no limit unless set.
@@ -71,10 +73,19 @@ pub struct RetentionSpec {
 }
 
 impl RetentionSpec {
-    /// The age that is in force.
+    /// The age that is in force, unless the stream is compacted. See [`StreamSpec::retention_age`].
     pub fn age(&self) -> Duration {
         Duration::from_secs(self.age_seconds.unwrap_or(DEFAULT_AGE_SECONDS))
     }
+}
+
+/// The settings of a compacted stream, which keeps the latest record of each key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Compaction {
+    /// For how long a deletion is kept, in seconds; for ever unless set.
+    #[serde(rename = "deletionRetentionSeconds", skip_serializing_if = "Option::is_none")]
+    pub deletion_retention: Option<u64>,
 }
 
 /// What happens to a subscription that lags by more than its window.
@@ -154,9 +165,12 @@ pub struct StreamSpec {
     pub overload: OverloadPolicy,
     /// The default for subscriptions that do not keep up.
     pub slow_subscriber: SlowSubscriberSpec,
-    /// What a durable stream keeps.
+    /// What a durable stream keeps. Of a compacted stream, it limits only the full history.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retention: Option<RetentionSpec>,
+    /// Set for a compacted stream. Whether it is set cannot change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub compaction: Option<Compaction>,
     /// Who may use the stream, in addition to the rules for all streams. Only for brokers that check tokens.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access: Option<Vec<Rule>>,
@@ -175,6 +189,7 @@ impl Default for StreamSpec {
             overload: OverloadPolicy::default(),
             slow_subscriber: SlowSubscriberSpec::default(),
             retention: None,
+            compaction: None,
             access: None,
             publish_bytes_per_second: None,
         }
@@ -206,6 +221,15 @@ pub(crate) fn check_at_least(field: &'static str, limit: Option<u64>, least: u64
 }
 
 impl StreamSpec {
+    /// For how long a durable or quorum stream keeps all its records.
+    pub fn retention_age(&self) -> Duration {
+        let retention = self.retention.unwrap_or_default();
+        if self.compaction.is_some() && retention.age_seconds.is_none() {
+            return Duration::from_secs(DEFAULT_COMPACTED_AGE_SECONDS);
+        }
+        retention.age()
+    }
+
     /// Checks every bound.
     ///
     /// # Errors
@@ -248,6 +272,13 @@ impl StreamSpec {
             let message = format!("is {age}, must be {MIN_AGE_SECONDS} to {MAX_AGE_SECONDS}");
             return out("spec.retention.ageSeconds", message);
         }
+        let deletions = self.compaction.unwrap_or_default().deletion_retention;
+        if let Some(seconds) = deletions.filter(|seconds| !(1..=MAX_AGE_SECONDS).contains(seconds)) {
+            let message = format!(
+                "is {seconds}, must be 1 to {MAX_AGE_SECONDS}; leave it out to keep deletions for ever"
+            );
+            return out("spec.compaction.deletionRetentionSeconds", message);
+        }
         check_at_least("spec.retention.bytes", bytes, MIN_RETENTION_BYTES)
     }
 
@@ -256,6 +287,10 @@ impl StreamSpec {
             let message =
                 "is only for durable and quorum streams; a memory stream keeps what fits into ringBytes";
             return out("spec.retention", message.to_owned());
+        }
+        if self.compaction.is_some() {
+            let message = "is only for durable and quorum streams; choose one of these classes";
+            return out("spec.compaction", message.to_owned());
         }
         let slow = &self.slow_subscriber;
         if slow.window_bytes < MIN_WINDOW_BYTES || slow.window_bytes > self.ring_bytes {
@@ -280,6 +315,8 @@ impl StreamSpec {
             Some("spec.shards")
         } else if self.partitioner != next.partitioner {
             Some("spec.partitioner")
+        } else if self.compaction.is_some() != next.compaction.is_some() {
+            Some("spec.compaction")
         } else {
             None
         }
@@ -335,7 +372,13 @@ mod tests {
             spec.check().err().map(|error| error.field)
         };
         assert_eq!(refused("memory", r#""retention":{}"#), Some("spec.retention"));
+        assert_eq!(refused("memory", r#""compaction":{}"#), Some("spec.compaction"));
         for (rest, field) in [
+            (r#""compaction":{"deletionRetentionSeconds":1}"#, None),
+            (
+                r#""compaction":{"deletionRetentionSeconds":0}"#,
+                Some("spec.compaction.deletionRetentionSeconds"),
+            ),
             (r#""ringBytes":65536"#, None),
             (r#""retention":{"ageSeconds":60,"bytes":1048576}"#, None),
             (

@@ -35,7 +35,8 @@ pub use base::{
 };
 pub use felix_access::{Authentication, Issuer, Kubernetes, Mode as AuthenticationMode, Right, Rule, User};
 pub use felix_catalogue::{
-    OverloadPolicy, Partitioner, RetentionSpec, SlowSubscriberPolicy, SlowSubscriberSpec, StreamClass,
+    Compaction, OverloadPolicy, Partitioner, RetentionSpec, SlowSubscriberPolicy, SlowSubscriberSpec,
+    StreamClass,
 };
 pub use net::{lanes::LaneThreads, transport::ConfigError, udp::BindError};
 pub use shards::catalogue::CatalogueError;

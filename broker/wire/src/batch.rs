@@ -102,9 +102,17 @@ impl IncomingBatch {
 
     /// Whether any record has a key. This walks over the records.
     pub fn has_keys(&self) -> bool {
+        self.keys().any(|key| key.is_some())
+    }
+
+    /// Whether any record has no key. This walks over the records.
+    pub fn lacks_a_key(&self) -> bool {
+        self.keys().any(|key| key.is_none())
+    }
+
+    fn keys(&self) -> impl Iterator<Item = Option<&[u8]>> {
         let mut cursor = RecordCursor::new(&self.header);
-        core::iter::from_fn(|| cursor.read(&self.bytes[HEADER_LEN..])?.ok())
-            .any(|record| record.key.is_some())
+        core::iter::from_fn(move || cursor.read(&self.bytes[HEADER_LEN..])?.ok()).map(|record| record.key)
     }
 
     /// Writes the leader's part of the header, with the batch's offset. The producer's part and the records do not change.

@@ -146,6 +146,8 @@ errors! {
     DuplicateForgotten = 0x0225;
     /// A publisher with the same producer id and a higher epoch, which is the detail, has taken over.
     Fenced = 0x0226;
+    /// The stream is compacted, and a record of the batch has no key; give every record a key.
+    KeyRequired = 0x0229;
     /// The stream does not permit this policy for slow subscriptions.
     PolicyNotAllowed = 0x0230;
     /// A newer subscription of the same name has taken over.

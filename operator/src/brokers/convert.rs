@@ -1,8 +1,8 @@
 //! Converts between the types of the custom resources and those of the admin API. Pure.
 
 use felix_admin::{
-    Limits, Mode, Overload, Partitioner, Retention, Right, Rule, SlowSubscriber, SlowSubscriberPolicy,
-    StreamClass, StreamSpec, UdpBuffer, UdpBuffers,
+    Compaction, Limits, Mode, Overload, Partitioner, Retention, Right, Rule, SlowSubscriber,
+    SlowSubscriberPolicy, StreamClass, StreamSpec, UdpBuffer, UdpBuffers,
 };
 use felix_crds::{
     self as crds, AccessRule, AuthenticationKind, BufferStatus, FelixStreamSpec, LimitsSpec, UdpBufferStatus,
@@ -40,6 +40,9 @@ pub(crate) fn stream_spec(spec: &FelixStreamSpec) -> StreamSpec {
             allow_block: spec.slow_subscriber.allow_block,
         },
         retention: retention.unwrap_or_default(),
+        compaction: (spec.compacted == Some(true)).then(|| Compaction {
+            deletion_retention_seconds: spec.max_deletion_age().map(|age| age.as_secs()),
+        }),
         access: None,
         publish_bytes_per_second: spec.publish_bytes_per_second.map(i64::unsigned_abs),
     }

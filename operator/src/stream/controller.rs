@@ -311,7 +311,9 @@ async fn enforces_rules(
 /// Whether a new stream would get another default retention than its cluster's spec has, because the brokers have not taken a new or
 /// removed one yet. They apply it when they create a stream, and the stream keeps it.
 async fn gets_wrong_default(wanted: &ValidatedStream, broker: &SharedBroker) -> Result<bool, BrokerApiError> {
-    let takes_default = wanted.class != StreamClass::Memory && wanted.settings.retention.bytes.is_none();
+    let spec = &wanted.settings;
+    let takes_default =
+        wanted.class != StreamClass::Memory && spec.retention.bytes.is_none() && spec.compaction.is_none();
     if !takes_default {
         return Ok(false);
     }
@@ -403,6 +405,9 @@ fn refused(wanted: &ValidatedStream, error: BrokerApiError) -> Result<Outcome, R
         _ if error.is_unknown_field("partitioner") => Ok(Outcome::Refused(
             "spec.partitioner needs brokers of 0.4.0: upgrade the brokers with spec.image of the FelixCluster".to_owned(),
         )),
+        _ if error.is_unknown_field("compaction") => Ok(Outcome::Refused(
+            "spec.compacted needs brokers of 0.4.0: upgrade the brokers with spec.image of the FelixCluster".to_owned(),
+        )),
         _ if matches!(status, 409 | 422) => Ok(Outcome::Refused(refusal_message(refusal))),
         _ => Ok(Outcome::ClusterNotReady(error.to_string())),
     }
@@ -411,11 +416,14 @@ fn refused(wanted: &ValidatedStream, error: BrokerApiError) -> Result<Outcome, R
 /// The message for a stream that differs in an immutable field, with the command that deletes it.
 fn cannot_change(stream: &FelixStream, refusal: &ErrorBody, held: &StreamSpec) -> String {
     let field = refusal.field.as_deref().unwrap_or_default();
-    let field = field.trim_start_matches("spec.");
+    let field = field
+        .trim_start_matches("spec.")
+        .replace("compaction", "compacted");
     let mut spec = json!(held);
     // The JSON leaves out the default partitioner.
     spec["partitioner"] = json!(held.partitioner);
-    let value = &spec[field];
+    spec["compacted"] = json!(held.compaction.is_some());
+    let value = &spec[&field];
     let delete = how_to_delete_streams(
         &stream.namespace().unwrap_or_default(),
         &stream.spec.cluster_ref.name,

@@ -1,6 +1,7 @@
 //! Reconciles of many streams of one cluster, against a fake API server and a fake broker that count their requests.
 
 mod access;
+mod compaction;
 mod durable;
 mod limits;
 mod partitioner;

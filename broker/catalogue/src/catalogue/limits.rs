@@ -9,7 +9,7 @@ use crate::spec::{MIN_RETENTION_BYTES, RetentionSpec, SpecError, StreamSpec, che
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct Limits {
-    /// The `retention.bytes` of durable and quorum streams that are created without one.
+    /// The `retention.bytes` of durable and quorum streams that are created without one, unless they are compacted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub default_retention_bytes: Option<u64>,
     /// Maximum number of connections of one identity at each broker, while clients need tokens.
@@ -75,7 +75,7 @@ impl StreamEntry {
     /// back, since that could delete records.
     pub(super) fn set_spec(&mut self, mut spec: StreamSpec) {
         let has_own = spec.retention.is_some_and(|retention| retention.bytes.is_some());
-        if has_own || !spec.class.has_logs() {
+        if has_own || !spec.class.has_logs() || spec.compaction.is_some() {
             self.default_retention_bytes = None;
         }
         if self.default_retention_bytes.is_some() {

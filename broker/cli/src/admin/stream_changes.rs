@@ -84,6 +84,9 @@ pub(super) fn to_usage_error(error: Error) -> Failure {
     if error.is_unknown_field("partitioner") {
         return Failure::permanent("this broker has no --partitioner; upgrade it");
     }
+    if error.is_unknown_field("compaction") {
+        return Failure::permanent("this broker has no compacted streams; upgrade it");
+    }
     error.into()
 }
 
@@ -114,8 +117,12 @@ pub(crate) async fn report_created(
     options: Options,
 ) -> Result<(), Failure> {
     let (name, spec) = (&flags.name, flags.settings.spec());
-    let json = json!({ "stream": name, "created": is_new, "class": spec.class, "shards": spec.shards });
-    let class = crate::json::text(&json["class"]);
+    let mut json = json!({ "stream": name, "created": is_new, "class": spec.class, "shards": spec.shards });
+    let mut class = crate::json::text(&json["class"]).to_owned();
+    if spec.compaction.is_some() {
+        json["compacted"] = json!(true);
+        class += ", compacted";
+    }
     let shards = if spec.shards == 1 { "shard" } else { "shards" };
     let outcome = if is_new { "created" } else { "exists already" };
     let text = format!("stream {name} {outcome} ({class}, {} {shards})", spec.shards);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use felix_admin::{Client, Shard, Stream, StreamClass, Subscription, SubscriptionList, paths};
+use felix_admin::{Client, Compaction, Shard, Stream, StreamClass, Subscription, SubscriptionList, paths};
 use felix_latency::units;
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -121,6 +121,9 @@ fn render_shards(stream: &Stream, shards: &[Shard], subscriptions: &[Subscriptio
     if stream.spec.partitioner == felix_admin::Partitioner::Kafka {
         add("PARTITIONER", &|_| "kafka".to_owned());
     }
+    if let Some(compaction) = stream.spec.compaction {
+        add("COMPACTED", &|_| deletions(compaction));
+    }
     if !subscriptions.is_empty() {
         add("COMMITTED", &|shard| committed(subscriptions, shard.shard));
     }
@@ -129,11 +132,17 @@ fn render_shards(stream: &Stream, shards: &[Shard], subscriptions: &[Subscriptio
 
 /// The age, and the size of each shard if that is limited.
 pub(super) fn retention(stream: &Stream) -> String {
-    let age = exact_age(stream.spec.retention.age());
+    let age = exact_age(stream.spec.retention_age());
     match stream.retention_bytes() {
         Some(bytes) => format!("{age} or {}", exact_bytes(bytes)),
         None => age,
     }
+}
+
+/// For how long a compacted stream keeps deletions.
+pub(super) fn deletions(compaction: Compaction) -> String {
+    let age = compaction.deletion_retention_seconds.map(exact_age);
+    format!("deletions stay for {}", age.as_deref().unwrap_or("ever"))
 }
 
 /// The offsets at which the named subscriptions resume in one shard.
@@ -151,9 +160,10 @@ fn committed(subscriptions: &[Subscription], shard: usize) -> String {
 }
 
 fn stream_row(stream: &Stream, shards: &[Shard], now: Timestamp) -> Vec<String> {
+    let compacted = stream.spec.compaction.map_or("", |_| ",compacted");
     let mut row = vec![
         stream.name.clone(),
-        cell(&json!(stream.spec.class)),
+        cell(&json!(stream.spec.class)) + compacted,
         stream.spec.shards.to_string(),
     ];
     if shards.is_empty() {
@@ -165,6 +175,8 @@ fn stream_row(stream: &Stream, shards: &[Shard], now: Timestamp) -> Vec<String> 
         StreamClass::Memory => offsets.to_string(),
         // The offsets of a quorum shard jump when it continues after a loss.
         StreamClass::Quorum if stream.losses.is_some() => "-".to_owned(),
+        // A snapshot has records below the log's first offset.
+        _ if stream.spec.compaction.is_some() => "-".to_owned(),
         // Committed offsets, the state of groups and elections take offsets too.
         StreamClass::Durable | StreamClass::Quorum | StreamClass::Unknown(_) => table::at_most(offsets),
     };

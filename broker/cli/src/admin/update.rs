@@ -7,7 +7,7 @@ use super::{
     limits::{MAX_CONFLICTS, or_none},
     no_such_stream,
     stream_changes::{OPERATOR_OWNER, OWNER, to_usage_error},
-    streams::retention,
+    streams::{deletions, retention},
 };
 use crate::{
     command::{LimitStream, Options, UpdateStream, values::exact_bytes},
@@ -104,6 +104,7 @@ fn describe(stream: &Stream) -> String {
     let spec = &stream.spec;
     let settings = [
         (spec.class != StreamClass::Memory).then(|| format!("retention {}", retention(stream))),
+        spec.compaction.map(deletions),
         spec.ring_bytes
             .map(|bytes| format!("ring {}", exact_bytes(bytes))),
         spec.publish_bytes_per_second

@@ -66,6 +66,11 @@ pub(super) fn rate(text: &str) -> Result<NewLimit<u64>, &'static str> {
         .ok_or("write the bytes of one second, such as 10Mi or 5MB/s, or none")
 }
 
+pub(super) fn age(text: &str) -> Result<NewLimit<u64>, &'static str> {
+    limit(text, |text| values::seconds(text).ok())
+        .ok_or("write a duration above 0 with its unit, such as 36h or 7d, or none for no limit")
+}
+
 fn count(text: &str) -> Result<NewLimit<u32>, &'static str> {
     limit(text, |text| text.parse().ok()).ok_or("write a whole number, or none")
 }

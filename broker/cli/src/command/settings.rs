@@ -4,7 +4,7 @@ use clap::{
     Args,
     builder::{PossibleValuesParser, TypedValueParser},
 };
-use felix_admin::{Partitioner, Retention, SlowSubscriber, StreamClass, StreamSpec};
+use felix_admin::{Compaction, Partitioner, Retention, SlowSubscriber, StreamClass, StreamSpec};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -27,7 +27,15 @@ pub(crate) struct Settings {
     #[arg(long, ignore_case = true, value_parser = partitioner())]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     partitioner: Option<Partitioner>,
-    /// How long a durable or quorum stream keeps records, for example 36h [default: 7d]
+    /// Keep the latest record of each key for ever, whatever the retention; for durable and quorum streams
+    #[arg(long)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    compacted: bool,
+    /// How long a compacted stream keeps deletions, for example 7d [default: for ever]
+    #[arg(long, requires = "compacted", value_name = "DURATION", value_parser = values::seconds)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    deletion_retention: Option<u64>,
+    /// How long a durable or quorum stream keeps records, for example 36h [default: 7d, or 1h if compacted]
     #[arg(long, value_name = "DURATION", value_parser = values::seconds)]
     retention_age: Option<u64>,
     /// How much each shard of a durable or quorum stream keeps, for example 10Gi [default: that of `limits`, or no limit]
@@ -49,6 +57,11 @@ impl Settings {
                 "a memory stream has no retention; add --class durable, or set its size with --ring-bytes",
             ));
         }
+        if self.class == StreamClass::Memory && self.compacted {
+            return Err(Failure::usage(
+                "a memory stream cannot be compacted; add --class durable or --class quorum",
+            ));
+        }
         Ok(())
     }
 
@@ -66,19 +79,16 @@ impl Settings {
                 age_seconds: self.retention_age,
                 bytes: self.retention_bytes,
             },
+            compaction: self.compacted.then_some(Compaction {
+                deletion_retention_seconds: self.deletion_retention,
+            }),
             publish_bytes_per_second: self.publish_bytes_per_second,
             ..StreamSpec::default()
         }
     }
 
-    /// Fails unless the stream that exists already has this class, these shards, and the limits that were given. `command_for`
-    /// returns the command that changes the stream to some flags.
-    pub(crate) fn check_existing(
-        &self,
-        name: &str,
-        existing: &StreamSpec,
-        command_for: impl FnOnce(&str) -> String,
-    ) -> Result<(), Failure> {
+    /// Fails if the stream that exists already differs in what cannot change.
+    fn check_immutable(&self, name: &str, existing: &StreamSpec) -> Result<(), Failure> {
         if (&self.class, self.shards) != (&existing.class, existing.shards) {
             return Err(Failure::permanent(format!(
                 "the stream {name} exists with --class {} --shards {}, which cannot change; give these flags to use it as it is, or choose another name",
@@ -96,6 +106,24 @@ impl Settings {
                 text(&json!(existing.partitioner))
             )));
         }
+        if self.compacted != existing.compaction.is_some() {
+            let with = if self.compacted { "without" } else { "with" };
+            return Err(Failure::permanent(format!(
+                "the stream {name} exists {with} --compacted, which cannot change; choose another name"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Fails unless the stream that exists already has this class, these shards, and the limits that were given. `command_for`
+    /// returns the command that changes the stream to some flags.
+    pub(crate) fn check_existing(
+        &self,
+        name: &str,
+        existing: &StreamSpec,
+        command_for: impl FnOnce(&str) -> String,
+    ) -> Result<(), Failure> {
+        self.check_immutable(name, existing)?;
         let other = |flag, wanted: Option<u64>, found, print: fn(u64) -> String| {
             let other = wanted.filter(|_| wanted != found)?;
             Some(format!("--{flag} {}", print(other)))
@@ -105,7 +133,7 @@ impl Settings {
             other(
                 "retention-age",
                 self.retention_age,
-                Some(existing.retention.age()),
+                Some(existing.retention_age()),
                 values::exact_age,
             ),
             other(
@@ -113,6 +141,12 @@ impl Settings {
                 self.retention_bytes,
                 existing.retention.bytes,
                 size,
+            ),
+            other(
+                "deletion-retention",
+                self.deletion_retention,
+                existing.compaction.unwrap_or_default().deletion_retention_seconds,
+                values::exact_age,
             ),
             other("ring-bytes", self.ring_bytes, existing.ring_bytes, size),
             other(
@@ -140,6 +174,8 @@ impl Settings {
             "spec.partitioner" => Some("--partitioner"),
             "spec.retention.ageSeconds" => Some("--retention-age"),
             "spec.retention.bytes" => Some("--retention-bytes"),
+            "spec.compaction" => Some("--compacted"),
+            "spec.compaction.deletionRetentionSeconds" => Some("--deletion-retention"),
             "spec.ringBytes" => Some("--ring-bytes"),
             "spec.publishBytesPerSecond" => Some("--publish-bytes-per-second"),
             "spec.defaultRetentionBytes" => Some("--default-retention-bytes"),

@@ -20,6 +20,10 @@ pub(crate) struct UpdateStream {
     /// How much each shard of a durable or quorum stream keeps, for example 10Gi, or none
     #[arg(long, group = "settings", value_name = "SIZE", value_parser = limits::size)]
     retention_bytes: Option<NewLimit<u64>>,
+    /// How long a compacted stream keeps deletions, for example 7d, or none for no limit
+    #[arg(long, group = "settings", value_name = "DURATION", value_parser = limits::age)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    deletion_retention: Option<NewLimit<u64>>,
     /// How much each shard keeps in memory, for example 64Mi
     #[arg(long, group = "settings", value_name = "SIZE", value_parser = values::bytes)]
     ring_bytes: Option<u64>,
@@ -68,6 +72,16 @@ impl UpdateStream {
         let mut spec = spec.clone();
         spec.retention.age_seconds = self.retention_age.or(spec.retention.age_seconds);
         spec.retention.bytes = self.retention_bytes.map_or(spec.retention.bytes, NewLimit::value);
+        if let Some(limit) = self.deletion_retention {
+            let not_compacted = || {
+                Failure::usage(format!(
+                    "{} is not compacted, so it has no --deletion-retention; use --retention-age",
+                    self.name
+                ))
+            };
+            let compaction = spec.compaction.as_mut().ok_or_else(not_compacted)?;
+            compaction.deletion_retention_seconds = limit.value();
+        }
         if let Some(limit) = self.publish_bytes_per_second {
             spec.publish_bytes_per_second = limit.value();
         }
@@ -87,7 +101,12 @@ impl UpdateStream {
         if stream.spec.class == StreamClass::Memory {
             return is_lower(self.ring_bytes, stream.spec.ring_bytes);
         }
-        is_lower(self.retention_age, Some(stream.spec.retention.age()))
+        let compaction = stream.spec.compaction.unwrap_or_default();
+        is_lower(self.retention_age, Some(stream.spec.retention_age()))
+            || is_lower(
+                self.deletion_retention.and_then(NewLimit::value),
+                compaction.deletion_retention_seconds,
+            )
             || is_lower(
                 self.retention_bytes.and_then(NewLimit::value),
                 stream.retention_bytes(),

@@ -1,6 +1,6 @@
 //! `kubectl felix streams create` and `delete`. They change the FelixStream, and wait until the operator has acted on it.
 
-use felix_admin::{Retention, StreamSpec};
+use felix_admin::{Compaction, Retention, StreamSpec};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -256,6 +256,12 @@ fn manifest(cluster: &Cluster, stream: &str, wanted: &StreamSpec, others: &[Valu
     if wanted.partitioner != felix_admin::Partitioner::Felix {
         spec["partitioner"] = json!(wanted.partitioner);
     }
+    if let Some(compaction) = wanted.compaction {
+        spec["compacted"] = json!(true);
+        if let Some(seconds) = compaction.deletion_retention_seconds {
+            spec["deletionRetention"] = json!(values::exact_age(seconds));
+        }
+    }
     if let Some(seconds) = wanted.retention.age_seconds {
         spec["retention"]["age"] = json!(values::exact_age(seconds));
     }
@@ -282,6 +288,9 @@ fn spec_of(object: &Value) -> StreamSpec {
         class: serde_json::from_value(spec["class"].clone()).unwrap_or_default(),
         shards: serde_json::from_value(spec["shards"].clone()).unwrap_or(1),
         partitioner: serde_json::from_value(spec["partitioner"].clone()).unwrap_or_default(),
+        compaction: (spec["compacted"] == true).then(|| Compaction {
+            deletion_retention_seconds: values::seconds(text(&spec["deletionRetention"])).ok(),
+        }),
         ring_bytes: bytes(&spec["ringBytes"]),
         publish_bytes_per_second: bytes(&spec["publishBytesPerSecond"]),
         retention: Retention {
@@ -312,6 +321,9 @@ mod tests {
             class: StreamClass::Durable,
             shards: 4,
             partitioner: felix_admin::Partitioner::Kafka,
+            compaction: Some(Compaction {
+                deletion_retention_seconds: Some(3600),
+            }),
             ring_bytes: Some(1 << 30),
             publish_bytes_per_second: Some(1 << 20),
             retention: Retention {

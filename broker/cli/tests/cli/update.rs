@@ -92,3 +92,60 @@ async fn mistakes_name_the_remedy_and_change_nothing() {
     in_kubernetes.ends(2).await.noted("spec.retention");
     assert_eq!(stream(&broker, "payments").await["spec"], before["spec"]);
 }
+
+#[tokio::test]
+async fn a_compacted_stream_is_shown_and_only_its_times_change() {
+    let broker = Broker::start().await;
+    let create = "streams create prices --class durable --compacted --deletion-retention 7d";
+    assert_eq!(
+        broker.felix(create).ends(0).await.text,
+        "stream prices created (durable, compacted, 1 shard)\n"
+    );
+    broker.felix(create).ends(0).await;
+    assert!(
+        broker
+            .felix("streams")
+            .ends(0)
+            .await
+            .text
+            .contains("durable,compacted")
+    );
+    assert!(
+        broker
+            .felix("streams prices")
+            .ends(0)
+            .await
+            .text
+            .contains("deletions stay for 7d")
+    );
+    for (line, code, words) in [
+        ("create prices --class durable", 1, "exists with --compacted"),
+        (
+            "create payments --class durable --compacted",
+            1,
+            "exists without --compacted",
+        ),
+        ("create other --compacted", 2, "add --class durable"),
+        (
+            "create other --class durable --deletion-retention 1d",
+            2,
+            "--compacted",
+        ),
+        ("update payments --deletion-retention 1d", 2, "is not compacted"),
+        ("update prices --deletion-retention 1d", 2, "add --yes"),
+    ] {
+        broker
+            .felix(&format!("streams {line}"))
+            .ends(code)
+            .await
+            .noted(words);
+    }
+    assert_eq!(
+        broker
+            .felix("streams update prices --deletion-retention none")
+            .ends(0)
+            .await
+            .text,
+        "stream prices updated (retention 1h, deletions stay for ever, ring 64Mi)\n"
+    );
+}

@@ -170,7 +170,7 @@ impl EmbeddedBroker {
         self.put_stream(name, spec.full()).await
     }
 
-    /// Does the same as [`Self::create_stream`], with a spec that can also set the retention, the rate limit and the rules of access.
+    /// Does the same as [`Self::create_stream`], with a spec that can also set retention, compaction, the rate limit and the rules of access.
     ///
     /// # Errors
     /// [`EmbeddedError::Name`] or [`EmbeddedError::Catalogue`].
@@ -187,6 +187,7 @@ impl EmbeddedBroker {
         let gate = &broker.admin.subscription_context.upgrade_gate;
         let changed = gate.change_limits(|| broker.catalogue.put(new.clone())).await;
         let not_finalized = match new.spec.partitioner {
+            _ if new.spec.compaction.is_some() => ChangeError::CompactionNotFinalized,
             Partitioner::Felix => ChangeError::NotFinalized,
             Partitioner::Kafka => ChangeError::PartitionerNotFinalized,
         };

@@ -184,6 +184,8 @@ struct Publisher {
     max_record_bytes: usize,
     /// The client does not know the stream's partitioner, and would put keys into the wrong shards.
     misplaces_keys: bool,
+    /// The stream is compacted.
+    requires_keys: bool,
     /// Whether a part of a batch has been read. The batch holds memory, or waits for some.
     begun: AtomicBool,
     rate_waits: RateWaits,
@@ -220,6 +222,7 @@ impl Publisher {
             max_batch_bytes,
             max_record_bytes: context.max_record_bytes.min(max_batch_bytes - HEADER_LEN),
             misplaces_keys: stream.has_kafka_partitioner() && features & FEATURE_PARTITIONER == 0,
+            requires_keys: stream.is_compacted(),
             stream,
             begun: AtomicBool::new(false),
             rate_waits: RateWaits::default(),
@@ -417,6 +420,9 @@ impl Publisher {
         }
         if self.misplaces_keys && batch.has_keys() {
             return Err(ErrorCode::UnsupportedVersion.into());
+        }
+        if self.requires_keys && batch.lacks_a_key() {
+            return Err(ErrorCode::KeyRequired.into());
         }
         Ok(batch)
     }

@@ -14,6 +14,7 @@ use crate::{
 /// A feature that release 0.2.0 lacks.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Feature {
+    Compaction,
     DirectSegments,
     Filters,
     GroupDeltas,
@@ -108,6 +109,7 @@ impl UpgradeGate {
     {
         let feature = match change().await {
             Err(CatalogueError::Change(ChangeError::NotFinalized)) => Feature::Limits,
+            Err(CatalogueError::Change(ChangeError::CompactionNotFinalized)) => Feature::Compaction,
             Err(CatalogueError::Change(
                 ChangeError::PartitionerNotFinalized | ChangeError::UsersNotFinalized,
             )) => Feature::Kafka,
@@ -140,12 +142,13 @@ impl Feature {
             | Self::Limits
             | Self::Requests
             | Self::Zones => Release::V0_3,
-            Self::GroupDeltas | Self::Kafka | Self::Restores => Release::V0_4,
+            Self::Compaction | Self::GroupDeltas | Self::Kafka | Self::Restores => Release::V0_4,
         }
     }
 
     const fn name(self) -> &'static str {
         match self {
+            Self::Compaction => "compacted streams",
             Self::DirectSegments => "direct segments",
             Self::Filters => "key filters",
             Self::GroupDeltas => "deltas of groups",

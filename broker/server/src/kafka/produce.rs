@@ -160,6 +160,11 @@ impl Offer<'_> {
         if converted.has_keys {
             check_partitioner(stream)?;
         }
+        if stream.is_compacted() && converted.batch.lacks_a_key() {
+            let message =
+                "the topic is compacted, and a record of the batch has no key; give every record a key";
+            return Err(Refusal::new(ErrorCode::InvalidRecord, message));
+        }
         let bytes = converted.batch.len() as u64;
         self.wait_for(publisher.publish(converted.batch), Some(bytes))
             .await

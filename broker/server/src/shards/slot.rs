@@ -207,10 +207,9 @@ impl Drop for ShardSlot {
 }
 
 pub(super) fn retention(spec: &StreamSpec) -> Retention {
-    let asked = spec.retention.unwrap_or_default();
     Retention {
-        age: asked.age(),
-        bytes: asked.bytes,
+        age: spec.retention_age(),
+        bytes: spec.retention.unwrap_or_default().bytes,
     }
 }
 

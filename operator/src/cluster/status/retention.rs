@@ -44,10 +44,12 @@ fn fits(streams: &[Stream], brokers: u32, volume: u64) -> Option<Finding> {
     let needed = bytes_on_a_broker(with_logs(), brokers.max(1).into(), volume);
     // The two files of the journal and the margin take up to a thirty-second of the volume each.
     let usable = volume - (volume / 32).min(64 * MIB) - 2 * (volume / 32).min(16 * MIB);
+    let compacted = with_logs().find_map(|stream| stream.spec.compaction);
     let sizes = format!(
-        "may take {} MiB of the {} MiB that a broker's volume has for logs",
+        "may take {} MiB of the {} MiB that a broker's volume has for logs{}",
         needed.div_ceil(MIB),
-        usable / MIB
+        usable / MIB,
+        compacted.map_or("", |_| ", beside the keys of compacted streams")
     );
     let unlimited: Vec<_> = with_logs()
         .filter(|stream| stream.retention_bytes().is_none())

@@ -199,6 +199,7 @@ impl From<ChangeError> for ApiError {
             ChangeError::Full => conflict("Full", ErrorKind::DoNotRetry),
             ChangeError::NotFinalized
             | ChangeError::PartitionerNotFinalized
+            | ChangeError::CompactionNotFinalized
             | ChangeError::UsersNotFinalized
             | ChangeError::Restore(RestoreRefusal::NotFinalized) => {
                 conflict(ErrorCode::UpgradeInProgress.name(), ErrorKind::DoNotRetry)

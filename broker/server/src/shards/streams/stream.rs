@@ -131,6 +131,11 @@ impl Stream {
         self.spec.load().overload == OverloadPolicy::Shed
     }
 
+    /// Whether it keeps the latest record of each key, and takes no record without one.
+    pub(crate) fn is_compacted(&self) -> bool {
+        self.spec.load().compaction.is_some()
+    }
+
     /// Whether Kafka's clients choose among several shards, so that a key may be in any of them.
     pub(crate) fn has_kafka_partitioner(&self) -> bool {
         let spec = self.spec.load();

@@ -1,0 +1,56 @@
+//! A compacted stream: what the broker gets, and the status if it is too old or keeps a plain stream of that name.
+
+use super::*;
+
+const NAME: &str = "stream-0";
+
+async fn write(lab: &Lab, compacted: bool) {
+    let mut spec = json!({ "clusterRef": { "name": "demo" }, "class": "durable", "compacted": compacted });
+    if compacted {
+        spec["deletionRetention"] = json!("1d");
+    }
+    lab.edit(&path(NAME), "/spec", spec);
+    lab.reconcile(NAME).await;
+}
+
+#[tokio::test]
+async fn only_a_compacted_stream_is_sent_with_the_field() {
+    for (compacted, sent) in [
+        (true, Some(json!({ "deletionRetentionSeconds": 86_400 }))),
+        (false, None),
+    ] {
+        let lab = lab(1).await;
+        write(&lab, compacted).await;
+        assert_eq!(lab.ready(NAME), "Serving");
+        assert_eq!(
+            lab.held.0.lock().unwrap()[NAME]["spec"].get("compaction"),
+            sent.as_ref()
+        );
+    }
+}
+
+#[tokio::test]
+async fn refused_compaction_names_the_remedy() {
+    for (status, refusal, remedy) in [
+        (
+            422,
+            json!({ "code": "Invalid", "message": "spec: unknown field `compaction`" }),
+            "spec.compacted needs brokers of 0.4.0",
+        ),
+        (
+            409,
+            json!({ "code": "Immutable", "message": "delete the stream", "field": "spec.compaction" }),
+            "with compacted: false",
+        ),
+    ] {
+        let lab = lab_with(1, move |asked| {
+            let compaction = asked.body["spec"].get("compaction");
+            compaction.map(|_| (status, refusal.clone()))
+        })
+        .await;
+        write(&lab, false).await;
+        write(&lab, true).await;
+        assert_ne!(lab.ready(NAME), "Serving");
+        assert!(lab.message(NAME).contains(remedy), "{}", lab.message(NAME));
+    }
+}
