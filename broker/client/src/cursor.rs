@@ -1,6 +1,6 @@
 //! [`Cursor`]: the position of a subscription in one shard, and where it resumes after a reconnect. It is pure.
 
-use felix_wire::{Deliver, Gap, Incarnation, Offset, Start, Subscribed};
+use felix_wire::{Deliver, Gap, Incarnation, Offset, Snapshot, Start, Subscribed};
 
 use crate::position::ShardPosition;
 
@@ -23,6 +23,8 @@ pub(crate) struct Cursor {
     /// The shard's current incarnation, if it differs from `incarnation`. The cursor enters it after the gap that ends the former
     /// one.
     present: Option<Incarnation>,
+    /// What the broker has last said about the snapshots of a compacted shard in this incarnation.
+    snapshot: Snapshot,
 }
 
 impl Cursor {
@@ -32,6 +34,7 @@ impl Cursor {
             incarnation: None,
             next: None,
             present: None,
+            snapshot: Snapshot::default(),
         }
     }
 
@@ -42,6 +45,10 @@ impl Cursor {
             incarnation: Some(position.incarnation),
             next: Some(position.next),
             present: None,
+            snapshot: Snapshot {
+                horizon: Offset::ZERO,
+                first_horizon: position.first_horizon,
+            },
         }
     }
 
@@ -57,7 +64,32 @@ impl Cursor {
         let incarnation = self.incarnation?;
         // Between two incarnations, nothing of the new one has been seen, so the position is its beginning.
         let next = self.next.unwrap_or(Offset::ZERO);
-        Some(ShardPosition { incarnation, next })
+        Some(ShardPosition {
+            incarnation,
+            next,
+            first_horizon: self.first_horizon(),
+        })
+    }
+
+    /// See [`Subscribe::first_horizon`](felix_wire::Subscribe::first_horizon).
+    pub(crate) fn first_horizon(&self) -> Offset {
+        let Snapshot { first_horizon, .. } = self.snapshot;
+        if self.next.unwrap_or_default() < first_horizon {
+            first_horizon
+        } else {
+            Offset::ZERO
+        }
+    }
+
+    /// The highest horizon of the snapshots that the cursor has begun to read; 0 if it has read none.
+    pub(crate) const fn horizon(&self) -> Offset {
+        self.snapshot.horizon
+    }
+
+    /// Records that the next deliveries come from a snapshot.
+    pub(crate) fn enter(&mut self, snapshot: Snapshot) {
+        let horizon = self.horizon().max(snapshot.horizon);
+        self.snapshot = Snapshot { horizon, ..snapshot };
     }
 
     /// The incarnation that the cursor is in; `None` before the first response.
@@ -97,6 +129,9 @@ impl Cursor {
             Some(_) | None => {
                 self.incarnation = self.present.take().or(self.incarnation);
                 self.next = to;
+                if to.is_none() {
+                    self.snapshot = Snapshot::default();
+                }
                 Ok(())
             }
         }

@@ -15,6 +15,11 @@ use crate::record::{Delivery, Gap};
 pub(crate) enum Taken {
     /// Records or a gap; see [`Inbox::next_record`].
     Delivery,
+    /// The next deliveries come from a snapshot.
+    Snapshot {
+        /// The offset up to which it stands for the log.
+        horizon: Offset,
+    },
     /// The end of the subscription.
     Ended {
         /// The error code.
@@ -75,6 +80,12 @@ impl Inbox {
             Frame::Gap(gap) => {
                 cursor.skipped(&gap).map_err(SubscribeError::damaged)?;
                 self.gap = Some(Gap::new(self.shard, &gap));
+            }
+            Frame::Snapshot(snapshot) => {
+                cursor.enter(snapshot);
+                return Ok(Taken::Snapshot {
+                    horizon: snapshot.horizon,
+                });
             }
             Frame::Error(error) => {
                 return Ok(Taken::Ended {
@@ -249,10 +260,7 @@ mod tests {
     #[test]
     fn it_knows_where_the_rest_begins() {
         let incarnation = Incarnation(3);
-        let mut cursor = Cursor::at(ShardPosition {
-            incarnation,
-            next: Offset(101),
-        });
+        let mut cursor = Cursor::at(ShardPosition::new(incarnation, Offset(101)));
         let mut inbox = Inbox::new(ShardId(0));
         let deliver = Deliver {
             from: Offset(101),

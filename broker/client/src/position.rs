@@ -27,6 +27,18 @@ pub struct Position(Vec<ShardPosition>);
 pub(crate) struct ShardPosition {
     pub(crate) incarnation: Incarnation,
     pub(crate) next: Offset,
+    /// See [`Subscribe::first_horizon`](felix_wire::Subscribe::first_horizon). It is 0 once `next` has reached it.
+    pub(crate) first_horizon: Offset,
+}
+
+impl ShardPosition {
+    pub(crate) const fn new(incarnation: Incarnation, next: Offset) -> Self {
+        Self {
+            incarnation,
+            next,
+            first_horizon: Offset::ZERO,
+        }
+    }
 }
 
 /// The error for a text that is not a [`Position`].
@@ -57,13 +69,13 @@ impl Position {
 
     /// Offset 0 in the incarnation of the first shard.
     pub(crate) fn beginning(&self) -> Option<ShardPosition> {
-        let next = Offset::ZERO;
-        self.of(0).map(|first| ShardPosition { next, ..first })
+        self.of(0)
+            .map(|first| ShardPosition::new(first.incarnation, Offset::ZERO))
     }
 }
 
 /// The format is `INCARNATION:OFFSET,OFFSET,...` with the offsets of the shards. `/INCARNATION:` replaces the comma where the
-/// next shard has another incarnation.
+/// next shard has another incarnation. `~HORIZON` follows the offset of a late joiner that is still in its first snapshot.
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut incarnation = None;
@@ -72,6 +84,9 @@ impl fmt::Display for Position {
                 Some(before) if before == position.incarnation => write!(f, ",{}", position.next)?,
                 Some(_) => write!(f, "/{}:{}", position.incarnation, position.next)?,
                 None => write!(f, "{}:{}", position.incarnation, position.next)?,
+            }
+            if position.first_horizon > position.next {
+                write!(f, "~{}", position.first_horizon)?;
             }
         }
         Ok(())
@@ -106,9 +121,11 @@ fn positions(text: &str) -> impl Iterator<Item = Option<ShardPosition>> {
                 .ok()
                 .filter(|incarnation| *incarnation != Incarnation::default());
             offsets.split(',').map(move |offset| {
+                let (offset, first_horizon) = offset.split_once('~').unwrap_or((offset, "0"));
                 Some(ShardPosition {
                     incarnation: incarnation?,
                     next: Offset(offset.parse().ok()?),
+                    first_horizon: Offset(first_horizon.parse().ok()?),
                 })
             })
         })
@@ -119,10 +136,11 @@ mod tests {
     use super::*;
 
     fn position(positions: &[(u128, u64)]) -> Position {
-        Position::new(positions.iter().map(|&(incarnation, next)| ShardPosition {
-            incarnation: Incarnation(incarnation),
-            next: Offset(next),
-        }))
+        Position::new(
+            positions
+                .iter()
+                .map(|&(incarnation, next)| ShardPosition::new(Incarnation(incarnation), Offset(next))),
+        )
     }
 
     #[test]
@@ -131,7 +149,9 @@ mod tests {
         assert_eq!(one.to_string(), "000000000000000000000000000000ab:17");
         let three = position(&[(1, 0), (1, 5), (2, u64::MAX)]);
         let full = position(&vec![(u128::MAX, u64::MAX); MAX_SHARDS as usize]);
-        for position in [one, three, full] {
+        let in_snapshot = format!("{one}~40,3").parse::<Position>().unwrap();
+        assert_eq!(in_snapshot.of(0).unwrap().first_horizon, Offset(40));
+        for position in [one, three, full, in_snapshot] {
             let text = position.to_string();
             assert!(text.len() < 64 << 10, "{}", text.len());
             assert_eq!(format!("{text}\n").parse(), Ok(position));
@@ -152,6 +172,7 @@ mod tests {
             &format!("{incarnation}:1,"),
             &format!("{incarnation}:1,x"),
             &format!("{incarnation}:-1"),
+            &format!("{incarnation}:1~"),
             &format!("{incarnation}:1/"),
             &format!("{incarnation}: 1"),
             &format!("{}:1", Incarnation(0)),

@@ -133,7 +133,8 @@ impl SubscribeBuilder {
     }
 
     /// Ends the subscription once it [is caught up](Subscription::is_caught_up). It yields no record that is stored after the
-    /// opening, and its [`position`](Subscription::position) and [`commit`](Subscription::commit) cover none.
+    /// opening, and its [`position`](Subscription::position) and [`commit`](Subscription::commit) cover none. In a compacted stream it
+    /// may read further, to get the records that have replaced older ones meanwhile.
     #[must_use]
     pub fn until_end(mut self) -> Self {
         self.until_end = true;
@@ -362,6 +363,13 @@ impl Subscription {
             };
             position.unwrap_or_else(|| self.params.beginning())
         }))
+    }
+
+    /// The highest horizon of the snapshots that it has begun to read in a shard; 0 if it has read none. Backups need it.
+    #[doc(hidden)]
+    pub fn horizon(&self, shard: u32) -> u64 {
+        let reader = self.shards.iter().find(|reader| reader.shard.0 == shard);
+        reader.map_or(0, |reader| reader.horizon().0)
     }
 
     /// Commits the offsets of everything that was yielded, so that the next subscription of this [name](SubscribeBuilder::name)

@@ -12,6 +12,7 @@ use alloc::vec::Vec;
 
 use felix_wire::{Batch, IncomingBatch, Nanos, Offset};
 
+use crate::compaction::{PART_KEY, Snapshots};
 use crate::groups::Groups;
 use crate::named_subscriptions::NamedSubscriptions;
 use crate::summary::{CONTROL_SIZES, write_section};
@@ -62,35 +63,41 @@ pub(crate) struct ControlStates {
     pub(crate) named_subscriptions: NamedSubscriptions,
     pub(crate) groups: Groups,
     pub(crate) table: Table,
+    pub(crate) snapshots: Snapshots,
     pub(crate) sizes: ControlSizes,
 }
 
 impl ControlStates {
-    fn all(&self) -> [&dyn ControlState; 3] {
+    fn all(&self) -> [&dyn ControlState; 4] {
         let Self {
             named_subscriptions,
             groups,
             table,
+            snapshots,
             sizes: _,
         } = self;
-        [named_subscriptions, groups, table]
+        [named_subscriptions, groups, table, snapshots]
     }
 
-    fn all_mut(&mut self) -> [&mut dyn ControlState; 3] {
+    fn all_mut(&mut self) -> [&mut dyn ControlState; 4] {
         let Self {
             named_subscriptions,
             groups,
             table,
+            snapshots,
             sizes: _,
         } = self;
-        [named_subscriptions, groups, table]
+        [named_subscriptions, groups, table, snapshots]
     }
 
     pub(crate) fn apply(&mut self, batch: &Batch, tail: Offset) {
         for state in self.all_mut() {
             state.apply(batch, tail);
         }
-        self.sizes.add(batch.next_offset(), batch.len());
+        // The parts of a snapshot hold records, and must not use up the allowance of the groups.
+        if batch.control_key() != Some(PART_KEY) {
+            self.sizes.add(batch.next_offset(), batch.len());
+        }
     }
 
     /// See [`Shard::bytes_beside_records`](crate::Shard::bytes_beside_records).
@@ -158,9 +165,10 @@ impl ControlStates {
             named_subscriptions,
             groups,
             table,
+            snapshots,
             sizes: _,
         } = self;
-        named_subscriptions.bytes() + groups.bytes() + table.bytes()
+        named_subscriptions.bytes() + groups.bytes() + table.bytes() + snapshots.bytes()
     }
 
     pub(crate) fn written_to(&self) -> Offset {

@@ -25,9 +25,9 @@ pub enum Delivery {
     Batch {
         /// The first offset to deliver.
         from: Offset,
-        /// The offset after the batch.
+        /// The offset after the delivery.
         to: Offset,
-        /// The whole batch, as it is stored.
+        /// The whole batch, as it is stored. A control batch stands for offsets without a record, whatever its own offsets are.
         batch: Batch,
     },
     /// Records that the subscriber will not get.

@@ -50,6 +50,7 @@ extern crate alloc;
 
 mod acks;
 mod attach;
+mod compaction;
 mod control;
 mod cursor;
 mod cursors;
@@ -70,6 +71,10 @@ mod summary;
 mod table;
 
 pub use attach::{Attach, AttachError};
+pub use compaction::{
+    Backlog, PART_KEY, PART_OVERHEAD_BYTES, Plan, Round, RoundSettings, ShardTooLarge, Snapshot,
+    SnapshotCursor, split_into_runs,
+};
 pub use cursor::{CursorId, Delivery};
 pub use cursors::Dropped;
 pub use effect::{Answer, Effect, PublisherId, sync_at_once};

@@ -1,6 +1,7 @@
 //! The tests of a shard through its public interface.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+mod a_compacted_shard_agrees_with_its_model;
 mod a_filter_agrees_with_its_model;
 mod a_producer_stores_each_record_once;
 mod a_shard_agrees_with_its_model;

@@ -51,3 +51,12 @@ pub fn reserve_and_publish<R>(
         }
     }
 }
+
+/// How much of a volume's margin a batch with this [control key](felix_wire::Batch::control_key) may use. The parts of a snapshot
+/// would leave nothing for the batches that let retention go on.
+pub fn batch_kind(control_key: Option<&[u8]>) -> felix_log::BatchKind {
+    match control_key {
+        None | Some(felix_core::PART_KEY) => felix_log::BatchKind::Records,
+        Some(_) => felix_log::BatchKind::Control,
+    }
+}

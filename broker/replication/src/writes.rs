@@ -145,12 +145,10 @@ impl Writes {
         {
             match write {
                 Write::Append(batch) => {
-                    let kind = if batch.is_control() {
-                        BatchKind::Control
-                    } else {
-                        BatchKind::Records
-                    };
-                    let reserved = match self.log.reserve_for(batch, kind) {
+                    let reserved = match self
+                        .log
+                        .reserve_for(batch, crate::batch_kind(batch.control_key()))
+                    {
                         // The batch can no longer be refused, and all later acks wait for it.
                         Err(ReserveError::Full) => self.log.reserve_for(batch, BatchKind::Replicated),
                         reserved => reserved,

@@ -9,6 +9,7 @@ mod auth;
 mod base;
 mod clients;
 mod cluster;
+mod compaction;
 mod kafka;
 mod net;
 mod peers;

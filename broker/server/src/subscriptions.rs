@@ -7,6 +7,6 @@ pub(crate) mod cursor;
 pub(crate) mod filter;
 pub(crate) mod group_admin;
 pub(crate) mod groups;
-mod log_cursor;
+pub(crate) mod log_cursor;
 pub(crate) mod name_recovery;
 pub(crate) mod named;

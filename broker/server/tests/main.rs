@@ -11,6 +11,7 @@ mod budgets_hold;
 mod catching_up;
 mod certificates_and_tokens_are_reloaded;
 mod clients_connect_over_tcp;
+mod compacted_streams;
 mod compaction_settings;
 mod connections_are_shared_evenly;
 mod connections_stay_on_their_lane;

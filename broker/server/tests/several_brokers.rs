@@ -6,6 +6,7 @@ mod balancers;
 mod catching_up;
 mod checked_load;
 mod client_failover;
+mod compaction;
 mod direct_routes;
 mod direct_segments;
 #[cfg(target_os = "linux")]
@@ -30,7 +31,7 @@ mod peer_transports;
 mod proxied;
 mod quotas;
 mod records;
-mod released_volumes;
+pub(crate) mod released_volumes;
 mod repairs;
 mod replacement;
 mod replicas;

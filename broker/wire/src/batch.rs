@@ -15,7 +15,7 @@ use crate::limits::MAX_BATCH_BYTES;
 use crate::record::{RecordCursor, RecordError, Records, record_fits};
 
 /// A batch from a producer: checked, not yet stamped.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct IncomingBatch {
     bytes: BytesMut,
     header: BatchHeader,
@@ -113,6 +113,11 @@ impl IncomingBatch {
     fn keys(&self) -> impl Iterator<Item = Option<&[u8]>> {
         let mut cursor = RecordCursor::new(&self.header);
         core::iter::from_fn(move || cursor.read(&self.bytes[HEADER_LEN..])?.ok()).map(|record| record.key)
+    }
+
+    /// The key of the first record, if it is a control batch.
+    pub fn control_key(&self) -> Option<&[u8]> {
+        control_key(&self.bytes)
     }
 
     /// Writes the leader's part of the header, with the batch's offset. The producer's part and the records do not change.
@@ -213,6 +218,11 @@ impl Batch {
         self.is_control() && !self.header().dense
     }
 
+    /// The key of the first record, if it is a control batch.
+    pub fn control_key(&self) -> Option<&[u8]> {
+        control_key(&self.bytes)
+    }
+
     /// The records, borrowed from the batch. Nothing is allocated.
     pub fn records(&self) -> Records<'_> {
         Records::new(self)
@@ -222,6 +232,11 @@ impl Batch {
     pub(crate) fn payload(&self) -> &[u8] {
         &self.bytes[HEADER_LEN..]
     }
+}
+
+fn control_key(bytes: &[u8]) -> Option<&[u8]> {
+    let header = is_control(bytes).then(|| decode_header(bytes))?;
+    RecordCursor::new(&header).read(&bytes[HEADER_LEN..])?.ok()?.key
 }
 
 fn check_records(bytes: &[u8], header: &BatchHeader, max_record_bytes: usize) -> Result<(), BatchError> {

@@ -15,6 +15,7 @@ use crate::publish::{Acks, OpenPublish, PublishOpened, Throttled};
 use crate::request::{OpenRequest, Reply, Shed};
 use crate::route::{Brokers, Leaders, Routes};
 use crate::session::{ErrorFrame, GoAway, Hello, Metadata, MetadataRequest, Welcome};
+use crate::snapshot::Snapshot;
 use crate::subscribe::{Credit, Deliver, Gap, Subscribe, Subscribed};
 use crate::token::RenewToken;
 
@@ -141,6 +142,8 @@ frame_kinds! {
     Shed = 0x8049,
     /// [`Throttled`], broker to client. Older clients skip it.
     Throttled = 0x8016,
+    /// [`Snapshot`], broker to subscriber. Older clients skip it.
+    Snapshot = 0x8029,
 }
 
 /// The head of a frame, which precedes its body.
@@ -237,6 +240,8 @@ pub enum Frame {
     Subscribe(Subscribe),
     /// The subscription is open.
     Subscribed(Subscribed),
+    /// The next deliveries come from the snapshot of a compacted shard.
+    Snapshot(Snapshot),
     /// Records.
     Deliver(Deliver),
     /// Records that the subscription will not get.
@@ -312,6 +317,7 @@ impl Frame {
             FrameKind::Acks => Self::Acks(Acks::decode(body)?),
             FrameKind::OpenRequest => Self::OpenRequest(OpenRequest::decode(body)?),
             FrameKind::Reply => Self::Reply(Reply::decode(body)?),
+            FrameKind::Snapshot => Self::Snapshot(Snapshot::decode(body)?),
             FrameKind::Shed => Self::Shed(Shed::decode(body)?),
             FrameKind::Subscribe => Self::Subscribe(Subscribe::decode(body)?),
             FrameKind::Subscribed => Self::Subscribed(Subscribed::decode(body)?),
@@ -361,6 +367,7 @@ impl Frame {
             Self::Acks(_) => FrameKind::Acks,
             Self::OpenRequest(_) => FrameKind::OpenRequest,
             Self::Reply(_) => FrameKind::Reply,
+            Self::Snapshot(_) => FrameKind::Snapshot,
             Self::Shed(_) => FrameKind::Shed,
             Self::Subscribe(_) => FrameKind::Subscribe,
             Self::Subscribed(_) => FrameKind::Subscribed,
@@ -410,6 +417,7 @@ impl Frame {
             Self::Acks(frame) => frame.encode(out),
             Self::OpenRequest(frame) => frame.encode(out),
             Self::Reply(frame) => frame.encode(out),
+            Self::Snapshot(frame) => frame.encode(out),
             Self::Shed(frame) => frame.encode(out),
             Self::Subscribe(frame) => frame.encode(out),
             Self::Subscribed(frame) => frame.encode(out),

@@ -54,6 +54,8 @@ mod request;
 mod route;
 mod session;
 mod shard_set;
+mod snapshot;
+mod sparse;
 mod subscribe;
 mod token;
 
@@ -89,6 +91,8 @@ pub use session::{
     ALPN, AuthMethod, ErrorFrame, GoAway, Hello, Metadata, MetadataRequest, StreamClass, VERSION, Welcome,
 };
 pub use shard_set::ShardSet;
+pub use snapshot::Snapshot;
+pub use sparse::SparseBuilder;
 pub use subscribe::{
     Credit, Deliver, Gap, GapReason, Lost, Selection, SlowPolicy, Start, Subscribe, Subscribed,
 };

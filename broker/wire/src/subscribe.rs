@@ -83,6 +83,8 @@ pub struct Subscribe {
     pub credit: u64,
     /// The keys whose records are delivered; `None` for all records. It needs [`FEATURE_FILTERS`](crate::FEATURE_FILTERS).
     pub filter: Option<KeyFilter>,
+    /// What the last [`Snapshot`](crate::Snapshot) frame of this incarnation has said, if the subscription resumes; otherwise 0.
+    pub first_horizon: Offset,
 }
 
 impl Subscribe {
@@ -115,6 +117,11 @@ impl Subscribe {
             window,
             credit,
             filter: KeyFilter::decode_optional(&mut fields)?,
+            first_horizon: if fields.is_at_end() {
+                Offset::ZERO
+            } else {
+                Offset(fields.u64("first horizon")?)
+            },
         })
     }
 
@@ -142,8 +149,14 @@ impl Subscribe {
         out.put_u8(self.policy.map_or(0, SlowPolicy::to_wire));
         out.put_u64_le(self.window);
         out.put_u64_le(self.credit);
-        if let Some(filter) = &self.filter {
-            filter.encode(out);
+        let has_horizon = self.first_horizon > Offset::ZERO;
+        match &self.filter {
+            Some(filter) => filter.encode(out),
+            None if has_horizon => out.put_u8(0),
+            None => {}
+        }
+        if has_horizon {
+            out.put_u64_le(self.first_horizon.0);
         }
     }
 }

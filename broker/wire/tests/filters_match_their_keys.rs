@@ -61,6 +61,7 @@ pub(crate) fn subscribe(filter: Option<KeyFilter>) -> Subscribe {
         window: 0,
         credit: 0,
         filter,
+        first_horizon: felix_wire::Offset::ZERO,
     }
 }
 
@@ -100,7 +101,7 @@ fn the_decoder_checks_a_filter_too() {
         decode(&[1, 2, 0, 0]),
         Err(DecodeError::Value { field: "filter kind" })
     );
-    assert_eq!(decode(b"\0a later field"), Ok(plain.clone()));
+    assert_eq!(decode(b"\0\0\0\0\0\0\0\0\0a later field"), Ok(plain.clone()));
 }
 
 #[test]

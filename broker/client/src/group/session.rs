@@ -303,6 +303,7 @@ impl Session {
                 window: params.window,
                 credit: 0,
                 filter: None,
+                first_horizon: felix_wire::Offset::ZERO,
             },
         })
     }

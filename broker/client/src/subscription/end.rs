@@ -19,13 +19,20 @@ impl End {
     /// Records that the broker has opened the shard. The first end stays, or a reader that often reconnects would never reach it.
     pub(super) fn subscribed(&mut self, subscribed: &Subscribed) {
         let incarnation = subscribed.incarnation;
-        let at = |next| Self::At(ShardPosition { incarnation, next });
+        let at = |next| Self::At(ShardPosition::new(incarnation, next));
         *self = match *self {
             Self::At(end) if end.incarnation == incarnation => return,
             // What was stored at the opening is gone. Only the gap that says so is left to deliver.
             Self::At(_) => at(Offset::ZERO),
             Self::NotOpened | Self::NotTold => subscribed.end.map_or(Self::NotTold, at),
         };
+    }
+
+    /// A reader that has got records of a snapshot lacks those that replaced the others, until it is at the snapshot's horizon.
+    pub(super) fn raise(&mut self, horizon: Offset) {
+        if let Self::At(end) = self {
+            end.next = end.next.max(horizon);
+        }
     }
 
     /// The end's offset, if a reader at `position` is in its incarnation.
@@ -68,7 +75,7 @@ mod tests {
 
     fn is_reached(end: End, incarnation: u128, next: u64) -> Option<bool> {
         let (incarnation, next) = (Incarnation(incarnation), Offset(next));
-        end.is_reached(Some(ShardPosition { incarnation, next })).ok()
+        end.is_reached(Some(ShardPosition::new(incarnation, next))).ok()
     }
 
     #[test]

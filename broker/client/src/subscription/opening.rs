@@ -42,10 +42,7 @@ pub(super) struct SubscribeParams {
 impl SubscribeParams {
     /// The position in a shard of which nothing was read.
     pub(super) fn beginning(&self) -> ShardPosition {
-        ShardPosition {
-            incarnation: self.incarnation,
-            next: Offset::ZERO,
-        }
+        ShardPosition::new(self.incarnation, Offset::ZERO)
     }
 
     pub(super) fn route(&self, shard: ShardId) -> &Route {
@@ -73,6 +70,7 @@ impl SubscribeParams {
             window: self.window,
             credit,
             filter: self.filter.clone(),
+            first_horizon: cursor.first_horizon(),
         };
         let Some(named) = &self.named else {
             return Ok(Frame::Subscribe(subscribe));
@@ -241,6 +239,7 @@ async fn find_end(
         // 0 would mean no limit.
         credit: 1,
         filter: None,
+        first_horizon: Offset::ZERO,
     });
     let (_send, recv) = link.open(&subscribe).await?;
     let latest = read_response(&mut FrameReader::new(recv, MAX_FRAME_BYTES), params, shard, None).await?;

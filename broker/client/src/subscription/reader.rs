@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use felix_wire::{ErrorCode, ErrorKind, FrameKind, ShardId, Subscribed};
+use felix_wire::{ErrorCode, ErrorKind, FrameKind, Offset, ShardId, Subscribed};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 
@@ -112,6 +112,11 @@ impl ShardReader {
         self.end.is_reached(self.position())
     }
 
+    /// See [`Cursor::horizon`].
+    pub(super) const fn horizon(&self) -> Offset {
+        self.cursor.horizon()
+    }
+
     pub(super) fn is_finished(&self) -> bool {
         matches!(self.state, State::Finished)
     }
@@ -205,6 +210,10 @@ impl ShardReader {
         let end = self.successor_start().into_iter().chain(stop.flatten()).min();
         match self.inbox.take(kind, body, &mut self.cursor, end)? {
             Taken::Delivery => Ok(()),
+            Taken::Snapshot { horizon } => {
+                self.end.raise(horizon);
+                Ok(())
+            }
             Taken::Ended { code, message } => self.refused(code, message),
         }
     }

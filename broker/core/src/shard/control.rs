@@ -1,8 +1,11 @@
 //! The shard's methods for control state (see [`crate::control`]): offset commits, control batches, and retention.
 
+use alloc::sync::Arc;
+
 use felix_wire::{Batch, Generation, IncomingBatch, Nanos, Offset, SubscriptionName};
 
 use super::Shard;
+use crate::compaction::Snapshot;
 use crate::named_subscriptions::{NameRefusal, NamedSubscriptions};
 use crate::table::Table;
 
@@ -15,6 +18,11 @@ impl Shard {
     /// The shard's table of keys and values.
     pub const fn table(&self) -> &Table {
         &self.control.table
+    }
+
+    /// The last snapshot that is synced, if the shard is compacted and has had a round.
+    pub fn snapshot(&self) -> Option<&Arc<Snapshot>> {
+        self.control.snapshots.at(self.tail())
     }
 
     /// Records that the holder of a name has processed everything below `offset`. The next control batch stores that.

@@ -115,6 +115,12 @@ impl ReplicatedState {
         self.control.bytes_beside_records(from, allowance)
     }
 
+    /// The horizon of the last snapshot that lies below `synced`; 0 if there is none.
+    pub fn horizon(&self, synced: Offset) -> Offset {
+        let snapshot = self.control.snapshots.at(synced);
+        snapshot.map_or(Offset::ZERO, |snapshot| snapshot.horizon())
+    }
+
     /// The shard of a new leader. Its log ends at `end`, with a batch of its own term and this time, and all of it has been
     /// applied.
     pub fn leader_shard(&self, config: ShardConfig, end: Offset, time: Nanos) -> Shard {

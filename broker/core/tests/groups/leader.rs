@@ -43,6 +43,7 @@ pub(super) fn join_frame(member: u128, kind: GroupKind) -> JoinGroup {
             window: 0,
             credit: 0,
             filter: None,
+            first_horizon: Offset::ZERO,
         },
     }
 }

@@ -22,6 +22,10 @@ pub trait LogListener: Send + Sync {
     /// Whether retention may remove the batches below `offset` now. If not, the log asks again at the next tick. If the disk is
     /// too full even for a control batch, the log removes them regardless.
     fn may_remove_below(&self, offset: Offset) -> bool;
+    /// Retention removes nothing from this offset on, even if the disk is full.
+    fn removal_limit(&self) -> Offset {
+        Offset(u64::MAX)
+    }
     /// How many bytes of the log from `from` on are no records, and do not count for [`Retention::bytes`].
     fn bytes_beside_records(&self, _from: Offset, _retention: Retention) -> u64 {
         0

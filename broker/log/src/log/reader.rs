@@ -1,4 +1,4 @@
-//! Reads the synced batches of a log, by offset, log index or time. Every function here blocks.
+//! Reads the synced batches of a log, by offset, log index or time. Every function here blocks, unless it says otherwise.
 
 mod by_index;
 
@@ -155,6 +155,20 @@ impl Reader {
             Err(span.end_offset)
         } else {
             Ok(batches)
+        })
+    }
+
+    /// The bytes of the log after the last read by offset, or all of them if that has found nothing. This does not block.
+    pub fn remaining_bytes(&self) -> u64 {
+        let at = self
+            .known
+            .map_or_else(Location::default, |(_, location)| location);
+        let read = |segment: Offset| if segment == at.segment { at.position } else { 0 };
+        self.log.segments(|segments| {
+            let later = segments.starting_at(at.segment);
+            later
+                .map(|segment| segment.bytes.saturating_sub(read(segment.base)))
+                .sum()
         })
     }
 

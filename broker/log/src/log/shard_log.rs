@@ -303,6 +303,16 @@ impl ShardLog {
         if is_full { ShardState::Full } else { shared.state }
     }
 
+    /// The first offset that retention has not removed.
+    pub fn first_offset(&self) -> Offset {
+        self.segments(Segments::first_offset)
+    }
+
+    /// Whether the volume has space for this many bytes of records. Blocks.
+    pub fn has_space_for(&self, bytes: u64) -> io::Result<bool> {
+        self.disk.has_space_for(bytes)
+    }
+
     /// The current status of the log.
     pub fn status(&self) -> Status {
         let state = self.state();

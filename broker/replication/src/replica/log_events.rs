@@ -115,6 +115,11 @@ impl Replica {
         self.log_state().state.bytes_beside_records(from, allowance)
     }
 
+    /// The horizon of the last snapshot that is committed and that this replica has synced.
+    pub fn horizon(&self) -> Offset {
+        self.log_state().state.horizon(self.local.writes.synced)
+    }
+
     /// Whether retention may remove the batches below `offset`. The log itself waits until its state file has the named subscriptions
     /// and the members.
     pub(crate) fn may_remove_below(&mut self, offset: Offset) -> bool {

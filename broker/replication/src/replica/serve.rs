@@ -5,7 +5,7 @@ use felix_log::{BatchKind, ReserveError};
 use felix_wire::{Batch, IncomingBatch, Nanos, Term};
 
 use super::{Replica, Stage};
-use crate::{Event, IncomingPublish, Output, ReplicaId, group::Group, reserve_and_publish};
+use crate::{Event, IncomingPublish, Output, ReplicaId, batch_kind, group::Group, reserve_and_publish};
 
 impl Replica {
     /// The term in which it takes clients, if it does.
@@ -55,7 +55,7 @@ impl Replica {
         now: Nanos,
         out: &mut Output,
     ) -> Result<(), ReserveError> {
-        self.check_capacity(batch.len(), BatchKind::Control)?;
+        self.check_capacity(batch.len(), batch_kind(batch.control_key()))?;
         if !self.core.can_append_control() {
             return Err(ReserveError::Pending);
         }

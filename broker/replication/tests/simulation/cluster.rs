@@ -10,6 +10,7 @@ use felix_wire::Offset;
 use crate::{
     broker::{Folders, Process},
     clients,
+    compaction::Compaction,
     dice::Dice,
     file_system::Loss,
     groups::Group,
@@ -57,6 +58,8 @@ pub(crate) struct Cluster {
     pub(crate) shards: Vec<Shard>,
     /// The consumer group of each shard, or none at all.
     pub(crate) groups: Vec<Group>,
+    /// Only shard 0 may be compacted.
+    pub(crate) compaction: Option<Compaction>,
     pub(crate) network: Network,
     pub(crate) dice: Dice,
     pub(crate) now: u64,
@@ -85,6 +88,7 @@ impl Cluster {
             brokers: (0..brokers).map(broker).collect(),
             shards: (0..shards).map(|number| Shard::new(number, brokers)).collect(),
             groups: Vec::new(),
+            compaction: None,
             network: Network::default(),
             now: 0,
             counts: Counts::default(),
@@ -275,6 +279,9 @@ impl Cluster {
         clients::subscribe(replica.state().replica(), term, shard);
         if let Some(group) = group {
             group.contact_leader(replica, term, self.now, shard);
+        }
+        if let Some(compaction) = self.compaction.as_mut().filter(|_| shard.is_compacted) {
+            compaction.contact_leader((replica, term), self.now, shard, &mut self.counts);
         }
     }
 

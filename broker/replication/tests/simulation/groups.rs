@@ -376,6 +376,7 @@ impl Member {
                 window: 0,
                 credit: 0,
                 filter: None,
+                first_horizon: Offset::ZERO,
             },
         };
         let consumer = leader.groups(|groups| {

@@ -19,6 +19,7 @@ mod client {
 }
 mod clients;
 mod cluster;
+mod compaction;
 #[path = "../../../log/tests/fake_disk/corruption.rs"]
 mod corruption;
 #[path = "../../../log/tests/fake_disk/dice.rs"]

@@ -32,6 +32,9 @@ pub(crate) struct Counts {
     pub(crate) second_commits: usize,
     pub(crate) direct_writes: usize,
     pub(crate) recycled_files: usize,
+    pub(crate) rounds: usize,
+    pub(crate) checked_tables: usize,
+    pub(crate) expiry_gaps: usize,
 }
 
 pub(crate) struct Shard {
@@ -39,6 +42,7 @@ pub(crate) struct Shard {
     pub(crate) retention: Retention,
     pub(crate) may_have_gaps: bool,
     pub(crate) may_diverge: bool,
+    pub(crate) is_compacted: bool,
     pub(crate) wanted: BTreeSet<ReplicaId>,
     /// The brokers of the wanted replicas, and of those that are leaving.
     pub(crate) placed: BTreeMap<ReplicaId, usize>,
@@ -78,6 +82,7 @@ impl Shard {
             },
             may_have_gaps: false,
             may_diverge: false,
+            is_compacted: false,
             wanted: placed.keys().copied().collect(),
             placed,
             preferred_is_draining: false,

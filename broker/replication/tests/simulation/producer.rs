@@ -66,6 +66,8 @@ pub(crate) struct Producer {
     /// Brokers refuse one batch in this number for lack of memory.
     pub(crate) overload: Option<u64>,
     pub(crate) refusals: usize,
+    /// Whether its records have keys, and some are deletions.
+    pub(crate) has_keys: bool,
 }
 
 fn time(step: u64) -> Instant {
@@ -94,6 +96,7 @@ impl Producer {
             timeout: Duration::from_secs(86_400),
             overload: None,
             refusals: 0,
+            has_keys: false,
         }
     }
 
@@ -106,10 +109,17 @@ impl Producer {
             return;
         }
         let (mut builder, records) = (self.outbox.builder(), dice.pick(&[1, 1, 3]));
-        for _ in 0..records {
+        for index in 0..records {
             let mut value = self.batches.to_le_bytes().to_vec();
             value.put_bytes(dice.any() as u8, dice.pick(&[0, 0, 0, 292]));
-            builder.push(Nanos(1), None, [].into_iter(), &value).unwrap();
+            let key = self.has_keys.then(|| [dice.pick(&[4, 40]), dice.any() as u8]);
+            let key = key.map(|[keys, any]| [any % keys]);
+            // The first record has the label.
+            match key.as_ref().filter(|_| index > 0 && dice.one_in(2)) {
+                Some(key) => builder.push_deletion(Nanos(1), key, [].into_iter()),
+                None => builder.push(Nanos(1), key.as_ref().map(|key| &key[..]), [].into_iter(), &value),
+            }
+            .unwrap();
         }
         if let Ok(ack) = self.outbox.push_batch(&mut Some(builder), time(now)) {
             self.open.push_back(((self.id, self.batches), records, ack));

@@ -12,6 +12,7 @@ use crate::model::Shard;
 
 pub(crate) struct SimReplica {
     pub(crate) log: Arc<ShardLog>,
+    is_compacted: bool,
     state: Mutex<State>,
 }
 
@@ -90,6 +91,7 @@ impl SimReplica {
             };
             Self {
                 log,
+                is_compacted: shard.is_compacted,
                 state: Mutex::new(state),
             }
         })
@@ -182,6 +184,14 @@ impl LogListener for SimReplica {
 
     fn may_remove_below(&self, offset: Offset) -> bool {
         self.state().driver.may_remove_below(offset)
+    }
+
+    fn removal_limit(&self) -> Offset {
+        if self.is_compacted {
+            self.state().replica().horizon()
+        } else {
+            Offset(u64::MAX)
+        }
     }
 
     fn removed_below(&self, offset: Offset) {

@@ -28,18 +28,40 @@ const STEPS: usize = 1000;
 
 #[test]
 fn replicas_and_logs_agree_with_the_model() {
+    if let Some(counts) = run_seeds(DEFAULT_SEEDS, false) {
+        let cases = [counts.second_commits, counts.direct_writes, counts.recycled_files];
+        assert!(!cases.contains(&0), "the seeds miss a case: {counts:?}");
+    }
+}
+
+#[test]
+fn readers_of_compacted_shards_get_the_table_of_the_full_history() {
+    if let Some(counts) = run_seeds(DEFAULT_SEEDS / 2, true) {
+        let cases = [
+            counts.rounds,
+            counts.checked_tables,
+            counts.expiry_gaps,
+            counts.snapshots,
+            counts.moves,
+        ];
+        assert!(!cases.contains(&0), "the seeds miss a case: {counts:?}");
+    }
+}
+
+/// Returns the counts if at least the default number of seeds has run.
+fn run_seeds(default_seeds: u64, compacts: bool) -> Option<Counts> {
     let number = |text: &str| -> u64 {
         text.parse()
             .expect("FELIX_SEEDS is a seed such as 7 or a range such as 0..20000")
     };
-    let seeds = env::var("FELIX_SEEDS").map_or(0..DEFAULT_SEEDS, |text| match text.split_once("..") {
+    let seeds = env::var("FELIX_SEEDS").map_or(0..default_seeds, |text| match text.split_once("..") {
         Some((from, to)) => number(from)..number(to),
         None => number(&text)..number(&text) + 1,
     });
     let (began, runs, mut counts) = (Instant::now(), seeds.end - seeds.start, Counts::default());
     let fails = |seed: &u64| {
         let before = counts;
-        panic::catch_unwind(|| run(*seed, runs == 1, before))
+        panic::catch_unwind(|| run(*seed, runs == 1, compacts, before))
             .map(|after| counts = after)
             .is_err()
     };
@@ -50,18 +72,15 @@ fn replicas_and_logs_agree_with_the_model() {
         failed[0]
     );
     println!("{runs} seeds in {:.1?}: {counts:?}", began.elapsed());
-    if runs >= DEFAULT_SEEDS {
-        let cases = [counts.second_commits, counts.direct_writes, counts.recycled_files];
-        assert!(!cases.contains(&0), "the seeds miss a case: {counts:?}");
-    }
+    (runs >= default_seeds).then_some(counts)
 }
 
 #[test]
 fn a_seed_can_be_repeated() {
     for seed in 0..2 {
         assert_eq!(
-            run(seed, false, Counts::default()),
-            run(seed, false, Counts::default())
+            run(seed, false, seed == 0, Counts::default()),
+            run(seed, false, seed == 0, Counts::default())
         );
     }
 }
@@ -69,7 +88,7 @@ fn a_seed_can_be_repeated() {
 /// Something that happens to a broker, or to its replica of a shard.
 type Failure = fn(&mut Cluster, usize, usize);
 
-fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
+fn run(seed: u64, traces: bool, compacts: bool, counts: Counts) -> Counts {
     let mut dice = Dice::new(seed);
     let (brokers, shards) = (dice.pick(&[3, 5]), 1 + dice.index(3));
     let all: [Failure; 20] = [
@@ -113,7 +132,7 @@ fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
         producer.timeout = Duration::from_secs(cluster.dice.pick(&[2, 10, 60]));
         producer.overload = cluster.dice.pick(&[None, None, Some(40)]);
     }
-    add_groups(&mut cluster, seed);
+    add_consumers(&mut cluster, seed, compacts);
     cluster.splits_commits = true;
     if cluster.dice.one_in(2) {
         (cluster.allows_direct_segments, cluster.sizes.largest_segment) = (true, 30_000);
@@ -142,8 +161,10 @@ fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
 }
 
 /// Groups write control batches all the time. So most runs have none, and their shards can become idle.
-fn add_groups(cluster: &mut Cluster, seed: u64) {
-    if seed % 4 == 1 {
+fn add_consumers(cluster: &mut Cluster, seed: u64, compacts: bool) {
+    if compacts {
+        cluster.compact_first_shard();
+    } else if seed % 4 == 1 {
         let mut dice = Dice::new(!seed);
         let groups = cluster.shards.iter().map(|_| Group::new(Dice::new(dice.any())));
         cluster.groups = groups.collect();
@@ -189,6 +210,7 @@ fn finish(mut cluster: Cluster) -> Counts {
     }
     cluster.brokers[away].sleeps_until = 0;
     cluster.check_history();
+    cluster.check_tables();
     for broker in &cluster.brokers {
         let state = broker.machine.state();
         cluster.counts.direct_writes += state.direct_writes;

@@ -22,6 +22,7 @@ use crate::{
         shutdown::Phase, tls::RELOAD_INTERVAL,
     },
     clients::{connections::POLLS_PER_ROUND, subscribe::MIN_BLOCKING_THROUGHPUT},
+    compaction,
     net::udp::BufferHandle,
     subscriptions::{committed_offsets, groups},
 };
@@ -101,7 +102,7 @@ const TICK: Duration = Duration::from_secs(1);
 const DELETION_PAUSE: Duration = Duration::from_secs(30);
 
 /// Ticks the logs, writes the committed offsets of named subscriptions to them, removes those of deleted streams, and allows direct
-/// segments and the deltas of groups. It also runs the coordinator of Kafka's groups.
+/// segments and the deltas of groups. It also runs compaction, and the coordinator of Kafka's groups.
 pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
     let ticks = async {
         loop {
@@ -141,6 +142,7 @@ pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
         () = positions => {}
         () = deletions => {}
         () = broker.admin.kafka.run() => {}
+        () = compaction::run(&broker.clients.subscription_context, &broker.clients.memory) => {}
         () = direct_segments::manage(&broker.clients) => {}
         () = groups::storage::switch_to_deltas(&broker.clients.subscription_context) => {}
     }

@@ -338,6 +338,9 @@ impl Subscription<'_> {
         mut write: Write,
         source: Source,
     ) -> Result<(), RequestError> {
+        if let Some(snapshot) = self.cursor.take_snapshot_frame() {
+            write.chunks.insert(0, encode(&Frame::Snapshot(snapshot)));
+        }
         // The number is only compared with earlier values of itself, so no order with other memory is needed.
         let taken = |bytes| {
             self.taken.fetch_add(bytes as u64, Relaxed);

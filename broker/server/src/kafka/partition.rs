@@ -109,6 +109,7 @@ impl Partition {
             window: u64::MAX,
             credit: 0,
             filter: None,
+            first_horizon: Offset::ZERO,
         };
         let (cursor, terms) = Cursor::open(context, &self.stream, &self.shard, &request, None).await?;
         Ok((cursor, terms.from))

@@ -132,6 +132,17 @@ impl Backend {
         }
     }
 
+    /// The horizon of the last snapshot that this broker has completely.
+    pub(super) fn horizon(&self) -> Offset {
+        match self {
+            Self::Memory(_) | Self::Durable(_) => self
+                .core()
+                .snapshot()
+                .map_or(Offset::ZERO, |snapshot| snapshot.horizon()),
+            Self::Quorum(quorum) => quorum.driver.replica().horizon(),
+        }
+    }
+
     /// See [`Shard::bytes_beside_records`].
     pub(super) fn bytes_beside_records(&self, from: Offset, allowance: u64) -> u64 {
         match self {

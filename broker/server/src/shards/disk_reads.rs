@@ -4,7 +4,8 @@
 
 use std::{io, sync::Arc};
 
-use felix_log::{Read, Reader};
+use felix_core::SnapshotCursor;
+use felix_log::{Read, Reader, ShardLog};
 use felix_wire::{Batch, Offset};
 use tokio::{
     runtime::Handle,
@@ -25,6 +26,23 @@ const SMALL_READ: u64 = 16 << 10;
 const UNSENT_PART: u64 = 2;
 /// Chunks are read ahead only while they and all waiting writes take no more than the budget divided by this.
 const READ_AHEAD_PART: u64 = 8;
+
+/// What a reader of a log remembers between two reads, apart from its offset.
+#[derive(Clone, Debug)]
+pub(crate) struct ReadState {
+    pub(crate) reader: Reader,
+    /// It has no effect unless the stream is compacted.
+    pub(crate) snapshots: SnapshotCursor,
+}
+
+impl ReadState {
+    pub(crate) fn new(log: &Arc<ShardLog>, snapshots: SnapshotCursor) -> Self {
+        Self {
+            reader: Reader::new(Arc::clone(log)),
+            snapshots,
+        }
+    }
+}
 
 pub(crate) struct DiskReads {
     reads: Arc<Semaphore>,

@@ -6,6 +6,7 @@ mod filter;
 mod groups;
 mod log;
 mod named_subscriptions;
+mod snapshot;
 mod table;
 
 use std::{ops::Range, sync::Arc, time::Duration};

@@ -20,7 +20,7 @@ use felix_catalogue::StreamSpec;
 use felix_core::{
     Admission, AttachError, ConsumerId, CursorId, FilterId, Publish, PublisherId, Shard, ShardConfig,
 };
-use felix_log::{Reader, Retention, ShardKey, ShardLog, Volume};
+use felix_log::{Retention, ShardKey, ShardLog, Volume};
 use felix_wire::{AckEntry, Incarnation, KeyFilter, Nanos, SubscriptionName, Term};
 use tokio::sync::Notify;
 
@@ -28,6 +28,7 @@ use crate::{
     base::fatal,
     shards::{
         backend::{Backend, memory::MemoryBackend, quorum::QuorumBackend},
+        disk_reads::ReadState,
         mailbox::{Mailbox, wake},
         memory_account::MemoryAccount,
         token_bucket::{RateLimited, TokenBucket},
@@ -81,6 +82,7 @@ pub(crate) struct ShardSlot {
     pub(super) log: Option<Arc<ShardLog>>,
     /// Whether the backend is a replica. The log asks that while the slot may be locked.
     pub(super) is_replicated: bool,
+    pub(super) is_compacted: bool,
     pub(super) signals: Signals,
     pub(super) memory: MemoryAccount,
     /// When the last batch was published, in nanoseconds since 1970.
@@ -91,7 +93,7 @@ impl ShardSlot {
     /// The slot of a memory stream's shard. No slot may be locked meanwhile.
     pub(super) fn in_memory(config: ShardConfig, memory: &MemoryAccount) -> Arc<Self> {
         let backend = Backend::Memory(MemoryBackend::new(config));
-        let slot = Arc::new(Self::new(backend, None, memory));
+        let slot = Arc::new(Self::new(backend, None, false, memory));
         memory.register(Arc::<Self>::downgrade(&slot));
         slot
     }
@@ -106,7 +108,8 @@ impl ShardSlot {
         let mut made = None;
         let slot = Arc::new_cyclic(|slot: &Weak<Self>| {
             let log = made.insert(volume.log(key, retention(spec), slot.clone()));
-            Self::new(backend(Arc::clone(log), slot), Some(Arc::clone(log)), memory)
+            let backend = backend(Arc::clone(log), slot);
+            Self::new(backend, Some(Arc::clone(log)), spec.compaction.is_some(), memory)
         });
         let log = made.expect("new_cyclic has run the closure");
         memory.register(Arc::<Self>::downgrade(&slot));
@@ -115,12 +118,13 @@ impl ShardSlot {
         (slot, log)
     }
 
-    fn new(backend: Backend, log: Option<Arc<ShardLog>>, memory: &MemoryAccount) -> Self {
+    fn new(backend: Backend, log: Option<Arc<ShardLog>>, is_compacted: bool, memory: &MemoryAccount) -> Self {
         Self {
             incarnation: backend.core().incarnation(),
             is_replicated: matches!(backend, Backend::Quorum(_)),
             state: Mutex::new(State::new(backend)),
             log,
+            is_compacted,
             signals: Signals::default(),
             memory: memory.clone(),
             last_published: AtomicU64::new(0),
@@ -305,7 +309,7 @@ impl Locked<'_> {
         self.state.members.remove(&id);
     }
 
-    pub(super) fn group_readers(&mut self) -> &mut BTreeMap<SubscriptionName, Reader> {
+    pub(super) fn group_readers(&mut self) -> &mut BTreeMap<SubscriptionName, ReadState> {
         &mut self.state.group_readers
     }
 

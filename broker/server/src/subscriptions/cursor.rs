@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use felix_catalogue::{MIN_WINDOW_BYTES, SlowSubscriberPolicy, StreamSpec};
 use felix_core::{Attach, Delivery, Source};
-use felix_wire::{ErrorCode, Offset, SlowPolicy, Subscribe};
+use felix_wire::{ErrorCode, Offset, SlowPolicy, Snapshot, Subscribe};
 use tokio::sync::futures::Notified;
 
 use crate::{
@@ -67,7 +67,7 @@ impl<'a> Cursor<'a> {
             (None, Some(log)) => LogCursor::begin(context, shard, log, request).await,
             (None, None) => return Self::attach_to_ring(stream, shard, request),
         };
-        let cursor = confirmed(shard, opened).await?;
+        let cursor = confirmed(shard, opened).await?.opened_by(request);
         let terms = Terms {
             from: cursor.next(),
             policy: None,
@@ -112,6 +112,14 @@ impl<'a> Cursor<'a> {
                 Ok(Source::Ring)
             }
             Kind::Log(cursor) => cursor.poll(credit, out).await,
+        }
+    }
+
+    /// The frame that has to precede the deliveries of the last poll, if they are the first from a snapshot.
+    pub(crate) fn take_snapshot_frame(&mut self) -> Option<Snapshot> {
+        match &mut self.kind {
+            Kind::Ring(..) => None,
+            Kind::Log(cursor) => cursor.take_snapshot_frame(),
         }
     }
 

@@ -99,6 +99,7 @@ pub(crate) async fn reset(
             window: 0,
             credit: 0,
             filter: None,
+            first_horizon: Offset::ZERO,
         };
         let (_, terms) = Cursor::open(context, stream, shard, &request, None).await?;
         storage::prepare(context, shard)?;

@@ -8,8 +8,7 @@ pub(crate) mod storage;
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use felix_core::{Delivery, GroupConfig, GroupRefusal, StallLimit};
-use felix_log::Reader;
+use felix_core::{Delivery, GroupConfig, GroupRefusal, SnapshotCursor, StallLimit, split_into_runs};
 use felix_wire::{
     Batch, ErrorCode, Generation, GroupKind, Incarnation, JoinGroup, Nanos, Offset, RESPONDERS_GROUP,
     ShardId, Start, StreamClass, Subscribe,
@@ -19,6 +18,7 @@ use crate::{
     base::request_error::RequestError,
     cluster::upgrade_gate::Feature,
     shards::{
+        disk_reads::ReadState,
         lookup::confirmed,
         shard::{GroupError, Membership, ShardHandle},
         streams::Stream,
@@ -232,9 +232,17 @@ pub(crate) async fn read_log(
     membership: &Membership<'_>,
     from: Offset,
 ) -> Result<bool, RequestError> {
-    let new_reader = || membership.shard.disk_log().cloned().map(Reader::new);
-    let Some(reader) = membership.last_reader().or_else(new_reader) else {
+    let Some(log) = membership.shard.disk_log() else {
         return Ok(false);
+    };
+    let mut reader = membership
+        .last_reader()
+        .unwrap_or_else(|| ReadState::new(log, SnapshotCursor::default()));
+    // A group takes every record that the log still has, so it needs no more than this of a late joiner.
+    reader.snapshots = if from == Offset::ZERO && membership.is_at_beginning() {
+        SnapshotCursor::resume(Offset::ZERO)
+    } else {
+        reader.snapshots.after_records()
     };
     let (mut cursor, mut deliveries) = (LogCursor::at(context, membership.shard, reader, from), Vec::new());
     let credit = ReadCredit {
@@ -242,7 +250,8 @@ pub(crate) async fn read_log(
         log: READ_BYTES,
     };
     let _source = cursor.poll(credit, &mut deliveries).await?;
-    membership.keep_reader(cursor.into_reader());
+    membership.keep_reader(cursor.into_state());
+    let mut deliveries = split_into_runs(deliveries);
     // The batches of a read share one buffer. The group may keep a single one for long, and counts only its length.
     for delivery in &mut deliveries {
         if let Delivery::Batch { batch, .. } = delivery

@@ -1,25 +1,36 @@
-//! The cursor of a durable or quorum stream. It reads the ring while that has its next batch, and the log otherwise.
+//! The cursor of a durable or quorum stream. It reads the ring while that has its next batch, and the log otherwise. In a compacted
+//! stream, the parts of a snapshot stand for the older part of the log.
 
-use std::{io, sync::Arc};
+use std::{io, mem, sync::Arc};
 
-use felix_core::{Delivery, LogStart, Source};
-use felix_log::{Read, Reader, ShardLog, is_resource_exhausted};
-use felix_wire::{ErrorCode, Gap, GapReason, Lost, Offset, Subscribe};
+use felix_core::{Delivery, LogStart, Plan, Snapshot, SnapshotCursor, Source};
+use felix_log::{Read, ShardLog, is_resource_exhausted};
+use felix_wire::{Batch, ErrorCode, Gap, GapReason, Lost, Offset, Start, Subscribe};
 
 use crate::{
     base::{request_error::RequestError, shutdown::Phase},
-    shards::{disk_reads::ReadAhead, shard::ShardHandle},
+    shards::{
+        disk_reads::{ReadAhead, ReadState},
+        shard::ShardHandle,
+    },
     subscriptions::{context::SubscriptionContext, cursor::ReadCredit},
 };
 
-pub(super) struct LogCursor<'a> {
+/// A plan, and the snapshot that it refers to.
+type Planned = (Plan, Arc<Snapshot>);
+
+pub(crate) struct LogCursor<'a> {
     context: &'a SubscriptionContext,
     shard: &'a ShardHandle,
-    reader: Reader,
+    state: ReadState,
     next: Offset,
     read_ahead: Option<ReadAhead<'a>>,
     /// A gap for a former incarnation of the stream that has not been delivered yet.
     opening_gap: Option<Gap>,
+    /// The horizon of the last snapshot that it has read, and whether the subscriber has yet to be told of it.
+    horizon: Offset,
+    is_horizon_due: bool,
+    is_counted: bool,
 }
 
 impl<'a> LogCursor<'a> {
@@ -33,12 +44,12 @@ impl<'a> LogCursor<'a> {
             let message = "a slow subscriber of a durable stream reads from the disk and loses nothing; subscribe without a policy";
             return Err(RequestError::new(ErrorCode::PolicyNotAllowed, message));
         }
-        let reader = Reader::new(Arc::clone(log));
+        let state = ReadState::new(log, SnapshotCursor::default());
         let (next, opening_gap) = match shard.start_in_log(request.start, request.incarnation)?? {
             LogStart::At(offset) => (offset, None),
             LogStart::AfterFormerIncarnation(gap) => (Offset::ZERO, Some(gap)),
             LogStart::Time(time) => {
-                let mut reader = reader.clone();
+                let mut reader = state.reader.clone();
                 let found = context.disk_reads.search(move || reader.find_time(time)).await;
                 // A replica's log may have more than Raft has committed.
                 (found.map_err(unreadable)?.min(shard.tail()), None)
@@ -48,33 +59,52 @@ impl<'a> LogCursor<'a> {
         shard.check_served()?;
         Ok(Self {
             opening_gap,
-            ..Self::at(context, shard, reader, next)
+            ..Self::at(context, shard, state, next)
         })
     }
 
     /// A cursor at an offset that is not beyond the tail.
-    pub(super) const fn at(
+    pub(crate) const fn at(
         context: &'a SubscriptionContext,
         shard: &'a ShardHandle,
-        reader: Reader,
+        state: ReadState,
         next: Offset,
     ) -> Self {
         Self {
             context,
             shard,
-            reader,
+            state,
             next,
             read_ahead: None,
             opening_gap: None,
+            horizon: Offset::ZERO,
+            is_horizon_due: false,
+            is_counted: true,
         }
     }
 
-    pub(super) fn into_reader(self) -> Reader {
-        self.reader
+    /// Reads snapshots as the subscriber's own request asks for. A named subscription has begun with another one.
+    pub(super) fn opened_by(mut self, request: &Subscribe) -> Self {
+        self.state.snapshots = if request.start == Start::Earliest || self.opening_gap.is_some() {
+            SnapshotCursor::LATE_JOINER
+        } else {
+            SnapshotCursor::resume(request.first_horizon)
+        };
+        self
+    }
+
+    /// Keeps what the broker reads for itself out of the metrics of subscriptions.
+    pub(crate) const fn uncounted(mut self) -> Self {
+        self.is_counted = false;
+        self
+    }
+
+    pub(super) fn into_state(self) -> ReadState {
+        self.state
     }
 
     /// The first offset that has not been returned by a poll.
-    pub(super) const fn next(&self) -> Offset {
+    pub(crate) const fn next(&self) -> Offset {
         self.next
     }
 
@@ -83,42 +113,127 @@ impl<'a> LogCursor<'a> {
         self.next = self.next.max(offset);
     }
 
+    /// See [`Cursor::take_snapshot_frame`](super::cursor::Cursor::take_snapshot_frame).
+    pub(super) fn take_snapshot_frame(&mut self) -> Option<felix_wire::Snapshot> {
+        mem::take(&mut self.is_horizon_due).then(|| felix_wire::Snapshot {
+            horizon: self.horizon,
+            first_horizon: self.state.snapshots.first_horizon(),
+        })
+    }
+
     /// See [`Cursor::poll`](super::cursor::Cursor::poll).
-    pub(super) async fn poll(
+    pub(crate) async fn poll(
         &mut self,
         credit: ReadCredit,
         out: &mut Vec<Delivery>,
     ) -> Result<Source, RequestError> {
-        out.extend(self.opening_gap.take().map(Delivery::Gap));
-        let source = self.shard.read(self.next, credit.ring, out)?;
+        // It comes alone, because the frame for a snapshot of the present incarnation has to follow it.
+        if let Some(gap) = self.opening_gap.take() {
+            out.push(Delivery::Gap(gap));
+            return Ok(Source::Ring);
+        }
+        let planned = self.plan()?;
+        let source = if planned.is_none() {
+            self.shard.read(self.next, credit.ring, out)?
+        } else {
+            Source::Log
+        };
         let read_ahead = self.read_ahead.take();
         if source == Source::Log {
             // Boxed, so that the tasks of subscriptions which never read the disk stay small.
-            Box::pin(self.read_log(read_ahead, credit.log, out)).await?;
+            Box::pin(self.read_planned(planned, read_ahead, credit.log, out)).await?;
         }
         self.next = out.last().and_then(Delivery::end).unwrap_or(self.next);
         Ok(source)
     }
 
-    async fn read_log(
+    /// `None` if the next delivery comes from the ring or the log, as in any stream.
+    fn plan(&mut self) -> Result<Option<Planned>, RequestError> {
+        let Some(log) = self.shard.disk_log().filter(|_| self.shard.is_compacted()) else {
+            return Ok(None);
+        };
+        // The start is looked up first, so that the snapshot covers all that lies below it.
+        let log_start = log.first_offset();
+        let Some(snapshot) = self.shard.snapshot()? else {
+            return Ok(None);
+        };
+        self.shard.check_served()?;
+        let plan = self.state.snapshots.plan(&snapshot, self.next, log_start);
+        Ok((plan != Plan::Log).then_some((plan, snapshot)))
+    }
+
+    async fn read_planned(
         &mut self,
-        read_ahead: Option<ReadAhead<'a>>,
+        mut planned: Option<Planned>,
+        mut read_ahead: Option<ReadAhead<'a>>,
         credit: u64,
         out: &mut Vec<Delivery>,
     ) -> Result<(), RequestError> {
+        let read = loop {
+            let from = match &planned {
+                None | Some((Plan::Log, _)) => self.next,
+                Some((Plan::Part(at), _)) => *at,
+                Some((Plan::Deliver(_), _)) => break Read::Batches(Vec::new()),
+            };
+            let Some(read) = self.read_log(from, read_ahead.take(), credit).await? else {
+                return Ok(());
+            };
+            if matches!(read, Read::Batches(_)) {
+                break read;
+            }
+            // Retention may have removed what a newer snapshot replaces.
+            let former = mem::replace(&mut planned, self.plan()?);
+            if former == planned {
+                break read;
+            }
+        };
+        if self.is_counted && (planned.is_none() || matches!(read, Read::Batches(_))) {
+            self.context.metrics.log.observe_read(&read);
+        }
+        match (planned, read) {
+            (None, Read::Batches(batches)) => out.extend(self.shard.deliveries_of(self.next, batches)),
+            (None, Read::Gap(gap)) => out.push(Delivery::Gap(gap)),
+            (Some(planned), Read::Batches(batches)) => self.deliver_planned(planned, &batches, out),
+            (Some(planned), Read::Gap(_)) => self.deliver_planned(planned, &[], out),
+        }
+        Ok(())
+    }
+
+    fn deliver_planned(&mut self, (plan, snapshot): Planned, batches: &[Batch], out: &mut Vec<Delivery>) {
+        match plan {
+            Plan::Deliver(delivery) => out.push(delivery),
+            Plan::Part(_) | Plan::Log => self.state.snapshots.unpack(&snapshot, self.next, batches, out),
+        }
+        if self.next < snapshot.horizon() && self.horizon != snapshot.horizon() {
+            (self.horizon, self.is_horizon_due) = (snapshot.horizon(), true);
+        }
+        for delivery in out.iter().filter(|_| self.is_counted) {
+            if let Delivery::Gap(gap) = delivery {
+                self.context.metrics.log.observe_snapshot_gap(gap.reason);
+            }
+        }
+    }
+
+    /// `None` if the batch at `from` waits for its repair, or the log has none there yet.
+    async fn read_log(
+        &mut self,
+        from: Offset,
+        read_ahead: Option<ReadAhead<'a>>,
+        credit: u64,
+    ) -> Result<Option<Read>, RequestError> {
         // Damage in one replica is no gap, because it is repaired from the others. The repair wakes the shard's readers.
         let replica = self.shard.disk_log().filter(|log| log.is_replicated());
-        if replica.is_some_and(|log| log.awaits_repair_from(self.next) == Some(self.next)) {
-            return Ok(());
+        if replica.is_some_and(|log| log.awaits_repair_from(from) == Some(from)) {
+            return Ok(None);
         }
-        let disk_reads = &self.context.disk_reads;
+        let (disk_reads, reader) = (&self.context.disk_reads, &mut self.state.reader);
         let reading = async {
             if let Some(read_ahead) = read_ahead
-                && let Some(read) = read_ahead.finish(&mut self.reader, self.next).await
+                && let Some(read) = read_ahead.finish(reader, from).await
             {
                 return Ok(read);
             }
-            disk_reads.read(&mut self.reader, self.next, credit).await
+            disk_reads.read(reader, from, credit).await
         };
         let read = tokio::select! {
             biased;
@@ -133,24 +248,19 @@ impl<'a> LogCursor<'a> {
             && gap.lost != Lost::Unknown
         {
             let Some(to) = gap.to.min(log.lost_until(gap.from)) else {
-                return Ok(());
+                return Ok(None);
             };
             (gap.to, gap.lost) = (Some(to), Lost::AtMost(gap.from.distance_to(to)));
         }
-        self.context.metrics.log.observe_read(&read);
-        match read {
-            Read::Batches(batches) => {
-                if batches
-                    .last()
-                    .is_some_and(|last| last.next_offset() < self.shard.tail())
-                {
-                    self.read_ahead = disk_reads.read_ahead(&self.reader, &batches, credit);
-                }
-                out.extend(self.shard.deliveries_of(self.next, batches));
+        if let Read::Batches(batches) = &read {
+            let Some(last) = batches.last() else {
+                return Ok(None);
+            };
+            if last.next_offset() < self.shard.tail() {
+                self.read_ahead = disk_reads.read_ahead(&self.state.reader, batches, credit);
             }
-            Read::Gap(gap) => out.push(Delivery::Gap(gap)),
         }
-        Ok(())
+        Ok(Some(read))
     }
 }
 

@@ -40,7 +40,7 @@ fn list(path: &Path) -> Vec<Value> {
 }
 
 /// Copies a volume of `tests/released`. Its journals are stored without the zeros after their entries.
-pub(super) fn copy_stored_volume(from: &Path, to: &Path) {
+pub(crate) fn copy_stored_volume(from: &Path, to: &Path) {
     copy_volume(from, to);
     for journal in ["logs/journal-0", "logs/journal-1"] {
         let mut bytes = fs::read(to.join(journal)).unwrap();

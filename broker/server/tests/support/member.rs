@@ -36,6 +36,7 @@ pub(crate) fn join_request(group: &str, member: u128) -> JoinGroup {
             window: 0,
             credit: 0,
             filter: None,
+            first_horizon: Offset::ZERO,
         },
     }
 }

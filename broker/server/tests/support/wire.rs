@@ -292,5 +292,6 @@ pub(crate) fn subscribe(policy: Option<SlowPolicy>, credit: u64) -> Frame {
         window: 0,
         credit,
         filter: None,
+        first_horizon: felix_wire::Offset::ZERO,
     })
 }

@@ -63,7 +63,7 @@ def each_cut_is_refused() -> str:
     cuts = 0
     for name, data, values in goldens():
         # A body may end before its owner, its end, its filter or the number of further records.
-        older = {key: value for key, value in values.items() if key not in ("owner", "end", "filter", "more")}
+        older = {key: value for key, value in values.items() if key not in ("owner", "end", "filter", "first horizon", "more")}
         allowed = (None, older) if older != values else (None,)
         for length in range(len(data)):
             assert read(data[:length]) is None, f"{name}: its first {length} bytes are taken for the whole"

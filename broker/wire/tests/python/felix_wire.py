@@ -148,7 +148,16 @@ def _subscribe(body: Fields) -> Values:
         "policy": bounded(body.u8(), 0, 3, "the policy"),
         "window": body.u64(),
         "credit": body.u64(),
-    } | _filter_or_nothing(body)
+    } | _filter_or_nothing(body) | _first_horizon_or_nothing(body)
+
+
+def _first_horizon_or_nothing(body: Fields) -> Values:
+    horizon = 0 if body.is_at_end() else body.u64()
+    return {"first horizon": horizon} if horizon else {}
+
+
+def _snapshot(body: Fields) -> Values:
+    return {"horizon": body.u64(), "first horizon": body.u64()}
 
 
 def _filter_or_nothing(body: Fields) -> Values:
@@ -375,5 +384,6 @@ _FRAMES = {
     0x47: ("assignment", _assignment),
     0x48: ("leave group", _no_fields),
     0x8016: ("throttled", _rate),
+    0x8029: ("snapshot", _snapshot),
     0x8049: ("shed", _shed),
 }

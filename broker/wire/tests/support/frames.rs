@@ -261,6 +261,7 @@ fn subscribing() -> Vec<(&'static str, Frame)> {
                 window: 1 << 20,
                 credit: 1 << 22,
                 filter: None,
+                first_horizon: Offset::ZERO,
             }),
         ),
         (
@@ -274,6 +275,7 @@ fn subscribing() -> Vec<(&'static str, Frame)> {
                 window: 0,
                 credit: 0,
                 filter: None,
+                first_horizon: Offset::ZERO,
             }),
         ),
         (
@@ -317,6 +319,7 @@ fn named() -> Vec<(&'static str, Frame)> {
             window: 0,
             credit: 1 << 22,
             filter: None,
+            first_horizon: Offset::ZERO,
         },
     };
     let subscribed = SubscribedNamed {

@@ -1,11 +1,11 @@
-//! The golden frames of consumer groups, filters and requests.
+//! The golden frames of consumer groups, filters, requests and compaction.
 
 use bytes::Bytes;
 use felix_wire::{
     Assignment, Batch, Cutter, FRAME_HEAD_LEN, FetchIsolated, Frame, Generation, GroupJoined, GroupKind,
     GroupStatus, JobBatch, Jobs, JoinGroup, KeyFilter, KeyPattern, MemberCredit, MemberId, Offset,
     OpenPublish, OpenRequest, Outcome, ProducerEpoch, Reply, Selection, Settle, Settlement, ShardId,
-    ShardSet, Shed, SlowPolicy, Start, Subscribe, SubscriptionName,
+    ShardSet, Shed, SlowPolicy, Snapshot, SparseBuilder, Start, Subscribe, SubscriptionName,
 };
 
 use super::made::{LIFE, PRODUCER, deliver, owner, sealed, stamped, stream};
@@ -20,6 +20,7 @@ fn subscribe() -> Subscribe {
         window: 1 << 20,
         credit: 0,
         filter: None,
+        first_horizon: Offset::ZERO,
     }
 }
 
@@ -171,7 +172,31 @@ fn requests() -> Vec<(&'static str, Frame)> {
     ]
 }
 
+fn compaction() -> Vec<(&'static str, Frame)> {
+    let resumed = Subscribe {
+        first_horizon: Offset(5000),
+        ..subscribe()
+    };
+    let snapshot = Snapshot {
+        horizon: Offset(9000),
+        first_horizon: Offset(5000),
+    };
+    let (whole, mut part) = (
+        stamped(&sealed(false).slice(FRAME_HEAD_LEN..)),
+        SparseBuilder::new(Offset(1000)),
+    );
+    for (offset, record) in [1000, 1002, 1400].into_iter().zip(whole.records()) {
+        assert!(part.push(Offset(offset), &record.unwrap()));
+    }
+    let part = part.seal(Offset(1401), &whole.stamp()).unwrap();
+    vec![
+        ("subscribe-horizon", Frame::Subscribe(resumed)),
+        ("snapshot", Frame::Snapshot(snapshot)),
+        ("deliver-part", deliver(part.into_bytes(), Selection::All)),
+    ]
+}
+
 /// Each frame and the name of its file.
 pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
-    [membership(), jobs(), filters(), requests()].concat()
+    [membership(), jobs(), filters(), requests(), compaction()].concat()
 }

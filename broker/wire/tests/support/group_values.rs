@@ -53,6 +53,11 @@ pub(crate) fn of(frame: &Frame) -> Value {
             json!({ "frame": "reply", "offset": reply.offset.0, "value": hex(&reply.value) })
         }
         Frame::Shed(shed) => json!({ "frame": "shed", "from": shed.from.0, "to": shed.to.0 }),
+        Frame::Snapshot(snapshot) => json!({
+            "frame": "snapshot",
+            "horizon": snapshot.horizon.0,
+            "first horizon": snapshot.first_horizon.0,
+        }),
         _ => panic!("{:?} is not about groups or requests", frame.kind()),
     }
 }

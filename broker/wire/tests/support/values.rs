@@ -269,6 +269,9 @@ pub(crate) fn subscribe(subscribe: &Subscribe) -> Value {
             .map(|pattern| json!([u8::from(pattern.is_prefix()), hex(pattern.bytes())]))
             .collect();
     }
+    if subscribe.first_horizon.0 > 0 {
+        values["first horizon"] = subscribe.first_horizon.0.into();
+    }
     values
 }
 

@@ -206,6 +206,7 @@ impl ShardLog {
         let mut last_removed = self.shared().removing;
         self.finish_removal()?;
         while let Some(offsets) = self.find_expired(&*listener)?
+            && offsets.end <= listener.removal_limit()
             && (listener.may_remove_below(offsets.end) || self.shared().is_completely_full())
         {
             // A replica removes only what its state file covers. Afterwards only that file knows the Raft members, and it holds

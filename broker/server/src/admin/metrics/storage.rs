@@ -44,10 +44,19 @@ pub(super) fn register_storage(registry: &mut Registry, counted: &LogMetrics, re
     register(registry, &LOG_SHARDS, gauges(states));
     register(registry, &DAMAGED_SHARDS, gauge(report.damaged_shards));
     register(registry, &DEFERRING_SHARDS, counted.deferring_shards.clone());
+    register_compaction(registry, counted);
     register_direct_segments(registry, counted, report);
     register(registry, &VOLUME_FREE, gauge(report.space.free));
     register(registry, &VOLUME_SIZE, gauge(report.space.size));
     register(registry, &VOLUME_FULL, gauge(u64::from(report.is_full)));
+}
+
+fn register_compaction(registry: &mut Registry, LogMetrics { compaction, .. }: &LogMetrics) {
+    register(registry, &COMPACTION_ROUNDS, compaction.rounds.clone());
+    register(registry, &COMPACTION_FAILURES, compaction.failures.clone());
+    register(registry, &COMPACTION_BYTES, compaction.written_bytes.clone());
+    register(registry, &COMPACTION_BACKLOG, compaction.backlog_bytes.clone());
+    register(registry, &COMPACTION_SNAPSHOTS, compaction.snapshot_bytes.clone());
 }
 
 fn register_direct_segments(registry: &mut Registry, counted: &LogMetrics, report: &StorageReport) {

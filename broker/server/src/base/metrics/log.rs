@@ -14,8 +14,18 @@ pub(crate) struct LogMetrics {
     pub(crate) read_bytes: Counter,
     pub(crate) not_kept: Counter,
     pub(crate) damaged: Counter,
+    pub(crate) compaction: CompactionMetrics,
     pub(crate) deferring_shards: Gauge,
     pub(crate) direct_segments_withheld: Gauge,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct CompactionMetrics {
+    pub(crate) rounds: Counter,
+    pub(crate) failures: Counter,
+    pub(crate) written_bytes: Counter,
+    pub(crate) backlog_bytes: Gauge,
+    pub(crate) snapshot_bytes: Gauge,
 }
 
 #[derive(Debug, Default)]
@@ -43,6 +53,19 @@ impl LogMetrics {
         self.journal.syncs.get() + self.segments.syncs.get()
     }
 
+    /// A subscription has got a gap of a snapshot. Nobody knows how many records it stands for, so it counts as one.
+    pub(crate) fn observe_snapshot_gap(&self, reason: GapReason) {
+        self.skipped(reason).inc();
+    }
+
+    fn skipped(&self, reason: GapReason) -> &Counter {
+        if reason == GapReason::Damaged {
+            &self.damaged
+        } else {
+            &self.not_kept
+        }
+    }
+
     /// A log was read for a subscription.
     pub(crate) fn observe_read(&self, read: &Read) {
         match read {
@@ -50,14 +73,9 @@ impl LogMetrics {
                 .read_bytes
                 .inc_by(batches.iter().map(|batch| batch.len() as u64).sum()),
             Read::Gap(gap) if gap.lost == felix_wire::Lost::Unknown => 0,
-            Read::Gap(gap) => {
-                let skipped = if gap.reason == GapReason::Damaged {
-                    &self.damaged
-                } else {
-                    &self.not_kept
-                };
-                skipped.inc_by(gap.to.map_or(0, |to| gap.from.distance_to(to)))
-            }
+            Read::Gap(gap) => self
+                .skipped(gap.reason)
+                .inc_by(gap.to.map_or(0, |to| gap.from.distance_to(to))),
         };
     }
 }

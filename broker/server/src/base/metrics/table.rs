@@ -116,6 +116,13 @@ metrics! {
     DAMAGED_SHARDS = "gauge" "felix_log_damaged_shards" [""] "Durable shards in which damaged records were found";
     DEFERRING_SHARDS = "gauge" "felix_log_shards_deferring_failures" [""]
         "Shards whose groups are near their allowance in the log, and store failures and delays less often";
+    COMPACTION_ROUNDS = "counter" "felix_compaction_rounds_total" [""] "Snapshots that were written for compacted shards";
+    COMPACTION_FAILURES = "counter" "felix_compaction_failures_total" [""]
+        "Rounds of compaction that have failed, mostly for lack of space. No key is lost, but the log keeps growing";
+    COMPACTION_BYTES = "counter" "felix_compaction_written_bytes_total" [""] "Bytes that rounds have written";
+    COMPACTION_BACKLOG = "gauge" "felix_compaction_backlog_bytes" [""]
+        "Bytes after the snapshots of the compacted shards that this broker leads";
+    COMPACTION_SNAPSHOTS = "gauge" "felix_compaction_snapshot_bytes" [""] "Bytes of these snapshots";
     DIRECT_SEGMENTS = "counter" "felix_log_direct_segments_total" ["file"]
         "Direct segments begun, in a new or a recycled file";
     DIRECT_SEGMENTS_WITHHELD = "gauge" "felix_log_direct_segments_withheld" [""]

@@ -53,9 +53,9 @@ impl Write {
                 }
                 Delivery::Batch { from, to, batch } => {
                     let all = Matches {
-                        batch,
                         selection: Selection::All,
-                        records: to.0 - from.0,
+                        records: (to.0 - from.0).min(batch.record_count().into()),
+                        batch,
                         is_cut: false,
                     };
                     write.add_records(from..to, all, source, &mut joined);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use felix_core::{ClientAccess, Effect, Publish, PublisherId, Shard, ShardConfig};
 use felix_log::{BatchKind, Replayed, ReserveError, ShardLog};
-use felix_replication::{IncomingPublish, LogEvent, reserve_and_publish};
+use felix_replication::{IncomingPublish, LogEvent, batch_kind, reserve_and_publish};
 use felix_wire::{IncomingBatch, Nanos, Offset, Term};
 
 #[derive(Debug)]
@@ -63,7 +63,7 @@ impl DurableBackend {
     }
 
     pub(super) fn append_control(&mut self, batch: IncomingBatch, now: Nanos) -> Result<(), ReserveError> {
-        let reservation = self.log.reserve(batch.len(), BatchKind::Control)?;
+        let reservation = self.log.reserve(batch.len(), batch_kind(batch.control_key()))?;
         reservation.append(self.core.append_control(batch, now));
         Ok(())
     }

@@ -13,12 +13,14 @@ use felix_core::{
     Consumer, ConsumerId, GROUP_ENTRY_BYTES, GroupAccess, GroupConfig, GroupLogLimits, GroupLookup,
     GroupRefusal, GroupReport, MemberOutput, MemberProgress, Requester, StallLimit,
 };
-use felix_log::Reader;
 use felix_wire::{ErrorCode, Generation, JoinGroup, Nanos, Offset, Start, SubscriptionName};
 use tokio::sync::Notify;
 
 use super::{ControlStateError, Ended, ShardHandle};
-use crate::{base::session_clock::SessionClock, shards::slot::Locked};
+use crate::{
+    base::session_clock::SessionClock,
+    shards::{disk_reads::ReadState, slot::Locked},
+};
 
 /// Why an operation on a group has failed.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
@@ -278,8 +280,15 @@ impl Membership<'_> {
         self.apply(|groups, consumer| groups.poll(consumer, progress))
     }
 
+    /// Whether the group has dispatched nothing from this shard.
+    pub(crate) fn is_at_beginning(&self) -> bool {
+        let mut reports = self.shard.group_reports().into_iter();
+        let own = reports.find(|report| report.name == self.consumer.group);
+        own.is_some_and(|own| own.position == Offset::ZERO && own.unacknowledged == 0)
+    }
+
     /// The reader with which any member of the group has last read the log. It knows where the next batch lies.
-    pub(crate) fn last_reader(&self) -> Option<Reader> {
+    pub(crate) fn last_reader(&self) -> Option<ReadState> {
         self.shard
             .lock()
             .ok()?
@@ -288,7 +297,7 @@ impl Membership<'_> {
             .cloned()
     }
 
-    pub(crate) fn keep_reader(&self, reader: Reader) {
+    pub(crate) fn keep_reader(&self, reader: ReadState) {
         if let Ok(mut locked) = self.shard.lock() {
             locked.group_readers().insert(self.consumer.group.clone(), reader);
         }

@@ -24,6 +24,10 @@ impl ShardHandle {
         if status.state == ShardState::Opening && status.stall_reason.is_some() {
             status.state = ShardState::Unreadable;
         }
+        // Its snapshot stands for what retention has removed.
+        if self.is_compacted() {
+            status.offsets.start = Offset::ZERO;
+        }
         // The log of a replica may have batches that are not committed.
         if self.slot.is_replicated
             && let Ok(locked) = self.lock()

@@ -49,6 +49,14 @@ impl LogListener for ShardSlot {
         self.lock().update(|backend| backend.may_remove_below(offset))
     }
 
+    fn removal_limit(&self) -> Offset {
+        if self.is_compacted {
+            self.lock().backend().horizon()
+        } else {
+            Offset(u64::MAX)
+        }
+    }
+
     fn bytes_beside_records(&self, from: Offset, retention: Retention) -> u64 {
         let allowance = state_allowance(retention.bytes);
         self.lock().backend().bytes_beside_records(from, allowance)

@@ -7,13 +7,13 @@ use std::{
 };
 
 use felix_core::{ConsumerId, Effect, FilterId, PublisherId};
-use felix_log::Reader;
 use felix_wire::SubscriptionName;
 use tokio::sync::Notify;
 
 use super::{Caller, Ended, Leadership};
 use crate::shards::{
-    backend::Backend, mailbox::Mailbox, memory_account::MemoryAccount, token_bucket::TokenBucket,
+    backend::Backend, disk_reads::ReadState, mailbox::Mailbox, memory_account::MemoryAccount,
+    token_bucket::TokenBucket,
 };
 
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub(super) struct State {
     /// What the task of each member of a group waits for.
     pub(super) members: BTreeMap<ConsumerId, Arc<Notify>>,
     /// For each group that reads the log, the reader that its members' tasks pass on.
-    pub(super) group_readers: BTreeMap<SubscriptionName, Reader>,
+    pub(super) group_readers: BTreeMap<SubscriptionName, ReadState>,
     /// The size of the ring in the stream's spec. The core's own is smaller while memory is reclaimed, and after the end.
     pub(super) ring_bytes: u64,
     /// `None` unless the stream has a rate limit.

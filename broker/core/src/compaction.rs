@@ -1,0 +1,19 @@
+//! Compaction: a shard keeps the latest record of each key, and its log stays append-only.
+//!
+//! In a [`Round`], the leader writes a [`Snapshot`] into its own log: the latest record of each key below an offset, the *horizon*,
+//! with the original offsets. The records are packed into *parts*, which are control batches. A last control batch lists the parts.
+//! Once that is synced, retention may remove the log below the horizon, and a [`SnapshotCursor`] reads the parts in its place.
+
+mod cursor;
+mod keys;
+mod round;
+mod runs;
+mod snapshot;
+mod stored;
+
+pub use cursor::{Plan, SnapshotCursor};
+pub use round::{Backlog, Round, RoundSettings, ShardTooLarge};
+pub use runs::split_into_runs;
+pub use snapshot::Snapshot;
+pub(crate) use stored::Snapshots;
+pub use stored::{PART_KEY, PART_OVERHEAD_BYTES};

@@ -1,0 +1,153 @@
+//! Decides whether a reader of a compacted shard reads the snapshot or the log, and turns parts into deliveries.
+//!
+//! **Expired deletions.** A reader may hold a value whose deletion has expired. So it gets a gap at the offset of the last such
+//! deletion, which has no record any more. A reader that began with a snapshot needs none for the deletions below that snapshot's
+//! horizon, because the snapshot had none of their values.
+
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use felix_wire::{Batch, Gap, GapReason, Lost, Offset};
+
+use super::runs::{empty, repack};
+use super::snapshot::Snapshot;
+use super::stored::part_in;
+use crate::cursor::Delivery;
+
+/// What a reader has to remember about snapshots. Its offset is not part of that.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SnapshotCursor {
+    /// The horizon of the snapshot with which the reader began; 0 if it began otherwise.
+    first_horizon: Offset,
+    /// The reader has seen no record while it is at offset 0. A group that delivers that offset again has.
+    is_new_at_zero: bool,
+    /// A new reader takes the snapshot even if the log has the whole history.
+    wants_snapshot: bool,
+}
+
+/// Where a reader's next delivery comes from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Plan {
+    /// From the ring or the log, as in any stream.
+    Log,
+    /// It needs no read: a gap, or offsets without a record.
+    Deliver(Delivery),
+    /// From the part at this offset of the log. [`SnapshotCursor::unpack`] takes what is read there.
+    Part(Offset),
+}
+
+impl SnapshotCursor {
+    /// For a reader that starts at the earliest record. It reads the snapshot.
+    pub const LATE_JOINER: Self = Self {
+        first_horizon: Offset::ZERO,
+        is_new_at_zero: true,
+        wants_snapshot: true,
+    };
+
+    /// For a subscription that starts at an offset. `first_horizon` is what an earlier cursor has told it, or 0.
+    pub fn resume(first_horizon: Offset) -> Self {
+        Self {
+            first_horizon,
+            is_new_at_zero: true,
+            wants_snapshot: first_horizon > Offset::ZERO,
+        }
+    }
+
+    /// The same cursor for a reader that may return to offset 0 after it has seen records.
+    #[must_use]
+    pub const fn after_records(self) -> Self {
+        Self {
+            is_new_at_zero: false,
+            ..self
+        }
+    }
+
+    /// See [`Self::resume`].
+    pub const fn first_horizon(&self) -> Offset {
+        self.first_horizon
+    }
+
+    /// Plans the delivery at `next`. The log has the offsets from `log_start` on.
+    pub fn plan(&mut self, snapshot: &Snapshot, next: Offset, log_start: Offset) -> Plan {
+        if next >= snapshot.horizon {
+            // The parts lie in the log too, and are not worth reading there.
+            let end = snapshot.end_of_parts_at(next);
+            return end.map_or(Plan::Log, |end| Plan::Deliver(empty(next..end)));
+        }
+        // A reader that has passed an expired deletion must not leave the snapshot before its gap.
+        let is_in_log = next >= log_start.max(snapshot.expired_below);
+        if next == Offset::ZERO && self.is_new_at_zero && (self.wants_snapshot || !is_in_log) {
+            self.first_horizon = snapshot.horizon;
+        }
+        if is_in_log && next >= self.first_horizon {
+            return Plan::Log;
+        }
+        self.plan_in(snapshot, next)
+    }
+
+    fn plan_in(&self, snapshot: &Snapshot, next: Offset) -> Plan {
+        let (part, damage) = (snapshot.part_from(next), snapshot.gap_from(next));
+        let expired = self.expired_from(snapshot, next);
+        if let Some(damage) = damage.filter(|damage| damage.start <= next) {
+            return Plan::Deliver(gap(next..damage.end, GapReason::Damaged));
+        }
+        if expired == Some(next) {
+            return Plan::Deliver(gap(next..next.plus(1), GapReason::NotKept));
+        }
+        if let Some(part) = part.filter(|part| part.offsets.start <= next) {
+            return Plan::Part(part.at);
+        }
+        let starts = [
+            part.map(|part| part.offsets.start),
+            damage.map(|it| it.start),
+            expired,
+        ];
+        let end = starts.into_iter().flatten().fold(snapshot.horizon, Offset::min);
+        Plan::Deliver(empty(next..end))
+    }
+
+    /// The offset at which this reader gets its gap for expired deletions, unless it has passed it.
+    fn expired_from(&self, snapshot: &Snapshot, next: Offset) -> Option<Offset> {
+        (snapshot.expired_below > next.max(self.first_horizon)).then(|| Offset(snapshot.expired_below.0 - 1))
+    }
+
+    /// Appends the deliveries from `next` on, after [`Plan::Part`]. `batches` are those of the log from that part on; none if it is
+    /// lost.
+    pub fn unpack(&self, snapshot: &Snapshot, mut next: Offset, batches: &[Batch], out: &mut Vec<Delivery>) {
+        let first = next;
+        while next < snapshot.horizon {
+            let delivery = match self.plan_in(snapshot, next) {
+                Plan::Deliver(delivery) => delivery,
+                Plan::Part(at) => match batches.binary_search_by_key(&at, Batch::base_offset) {
+                    Err(_) if next > first => return,
+                    found => self.of_part(snapshot, next, found.ok().map(|index| &batches[index])),
+                },
+                Plan::Log => return,
+            };
+            next = delivery.end().unwrap_or(snapshot.horizon);
+            out.push(delivery);
+        }
+    }
+
+    fn of_part(&self, snapshot: &Snapshot, next: Offset, stored: Option<&Batch>) -> Delivery {
+        let offsets = snapshot.part_from(next).map(|part| part.offsets.clone());
+        let offsets = offsets.unwrap_or(next..snapshot.horizon);
+        let is_expected = |batch: &Batch| (batch.base_offset()..batch.next_offset()) == offsets;
+        let Some(batch) = stored.and_then(part_in).filter(is_expected) else {
+            return gap(next..offsets.end, GapReason::Damaged);
+        };
+        match self.expired_from(snapshot, next).filter(|at| *at < offsets.end) {
+            Some(expired) => repack(&batch, next..expired),
+            None => Delivery::from_offset(next, batch),
+        }
+    }
+}
+
+const fn gap(offsets: Range<Offset>, reason: GapReason) -> Delivery {
+    Delivery::Gap(Gap {
+        from: offsets.start,
+        to: Some(offsets.end),
+        reason,
+        lost: Lost::Unknown,
+    })
+}

@@ -1,0 +1,70 @@
+//! The last offset of each key that a round has seen, in a table of fixed size.
+//!
+//! A slot has 96 bits of the key's hash and the offset. The hash is keyed, so no publisher can make one key pass for another. By
+//! chance that happens less than once in 10¹⁴ rounds of the largest size.
+
+use alloc::vec;
+use alloc::vec::Vec;
+
+use felix_wire::Offset;
+use siphasher::sip128::SipHasher13;
+
+/// The bytes for each key, with the fifth of the slots that stays free.
+pub(super) const KEY_BYTES: usize = 20;
+const OFFSET_BITS: u32 = 32;
+
+#[derive(Debug)]
+pub(super) struct Keys {
+    hasher: SipHasher13,
+    /// The low bits hold one more than the distance from `first`, so 0 is a free slot.
+    slots: Vec<u128>,
+    first: Option<Offset>,
+    free: usize,
+}
+
+impl Keys {
+    pub(super) fn new(capacity: usize, seed: &[u8; 16]) -> Self {
+        Self {
+            hasher: SipHasher13::new_with_key(seed),
+            slots: vec![0; capacity + capacity / 4 + 1],
+            first: None,
+            free: capacity,
+        }
+    }
+
+    pub(super) const fn is_empty(&self) -> bool {
+        self.first.is_none()
+    }
+
+    /// Notes a record. Offsets have to rise. `None` if the table cannot take it; otherwise whether the key is new.
+    pub(super) fn insert(&mut self, key: &[u8], offset: Offset) -> Option<bool> {
+        let first = *self.first.get_or_insert(offset);
+        let number = u32::try_from(first.distance_to(offset) + 1).ok()?;
+        let (index, hash) = self.find(key);
+        let is_new = self.slots[index] == 0;
+        self.free = self.free.checked_sub(is_new.into())?;
+        self.slots[index] = hash << OFFSET_BITS | u128::from(number);
+        Some(is_new)
+    }
+
+    /// Whether the key has a record after `offset`.
+    pub(super) fn has_later(&self, key: &[u8], offset: Offset) -> bool {
+        let number = self.slots[self.find(key).0] as u32;
+        let last = self.first.zip(number.checked_sub(1));
+        last.is_some_and(|(first, distance)| first.plus(distance.into()) > offset)
+    }
+
+    /// The slot of a key, or else the free one that it would get, and its hash.
+    fn find(&self, key: &[u8]) -> (usize, u128) {
+        let hash = self.hasher.hash(key).as_u128() >> OFFSET_BITS;
+        let mut index = ((u128::from(hash as u64) * self.slots.len() as u128) >> 64) as usize;
+        while self.slots[index] != 0 && self.slots[index] >> OFFSET_BITS != hash {
+            index = if index + 1 == self.slots.len() {
+                0
+            } else {
+                index + 1
+            };
+        }
+        (index, hash)
+    }
+}

@@ -1,0 +1,273 @@
+//! One round of compaction, as a state machine that its caller feeds with what a late joiner would read.
+//!
+//! The first pass reads the log from the old horizon on, and notes the last offset of each key. Where it ends, or where its table is
+//! full, is the new horizon. The second pass reads from offset 0 to there, and packs the records that no later one replaces.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use core::ops::Range;
+use core::time::Duration;
+
+use felix_wire::{Batch, IncomingBatch, Nanos, Offset, Record, SparseBuilder, Stamp};
+
+use super::keys::{KEY_BYTES, Keys};
+use super::snapshot::{MAX_ENTRIES, Part, Snapshot};
+use super::stored::{self, KEY, PART_KEY};
+use crate::cursor::Delivery;
+
+/// A smaller backlog is not worth a round.
+const MIN_BACKLOG_BYTES: u64 = 1 << 20;
+/// Replaced and deleted values leave the snapshot within this time.
+const MAX_DELAY: Duration = Duration::from_secs(24 * 3600);
+
+/// The log of a shard from its horizon on.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Backlog {
+    /// Its bytes, including those of the snapshot.
+    pub log_bytes: u64,
+    /// The age of its first batch, if it may have records.
+    pub age: Option<Duration>,
+}
+
+impl Backlog {
+    /// Its bytes without the snapshot.
+    pub const fn bytes(&self, snapshot: &Snapshot) -> u64 {
+        self.log_bytes.saturating_sub(snapshot.bytes)
+    }
+
+    /// Whether a round is due. Waiting for as many bytes as the snapshot has keeps both the writes and a late joiner's reads in
+    /// proportion.
+    pub fn needs_round(&self, snapshot: &Snapshot) -> bool {
+        self.bytes(snapshot) > snapshot.bytes.max(MIN_BACKLOG_BYTES) || self.age >= Some(MAX_DELAY)
+    }
+}
+
+/// How a round works.
+#[derive(Clone, Copy, Debug)]
+pub struct RoundSettings {
+    /// The most memory for the table of keys.
+    pub table_bytes: usize,
+    /// A part ends at about this size.
+    pub part_bytes: usize,
+    /// The secret key of the keys' hash.
+    pub seed: [u8; 16],
+    /// Deletions expire at this age. `None` keeps them for ever.
+    pub deletion_retention: Option<Duration>,
+    /// When the round begins.
+    pub now: Nanos,
+}
+
+/// A round cannot write its snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the shard has more live data than a snapshot can hold; delete keys, or copy them into a stream with more shards"
+)]
+pub struct ShardTooLarge;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    FirstPass,
+    SecondPass,
+    /// The last parts and their list are yet to be appended.
+    Finishing,
+    Done,
+}
+
+/// One round. Its caller repeats this until neither has anything:
+///
+/// 1. It appends each [`Self::due_batch`], and calls [`Self::appended`]. All earlier batches have to be synced before it does.
+/// 2. It reads at [`Self::wanted`] with a [late joiner's cursor](super::SnapshotCursor::LATE_JOINER), and calls [`Self::take`].
+///
+/// A round that is given up leaves parts in the log that nothing refers to.
+#[derive(Debug)]
+pub struct Round {
+    phase: Phase,
+    next: Offset,
+    keys: Keys,
+    part_bytes: usize,
+    /// The deletions below this offset expire.
+    expires_below: Offset,
+    /// The latest append time of the first pass.
+    time: Nanos,
+    /// The bytes of the first record of each key in the first pass.
+    new_bytes: u64,
+    old_bytes: u64,
+    snapshot: Snapshot,
+    /// The open part, and the stamp of the batch that had its last record.
+    open: Option<(SparseBuilder, Stamp)>,
+    sealed: VecDeque<Batch>,
+}
+
+impl Round {
+    /// A round that replaces `old`, in a log that is synced below `tail` and has no later snapshot.
+    pub fn new(old: &Snapshot, tail: Offset, settings: &RoundSettings) -> Self {
+        let expires_below = settings
+            .deletion_retention
+            .map(|age| old.older_than(age, settings.now));
+        Self {
+            phase: Phase::FirstPass,
+            next: old.horizon,
+            keys: Keys::new(Self::table_bytes(old, tail, settings) / KEY_BYTES, &settings.seed),
+            part_bytes: settings.part_bytes,
+            expires_below: expires_below.unwrap_or_default(),
+            time: Nanos(0),
+            new_bytes: 0,
+            old_bytes: old.bytes,
+            snapshot: Snapshot {
+                horizon: tail,
+                expired_below: old.expired_below,
+                times: old.times.clone(),
+                ..Snapshot::default()
+            },
+            open: None,
+            sealed: VecDeque::new(),
+        }
+    }
+
+    /// The memory that [`Self::new`] takes for the table of keys.
+    pub fn table_bytes(old: &Snapshot, tail: Offset, settings: &RoundSettings) -> usize {
+        let offsets = usize::try_from(old.horizon.distance_to(tail)).unwrap_or(usize::MAX);
+        offsets
+            .saturating_mul(KEY_BYTES)
+            .min(settings.table_bytes)
+            .max(KEY_BYTES)
+    }
+
+    /// The offset from which the round needs deliveries; `None` once it has read all.
+    pub fn wanted(&self) -> Option<Offset> {
+        matches!(self.phase, Phase::FirstPass | Phase::SecondPass).then_some(self.next)
+    }
+
+    /// About the most bytes that the snapshot takes. It is known from the end of the first pass on.
+    pub const fn expected_bytes(&self) -> u64 {
+        self.old_bytes + self.new_bytes
+    }
+
+    /// Takes the deliveries that begin at [`Self::wanted`].
+    pub fn take(&mut self, deliveries: &[Delivery]) {
+        for delivery in deliveries {
+            let end = delivery.end().unwrap_or(self.next).min(self.snapshot.horizon);
+            match (delivery, self.phase) {
+                (Delivery::Batch { batch, .. }, _) if batch.is_control() => {}
+                (Delivery::Batch { batch, .. }, Phase::FirstPass) => self.note_keys(batch),
+                (Delivery::Batch { batch, .. }, Phase::SecondPass) => self.pack_survivors(batch),
+                (Delivery::Gap(_), Phase::SecondPass) => self.add_gap(self.next..end),
+                (Delivery::Gap(_), Phase::FirstPass) | (_, Phase::Finishing | Phase::Done) => {}
+            }
+            self.next = end;
+            if end >= self.snapshot.horizon {
+                return self.end_pass();
+            }
+        }
+    }
+
+    /// The next control batch, if one is ready.
+    pub fn due_batch(&self, now: Nanos) -> Result<Option<IncomingBatch>, ShardTooLarge> {
+        if self.snapshot.parts.len() + self.snapshot.gaps.len() > MAX_ENTRIES {
+            return Err(ShardTooLarge);
+        }
+        let batch = match self.sealed.front() {
+            Some(part) => IncomingBatch::control(now, PART_KEY, part.bytes()),
+            None if self.phase == Phase::Finishing => {
+                IncomingBatch::control(now, KEY, &stored::encode(&self.snapshot))
+            }
+            None => return Ok(None),
+        };
+        batch.map(Some).ok_or(ShardTooLarge)
+    }
+
+    /// The due batch of `length` bytes has got the offset `at`.
+    pub fn appended(&mut self, at: Offset, length: usize) {
+        let Some(part) = self.sealed.pop_front() else {
+            self.phase = Phase::Done;
+            return;
+        };
+        let offsets = part.base_offset()..part.next_offset();
+        self.snapshot.parts.push(Part { offsets, at });
+        self.snapshot.bytes += length as u64;
+    }
+
+    fn note_keys(&mut self, batch: &Batch) {
+        self.time = self.time.max(batch.append_time());
+        let record_bytes = (batch.len() as u64).div_ceil(batch.record_count().into());
+        for (offset, record) in records(batch, self.next..self.snapshot.horizon) {
+            let Some(is_new) = self.keys.insert(record.key.unwrap_or_default(), offset) else {
+                self.snapshot.horizon = offset;
+                return;
+            };
+            self.new_bytes += if is_new { record_bytes } else { 0 };
+        }
+    }
+
+    fn pack_survivors(&mut self, batch: &Batch) {
+        let stamp = batch.stamp();
+        for (offset, record) in records(batch, self.next..self.snapshot.horizon) {
+            if record.key.is_some_and(|key| self.keys.has_later(key, offset)) {
+                continue;
+            }
+            if record.deletes && offset < self.expires_below {
+                self.snapshot.expired_below = self.snapshot.expired_below.max(offset.plus(1));
+            } else {
+                self.pack(offset, &record, &stamp);
+            }
+        }
+    }
+
+    fn pack(&mut self, offset: Offset, record: &Record<'_>, stamp: &Stamp) {
+        if let Some((part, last)) = &mut self.open
+            && part.len() + record.size() <= self.part_bytes
+            && part.push(offset, record)
+        {
+            *last = *stamp;
+            return;
+        }
+        self.seal();
+        let mut part = SparseBuilder::new(offset);
+        if part.push(offset, record) {
+            self.open = Some((part, *stamp));
+        } else {
+            // A compacted stream accepts no record of this size.
+            self.add_gap(offset..offset.plus(1));
+        }
+    }
+
+    fn seal(&mut self) {
+        if let Some((part, stamp)) = self.open.take() {
+            let end = part.end();
+            self.sealed.extend(part.seal(end, &stamp));
+        }
+    }
+
+    fn add_gap(&mut self, offsets: Range<Offset>) {
+        self.seal();
+        let gaps: &mut Vec<_> = &mut self.snapshot.gaps;
+        match gaps.last_mut().filter(|last| last.end == offsets.start) {
+            Some(last) => last.end = offsets.end,
+            None => gaps.push(offsets),
+        }
+    }
+
+    fn end_pass(&mut self) {
+        if self.phase == Phase::FirstPass {
+            // The last record never expires, because Kafka's consumers wait for it.
+            if self.keys.is_empty() {
+                self.expires_below = Offset::ZERO;
+            }
+            self.snapshot.add_time(self.time);
+            (self.phase, self.next) = (Phase::SecondPass, Offset::ZERO);
+        } else if self.phase == Phase::SecondPass {
+            self.seal();
+            self.phase = Phase::Finishing;
+        }
+    }
+}
+
+/// The records of a batch at these offsets.
+fn records(batch: &Batch, offsets: Range<Offset>) -> impl Iterator<Item = (Offset, Record<'_>)> {
+    let base = batch.base_offset();
+    let all = batch
+        .records()
+        .flatten()
+        .map(move |record| (record.offset(base), record));
+    all.filter(move |(offset, _)| offsets.contains(offset))
+}

@@ -1,0 +1,171 @@
+//! Snapshots as control state, and their bytes in the log. `docs/src/log.md` has the format.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::mem;
+
+use bytes::{Buf, BufMut};
+use felix_wire::{Batch, Nanos, Offset};
+
+use super::snapshot::{MAX_ENTRIES, MAX_TIMES, Part, Snapshot};
+use crate::control::ControlState;
+use crate::summary::{SNAPSHOT, write_section};
+
+/// The key of the control record whose value is a part of a snapshot: a sparse batch.
+pub const PART_KEY: &[u8] = b"part";
+/// A part with one record is less than this much longer than the batch that had the record.
+pub const PART_OVERHEAD_BYTES: usize = 256;
+/// The key of the control record that completes a snapshot.
+pub(super) const KEY: &[u8] = b"snapshot";
+
+#[derive(Clone, Debug)]
+struct Written {
+    snapshot: Arc<Snapshot>,
+    /// The offset of the control batch that has completed it.
+    at: Offset,
+}
+
+/// The last snapshot of a shard, and the one that counts until the last is synced.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Snapshots {
+    last: Option<Written>,
+    former: Option<Written>,
+}
+
+impl Snapshots {
+    /// The snapshot of a log that is synced below `tail`.
+    pub(crate) fn at(&self, tail: Offset) -> Option<&Arc<Snapshot>> {
+        self.written_below(tail).map(|written| &written.snapshot)
+    }
+
+    fn written_below(&self, tail: Offset) -> Option<&Written> {
+        let both = [&self.last, &self.former];
+        both.into_iter().flatten().find(|written| written.at < tail)
+    }
+}
+
+impl ControlState for Snapshots {
+    fn key(&self) -> &'static [u8] {
+        KEY
+    }
+
+    fn apply(&mut self, batch: &Batch, tail: Offset) {
+        let record = batch.records().next().and_then(Result::ok);
+        if let Some(snapshot) = record
+            .filter(|record| record.key == Some(KEY))
+            .and_then(|record| decode(record.value))
+        {
+            self.former = self.written_below(tail).cloned();
+            self.last = Some(Written {
+                snapshot: Arc::new(snapshot),
+                at: batch.base_offset(),
+            });
+        }
+    }
+
+    /// Only a round writes a snapshot.
+    fn due(&self, _: Nanos) -> Vec<u8> {
+        Vec::new()
+    }
+
+    fn snapshot(&self, tail: Offset, out: &mut Vec<u8>) {
+        if let Some(written) = self.written_below(tail) {
+            write_section(out, SNAPSHOT, |out| {
+                out.put_u64_le(written.at.0);
+                out.extend(encode(&written.snapshot));
+            });
+        }
+    }
+
+    fn restore(&mut self, tag: u32, mut section: &[u8]) {
+        if tag == SNAPSHOT {
+            let written = offset(&mut section).zip(decode(section).map(Arc::new));
+            self.last = written.map(|(at, snapshot)| Written { snapshot, at });
+            self.former = None;
+        }
+    }
+
+    fn truncate(&mut self, end: Offset) {
+        while self.last.as_ref().is_some_and(|last| last.at >= end) {
+            self.last = mem::take(&mut self.former);
+        }
+    }
+
+    /// Retention stops at the horizon, and a snapshot lies above its horizon.
+    fn prepare_removal_below(&mut self, _: Offset, _: Offset) -> bool {
+        true
+    }
+
+    fn mark_all_due(&mut self) {}
+
+    fn bytes(&self) -> u64 {
+        let bytes = |written: &Option<Written>| written.as_ref().map_or(0, |it| it.snapshot.memory_bytes());
+        bytes(&self.last) + bytes(&self.former)
+    }
+
+    fn written_to(&self) -> Offset {
+        self.last.as_ref().map_or(Offset::ZERO, |last| last.at.plus(1))
+    }
+}
+
+/// The records in a control batch that is a part.
+pub(super) fn part_in(batch: &Batch) -> Option<Batch> {
+    let record = batch.records().next()?.ok()?;
+    let is_part = batch.is_control() && record.key == Some(PART_KEY);
+    Batch::check(batch.bytes().slice_ref(is_part.then_some(record.value)?)).ok()
+}
+
+pub(super) fn encode(snapshot: &Snapshot) -> Vec<u8> {
+    let Snapshot {
+        horizon,
+        expired_below,
+        bytes,
+        parts,
+        gaps,
+        times,
+    } = snapshot;
+    let counts = [parts.len(), gaps.len(), times.len()].map(|count| count as u64);
+    let numbers = [horizon.0, expired_below.0, *bytes]
+        .into_iter()
+        .chain(counts)
+        .chain(
+            parts
+                .iter()
+                .flat_map(|part| [part.offsets.start.0, part.offsets.end.0, part.at.0]),
+        )
+        .chain(gaps.iter().flat_map(|gap| [gap.start.0, gap.end.0]))
+        .chain(times.iter().flat_map(|(offset, time)| [offset.0, time.0]));
+    numbers.flat_map(u64::to_le_bytes).collect()
+}
+
+fn decode(mut rest: &[u8]) -> Option<Snapshot> {
+    let rest = &mut rest;
+    let (horizon, expired_below, bytes) = (offset(rest)?, offset(rest)?, offset(rest)?.0);
+    let mut count = |most: usize| offset(rest).filter(|count| count.0 <= most as u64);
+    let counts = [count(MAX_ENTRIES)?, count(MAX_ENTRIES)?, count(MAX_TIMES)?];
+    let [parts, gaps, times] = counts.map(|count| 0..count.0);
+    let part = |rest: &mut &[u8]| {
+        let offsets = offset(rest)?..offset(rest)?;
+        offset(rest).map(|at| Part { offsets, at })
+    };
+    let snapshot = Snapshot {
+        horizon,
+        expired_below,
+        bytes,
+        parts: parts.map(|_| part(rest)).collect::<Option<_>>()?,
+        gaps: gaps
+            .map(|_| Some(offset(rest)?..offset(rest)?))
+            .collect::<Option<_>>()?,
+        times: times
+            .map(|_| Some((offset(rest)?, Nanos(offset(rest)?.0))))
+            .collect::<Option<_>>()?,
+    };
+    snapshot
+        .times
+        .is_sorted_by_key(|(_, time)| time)
+        .then_some(snapshot)
+}
+
+fn offset(rest: &mut &[u8]) -> Option<Offset> {
+    rest.try_get_u64_le().ok().map(Offset)
+}

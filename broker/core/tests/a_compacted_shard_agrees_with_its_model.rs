@@ -1,0 +1,442 @@
+//! A durable compacted shard with a log in memory: rounds, retention, crashes and damage, and readers that keep a table.
+
+use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
+
+use bytes::BytesMut;
+use felix_core::{
+    Backlog, Delivery, Effect, Plan, PublisherId, Round, RoundSettings, Shard, Snapshot, SnapshotCursor,
+    split_into_runs,
+};
+use felix_wire::{
+    Batch, BatchBuilder, Gap, GapReason, Header, IncomingBatch, Lost, Nanos, Offset, ProducerEpoch,
+    ProducerId, Term,
+};
+use proptest::prelude::*;
+
+use crate::support::{origin, shard};
+
+const DELETION_RETENTION: Duration = Duration::from_nanos(10);
+
+/// Each key's offset, and all else of its record.
+type Table = BTreeMap<Vec<u8>, (Offset, String)>;
+
+fn apply(table: &mut Table, batch: &Batch, offsets: Range<Offset>) {
+    for record in batch
+        .records()
+        .map(Result::unwrap)
+        .filter(|_| !batch.is_control())
+    {
+        let (offset, key) = (record.offset(batch.base_offset()), record.key.unwrap().to_vec());
+        let rest = format!(
+            "{:?} {:?} {:?}",
+            record.timestamp,
+            Vec::from_iter(record.headers),
+            record.value
+        );
+        if offsets.contains(&offset) {
+            table.remove(&key);
+            table.extend((!record.deletes).then_some((key, (offset, rest))));
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    /// Keys, and whether each is deleted.
+    Publish(Vec<(u8, bool)>),
+    Sync,
+    /// This many steps of a round.
+    Compact(u8),
+    /// Removes up to this many batches.
+    Retain(usize),
+    SaveState,
+    Crash,
+    Read(usize),
+    Reconnect(usize),
+    Join(usize),
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let records = prop::collection::vec((0..12_u8, prop::bool::weighted(0.3)), 1..6);
+    prop_oneof![
+        6 => records.prop_map(Step::Publish),
+        3 => Just(Step::Sync),
+        6 => (1..30_u8).prop_map(Step::Compact),
+        3 => (1..40_usize).prop_map(Step::Retain),
+        1 => Just(Step::SaveState),
+        1 => Just(Step::Crash),
+        9 => (0..3_usize).prop_map(Step::Read),
+        2 => (0..3_usize).prop_map(Step::Reconnect),
+        1 => (0..3_usize).prop_map(Step::Join),
+    ]
+}
+
+#[derive(Default)]
+struct Reader {
+    cursor: SnapshotCursor,
+    next: Offset,
+    horizon: Offset,
+    table: Table,
+    gaps: Vec<Gap>,
+    /// Whether it reads as a group does.
+    wants_runs: bool,
+}
+
+impl Reader {
+    fn late_joiner() -> Self {
+        Self {
+            cursor: SnapshotCursor::LATE_JOINER,
+            ..Self::default()
+        }
+    }
+}
+
+struct World {
+    shard: Shard,
+    /// Every batch, also those that retention has removed.
+    history: Vec<Batch>,
+    first: Offset,
+    damaged: Option<Offset>,
+    state_file: (Offset, Vec<u8>),
+    round: Option<(Round, SnapshotCursor)>,
+    settings: RoundSettings,
+    producers: u128,
+}
+
+impl World {
+    fn new(table_bytes: usize, part_bytes: usize, expires: bool) -> Self {
+        Self {
+            shard: shard(1 << 20),
+            history: Vec::new(),
+            first: Offset::ZERO,
+            damaged: None,
+            state_file: (Offset::ZERO, Vec::new()),
+            round: None,
+            settings: RoundSettings {
+                table_bytes,
+                part_bytes,
+                seed: [7; 16],
+                deletion_retention: expires.then_some(DELETION_RETENTION),
+                now: Nanos(1),
+            },
+            producers: 0,
+        }
+    }
+
+    fn snapshot(&self) -> Arc<Snapshot> {
+        self.shard.snapshot().cloned().unwrap_or_default()
+    }
+
+    fn publish(&mut self, records: &[(u8, bool)]) {
+        self.producers += 1;
+        self.settings.now.0 += 1;
+        let mut builder = BatchBuilder::new(BytesMut::new(), 1 << 20);
+        for &(key, deletes) in records {
+            let (time, value) = (Nanos(u64::from(key) * 1000 + 7), self.producers.to_le_bytes());
+            let headers = std::iter::repeat_n(
+                Header {
+                    name: "h",
+                    value: &value,
+                },
+                usize::from(key % 3),
+            );
+            if deletes {
+                builder.push_deletion(time, &[key], headers).unwrap();
+            } else {
+                builder
+                    .push(time, Some(&[key]), headers, &value[..usize::from(key)])
+                    .unwrap();
+            }
+        }
+        let sealed = builder.seal(origin(self.producers, 0, 0)).unwrap();
+        let batch = IncomingBatch::check(BytesMut::from(&sealed.batch()[..]), 1 << 20).unwrap();
+        self.shard
+            .open_publisher(ProducerId(self.producers), ProducerEpoch(0), false);
+        let mut effects = Vec::new();
+        drop(
+            self.shard
+                .publish(PublisherId(0), batch, self.settings.now, &mut effects),
+        );
+        let Some(Effect::Write(batch)) = effects.into_iter().next() else {
+            panic!("the batch is refused")
+        };
+        self.history.push(batch);
+    }
+
+    fn sync(&mut self) {
+        self.shard.synced_to(self.shard.end(), &mut Vec::new());
+    }
+
+    fn crash(&mut self) {
+        let (tail, (saved_to, summary)) = (self.shard.tail(), &self.state_file);
+        self.history.retain(|batch| batch.next_offset() <= tail);
+        (self.shard, self.round) = (shard(1 << 20), None);
+        self.shard.restore_summary(summary);
+        for batch in &self.history {
+            if batch.base_offset() >= self.first.max(*saved_to) {
+                self.shard.replay_batch(batch);
+            }
+        }
+        self.shard.resume(tail, Term(1), self.settings.now);
+    }
+
+    fn retain(&mut self, batches: usize) {
+        let ends = self.history.iter().map(Batch::next_offset);
+        let removable = ends.filter(|end| self.first < *end && *end <= self.snapshot().horizon());
+        self.first = removable.take(batches).last().unwrap_or(self.first);
+    }
+
+    /// Up to three batches of the log; none if the first is damaged.
+    fn read_log(&self, from: Offset) -> Vec<Batch> {
+        assert!(from >= self.first, "retention has removed what a reader needs");
+        let later = self.history.iter().filter(|batch| batch.next_offset() > from);
+        let is_readable = |batch: &&Batch| {
+            batch.next_offset() <= self.shard.tail() && Some(batch.base_offset()) != self.damaged
+        };
+        later.take_while(is_readable).take(3).cloned().collect()
+    }
+
+    /// The deliveries from `next` on, and the horizon if they come from the snapshot.
+    fn read(&self, cursor: &mut SnapshotCursor, next: Offset) -> (Vec<Delivery>, Offset) {
+        let (snapshot, mut out) = (self.snapshot(), Vec::new());
+        let plan = cursor.plan(&snapshot, next, self.first);
+        let is_snapshot = plan != Plan::Log && next < snapshot.horizon();
+        match plan {
+            Plan::Log => out.extend(
+                self.read_log(next)
+                    .into_iter()
+                    .map(|batch| Delivery::from_offset(next, batch)),
+            ),
+            Plan::Deliver(delivery) => out.push(delivery),
+            Plan::Part(at) => cursor.unpack(&snapshot, next, &self.read_log(at), &mut out),
+        }
+        (
+            out,
+            if is_snapshot {
+                snapshot.horizon()
+            } else {
+                Offset::ZERO
+            },
+        )
+    }
+
+    fn compact(&mut self) {
+        let (tail, now) = (self.shard.tail(), self.settings.now);
+        if self.shard.control_written_to() > tail {
+            return self.sync();
+        }
+        let Some((mut round, mut cursor)) = self.round.take() else {
+            let old = self.snapshot();
+            let begin = || {
+                (
+                    Round::new(&old, tail, &self.settings),
+                    SnapshotCursor::LATE_JOINER,
+                )
+            };
+            self.round = (tail > old.horizon()).then(begin);
+            return;
+        };
+        if let Some(batch) = round.due_batch(now).unwrap() {
+            round.appended(self.shard.end(), batch.len());
+            self.history.push(self.shard.append_control(batch, now));
+        } else if let Some(next) = round.wanted() {
+            round.take(&self.read(&mut cursor, next).0);
+        } else {
+            return;
+        }
+        self.round = Some((round, cursor));
+    }
+
+    fn run_round(&mut self) {
+        self.sync();
+        self.round = None;
+        self.compact();
+        while self.round.is_some() {
+            self.compact();
+        }
+        self.retain(usize::MAX);
+    }
+
+    fn table_at(&self, end: Offset) -> Table {
+        let mut table = Table::new();
+        self.history
+            .iter()
+            .for_each(|batch| apply(&mut table, batch, Offset::ZERO..end));
+        table
+    }
+
+    fn poll(&self, reader: &mut Reader) {
+        let (mut deliveries, horizon) = self.read(&mut reader.cursor, reader.next);
+        reader.horizon = reader.horizon.max(horizon);
+        if reader.wants_runs {
+            deliveries = split_into_runs(deliveries);
+        }
+        for delivery in deliveries {
+            match &delivery {
+                Delivery::Batch { from, to, batch } => {
+                    assert!(*from == reader.next && from < to, "the offsets do not go on");
+                    assert!(
+                        batch.is_control() || batch.next_offset() == *to,
+                        "Kafka would get too much"
+                    );
+                    let is_dense = batch.header().offsets() == batch.record_count().into();
+                    assert!(
+                        is_dense || !reader.wants_runs,
+                        "a group would wait for an absent record"
+                    );
+                    Batch::check(batch.bytes().clone()).unwrap();
+                    apply(&mut reader.table, batch, *from..*to);
+                }
+                Delivery::Gap(gap) => {
+                    assert_eq!(gap.from, reader.next, "the offsets do not go on");
+                    reader.gaps.push(*gap);
+                }
+            }
+            reader.next = delivery.end().unwrap();
+        }
+        if reader.next >= reader.horizon && reader.gaps.is_empty() {
+            assert_eq!(reader.table, self.table_at(reader.next));
+        }
+    }
+
+    fn catch_up(&self, mut reader: Reader) -> Reader {
+        while reader.next < self.shard.tail() {
+            self.poll(&mut reader);
+        }
+        reader
+    }
+
+    fn run(&mut self, step: &Step, readers: &mut [Reader; 3]) {
+        match *step {
+            Step::Publish(ref records) => self.publish(records),
+            Step::Sync => self.sync(),
+            Step::Compact(steps) => (0..steps).for_each(|_| self.compact()),
+            Step::Retain(batches) => self.retain(batches),
+            Step::SaveState => self.state_file = (self.shard.tail(), self.shard.summary()),
+            Step::Crash => self.crash(),
+            Step::Read(number) => self.poll(&mut readers[number]),
+            Step::Reconnect(number) => {
+                let cursor = &mut readers[number].cursor;
+                *cursor = SnapshotCursor::resume(cursor.first_horizon());
+            }
+            Step::Join(number) => readers[number] = Reader::late_joiner(),
+        }
+        readers[0].wants_runs = true;
+    }
+}
+
+proptest! {
+    #[test]
+    fn a_reader_has_the_table_of_the_full_history_or_a_gap(
+        steps in prop::collection::vec(step(), 1..150),
+        (table_bytes, part_bytes) in (prop_oneof![Just(60), Just(1000)], 140..400_usize),
+        expires: bool,
+    ) {
+        let (mut world, mut readers) = (World::new(table_bytes, part_bytes, expires), Default::default());
+        steps.iter().for_each(|step| world.run(step, &mut readers));
+        for reader in readers {
+            let gaps = world.catch_up(reader).gaps;
+            prop_assert!(gaps.iter().all(|gap| expires && gap.reason == GapReason::NotKept));
+        }
+        prop_assert_eq!(world.catch_up(Reader::late_joiner()).gaps, []);
+    }
+}
+
+/// A shard with twelve keys, of which the first three are deleted, after a round. Each part has one record.
+fn with_deletions() -> World {
+    let mut world = World::new(1000, 140, true);
+    world.publish(&Vec::from_iter((0..12).map(|key| (key, false))));
+    world.publish(&[(0, true), (1, true), (2, true)]);
+    world.run_round();
+    world
+}
+
+fn records_of_snapshot(world: &World) -> u32 {
+    let (mut cursor, mut next, mut records) = (SnapshotCursor::LATE_JOINER, Offset::ZERO, 0);
+    while next < world.snapshot().horizon() {
+        for delivery in world.read(&mut cursor, next).0 {
+            next = delivery.end().unwrap();
+            if let Delivery::Batch { batch, .. } = delivery {
+                records += if batch.is_control() {
+                    0
+                } else {
+                    batch.record_count()
+                };
+            }
+        }
+    }
+    records
+}
+
+#[test]
+fn deletions_expire_after_their_time_unless_no_record_follows() {
+    let mut world = with_deletions();
+    world.publish(&[(5, false)]);
+    world.run_round();
+    assert_eq!(records_of_snapshot(&world), 12, "they are too young");
+    world.settings.now.0 += 100;
+    world.run_round();
+    assert_eq!(records_of_snapshot(&world), 12, "one might be the last record");
+    world.publish(&[(5, false)]);
+    world.run_round();
+    assert_eq!(records_of_snapshot(&world), 9);
+}
+
+#[test]
+fn only_a_reader_that_may_hold_a_deleted_value_gets_a_gap() {
+    let mut world = World::new(1000, 140, true);
+    world.publish(&Vec::from_iter((0..12).map(|key| (key, false))));
+    world.sync();
+    let early = world.catch_up(Reader::default());
+    let mut world = with_deletions();
+    let mut late = Reader::late_joiner();
+    while late.table.is_empty() {
+        world.poll(&mut late);
+    }
+    assert!(late.next < Offset(12));
+    world.settings.now.0 += 100;
+    world.publish(&[(5, false)]);
+    world.run_round();
+
+    late.cursor = SnapshotCursor::resume(late.cursor.first_horizon());
+    assert_eq!(world.catch_up(late).gaps, []);
+    let gap = Gap {
+        from: Offset(14),
+        to: Some(Offset(15)),
+        reason: GapReason::NotKept,
+        lost: Lost::Unknown,
+    };
+    assert_eq!(world.catch_up(early).gaps, [gap]);
+}
+
+#[test]
+fn a_damaged_part_stays_a_gap_at_its_offsets() {
+    let mut world = with_deletions();
+    // The third part has key 5, at offset 5.
+    world.damaged = Some(Offset(17));
+    for _ in 0..3 {
+        let reader = world.catch_up(Reader::late_joiner());
+        let gaps = reader
+            .gaps
+            .iter()
+            .map(|gap| (gap.from.0, gap.to.unwrap().0, gap.reason));
+        assert_eq!(Vec::from_iter(gaps), [(5, 6, GapReason::Damaged)]);
+        let mut expected = world.table_at(reader.next);
+        expected.remove(&[5][..]);
+        assert_eq!(reader.table, expected);
+        world.publish(&[(7, false)]);
+        world.run_round();
+    }
+}
+
+#[test]
+fn a_round_is_due_when_the_backlog_outweighs_the_snapshot_or_is_a_day_old() {
+    let snapshot = with_deletions().snapshot();
+    let needs_round = |bytes: u64, hours: Option<u64>| {
+        let age = hours.map(|hours| Duration::from_secs(hours * 3600));
+        let log_bytes = snapshot.bytes() + bytes;
+        Backlog { log_bytes, age }.needs_round(&snapshot)
+    };
+    assert!(!needs_round(1 << 20, Some(23)) && !needs_round(1000, None));
+    assert!(needs_round((1 << 20) + 1, None) && needs_round(1000, Some(24)));
+}

@@ -1,0 +1,77 @@
+//! Measures the log of a shard above its horizon. That takes one read for each snapshot, and none while the shard grows.
+
+use std::{sync::Arc, time::Duration};
+
+use felix_core::Backlog;
+use felix_log::{Read, Reader};
+use felix_wire::{Nanos, Offset};
+
+use crate::{shards::shard::ShardHandle, subscriptions::context::SubscriptionContext};
+
+#[derive(Default)]
+pub(super) struct BacklogWatch {
+    first: Option<FirstBatch>,
+    /// The bytes of backlog and snapshot when they were last measured.
+    sizes: (u64, u64),
+}
+
+/// The first batch above a horizon.
+struct FirstBatch {
+    horizon: Offset,
+    bytes: u64,
+    time: Nanos,
+    /// It stands after the batch.
+    reader: Reader,
+}
+
+impl BacklogWatch {
+    pub(super) const fn sizes(&self) -> (u64, u64) {
+        self.sizes
+    }
+
+    /// False also while the log cannot be read.
+    pub(super) async fn needs_round(&mut self, context: &SubscriptionContext, shard: &ShardHandle) -> bool {
+        let (Ok(()), Ok(snapshot)) = (shard.check_log(), shard.snapshot()) else {
+            return false;
+        };
+        let snapshot = snapshot.unwrap_or_default();
+        let horizon = snapshot.horizon();
+        if shard.tail() <= horizon {
+            return false;
+        }
+        if self.first.as_ref().is_none_or(|first| first.horizon != horizon) {
+            self.first = FirstBatch::read(context, shard, horizon).await;
+        }
+        let Some(first) = &self.first else { return false };
+        let age = Duration::from_nanos(context.clock.now().0.saturating_sub(first.time.0));
+        let backlog = Backlog {
+            log_bytes: first.bytes + first.reader.remaining_bytes(),
+            age: (shard.records_end() > horizon).then_some(age),
+        };
+        self.sizes = (backlog.bytes(&snapshot), snapshot.bytes());
+        backlog.needs_round(&snapshot)
+    }
+}
+
+impl FirstBatch {
+    async fn read(context: &SubscriptionContext, shard: &ShardHandle, horizon: Offset) -> Option<Self> {
+        let mut reader = Reader::new(Arc::clone(shard.disk_log()?));
+        let search = move || {
+            let mut from = horizon;
+            loop {
+                match reader.read(from, 0)? {
+                    Read::Gap(gap) => from = gap.to.unwrap_or(Offset(u64::MAX)),
+                    Read::Batches(batches) => {
+                        return Ok(batches.last().map(|batch| Self {
+                            horizon,
+                            bytes: batch.len() as u64,
+                            time: batch.append_time(),
+                            reader,
+                        }));
+                    }
+                }
+            }
+        };
+        context.disk_reads.search(search).await.ok()?
+    }
+}

@@ -1,0 +1,57 @@
+//! Compacted streams in a cluster: every replica has every key, and so has a durable shard after its move.
+
+use hyper::Method;
+use serde_json::json;
+
+use super::{
+    durable_moves::drain,
+    site::{Site, until},
+};
+use crate::{
+    compacted_streams::board::{Board, KEYS, Reading, late_joiner, spec},
+    support::STREAM,
+};
+
+#[tokio::test]
+async fn a_replica_that_has_missed_rounds_serves_every_key_after_a_failover() {
+    let mut site = Site::new().without_direct_routes().with_three_brokers().await;
+    site.put_stream(0, STREAM, spec("quorum", &json!({}))).await;
+    let mut board = Board::default();
+    let leader = site.stable_leaders(STREAM).await[0];
+    let (away, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    site.kill(away).await;
+    let client = site[other].client().await;
+    for _ in 0..2 {
+        board.update_until_removal(&client, &site.volume(leader)).await;
+    }
+    site.start(away).await;
+    // From here on, each ack needs the replica that was away.
+    site.kill(other).await;
+    board.update(&site[leader].client().await, KEYS).await;
+    site.kill(leader).await;
+    site.start(other).await;
+
+    Reading::of(late_joiner(&site[other].client().await))
+        .await
+        .assert_has(&board.table);
+    assert_eq!(site.leaders(other, STREAM).await, [away]);
+}
+
+#[tokio::test]
+async fn a_moved_durable_shard_has_its_snapshot_and_goes_on_compacting() {
+    let mut site = Site::new().with_three_brokers().await;
+    site.start(3).await;
+    site.put_stream(0, STREAM, spec("durable", &json!({}))).await;
+    let from = site.leaders(0, STREAM).await[0];
+    let (client, mut board) = (site[(from + 1) % 3].client().await, Board::default());
+    board.update_until_removal(&client, &site.volume(from)).await;
+    drain(&site, from, Method::PUT).await;
+    let to = until(
+        async || site.leaders(0, STREAM).await[0],
+        |leader| *leader != from,
+    )
+    .await;
+    Reading::of(late_joiner(&client)).await.assert_has(&board.table);
+    board.update_until_removal(&client, &site.volume(to)).await;
+    Reading::of(late_joiner(&client)).await.assert_has(&board.table);
+}
