@@ -128,6 +128,11 @@ spec:
                 x-kubernetes-validations:
                 - message: 'clusterRef cannot change: make another FelixStream instead'
                   rule: self == oldSelf
+              compacted:
+                description: |-
+                  Whether a durable or quorum stream keeps the latest record of each key, whatever its retention. false by default. It cannot
+                  change.
+                type: boolean
               deletionPolicy:
                 default: Retain
                 description: Whether the stream stays on the broker or is deleted with this FelixStream.
@@ -135,6 +140,15 @@ spec:
                 - Retain
                 - Delete
                 type: string
+              deletionRetention:
+                description: How long a compacted stream keeps deletions, such as 7d. For ever by default.
+                maxLength: 40
+                type: string
+                x-kubernetes-validations:
+                - message: 'deletionRetention: write whole days, hours, minutes and seconds in this order, for example 7d, 36h or 1h30m'
+                  rule: self.matches('^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
+                - message: 'deletionRetention: use at least 1s and at most 36500d (100 years), or leave it out to keep deletions for ever'
+                  rule: '!self.matches(''^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$'') || [int(''0'' + self.find(''[0-9]+d'').replace(''d'', '''')) * 86400 + int(''0'' + self.find(''[0-9]+h'').replace(''h'', '''')) * 3600 + int(''0'' + self.find(''[0-9]+m'').replace(''m'', '''')) * 60 + int(''0'' + self.find(''[0-9]+s'').replace(''s'', '''')) * 1].all(s, s >= 1 && s <= 3153600000)'
               overload:
                 default: pace
                 description: |-
@@ -167,7 +181,9 @@ spec:
                   more is kept. It can change at any time.
                 properties:
                   age:
-                    description: How long records are kept, in d, h, m and s, such as 7d or 1h30m; from 1m to 36500d. 7 days by default, also if bytes is set.
+                    description: |-
+                      How long records are kept, in d, h, m and s, such as 7d or 1h30m; from 1m to 36500d. 7 days by default, also if bytes is set,
+                      and 1h in a compacted stream.
                     maxLength: 40
                     type: string
                     x-kubernetes-validations:
@@ -268,6 +284,12 @@ spec:
               rule: has(self.streamName) == has(oldSelf.streamName)
             - message: 'partitioner cannot change: keys would move between shards; make another FelixStream instead'
               rule: (has(self.partitioner) && self.partitioner == 'kafka') == (has(oldSelf.partitioner) && oldSelf.partitioner == 'kafka')
+            - message: 'compacted: leave it out, or make a stream with class durable or quorum'
+              rule: self.class != 'memory' || !has(self.compacted) || !self.compacted
+            - message: 'deletionRetention: leave it out, or make a stream with compacted: true'
+              rule: '!has(self.deletionRetention) || (has(self.compacted) && self.compacted)'
+            - message: 'compacted cannot change: make another FelixStream instead'
+              rule: (has(self.compacted) && self.compacted) == (has(oldSelf.compacted) && oldSelf.compacted)
           status:
             description: Observed state of a stream.
             properties:

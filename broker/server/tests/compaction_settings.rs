@@ -37,7 +37,7 @@ async fn a_stored_stream_stays_compacted_and_only_its_times_change() {
         fs::copy(sample.join(file), directory.path().join(file)).unwrap();
     }
     // The log has no file yet, and git keeps no empty folder.
-    fs::create_dir_all(directory.path().join("logs/INCARNATION-0")).unwrap();
+    fs::create_dir_all(directory.path().join("logs/9065e8da446c5ea360251ae911a1dee9-0")).unwrap();
     let broker = start(|config| config.data_dir = Some(directory.path().to_owned())).await;
     let stream = get(&broker, "streams/prices").await["stream"].take();
     assert_eq!(
