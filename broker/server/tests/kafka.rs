@@ -3,6 +3,7 @@
 mod access;
 mod bad_clients;
 pub(crate) mod client;
+mod compaction;
 mod consoles;
 mod groups;
 mod keys;

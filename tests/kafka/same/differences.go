@@ -18,7 +18,7 @@ const (
 	onNames      = "begin and end with a letter or digit, or all requests get `INVALID_TOPIC_EXCEPTION`"
 	onRebalances = "A group shows no assignments while it rebalances"
 	onAdmins     = "cannot change a configuration, add partitions, delete records"
-	onAbsent     = "| transactions, share groups, compaction, automatic creation of topics | no"
+	onAbsent     = "| transactions, share groups, automatic creation of topics | no"
 
 	preparing  = "REBALANCE_IN_PROGRESS NONE REBALANCE_IN_PROGRESS '' NONE PreparingRebalance 'consumer' '' "
 	completing = "NONE REBALANCE_IN_PROGRESS NONE CompletingRebalance 'consumer' '' "
@@ -60,6 +60,5 @@ var differences = []difference{
 	{"advertised-apis: AddPartitionsToTxn", "true", "false", onAbsent},
 	{"advertised-apis: EndTxn", "true", "false", onAbsent},
 	{"advertised-apis: ShareFetch", "true", "false", onAbsent},
-	{"creating-topics: compaction", none, "INVALID_CONFIG", onAbsent},
 	{"automatic-creation: metadata", none, unknownTopic, onAbsent},
 }

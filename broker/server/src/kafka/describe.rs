@@ -56,8 +56,9 @@ fn topic_configs(client: &Client, topic: &str) -> Result<Configs, Refusal> {
         Partitioner::Kafka => "kafka",
     };
     let limit = |limit: Option<u64>| limit.map_or_else(|| "-1".to_owned(), |limit| limit.to_string());
-    Ok(vec![
-        ("cleanup.policy", "delete".to_owned()),
+    let policy = spec.compaction.map_or("delete", |_| "compact");
+    let mut configs = vec![
+        ("cleanup.policy", policy.to_owned()),
         ("compression.type", "uncompressed".to_owned()),
         ("felix.class", class.to_owned()),
         ("felix.partitioner", partitioner.to_owned()),
@@ -66,7 +67,15 @@ fn topic_configs(client: &Client, topic: &str) -> Result<Configs, Refusal> {
         ("min.insync.replicas", acks.to_string()),
         ("retention.bytes", limit(bytes)),
         ("retention.ms", limit(millis)),
-    ])
+    ];
+    if let Some(compaction) = spec.compaction {
+        // Kafka has no -1 here.
+        let millis = compaction
+            .deletion_retention
+            .map_or(i64::MAX.cast_unsigned(), |seconds| seconds * 1000);
+        configs.push(("delete.retention.ms", millis.to_string()));
+    }
+    Ok(configs)
 }
 
 /// What a shard keeps, in milliseconds and in bytes.
@@ -74,8 +83,8 @@ fn retention(spec: &StreamSpec) -> (Option<u64>, Option<u64>) {
     if !spec.class.has_logs() {
         return (None, Some(spec.ring_bytes));
     }
-    let retention = spec.retention.unwrap_or_default();
-    (Some(retention.age().as_secs() * 1000), retention.bytes)
+    let bytes = spec.retention.unwrap_or_default().bytes;
+    (Some(spec.retention_age().as_secs() * 1000), bytes)
 }
 
 fn broker_configs(client: &Client) -> Configs {

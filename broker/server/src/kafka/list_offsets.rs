@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use felix_core::Delivery;
 use felix_kafka::{
     ApiKey, ErrorCode, NANOS_PER_MILLI, Refusal,
     messages::{
@@ -12,22 +11,14 @@ use felix_kafka::{
         },
     },
 };
-use felix_wire::{Nanos, Start};
+use felix_wire::{Nanos, Offset, Start};
 use tokio::time::{self, Instant};
 
 use super::{client::Client, partition::Partition};
-use crate::{
-    auth::policy::Action,
-    subscriptions::{context::SubscriptionContext, cursor::ReadCredit},
-};
+use crate::{auth::policy::Action, subscriptions::context::SubscriptionContext};
 
 /// Timeout for all partitions of a request. It is below that of clients.
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// The search for a record reads this much at a time.
-const CREDIT: ReadCredit = ReadCredit {
-    ring: 1,
-    log: 16 << 10,
-};
 /// No timestamp, or no offset.
 const NONE: i64 = -1;
 
@@ -92,20 +83,9 @@ async fn find_time(
     let (_, found) = partition.cursor(context, Start::Time(time)).await?;
     // Nobody has asked for the records that retention has removed, so they are not read as a gap.
     let from = found.max(partition.shard.status().offsets.start);
-    let (mut cursor, _) = partition.cursor(context, Start::Offset(from)).await?;
-    loop {
-        let mut deliveries = Vec::new();
-        let _source = cursor.poll(CREDIT, &mut deliveries).await?;
-        if deliveries.is_empty() {
-            return Ok((NONE, NONE));
-        }
-        for delivery in deliveries {
-            if let Delivery::Batch { from, batch, .. } = delivery
-                && !batch.is_control()
-            {
-                let millis = batch.header().first_timestamp.0 / NANOS_PER_MILLI;
-                return Ok((partition.to_kafka(from), millis.cast_signed()));
-            }
-        }
-    }
+    let found = partition.next_records(context, from..Offset(u64::MAX)).await?;
+    Ok(found.map_or((NONE, NONE), |(offsets, batch)| {
+        let millis = batch.header().first_timestamp.0 / NANOS_PER_MILLI;
+        (partition.to_kafka(offsets.start), millis.cast_signed())
+    }))
 }

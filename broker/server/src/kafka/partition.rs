@@ -1,10 +1,11 @@
 //! A shard that this broker leads, with the offsets that Kafka's clients see of it.
 
-use std::{io, ops::Range, sync::Arc};
+use std::{ops::Range, sync::Arc};
 
+use felix_core::Delivery;
 use felix_kafka::{ErrorCode, NANOS_PER_MILLI, Refusal};
-use felix_log::{OFFSET_JUMP, Read, Reader};
-use felix_wire::{Incarnation, Offset, ShardId, SlowPolicy, Start, Subscribe};
+use felix_log::OFFSET_JUMP;
+use felix_wire::{Batch, Incarnation, Offset, ShardId, SlowPolicy, Start, Subscribe};
 use tokio::time::{self, Instant};
 
 use super::client::Client;
@@ -12,13 +13,21 @@ use crate::{
     auth::policy::Action,
     base::request_error::RequestError,
     shards::{lookup::find_shard, shard::ShardHandle, streams::Stream},
-    subscriptions::{context::SubscriptionContext, cursor::Cursor},
+    subscriptions::{
+        context::SubscriptionContext,
+        cursor::{Cursor, ReadCredit},
+    },
 };
 
 /// The base of a memory shard's offsets rises by this much with each millisecond, which is more than one consumer reads records.
 const BASE_PER_MILLI: u64 = 10_000;
 /// It counts from the start of 2025. So offsets stay below 2⁵³ until 2053, and tools that hold them as doubles show them exactly.
 const BASE_EPOCH_MILLIS: u64 = 1_735_689_600_000;
+/// The search for a record reads this much at a time.
+const SEARCH_CREDIT: ReadCredit = ReadCredit {
+    ring: 1,
+    log: 16 << 10,
+};
 
 pub(super) struct Partition {
     pub(super) stream: Arc<Stream>,
@@ -81,17 +90,45 @@ impl Partition {
 
     /// The end of [`Self::offsets`], but before an offset jump that no record follows yet. It may read the log.
     pub(super) async fn end_of_records(&self, context: &SubscriptionContext) -> Result<Offset, Refusal> {
-        let offsets = self.offsets()?;
-        let may_have_jump = offsets.start.distance_to(offsets.end) >= OFFSET_JUMP;
-        let Some(log) = self.shard.disk_log().filter(|_| may_have_jump) else {
+        let mut offsets = self.offsets()?;
+        if offsets.start.distance_to(offsets.end) < OFFSET_JUMP {
             return Ok(offsets.end);
-        };
-        let mut reader = Reader::new(Arc::clone(log));
-        let found = context
-            .disk_reads
-            .search(move || search_end(&mut reader, offsets))
-            .await;
-        found.map_err(|error| Refusal::new(ErrorCode::KafkaStorageError, error.to_string()))
+        }
+        // A bisection. Mostly the last offset has a record, so that is tried first.
+        let mut tried = Offset(offsets.end.0.saturating_sub(1));
+        while !offsets.is_empty() {
+            match self.next_records(context, tried..offsets.end).await? {
+                Some((found, _)) => offsets.start = found.end,
+                None => offsets.end = tried,
+            }
+            tried = offsets.start.plus(offsets.start.distance_to(offsets.end) / 2);
+        }
+        Ok(offsets.end)
+    }
+
+    /// The first batch with records among `offsets`, and its [`records_from`] their start.
+    pub(super) async fn next_records(
+        &self,
+        context: &SubscriptionContext,
+        offsets: Range<Offset>,
+    ) -> Result<Option<(Range<Offset>, Batch)>, Refusal> {
+        let (mut cursor, mut position) = self.cursor(context, Start::Offset(offsets.start)).await?;
+        while position < offsets.end {
+            let mut deliveries = Vec::new();
+            let _source = cursor.poll(SEARCH_CREDIT, &mut deliveries).await?;
+            let Some(end) = deliveries.last().and_then(Delivery::end) else {
+                break;
+            };
+            position = end;
+            for delivery in deliveries {
+                if let Delivery::Batch { from, batch, .. } = delivery
+                    && let Some(found) = records_from(&batch, from)
+                {
+                    return Ok((found.start < offsets.end).then_some((found, batch)));
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// A cursor for one request, and its first offset. It never makes publishers wait.
@@ -116,29 +153,19 @@ impl Partition {
     }
 }
 
-/// The offset after the last record among `offsets`, by bisection. Mostly the last offset has one, so that is tried first.
-fn search_end(reader: &mut Reader, mut offsets: Range<Offset>) -> io::Result<Offset> {
-    let mut tried = Offset(offsets.end.0.saturating_sub(1));
-    while !offsets.is_empty() {
-        match end_of_next_records(reader, tried..offsets.end)? {
-            Some(end) => offsets.start = end,
-            None => offsets.end = tried,
-        }
-        tried = offsets.start.plus(offsets.start.distance_to(offsets.end) / 2);
+/// From the first record of `batch` at `from` or later to the end of its last one. `None` if it has none for consumers there. A batch
+/// of a compacted stream may take more offsets than that.
+pub(super) fn records_from(batch: &Batch, from: Offset) -> Option<Range<Offset>> {
+    if batch.is_control() {
+        return None;
+    } else if batch.header().dense {
+        return Some(from.max(batch.base_offset())..batch.next_offset());
     }
-    Ok(offsets.end)
-}
-
-/// The offset after the first batch of records that is among `offsets`.
-fn end_of_next_records(reader: &mut Reader, mut offsets: Range<Offset>) -> io::Result<Option<Offset>> {
-    while !offsets.is_empty() {
-        offsets.start = match reader.read(offsets.start, 0)? {
-            Read::Gap(gap) => gap.to.unwrap_or(offsets.end),
-            Read::Batches(batches) => match batches.first() {
-                Some(batch) if batch.is_control() => batch.next_offset(),
-                first => return Ok(first.map(felix_wire::Batch::next_offset)),
-            },
-        };
-    }
-    Ok(None)
+    let offsets = batch
+        .records()
+        .flatten()
+        .map(|record| record.offset(batch.base_offset()));
+    let mut offsets = offsets.filter(|offset| *offset >= from);
+    let first = offsets.next()?;
+    Some(first..offsets.last().unwrap_or(first).plus(1))
 }

@@ -2,8 +2,8 @@
 
 use felix_access::Mode;
 use felix_catalogue::{
-    Catalogue, ChangeError, MAX_AGE_SECONDS, Partitioner, PutStream, REPLICATION_FACTOR, RetentionSpec,
-    StreamClass, StreamSpec,
+    Catalogue, ChangeError, Compaction, MAX_AGE_SECONDS, Partitioner, PutStream, REPLICATION_FACTOR,
+    RetentionSpec, StreamClass, StreamSpec,
 };
 use felix_kafka::{
     ApiKey, ErrorCode, Refusal,
@@ -102,22 +102,7 @@ fn spec_of(topic: &NewTopic, brokers: usize) -> Result<StreamSpec, Refusal> {
             return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message));
         }
     };
-    let mut retention = RetentionSpec::default();
-    for (key, value) in &topic.configs {
-        let Some(value) = value else { continue };
-        match (key.as_str(), value.as_str(), value.parse::<u64>()) {
-            ("retention.ms", "-1", _) => retention.age_seconds = Some(MAX_AGE_SECONDS),
-            ("retention.ms", _, Ok(millis)) => retention.age_seconds = Some(millis.div_ceil(1000)),
-            ("retention.bytes", _, Ok(bytes)) => retention.bytes = Some(bytes),
-            ("retention.bytes", "-1", _) | ("cleanup.policy", "delete", _) => {}
-            _ => {
-                let message = format!(
-                    "{key}={value} is not supported; a topic takes retention.ms, retention.bytes and cleanup.policy=delete"
-                );
-                return Err(Refusal::new(ErrorCode::InvalidConfig, message));
-            }
-        }
-    }
+    let (retention, compaction) = cleanup_of(topic)?;
     Ok(StreamSpec {
         class,
         shards: match topic.partitions {
@@ -126,8 +111,40 @@ fn spec_of(topic: &NewTopic, brokers: usize) -> Result<StreamSpec, Refusal> {
         },
         partitioner: Partitioner::Kafka,
         retention: (retention != RetentionSpec::default()).then_some(retention),
+        compaction,
         ..StreamSpec::default()
     })
+}
+
+/// What the settings of a topic say about the records that it keeps.
+fn cleanup_of(topic: &NewTopic) -> Result<(RetentionSpec, Option<Compaction>), Refusal> {
+    let configs = || {
+        let all = topic.configs.iter();
+        all.filter_map(|(key, value)| Some((key.as_str(), value.as_deref()?)))
+    };
+    let is_compacted = configs().any(|config| config == ("cleanup.policy", "compact"));
+    let (mut retention, mut compaction) = (RetentionSpec::default(), Compaction::default());
+    for (key, value) in configs() {
+        match (key, value, value.parse::<u64>()) {
+            // Users mean that the keys stay. A full history without a limit would never free the disk.
+            ("retention.ms", "-1", _) if is_compacted => {}
+            ("retention.ms", "-1", _) => retention.age_seconds = Some(MAX_AGE_SECONDS),
+            ("retention.ms", _, Ok(millis)) => retention.age_seconds = Some(millis.div_ceil(1000)),
+            ("retention.bytes", _, Ok(bytes)) => retention.bytes = Some(bytes),
+            ("delete.retention.ms", _, Ok(millis)) if is_compacted => {
+                let seconds = millis.div_ceil(1000).max(1);
+                compaction.deletion_retention = (seconds <= MAX_AGE_SECONDS).then_some(seconds);
+            }
+            ("retention.bytes", "-1", _) | ("cleanup.policy", "delete" | "compact", _) => {}
+            _ => {
+                let message = format!(
+                    "{key}={value} is not supported; a topic takes retention.ms, retention.bytes, and either cleanup.policy=delete, or cleanup.policy=compact with delete.retention.ms"
+                );
+                return Err(Refusal::new(ErrorCode::InvalidConfig, message));
+            }
+        }
+    }
+    Ok((retention, is_compacted.then_some(compaction)))
 }
 
 pub(super) async fn delete_topics(client: &Client, request: DeleteTopicsRequest) -> DeleteTopicsResponse {

@@ -26,9 +26,10 @@ fn new_topic(name: &'static str, partitions: i32, replicas: i16) -> CreatableTop
         .with_replication_factor(replicas)
 }
 
-fn configured(topic: CreatableTopic, name: &'static str, value: &'static str) -> CreatableTopic {
+fn configured(mut topic: CreatableTopic, name: &'static str, value: &'static str) -> CreatableTopic {
     let config = CreatableTopicConfig::default().with_name(name.into());
-    topic.with_configs(vec![config.with_value(Some(value.into()))])
+    topic.configs.push(config.with_value(Some(value.into())));
+    topic
 }
 
 async fn create(admin: &mut Member, topic: CreatableTopic) -> Result<(), ResponseError> {
@@ -123,7 +124,11 @@ async fn a_setting_lets_clients_create_topics_and_delete_those() {
         (new_topic("new", 65, 1), ResponseError::InvalidPartitions),
         (new_topic("new", 1, 3), ResponseError::InvalidReplicationFactor),
         (
-            configured(new_topic("new", 1, 1), "cleanup.policy", "compact"),
+            configured(new_topic("new", 1, 1), "cleanup.policy", "compact,delete"),
+            ResponseError::InvalidConfig,
+        ),
+        (
+            configured(new_topic("new", 1, 1), "delete.retention.ms", "1000"),
             ResponseError::InvalidConfig,
         ),
     ];
@@ -155,4 +160,37 @@ async fn a_setting_lets_clients_create_topics_and_delete_those() {
         delete(&mut admin, "new").await,
         Err(ResponseError::UnknownTopicOrPartition)
     );
+}
+
+#[tokio::test]
+async fn a_compacted_topic_is_described_as_it_was_created() {
+    let (_broker, kafka) = broker_of(|settings| settings.kafka_manage_topics = Some(true), json!({})).await;
+    let mut admin = Member::new(kafka, "");
+    for (name, (key, value), deletions) in [
+        ("expiring", ("delete.retention.ms", "1500"), "2000"),
+        ("lasting", ("retention.ms", "-1"), "9223372036854775807"),
+        (
+            "copied",
+            ("delete.retention.ms", "9223372036854775807"),
+            "9223372036854775807",
+        ),
+    ] {
+        let topic = configured(
+            configured(new_topic(name, 1, 1), key, value),
+            "cleanup.policy",
+            "compact",
+        );
+        assert_eq!(create(&mut admin, topic).await, Ok(()));
+        let keys = ["cleanup.policy", "retention.ms", "delete.retention.ms"];
+        let resource = DescribeConfigsResource::default()
+            .with_resource_type(2)
+            .with_resource_name(name.into())
+            .with_configuration_keys(Some(keys.map(Into::into).into()));
+        let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+        let configs = admin.call(&request).await.results.remove(0).configs;
+        assert_eq!(
+            Vec::from_iter(configs.iter().map(|config| config.value.as_deref().unwrap())),
+            ["compact", "3600000", deletions]
+        );
+    }
 }

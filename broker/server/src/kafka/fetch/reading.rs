@@ -12,7 +12,10 @@ use tokio::sync::futures::Notified;
 
 use crate::{
     auth::policy::Action,
-    kafka::{client::Client, partition::Partition},
+    kafka::{
+        client::Client,
+        partition::{Partition, records_from},
+    },
     shards::memory_account::HeldByWrite,
     subscriptions::cursor::ReadCredit,
 };
@@ -143,6 +146,9 @@ impl<'a> Reading<'a> {
                     Delivery::Gap(skipped) if skipped.reason == GapReason::Damaged => {
                         gap = Some(skipped.reason)
                     }
+                    // A deletion has expired. Each fetch has a new cursor, so nobody can tell whether this consumer had its key.
+                    Delivery::Gap(skipped)
+                        if skipped.reason == GapReason::NotKept && partition.shard.is_compacted() => {}
                     Delivery::Gap(_) => return Err(out_of_range()),
                 }
             }
@@ -191,6 +197,9 @@ impl<'a> Reading<'a> {
         limit: usize,
         gap: Option<GapReason>,
     ) -> Result<bool, Refusal> {
+        let Some(offsets) = records_from(batch, from) else {
+            return Ok(true);
+        };
         let before = self.bytes();
         // Kafka's format is hardly ever smaller. Without this, a consumer that lags has each large batch converted twice.
         let may_fit = before == 0 || before + batch.len() <= limit;
@@ -205,10 +214,10 @@ impl<'a> Reading<'a> {
             return Ok(false);
         };
         if let Some(reason) = gap {
-            self.report_gap(partition, reason, partition.to_kafka(from));
+            self.report_gap(partition, reason, partition.to_kafka(offsets.start));
         }
         self.record_count += u64::from(count);
-        self.next = partition.to_kafka(batch.next_offset());
+        self.next = partition.to_kafka(offsets.end);
         self.offsets.end = self.offsets.end.max(self.next);
         self._held = Some(self.client.context.clients.memory.hold(self.bytes() as u64));
         Ok(true)

@@ -1,0 +1,113 @@
+//! Consumers of a compacted topic whose history has left the log.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::client::{Kafka, batch, plaintext};
+use crate::{
+    authentication::setup::{put_stream, start},
+    support::{number_of, within},
+};
+
+const EARLIEST: i64 = -2;
+const LATEST: i64 = -1;
+
+fn spec(compaction: &Value) -> Value {
+    json!({"class": "durable", "compaction": compaction, "retention": {"bytes": 1 << 20}})
+}
+
+/// Returns its offset. Without a number it is a deletion.
+async fn produce(kafka: &mut Kafka, key: &'static str, number: Option<u64>, bytes: usize) -> i64 {
+    let first = number.unwrap_or(0);
+    let mut records = batch(first..first + 1, bytes);
+    records[0].key = Some(key.into());
+    records[0].value.take_if(|_| number.is_none());
+    kafka.produce(&records).await.unwrap()
+}
+
+/// Updates one key until the record at `offset` is gone. Returns the offset of the last update.
+async fn until_removed(kafka: &mut Kafka, offset: i64) -> i64 {
+    within(async {
+        while kafka.fetch(offset).await.unwrap().records[0].offset == offset {
+            produce(kafka, "busy", Some(0), 100_000).await;
+        }
+    })
+    .await;
+    produce(kafka, "busy", Some(9), 8).await
+}
+
+/// The offset and the number of each key, read as Kafka Connect does: up to the latest offset.
+async fn table(kafka: &mut Kafka) -> BTreeMap<String, (i64, Option<u64>)> {
+    let (mut next, end) = (
+        kafka.offset(EARLIEST).await.unwrap(),
+        kafka.offset(LATEST).await.unwrap(),
+    );
+    assert_eq!(next, 0);
+    let mut table = BTreeMap::new();
+    while next < end {
+        let fetched = kafka.fetch(next).await.unwrap();
+        assert_eq!((fetched.records.is_empty(), fetched.high_watermark), (false, end));
+        for record in fetched.records {
+            assert!(record.offset >= next);
+            next = record.offset + 1;
+            let key = String::from_utf8(record.key.unwrap().into()).unwrap();
+            table.insert(key, (record.offset, record.value.map(|value| number_of(&value))));
+        }
+    }
+    let last = kafka.fetch(next).await.unwrap();
+    assert_eq!((last.records.len(), last.high_watermark, next), (0, end, end));
+    table
+}
+
+#[tokio::test]
+async fn records_keep_their_offsets_and_a_fetch_gets_the_next_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let start = || {
+        start(|config| {
+            plaintext(config);
+            config.data_dir = Some(directory.path().to_owned());
+        })
+    };
+    let broker = start().await;
+    put_stream(&broker, spec(&json!({}))).await;
+    let mut kafka = Kafka::of(&broker).await;
+    for (key, number) in [
+        ("a", Some(0)),
+        ("b", Some(1)),
+        ("c", Some(2)),
+        ("a", Some(3)),
+        ("c", None),
+        ("busy", Some(5)),
+    ] {
+        produce(&mut kafka, key, number, 8).await;
+    }
+    let last = until_removed(&mut kafka, 5).await;
+    let expected = [
+        ("a", (3, Some(3))),
+        ("b", (1, Some(1))),
+        ("busy", (last, Some(9))),
+        ("c", (4, None)),
+    ];
+    let expected = BTreeMap::from(expected.map(|(key, record)| (key.to_owned(), record)));
+    assert_eq!(table(&mut kafka).await, expected);
+    assert_eq!(kafka.fetch(2).await.unwrap().records[0].offset, 3);
+    assert_eq!(kafka.offset(1).await, Ok(1), "a time before all records");
+
+    broker.shutdown().await;
+    let broker = start().await;
+    assert_eq!(table(&mut Kafka::of(&broker).await).await, expected);
+}
+
+#[tokio::test]
+async fn a_consumer_passes_over_an_expired_deletion() {
+    let broker = start(plaintext).await;
+    put_stream(&broker, spec(&json!({"deletionRetentionSeconds": 1}))).await;
+    let mut kafka = Kafka::of(&broker).await;
+    for (key, number) in [("a", Some(0)), ("b", Some(1)), ("b", None), ("c", Some(3))] {
+        produce(&mut kafka, key, number, 8).await;
+    }
+    until_removed(&mut kafka, 2).await;
+    assert_eq!(kafka.fetch(1).await.unwrap().records[0].offset, 3);
+    assert!(table(&mut kafka).await.keys().eq(["a", "busy", "c"]));
+}
