@@ -1,5 +1,6 @@
 //! One run of a backup: it copies what is new of each stream, writes the manifest, and prunes.
 
+mod compacted;
 mod prune;
 mod shard;
 
@@ -136,6 +137,9 @@ impl Run<'_> {
                 number,
                 timeout: self.cluster.timeout,
             };
+            if entry.is_compacted() {
+                return copy.run_compacted(previous).await;
+            }
             copy.run(previous).await
         };
         let copied = try_join_all((0..entry.shards.len()).map(copy)).await?;
@@ -175,7 +179,8 @@ impl Run<'_> {
         }
         let shard = |(number, end): (usize, u64)| {
             let before = previous.and_then(|previous| previous.shards.get(number));
-            let first = kept.get(number).map_or(0, |shard| shard.first_offset);
+            let kept = kept.get(number).filter(|_| stream.spec["compaction"].is_null());
+            let first = kept.map_or(0, |shard| shard.first_offset);
             Shard {
                 // Replicas remove their segments independently.
                 first: first.max(before.map_or(0, |before| before.first)).min(end),

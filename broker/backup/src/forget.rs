@@ -21,14 +21,11 @@ pub async fn forget(store: &Store, backups: &Backups) -> Result<(), Error> {
         }
     }
     for number in 0..entry.shards.len() {
-        let folder = entry.folder(number);
-        let names = store
-            .objects(&folder)
-            .await?
-            .iter()
-            .map(|object| object.name())
-            .collect();
-        store.delete(&folder, names).await?;
+        let folder = entry.folder_of(number, None);
+        for id in store.full_copies(&folder).await? {
+            store.clear(&entry.folder_of(number, Some(id))).await?;
+        }
+        store.clear(&folder).await?;
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 
 use crate::{
     Backups, Error, History, Store,
-    format::{manifest::Entry, object::Object},
+    format::object::Object,
     plan::coverage::{Part, cover},
 };
 
@@ -60,10 +60,11 @@ pub async fn history(store: &Store, until: Option<Timestamp>) -> Result<History,
 /// # Errors
 /// The store fails.
 pub async fn verify(store: &Store, backups: &Backups) -> Result<Verified, Error> {
-    let ((entry, ranges), mut verified) = (backups.extent(), Verified::default());
-    for (shard, range) in ranges.into_iter().enumerate() {
-        let objects = store.objects(&entry.folder(shard)).await?;
-        let mut contents = pin!(contents(store, (entry, shard), &objects, range));
+    let mut verified = Verified::default();
+    for (shard, folder, range) in backups.folders() {
+        let objects = store.objects(&folder).await?;
+        let owner = (backups.incarnation(), shard);
+        let mut contents = pin!(contents((store, &folder), owner, &objects, range));
         while let Some((_, content)) = contents.try_next().await? {
             match content {
                 Content::Batches(batches) => {
@@ -83,20 +84,19 @@ pub async fn verify(store: &Store, backups: &Backups) -> Result<Verified, Error>
     Ok(verified)
 }
 
-/// What a shard's `objects` have for `range`, in parts that follow each other.
+/// What a shard's `objects` have for `range`, in parts that follow each other. `owner` is their incarnation and shard.
 pub(crate) fn contents<'a>(
-    store: &'a Store,
-    (entry, shard): (&'a Entry, usize),
+    (store, folder): (&'a Store, &'a str),
+    owner: (&'a str, usize),
     objects: &'a [Object],
     range: Range<u64>,
 ) -> impl Stream<Item = Result<(Range<u64>, Content), Error>> + 'a {
     let read = move |(offsets, object): Part<'a>| async move {
-        let folder = entry.folder(shard);
         let content = match object {
             Some(object) if object.is_gap => Content::Gap,
             Some(object) => {
-                let bytes = store.get(&folder, &object.name()).await?;
-                match bytes.and_then(|bytes| object.decode((&entry.incarnation, shard), bytes)) {
+                let bytes = store.get(folder, &object.name()).await?;
+                match bytes.and_then(|bytes| object.decode(owner, bytes)) {
                     Some(mut batches) => {
                         batches.retain(|batch| offsets.contains(&batch.base_offset().0));
                         Content::Batches(batches)

@@ -60,7 +60,7 @@ pub async fn restore(
     options: &RestoreOptions,
     interrupted: impl Future<Output = ()>,
 ) -> Result<Option<Restored>, Error> {
-    let (entry, admin) = (backups.to_restore(), &cluster.admin);
+    let (entry, admin) = (backups.to_restore()?, &cluster.admin);
     let time = options.until.map_or(entry.time, |until| until.min(entry.time));
     let mut spec = spec(
         &entry,
@@ -113,7 +113,7 @@ pub async fn restore(
 /// The spec of the restored stream, whose newest records have this `age`.
 fn spec(entry: &Entry, options: &RestoreOptions, age: Duration) -> Result<Value, Error> {
     let retention = options.retention_age.unwrap_or(spec_of(entry)?.retention_age());
-    if age.as_secs() >= retention && entry.bytes() > 0 {
+    if age.as_secs() >= retention && entry.bytes() > 0 && !entry.is_compacted() {
         let days = age.as_secs().div_ceil(86_400) + retention.div_ceil(86_400).max(1);
         return Err(Error::Permanent(format!(
             "the backup is older than the stream's retention, which would remove all its records at once; add --retention-age {days}d, and raise it in any FelixStream too"

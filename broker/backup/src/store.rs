@@ -1,6 +1,7 @@
 //! The object store: its address, its credentials, and the four calls that backups need. Each has a timeout.
 
 use std::{
+    collections::BTreeSet,
     fmt,
     path::PathBuf,
     str::FromStr,
@@ -188,6 +189,34 @@ impl Store {
         Ok(objects)
     }
 
+    /// The ids of the full copies in the folder of a compacted shard.
+    pub(crate) async fn full_copies(&self, folder: &str) -> Result<BTreeSet<u64>, Error> {
+        let (folder, mut found) = (self.path(folder), BTreeSet::new());
+        let mut listed = self.objects.list(Some(&folder));
+        while let Some(meta) = self.call(listed.try_next()).await? {
+            let parent = meta.location.parent();
+            let is_object = meta
+                .location
+                .filename()
+                .and_then(|name| Object::parse(name, 0))
+                .is_some();
+            found.extend(parent.filter(|_| is_object).and_then(|parent| {
+                parent
+                    .filename()?
+                    .parse::<u64>()
+                    .ok()
+                    .filter(|_| parent != folder)
+            }));
+        }
+        Ok(found)
+    }
+
+    /// Deletes all objects of a shard, or of a full copy.
+    pub(crate) async fn clear(&self, folder: &str) -> Result<(), Error> {
+        let names = self.objects(folder).await?.iter().map(Object::name).collect();
+        self.delete(folder, names).await
+    }
+
     /// `None` if there is no such object.
     pub(crate) async fn get(&self, folder: &str, name: &str) -> Result<Option<Bytes>, Error> {
         let found = self.call(async {
@@ -301,7 +330,9 @@ fn connect(location: &Location, timeout: Duration) -> object_store::Result<Arc<d
         // The folder has to exist, so that a disk that is not mounted is noticed.
         Service::File => {
             let folder = PathBuf::from("/").join(&location.prefix);
-            Arc::new(LocalFileSystem::new_with_prefix(folder)?.with_fsync(true))
+            let files = LocalFileSystem::new_with_prefix(folder)?.with_fsync(true);
+            // Each full copy would leave an empty folder.
+            Arc::new(files.with_automatic_cleanup(true))
         }
     })
 }

@@ -47,6 +47,7 @@ pub type Sink<'a> = &'a mut dyn FnMut(Batch, u64) -> std::io::Result<()>;
 pub struct RestoredLog {
     key: ShardKey,
     is_replicated: bool,
+    is_compacted: bool,
     state: LogState,
     has_batches: bool,
 }
@@ -57,6 +58,7 @@ impl RestoredLog {
         let mut log = Self {
             key,
             is_replicated,
+            is_compacted: false,
             state: LogState::default(),
             has_batches: false,
         };
@@ -64,11 +66,24 @@ impl RestoredLog {
         log
     }
 
-    /// Appends a batch of the backup. The offsets since the last one have had control batches.
+    /// The log of a compacted shard. It has no snapshot: the sparse batches of the backup are ordinary batches in it, until the first
+    /// round compacts them.
+    pub fn compacted(key: ShardKey, is_replicated: bool) -> Self {
+        Self {
+            is_compacted: true,
+            ..Self::new(key, is_replicated, Offset::ZERO)
+        }
+    }
+
+    /// Appends a batch of the backup. The offsets since the last one have had control batches, or were compacted.
     pub fn append(&mut self, bytes: BytesMut, sink: Sink<'_>) -> Result<(), RestoreError> {
         let stored = Batch::check(bytes.freeze())?;
         let (base, time) = (stored.base_offset(), stored.append_time());
-        let batch = IncomingBatch::check(stored.into_bytes().into(), MAX_BATCH_BYTES)?;
+        let batch = if self.is_compacted {
+            IncomingBatch::check_compacted(stored.into_bytes().into())?
+        } else {
+            IncomingBatch::check(stored.into_bytes().into(), MAX_BATCH_BYTES)?
+        };
         self.fill_to(base, time, sink)?;
         self.push(batch, time, sink)
     }
@@ -79,7 +94,8 @@ impl RestoredLog {
         if gap.start < offset || gap.is_empty() {
             return Err(RestoreError::OutOfOrder(gap.start));
         }
-        if !self.has_batches {
+        // Readers of a compacted stream need every offset, so they have to learn of a gap at the beginning too.
+        if !self.has_batches && !self.is_compacted {
             self.skip_to(gap.end);
             return Ok(());
         }
@@ -132,8 +148,12 @@ impl RestoredLog {
             return Err(RestoreError::OutOfOrder(offset));
         }
         while let left @ 1.. = self.state.applied.offset.distance_to(offset) {
-            let records = (0..left.min(MAX_SKIPPED)).map(|_| (&b""[..], &b""[..]));
-            let skipped = IncomingBatch::control_records(time, records);
+            let skipped = if self.is_compacted {
+                IncomingBatch::skip(u32::try_from(left - 1).unwrap_or(u32::MAX), time)
+            } else {
+                let records = (0..left.min(MAX_SKIPPED)).map(|_| (&b""[..], &b""[..]));
+                IncomingBatch::control_records(time, records)
+            };
             self.push(skipped.ok_or(BatchError::Length)?, time, sink)?;
         }
         Ok(())

@@ -14,6 +14,9 @@ use crate::ids::{Nanos, Offset};
 use crate::limits::MAX_BATCH_BYTES;
 use crate::record::{RecordCursor, RecordError, Records, record_fits};
 
+/// The key of the record of an [`IncomingBatch::skip`].
+const SKIP_KEY: &[u8] = b"skip";
+
 /// A batch from a producer: checked, not yet stamped.
 #[derive(Clone, Debug)]
 pub struct IncomingBatch {
@@ -25,8 +28,18 @@ impl IncomingBatch {
     /// Validates all that a broker guarantees to readers: header, lengths, payload checksum, and that each record can be decoded
     /// and has at most `max_record_bytes` (see [`record_fits`]). A producer's batch has to be dense.
     pub fn check(bytes: BytesMut, max_record_bytes: usize) -> Result<Self, BatchError> {
+        Self::check_with(bytes, max_record_bytes, false)
+    }
+
+    /// The same for a batch from the backup of a compacted stream, which may be sparse.
+    pub fn check_compacted(bytes: BytesMut) -> Result<Self, BatchError> {
+        Self::check_with(bytes, MAX_BATCH_BYTES, true)
+    }
+
+    #[inline]
+    fn check_with(bytes: BytesMut, max_record_bytes: usize, may_be_sparse: bool) -> Result<Self, BatchError> {
         let header = read_header(&bytes)?;
-        if header.control || !header.dense {
+        if header.control || !(header.dense || may_be_sparse) {
             return Err(BatchError::Attributes(attributes(&bytes)));
         }
         check_payload(&bytes)?;
@@ -70,7 +83,17 @@ impl IncomingBatch {
 
     /// The same for `last_offset_delta` + 1 offsets. Releases before 0.4.0 take a shorter loss for an ordinary control batch.
     pub fn loss_of(last_offset_delta: u32, now: Nanos, value: &[u8]) -> Option<Self> {
-        let dense = Self::control(now, b"lost", value)?;
+        Self::sparse_control(last_offset_delta, now, b"lost", value)
+    }
+
+    /// A control batch that takes `last_offset_delta` + 1 offsets whose records were compacted away. It is no loss. Only the logs of
+    /// compacted streams may have it, which releases before 0.4.0 do not open.
+    pub fn skip(last_offset_delta: u32, now: Nanos) -> Option<Self> {
+        Self::sparse_control(last_offset_delta, now, SKIP_KEY, b"")
+    }
+
+    fn sparse_control(last_offset_delta: u32, now: Nanos, key: &[u8], value: &[u8]) -> Option<Self> {
+        let dense = Self::control(now, key, value)?;
         let mut bytes = BytesMut::zeroed(HEADER_LEN + 1);
         // The zero after the header is the record's offset delta.
         bytes.extend_from_slice(&dense.bytes[HEADER_LEN..]);
@@ -213,9 +236,9 @@ impl Batch {
         is_control(&self.bytes)
     }
 
-    /// Whether it was made by [`IncomingBatch::loss_of`]. All other control batches are dense.
+    /// Whether it was made by [`IncomingBatch::loss_of`]. All other control batches are dense, or an [`IncomingBatch::skip`].
     pub fn is_loss(&self) -> bool {
-        self.is_control() && !self.header().dense
+        self.is_control() && !self.header().dense && self.control_key() != Some(SKIP_KEY)
     }
 
     /// The key of the first record, if it is a control batch.

@@ -4,9 +4,13 @@ use std::time::Duration;
 
 use crate::{
     Error, Store,
-    format::manifest::{self, Manifest},
+    format::manifest::{self, Entry, FullCopy, Manifest},
+    history,
     plan::pruning::Pruning,
 };
+
+/// A full copy that no manifest has after this time is that of a run that was killed.
+const LONGEST_COPY: Duration = Duration::from_hours(24);
 
 /// `names` are those of the manifests before `newest`.
 pub(super) async fn prune(
@@ -40,7 +44,7 @@ pub(super) async fn prune(
         }
         store.delete(manifest::FOLDER, vec![name.clone()]).await?;
     }
-    for entry in pruning.floors() {
+    for entry in pruning.floors().filter(|entry| !entry.is_compacted()) {
         for (number, shard) in entry.shards.iter().enumerate() {
             let folder = entry.folder(number);
             let objects = store.objects(&folder).await?.into_iter();
@@ -48,6 +52,38 @@ pub(super) async fn prune(
             store
                 .delete(&folder, unneeded.map(|object| object.name()).collect())
                 .await?;
+        }
+    }
+    let abandoned = oldest_kept.and_then(|time| time.checked_sub(LONGEST_COPY).ok());
+    let floors = pruning.floors().filter(|entry| entry.is_compacted());
+    prune_full_copies(store, floors, abandoned.map_or(0, FullCopy::id_at)).await
+}
+
+/// Deletes the full copies that no manifest has, if they are older than that of the floor, or if their id is below `abandoned`.
+async fn prune_full_copies(
+    store: &Store,
+    floors: impl Iterator<Item = &Entry>,
+    abandoned: u64,
+) -> Result<(), Error> {
+    let mut candidates = Vec::new();
+    for entry in floors {
+        for (number, shard) in entry.shards.iter().enumerate() {
+            let oldest = shard.full_copy.map_or(0, |copy| copy.id);
+            let ids = store.full_copies(&entry.folder_of(number, None)).await?;
+            let old = ids
+                .into_iter()
+                .filter(|id| *id != oldest && *id < oldest.max(abandoned));
+            candidates.extend(old.map(|id| (entry, number, id)));
+        }
+    }
+    if candidates.is_empty() {
+        return Ok(());
+    }
+    // Of two runs at the same time, the later one may have gone on with the older copy.
+    let history = history(store, None).await?;
+    for (entry, number, id) in candidates {
+        if !history.has_full_copy(&entry.incarnation, number, id) {
+            store.clear(&entry.folder_of(number, Some(id))).await?;
         }
     }
     Ok(())

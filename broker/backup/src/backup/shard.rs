@@ -3,7 +3,7 @@
 use std::{future::poll_fn, mem, ops::Range, pin::pin, task::Poll, time::Duration};
 
 use bytes::Bytes;
-use felix_client::{BatchDelivery, Client, GapReason, Position, Subscription};
+use felix_client::{BatchDelivery, Client, GapReason, Position, Start, Subscription};
 use felix_wire::Batch;
 use futures::future::try_join;
 use tokio::{sync::mpsc, time::timeout};
@@ -35,6 +35,14 @@ pub(super) struct Copied {
     pub(super) missed: Option<Range<u64>>,
 }
 
+/// What a copy reads, and where it goes.
+pub(super) struct Reads<'a> {
+    pub(super) folder: &'a str,
+    pub(super) ranges: Vec<Range<u64>>,
+    /// It reads a compacted shard from its snapshot on. Other reads end, as having missed offsets, when they meet a snapshot.
+    pub(super) is_full_copy: bool,
+}
+
 impl ShardCopy<'_> {
     /// `previous` is the shard in the last manifest.
     pub(super) async fn run(&self, previous: Option<&Shard>) -> Result<Copied, Error> {
@@ -44,29 +52,14 @@ impl ShardCopy<'_> {
             self.check_continues(previous).await?;
             copied.shard.last_batch = previous.last_batch;
         }
-        let mut objects = self.store.objects(&folder).await?;
+        let objects = self.store.objects(&folder).await?;
         let wanted = previous.map_or(shard.first, |previous| previous.end.min(shard.first))..shard.end;
-        let parts = coverage::cover(&objects, wanted).into_iter();
-        let lacking =
-            Vec::from_iter(parts.filter_map(|(offsets, object)| object.is_none().then_some(offsets)));
-        let (sender, mut receiver) = mpsc::channel(1);
-        let reading = async {
-            for offsets in lacking {
-                self.read(offsets, &sender, &mut copied).await?;
-            }
-            drop(sender);
-            Ok(())
+        let reads = Reads {
+            folder: &folder,
+            ranges: coverage::lacking(&objects, wanted),
+            is_full_copy: false,
         };
-        let writing = async {
-            while let Some((object, bytes)) = receiver.recv().await {
-                self.store.put(&folder, &Object::name(&object), bytes).await?;
-                objects.push(object);
-            }
-            Ok::<_, Error>(())
-        };
-        try_join(reading, writing).await?;
-        objects.sort_unstable_by_key(|object| object.offsets.start);
-        copied.shard.bytes = coverage::bytes(&objects, shard.first..shard.end);
+        self.copy(reads, objects, &mut copied).await?;
         // The first backup begins where retention lets it.
         copied
             .missed
@@ -74,16 +67,48 @@ impl ShardCopy<'_> {
         Ok(copied)
     }
 
+    /// Adds to the `objects` that the folder has.
+    pub(super) async fn copy(
+        &self,
+        reads: Reads<'_>,
+        mut objects: Vec<Object>,
+        copied: &mut Copied,
+    ) -> Result<(), Error> {
+        let (sender, mut receiver) = mpsc::channel(1);
+        let reading = async {
+            for offsets in reads.ranges {
+                self.read((offsets, reads.is_full_copy), &sender, copied).await?;
+            }
+            drop(sender);
+            Ok(())
+        };
+        let writing = async {
+            while let Some((object, bytes)) = receiver.recv().await {
+                self.store
+                    .put(reads.folder, &Object::name(&object), bytes)
+                    .await?;
+                objects.push(object);
+            }
+            Ok::<_, Error>(())
+        };
+        try_join(reading, writing).await?;
+        objects.sort_unstable_by_key(|object| object.offsets.start);
+        copied.shard.bytes = coverage::bytes(&objects, copied.shard.first..copied.shard.end);
+        Ok(())
+    }
+
     /// A volume that was restored from a snapshot, and not marked as that, uses its offsets again. The backup would mix two logs.
-    async fn check_continues(&self, previous: &Shard) -> Result<(), Error> {
+    pub(super) async fn check_continues(&self, previous: &Shard) -> Result<(), Error> {
         let shard = self.entry.shards[self.number];
         let mut continues = shard.end >= previous.end;
         if let Some(last) = previous
             .last_batch
-            .filter(|last| continues && last.offset >= shard.first)
+            .filter(|last| continues && last.offset >= shard.first.max(previous.horizon()))
         {
-            let mut subscription = self.subscribe(last.offset).await?;
+            let mut subscription = self.subscribe(Some(last.offset)).await?;
             continues = match self.next(&mut subscription, last.offset + 1).await? {
+                // A snapshot has other batches than the log had.
+                _ if self.horizon(&subscription) > 0 => true,
                 Some(BatchDelivery::Batch(batch)) => id_of(batch.stored()) == last,
                 Some(BatchDelivery::Gap(_)) => true,
                 None => false,
@@ -99,7 +124,7 @@ impl ShardCopy<'_> {
 
     async fn read(
         &self,
-        offsets: Range<u64>,
+        (mut offsets, is_full_copy): (Range<u64>, bool),
         objects: &mpsc::Sender<(Object, Bytes)>,
         copied: &mut Copied,
     ) -> Result<(), Error> {
@@ -110,33 +135,34 @@ impl ShardCopy<'_> {
                 objects.reserve().await.ok();
             }
         };
-        let (mut subscription, mut filling) =
-            (self.subscribe(offsets.start).await?, Filling::new(offsets.start));
-        while let Some(delivery) = self.next(&mut subscription, offsets.end).await? {
+        let mut subscription = self.subscribe((!is_full_copy).then_some(offsets.start)).await?;
+        let mut filling = Filling::new(offsets.start);
+        loop {
+            let delivery = self.next(&mut subscription, offsets.end).await?;
+            let horizon = self.horizon(&subscription);
+            let is_expired =
+                matches!(&delivery, Some(BatchDelivery::Gap(gap)) if gap.reason == GapReason::NotKept);
+            if (horizon > 0 && !is_full_copy) || (is_expired && self.entry.is_compacted()) {
+                copied.missed = Some(offsets);
+                return Ok(());
+            } else if let Some(copy) = copied.shard.full_copy.as_mut().filter(|_| is_full_copy) {
+                offsets.end = offsets.end.max(horizon);
+                (copy.horizon, copied.shard.end) = (horizon, offsets.end);
+            }
             match delivery {
-                BatchDelivery::Batch(batch) => {
+                None => break,
+                Some(BatchDelivery::Batch(batch)) => {
                     let (batch, next) = (batch.stored(), batch.stored().next_offset().0);
                     if batch.base_offset().0 >= offsets.end {
                         break;
                     }
                     filling.push(batch);
-                    if copied
-                        .shard
-                        .last_batch
-                        .is_none_or(|last| last.offset < batch.base_offset().0)
-                    {
-                        copied.shard.last_batch = Some(id_of(batch));
-                    }
+                    copied.shard.last_batch = copied.shard.last_batch.max(Some(id_of(batch)));
                     if filling.len() >= OBJECT_BYTES {
                         send(mem::replace(&mut filling, Filling::new(next)).seal(next)).await;
                     }
                 }
-                BatchDelivery::Gap(gap) => {
-                    let deleted = || {
-                        Error::Transient(
-                            "it was deleted and created again; the next run backs it up".to_owned(),
-                        )
-                    };
+                Some(BatchDelivery::Gap(gap)) => {
                     let lost = gap.from..gap.to.ok_or_else(deleted)?.min(offsets.end);
                     if lost.is_empty() {
                         break;
@@ -153,18 +179,33 @@ impl ShardCopy<'_> {
         Ok(())
     }
 
-    async fn subscribe(&self, from: u64) -> Result<Subscription, Error> {
+    /// Subscribes at an offset, or else at the earliest.
+    async fn subscribe(&self, from: Option<u64>) -> Result<Subscription, Error> {
+        let subscription = self.client.subscribe(&self.entry.name).shard(self.number as u32);
+        let Some(from) = from else {
+            let subscription = subscription.start(Start::Earliest).open().await?;
+            let is_same = subscription
+                .position()
+                .to_string()
+                .starts_with(&self.entry.incarnation);
+            return is_same.then_some(subscription).ok_or_else(deleted);
+        };
         let offsets = vec![from.to_string(); self.entry.shards.len()].join(",");
         let position = format!("{}:{offsets}", self.entry.incarnation).parse::<Position>();
         let position = position.map_err(|error| Error::Permanent(error.to_string()))?;
-        let subscription = self.client.subscribe(&self.entry.name).shard(self.number as u32);
         Ok(subscription.resume(position).open().await?)
     }
 
-    /// `None` once the subscription has reached `end`. Control batches move it without a delivery.
+    /// The highest horizon of the snapshots that the subscription has read from; 0 if it has read only the log.
+    fn horizon(&self, subscription: &Subscription) -> u64 {
+        subscription.horizon(self.number as u32)
+    }
+
+    /// `None` once the subscription has reached `end`, and the horizon of any snapshot. Control batches move it without a delivery.
     async fn next(&self, subscription: &mut Subscription, end: u64) -> Result<Option<BatchDelivery>, Error> {
-        let has_reached =
-            |subscription: &Subscription| subscription.position().offsets().nth(self.number) >= Some(end);
+        let has_reached = |subscription: &Subscription| {
+            subscription.position().offsets().nth(self.number) >= Some(end.max(self.horizon(subscription)))
+        };
         let next = poll_fn(|cx| {
             if has_reached(subscription) {
                 return Poll::Ready(Ok(None));
@@ -185,6 +226,10 @@ impl ShardCopy<'_> {
             ))
         })?
     }
+}
+
+fn deleted() -> Error {
+    Error::Transient("it was deleted and created again; the next run backs it up".to_owned())
 }
 
 fn id_of(batch: &Batch) -> BatchId {

@@ -55,10 +55,39 @@ pub(crate) struct Shard {
     /// The size of the batches in the objects between the two.
     pub(crate) bytes: u64,
     pub(crate) last_batch: Option<BatchId>,
+    /// Set for a compacted stream, whose `first` is 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) full_copy: Option<FullCopy>,
+}
+
+/// What one run has read of a compacted shard from its beginning. Later runs add to its folder.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct FullCopy {
+    /// When that run began, in nanoseconds since 1970. It names the folder.
+    pub(crate) id: u64,
+    /// Records below this offset may have been compacted away, so they give the right table only together.
+    pub(crate) horizon: u64,
+    /// Its size without what later runs have added.
+    pub(crate) bytes: u64,
+}
+
+impl FullCopy {
+    /// The id for a run that began at this time.
+    pub(crate) fn id_at(time: Timestamp) -> u64 {
+        time.as_nanosecond().try_into().unwrap_or(0)
+    }
+}
+
+impl Shard {
+    /// From this offset on the backup has every record.
+    pub(crate) fn horizon(&self) -> u64 {
+        self.full_copy.map_or(0, |copy| copy.horizon)
+    }
 }
 
 /// Tells a batch from another one that has got the same offset.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct BatchId {
     pub(crate) offset: u64,
@@ -77,9 +106,19 @@ impl Entry {
         self.shards.iter().map(|shard| shard.bytes).sum()
     }
 
+    pub(crate) fn is_compacted(&self) -> bool {
+        !self.spec["compaction"].is_null()
+    }
+
     /// The folder of a shard's objects.
     pub(crate) fn folder(&self, shard: usize) -> String {
-        format!("streams/{}/{}/{shard}", self.name, self.incarnation)
+        self.folder_of(shard, self.shards[shard].full_copy.map(|copy| copy.id))
+    }
+
+    /// The folder of a shard, or that of one of its full copies.
+    pub(crate) fn folder_of(&self, shard: usize, full_copy: Option<u64>) -> String {
+        let copy = full_copy.map(|id| format!("/{id}")).unwrap_or_default();
+        format!("streams/{}/{}/{shard}{copy}", self.name, self.incarnation)
     }
 }
 

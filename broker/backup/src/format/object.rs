@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
-use felix_wire::Batch;
+use felix_wire::{Batch, Offset, Record, SparseBuilder};
 
 const MAGIC: &[u8] = b"FLXK\x01\0\0\0";
 /// The bytes of an object without batches.
@@ -72,6 +72,8 @@ impl Object {
 /// An object that is being filled.
 pub(crate) struct Filling {
     from: u64,
+    /// The offset after the last batch.
+    next: u64,
     bytes: Vec<u8>,
     batches: u32,
 }
@@ -80,12 +82,43 @@ impl Filling {
     pub(crate) fn new(from: u64) -> Self {
         Self {
             from,
+            next: from,
             bytes: MAGIC.to_vec(),
             batches: 0,
         }
     }
 
+    /// Adds what `batch` has after the last one. They overlap if a reader has changed to another snapshot.
     pub(crate) fn push(&mut self, batch: &Batch) {
+        if batch.base_offset().0 >= self.next {
+            return self.push_whole(batch);
+        }
+        let offset_of = |record: &Record<'_>| record.offset(batch.base_offset());
+        let from = Offset(self.next);
+        let mut records = batch
+            .records()
+            .flatten()
+            .filter(|record| offset_of(record) >= from)
+            .peekable();
+        while let Some(first) = records.next() {
+            let mut rest = SparseBuilder::new(offset_of(&first));
+            if rest.push(offset_of(&first), &first) {
+                while records
+                    .next_if(|record| rest.push(offset_of(record), record))
+                    .is_some()
+                {}
+            }
+            let end = rest.end();
+            self.push_whole(
+                &rest
+                    .seal(end, &batch.stamp())
+                    .expect("a record of a batch fits into an empty one"),
+            );
+        }
+    }
+
+    fn push_whole(&mut self, batch: &Batch) {
+        self.next = batch.next_offset().0;
         self.bytes.put_u32_le(batch.len() as u32);
         self.bytes.put_slice(batch.bytes());
         self.batches += 1;
@@ -112,7 +145,7 @@ impl Filling {
 #[cfg(test)]
 mod tests {
     use bytes::BytesMut;
-    use felix_wire::{BatchBuilder, Incarnation, IncomingBatch, Nanos, Offset, Origin, Stamp};
+    use felix_wire::{BatchBuilder, Incarnation, IncomingBatch, Nanos, Origin, Stamp};
 
     use super::*;
 
@@ -148,6 +181,26 @@ mod tests {
             assert_eq!(object.decode((&incarnation, 0), flipped.into()), None, "{at}");
             assert_eq!(object.decode((&incarnation, 0), bytes.slice(..at)), None, "{at}");
         }
+    }
+
+    #[test]
+    fn an_object_has_each_offset_once_if_batches_overlap() {
+        let sample = batch(0);
+        let record = sample.records().next().unwrap().unwrap();
+        let mut filling = Filling::new(2);
+        for offsets in [[1, 2, 5], [2, 5, 8]] {
+            let mut sparse = SparseBuilder::new(Offset(offsets[0]));
+            assert!(offsets.iter().all(|offset| sparse.push(Offset(*offset), &record)));
+            filling.push(&sparse.seal(Offset(offsets[2] + 1), &sample.stamp()).unwrap());
+        }
+        let (object, bytes) = filling.seal(9).unwrap();
+        let batches = object.decode((&Incarnation(7).to_string(), 0), bytes).unwrap();
+        let offsets = batches.iter().flat_map(|batch| {
+            batch
+                .records()
+                .map(|record| record.unwrap().offset(batch.base_offset()).0)
+        });
+        assert_eq!(Vec::from_iter(offsets), [2, 5, 8]);
     }
 
     #[test]

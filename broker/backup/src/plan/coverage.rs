@@ -35,6 +35,12 @@ pub(crate) fn cover(objects: &[Object], range: Range<u64>) -> Vec<Part<'_>> {
     parts
 }
 
+/// The parts of `range` for which there is no object.
+pub(crate) fn lacking(objects: &[Object], range: Range<u64>) -> Vec<Range<u64>> {
+    let parts = cover(objects, range).into_iter();
+    Vec::from_iter(parts.filter_map(|(offsets, object)| object.is_none().then_some(offsets)))
+}
+
 /// The size of the objects with records that stand for `range`.
 pub(crate) fn bytes(objects: &[Object], range: Range<u64>) -> u64 {
     let parts = cover(objects, range).into_iter();

@@ -11,10 +11,10 @@ use serde::Deserialize;
 
 use crate::{
     Error,
-    format::manifest::{Entry, Manifest},
+    format::manifest::{Entry, Manifest, Shard},
 };
 
-/// The backups in a store, as far as they matter for a restore up to one time. Its size does not grow with their number.
+/// The backups in a store, as far as they matter for a restore up to one time. Its size grows only with the number of full copies.
 #[derive(Debug)]
 pub struct History {
     until: Option<Timestamp>,
@@ -39,6 +39,8 @@ pub struct Backups {
     before: Option<Entry>,
     /// The first one after that time.
     after: Option<Entry>,
+    /// By shard and id, the last backup with each full copy of a compacted stream.
+    full_copies: BTreeMap<(usize, u64), Shard>,
 }
 
 impl History {
@@ -74,7 +76,13 @@ impl History {
                 newest: entry.clone(),
                 before: None,
                 after: None,
+                full_copies: BTreeMap::new(),
             });
+            for (number, shard) in entry.shards.iter().enumerate() {
+                backups
+                    .full_copies
+                    .extend(shard.full_copy.map(|copy| ((number, copy.id), *shard)));
+            }
             (backups.last_manifest, backups.is_deleted) =
                 (self.manifests, entry.deleted && is_past(entry.time));
             // A run in which the stream has failed repeats an older entry.
@@ -89,6 +97,12 @@ impl History {
             }
             backups.newest = entry;
         }
+    }
+
+    /// Whether any manifest needs this full copy.
+    pub(crate) fn has_full_copy(&self, incarnation: &str, shard: usize, id: u64) -> bool {
+        let backups = self.by_incarnation.get(incarnation);
+        backups.is_some_and(|backups| backups.full_copies.contains_key(&(shard, id)))
     }
 
     /// Sorted by name, and then from the oldest on.
@@ -167,19 +181,39 @@ impl Backups {
         )
     }
 
+    /// The shard, the folder and the offsets of all that any backup needs.
+    pub(crate) fn folders(&self) -> Vec<(usize, String, Range<u64>)> {
+        let (entry, ranges) = self.extent();
+        if entry.is_compacted() {
+            let copies = self.full_copies.iter();
+            return Vec::from_iter(
+                copies
+                    .map(|(&(number, id), shard)| (number, entry.folder_of(number, Some(id)), 0..shard.end)),
+            );
+        }
+        let shards = ranges.into_iter().enumerate();
+        Vec::from_iter(shards.map(|(number, offsets)| (number, entry.folder(number), offsets)))
+    }
+
     /// What a restore takes: the records of the backup after its time, and the positions of the one before. A consumer that only
-    /// the later one knows begins at the first record.
-    pub(crate) fn to_restore(&self) -> Entry {
+    /// the later one knows begins at the first record. If compaction has merged the records from before and after that time, it
+    /// takes the backup before.
+    pub(crate) fn to_restore(&self) -> Result<Entry, Error> {
         let (Some(after), before) = (&self.after, &self.before) else {
-            return self.newest.clone();
+            return Ok(self.newest.clone());
         };
         let mut entry = after.clone();
-        for (shard, before) in entry
-            .shards
-            .iter_mut()
-            .zip(before.iter().flat_map(|before| &before.shards))
-        {
-            shard.first = shard.first.min(before.first);
+        for (number, shard) in entry.shards.iter_mut().enumerate() {
+            let earlier = before.as_ref().and_then(|before| before.shards.get(number));
+            if shard.horizon() > earlier.map_or(0, |earlier| earlier.end) {
+                return before.clone().ok_or_else(|| {
+                    Error::Permanent(format!(
+                        "the stream is compacted, and its oldest backup is of {}; give that time or a later one to --until",
+                        after.time
+                    ))
+                });
+            }
+            shard.first = shard.first.min(earlier.map_or(u64::MAX, |earlier| earlier.first));
         }
         let firsts = Vec::from_iter(entry.shards.iter().map(|shard| shard.first));
         let groups = entry.groups.values_mut().map(|group| &mut group.positions);
@@ -190,7 +224,7 @@ impl Backups {
             entry.subscriptions.extend(before.subscriptions);
             entry.groups.extend(before.groups);
         }
-        entry
+        Ok(entry)
     }
 }
 
@@ -205,7 +239,7 @@ pub(crate) fn spec_of(entry: &Entry) -> Result<StreamSpec, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::format::manifest::Shard;
+    use crate::format::manifest::FullCopy;
 
     fn at(second: i64) -> Timestamp {
         Timestamp::from_second(second).unwrap()
@@ -222,7 +256,7 @@ mod tests {
                 first: end / 2,
                 end,
                 bytes,
-                last_batch: None,
+                ..Shard::default()
             }],
             subscriptions: [
                 (format!("since-{time}"), vec![end]),
@@ -273,6 +307,27 @@ mod tests {
     }
 
     #[test]
+    fn a_restore_up_to_a_time_never_cuts_below_a_horizon() {
+        let runs = [(10, 8), (20, 8), (30, 27)].map(|(time, horizon)| {
+            let mut entry = entry("a", time, 5);
+            entry.shards[0].full_copy = Some(FullCopy {
+                id: horizon,
+                horizon,
+                bytes: 0,
+            });
+            vec![entry]
+        });
+        let taken = [5, 15, 25, 35].map(|until| {
+            let entry = history(Some(until), &runs)
+                .find("orders", None)
+                .unwrap()
+                .to_restore();
+            entry.ok().map(|entry| entry.time.as_second())
+        });
+        assert_eq!(taken, [None, Some(20), Some(20), Some(30)]);
+    }
+
+    #[test]
     fn a_restore_up_to_a_time_takes_no_position_from_after_it() {
         let runs = [10, 20, 20, 30].map(|time| vec![entry("a", time, 5)]);
         for (until, offsets, audit) in [
@@ -283,7 +338,7 @@ mod tests {
         ] {
             let history = history(Some(until), &runs);
             let backups = history.find("orders", None).unwrap();
-            let entry = backups.to_restore();
+            let entry = backups.to_restore().unwrap();
             assert_eq!(
                 (entry.shards[0].first..entry.shards[0].end, backups.count),
                 (offsets, 3)

@@ -77,9 +77,10 @@ impl ShardUpload<'_> {
             .options
             .until
             .map_or(i128::MAX, |until| until.as_nanosecond());
+        let folder = self.entry.folder(self.number);
         let mut contents = pin!(contents(
-            self.store,
-            (self.entry, self.number),
+            (self.store, &folder),
+            (&self.entry.incarnation, self.number),
             objects,
             shard.first..shard.end
         ));
@@ -92,7 +93,10 @@ impl ShardUpload<'_> {
                 }
                 Content::Batches(batches) => {
                     for batch in batches {
-                        if i128::from(batch.append_time().0) > until {
+                        if i128::from(batch.append_time().0) > until
+                            && batch.base_offset().0 >= shard.horizon()
+                        {
+                            uploaded.end = uploaded.end.max(shard.horizon());
                             break 'parts;
                         }
                         Piece::Batch(&batch.bytes()[..]).encode(&mut chunk);

@@ -11,21 +11,21 @@ use tempfile::TempDir;
 
 use crate::support::{Broker, Ended};
 
-struct Backups(TempDir);
+pub(crate) struct Backups(TempDir);
 
 impl Backups {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(tempfile::tempdir().unwrap())
     }
 
     /// Runs `felix` with the store's URL in place of `URL`.
-    async fn run(&self, broker: &Broker, line: &str, code: i32) -> Ended {
+    pub(crate) async fn run(&self, broker: &Broker, line: &str, code: i32) -> Ended {
         let line = line.replace("URL", &format!("file://{}", self.0.path().display()));
         broker.felix(&line).ends(code).await
     }
 
     /// The files whose paths have `part`, sorted.
-    fn files(&self, part: &str) -> Vec<PathBuf> {
+    pub(crate) fn files(&self, part: &str) -> Vec<PathBuf> {
         let mut found = files_in(self.0.path());
         found.retain(|path| path.to_str().unwrap().contains(part));
         found.sort();

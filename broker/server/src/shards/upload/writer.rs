@@ -25,9 +25,13 @@ impl<'a> Writer<'a> {
         (spec, shard): (&StreamSpec, &ShardEntry),
         upload: Upload,
     ) -> Result<Self, UploadError> {
+        let (key, is_replicated) = (arrival.key(), shard.replicas.is_some());
         Ok(Self {
             arrival,
-            log: RestoredLog::new(arrival.key(), shard.replicas.is_some(), Offset(upload.first)),
+            log: match spec.compaction {
+                Some(_) => RestoredLog::compacted(key, is_replicated),
+                None => RestoredLog::new(key, is_replicated, Offset(upload.first)),
+            },
             files: Rebuild::new(arrival.begin(upload.bytes)?, retention(spec)),
             next_epoch: shard.replicas.is_none().then_some(shard.losses),
         })
