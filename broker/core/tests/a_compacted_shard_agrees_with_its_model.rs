@@ -342,6 +342,29 @@ proptest! {
     }
 }
 
+proptest! {
+    #[test]
+    fn a_snapshot_with_wrong_numbers_is_ignored_or_read_to_its_end(
+        changes in prop::collection::vec((any::<prop::sample::Index>(), prop_oneof![0..30_u64, any::<u64>()]), 1..4),
+    ) {
+        let world = with_deletions();
+        let last = world.history.last().unwrap().records().next().unwrap().unwrap();
+        let mut numbers = last.value.as_chunks::<8>().0.to_vec();
+        for (index, number) in changes {
+            *index.get_mut(&mut numbers) = number.to_le_bytes();
+        }
+        let mut shard = shard(1 << 20);
+        shard.append_control(IncomingBatch::control(Nanos(1), b"snapshot", numbers.as_flattened()).unwrap(), Nanos(1));
+        shard.synced_to(shard.end(), &mut Vec::new());
+        if let Some(snapshot) = shard.snapshot() {
+            let mut out = Vec::new();
+            SnapshotCursor::default().unpack(snapshot, Offset::ZERO, &world.history, &mut out);
+            let ends = out.iter().map(Delivery::end);
+            prop_assert!(ends.is_sorted_by(|one, next| one < next));
+        }
+    }
+}
+
 /// A shard with twelve keys, of which the first three are deleted, after a round. Each part has one record.
 fn with_deletions() -> World {
     let mut world = World::new(1000, 140, true);

@@ -5,7 +5,7 @@ mod million_keys;
 
 use std::{fs, path::Path, time::Duration};
 
-use felix_client::{Position, Publisher, Record, Start};
+use felix_client::{Position, Record, Start};
 use felix_wire::GapReason;
 use hyper::Method;
 use serde_json::{Value, json};
@@ -36,12 +36,6 @@ async fn put(broker: &Process, name: &str, spec: Value) {
     );
     let (status, response) = broker.api().call(Method::PUT, &path, Some(body)).await;
     assert!(status < 300, "{response}");
-}
-
-async fn store(publisher: &Publisher, record: Record<'_>) {
-    within(within(publisher.send(record)).await.unwrap())
-        .await
-        .unwrap();
 }
 
 async fn count(broker: &Process, series: &str) -> u64 {
@@ -153,7 +147,10 @@ async fn expired_deletions_are_a_gap_only_for_a_reader_that_may_have_missed_them
     let mut early = within(late_joiner(&client).open()).await.unwrap();
     Reading::default().read(&mut early, u64::MAX).await;
     let publisher = within(client.publisher(STREAM).open()).await.unwrap();
-    store(&publisher, Record::deletion("key-1999")).await;
+    let deletion = within(publisher.send(Record::deletion("key-1999")))
+        .await
+        .unwrap();
+    within(deletion).await.unwrap();
     board.table.remove(&b"key-1999"[..]);
     while Reading::of(late_joiner(&client).key("key-1999")).await.records > 0 {
         board.update_until_removal(&client, directory.path()).await;
@@ -216,27 +213,32 @@ async fn a_reader_that_falls_into_a_later_snapshot_ends_only_at_its_horizon() {
 
 #[tokio::test]
 async fn an_idle_shard_writes_nothing() {
-    let ((_directory, broker), mut board) = (broker(json!({})).await, Board::default());
-    let client = broker.client().await;
-    // Only the last record makes a round due, so that leaves no backlog.
-    let publisher = within(client.publisher(STREAM).open()).await.unwrap();
-    board.update(&client, KEYS).await;
-    store(&publisher, Record::new(vec![0; 500_000]).key("large")).await;
-    until(async || count(&broker, "felix_compaction_snapshot_bytes").await > 1 << 20).await;
-    let path = format!("/api/v1/streams/{STREAM}/shards");
-    let end = async || broker.api().call(Method::GET, &path, None).await.1["shards"][0]["nextOffset"].take();
-    let before = end().await.as_u64().unwrap();
-
-    // The rounds of another stream show that time passes.
+    let (_directory, broker) = broker(json!({})).await;
     put(&broker, "busy", spec("durable", &json!({}))).await;
-    let busy = within(client.publisher("busy").open()).await.unwrap();
-    for rounds in 2..=4 {
+    let client = broker.client().await;
+    // The second batch makes a round due. Its snapshot is a small commit, which the log keeps in memory at first.
+    for (stream, rounds) in [(STREAM, 1), ("busy", 2), ("busy", 3), ("busy", 4)] {
+        let publisher = within(client.publisher(stream).batch_bytes(1 << 20).open())
+            .await
+            .unwrap();
         for _ in 0..2 {
-            store(&busy, Record::new(vec![0; 600_000]).key("one")).await;
+            let mut batch = publisher.batch();
+            for bytes in [600_000, 8] {
+                batch.push(&Record::new(vec![0; bytes]).key("one")).unwrap();
+            }
+            within(within(publisher.send_batch(batch)).await.unwrap())
+                .await
+                .unwrap();
         }
+        // The rounds of the other stream show that time passes.
         until(async || count(&broker, "felix_compaction_rounds_total").await >= rounds).await;
     }
-    assert_eq!(end().await, before);
+    let path = format!("/api/v1/streams/{STREAM}/shards");
+    let (_, shards) = broker.api().call(Method::GET, &path, None).await;
+    assert_eq!(
+        shards["shards"][0]["nextOffset"], 6,
+        "four records, a part and its list"
+    );
 }
 
 /// The sample has the keys 0 to 9, whose values are their last updates. Key 3 is deleted, and retention has removed the history.

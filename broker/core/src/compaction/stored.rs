@@ -3,6 +3,7 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::mem;
+use core::ops::Range;
 
 use bytes::{Buf, BufMut};
 use felix_wire::{Batch, Nanos, Offset};
@@ -160,10 +161,18 @@ fn decode(mut rest: &[u8]) -> Option<Snapshot> {
             .map(|_| Some((offset(rest)?, Nanos(offset(rest)?.0))))
             .collect::<Option<_>>()?,
     };
-    snapshot
-        .times
-        .is_sorted_by_key(|(_, time)| time)
-        .then_some(snapshot)
+    let is_valid = are_in_order(snapshot.parts.iter().map(|part| &part.offsets), horizon)
+        && are_in_order(snapshot.gaps.iter(), horizon)
+        && snapshot.times.is_sorted_by_key(|(_, time)| time);
+    is_valid.then_some(snapshot)
+}
+
+/// Whether no range is empty, overlaps another or passes the horizon. A reader would otherwise not advance.
+fn are_in_order<'a>(mut ranges: impl Iterator<Item = &'a Range<Offset>>, horizon: Offset) -> bool {
+    let end = ranges.try_fold(Offset::ZERO, |end, range| {
+        (end <= range.start && range.start < range.end).then_some(range.end)
+    });
+    end.is_some_and(|end| end <= horizon)
 }
 
 fn offset(rest: &mut &[u8]) -> Option<Offset> {

@@ -158,17 +158,18 @@ impl Reader {
         })
     }
 
-    /// The bytes of the log after the last read by offset, or all of them if that has found nothing. This does not block.
-    pub fn remaining_bytes(&self) -> u64 {
-        let at = self
-            .known
-            .map_or_else(Location::default, |(_, location)| location);
-        let read = |segment: Offset| if segment == at.segment { at.position } else { 0 };
-        self.log.segments(|segments| {
-            let later = segments.starting_at(at.segment);
-            later
-                .map(|segment| segment.bytes.saturating_sub(read(segment.base)))
-                .sum()
+    /// The bytes of the log from `next` on, where the last read has ended. `None` if that read has to be repeated, because it was
+    /// served from memory and its batches have been written since. This does not block.
+    pub fn bytes_from(&self, next: Offset) -> Option<u64> {
+        self.log.contents(|segments, unwritten| {
+            let in_memory = unwritten.iter().map(|it| (it.batch.next_offset(), it.after()));
+            let (_, at) = self
+                .known
+                .into_iter()
+                .chain(in_memory)
+                .find(|(end, _)| *end == next)?;
+            let later = segments.starting_at(at.segment).map(|segment| segment.bytes);
+            Some(later.sum::<u64>().saturating_sub(at.position))
         })
     }
 

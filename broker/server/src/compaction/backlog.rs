@@ -1,4 +1,4 @@
-//! Measures the log of a shard above its horizon. That takes one read for each snapshot, and none while the shard grows.
+//! Measures the log of a shard above its horizon. That takes a read or two for each snapshot, and none while the shard grows.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,6 +18,7 @@ pub(super) struct BacklogWatch {
 /// The first batch above a horizon.
 struct FirstBatch {
     horizon: Offset,
+    end: Offset,
     bytes: u64,
     time: Nanos,
     /// It stands after the batch.
@@ -39,13 +40,16 @@ impl BacklogWatch {
         if shard.tail() <= horizon {
             return false;
         }
-        if self.first.as_ref().is_none_or(|first| first.horizon != horizon) {
+        let is_current = |first: &FirstBatch| first.horizon == horizon && first.log_bytes().is_some();
+        if !self.first.as_ref().is_some_and(is_current) {
             self.first = FirstBatch::read(context, shard, horizon).await;
         }
-        let Some(first) = &self.first else { return false };
+        let Some((first, log_bytes)) = self.first.as_ref().and_then(|it| Some((it, it.log_bytes()?))) else {
+            return false;
+        };
         let age = Duration::from_nanos(context.clock.now().0.saturating_sub(first.time.0));
         let backlog = Backlog {
-            log_bytes: first.bytes + first.reader.remaining_bytes(),
+            log_bytes,
             age: (shard.records_end() > horizon).then_some(age),
         };
         self.sizes = (backlog.bytes(&snapshot), snapshot.bytes());
@@ -54,6 +58,11 @@ impl BacklogWatch {
 }
 
 impl FirstBatch {
+    /// The bytes of the log from this batch on.
+    fn log_bytes(&self) -> Option<u64> {
+        Some(self.bytes + self.reader.bytes_from(self.end)?)
+    }
+
     async fn read(context: &SubscriptionContext, shard: &ShardHandle, horizon: Offset) -> Option<Self> {
         let mut reader = Reader::new(Arc::clone(shard.disk_log()?));
         let search = move || {
@@ -64,6 +73,7 @@ impl FirstBatch {
                     Read::Batches(batches) => {
                         return Ok(batches.last().map(|batch| Self {
                             horizon,
+                            end: batch.next_offset(),
                             bytes: batch.len() as u64,
                             time: batch.append_time(),
                             reader,

@@ -139,16 +139,20 @@ def _acks(body: Fields) -> Values:
 
 
 def _subscribe(body: Fields) -> Values:
-    return {
-        "stream name": body.stream_name(),
-        "shard": body.u32(),
-        "start kind": bounded(body.u8(), 0, 3, "the start kind"),
-        "number": body.u64(),
-        "incarnation": body.id(),
-        "policy": bounded(body.u8(), 0, 3, "the policy"),
-        "window": body.u64(),
-        "credit": body.u64(),
-    } | _filter_or_nothing(body) | _first_horizon_or_nothing(body)
+    return (
+        {
+            "stream name": body.stream_name(),
+            "shard": body.u32(),
+            "start kind": bounded(body.u8(), 0, 3, "the start kind"),
+            "number": body.u64(),
+            "incarnation": body.id(),
+            "policy": bounded(body.u8(), 0, 3, "the policy"),
+            "window": body.u64(),
+            "credit": body.u64(),
+        }
+        | _filter_or_nothing(body)
+        | _first_horizon_or_nothing(body)
+    )
 
 
 def _first_horizon_or_nothing(body: Fields) -> Values:
