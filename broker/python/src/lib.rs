@@ -6,6 +6,7 @@
 // `cargo test --all-targets` builds a test program in spite of the manifest, and that would need libpython.
 #![cfg(not(test))]
 
+mod admin;
 mod client;
 mod delivery;
 mod engine;
@@ -29,6 +30,7 @@ mod _native {
     use crate::wakeups::Wakeups;
     #[pymodule_export]
     use crate::{
+        admin::Admin,
         client::Client,
         job::Job,
         member::Member,

@@ -25,12 +25,9 @@ def _deadline() -> Iterator[None]:
 @pytest.fixture
 def broker(tmp_path: Path) -> Iterator[Broker]:
     broker = Broker(tmp_path)
-    try:
-        broker.start()
+    with broker:
         broker.put_stream("orders", {})
         yield broker
-    finally:
-        broker.kill()
 
 
 @pytest.fixture

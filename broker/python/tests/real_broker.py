@@ -11,10 +11,8 @@ import time
 from collections.abc import Callable
 from http.client import HTTPSConnection
 from pathlib import Path
-from typing import Any
 
-import felix
-import felix.aio
+import felix.testing
 
 
 def until(has_happened: Callable[[], object]) -> None:
@@ -40,39 +38,18 @@ def when_waiting(action: Callable[[], object]) -> None:
     threading.Thread(target=act, daemon=True).start()
 
 
-class Broker:
+class Broker(felix.testing.Broker):
     def __init__(self, folder: Path) -> None:
-        self.folder = folder
-        self.ca_file = folder / "felix-data/tls/ca.crt"
-        self.address = "127.0.0.1:0"
-
-    def start(self) -> None:
-        """Starts it, at its former address if it has run before."""
-        command = [Path(os.environ["BROKER_PROGRAM"]).resolve().as_posix(), f"--quic-bind={self.address}"]
-        command += ["--admin-bind=127.0.0.1:0", "--metrics-bind=127.0.0.1:0", "--log-format=json", "--lanes=1"]
-        log = self.folder / "broker.log"
-        with log.open("w") as output:
-            self._process = subprocess.Popen(command, cwd=self.folder, env={}, stdout=output, stderr=output)
-
-        def announcements() -> list[str]:
-            assert self._process.poll() is None, log.read_text()
-            return [line for line in log.read_text().split("\n")[:-1] if "the broker serves" in line]
-
-        until(announcements)
-        told = json.loads(announcements()[0])["fields"]
-        self.address, self._admin = told["quic"], told["admin"]
+        super().__init__(folder, program=os.environ["BROKER_PROGRAM"])
 
     @property
     def pid(self) -> int:
+        assert self._process is not None
         return self._process.pid
 
-    def kill(self) -> None:
-        self._process.kill()
-        self._process.wait()
-
     def request(self, method: str, path: str, body: dict[str, object] | None = None) -> bytes:
-        token = (self.folder / "felix-data/admin/token").read_text().strip()
-        connection = HTTPSConnection(self._admin, context=ssl.create_default_context(cafile=self.ca_file))
+        token = self.admin_token_file.read_text().strip()
+        connection = HTTPSConnection(self.admin_address, context=ssl.create_default_context(cafile=self.ca_file))
         headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
         connection.request(method, f"/api/v1/{path}", None if body is None else json.dumps(body), headers)
         answer = connection.getresponse()
@@ -86,12 +63,6 @@ class Broker:
 
     def put_stream(self, name: str, spec: dict[str, object]) -> None:
         self.put(f"streams/{name}", {"owner": "tests", "spec": spec})
-
-    def client(self, **options: Any) -> felix.Client:
-        return felix.Client(self.address, ca_file=self.ca_file, **options)
-
-    def aio_client(self, **options: Any) -> felix.aio.Client:
-        return felix.aio.Client(self.address, ca_file=self.ca_file, **options)
 
     def run(self, program: str, head: str | None = None) -> str:
         """Runs a program in a process of its own, which must end cleanly. Returns what it has printed.

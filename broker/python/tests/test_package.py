@@ -10,14 +10,15 @@ from pathlib import Path
 from typing import Any
 
 import felix
+import felix.testing
 import pytest
-from opentelemetry import propagate, trace
+from opentelemetry import context, propagate
 
 from real_broker import Broker, until
 
 PAGE = Path(__file__).parents[3] / "docs/src/python.md"
 README = Path(__file__).parents[3] / "README.md"
-*PROGRAMS, TRACING, TESTING = re.findall(r"```python\n(.*?)```", PAGE.read_text(encoding="utf-8"), re.DOTALL)
+*PROGRAMS, ADMIN, TRACING, TESTING = re.findall(r"```python\n(.*?)```", PAGE.read_text(encoding="utf-8"), re.DOTALL)
 
 
 def test_the_programs_of_the_manual_run(broker: Broker, client: felix.Client) -> None:
@@ -49,23 +50,66 @@ def test_the_requester_of_the_manual_gets_the_reply_of_its_responder(broker: Bro
         assert broker.run("client = connect()\n" + requesting) == "b'3.50'\n"
 
 
-def test_the_recipe_for_tracing_passes_the_context_on(client: felix.Client) -> None:
+def test_the_admin_of_the_manual_runs(broker: Broker) -> None:
+    with broker.client() as client, client.member("orders", "billing"):
+        client.publisher("orders").publish("x")
+        assert broker.run(ADMIN.replace("localhost:8443", broker.admin_address)) == "['orders', 'returns']\nbilling 1\n"
+
+
+def test_the_recipe_for_tracing_passes_the_context_on_to_jobs_and_dead_letters(broker: Broker, client: felix.Client) -> None:
     names: dict[str, Any] = {}
     exec(TRACING, names)
-    parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
-    orders = client.subscribe("orders")
-    with trace.use_span(trace.get_current_span(propagate.extract({"traceparent": parent}))):
-        client.publisher("orders").publish("x", headers={**names["trace_headers"](), "binary": b"\xff"})
-    span = trace.get_current_span(names["trace_context"](orders.receive()))
-    assert f"{span.get_span_context().trace_id:032x}" in parent
+    sent = {
+        "traceparent": "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
+        "tracestate": "shop=7",
+        "baggage": "table=4",
+    }
+    broker.put_stream("dead", {})
+    orders, dead = client.member("orders", "billing", dead_letters="dead", max_attempts=1), client.subscribe("dead")
+    attached = context.attach(propagate.extract(sent))
+    client.publisher("orders").publish("x", headers={**names["trace_headers"](), "binary": b"\xff"})
+    context.detach(attached)
+    job = orders.receive()
+    job.nack(0)
+    # A member publishes dead letters while it waits for a job.
+    with ThreadPoolExecutor() as pool:
+        pool.submit(list, orders)
+        letter = dead.receive()
+        orders.stop()
+    for record in (job.record, letter):
+        arrived: dict[str, str] = {}
+        propagate.inject(arrived, names["trace_context"](record))
+        assert arrived == sent
 
 
-def test_the_recipe_for_testing_passes(tmp_path: Path) -> None:
-    (tmp_path / "test_recipe.py").write_text(TESTING)
-    programs = Path(os.environ["BROKER_PROGRAM"]).resolve().parent
-    # The broker refuses variables that look like settings, and the scripts that run this test set some.
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("FELIX_")} | {"PATH": str(programs)}
-    subprocess.run([sys.executable, "-m", "pytest", "--basetemp", tmp_path / "tests"], cwd=tmp_path, env=environment, check=True)
+def run_pytest(folder: Path, tests: str, path: Path) -> subprocess.CompletedProcess[str]:
+    (folder / "test_recipe.py").write_text(tests)
+    # The broker would refuse this variable of the program under test.
+    environment = os.environ | {"PATH": str(path), "FELIX_ADDRESS": "localhost:1"}
+    command = [sys.executable, "-m", "pytest", "--basetemp", str(folder / "tests")]
+    return subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True)
+
+
+def test_the_fixture_gives_each_test_its_own_broker_and_stops_it(tmp_path: Path) -> None:
+    more = """
+BROKERS = []
+
+def test_it_fails(felix_broker):
+    BROKERS.append(felix_broker.admin(timeout=0.5))
+    assert felix_broker.admin().streams()
+
+def test_its_broker_is_gone():
+    with pytest.raises(felix.RetryError):
+        BROKERS[0].streams()
+"""
+    ended = run_pytest(tmp_path, "import felix, pytest\n" + TESTING + more, Path(os.environ["BROKER_PROGRAM"]).resolve().parent)
+    assert re.search("assert \\[\\].*the broker serves.*1 failed, 2 passed", ended.stdout, re.DOTALL), ended.stdout
+
+
+def test_a_broker_that_cannot_start_is_explained(tmp_path: Path) -> None:
+    assert "felix-broker was not found; install it" in run_pytest(tmp_path, TESTING, tmp_path).stdout
+    with pytest.raises(felix.FinalError, match=r"(?s)has not started.*--unheard-of"):
+        felix.testing.Broker(tmp_path, program=os.environ["BROKER_PROGRAM"], flags=["--unheard-of"]).start()
 
 
 def test_the_program_of_the_readme_runs(broker: Broker) -> None:

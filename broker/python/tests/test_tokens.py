@@ -36,6 +36,14 @@ def _ask_for_tokens(broker: Broker) -> None:
     broker.put_stream("orders", ALLOWED)
 
 
+def test_an_admin_gives_rights_and_keeps_them(broker: Broker) -> None:
+    admin, rules = broker.admin(), [{"serviceAccount": "shop/checkout", "may": ["publish"]}]
+    admin.create_stream("payments", access=rules)
+    assert admin.update_stream("payments", overload="shed").access == rules
+    with broker.client(token_from=token) as client:
+        client.publisher("payments").publish("x")
+
+
 def test_a_token_comes_from_a_file(broker: Broker) -> None:
     path = broker.folder / "token"
     with pytest.raises(felix.RetryError, match="/token cannot be used"):

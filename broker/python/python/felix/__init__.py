@@ -3,6 +3,7 @@
 Times are seconds or a `timedelta`.
 """
 
+from ._admin import Admin
 from ._client import Client
 from ._errors import (
     ClosedError,
@@ -20,10 +21,12 @@ from ._member import Member
 from ._publisher import Ack, Publisher
 from ._records import Gap, Receipt, Record
 from ._requester import Requester
+from ._streams import Group, Stream
 from ._subscription import Subscription
 
 __all__ = [
     "Ack",
+    "Admin",
     "Client",
     "ClosedError",
     "FelixError",
@@ -31,6 +34,7 @@ __all__ = [
     "ForkError",
     "Gap",
     "GapError",
+    "Group",
     "Job",
     "Member",
     "NoRespondersError",
@@ -39,6 +43,7 @@ __all__ = [
     "Record",
     "Requester",
     "RetryError",
+    "Stream",
     "Subscription",
     "UnknownOutcomeError",
     "WaitTimeoutError",

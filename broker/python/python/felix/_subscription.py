@@ -45,7 +45,7 @@ class BaseSubscription:
 
     @property
     def is_caught_up(self) -> bool:
-        """Whether all that was stored when it opened has been yielded. It can turn true without a record; see `until_caught_up`."""
+        """Whether all that was stored when it opened has been yielded. To wait for that, use `until_caught_up`."""
         return self._native.is_caught_up()
 
     def _close(self) -> None:

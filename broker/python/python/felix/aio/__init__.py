@@ -3,6 +3,7 @@
 A cancelled `await` loses nothing. Each method says what its cancellation leaves behind.
 """
 
+from ._admin import Admin
 from ._client import Client
 from ._member import Member
 from ._opening import Opening
@@ -10,4 +11,4 @@ from ._publisher import Ack, Publisher
 from ._requester import Requester
 from ._subscription import Subscription
 
-__all__ = ["Ack", "Client", "Member", "Opening", "Publisher", "Requester", "Subscription"]
+__all__ = ["Ack", "Admin", "Client", "Member", "Opening", "Publisher", "Requester", "Subscription"]

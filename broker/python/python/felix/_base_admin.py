@@ -1,0 +1,179 @@
+"""The options of an `Admin`, and the requests behind its calls, which are the same in both interfaces."""
+
+import itertools
+import json
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from os import PathLike
+from pathlib import Path
+from random import SystemRandom
+from typing import TypeVar
+
+from . import _arguments as check
+from . import _native, _streams
+from ._arguments import Seconds
+from ._errors import FelixError, FinalError, RetryError, UnknownOutcomeError
+from ._streams import Group, Json, Stream
+from ._waiting import Deadline, Wait
+
+T = TypeVar("T")
+
+OWNER = "felix-python"
+"""The catalogue records an owner for each stream. New streams get this one."""
+
+OPERATOR_OWNER = "FelixStream/"
+"""The prefix of the owner of every stream that the operator manages."""
+
+CONNECT_TIMEOUT = 5.0
+"""After this many seconds without a connection, the next address is tried."""
+
+FIRST_PAUSE, LONGEST_PAUSE = 0.05, 1.0
+"""The upper limit of the random pause before a retry doubles from the first to the second, in seconds."""
+
+
+class Attempt:
+    """The requests of one attempt of a call, to one broker. Each change holds only if the catalogue is still as it was read."""
+
+    def __init__(self, native: _native.Admin, wait: Wait, may_be_done: bool) -> None:
+        self._native = native
+        self._wait = wait
+        self._may_be_done = may_be_done
+
+    async def streams(self) -> list[Stream]:
+        return [_streams.stream(found) for found in (await self._json(self._native.streams()))["streams"]]
+
+    async def stream(self, name: str) -> Stream:
+        return _streams.stream((await self._json(self._native.stream(name)))["stream"])
+
+    async def groups(self, stream: str) -> list[Group]:
+        return [_streams.group(found) for found in (await self._json(self._native.groups(stream)))["groups"]]
+
+    async def create(self, name: str, settings: Json) -> Stream:
+        listed = await self._json(self._native.streams())
+        for found in listed["streams"]:
+            if found["name"] == name:
+                _streams.check_existing(found["spec"], settings)
+                return _streams.stream(found)
+        return await self._put(name, OWNER, listed["catalogueVersion"], _streams.changed({}, settings))
+
+    async def update(self, name: str, settings: Json) -> Stream:
+        found, owner, version = await self._unmanaged(name)
+        if settings.get("retention_bytes", 0) is None and "defaultRetentionBytes" in found:
+            # The cluster's default applies until the stream has had a size of its own.
+            own_size = _streams.changed(found["spec"], {"retention_bytes": found["defaultRetentionBytes"]})
+            await self._put(name, owner, version, own_size)
+            found, owner, version = await self._unmanaged(name)
+        return await self._put(name, owner, version, _streams.changed(found["spec"], settings))
+
+    async def delete(self, name: str, missing_ok: bool) -> None:
+        try:
+            _, owner, version = await self._unmanaged(name)
+            await self._json(self._native.delete_stream(name, owner, version))
+        except FinalError as error:
+            if error.code != "NotFound" or not (missing_ok or self._may_be_done):
+                raise
+
+    async def _unmanaged(self, name: str) -> tuple[Json, str, int]:
+        """A stream, its owner, and the catalogue's version. Refuses a stream that the operator manages."""
+        response = await self._json(self._native.stream(name))
+        owner = response["stream"]["owner"] or OWNER
+        if owner.startswith(OPERATOR_OWNER):
+            raise FinalError(f"it belongs to {owner}, so the operator would undo this; change that resource", "OwnedByAnother")
+        return response["stream"], owner, response["catalogueVersion"]
+
+    async def _put(self, name: str, owner: str, version: int, spec: Json) -> Stream:
+        response = await self._json(self._native.put_stream(name, owner, version, json.dumps(spec)))
+        return _streams.stream(response["stream"])
+
+    async def _json(self, operation: _native.Operation[str]) -> Json:
+        response: Json = json.loads(await self._wait(operation, None))
+        return response
+
+
+class BaseAdmin:
+    def __init__(
+        self,
+        address: str | Iterable[str],
+        *,
+        ca_file: str | PathLike[str] | None = None,
+        ca_pem: str | bytes | None = None,
+        server_name: str | None = None,
+        token_file: str | PathLike[str] | None = None,
+        token: str | None = None,
+        timeout: Seconds = 15,
+    ) -> None:
+        """Takes the address of a broker's admin API as `host:port`, or those of several brokers of one cluster.
+
+        Each call connects anew and reads the files again. So there is nothing to close, and threads and processes may share it.
+
+        Args:
+            ca_file: The certificate authorities of the admin API. Or give `ca_pem`.
+            server_name: The name in the broker's certificate, if it is not the host.
+            token_file: A file with the admin token. Or give `token`.
+            timeout: For how long a call is retried while brokers are down, or other changes get in its way.
+        """
+        if (ca_file is None) == (ca_pem is None):
+            raise ValueError("give either ca_file or ca_pem, with the certificate authority of the admin API")
+        if (token_file is None) == (token is None):
+            raise ValueError("give either token_file or token, with the admin token")
+        self.address = check.addresses(address)
+        self._ca_file, self._ca_pem = check.path("ca_file", ca_file), check.data("ca_pem", ca_pem or b"")
+        self._token_file, self._token = check.path("token_file", token_file), check.text("token", token) or ""
+        self._server_name = check.text("server_name", server_name)
+        self._timeout = check.seconds("timeout", timeout)
+        if self._timeout == 0:
+            raise ValueError("timeout must be more than 0 seconds")
+
+    async def _create(self, wait: Wait, name: str, settings: Mapping[str, object]) -> Stream:
+        encoded = _streams.encode(settings, is_new=True)
+        return await self._call_on(wait, name, lambda attempt: attempt.create(name, encoded))
+
+    async def _update(self, wait: Wait, name: str, changes: Mapping[str, object]) -> Stream:
+        encoded = _streams.encode(changes, is_new=False)
+        return await self._call_on(wait, name, lambda attempt: attempt.update(name, encoded))
+
+    async def _call_on(self, wait: Wait, stream: str, call: Callable[[Attempt], Awaitable[T]]) -> T:
+        """A call whose errors name its stream."""
+        if not check.text("the stream's name", stream):
+            raise ValueError("the stream's name is empty")
+        try:
+            return await self._call(wait, call)
+        except FelixError as error:
+            explained = _streams.explain(error) if isinstance(error, FinalError) else error
+            raise type(explained)(f'stream "{stream}": {explained}', *explained.args[1:]) from None
+
+    async def _call(self, wait: Wait, call: Callable[[Attempt], Awaitable[T]]) -> T:
+        """Retries with one address after the other. Every call may be repeated, because it first reads what it would change."""
+        deadline, longest = Deadline(self._timeout), FIRST_PAUSE
+        addresses = itertools.cycle(self.address.split(","))
+        uncertain: UnknownOutcomeError | None = None
+        while True:
+            native = self._native(next(addresses).strip(), deadline.left() or self._timeout)
+            try:
+                return await call(Attempt(native, wait, uncertain is not None))
+            except (RetryError, UnknownOutcomeError) as error:
+                if isinstance(error, UnknownOutcomeError):
+                    uncertain = error
+                left = deadline.left()
+                # An attempt that has no time left would only hide the reason behind a timeout.
+                if left is not None and left < 2 * longest:
+                    raise uncertain or error from None
+            await wait(native.pause(SystemRandom().uniform(0, longest)), None)
+            longest = min(2 * longest, LONGEST_PAUSE)
+
+    def _native(self, address: str, timeout: float) -> _native.Admin:
+        options = {
+            "address": address,
+            "server_name": self._server_name or address.rsplit(":", 1)[0].strip("[]"),
+            "ca_pem": self._ca_pem if self._ca_file is None else _read("ca_file", self._ca_file),
+            "token": self._token if self._token_file is None else _read("token_file", self._token_file).decode(errors="replace"),
+            "connect_timeout": CONNECT_TIMEOUT,
+            "request_timeout": timeout,
+        }
+        return _native.Admin(options)
+
+
+def _read(name: str, path: str) -> bytes:
+    try:
+        return Path(path).read_bytes()
+    except OSError as error:
+        raise FinalError(f"{name} cannot be read: {error}") from None

@@ -1,0 +1,206 @@
+"""Streams and groups as `Admin` shows them, and how its keywords relate to the JSON of the admin API. No IO happens here."""
+
+import copy
+import math
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Any, Literal, TypeAlias, TypedDict
+
+from . import _arguments as check
+from ._arguments import Seconds
+from ._base_client import Policy
+from ._errors import FinalError
+
+Json: TypeAlias = dict[str, Any]
+StreamClass: TypeAlias = Literal["memory", "durable", "quorum"]
+Partitioner: TypeAlias = Literal["felix", "kafka"]
+Overload: TypeAlias = Literal["pace", "shed"]
+
+DEFAULT_WINDOW_BYTES = 8 << 20
+
+
+class StreamChanges(TypedDict, total=False):
+    """The settings of a stream that can change. `None` stands for the default, which for a limit is none."""
+
+    retention_age: Seconds | None
+    retention_bytes: int | None
+    ring_bytes: int | None
+    publish_bytes_per_second: int | None
+    overload: Overload | None
+    policy: Policy | None
+    window_bytes: int | None
+    allow_block: bool | None
+    access: Sequence[Mapping[str, object]] | None
+
+
+class StreamSettings(StreamChanges, total=False):
+    """All settings of a new stream."""
+
+    stream_class: StreamClass
+    shards: int
+    partitioner: Partitioner
+
+
+@dataclass(frozen=True, slots=True)
+class Stream:
+    """A stream and its settings. Sizes and rates count for each shard."""
+
+    name: str
+    stream_class: StreamClass
+    shards: int
+    partitioner: Partitioner
+    retention_age: timedelta | None
+    """None if the stream has the default."""
+    retention_bytes: int | None
+    ring_bytes: int
+    publish_bytes_per_second: int | None
+    overload: Overload
+    policy: Policy
+    """The default for slow subscribers of a memory stream, with `window_bytes` and `allow_block`."""
+    window_bytes: int
+    allow_block: bool
+    access: list[Json] | None
+    """The stream's rules, such as `{"user": "company:ann", "may": ["publish"]}`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Group:
+    """A consumer group, and how far it is behind."""
+
+    name: str
+    kind: Literal["shared", "ordered", "responders", "kafka"]
+    members: int
+    lag: int
+    """The records that it has yet to acknowledge, delivered or not. Except in a memory stream, it is an upper limit."""
+    lag_by_shard: dict[int, int]
+    unacknowledged: int
+    """The records that were delivered and are not acknowledged."""
+    highest_attempt: int
+    """The highest attempt of these; 0 if there are none."""
+
+
+def _one_of(*allowed: str) -> Callable[[str, object], object]:
+    def checked(name: str, value: object) -> object:
+        if value not in allowed:
+            raise ValueError(f"{name} must be one of {', '.join(map(repr, allowed))}, not {value!r}")
+        return value
+
+    return checked
+
+
+def _whole_seconds(name: str, value: object) -> int:
+    seconds = check.seconds(name, value)
+    if seconds >= 2**64:
+        raise ValueError(f"{name} is too long; the longest is 36,600 days")
+    return math.ceil(seconds)
+
+
+def _rules(name: str, value: object) -> list[Json]:
+    if not isinstance(value, Sequence) or not all(isinstance(rule, Mapping) for rule in value):
+        raise TypeError(f"{name} must be a list of rules, such as [{{'user': 'company:ann', 'may': ['publish']}}]")
+    return [dict(rule) for rule in value]
+
+
+@dataclass(frozen=True, slots=True)
+class _Field:
+    path: str
+    """Its place in a spec, with a dot after the name of an inner object."""
+    encode: Callable[[str, object], object] = check.unsigned
+    default: object = None
+    """What it means if the spec leaves it out."""
+
+    def read(self, spec: Json) -> Any:
+        outer, _, key = self.path.rpartition(".")
+        return (spec.get(outer, {}) if outer else spec).get(key, self.default)
+
+    def write(self, spec: Json, value: object) -> None:
+        outer, _, key = self.path.rpartition(".")
+        # Older brokers refuse a field that they do not know, even with its default.
+        if value is None or value == self.default:
+            (spec.get(outer, {}) if outer else spec).pop(key, None)
+        else:
+            (spec.setdefault(outer, {}) if outer else spec)[key] = value
+
+
+_FIELDS = {
+    "stream_class": _Field("class", _one_of("memory", "durable", "quorum"), "memory"),
+    "shards": _Field("shards", default=1),
+    "partitioner": _Field("partitioner", _one_of("felix", "kafka"), "felix"),
+    "retention_age": _Field("retention.ageSeconds", _whole_seconds),
+    "retention_bytes": _Field("retention.bytes"),
+    "ring_bytes": _Field("ringBytes"),
+    "publish_bytes_per_second": _Field("publishBytesPerSecond"),
+    "overload": _Field("overload", _one_of("pace", "shed"), "pace"),
+    "policy": _Field("slowSubscriber.policy", _one_of("block", "drop_new", "drop_old"), "drop_new"),
+    "window_bytes": _Field("slowSubscriber.windowBytes"),
+    "allow_block": _Field("slowSubscriber.allowBlock", check.boolean, False),
+    "access": _Field("access", _rules),
+}
+
+
+def encode(settings: Mapping[str, object], *, is_new: bool) -> Json:
+    """Checks the keywords of a call, and gives their values the form that they have in a spec."""
+    allowed = (StreamSettings if is_new else StreamChanges).__annotations__
+    for name in settings:
+        if name in _FIELDS and name not in allowed:
+            raise TypeError(f"{name} cannot change; create another stream")
+        if name not in allowed:
+            raise TypeError(f"{name} is no setting of a stream; there are {', '.join(allowed)}")
+    return {name: None if value is None else _FIELDS[name].encode(name, value) for name, value in settings.items()}
+
+
+def changed(spec: Json, settings: Json) -> Json:
+    """The spec with these encoded settings. All others stay, also those that this version does not know."""
+    spec = copy.deepcopy(spec)
+    for name, value in settings.items():
+        _FIELDS[name].write(spec, value)
+    ring, window = settings.get("ring_bytes"), _FIELDS["window_bytes"]
+    # A window may not exceed the ring.
+    if ring and not settings.get("window_bytes") and ring < (window.read(spec) or DEFAULT_WINDOW_BYTES):
+        window.write(spec, ring)
+    return spec
+
+
+def check_existing(spec: Json, settings: Json) -> None:
+    """Raises unless a stream that was to be created has the given settings. Class and shards always count."""
+    wanted = {"stream_class": "memory", "shards": 1} | {name: value for name, value in settings.items() if value is not None}
+    other = {name: found for name, value in wanted.items() if (found := _FIELDS[name].read(spec)) != value}
+    if other:
+        can_change = other.keys() <= StreamChanges.__annotations__.keys()
+        remedy = "change it with update_stream" if can_change else "use it as it is, or choose another name"
+        raise FinalError(f"it exists with {', '.join(f'{name}={found!r}' for name, found in other.items())}; {remedy}")
+
+
+def explain(error: FinalError) -> Exception:
+    """Puts the keyword in the place of the field that the broker has refused."""
+    message = str(error)
+    for name, field in _FIELDS.items():
+        if f"unknown field `{field.path.partition('.')[0]}`" in message:
+            return FinalError(f"the broker is too old for {name}; upgrade it", error.code)
+    if error.code != "Invalid":
+        return error
+    for name, field in _FIELDS.items():
+        message = message.replace(f"spec.{field.path}", name)
+        if not field.path.islower():
+            message = message.replace(field.path, name)
+    return ValueError(message.replace("spec.retention:", "retention:"))
+
+
+def stream(found: Json) -> Stream:
+    fields = {name: field.read(found["spec"]) for name, field in _FIELDS.items()}
+    fields["retention_age"] = fields["retention_age"] and timedelta(seconds=fields["retention_age"])
+    fields["retention_bytes"] = found.get("defaultRetentionBytes", fields["retention_bytes"])
+    return Stream(found["name"], **fields)
+
+
+def group(found: Json) -> Group:
+    return Group(
+        name=found["name"],
+        kind=found["kind"],
+        members=len(found["members"]),
+        lag=found["lag"],
+        lag_by_shard={shard["shard"]: shard["lag"] for shard in found["shards"]},
+        unacknowledged=found["unacknowledged"],
+        highest_attempt=found["highestAttempt"],
+    )

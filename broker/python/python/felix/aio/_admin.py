@@ -1,0 +1,41 @@
+"""The client of the admin API for asyncio."""
+
+from typing import TYPE_CHECKING
+
+from .._base_admin import Attempt, BaseAdmin
+from .._streams import Group, Stream, StreamChanges, StreamSettings
+from ._loop import wait
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+
+class Admin(BaseAdmin):
+    """`felix.Admin` for asyncio. A change that is cancelled may still be made."""
+
+    async def create_stream(self, name: str, **settings: "Unpack[StreamSettings]") -> Stream:
+        """Creates a stream, unless it exists with these settings. The keywords are the fields of `Stream`."""
+        return await self._create(wait, name, settings)
+
+    async def update_stream(self, name: str, **changes: "Unpack[StreamChanges]") -> Stream:
+        """Changes the given settings, and keeps all others. `None` lifts a limit, or restores a default."""
+        return await self._update(wait, name, changes)
+
+    async def delete_stream(self, name: str, *, missing_ok: bool = False) -> None:
+        """Deletes a stream with all its records, named subscriptions and groups."""
+        await self._call_on(wait, name, lambda attempt: attempt.delete(name, missing_ok))
+
+    async def stream(self, name: str) -> Stream:
+        """One stream with its settings."""
+        return await self._call_on(wait, name, lambda attempt: attempt.stream(name))
+
+    async def streams(self) -> list[Stream]:
+        """All streams, ordered by name."""
+        return await self._call(wait, Attempt.streams)
+
+    async def groups(self, stream: str) -> list[Group]:
+        """The consumer groups of a stream with their lag, ordered by name."""
+        return await self._call_on(wait, stream, lambda attempt: attempt.groups(stream))
+
+    def __repr__(self) -> str:
+        return f"<felix.aio.Admin of {self.address}>"

@@ -1,0 +1,96 @@
+"""A broker process for tests. With pytest, the fixture `felix_broker` gives each test its own."""
+
+import json
+import os
+import shutil
+import subprocess
+import time
+from collections.abc import Iterable
+from os import PathLike
+from pathlib import Path
+from typing import Any
+
+from . import aio
+from ._admin import Admin
+from ._client import Client
+from ._errors import FinalError
+
+__all__ = ["Broker"]
+
+_START_TIMEOUT = 60.0
+_POLL_INTERVAL = 0.01
+
+
+class Broker:
+    """A broker on loopback, with ports that the system chooses. `with` starts it, and kills it at the end."""
+
+    def __init__(self, folder: str | PathLike[str], *, program: str | PathLike[str] = "felix-broker", flags: Iterable[str] = ()):
+        """Takes a folder for its data and its log, the program or its name on the `PATH`, and further flags for it."""
+        self.folder = Path(folder).absolute()
+        self.ca_file = self.folder / "felix-data/tls/ca.crt"
+        self.admin_token_file = self.folder / "felix-data/admin/token"
+        self.log_file = self.folder / "broker.log"
+        self.address = self.admin_address = "127.0.0.1:0"
+        self._program, self._flags = os.fspath(program), list(flags)
+        self._process: subprocess.Popen[bytes] | None = None
+
+    def start(self) -> None:
+        """Starts it, and waits until it serves. After `kill`, it has the same addresses and data as before."""
+        if self._process is not None:
+            raise FinalError("the broker runs already; call kill() first")
+        program = shutil.which(self._program)
+        if program is None:
+            raise FinalError(f"the program {self._program} was not found; install it, and add its folder to the PATH")
+        command = [os.path.abspath(program), f"--quic-bind={self.address}", f"--admin-bind={self.admin_address}"]
+        command += ["--metrics-bind=127.0.0.1:0", "--log-format=json", *self._flags]
+        # The broker would take the variables of the program under test for its own settings. One lane is enough for a test.
+        environment = {name: value for name, value in os.environ.items() if "FELIX_" not in name} | {"FELIX_LANES": "1"}
+        self.folder.mkdir(parents=True, exist_ok=True)
+        with self.log_file.open("wb") as log:
+            self._process = subprocess.Popen(command, cwd=self.folder, env=environment, stdout=log, stderr=log)
+        try:
+            self.address, self.admin_address = self._wait_for_addresses(self._process)
+        except BaseException:
+            self.kill()
+            raise
+
+    def kill(self) -> None:
+        """Ends the process at once, as a crash would."""
+        if self._process is not None:
+            self._process.kill()
+            self._process.wait()
+            self._process = None
+
+    def client(self, **options: Any) -> Client:
+        """A new connection. The options are those of `felix.Client`."""
+        return Client(self.address, ca_file=self.ca_file, **options)
+
+    def aio_client(self, **options: Any) -> aio.Client:
+        """The same for asyncio. `async with` connects it."""
+        return aio.Client(self.address, ca_file=self.ca_file, **options)
+
+    def admin(self, **options: Any) -> Admin:
+        """A client of its admin API. The options are those of `felix.Admin`."""
+        return Admin(self.admin_address, ca_file=self.ca_file, token_file=self.admin_token_file, **options)
+
+    def aio_admin(self, **options: Any) -> aio.Admin:
+        """The same for asyncio."""
+        return aio.Admin(self.admin_address, ca_file=self.ca_file, token_file=self.admin_token_file, **options)
+
+    def __enter__(self) -> "Broker":
+        self.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.kill()
+
+    def _wait_for_addresses(self, process: subprocess.Popen[bytes]) -> tuple[str, str]:
+        deadline = time.monotonic() + _START_TIMEOUT
+        while process.poll() is None and time.monotonic() < deadline:
+            # The last line may be incomplete.
+            for line in self.log_file.read_bytes().split(b"\n")[:-1]:
+                if b'"the broker serves"' in line:
+                    fields = json.loads(line)["fields"]
+                    return fields["quic"], fields["admin"]
+            time.sleep(_POLL_INTERVAL)
+        raise FinalError(f"the broker has not started; its log says:\n{self.log_file.read_text(errors='replace')}")

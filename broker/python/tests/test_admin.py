@@ -1,0 +1,151 @@
+"""`Admin` creates, changes, lists and deletes streams, and shows the lag of groups."""
+
+import asyncio
+import json
+import socket
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from datetime import timedelta
+from typing import Any
+
+import felix
+import pytest
+
+from real_broker import Broker, until
+
+
+def test_a_stream_is_created_changed_listed_and_deleted(broker: Broker, client: felix.Client) -> None:
+    admin = broker.admin()
+    created = admin.create_stream("payments", stream_class="durable", shards=4, retention_age=timedelta(days=30))
+    assert (created.stream_class, created.shards, created.retention_age) == ("durable", 4, timedelta(days=30))
+    client.publisher("payments").publish("kept")
+    assert admin.create_stream("payments", stream_class="durable", shards=4) == created
+
+    limited = admin.update_stream("payments", retention_bytes=1 << 30, publish_bytes_per_second=1 << 20)
+    assert limited == replace(created, retention_bytes=1 << 30, publish_bytes_per_second=1 << 20)
+    stored = json.loads(broker.request("GET", "streams/payments"))["stream"]["spec"]
+    assert (stored["retention"], stored["publishBytesPerSecond"]) == ({"ageSeconds": 30 * 86400, "bytes": 1 << 30}, 1 << 20)
+    assert admin.update_stream("payments", retention_bytes=None, publish_bytes_per_second=None) == created
+    assert admin.streams() == [admin.stream("orders"), created]
+    assert [record.value for record in client.subscribe("payments", start="earliest", until_end=True)] == [b"kept"]
+
+    admin.delete_stream("payments")
+    admin.delete_stream("payments", missing_ok=True)
+    for call in (admin.stream, admin.update_stream, admin.delete_stream, admin.groups):
+        with pytest.raises(felix.FinalError, match='stream "payments": there is no such stream') as raised:
+            call("payments")
+        assert raised.value.code == "NotFound"
+
+
+def test_the_settings_of_a_memory_stream_take_effect(broker: Broker, client: felix.Client) -> None:
+    admin = broker.admin()
+    with pytest.raises(felix.FinalError, match="PolicyNotAllowed"):
+        client.subscribe("orders", policy="block")
+    # `orders` has another owner, and a window that is larger than this ring.
+    orders = admin.update_stream("orders", ring_bytes=1 << 16, allow_block=True, policy="drop_old", overload="shed")
+    assert (orders.ring_bytes, orders.window_bytes, orders.policy, orders.overload) == (1 << 16, 1 << 16, "drop_old", "shed")
+    client.subscribe("orders", policy="block")
+    assert admin.create_stream("small", ring_bytes=1 << 17, partitioner="kafka").partitioner == "kafka"
+
+
+def test_the_default_retention_is_shown_and_can_be_lifted(broker: Broker) -> None:
+    broker.put("limits", {"spec": {"defaultRetentionBytes": 1 << 30}})
+    admin = broker.admin()
+    assert admin.create_stream("payments", stream_class="durable").retention_bytes == 1 << 30
+    assert admin.update_stream("payments", retention_age=3600).retention_bytes == 1 << 30
+    assert admin.update_stream("payments", retention_bytes=None).retention_bytes is None
+
+
+def test_groups_show_their_lag(broker: Broker, client: felix.Client) -> None:
+    admin = broker.admin()
+    assert admin.groups("orders") == []
+    with client.member("orders", "billing", max_in_flight=1) as member:
+        for number in range(5):
+            client.publisher("orders").publish(str(number))
+        with member.receive():
+            assert admin.groups("orders") == [felix.Group("billing", "shared", 1, 5, {0: 5}, 1, 1)]
+        until(lambda: admin.groups("orders")[0].lag == 4)
+
+
+def test_wrong_settings_are_explained(broker: Broker) -> None:
+    admin = broker.admin()
+    wrong: list[tuple[dict[str, Any], type[Exception], str]] = [
+        ({"shards": 65}, ValueError, "shards: is 65, must be 1 to 64"),
+        ({"shards": 1 << 20}, ValueError, "shards"),
+        ({"shards": "4"}, TypeError, "shards must be an int"),
+        ({"stream_class": "disk"}, ValueError, "stream_class must be one of 'memory'"),
+        ({"retention_age": 3600}, ValueError, "only for durable .* ring_bytes"),
+        ({"stream_class": "durable", "retention_age": 1}, ValueError, "retention_age: is 1, must be 60"),
+        ({"retention_age": float("inf")}, ValueError, "retention_age is too long"),
+        ({"policy": "block"}, ValueError, "policy: is block, which needs allow_block"),
+        ({"access": "all"}, TypeError, "access must be a list of rules"),
+        ({"retention": 7}, TypeError, "retention is no setting .* retention_age"),
+    ]
+    for settings, kind, message in wrong:
+        with pytest.raises(kind, match=message):
+            admin.create_stream("payments", **settings)
+    for name in ("", "a/b", ".."):
+        with pytest.raises(ValueError, match="name"):
+            admin.create_stream(name)
+    with pytest.raises(TypeError, match="shards cannot change"):
+        admin.update_stream("orders", shards=2)  # type: ignore[call-arg]
+    with pytest.raises(felix.FinalError, match=r"exists with stream_class='memory'; .* another name"):
+        admin.create_stream("orders", stream_class="durable")
+    with pytest.raises(felix.FinalError, match=r"exists with allow_block=False; .* update_stream"):
+        admin.create_stream("orders", allow_block=True)
+    assert [stream.name for stream in admin.streams()] == ["orders"]
+
+
+def test_wrong_options_are_explained(broker: Broker) -> None:
+    right: dict[str, Any] = {"address": broker.admin_address, "ca_file": broker.ca_file, "token_file": broker.admin_token_file}
+    wrong: list[tuple[dict[str, Any], type[Exception], str]] = [
+        ({"address": "localhost"}, ValueError, "host:port"),
+        ({"token_file": None}, ValueError, "either token_file or token"),
+        ({"token_file": None, "token": "wrong"}, felix.FinalError, "refused the token"),
+        ({"ca_file": broker.folder / "missing"}, felix.FinalError, "ca_file cannot be read"),
+        ({"ca_file": None, "ca_pem": "text"}, ValueError, "certificate in PEM"),
+        ({"server_name": "elsewhere.test"}, felix.FinalError, "TLS handshake failed"),
+    ]
+    for options, kind, message in wrong:
+        with pytest.raises(kind, match=message):
+            felix.Admin(**right | options).streams()
+
+
+def test_streams_of_the_operator_are_left_alone(broker: Broker) -> None:
+    broker.put("streams/audit", {"owner": "FelixStream/shop/audit", "spec": {}})
+    for call in (broker.admin().update_stream, broker.admin().delete_stream):
+        with pytest.raises(felix.FinalError, match="belongs to FelixStream/shop/audit"):
+            call("audit")
+
+
+def test_concurrent_changes_do_not_undo_each_other(broker: Broker) -> None:
+    admin = broker.admin(timeout=120)
+    changes: dict[str, Any] = {"ring_bytes": 1 << 25, "publish_bytes_per_second": 4096, "overload": "shed", "allow_block": True}
+    with ThreadPoolExecutor(len(changes)) as pool:
+        list(pool.map(lambda name: admin.update_stream("orders", **{name: changes[name]}), changes))
+    assert {name: getattr(admin.stream("orders"), name) for name in changes} == changes
+
+
+def test_calls_outlast_a_restart_and_pass_over_a_broker_that_is_down(broker: Broker) -> None:
+    broker.kill()
+    with pytest.raises(felix.RetryError, match="check that the"):
+        broker.admin(timeout=0.2).create_stream("payments")
+    with socket.socket() as down:
+        down.bind(("127.0.0.1", 0))
+        addresses = [f"127.0.0.1:{down.getsockname()[1]}", broker.admin_address]
+        admin = felix.Admin(addresses, ca_file=broker.ca_file, token_file=broker.admin_token_file, timeout=120)
+        with ThreadPoolExecutor() as pool:
+            creating = pool.submit(admin.create_stream, "payments")
+            broker.start()
+            assert creating.result().name == "payments"
+
+
+async def test_tasks_manage_streams_at_the_same_time(broker: Broker) -> None:
+    admin, names = broker.aio_admin(timeout=120), [f"table-{number}" for number in range(8)]
+    await asyncio.gather(*(admin.create_stream(name, shards=2) for name in names * 2))
+    assert [stream.name for stream in await admin.streams()] == ["orders", *names]
+    assert await admin.update_stream("orders", allow_block=True) == await admin.stream("orders")
+    async with broker.aio_client() as client, client.member("orders", "billing"):
+        assert [(group.name, group.lag) for group in await admin.groups("orders")] == [("billing", 0)]
+    await asyncio.gather(*map(admin.delete_stream, names))
+    assert [(stream.name, stream.allow_block) for stream in await admin.streams()] == [("orders", True)]
