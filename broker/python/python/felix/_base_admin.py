@@ -145,18 +145,17 @@ class BaseAdmin:
         """Retries with one address after the other. Every call may be repeated, because it first reads what it would change."""
         deadline, longest = Deadline(self._timeout), FIRST_PAUSE
         addresses = itertools.cycle(self.address.split(","))
-        uncertain: UnknownOutcomeError | None = None
+        worst: FelixError | None = None
         while True:
             native = self._native(next(addresses).strip(), deadline.left() or self._timeout)
             try:
-                return await call(Attempt(native, wait, uncertain is not None))
+                return await call(Attempt(native, wait, isinstance(worst, UnknownOutcomeError)))
             except (RetryError, UnknownOutcomeError) as error:
-                if isinstance(error, UnknownOutcomeError):
-                    uncertain = error
+                worst = max(error, worst or error, key=_weight)
                 left = deadline.left()
                 # An attempt that has no time left would only hide the reason behind a timeout.
                 if left is not None and left < 2 * longest:
-                    raise uncertain or error from None
+                    raise worst from None
             await wait(native.pause(SystemRandom().uniform(0, longest)), None)
             longest = min(2 * longest, LONGEST_PAUSE)
 
@@ -170,6 +169,11 @@ class BaseAdmin:
             "request_timeout": timeout,
         }
         return _native.Admin(options)
+
+
+def _weight(error: FelixError) -> tuple[bool, bool]:
+    """An unknown outcome must be told. Otherwise a broker's response says more than that another broker is down."""
+    return isinstance(error, UnknownOutcomeError), error.code is not None
 
 
 def _read(name: str, path: str) -> bytes:
