@@ -48,6 +48,17 @@ def test_the_settings_of_a_memory_stream_take_effect(broker: Broker, client: fel
     assert admin.create_stream("small", ring_bytes=1 << 17, partitioner="kafka").partitioner == "kafka"
 
 
+def test_a_compacted_stream_stays_compacted(broker: Broker, client: felix.Client) -> None:
+    admin = broker.admin()
+    board = admin.create_stream("board", stream_class="durable", compacted=True, deletion_retention=timedelta(days=1))
+    assert (board.compacted, board.deletion_retention, admin.stream("orders").compacted) == (True, timedelta(days=1), False)
+    assert admin.update_stream("board", deletion_retention=None) == replace(board, deletion_retention=None)
+    with pytest.raises(felix.FinalError, match="KeyRequired"):
+        client.publisher("board").publish("no key")
+    with pytest.raises(felix.FinalError, match="exists with compacted=True"):
+        admin.create_stream("board", stream_class="durable", compacted=False)
+
+
 def test_the_default_retention_is_shown_and_can_be_lifted(broker: Broker) -> None:
     broker.put("limits", {"spec": {"defaultRetentionBytes": 1 << 30}})
     admin = broker.admin()
@@ -78,6 +89,9 @@ def test_wrong_settings_are_explained(broker: Broker) -> None:
         ({"stream_class": "durable", "retention_age": 1}, ValueError, "retention_age: is 1, must be 60"),
         ({"retention_age": float("inf")}, ValueError, "retention_age is too long"),
         ({"policy": "block"}, ValueError, "policy: is block, which needs allow_block"),
+        ({"compacted": True}, ValueError, "compacted: is only for durable"),
+        ({"stream_class": "durable", "deletion_retention": 60}, ValueError, "only for a stream with compacted=True"),
+        ({"stream_class": "durable", "compacted": True, "deletion_retention": 0}, ValueError, "deletion_retention: is 0"),
         ({"access": "all"}, TypeError, "access must be a list of rules"),
         ({"retention": 7}, TypeError, "retention is no setting .* retention_age"),
     ]

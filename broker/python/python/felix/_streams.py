@@ -25,6 +25,7 @@ class StreamChanges(TypedDict, total=False):
 
     retention_age: Seconds | None
     retention_bytes: int | None
+    deletion_retention: Seconds | None
     ring_bytes: int | None
     publish_bytes_per_second: int | None
     overload: Overload | None
@@ -40,6 +41,7 @@ class StreamSettings(StreamChanges, total=False):
     stream_class: StreamClass
     shards: int
     partitioner: Partitioner
+    compacted: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +52,10 @@ class Stream:
     stream_class: StreamClass
     shards: int
     partitioner: Partitioner
+    compacted: bool
+    """Whether it keeps the latest record of each key. Retention then limits only the full history."""
+    deletion_retention: timedelta | None
+    """For how long a compacted stream keeps deletions. None is for ever."""
     retention_age: timedelta | None
     """None if the stream has the default."""
     retention_bytes: int | None
@@ -123,10 +129,23 @@ class _Field:
             (spec.setdefault(outer, {}) if outer else spec)[key] = value
 
 
+class _Switch(_Field):
+    """An inner object whose presence is the setting."""
+
+    def read(self, spec: Json) -> bool:
+        return self.path in spec
+
+    def write(self, spec: Json, value: object) -> None:
+        if value:
+            spec.setdefault(self.path, {})
+
+
 _FIELDS = {
     "stream_class": _Field("class", _one_of("memory", "durable", "quorum"), "memory"),
     "shards": _Field("shards", default=1),
     "partitioner": _Field("partitioner", _one_of("felix", "kafka"), "felix"),
+    "deletion_retention": _Field("compaction.deletionRetentionSeconds", _whole_seconds),
+    "compacted": _Switch("compaction", check.boolean),
     "retention_age": _Field("retention.ageSeconds", _whole_seconds),
     "retention_bytes": _Field("retention.bytes"),
     "ring_bytes": _Field("ringBytes"),
@@ -152,6 +171,8 @@ def encode(settings: Mapping[str, object], *, is_new: bool) -> Json:
 
 def changed(spec: Json, settings: Json) -> Json:
     """The spec with these encoded settings. All others stay, also those that this version does not know."""
+    if settings.get("deletion_retention") is not None and not (settings.get("compacted") or _FIELDS["compacted"].read(spec)):
+        raise ValueError("deletion_retention is only for a stream with compacted=True; others have retention_age")
     spec = copy.deepcopy(spec)
     for name, value in settings.items():
         _FIELDS[name].write(spec, value)
@@ -176,7 +197,7 @@ def explain(error: FinalError) -> Exception:
     """Puts the keyword in the place of the field that the broker has refused."""
     message = str(error)
     for name, field in _FIELDS.items():
-        if f"unknown field `{field.path.partition('.')[0]}`" in message:
+        if f"unknown field `{field.path}`" in message:
             return FinalError(f"the broker is too old for {name}; upgrade it", error.code)
     if error.code != "Invalid":
         return error
@@ -189,7 +210,8 @@ def explain(error: FinalError) -> Exception:
 
 def stream(found: Json) -> Stream:
     fields = {name: field.read(found["spec"]) for name, field in _FIELDS.items()}
-    fields["retention_age"] = fields["retention_age"] and timedelta(seconds=fields["retention_age"])
+    for name in ("retention_age", "deletion_retention"):
+        fields[name] = fields[name] and timedelta(seconds=fields[name])
     fields["retention_bytes"] = found.get("defaultRetentionBytes", fields["retention_bytes"])
     return Stream(found["name"], **fields)
 
