@@ -154,6 +154,14 @@ groups:
           runbook_url: docs/src/alerts.md#felixlogsdamaged
           summary: Broker {{ $labels.pod }} in {{ $labels.namespace }} has damaged records in {{ $value }} shards
           description: Subscribers get gaps in their place. The condition LogsIntact of the FelixStreams names the shards. Check the disk.
+      - alert: FelixCompactionFails
+        expr: increase(felix_compaction_failures_total[30m]) >= 2
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: docs/src/alerts.md#felixcompactionfails
+          summary: Broker {{ $labels.pod }} in {{ $labels.namespace }} cannot compact a shard
+          description: No key is lost, but the shard's log keeps growing. The broker's log names the shard and the reason.
       - alert: FelixKafkaConsumersSkip
         expr: sum by (namespace, pod, reason) (increase(felix_kafka_gaps_total[10m])) > 0
         labels:

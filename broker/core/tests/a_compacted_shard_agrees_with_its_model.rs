@@ -433,6 +433,24 @@ fn only_a_reader_that_may_hold_a_deleted_value_gets_a_gap() {
 }
 
 #[test]
+fn a_reader_gets_its_gap_although_the_log_has_the_last_expired_deletion() {
+    let mut world = World::new(1000, 140, true);
+    world.publish(&[(0, false), (1, false)]);
+    world.sync();
+    let early = world.catch_up(Reader::default());
+    for record in [(0, true), (2, false), (1, true)] {
+        world.publish(&[record]);
+    }
+    world.run_round();
+    world.settings.now.0 += 100;
+    world.publish(&[(3, false)]);
+    world.run_round();
+    // Retention has removed only the first deletion.
+    world.first = Offset(3);
+    assert_eq!(world.catch_up(early).gaps.len(), 1);
+}
+
+#[test]
 fn a_damaged_part_stays_a_gap_at_its_offsets() {
     let mut world = with_deletions();
     // The third part has key 5, at offset 5.
