@@ -1,4 +1,4 @@
-//! The consumer groups of a stream, and the request that resets one.
+//! The consumer groups of a stream, and the requests that reset and redrive one.
 //!
 //! Brokers also send these types to each other, so that any broker can respond for the whole cluster.
 
@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 
 /// What precedes the id of a group of Kafka's clients. No other group can have such a name.
 pub const KAFKA_GROUP_PREFIX: &str = "kafka:";
+
+/// The most offsets in a [`RedriveGroup`].
+pub const MAX_REDRIVEN_OFFSETS: usize = 2000;
 
 /// The response of `GET /api/v1/streams/{name}/groups`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +35,8 @@ pub struct Group {
     pub unacknowledged: u64,
     /// The highest attempt of these records; 0 if there are none.
     pub highest_attempt: u32,
+    /// The sum of the postponed records in all shards.
+    pub postponed: u64,
     /// Ordered by shard number.
     pub shards: Vec<GroupShard>,
 }
@@ -66,6 +71,8 @@ pub struct GroupShard {
     pub lag: u64,
     /// Number of records that were delivered and are not acknowledged.
     pub unacknowledged: u64,
+    /// Number of records that wait for the time to which they were postponed. The two numbers above leave them out.
+    pub postponed: u64,
     /// Number of redeliveries since the shard got its leader.
     pub redeliveries: u64,
 }
@@ -75,4 +82,25 @@ pub struct GroupShard {
 pub struct ResetGroup {
     /// `earliest`, `latest`, or a time in RFC 3339.
     pub to: String,
+}
+
+/// The body of `POST /api/v1/streams/{name}/groups/{group}/redrive`. A dead letter's header has these values.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RedriveGroup {
+    /// The number of the shard.
+    pub shard: u32,
+    /// The shard's incarnation to which the offsets belong.
+    pub incarnation: String,
+    /// The records that the group is to get again.
+    pub offsets: Vec<u64>,
+}
+
+/// The response to a [`RedriveGroup`]. The group has taken all offsets that it does not list, and has stored that.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Redriven {
+    /// The shard does not have these records any more.
+    pub gone: Vec<u64>,
+    /// The group may take these later: a member holds them, the group has not come to them, or too many records wait.
+    pub busy: Vec<u64>,
 }

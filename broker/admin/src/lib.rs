@@ -35,7 +35,10 @@ pub use self::{
     client::{Client, Config},
     cluster::{ClusterStatus, MayStop, Member, MemberState, PutZone},
     error::{Error, ErrorBody, Setting},
-    group::{Group, GroupKind, GroupList, GroupShard, KAFKA_GROUP_PREFIX, ResetGroup},
+    group::{
+        Group, GroupKind, GroupList, GroupShard, KAFKA_GROUP_PREFIX, MAX_REDRIVEN_OFFSETS, RedriveGroup,
+        Redriven, ResetGroup,
+    },
     limits::{Limits, LimitsResponse, PutLimits},
     restore::{BeginRestore, Piece, Restore, ShardEnd, Upload},
     shard::{OffsetRange, Placement, Shard, ShardList, ShardOffset, Subscription, SubscriptionList},

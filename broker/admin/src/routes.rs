@@ -8,8 +8,9 @@ use tokio::sync::mpsc;
 
 use crate::{
     AuthenticationResponse, BeginRestore, BrokerInfo, CatalogueVersion, Client, ClientList, ClusterStatus,
-    Error, GroupList, LimitsResponse, MayStop, PutAuthentication, PutLimits, PutStream, PutZone, ResetGroup,
-    Restore, ShardList, StreamList, StreamResponse, SubscriptionList, Upload,
+    Error, GroupList, LimitsResponse, MayStop, PutAuthentication, PutLimits, PutStream, PutZone,
+    RedriveGroup, Redriven, ResetGroup, Restore, ShardList, StreamList, StreamResponse, SubscriptionList,
+    Upload,
     paths::{self, encode},
 };
 
@@ -90,6 +91,17 @@ impl Client {
         self.call_with(Method::POST, &path, request)
             .await
             .map(|IgnoredAny| ())
+    }
+
+    /// Hands records back to a shared group. It may be repeated. The broker responds with 404 if there is no such group.
+    pub async fn redrive_group(
+        &self,
+        stream: &str,
+        name: &str,
+        request: &RedriveGroup,
+    ) -> Result<Redriven, Error> {
+        let path = format!("{}/{}/redrive", paths::groups(stream), encode(name));
+        self.call_with(Method::POST, &path, request).await
     }
 
     /// Deletes a group, which ends its members. The broker responds with 404 if there is no such group.

@@ -23,7 +23,9 @@ mod membership;
 mod order;
 mod output;
 mod poll;
+mod postponed;
 mod records;
+mod redrive;
 mod requests;
 mod runs;
 mod settle;
@@ -46,6 +48,7 @@ use clocks::{Clocks, since_1970};
 pub(crate) use group::{Context, Group};
 pub use member::{Consumer, ConsumerId};
 pub use output::{MemberOutput, MemberProgress};
+pub use redrive::{NotRedriven, Redrive};
 pub use stall::StallLimit;
 use stored::Format;
 pub use stored::GROUPS_SPLIT_BYTES;
@@ -57,12 +60,14 @@ pub const MAX_GROUPS: usize = 100;
 pub const MAX_MEMBERS: usize = 1000;
 /// At this number of unacknowledged records, a group gets no new ones from the shard. Redeliveries go on.
 pub const MAX_UNACKNOWLEDGED: u64 = 10_000;
+/// The same for postponed and redriven records, which count only here until they are dispatched.
+pub const MAX_POSTPONED: u64 = 100_000;
 /// Maximum number of batches of requests that wait for replies in a shard.
 pub const MAX_PENDING_REQUESTS: usize = 10_000;
 /// Bytes of memory that a group counts without its members and records, and that each member counts.
 pub const GROUP_ENTRY_BYTES: u64 = 1024;
 
-/// While memory is short, this replaces a group's limits for unacknowledged records, for runs and for batches of requests.
+/// While memory is short, this replaces a group's limits for unacknowledged and postponed records, for runs and for batches of requests.
 const THROTTLED_LIMIT: usize = 256;
 /// A group of a memory stream is deleted after this time without members.
 const MAX_IDLE: Duration = Duration::from_secs(24 * 3600);
@@ -127,9 +132,12 @@ pub struct GroupReport {
     pub members: Vec<MemberId>,
     /// All records below this offset are acknowledged.
     pub position: Offset,
-    /// The offsets that are not acknowledged, dispatched or not. It is an upper limit, because control batches take offsets too.
+    /// The offsets that are not acknowledged, dispatched or not, without [`Self::postponed`]. It is an upper limit, because control
+    /// batches take offsets too.
     pub lag: u64,
-    /// The records that were dispatched and are not acknowledged.
+    /// The records that wait for the time to which they were postponed.
+    pub postponed: u64,
+    /// The other records that were dispatched and are not acknowledged.
     pub unacknowledged: u64,
     /// The highest attempt of these records; 0 if there are none.
     pub highest_attempt: u32,
@@ -166,6 +174,9 @@ pub enum GroupRefusal {
     /// A reply names this offset, which is no request.
     #[error("the record at offset {0} is not a request; ack it instead of replying")]
     NotARequest(Offset),
+    /// Only a shared group postpones and redrives.
+    #[error("a group of the kind `{}` can neither postpone nor redrive records; use a shared group", .0.as_str())]
+    NotShared(GroupKind),
     /// A reset needs a group without members.
     #[error("the group has members; stop them before the reset")]
     HasMembers,
@@ -178,7 +189,7 @@ impl GroupRefusal {
             Self::Unknown => ErrorCode::UnknownGroup,
             Self::TooManyGroups => ErrorCode::TooManyGroups,
             Self::TooManyMembers | Self::HasMembers => ErrorCode::TooManyMembers,
-            Self::KindMismatch(_) => ErrorCode::GroupKindMismatch,
+            Self::KindMismatch(_) | Self::NotShared(_) => ErrorCode::GroupKindMismatch,
             Self::SessionExpired => ErrorCode::SessionExpired,
             Self::NotDelivered(_) => ErrorCode::NotDelivered,
             Self::NotARequest(_) => ErrorCode::NotARequest,
@@ -340,6 +351,7 @@ impl Groups {
         self.groups.retain(|_, group| {
             group.advance(now, self.clocks, context);
             group.dispatch(context);
+            group.drop_postponed_batches();
             group.records.compact(&group.runs, group.next);
             group.has_log() || !group.members.is_empty() || now < group.idle_since + MAX_IDLE
         });
@@ -369,6 +381,11 @@ impl Groups {
             group.confirm_stored(context);
             group.dispatch(context);
         }
+    }
+
+    /// The part of [`Shard::control_bytes`](crate::Shard::control_bytes) that postponed and redriven records take.
+    pub fn postponed_bytes(&self) -> u64 {
+        self.groups.values().map(Group::postponed_bytes).sum()
     }
 
     /// Bytes of the batches that the groups keep for dispatch and redelivery.

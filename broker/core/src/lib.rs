@@ -76,8 +76,8 @@ pub use effect::{Answer, Effect, PublisherId, sync_at_once};
 pub use filters::{FilterId, FilterStatus};
 pub use groups::{
     Consumer, ConsumerId, GROUP_ENTRY_BYTES, GROUPS_SPLIT_BYTES, GroupConfig, GroupLogLimits, GroupLookup,
-    GroupRefusal, GroupReport, Groups, MAX_GROUPS, MAX_MEMBERS, MAX_PENDING_REQUESTS, MAX_UNACKNOWLEDGED,
-    MemberOutput, MemberProgress, StallLimit,
+    GroupRefusal, GroupReport, Groups, MAX_GROUPS, MAX_MEMBERS, MAX_PENDING_REQUESTS, MAX_POSTPONED,
+    MAX_UNACKNOWLEDGED, MemberOutput, MemberProgress, NotRedriven, Redrive, StallLimit,
 };
 pub use limits::{BATCH_OVERHEAD, Limits, MAX_BATCHES_PER_POLL, filter_bytes};
 pub use named_subscriptions::{

@@ -10,3 +10,4 @@ pub(crate) mod groups;
 mod log_cursor;
 pub(crate) mod name_recovery;
 pub(crate) mod named;
+pub(crate) mod redrive;

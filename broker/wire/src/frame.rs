@@ -139,6 +139,8 @@ frame_kinds! {
     LeaveGroup = 0x48,
     /// [`Shed`], broker to requester. Older clients skip it.
     Shed = 0x8049,
+    /// The member may postpone jobs, broker to client. It has no fields. Older clients skip it.
+    MayPostpone = 0x804b,
     /// [`Throttled`], broker to client. Older clients skip it.
     Throttled = 0x8016,
 }
@@ -273,6 +275,8 @@ pub enum Frame {
     Assignment(Assignment),
     /// The member leaves, and releases all records that it holds on this shard.
     LeaveGroup,
+    /// The shard takes [`Outcome::Postpone`](crate::Outcome::Postpone) from now on, until it has another incarnation.
+    MayPostpone,
     /// The stream's rate limit delays the publisher.
     Throttled(Throttled),
     /// The rate limit that paces the publisher.
@@ -333,6 +337,7 @@ impl Frame {
             FrameKind::GroupStatus => Self::GroupStatus(GroupStatus::decode(body)?),
             FrameKind::Assignment => Self::Assignment(Assignment::decode(body)?),
             FrameKind::LeaveGroup => Self::LeaveGroup,
+            FrameKind::MayPostpone => Self::MayPostpone,
             FrameKind::Throttled => Self::Throttled(Throttled::decode(body)?),
             FrameKind::RateLimit => Self::RateLimit(RateLimit::decode(body)?),
             FrameKind::Skipped => Self::Skipped(Skipped::decode(body)?),
@@ -382,6 +387,7 @@ impl Frame {
             Self::GroupStatus(_) => FrameKind::GroupStatus,
             Self::Assignment(_) => FrameKind::Assignment,
             Self::LeaveGroup => FrameKind::LeaveGroup,
+            Self::MayPostpone => FrameKind::MayPostpone,
             Self::Throttled(_) => FrameKind::Throttled,
             Self::RateLimit(_) => FrameKind::RateLimit,
             Self::Skipped(_) => FrameKind::Skipped,
@@ -419,7 +425,7 @@ impl Frame {
             Self::SubscribeNamed(frame) => frame.encode(out),
             Self::SubscribedNamed(frame) => frame.encode(out),
             Self::Commit(frame) => frame.encode(out),
-            Self::TokenRenewed | Self::Reserved | Self::Committed | Self::LeaveGroup => {}
+            Self::TokenRenewed | Self::Reserved | Self::Committed | Self::LeaveGroup | Self::MayPostpone => {}
             Self::Error(frame) => frame.encode(out),
             Self::GoAway(frame) => frame.encode(out),
             Self::JoinGroup(frame) => frame.encode(out),

@@ -121,6 +121,8 @@ pub enum Outcome {
     Claim,
     /// The program has got gaps. The settlement does not name offsets, but the gap frames of this QUIC stream, numbered from 0.
     ConfirmGaps,
+    /// They are dispatched again after a delay. That is no failure. Only after [`Frame::MayPostpone`](crate::Frame::MayPostpone).
+    Postpone,
 }
 
 impl Outcome {
@@ -131,6 +133,7 @@ impl Outcome {
             Self::Release => 2,
             Self::Claim => 3,
             Self::ConfirmGaps => 4,
+            Self::Postpone => 5,
         }
     }
 
@@ -141,6 +144,7 @@ impl Outcome {
             2 => Some(Self::Release),
             3 => Some(Self::Claim),
             4 => Some(Self::ConfirmGaps),
+            5 => Some(Self::Postpone),
             _ => None,
         }
     }
@@ -155,7 +159,8 @@ pub struct Settlement {
     pub from: Offset,
     /// How many offsets. Not 0.
     pub count: u32,
-    /// For a nack, the milliseconds until redelivery, below `u32::MAX`; `None` for the group's backoff. Other outcomes ignore it.
+    /// For a nack or a postponement, the milliseconds until redelivery, below `u32::MAX`. `None` is the group's backoff for a nack,
+    /// and no delay for a postponement. Other outcomes ignore it.
     pub delay_ms: Option<u32>,
 }
 
@@ -186,7 +191,7 @@ impl Settlement {
     }
 }
 
-/// A member's acks, nacks, releases and claims.
+/// A member's acks, nacks, postponements, releases and claims.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settle {
     /// At most [`MAX_SETTLEMENTS`], which the shard applies in order.

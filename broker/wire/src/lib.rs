@@ -81,7 +81,8 @@ pub use named::{
 pub use pacing::{FEATURE_PACING, RateLimit, Reserve, Skipped};
 pub use publish::{Ack, AckEntry, Acks, OpenPublish, PublishOpened, Reached, Refusal, Throttled};
 pub use record::{
-    DEAD_LETTER_HEADER, Header, Headers, Record, RecordCursor, RecordError, Records, record_fits,
+    DEAD_LETTER_HEADER, DELIVER_AT_HEADER, Header, Headers, Record, RecordCursor, RecordError, Records,
+    record_fits,
 };
 pub use request::{FEATURE_REQUESTS, OpenRequest, RESPONDERS_GROUP, Reply, Shed};
 pub use route::{Brokers, FEATURE_LEADERS, FEATURE_ROUTES, Leaders, Owner, Routes};

@@ -48,6 +48,10 @@ impl Record<'_> {
 /// The name of the header in which a dead letter says where it came from.
 pub const DEAD_LETTER_HEADER: &str = "felix.dead-letter";
 
+/// The name of the header with the time before which no member of a shared group gets the record: the milliseconds since 1970, in
+/// decimal digits.
+pub const DELIVER_AT_HEADER: &str = "felix.deliver-at";
+
 /// Whether a record of `size` bytes with these headers is within `limit`. Up to [`DEAD_LETTER_ALLOWANCE_BYTES`] of
 /// [`DEAD_LETTER_HEADER`] do not count. The headers are read only if `size` is above the limit.
 #[inline]

@@ -53,7 +53,13 @@ fn membership() -> impl Strategy<Value = Frame> {
             shards: shards.into_iter().collect(),
         })
     });
-    prop_oneof![join, joined, assignment, Just(Frame::LeaveGroup)]
+    prop_oneof![
+        join,
+        joined,
+        assignment,
+        Just(Frame::LeaveGroup),
+        Just(Frame::MayPostpone)
+    ]
 }
 
 fn jobs() -> impl Strategy<Value = Jobs> {
@@ -77,6 +83,7 @@ fn settling() -> impl Strategy<Value = Frame> {
         Outcome::Release,
         Outcome::Claim,
         Outcome::ConfirmGaps,
+        Outcome::Postpone,
     ]);
     let settlement = (outcome, any::<u64>(), 1..=u32::MAX, option::of(0..u32::MAX));
     let settlement = settlement.prop_map(|(outcome, from, count, delay_ms)| Settlement {

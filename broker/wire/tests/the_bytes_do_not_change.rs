@@ -84,6 +84,8 @@ const FROZEN: &[(&str, u32)] = &[
     ("settle-gaps", 0x52463365),
     ("fetch-isolated-more", 0x9969080e),
     ("shed", 0x1473b6d0),
+    ("may-postpone", 0x7593ffee),
+    ("settle-postpone", 0xbc06349c),
     ("kafka-metadata", 0x57358b2f),
     ("throttled", 0x3c7b1804),
     ("rate-limit", 0x6442ebd2),

@@ -56,7 +56,11 @@ impl Changes {
         let Some(changed) = changed else {
             return self.acknowledged.insert(tracked);
         };
-        let is_delayed_anew = matches!(changed.state, State::Delayed(_)) && changed.state != run.state;
+        let is_delayed_anew = match changed.state {
+            State::Delayed(_) | State::Postponed(_) => changed.state != run.state,
+            State::Due => run.is_held(),
+            State::Ready | State::Held(_) => false,
+        };
         if is_delayed_anew || (changed.failures, changed.losses) != (run.failures, run.losses) {
             self.failed.insert(tracked);
         }

@@ -53,20 +53,21 @@ impl Group {
         let again = if self.is_ordered() {
             self.runs.first_from(after)
         } else {
-            self.runs.first_ready()
+            self.runs.first_available()
         };
         match again {
-            Some((range, run)) => (run.state == State::Ready && !run.is_isolated()).then_some((range, run)),
+            Some((range, run)) => (run.is_available() && !run.is_isolated()).then_some((range, run)),
             None => (self.next < tail).then_some((self.next..tail, Run::NEW)),
         }
     }
 
     /// How many more records may be in progress. Ready ones do not count, so redeliveries go out at the limit too.
     fn capacity(&self) -> u64 {
-        let in_progress = self.runs.records() - self.runs.ready_records();
         // The lowest record of an ordered group must not wait for its successors.
         let least = u64::from(self.is_ordered() && self.runs.held_records() == 0);
-        MAX_UNACKNOWLEDGED.saturating_sub(in_progress).max(least)
+        MAX_UNACKNOWLEDGED
+            .saturating_sub(self.runs.records_in_progress())
+            .max(least)
     }
 
     fn dispatch_candidates(&mut self, context: &mut Context<'_>) {
@@ -78,7 +79,10 @@ impl Group {
                 continue;
             }
             let is_new = range.start >= self.next;
-            if self.capacity() == 0 || (is_new && self.takes_no_new_records()) {
+            if self.capacity() == 0
+                || (is_new && self.takes_no_new_records())
+                || (run.state == State::Due && self.takes_no_due_records())
+            {
                 return;
             }
             let Some(id) = self.next_member(owner, run) else {
@@ -108,8 +112,12 @@ impl Group {
         }
     }
 
-    fn takes_no_new_records(&self) -> bool {
-        self.is_throttled && self.runs.records() >= THROTTLED_LIMIT as u64
+    const fn takes_no_new_records(&self) -> bool {
+        self.takes_no_due_records() || self.has_too_many_postponed(self.is_postponing_short)
+    }
+
+    const fn takes_no_due_records(&self) -> bool {
+        self.is_throttled && self.runs.active_records() >= THROTTLED_LIMIT as u64
     }
 
     /// The most records that a member gets in one turn.
@@ -120,7 +128,7 @@ impl Group {
         if self.is_ordered() {
             return MAX_UNACKNOWLEDGED;
         }
-        let waiting = self.runs.ready_records() + self.next.distance_to(tail);
+        let waiting = self.runs.ready_records() + self.runs.due_records() + self.next.distance_to(tail);
         if waiting <= MIN_SHARE {
             return MIN_SHARE;
         }
@@ -191,7 +199,11 @@ impl Group {
         });
         self.turn = self.turn.max(member.turn);
         member.turn = member.turn.max(self.turn.saturating_sub(MAX_CATCH_UP)) + records;
-        self.redeliveries += if run == Run::NEW { 0 } else { records };
+        self.redeliveries += if run == Run::NEW || run.state == State::Due {
+            0
+        } else {
+            records
+        };
         self.time_requests(range.clone());
         Some(range)
     }
@@ -252,8 +264,13 @@ impl Group {
 
     /// The records that only credit, or the acks for held records, keep from being dispatched.
     fn backlog(&self, tail: Offset) -> u64 {
-        let (ready, held) = (self.runs.ready_records(), self.runs.held_records());
-        let failed = self.runs.records() - ready - held;
+        let due = if self.takes_no_due_records() {
+            0
+        } else {
+            self.runs.due_records()
+        };
+        let ready = self.runs.ready_records() + due;
+        let failed = self.runs.records_in_progress() - self.runs.held_records();
         let is_held_up = if self.is_ordered() {
             failed > 0 && self.candidate(Offset::ZERO, tail).is_none()
         } else {

@@ -20,7 +20,7 @@ use crate::effect::Effect;
 use crate::history::History;
 
 /// Bytes of memory for a run or a batch of requests: its entries in trees whose nodes may be half empty.
-const RANGE_BYTES: u64 = 192;
+pub(super) const RANGE_BYTES: u64 = 192;
 /// The timers of a group run at most once in this time, because each time they visit all its members and requests.
 const TIMER_RESOLUTION: Duration = Duration::from_millis(10);
 /// After a restart or failover, members get this long to find the leader before their session timeouts count.
@@ -74,10 +74,14 @@ pub(crate) struct Group {
     pub(super) assignment_generation: u64,
     /// The broker's memory for control state is short, so the group has lower limits.
     pub(super) is_throttled: bool,
+    /// The same for the memory of postponed records.
+    pub(super) is_postponing_short: bool,
     pub(super) redeliveries: u64,
     /// The time of the latest operation. `None` for a group that was read from the log and not used since: its delays end at
     /// wall times.
     now: Option<Duration>,
+    /// The wall time of the latest operation.
+    pub(super) wall: Duration,
     /// No session, delay or request ends before this time.
     pub(super) timer: Duration,
     pub(super) created_at: Duration,
@@ -119,8 +123,10 @@ impl Group {
             shards_to_assign: 0,
             assignment_generation: 0,
             is_throttled: false,
+            is_postponing_short: false,
             redeliveries: 0,
             now: None,
+            wall: Duration::ZERO,
             timer: Duration::ZERO,
             created_at: Duration::ZERO,
             idle_since: Duration::ZERO,
@@ -144,6 +150,14 @@ impl Group {
         self.config.kind == GroupKind::Ordered
     }
 
+    /// Fails unless the group may postpone and redrive records.
+    pub(super) fn check_shared(&self) -> Result<(), GroupRefusal> {
+        let kind = self.config.kind;
+        (kind == GroupKind::Shared)
+            .then_some(())
+            .ok_or(GroupRefusal::NotShared(kind))
+    }
+
     /// The offset below which all records are acknowledged.
     pub(super) fn position(&self) -> Offset {
         let first = self.runs.first_from(Offset::ZERO);
@@ -156,7 +170,9 @@ impl Group {
             self.start_timers(now, clocks);
         }
         let now = self.now().max(now);
-        self.now = Some(now);
+        (self.now, self.wall) = (Some(now), clocks.wall_at(now));
+        // The timer does not decide this, because the two clocks drift apart.
+        let until_due = self.runs.end_postponements(self.wall);
         if now < self.timer {
             return;
         }
@@ -164,7 +180,7 @@ impl Group {
         self.abandon_requests(|request| request.expires_at <= now);
         let sessions = self.members.values().map(|member| member.expires_at);
         let others = self.runs.end_delays(now).min(self.requests.next_expiry());
-        let earliest = sessions.fold(others, Duration::min);
+        let earliest = sessions.fold(others.min(now.saturating_add(until_due)), Duration::min);
         self.timer = earliest.max(now + TIMER_RESOLUTION);
     }
 
@@ -228,10 +244,12 @@ impl Group {
     pub(super) fn bytes(&self) -> u64 {
         let runs = self
             .runs
-            .len()
-            .max(self.runs.records().min(MAX_UNACKNOWLEDGED) as usize);
+            .active_runs()
+            .max(self.runs.active_records().min(MAX_UNACKNOWLEDGED) as usize);
         let ranges = runs + self.requests.len();
-        (1 + self.members.len() as u64) * GROUP_ENTRY_BYTES + ranges as u64 * RANGE_BYTES
+        (1 + self.members.len() as u64) * GROUP_ENTRY_BYTES
+            + ranges as u64 * RANGE_BYTES
+            + self.postponed_bytes()
     }
 
     /// Drops kept batches until `bytes` are freed, and returns how many were.
@@ -269,16 +287,20 @@ impl Group {
 
     pub(super) fn report(&self, name: &SubscriptionName, tail: Offset) -> GroupReport {
         let present = self.members.iter().filter(|(_, member)| member.is_present());
-        let attempts = self.runs.within(ALL_OFFSETS).map(|(_, run)| run.attempt());
+        let runs = self.runs.within(ALL_OFFSETS).map(|(_, run)| run);
+        let open = runs.filter(|run| !matches!(run.state, State::Postponed(_)));
+        let postponed = self.runs.later_records();
+        let unacknowledged = self.runs.records() - postponed;
         GroupReport {
             name: name.clone(),
             kind: self.config.kind,
             generation: self.config.generation,
             members: present.map(|(id, _)| *id).collect(),
             position: self.position().min(tail),
-            lag: self.runs.records() + self.next.distance_to(tail),
-            unacknowledged: self.runs.records(),
-            highest_attempt: attempts.max().unwrap_or(0),
+            lag: unacknowledged + self.next.distance_to(tail),
+            postponed,
+            unacknowledged,
+            highest_attempt: open.map(Run::attempt).max().unwrap_or(0),
             redeliveries: self.redeliveries,
         }
     }

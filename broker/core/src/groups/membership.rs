@@ -56,17 +56,9 @@ impl Group {
         let mut connection = Connection::new(id, claims);
         self.report_former_incarnation(is_stale);
         self.close_connection(join.member, context);
-        self.runs.update(ALL_OFFSETS, |run| {
-            let unclaimed = |hold| {
-                State::Held(Hold {
-                    is_unclaimed: true,
-                    ..hold
-                })
-            };
-            Some(
-                run.hold_of(join.member)
-                    .map_or(run, |hold| run.with(unclaimed(hold))),
-            )
+        self.runs.update_held(ALL_OFFSETS, |run, mut hold| {
+            hold.is_unclaimed |= hold.member == join.member;
+            run.with(State::Held(hold))
         });
         self.shorten_wait_for_claims();
 
@@ -226,11 +218,9 @@ impl Group {
             self.close_connection(id, context);
             self.remove(id, context);
         }
-        self.runs.update(ALL_OFFSETS, |run| {
-            Some(match run.state {
-                State::Held(hold) if expired.binary_search(&hold.member).is_ok() => run.after_loss(hold, now),
-                State::Held(_) | State::Ready | State::Delayed(_) => run,
-            })
+        self.runs.update_held(ALL_OFFSETS, |run, hold| {
+            let is_lost = expired.binary_search(&hold.member).is_ok();
+            if is_lost { run.after_loss(hold, now) } else { run }
         });
         self.storage.is_due = true;
         self.rebalance(context);
@@ -283,9 +273,9 @@ impl Group {
 
     /// Makes the records in `range` ready that the member holds in a way that `applies` accepts.
     pub(super) fn release(&mut self, id: MemberId, range: Range<Offset>, applies: impl Fn(&Hold) -> bool) {
-        self.runs.update(range, |run| {
-            let is_released = run.hold_of(id).is_some_and(|hold| applies(&hold));
-            Some(if is_released { run.with(State::Ready) } else { run })
+        self.runs.update_held(range, |run, hold| {
+            let is_released = hold.member == id && applies(&hold);
+            if is_released { run.with(State::Ready) } else { run }
         });
     }
 }

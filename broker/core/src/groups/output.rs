@@ -34,6 +34,8 @@ pub struct MemberProgress {
     pub sent_bytes: u64,
     /// Whether the broker is short of memory for control state. The group then takes few new records at a time.
     pub is_memory_short: bool,
+    /// Whether it is short of memory for postponed records. The group then takes new records only while it has few of those.
+    pub is_postponing_short: bool,
 }
 
 /// The result of a poll. The task writes [`Self::into_frames`], and polls again at once unless there were none.
@@ -46,7 +48,7 @@ pub struct MemberOutput {
     pub poll_at: Duration,
     /// The member has left, and all is stored. These are the last frames.
     pub has_left: bool,
-    /// The group has acknowledged all records, and the member was told that its settlements are stored.
+    /// The group has acknowledged all records that are not postponed, and the member was told that its settlements are stored.
     pub is_drained: bool,
     pub(super) backlog: u32,
     pub(super) now: Duration,

@@ -64,6 +64,7 @@ impl Group {
         }
         self.records.end_read(consumer.id);
         self.is_throttled = progress.is_memory_short;
+        self.is_postponing_short = progress.is_postponing_short;
         Ok(())
     }
 
@@ -105,7 +106,7 @@ impl Group {
 
     fn add_status(&mut self, consumer: &Consumer, output: &mut MemberOutput, tail: Offset) {
         let (of_group, is_stored) = (self.status(tail), self.is_stored(tail));
-        let is_done = self.position() >= tail;
+        let is_done = self.next >= tail && self.runs.records() == self.runs.later_records();
         let awaits_claims = self.shards_to_assign > 0 && self.awaits_claims();
         let Some(member) = self.members.get_mut(&consumer.member) else {
             return;
@@ -177,8 +178,13 @@ impl Group {
         deliveries: Vec<Delivery>,
     ) -> Result<(), GroupRefusal> {
         self.connection(consumer)?;
-        let is_needed =
-            |range: Range<Offset>| range.end > self.next || self.runs.within(range).next().is_some();
+        let is_needed = |range: Range<Offset>| {
+            range.end > self.next
+                || self
+                    .runs
+                    .within(range)
+                    .any(|(_, run)| run.is_needed_soon(self.wall))
+        };
         self.records.supply(deliveries, is_needed);
         Ok(())
     }

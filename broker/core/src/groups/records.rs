@@ -169,6 +169,17 @@ impl Records {
         }
     }
 
+    /// Makes sure that no kept batch stands for `offset`.
+    pub(super) fn forget(&mut self, offset: Offset) {
+        if let Some(Delivery::Batch { from, to, batch }) = self.find(offset).cloned() {
+            self.remove(from);
+            for (from, to) in [(from, offset), (offset.plus(1), to)] {
+                let batch = batch.clone();
+                self.keep(Delivery::Batch { from, to, batch });
+            }
+        }
+    }
+
     /// Copies failed records out of their batches, so that a few of them do not keep large batches in memory.
     pub(super) fn compact(&mut self, runs: &Runs, next: Offset) {
         if runs.records() == runs.held_records() {

@@ -16,6 +16,10 @@ pub(super) enum State {
     Ready,
     /// They have failed, and become ready at this time.
     Delayed(Duration),
+    /// They become due at this wall time.
+    Postponed(Duration),
+    /// They were postponed or redriven, and wait for a member.
+    Due,
     Held(Hold),
 }
 
@@ -36,6 +40,8 @@ pub(super) struct Run {
     pub(super) failures: u32,
     /// How many members were lost while they held the records, since the last nack.
     pub(super) losses: u8,
+    /// The records were acknowledged once, and handed back.
+    pub(super) is_redriven: bool,
 }
 
 impl Run {
@@ -43,6 +49,7 @@ impl Run {
         state: State::Ready,
         failures: 0,
         losses: 0,
+        is_redriven: false,
     };
 
     pub(super) const fn with(self, state: State) -> Self {
@@ -61,8 +68,13 @@ impl Run {
     pub(super) fn hold_of(self, member: MemberId) -> Option<Hold> {
         match self.state {
             State::Held(hold) if hold.member == member => Some(hold),
-            State::Held(_) | State::Ready | State::Delayed(_) => None,
+            State::Held(_) | State::Ready | State::Delayed(_) | State::Postponed(_) | State::Due => None,
         }
+    }
+
+    /// Whether the records only wait for a member.
+    pub(super) const fn is_available(self) -> bool {
+        matches!(self.state, State::Ready | State::Due)
     }
 
     pub(super) const fn is_held(self) -> bool {
@@ -87,21 +99,54 @@ pub(super) struct Runs {
     runs: BTreeMap<Offset, (Offset, Run)>,
     ready: Index,
     isolated: Index,
+    due: Index,
     /// The first offsets of the delayed runs, by the end of their delay.
     delayed: BTreeSet<(Duration, Offset)>,
+    /// The same for the postponed runs, and the number of their records.
+    postponed: BTreeSet<(Duration, Offset)>,
+    later: u64,
     records: u64,
     held: u64,
+    redriven: u64,
     pub(super) changes: Changes,
 }
 
 impl Runs {
-    /// The number of runs.
-    pub(super) fn len(&self) -> usize {
-        self.runs.len()
+    /// The number of runs that are neither postponed nor due.
+    pub(super) fn active_runs(&self) -> usize {
+        self.runs.len() - self.postponed.len() - self.due.starts.len()
     }
 
     pub(super) const fn records(&self) -> u64 {
         self.records
+    }
+
+    /// The records that are neither postponed nor due.
+    pub(super) const fn active_records(&self) -> u64 {
+        self.records - self.postponed_records()
+    }
+
+    /// The records that are held, delayed or isolated.
+    pub(super) const fn records_in_progress(&self) -> u64 {
+        self.active_records() - self.ready.records
+    }
+
+    /// The records that are postponed or due.
+    pub(super) const fn postponed_records(&self) -> u64 {
+        self.later + self.due.records
+    }
+
+    /// The records whose time has not come.
+    pub(super) const fn later_records(&self) -> u64 {
+        self.later
+    }
+
+    pub(super) const fn due_records(&self) -> u64 {
+        self.due.records
+    }
+
+    pub(super) const fn has_redriven(&self) -> bool {
+        self.redriven > 0
     }
 
     pub(super) const fn held_records(&self) -> u64 {
@@ -118,8 +163,9 @@ impl Runs {
         self.isolated.records
     }
 
-    pub(super) fn first_ready(&self) -> Option<(Range<Offset>, Run)> {
-        self.first_from(*self.ready.starts.first()?)
+    /// The first run that is ready and not isolated, or else the first that is due.
+    pub(super) fn first_available(&self) -> Option<(Range<Offset>, Run)> {
+        self.first_from(*self.ready.starts.first().or_else(|| self.due.starts.first())?)
     }
 
     pub(super) fn first_isolated(&self) -> Option<(Range<Offset>, Run)> {
@@ -167,12 +213,16 @@ impl Runs {
         self.runs.insert(range.start, (range.end, run));
         self.records += records;
         self.held += if run.is_held() { records } else { 0 };
+        self.redriven += if run.is_redriven { records } else { 0 };
         if let Some(index) = self.index_of(run) {
             index.starts.insert(range.start);
             index.records += records;
         }
         if let State::Delayed(until) = run.state {
             self.delayed.insert((until, range.start));
+        } else if let State::Postponed(until) = run.state {
+            self.postponed.insert((until, range.start));
+            self.later += records;
         }
     }
 
@@ -205,6 +255,36 @@ impl Runs {
         has_changed
     }
 
+    /// Changes the held runs in `range`. It passes other runs much faster than [`Self::update`], and most may be postponed.
+    pub(super) fn update_held(&mut self, range: Range<Offset>, change: impl Fn(Run, Hold) -> Run) {
+        let mut at = range.start;
+        let with_hold = |(part, run): (Range<Offset>, Run)| match run.state {
+            State::Held(hold) => Some((part, hold)),
+            State::Ready | State::Delayed(_) | State::Postponed(_) | State::Due => None,
+        };
+        while self.held > 0 && at < range.end {
+            let Some((part, hold)) = self.within(at..range.end).find_map(with_hold) else {
+                return;
+            };
+            at = part.end;
+            self.update(part, |run| Some(change(run, hold)));
+        }
+    }
+
+    /// Makes the postponed runs due whose time has come. Returns the time until the next one.
+    pub(super) fn end_postponements(&mut self, wall: Duration) -> Duration {
+        while let Some(&(until, from)) = self.postponed.first() {
+            if until > wall {
+                return until - wall;
+            }
+            let Some((range, _)) = self.first_from(from) else {
+                break;
+            };
+            self.update(range, |run| Some(run.with(State::Due)));
+        }
+        Duration::MAX
+    }
+
     /// Makes the runs ready whose delay has passed. Returns when the next delay ends.
     pub(super) fn end_delays(&mut self, now: Duration) -> Duration {
         while let Some(&(until, from)) = self.delayed.first()
@@ -225,12 +305,16 @@ impl Runs {
         let records = from.distance_to(to);
         self.records -= records;
         self.held -= if run.is_held() { records } else { 0 };
+        self.redriven -= if run.is_redriven { records } else { 0 };
         if let Some(index) = self.index_of(run) {
             index.starts.remove(&from);
             index.records -= records;
         }
         if let State::Delayed(until) = run.state {
             self.delayed.remove(&(until, from));
+        } else if let State::Postponed(until) = run.state {
+            self.postponed.remove(&(until, from));
+            self.later -= records;
         }
     }
 
@@ -238,7 +322,8 @@ impl Runs {
         match run.state {
             State::Ready if run.is_isolated() => Some(&mut self.isolated),
             State::Ready => Some(&mut self.ready),
-            State::Delayed(_) | State::Held(_) => None,
+            State::Due => Some(&mut self.due),
+            State::Delayed(_) | State::Postponed(_) | State::Held(_) => None,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Applies what a member says about its records: acks, nacks, releases and claims, and its confirmations of gaps.
+//! Applies what a member says about its records: acks, nacks, postponements, releases and claims, and its confirmations of gaps.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -34,6 +34,11 @@ pub(super) fn fail(run: Run, delay: Option<Duration>, now: Duration) -> Run {
         failures: run.failures.saturating_add(1),
         ..run
     }
+}
+
+fn delay(settlement: &Settlement) -> Option<Duration> {
+    let millis = settlement.delay_ms?;
+    Some(Duration::from_millis(millis.into()))
 }
 
 impl Group {
@@ -91,7 +96,7 @@ impl Group {
         } else {
             MAX_RUNS
         };
-        if self.runs.len() >= max_runs && !self.runs.within(range.clone()).any(is_own) {
+        if self.runs.active_runs() >= max_runs && !self.runs.within(range.clone()).any(is_own) {
             return Ok(());
         }
         if range.end > self.next {
@@ -105,6 +110,9 @@ impl Group {
                     self.acknowledge(range);
                 }
             }
+            Outcome::Ack if self.runs.has_redriven() => {
+                self.acknowledge_around_redriven(range, claimable.is_none().then_some(member));
+            }
             Outcome::Ack => self.acknowledge(range),
             Outcome::Release => self.release(member, range, |_| true),
             Outcome::Claim if claimable.is_some() => self.claim(member, range),
@@ -113,24 +121,27 @@ impl Group {
                 if claimable.is_some() {
                     self.claim(member, range.clone());
                 }
-                let delay = settlement
-                    .delay_ms
-                    .map(|delay| Duration::from_millis(delay.into()));
-                self.nack(member, range, delay);
+                self.nack(member, range, delay(settlement));
+            }
+            Outcome::Postpone => {
+                self.check_shared()?;
+                if claimable.is_some() && self.may_postpone_claims(settlement.count.into()) {
+                    self.claim(member, range.clone());
+                }
+                self.postpone(member, range, delay(settlement).unwrap_or_default());
             }
         }
         Ok(())
     }
 
-    /// Gives the member the records that it held, and those that are ready. A delayed record has been nacked since.
+    /// Gives the member the records that it held, and those that wait for a member. Others were settled since.
     fn claim(&mut self, member: MemberId, range: Range<Offset>) {
-        let in_progress = self.runs.records() - self.runs.ready_records();
-        let fits = in_progress + range.start.distance_to(range.end) <= MAX_CLAIMED;
+        let fits = self.runs.records_in_progress() + range.start.distance_to(range.end) <= MAX_CLAIMED;
         let may_take = fits && !self.is_superseded(member);
         self.runs.update(range, |run| {
             Some(match run.hold_of(member) {
                 Some(hold) => run.held_by(member, hold.is_alone),
-                None if may_take && run.state == State::Ready => run.held_by(member, false),
+                None if may_take && run.is_available() => run.held_by(member, false),
                 None => run,
             })
         });

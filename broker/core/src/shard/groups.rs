@@ -15,7 +15,7 @@ use crate::cursor::Delivery;
 use crate::effect::{Effect, PublisherId};
 use crate::groups::{
     Consumer, ConsumerId, Context, Group, GroupConfig, GroupLogLimits, GroupRefusal, Groups, MemberOutput,
-    MemberProgress, NewGroup, StallLimit, StreamShard,
+    MemberProgress, NewGroup, NotRedriven, Redrive, StallLimit, StreamShard,
 };
 
 /// The publisher of requests.
@@ -84,6 +84,15 @@ impl GroupAccess<'_> {
         self.shard.with_groups(self.effects, |groups, context| {
             groups.reset(name, start, now, context)
         })
+    }
+
+    /// Makes records of a shared group due again, without failures. It may be repeated. The caller stores the group before it responds.
+    pub fn redrive(
+        &mut self,
+        name: &SubscriptionName,
+        redrive: Redrive<'_>,
+    ) -> Result<NotRedriven, GroupRefusal> {
+        self.with_group(name, |group, context| group.redrive(redrive, context))
     }
 
     /// Runs the timers of groups that no member polls, copies failed records out of their batches, and deletes idle groups of a memory

@@ -23,6 +23,10 @@ enum Step {
         requester: u64,
     },
     CloseRequester(u64),
+    Redrive {
+        index: usize,
+        count: usize,
+    },
     RunAll,
     /// Time passes, and then all members but the silent one send a heartbeat.
     Pass {
@@ -76,12 +80,14 @@ fn action() -> impl Strategy<Value = Action> {
         Outcome::Ack,
         Outcome::Nack,
         Outcome::Nack,
+        Outcome::Postpone,
+        Outcome::Postpone,
         Outcome::Release,
     ]);
     let settle = (
         (0..4_usize, select(vec![1, 1, 3, 50])),
         outcome,
-        select(vec![None, Some(0), Some(500)]),
+        select(vec![None, Some(0), Some(500), Some(500), Some(70_000)]),
     );
     prop_oneof![
         5 => (0..4_usize, proptest::option::weighted(0.8, 0..12_u64)).prop_map(|(begun, credit)| Action::Join { begun, credit }),
@@ -116,6 +122,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         24 => log_step().prop_map(Step::Log),
         12 => (select(vec![1, 2, 5, 40]), 0..4_u64).prop_map(|(records, requester)| Step::Publish { records, requester }),
         8 => Just(Step::RunAll),
+        3 => (0..200_usize, select(vec![1, 1, 3, 50])).prop_map(|(index, count)| Step::Redrive { index, count }),
         6 => pass.prop_map(|(millis, silent)| Step::Pass { millis, silent }),
         1 => prop_oneof![(1..4_u64).prop_map(Step::CloseRequester), select(vec![1000, u64::MAX]).prop_map(Step::ReleaseMemory)],
     ];
@@ -184,6 +191,7 @@ fn take(world: &mut World, step: Step) {
         Step::Log(step) => change_log(world, step),
         Step::Publish { records, requester } => world.publish(records, requester),
         Step::CloseRequester(number) => world.close_requester(number),
+        Step::Redrive { index, count } => world.redrive(index, count),
         Step::RunAll => world.run_all(),
         Step::Pass { millis, silent } => {
             world.pass(Duration::from_millis(millis));
@@ -209,8 +217,8 @@ fn drain(world: &mut World) {
     (1..MEMBERS).for_each(|member| take(world, Step::Member(member, Action::Die)));
     take(world, Step::Member(0, Action::Disconnect));
     world.join(0, 1);
-    // The longest backoff is a minute.
-    for _ in 0..40 {
+    // The longest delay is 70 s.
+    for _ in 0..45 {
         loop {
             world.credit(0, Some((1000, 1 << 20)));
             world.fetch_isolated(0, 100);

@@ -20,16 +20,19 @@ enum Step {
     Pass,
     Summarize,
     Reset,
+    /// Redrives every record whose offset has this divisor, unless the member holds it.
+    Redrive(u64),
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let outcome = select(vec![Outcome::Ack, Outcome::Nack]);
+    let outcome = select(vec![Outcome::Ack, Outcome::Ack, Outcome::Nack, Outcome::Postpone]);
     prop_oneof![
         4 => select(vec![1, 7, 150]).prop_map(Step::Publish),
         8 => (outcome, (0..3_usize, 1..9_usize)).prop_map(|(outcome, which)| Step::Settle(outcome, which)),
         6 => Just(Step::Write),
         7 => select(vec![Step::Sync, Step::Sync, Step::Pass, Step::Pass, Step::Summarize]),
         1 => Just(Step::Reset),
+        2 => (1..9_u64).prop_map(Step::Redrive),
     ]
 }
 
@@ -76,6 +79,15 @@ impl Worker {
                 leader.credit(task, u64::MAX).unwrap();
             }
             Step::Summarize => leader.summarize(),
+            Step::Redrive(divisor) => {
+                let chosen = self
+                    .published
+                    .iter()
+                    .filter(|offset| offset.is_multiple_of(divisor));
+                let chosen = Vec::from_iter(chosen.copied());
+                leader.redrive(&chosen).unwrap();
+                self.unacknowledged.extend(chosen);
+            }
             Step::Reset => {
                 leader.groups(|groups| groups.leave(&task.consumer)).unwrap();
                 let reset = leader.groups(|groups| groups.reset(&name(0), (Start::Earliest, Offset::ZERO)));

@@ -32,6 +32,13 @@ impl Gaps {
         self.former_starts.append(&mut self.starts);
     }
 
+    /// The record may get another gap.
+    pub(super) fn redrive(&mut self, offset: u64) {
+        if self.starts.remove(&Offset(offset)) {
+            self.former_starts.insert(Offset(offset));
+        }
+    }
+
     /// `first` is the first offset of the log.
     pub(super) const fn may_be_lost(&self, offset: u64, first: Offset) -> bool {
         offset < first.0 || self.may_have_dropped

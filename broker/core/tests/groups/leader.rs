@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use felix_core::{
     Admission, Answer, ClientAccess, Consumer, ConsumerId, Delivery, Effect, GroupAccess, GroupConfig,
-    GroupLogLimits, GroupRefusal, GroupReport, MemberProgress, Publish, PublisherId, RequestTime, Requester,
-    Shard, ShardConfig, sync_at_once,
+    GroupLogLimits, GroupRefusal, GroupReport, MemberProgress, NotRedriven, Publish, PublisherId, Redrive,
+    RequestTime, Requester, Shard, ShardConfig, sync_at_once,
 };
 use felix_wire::{
     Batch, ErrorCode, FetchIsolated, Frame, Gap, GapReason, Generation, GroupKind, IncomingBatch, JoinGroup,
@@ -369,6 +369,15 @@ impl Leader {
 
     pub(super) fn settle(&mut self, task: &Task, settlements: &[Settlement]) -> Result<(), GroupRefusal> {
         self.groups(|groups| groups.settle(&task.consumer, settlements))
+    }
+
+    pub(super) fn redrive(&mut self, offsets: &[u64]) -> Result<NotRedriven, GroupRefusal> {
+        let redrive = Redrive {
+            offsets: &Vec::from_iter(offsets.iter().copied().map(Offset)),
+            first_in_log: self.first,
+            is_postponing_short: false,
+        };
+        self.groups(|groups| groups.redrive(&name(0), redrive))
     }
 
     /// Returns the requester that gets the reply, if one does.

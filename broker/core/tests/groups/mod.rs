@@ -12,6 +12,8 @@ mod losses_narrow_the_search;
 mod memory_is_short;
 mod model;
 mod overload_is_shed;
+mod postponed_records_wait_aside;
+mod redriven_records_come_back;
 mod state_keeps_its_allowance;
 mod state_survives_crashes;
 mod times_outlive_leaders;

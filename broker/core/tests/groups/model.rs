@@ -34,6 +34,9 @@ pub(super) struct Record {
     /// Its requester, and when that stops waiting.
     pub(super) request: Option<(PublisherId, Duration)>,
     failures: u32,
+    /// It was postponed, and not dispatched since.
+    is_postponed: bool,
+    pub(super) is_redriven: bool,
 }
 
 impl Record {
@@ -42,6 +45,8 @@ impl Record {
         losses: 0,
         request: None,
         failures: 0,
+        is_postponed: false,
+        is_redriven: false,
     };
 
     pub(super) const fn holder(&self) -> Option<MemberId> {
@@ -62,7 +67,7 @@ impl Record {
     fn fail(&mut self, delay: Option<Duration>, now: Duration) {
         let backoff = Duration::from_secs(60.min(1 << self.failures.min(6)));
         self.state = State::Waiting(now + delay.unwrap_or(backoff));
-        self.failures += 1;
+        (self.failures, self.is_postponed) = (self.failures + 1, false);
     }
 }
 
@@ -102,6 +107,23 @@ impl Model {
             .iter()
             .filter(|(_, record)| record.state != State::Acknowledged);
         open.map(|(offset, record)| (*offset, record))
+    }
+
+    /// The number of records that wait for the time to which they were postponed.
+    pub(super) fn postponed(&self) -> u64 {
+        let is_later = |record: &&Record| matches!(record.state, State::Waiting(until) if until > self.now);
+        let later = self.records.values().filter(is_later);
+        later.filter(|record| record.is_postponed).count() as u64
+    }
+
+    /// The shard has taken a record back. One that is postponed keeps its time.
+    pub(super) fn redrive(&mut self, offset: u64) {
+        let record = self.records.get_mut(&offset).unwrap();
+        assert_eq!(record.holder(), None, "record {offset} is taken from its member");
+        if !record.is_postponed || record.state == State::Acknowledged {
+            record.state = READY;
+        }
+        (record.failures, record.losses, record.is_redriven) = (0, 0, true);
     }
 
     /// The records that may be dispatched now: all that are ready, or in an ordered group the lowest one while none is held.
@@ -255,6 +277,7 @@ impl Model {
                 record.failures + 1,
                 "the attempt of record {offset} is wrong"
             );
+            record.is_postponed = false;
             record.state = State::Held {
                 member,
                 is_alone,
@@ -286,8 +309,8 @@ impl Model {
         resumes: bool,
     ) {
         let record = self.records.get_mut(&offset).unwrap();
-        // A member that resumes claims a record with its nack too.
-        if resumes && matches!(outcome, Outcome::Claim | Outcome::Nack) {
+        // A member that resumes claims a record with its nack or postponement too.
+        if resumes && matches!(outcome, Outcome::Claim | Outcome::Nack | Outcome::Postpone) {
             let is_own = record.holder() == Some(member);
             if is_own || record.is_ready(self.now) {
                 let is_alone = matches!(record.state, State::Held { is_alone: true, .. });
@@ -300,13 +323,18 @@ impl Model {
         }
         let is_own = record.holder() == Some(member);
         match outcome {
+            Outcome::Ack if record.is_redriven && (resumes || !is_own) => {}
             Outcome::Ack => record.state = State::Acknowledged,
             Outcome::Nack if is_own => {
                 record.losses = 0;
                 record.fail(delay, self.now);
             }
+            Outcome::Postpone if is_own => {
+                (record.losses, record.is_postponed) = (0, true);
+                record.state = State::Waiting(self.now + delay.unwrap_or_default());
+            }
             Outcome::Release if is_own => record.state = READY,
-            Outcome::Nack | Outcome::Release | Outcome::Claim | Outcome::ConfirmGaps => {}
+            Outcome::Nack | Outcome::Postpone | Outcome::Release | Outcome::Claim | Outcome::ConfirmGaps => {}
         }
     }
 

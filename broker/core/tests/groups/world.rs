@@ -39,7 +39,7 @@ pub(super) struct Member {
     stream: Option<Stream>,
     resumes: bool,
     pub(super) jobs: Vec<u64>,
-    /// The acks and nacks that were not reported as stored, with the number of their frame.
+    /// The acks, nacks and postponements that were not reported as stored, with the number of their frame.
     unstored: VecDeque<(u64, Settlement)>,
 }
 
@@ -114,6 +114,36 @@ impl World {
             .groups(|groups| groups.close_requester(&requester(number)));
         self.model
             .abandon_requests(|(publisher, _)| publisher == PublisherId(number));
+    }
+
+    /// Whether the server would let the group postpone and redrive.
+    fn may_postpone(&self) -> bool {
+        self.kind == GroupKind::Shared && (!self.leader.has_log() || self.leader.limits.allows_deltas)
+    }
+
+    /// Redrives up to `count` records, from the one with this index on, whatever their state.
+    pub(super) fn redrive(&mut self, index: usize, count: usize) {
+        if !self.may_postpone() {
+            return;
+        }
+        self.run_all();
+        let records = self.model.records.keys().copied();
+        let index = index.checked_rem(records.len()).unwrap_or(0);
+        let offsets = Vec::from_iter(records.skip(index).take(count));
+        let left = self.leader.redrive(&offsets).unwrap();
+        for offset in offsets {
+            if left.gone.contains(&Offset(offset)) {
+                let is_unsynced = offset >= self.leader.shard.tail().0;
+                let is_removed = offset < self.leader.first.0 || !self.leader.has_log();
+                assert!(is_unsynced || is_removed, "record {offset} is not gone");
+            } else if left.busy.contains(&Offset(offset)) {
+                let state = self.model.records[&offset].state;
+                assert_ne!(state, State::Acknowledged, "record {offset} is not busy");
+            } else {
+                self.model.redrive(offset);
+                self.gaps.redrive(offset);
+            }
+        }
     }
 
     pub(super) fn write(&mut self) {
@@ -367,6 +397,7 @@ impl World {
         if self
             .model
             .is_late_or_early(id, offsets.clone(), settlement.outcome)
+            || (settlement.outcome == Outcome::Postpone && !self.may_postpone())
         {
             settlement.outcome = Outcome::Release;
         }
@@ -397,7 +428,10 @@ impl World {
             stream.settles += 1;
             frame = stream.settles;
         }
-        if matches!(settlement.outcome, Outcome::Ack | Outcome::Nack) {
+        if matches!(
+            settlement.outcome,
+            Outcome::Ack | Outcome::Nack | Outcome::Postpone
+        ) {
             own.unstored.push_back((frame, settlement));
         }
     }

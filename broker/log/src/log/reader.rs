@@ -52,6 +52,11 @@ impl Reader {
         }
     }
 
+    /// Whether the last read has ended at `offset`.
+    pub fn is_at(&self, offset: Offset) -> bool {
+        self.known.is_some_and(|(end, _)| end == offset)
+    }
+
     /// Reads from the offset `from` on: at most `bytes`, but at least one batch.
     pub fn read(&mut self, from: Offset, bytes: usize) -> io::Result<Read> {
         let mut missing_to = from;

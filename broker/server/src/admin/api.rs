@@ -85,6 +85,10 @@ pub(crate) fn router(broker: Arc<AdminContext>, token: Arc<AdminToken>) -> Route
         .route("/api/v1/streams/{name}/groups", get(groups::list))
         .route("/api/v1/streams/{name}/groups/{group}", delete(groups::delete))
         .route("/api/v1/streams/{name}/groups/{group}/reset", post(groups::reset))
+        .route(
+            "/api/v1/streams/{name}/groups/{group}/redrive",
+            post(groups::redrive),
+        )
         .merge(restore_routes())
         .route("/api/v1/cluster/brokers/{id}", delete(cluster::remove_broker))
         .route(

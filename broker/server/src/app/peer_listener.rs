@@ -29,8 +29,8 @@ use crate::{
     peers::{
         port::LINK_WINDOW,
         protocol::{
-            self, BulkOpening, CatalogueMessage, MAX_REQUEST_BYTES, Opening, PeerHello, PeerStream, Request,
-            Response, SHORT_TIMEOUT,
+            self, BulkOpening, CatalogueMessage, MAX_LINK_REQUEST_BYTES, MAX_REQUEST_BYTES, Opening,
+            PeerHello, PeerStream, Request, Response, SHORT_TIMEOUT,
         },
         replication::LinkReader,
     },
@@ -269,7 +269,7 @@ impl Router {
         other: PeerHello,
         PeerStream { mut send, mut recv }: PeerStream,
     ) -> anyhow::Result<()> {
-        let (syncs, request) = protocol::read(&mut recv, MAX_REQUEST_BYTES).await?;
+        let (syncs, request) = protocol::read(&mut recv, MAX_LINK_REQUEST_BYTES).await?;
         ensure!(self.cluster.peers.record_message(
             node_id,
             SyncCounter {

@@ -1,6 +1,7 @@
 //! Serves one member of a consumer group on one shard. Its task has two halves that do not wait for each other: one reads the
 //! member's frames, so that heartbeats count while a write is blocked, and one writes what the group has for it.
 
+mod postponing;
 mod reading;
 mod writing;
 
@@ -91,7 +92,7 @@ async fn join_and_serve(
     let served = tokio::select! {
         refused = grant.revoked() => Err(refused),
         served = reading.run(reader) => served,
-        served = writing.run(&response, send) => served,
+        served = writing.run(&response, request.kind, send) => served,
     };
     let is_mid_frame = writing.is_mid_frame;
     drop(membership);

@@ -20,6 +20,7 @@ pub(crate) enum Feature {
     Groups,
     Kafka,
     Limits,
+    Postponing,
     Requests,
     Restores,
     Zones,
@@ -140,7 +141,7 @@ impl Feature {
             | Self::Limits
             | Self::Requests
             | Self::Zones => Release::V0_3,
-            Self::GroupDeltas | Self::Kafka | Self::Restores => Release::V0_4,
+            Self::GroupDeltas | Self::Kafka | Self::Postponing | Self::Restores => Release::V0_4,
         }
     }
 
@@ -152,6 +153,7 @@ impl Feature {
             Self::Groups => "groups",
             Self::Kafka => "Kafka's groups, users with a password and streams with `partitioner: kafka`",
             Self::Limits => "limits",
+            Self::Postponing => "postponed and redriven jobs",
             Self::Requests => "requests",
             Self::Restores => "restores",
             Self::Zones => "zones",

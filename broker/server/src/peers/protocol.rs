@@ -9,7 +9,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use anyhow::{Context, ensure};
 use bytes::{BufMut, Bytes};
-use felix_admin::{Restore, Upload};
+use felix_admin::{RedriveGroup, Restore, Upload};
 use felix_catalogue::{Announcement, Contact, ShardRef};
 use felix_quic::{RecvStream, SendStream};
 use felix_wire::ErrorCode;
@@ -24,6 +24,8 @@ pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for a response that the caller needs.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) const MAX_REQUEST_BYTES: usize = 4 << 10;
+/// The same for a [`Request`] on a link, which a redrive's offsets fit. Only that may exceed what 0.3.0 reads, [`MAX_REQUEST_BYTES`].
+pub(crate) const MAX_LINK_REQUEST_BYTES: usize = 64 << 10;
 /// A catalogue message or a response may hold the whole catalogue. Memory is allocated only as the bytes arrive.
 pub(crate) const MAX_FRAME_BYTES: usize = 256 << 20;
 
@@ -166,6 +168,11 @@ pub(crate) enum AdminRequest {
         stream: String,
         name: String,
         to: ResetTo,
+    },
+    RedriveGroup {
+        stream: String,
+        name: String,
+        request: RedriveGroup,
     },
     /// Deletes a group whose generation is at most `up_to`.
     DeleteGroup {

@@ -36,6 +36,8 @@ const WINDOWS_RECLAIM_TARGET: (u64, u64) = (31, 32);
 const PRODUCER_RETENTION_NANOS: u64 = 120 * 1_000_000_000;
 /// Control state (named subscriptions and groups) is never reclaimed, so it may take only the budget divided by this.
 const CONTROL_STATE_PART: u64 = 8;
+/// The same for the postponed records of groups, which do not count as control state.
+const POSTPONED_PART: u64 = 4;
 
 /// Unsynced batches may take the budget divided by this, so that a slow disk does not stop memory streams.
 const UNSYNCED_PART: u64 = 4;
@@ -70,6 +72,8 @@ struct Inner {
     in_log_buffers: AtomicU64,
     /// The part of `used` that control state takes.
     in_control_state: AtomicU64,
+    /// The part of `used` that postponed records take.
+    postponed: AtomicU64,
     /// The part of `used` that is not synced yet.
     unsynced: AtomicU64,
     written: Mutex<Written>,
@@ -91,6 +95,7 @@ impl MemoryAccount {
             in_writes: AtomicU64::new(0),
             in_log_buffers: AtomicU64::new(0),
             in_control_state: AtomicU64::new(0),
+            postponed: AtomicU64::new(0),
             unsynced: AtomicU64::new(0),
             written: Mutex::default(),
             may_reclaim: AtomicBool::new(true),
@@ -160,6 +165,16 @@ impl MemoryAccount {
     /// for new members and names.
     pub(crate) fn is_short_for_groups(&self) -> bool {
         !self.fits_control_state(self.0.budget / CONTROL_STATE_PART / 2)
+    }
+
+    /// Whether postponed records have used up their part.
+    pub(crate) fn is_short_for_postponing(&self) -> bool {
+        self.0.postponed.load(Relaxed) >= self.0.budget / POSTPONED_PART
+    }
+
+    /// Records a change in the bytes that a holder's postponed records take.
+    pub(crate) fn change_postponed(&self, before: u64, after: u64) {
+        self.0.postponed.fetch_add(after.wrapping_sub(before), Relaxed);
     }
 
     /// Whether any shard has a named subscription or a group.

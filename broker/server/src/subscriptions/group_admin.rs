@@ -49,11 +49,13 @@ fn describe(shard: usize, report: &GroupReport, tail: Offset) -> Group {
         lag,
         unacknowledged: report.unacknowledged,
         highest_attempt: report.highest_attempt,
+        postponed: report.postponed,
         shards: vec![GroupShard {
             shard,
             position: report.position.0,
             lag,
             unacknowledged: report.unacknowledged,
+            postponed: report.postponed,
             redeliveries: report.redeliveries,
         }],
     }
@@ -68,6 +70,7 @@ pub(crate) fn merge(mut parts: Vec<Group>) -> Vec<Group> {
             whole.members.append(&mut part.members);
             whole.lag += part.lag;
             whole.unacknowledged += part.unacknowledged;
+            whole.postponed += part.postponed;
             whole.highest_attempt = whole.highest_attempt.max(part.highest_attempt);
             whole.shards.append(&mut part.shards);
             whole.shards.sort_by_key(|part| part.shard);

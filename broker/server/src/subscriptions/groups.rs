@@ -33,6 +33,8 @@ use crate::{
 
 /// Maximum bytes of one read for a group.
 const READ_BYTES: u64 = 1 << 20;
+/// The same for a read that does not continue the last one. Postponed records come due in any order, and each may need a read.
+const SEEK_BYTES: u64 = 64 << 10;
 /// The longest session timeout. A new leader may wait this long for a dead member, and delivers nothing meanwhile.
 const MAX_SESSION_TIMEOUT_MS: u32 = 30 * 60 * 1000;
 /// A shard that is joined later than this after a group's creation may have got records since, and goes by their time. Before that, it
@@ -236,11 +238,15 @@ pub(crate) async fn read_log(
     let Some(reader) = membership.last_reader().or_else(new_reader) else {
         return Ok(false);
     };
-    let (mut cursor, mut deliveries) = (LogCursor::at(context, membership.shard, reader, from), Vec::new());
     let credit = ReadCredit {
         ring: READ_BYTES,
-        log: READ_BYTES,
+        log: if reader.is_at(from) {
+            READ_BYTES
+        } else {
+            SEEK_BYTES
+        },
     };
+    let (mut cursor, mut deliveries) = (LogCursor::at(context, membership.shard, reader, from), Vec::new());
     let _source = cursor.poll(credit, &mut deliveries).await?;
     membership.keep_reader(cursor.into_reader());
     // The batches of a read share one buffer. The group may keep a single one for long, and counts only its length.

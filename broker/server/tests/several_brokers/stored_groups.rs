@@ -1,60 +1,78 @@
 //! Every version opens the volumes in `tests/released/catalogue-5` and `groups-2` (one broker, durable), and `cluster-3` (three
 //! brokers, quorum).
 //!
-//! Their stream has the records 0 to 4 in one shard. The group `billing` has acked 0, 1 and 3, and has nacked 2 once.
+//! Their stream has the records 0 to 4 in one shard. The group `billing` has acked 0, 1 and 3, and has nacked 2 once. In
+//! `groups-2-postponed`, it has postponed 2 instead, to a time that has passed, and 0 was redriven.
 
 use std::{fs, path::Path};
 
 use felix_client::Client;
+use tempfile::TempDir;
 
 use super::{released_volumes::copy_stored_volume, site::Site};
 use crate::{
     groups::workers::next_job,
-    support::{STREAM, number_of, process, within},
+    support::{
+        STREAM, number_of,
+        process::{self, Process},
+        within,
+    },
 };
+
+const AFTER_THE_NACK: &[(u64, u32)] = &[(2, 2), (4, 1)];
 
 fn copy_sample(name: &str, to: &Path) {
     let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released");
     copy_stored_volume(&released.join(name), to);
 }
 
-async fn group_resumes(client: &Client) {
+async fn start_on(sample: &str, has_state_file: bool) -> (TempDir, Process) {
+    let directory = tempfile::tempdir().unwrap();
+    let volume = directory.path().join("volume");
+    copy_sample(sample, &volume);
+    for folder in fs::read_dir(volume.join("logs"))
+        .unwrap()
+        .filter(|_| !has_state_file)
+    {
+        fs::remove_file(folder.unwrap().path().join("state")).ok();
+    }
+    (directory, process::start(&volume, None).await)
+}
+
+/// `expected` has the number and the attempt of each job.
+async fn group_resumes(client: &Client, expected: &[(u64, u32)]) {
     let member = within(client.subscribe(STREAM).group("billing").open())
         .await
         .unwrap();
     let mut attempts = Vec::new();
-    for _ in 0..2 {
+    for _ in expected {
         let job = next_job(&member).await;
         attempts.push((number_of(&job.record().value), job.attempt()));
         job.ack();
     }
     attempts.sort_unstable();
-    assert_eq!(attempts, [(2, 2), (4, 1)]);
+    assert_eq!(attempts, expected);
 }
 
 #[tokio::test]
 async fn the_first_format_of_a_single_broker_opens() {
-    let directory = tempfile::tempdir().unwrap();
-    let volume = directory.path().join("volume");
-    copy_sample("catalogue-5", &volume);
-    let broker = process::start(&volume, None).await;
-    group_resumes(&broker.client().await).await;
+    let (_directory, broker) = start_on("catalogue-5", true).await;
+    group_resumes(&broker.client().await, AFTER_THE_NACK).await;
 }
 
 #[tokio::test]
 async fn the_second_format_opens_from_its_state_file_and_from_its_deltas() {
     for has_state_file in [true, false] {
-        let directory = tempfile::tempdir().unwrap();
-        let volume = directory.path().join("volume");
-        copy_sample("groups-2", &volume);
-        for folder in fs::read_dir(volume.join("logs"))
-            .unwrap()
-            .filter(|_| !has_state_file)
-        {
-            fs::remove_file(folder.unwrap().path().join("state")).ok();
-        }
-        let broker = process::start(&volume, None).await;
-        group_resumes(&broker.client().await).await;
+        let (_directory, broker) = start_on("groups-2", has_state_file).await;
+        group_resumes(&broker.client().await, AFTER_THE_NACK).await;
+    }
+}
+
+#[tokio::test]
+async fn postponed_and_redriven_records_open_from_the_state_file_and_from_the_log() {
+    for has_state_file in [true, false] {
+        let (_directory, broker) = start_on("groups-2-postponed", has_state_file).await;
+        group_resumes(&broker.client().await, &[(0, 1), (2, 1), (4, 1)]).await;
     }
 }
 
@@ -67,5 +85,5 @@ async fn the_first_format_of_a_cluster_opens() {
     }
     site.until_healthy().await;
     assert!(site.get(0, "cluster").await["level"].as_u64() >= Some(3));
-    group_resumes(&site[0].client().await).await;
+    group_resumes(&site[0].client().await, AFTER_THE_NACK).await;
 }

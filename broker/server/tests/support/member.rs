@@ -114,7 +114,7 @@ impl RawMember {
             loop {
                 match read_frame(&mut self.recv).await {
                     Frame::GroupStatus(status) if status.stored == self.settles => return,
-                    Frame::GroupStatus(_) => {}
+                    Frame::GroupStatus(_) | Frame::MayPostpone => {}
                     other => panic!("{other:?}"),
                 }
             }
@@ -127,7 +127,7 @@ impl RawMember {
         within(async {
             loop {
                 let frame = read_frame(&mut self.recv).await;
-                if !matches!(frame, Frame::GroupStatus(_)) {
+                if !matches!(frame, Frame::GroupStatus(_) | Frame::MayPostpone) {
                     return frame;
                 }
             }

@@ -297,7 +297,7 @@ def _settle(body: Fields) -> Values:
 
 def _settlement(body: Fields) -> Values:
     return {
-        "outcome": bounded(body.u8(), 0, 4, "the outcome"),
+        "outcome": bounded(body.u8(), 0, 5, "the outcome"),
         "from": body.u64(),
         "count": _positive(body, "the count"),
         "delay": None if (delay := body.u32()) == 0xFFFFFFFF else delay,
@@ -376,4 +376,5 @@ _FRAMES = {
     0x48: ("leave group", _no_fields),
     0x8016: ("throttled", _rate),
     0x8049: ("shed", _shed),
+    0x804B: ("may postpone", _no_fields),
 }

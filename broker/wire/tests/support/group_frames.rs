@@ -128,6 +128,19 @@ fn jobs() -> Vec<(&'static str, Frame)> {
     ]
 }
 
+fn postponing() -> Vec<(&'static str, Frame)> {
+    let settlements = vec![Settlement {
+        outcome: Outcome::Postpone,
+        from: Offset(1000),
+        count: 2,
+        delay_ms: Some(86_400_000),
+    }];
+    vec![
+        ("may-postpone", Frame::MayPostpone),
+        ("settle-postpone", Frame::Settle(Settle { settlements })),
+    ]
+}
+
 fn filters() -> Vec<(&'static str, Frame)> {
     let patterns = [
         KeyPattern::Key("key".into()),
@@ -173,5 +186,5 @@ fn requests() -> Vec<(&'static str, Frame)> {
 
 /// Each frame and the name of its file.
 pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
-    [membership(), jobs(), filters(), requests()].concat()
+    [membership(), jobs(), postponing(), filters(), requests()].concat()
 }

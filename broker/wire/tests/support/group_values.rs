@@ -44,6 +44,7 @@ pub(crate) fn of(frame: &Frame) -> Value {
             "shards": shards(&assignment.shards),
         }),
         Frame::LeaveGroup => json!({ "frame": "leave group" }),
+        Frame::MayPostpone => json!({ "frame": "may postpone" }),
         Frame::OpenRequest(open) => json!({
             "frame": "open request",
             "timeout": open.timeout_ms,
@@ -91,6 +92,7 @@ fn settlement(settlement: &Settlement) -> Value {
             Outcome::Release => 2,
             Outcome::Claim => 3,
             Outcome::ConfirmGaps => 4,
+            Outcome::Postpone => 5,
         },
         "from": settlement.from.0,
         "count": settlement.count,

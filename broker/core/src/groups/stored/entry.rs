@@ -1,7 +1,7 @@
 //! What an entry of the log says about a group, apart from its bytes: how a leader makes one, and how recovery applies it.
 //!
 //! A *delta* replaces the ranges that have changed. It names each ack, and an offset that no entry names stays unacknowledged. So if
-//! entries are missing, recovery only knows fewer acks. A reset takes acks back; a delta therefore builds only on entries with the
+//! entries are missing, recovery only knows fewer acks. A reset or a redrive takes acks back; a delta therefore builds only on entries with the
 //! same number of resets.
 
 use alloc::vec::Vec;
@@ -123,7 +123,12 @@ impl Group {
             clocks.monotonic_at(time).max(self.now())
         };
         let runs = self.runs.within(range.clone()).map(|(range, run)| {
-            let state = delayed_until(time, delay_ms(run.state, now));
+            let state = match run.state {
+                State::Postponed(_) | State::Due => run.state,
+                State::Ready | State::Delayed(_) | State::Held(_) => {
+                    delayed_until(time, delay_ms(run.state, now))
+                }
+            };
             (range, run.with(state))
         });
         Replacement {
@@ -176,8 +181,8 @@ impl Group {
 /// The milliseconds for which a run in this state waits after `now`.
 pub(super) fn delay_ms(state: State, now: Duration) -> u32 {
     match state {
-        State::Delayed(until) => millis(until.saturating_sub(now)),
-        State::Ready | State::Held(_) => 0,
+        State::Delayed(until) | State::Postponed(until) => millis(until.saturating_sub(now)),
+        State::Ready | State::Due | State::Held(_) => 0,
     }
 }
 
@@ -186,6 +191,14 @@ pub(super) fn delayed_until(now: Duration, delay_ms: u32) -> State {
     match delay_ms {
         0 => State::Ready,
         delay => State::Delayed(now + Duration::from_millis(delay.into())),
+    }
+}
+
+/// Like [`delayed_until`], for a run that was postponed.
+pub(super) fn postponed_until(now: Duration, delay_ms: u32) -> State {
+    match delay_ms {
+        0 => State::Due,
+        delay => State::Postponed(now + Duration::from_millis(delay.into())),
     }
 }
 

@@ -75,6 +75,7 @@ pub(super) fn decode(mut bytes: &[u8], time: Duration) -> Option<Entry> {
             state,
             failures,
             losses,
+            is_redriven: false,
         };
         runs.push((range, run));
     }

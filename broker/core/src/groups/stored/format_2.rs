@@ -2,21 +2,30 @@
 
 use alloc::vec::Vec;
 use core::ops::Range;
+use core::time::Duration;
 
 use bytes::{Buf, BufMut};
 use felix_wire::{GapReason, Generation, GroupKind, MemberId, Nanos, Offset};
 
-use super::entry::{Entry, Replacement, delay_ms, delayed_until};
+use super::entry::{Entry, Replacement, delay_ms, delayed_until, postponed_until};
 use crate::groups::clocks::{since_1970, to_nanos};
-use crate::groups::runs::Run;
+use crate::groups::runs::{Run, State};
 
 // The flags of an entry.
 const IS_WHOLE: u8 = 1;
 const HAS_BEGINNING: u8 = 2;
 const HAS_GAP: u8 = 4;
 
+// The last byte of a run.
+const LOSSES: u8 = 63;
+const IS_REDRIVEN: u8 = 64;
+const IS_POSTPONED: u8 = 128;
+
+const fn flag(is_set: bool, flag: u8) -> u8 {
+    if is_set { flag } else { 0 }
+}
+
 pub(super) fn encode(entry: &Entry) -> Vec<u8> {
-    let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
     let mut out = Vec::new();
     out.put_u8(
         flag(entry.is_whole, IS_WHOLE)
@@ -49,7 +58,12 @@ pub(super) fn encode(entry: &Entry) -> Vec<u8> {
             put_range(&mut out, end, range);
             put_varint(&mut out, run.failures.into());
             put_varint(&mut out, delay_ms(run.state, entry.time).into());
-            out.put_u8(run.losses);
+            let is_postponed = matches!(run.state, State::Postponed(_) | State::Due);
+            out.put_u8(
+                run.losses.min(LOSSES)
+                    | flag(run.is_redriven, IS_REDRIVEN)
+                    | flag(is_postponed, IS_POSTPONED),
+            );
             end = range.end;
         }
         end = range.end;
@@ -90,18 +104,29 @@ pub(super) fn decode(mut bytes: &[u8]) -> Option<Entry> {
         end = range.start;
         for _ in 0..take_varint(bytes)? {
             let part = take_range(bytes, end).filter(|part| part.end <= range.end)?;
-            let run = Run {
-                failures: take_u32(bytes)?,
-                state: delayed_until(entry.time, take_u32(bytes)?),
-                losses: bytes.try_get_u8().ok()?,
-            };
             end = part.end;
-            runs.push((part, run));
+            runs.push((part, take_run(bytes, entry.time)?));
         }
         end = range.end;
         entry.replacements.push(Replacement { range, runs });
     }
     Some(entry)
+}
+
+fn take_run(bytes: &mut &[u8], time: Duration) -> Option<Run> {
+    let (failures, delay_ms, last) = (take_u32(bytes)?, take_u32(bytes)?, bytes.try_get_u8().ok()?);
+    let (state, losses) = if last & IS_POSTPONED == 0 {
+        (delayed_until(time, delay_ms), last & LOSSES)
+    } else {
+        // Dispatch relies on it that no due record is isolated.
+        (postponed_until(time, delay_ms), 0)
+    };
+    Some(Run {
+        state,
+        failures,
+        losses,
+        is_redriven: last & IS_REDRIVEN != 0,
+    })
 }
 
 /// Appends the distance of `range` from `after`, and its length.
@@ -142,11 +167,8 @@ fn take_u32(bytes: &mut &[u8]) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
-    use core::time::Duration;
-
     use super::*;
     use crate::groups::group::Group;
-    use crate::groups::runs::State;
 
     /// Written by hand from `docs/src/log.md`.
     const SAMPLE: &[u8] = &[
@@ -163,6 +185,7 @@ mod tests {
             state: State::Delayed(Duration::from_secs(2)),
             failures: 4,
             losses: 2,
+            is_redriven: false,
         };
         let replacements = [
             (range(301, 303), Vec::new()),
@@ -184,6 +207,22 @@ mod tests {
         };
         assert_eq!(encode(&entry), SAMPLE);
         assert_eq!(decode(SAMPLE), Some(entry));
+    }
+
+    #[test]
+    fn the_last_byte_of_a_run_says_whether_it_is_postponed_or_redriven() {
+        let until = Duration::from_secs(2);
+        for (last, state, is_redriven) in [
+            (128, State::Postponed(until), false),
+            (192, State::Postponed(until), true),
+            (64, State::Delayed(until), true),
+        ] {
+            let bytes = [&SAMPLE[..SAMPLE.len() - 1], &[last]].concat();
+            let entry = decode(&bytes).unwrap();
+            let run = entry.replacements[1].runs[0].1;
+            assert_eq!((run.state, run.is_redriven, run.losses), (state, is_redriven, 0));
+            assert_eq!(encode(&entry), bytes);
+        }
     }
 
     #[test]

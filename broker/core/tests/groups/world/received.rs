@@ -138,10 +138,9 @@ impl World {
             for offset in
                 (settlement.from.0..settlement.range().end.0).filter(|_| settlement.outcome == Outcome::Ack)
             {
-                let state = durable.records.get(&offset).map(|record| record.state);
-                assert_eq!(
-                    state,
-                    Some(State::Acknowledged),
+                let record = durable.records.get(&offset);
+                assert!(
+                    record.is_some_and(|record| record.state == State::Acknowledged || record.is_redriven),
                     "an ack is reported as stored, and a crash would undo it"
                 );
             }
@@ -162,7 +161,11 @@ impl World {
             report.position.0 <= open.first().copied().unwrap_or(tail),
             "a record is skipped: {report:?}"
         );
-        assert!(report.lag >= open.len() as u64, "the lag is too low: {report:?}");
+        assert!(
+            report.lag + report.postponed >= open.len() as u64,
+            "the lag is too low: {report:?}"
+        );
+        assert_eq!(report.postponed, self.model.postponed());
         let is_connected = |id: MemberId| {
             self.members
                 .iter()

@@ -154,7 +154,7 @@ impl From<ControlStateError> for ApiError {
 impl From<RequestError> for ApiError {
     fn from(error: RequestError) -> Self {
         let code = error.refusal.code;
-        if code == ErrorCode::UpgradeInProgress {
+        if matches!(code, ErrorCode::UpgradeInProgress | ErrorCode::GroupKindMismatch) {
             return Self::conflict(code.name(), error.message);
         }
         // A shard refuses the reset of a group with this code.

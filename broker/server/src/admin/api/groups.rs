@@ -1,4 +1,4 @@
-//! The routes that list, reset and delete the consumer groups of a stream.
+//! The routes that list, reset, redrive and delete the consumer groups of a stream.
 
 use std::sync::Arc;
 
@@ -7,8 +7,8 @@ use axum::{
     extract::{Path, State},
     http::StatusCode,
 };
-use felix_admin::{Group, GroupList, KAFKA_GROUP_PREFIX};
-use felix_wire::{ErrorCode, SubscriptionName};
+use felix_admin::{Group, GroupList, KAFKA_GROUP_PREFIX, MAX_REDRIVEN_OFFSETS, RedriveGroup, Redriven};
+use felix_wire::{ErrorCode, Incarnation, ShardId, SubscriptionName};
 use jiff::Timestamp;
 use serde::Deserialize;
 
@@ -70,6 +70,37 @@ pub(super) async fn reset(
     let shards: Vec<u32> = request_leaders(&api.broker, &stream, &request).await?;
     check_all_shards_reached(&stream, shards.iter().sum())?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+pub(super) async fn redrive(
+    State(api): State<Api>,
+    Path((stream, name)): Path<(String, String)>,
+    JsonBody(mut request): JsonBody<RedriveGroup>,
+) -> Result<Json<Redriven>, ApiError> {
+    let stream = find_stream(&api, &stream)?;
+    let gate = &api.broker.subscription_context.upgrade_gate;
+    gate.check(Feature::Postponing)?;
+    let name = parse_name(&name)?;
+    if request.offsets.len() > MAX_REDRIVEN_OFFSETS {
+        let message = format!("has more than {MAX_REDRIVEN_OFFSETS} entries; send several requests");
+        return Err(ApiError::invalid("offsets", message));
+    }
+    let incarnation = request.incarnation.parse::<Incarnation>().map_err(|_| {
+        let message = "must be 32 hexadecimal digits; take it from the dead letter's header";
+        ApiError::invalid("incarnation", message.to_owned())
+    })?;
+    request.incarnation = incarnation.to_string();
+    // A former stream of this name may have had more shards.
+    let Some(location) = stream.location(ShardId(request.shard)) else {
+        let (gone, busy) = (request.offsets, Vec::new());
+        return Ok(Json(Redriven { gone, busy }));
+    };
+    let request = AdminRequest::RedriveGroup {
+        stream: stream.name().to_string(),
+        name: name.to_string(),
+        request,
+    };
+    Ok(Json(request_leader(&api.broker, location.broker, request).await?))
 }
 
 pub(super) async fn delete(

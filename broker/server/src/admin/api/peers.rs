@@ -13,7 +13,7 @@ use crate::{
     base::request_error::RequestError,
     peers::protocol::{AdminRequest, Request},
     shards::streams::Stream,
-    subscriptions::{committed_offsets, group_admin},
+    subscriptions::{committed_offsets, group_admin, redrive::redrive},
 };
 
 /// Timeout for a peer whose part may be left out. It is short, so that a dead peer does not make the HTTP client time out.
@@ -53,6 +53,13 @@ pub(crate) async fn handle_peer_request(
         AdminRequest::Groups(stream) => json!(group_admin::list_when_open(&*find(stream)?)?),
         AdminRequest::ResetGroup { stream, name, to } => {
             json!(group_admin::reset(context, &*find(stream)?, &parse(name)?, *to).await?)
+        }
+        AdminRequest::RedriveGroup {
+            stream,
+            name,
+            request,
+        } => {
+            json!(redrive(context, &*find(stream)?, &parse(name)?, request).await?)
         }
         AdminRequest::DeleteGroup { stream, name, up_to } => {
             json!(group_admin::delete(context, &*find(stream)?, &parse(name)?, *up_to).await?)

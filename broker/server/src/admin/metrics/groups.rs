@@ -15,7 +15,7 @@ use prometheus_client::{
 use super::{gauges, register};
 use crate::{
     base::metrics::table::{
-        GROUP_ATTEMPT, GROUP_LAG, GROUP_MEMBERS, GROUP_REDELIVERIES, GROUP_UNACKNOWLEDGED,
+        GROUP_ATTEMPT, GROUP_LAG, GROUP_MEMBERS, GROUP_POSTPONED, GROUP_REDELIVERIES, GROUP_UNACKNOWLEDGED,
     },
     shards::streams::{MAX_SERIES, OTHERS},
 };
@@ -27,6 +27,7 @@ pub(crate) struct GroupSeries {
     group: String,
     lag: u64,
     unacknowledged: u64,
+    postponed: u64,
     members: u64,
     highest_attempt: u64,
     redeliveries: u64,
@@ -103,6 +104,7 @@ impl GroupSeries {
     fn add(&mut self, group: &Group) {
         self.lag += group.lag;
         self.unacknowledged += group.unacknowledged;
+        self.postponed += group.postponed;
         self.members += group.members.len() as u64;
         self.highest_attempt = self.highest_attempt.max(group.highest_attempt.into());
     }
@@ -117,6 +119,7 @@ pub(super) fn register_groups(registry: &mut Registry, groups: &[GroupSeries]) {
         |value: fn(&GroupSeries) -> u64| gauges(groups.iter().map(|group| (group.labels(), value(group))));
     register(registry, &GROUP_LAG, of(|group| group.lag));
     register(registry, &GROUP_UNACKNOWLEDGED, of(|group| group.unacknowledged));
+    register(registry, &GROUP_POSTPONED, of(|group| group.postponed));
     register(registry, &GROUP_MEMBERS, of(|group| group.members));
     register(registry, &GROUP_ATTEMPT, of(|group| group.highest_attempt));
     let redeliveries = Family::<_, Counter>::default();

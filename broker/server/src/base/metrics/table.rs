@@ -73,6 +73,8 @@ metrics! {
         "Records that were delivered to a group and are not acknowledged";
     GROUP_ATTEMPT = "gauge" "felix_group_highest_attempt" ["stream, group"]
         "Highest attempt of these records; it keeps rising while one of them fails each time";
+    GROUP_POSTPONED = "gauge" "felix_group_postponed_records" ["stream, group"]
+        "Records that wait for the time to which they were postponed; they do not count as lag";
     GROUP_REDELIVERIES = "counter" "felix_group_redeliveries_total" ["stream, group"]
         "Records that were delivered again after a nack or the loss of a member";
     GROUP_MEMBERS = "gauge" "felix_group_members" ["stream, group"] "Members of a group";

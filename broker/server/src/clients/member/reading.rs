@@ -9,6 +9,7 @@ use std::{
 use felix_wire::{ErrorCode, Frame, FrameHead, FrameKind, MAX_REQUEST_BYTES, Reply};
 use tokio::time;
 
+use super::postponing;
 use crate::{
     base::request_error::RequestError,
     clients::{
@@ -40,6 +41,10 @@ impl Reading<'_> {
             match self.next(reader).await? {
                 None => return Ok(()),
                 Some(Frame::Settle(settle)) => {
+                    postponing::check(
+                        &self.context.subscription_context.upgrade_gate,
+                        &settle.settlements,
+                    )?;
                     membership.apply(|groups, own| groups.settle(own, &settle.settlements))?
                 }
                 Some(Frame::MemberCredit(credit)) => {

@@ -8,9 +8,10 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use felix_core::MemberOutput;
 use felix_quic::SendStream;
-use felix_wire::{BatchHeader, ErrorCode, Frame};
+use felix_wire::{BatchHeader, ErrorCode, Frame, GroupKind};
 use tokio::time::{self, Instant};
 
+use super::postponing::Announcement;
 use crate::{
     base::{
         metrics::LaneCounters,
@@ -61,7 +62,12 @@ impl<'a> MemberWriter<'a> {
     }
 
     /// Sends the response to the join, and then serves the member until it has left or the broker stops.
-    pub(super) async fn run(&mut self, response: &Frame, send: &mut SendStream) -> Result<(), RequestError> {
+    pub(super) async fn run(
+        &mut self,
+        response: &Frame,
+        kind: GroupKind,
+        send: &mut SendStream,
+    ) -> Result<(), RequestError> {
         self.write(send, &mut [encode(response)]).await?;
         let (context, membership) = (self.context, self.membership);
         let (draining, timer) = (
@@ -70,7 +76,11 @@ impl<'a> MemberWriter<'a> {
         );
         tokio::pin!(draining, timer);
         let (mut drains, mut timer_at) = (false, None);
+        let mut postponing = Announcement::new(kind);
         loop {
+            if postponing.take_if_due(&context.subscription_context, membership) {
+                self.write(send, &mut [encode(&Frame::MayPostpone)]).await?;
+            }
             // A log keeps its records for the next process.
             if drains && membership.shard.disk_log().is_some() {
                 return Err(RequestError::stopping());

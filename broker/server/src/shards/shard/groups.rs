@@ -11,7 +11,7 @@ use std::{
 use felix_admin::state_allowance;
 use felix_core::{
     Consumer, ConsumerId, GROUP_ENTRY_BYTES, GroupAccess, GroupConfig, GroupLogLimits, GroupLookup,
-    GroupRefusal, GroupReport, MemberOutput, MemberProgress, Requester, StallLimit,
+    GroupRefusal, GroupReport, MemberOutput, MemberProgress, NotRedriven, Redrive, Requester, StallLimit,
 };
 use felix_log::Reader;
 use felix_wire::{ErrorCode, Generation, JoinGroup, Nanos, Offset, Start, SubscriptionName};
@@ -158,6 +158,21 @@ impl ShardHandle {
         self.store_groups(wall).await
     }
 
+    /// See [`GroupAccess::redrive`].
+    pub(crate) fn redrive_group(
+        &self,
+        name: &SubscriptionName,
+        offsets: &[Offset],
+        now: Duration,
+    ) -> Result<NotRedriven, GroupError> {
+        let redrive = Redrive {
+            offsets,
+            first_in_log: self.status().offsets.start,
+            is_postponing_short: self.slot.memory.is_short_for_postponing(),
+        };
+        self.with_groups(now, |groups| groups.redrive(name, redrive))
+    }
+
     /// See [`GroupAccess::tick`]. Returns the groups that have lost records by [`GroupAccess::drop_stalled_records`].
     pub(crate) fn tick_groups(&self, now: Duration, limit: StallLimit) -> Vec<SubscriptionName> {
         let limit = self.slot.memory.keeps_publishers_out().then_some(limit);
@@ -274,6 +289,7 @@ impl Membership<'_> {
         let progress = MemberProgress {
             sent_bytes,
             is_memory_short: self.shard.slot.memory.is_short_for_groups(),
+            is_postponing_short: self.shard.slot.memory.is_short_for_postponing(),
         };
         self.apply(|groups, consumer| groups.poll(consumer, progress))
     }

@@ -40,8 +40,9 @@ pub(super) struct State {
 #[derive(Clone, Copy, Debug, Default)]
 struct Counted {
     total: u64,
-    /// The part that named subscriptions and groups take.
+    /// The part that named subscriptions and groups take, without postponed records.
     control: u64,
+    postponed: u64,
     /// The part that waits for a sync, or for a Raft commit.
     unsynced: u64,
 }
@@ -143,9 +144,11 @@ impl State {
     /// Tells the memory account what the shard holds now. Returns whether fewer bytes wait for a sync than before.
     pub(super) fn count(&mut self, memory: &MemoryAccount) -> bool {
         let core = self.backend.core();
+        let postponed = core.groups().postponed_bytes();
         let now = Counted {
             total: self.backend.held_bytes(),
-            control: core.control_bytes(),
+            control: core.control_bytes() - postponed,
+            postponed,
             unsynced: core.unsynced_bytes(),
         };
         self.set_counted(now, memory).unsynced > now.unsynced
@@ -164,6 +167,9 @@ impl State {
         }
         if before.control != now.control {
             memory.change_control_state(before.control, now.control);
+        }
+        if before.postponed != now.postponed {
+            memory.change_postponed(before.postponed, now.postponed);
         }
         if before.unsynced != now.unsynced {
             memory.change_unsynced(before.unsynced, now.unsynced);

@@ -376,7 +376,7 @@ impl ModelShard {
             entry.failures += u32::from(settlement.outcome == Outcome::Nack && entry.phase == Phase::Held);
             entry.phase = match settlement.outcome {
                 Outcome::Ack => Phase::Acked,
-                Outcome::Nack | Outcome::Release => Phase::Waiting,
+                Outcome::Nack | Outcome::Postpone | Outcome::Release => Phase::Waiting,
                 Outcome::Claim => Phase::Held,
                 Outcome::ConfirmGaps => panic!("this shard sends no gaps"),
             };

@@ -1,0 +1,89 @@
+//! A record that a group has taken back reaches a member, whatever has become of its batch and of its former ack.
+
+use std::time::Duration;
+
+use felix_core::{MAX_POSTPONED, MAX_UNACKNOWLEDGED, NotRedriven};
+use felix_wire::{GroupKind, JoinGroup, Offset, Outcome, SlowPolicy};
+
+use super::leader::{Leader, jobs_in, join_frame, settlement};
+
+#[test]
+fn the_former_ack_does_not_count_when_it_is_sent_again() {
+    for crashes in [false, true] {
+        let mut leader = Leader::with_group(None, GroupKind::Shared);
+        let join = join_frame(1, GroupKind::Shared);
+        let mut task = leader.open(&join, 10);
+        let first = leader.store_records(3).start;
+        leader.run(&mut task);
+        let ack = [settlement(Outcome::Ack, first, 3)];
+        leader.settle(&task, &ack).unwrap();
+        assert_eq!(leader.redrive(&[first + 1]), Ok(NotRedriven::default()));
+        leader.store_groups();
+        // These frames never arrive.
+        leader.run(&mut task);
+        if crashes {
+            leader.crash(leader.shard.end(), false);
+        }
+        let mut task = leader
+            .join(&JoinGroup {
+                resumes: true,
+                ..join
+            })
+            .unwrap();
+        leader.settle(&task, &ack).unwrap();
+        leader.credit(&task, 10).unwrap();
+        assert_eq!(jobs_in(&leader.run(&mut task)), [(first + 1, 1)]);
+        leader.settle(&task, &ack).unwrap();
+        assert_eq!(leader.report(0).unwrap().unacknowledged, 0);
+    }
+}
+
+#[test]
+fn a_record_that_was_cut_out_of_a_kept_batch_is_read_again() {
+    for policy in [None, Some(SlowPolicy::Block)] {
+        let mut leader = Leader::with_group(policy, GroupKind::Shared);
+        let mut task = leader.open(&join_frame(1, GroupKind::Shared), 1000);
+        let first = leader.store_records(100).start;
+        leader.run(&mut task);
+        let settlements = [
+            settlement(Outcome::Nack, first, 1),
+            settlement(Outcome::Ack, first + 1, 99),
+        ];
+        leader.settle(&task, &settlements).unwrap();
+        leader.pass(Duration::from_millis(500));
+        leader.redrive(&[first + 50]).unwrap();
+        assert_eq!(jobs_in(&leader.run(&mut task)), [(first + 50, 1)]);
+        leader.pass(Duration::from_millis(500));
+        assert_eq!(jobs_in(&leader.run(&mut task)), [(first, 2)]);
+        leader
+            .settle(&task, &[settlement(Outcome::Ack, first, 100)])
+            .unwrap();
+        assert_eq!(leader.kept_bytes(), 0);
+    }
+}
+
+#[test]
+fn held_removed_and_too_many_records_are_not_taken() {
+    let mut leader = Leader::with_group(None, GroupKind::Shared);
+    let mut task = leader.open(&join_frame(1, GroupKind::Shared), u64::MAX);
+    let mut acknowledged = Vec::new();
+    for _ in 0..12 {
+        let offsets = leader.store_records(MAX_UNACKNOWLEDGED as u32);
+        leader.run(&mut task);
+        let ack = settlement(Outcome::Ack, offsets.start, MAX_UNACKNOWLEDGED as u32);
+        leader.settle(&task, &[ack]).unwrap();
+        acknowledged.extend(offsets);
+    }
+    let held = leader.store_records(1).start;
+    leader.run(&mut task);
+    leader.credit(&task, 0).unwrap();
+    let (removed, new) = (acknowledged[0], leader.store_records(1).start);
+    leader.first = Offset(removed + 1);
+    let expected = NotRedriven {
+        gone: vec![Offset(removed), Offset(u64::MAX)],
+        busy: vec![Offset(held), Offset(new)],
+    };
+    assert_eq!(leader.redrive(&[removed, held, new, u64::MAX]), Ok(expected));
+    let busy = leader.redrive(&acknowledged[1..]).unwrap().busy;
+    assert_eq!((acknowledged.len() - 1 - busy.len()) as u64, MAX_POSTPONED);
+}

@@ -1,0 +1,55 @@
+//! Decides when a member may postpone jobs. A member does not wait for the broker when it settles one, so it is told beforehand.
+
+use std::time::Duration;
+
+use felix_wire::{GroupKind, Outcome, Settlement};
+
+use crate::{
+    base::request_error::RequestError,
+    cluster::upgrade_gate::{Feature, UpgradeGate},
+    shards::shard::Membership,
+    subscriptions::{context::SubscriptionContext, groups::storage},
+};
+
+/// While an upgrade is unfinished, the gate is asked at this interval.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The frame `may postpone` of one QUIC stream.
+pub(super) struct Announcement {
+    /// `None` once it was sent, and in a group that cannot postpone.
+    next_check: Option<Duration>,
+}
+
+impl Announcement {
+    pub(super) fn new(kind: GroupKind) -> Self {
+        Self {
+            next_check: (kind == GroupKind::Shared).then_some(Duration::ZERO),
+        }
+    }
+
+    /// Returns true once, when the frame has to be sent.
+    pub(super) fn take_if_due(&mut self, context: &SubscriptionContext, membership: &Membership<'_>) -> bool {
+        if self.next_check.is_none_or(|time| membership.clock.now() < time) {
+            return false;
+        }
+        let gate = &context.upgrade_gate;
+        let is_allowed = match membership.shard.disk_log() {
+            // The group has to know at once that it may write the format that has postponements.
+            Some(_) => {
+                gate.is_finalized(Feature::Postponing) && storage::prepare(context, membership.shard).is_ok()
+            }
+            // Nothing is stored, and a rollback gives the shard another incarnation.
+            None => gate.check(Feature::Postponing).is_ok(),
+        };
+        self.next_check = (!is_allowed).then(|| membership.clock.now() + CHECK_INTERVAL);
+        is_allowed
+    }
+}
+
+/// Refuses the postponements of a member that has not waited for the announcement.
+pub(super) fn check(gate: &UpgradeGate, settlements: &[Settlement]) -> Result<(), RequestError> {
+    if settlements.iter().any(|one| one.outcome == Outcome::Postpone) {
+        return gate.check(Feature::Postponing);
+    }
+    Ok(())
+}
