@@ -5,9 +5,11 @@
 
 mod builder;
 mod dead_letter;
+mod deliver_at;
 mod job;
 mod member;
 mod session;
+mod settle_error;
 mod shared;
 mod state;
 mod tasks;
@@ -15,3 +17,4 @@ mod tasks;
 pub use builder::GroupBuilder;
 pub use job::{Job, ReplyError};
 pub use member::{GroupEvent, Member};
+pub use settle_error::SettleError;

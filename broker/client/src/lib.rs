@@ -60,10 +60,10 @@ pub use client::{BrokerIdentity, Client, TransportStats};
 pub use config::Builder;
 pub use error::{ConnectError, GroupError, MetadataError, PublishError, SubscribeError};
 pub use felix_wire::{
-    DEAD_LETTER_HEADER, ErrorCode, ErrorKind, FilterError, GapReason, Header, Headers, Incarnation, Lost,
-    Metadata, NameError, Nanos, PushError, Reached, SlowPolicy, StreamClass, StreamName,
+    DEAD_LETTER_HEADER, DELIVER_AT_HEADER, ErrorCode, ErrorKind, FilterError, GapReason, Header, Headers,
+    Incarnation, Lost, Metadata, NameError, Nanos, PushError, Reached, SlowPolicy, StreamClass, StreamName,
 };
-pub use group::{GroupBuilder, GroupEvent, Job, Member, ReplyError};
+pub use group::{GroupBuilder, GroupEvent, Job, Member, ReplyError, SettleError};
 pub use position::{ParsePositionError, Position};
 pub use publisher::{Batch, Publisher, PublisherBuilder, PushBatchError, TrySendError};
 pub use received::{BatchDelivery, ReceivedBatch, ReceivedRef};
@@ -78,6 +78,14 @@ const _: () = {
     is_shared::<(Client, Builder)>();
     is_shared::<(Publisher, PublisherBuilder, Batch, Record<'_>, Ack)>();
     is_shared::<(Subscription, SubscribeBuilder, Position, Delivery, BatchDelivery)>();
-    is_shared::<(Member, GroupBuilder, Job, ReplyError, Requester, RequesterBuilder)>();
+    is_shared::<(
+        Member,
+        GroupBuilder,
+        Job,
+        ReplyError,
+        SettleError,
+        Requester,
+        RequesterBuilder,
+    )>();
     is_shared::<(ConnectError, MetadataError, PublishError, SubscribeError)>();
 };

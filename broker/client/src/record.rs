@@ -7,7 +7,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use felix_wire::{
-    BatchBuilder, GapReason, Header, Headers, Lost, Nanos, PushError, Reached, ShardId, record_fits,
+    BatchBuilder, DELIVER_AT_HEADER, GapReason, Header, Headers, Lost, Nanos, PushError, Reached, ShardId,
+    record_fits,
 };
 
 /// Bytes of a record to send, borrowed or owned. Created with `into()` from slices, arrays, strings, `Vec<u8>` and [`Bytes`].
@@ -143,6 +144,16 @@ impl<'a> Record<'a> {
     pub fn timestamp(mut self, timestamp: Nanos) -> Self {
         self.timestamp = Some(timestamp);
         self
+    }
+
+    /// Sets the time before which no [`Member`](crate::Member) of a shared group gets the record, in the header
+    /// [`DELIVER_AT_HEADER`]. Subscriptions, ordered groups, responders and members of 0.3.0 get it at once. Retention does not wait
+    /// for it.
+    #[must_use]
+    pub fn deliver_at(self, time: SystemTime) -> Self {
+        let since_1970 = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let millis = u64::try_from(since_1970.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
+        self.header(DELIVER_AT_HEADER, millis.to_string())
     }
 
     #[inline]

@@ -1,6 +1,7 @@
 //! Consumer groups with the real client and one broker. `several_brokers/groups.rs` has the same for clusters.
 
 mod dead_letters;
+mod postponing;
 pub(crate) mod scenarios;
 mod sharing;
 pub(crate) mod workers;

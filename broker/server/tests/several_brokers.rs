@@ -27,6 +27,7 @@ mod lost_replicas;
 mod new_ca;
 mod outside_clients;
 mod peer_transports;
+mod postponed_jobs;
 mod proxied;
 mod quotas;
 mod records;

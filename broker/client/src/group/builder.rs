@@ -141,8 +141,9 @@ impl GroupBuilder {
     /// record is redelivered for ever. Give all members of a group the same setting.
     ///
     /// The dead letter has the record's key, value, timestamp and headers. Its header `felix.dead-letter` adds a line of JSON with
-    /// `stream`, `shard`, `offset`, `group` and `attempts`. If the record has 64 headers, the name and value of the last one follow
-    /// that line instead, and `displaced_name_bytes` is the length of the name.
+    /// `stream`, `shard`, `incarnation`, `offset`, `group`, `attempts`, and the `reason` of [`Job::reject`](crate::Job::reject).
+    /// If the record has 64 headers, the name and value of the last one follow that line instead, and `displaced_name_bytes` is
+    /// the length of the name.
     #[must_use]
     pub fn dead_letters(mut self, stream: &str, max_attempts: u32) -> Self {
         self.dead_letters = Some((stream.to_owned(), max_attempts));
@@ -223,9 +224,14 @@ impl GroupBuilder {
             session_timeout: self.session_timeout,
             close_timeout: client.delivery_timeout(),
         };
-        let shared = Arc::new(Shared::new(State::new(settings, shards), shards));
+        let shared = Arc::new(Shared::new(
+            State::new(settings, shards),
+            shards,
+            self.kind(),
+            dead_letters,
+        ));
         // From here on, dropping the member ends its tasks.
-        let member = Member::new(shared.clone(), dead_letters);
+        let member = Member::new(shared.clone());
         let params = JoinParams {
             links: client.links().clone(),
             stream,

@@ -1,14 +1,12 @@
-//! Dead letters: a record that has failed too often is published to another stream, and only then acknowledged.
+//! Dead letters: a record that has failed too often, or is rejected, is published to another stream, and only then acknowledged.
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::Duration;
+use std::sync::{Mutex, OnceLock, PoisonError};
 
 use felix_wire::{
-    DEAD_LETTER_HEADER, MAX_RECORD_HEADERS, Reached, StreamClass, StreamName, SubscriptionName,
+    DEAD_LETTER_HEADER, Incarnation, MAX_RECORD_HEADERS, Reached, StreamClass, StreamName, SubscriptionName,
 };
 use tokio::runtime::Handle;
 
-use super::job::Job;
 use crate::client::Client;
 use crate::error::{GroupError, PublishError};
 use crate::publisher::{Publisher, PublisherBuilder};
@@ -16,12 +14,23 @@ use crate::record::{Receipt, Received, Record};
 
 /// The field of the header's JSON that gives the length of a displaced header's name.
 const DISPLACED_NAME_BYTES: &str = "displaced_name_bytes";
+/// The most bytes of a reason in the JSON. With the longest names, the header then stays within its allowance.
+const MAX_REASON_BYTES: usize = 400;
 
 /// Publishes the dead letters of one member.
 pub(super) struct DeadLetters {
-    target: Arc<(Target, Source)>,
+    target: Target,
+    source: Source,
     /// Jobs may be taken outside of a runtime.
-    runtime: Handle,
+    pub(super) runtime: Handle,
+}
+
+/// What a dead letter says beside its record's place.
+pub(super) struct Cause {
+    /// The shard's incarnation to which the offset belongs.
+    pub(super) incarnation: Incarnation,
+    pub(super) attempts: u32,
+    pub(super) reason: Option<String>,
 }
 
 /// The dead-letter stream.
@@ -76,42 +85,36 @@ impl DeadLetters {
         };
         target.warn_if_weaker(metadata.class, &source);
         Ok(Self {
-            target: Arc::new((target, source)),
+            target,
+            source,
             runtime: Handle::current(),
         })
     }
 
     pub(super) fn warning(&self) -> Option<&str> {
-        self.target.0.warning.get().map(String::as_str)
+        self.target.warning.get().map(String::as_str)
     }
 
-    /// Publishes the job's record in the background. The job stays in progress meanwhile, so `max_in_flight` bounds these tasks.
-    pub(super) fn publish(&self, job: Job) {
-        // The publisher has its own timeout. A nack before its end would lead to a second dead letter.
-        job.extend(Duration::MAX);
-        let target = self.target.clone();
-        self.runtime.spawn(async move {
-            let (target, source) = &*target;
-            let letter = source.letter(job.record(), job.attempt().saturating_sub(1));
-            let published = target.publish(letter).await;
-            let (shard, offset) = (job.shard(), job.offset());
-            match published {
-                Ok(receipt) => {
-                    // The stream may have been created again with another class.
-                    if receipt.reached == Reached::InMemory {
-                        target.warn_if_weaker(StreamClass::Memory, source);
-                    } else if receipt.reached == Reached::Synced {
-                        target.warn_if_weaker(StreamClass::Durable, source);
-                    }
-                    tracing::warn!(stream = %source.stream, group = %source.group, shard, offset, "a record became a dead letter");
-                    job.ack();
+    /// Returns whether the dead letter is stored.
+    pub(super) async fn publish(&self, record: &Received, cause: Cause) -> bool {
+        let Self { target, source, .. } = self;
+        let published = target.publish(source.letter(record, cause)).await;
+        let (shard, offset) = (record.shard, record.offset);
+        match &published {
+            Ok(receipt) => {
+                // The stream may have been created again with another class.
+                if receipt.reached == Reached::InMemory {
+                    target.warn_if_weaker(StreamClass::Memory, source);
+                } else if receipt.reached == Reached::Synced {
+                    target.warn_if_weaker(StreamClass::Durable, source);
                 }
-                Err(error) => {
-                    tracing::warn!(%error, stream = %target.stream, shard, offset, "a dead letter was not published; its record will be redelivered");
-                    job.nack();
-                }
+                tracing::warn!(stream = %source.stream, group = %source.group, shard, offset, "a record became a dead letter");
             }
-        });
+            Err(error) => {
+                tracing::warn!(%error, stream = %target.stream, shard, offset, "a dead letter was not published; its record will be redelivered");
+            }
+        }
+        published.is_ok()
     }
 }
 
@@ -158,7 +161,7 @@ impl Source {
     }
 
     /// The dead letter for a record. The header of an earlier dead letter is replaced, so that records do not grow with each round.
-    fn letter<'a>(&self, record: &'a Received, attempts: u32) -> Record<'a> {
+    fn letter<'a>(&self, record: &'a Received, cause: Cause) -> Record<'a> {
         let others = record
             .headers
             .iter()
@@ -174,8 +177,12 @@ impl Source {
             "shard": record.shard,
             "offset": record.offset,
             "group": self.group.as_str(),
-            "attempts": attempts,
+            "incarnation": cause.incarnation.to_string(),
+            "attempts": cause.attempts,
         });
+        if let Some(reason) = cause.reason {
+            origin["reason"] = reason.into();
+        }
         let mut rest = Vec::new();
         if let Some((name, value)) = displaced {
             origin[DISPLACED_NAME_BYTES] = name.len().into();
@@ -197,6 +204,20 @@ impl Source {
     }
 }
 
+/// As much of a reason as a dead letter takes.
+pub(super) fn shortened(reason: &str) -> String {
+    let mut bytes = 0;
+    let fits = |character: &char| {
+        bytes += match character {
+            '"' | '\\' | '\n' | '\t' => 2,
+            ..' ' => 6,
+            other => other.len_utf8(),
+        };
+        bytes <= MAX_REASON_BYTES
+    };
+    reason.chars().take_while(fits).collect()
+}
+
 /// The name and value of the header that the value of a dead-letter header carries, if any.
 fn displaced_header(value: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut parts = value.splitn(2, |byte| *byte == b'\n');
@@ -208,6 +229,37 @@ fn displaced_header(value: &[u8]) -> Option<(&[u8], &[u8])> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_reason_makes_a_letter_too_large() {
+        let source = Source {
+            stream: StreamName::new(&"s".repeat(253)).unwrap(),
+            class: StreamClass::Memory,
+            group: SubscriptionName::new(&"g".repeat(63)).unwrap(),
+        };
+        let record = Received {
+            shard: u32::MAX,
+            offset: u64::MAX,
+            timestamp: felix_wire::Nanos(0),
+            key: None,
+            value: bytes::Bytes::new(),
+            deletes: false,
+            headers: crate::ReceivedHeaders::default(),
+        };
+        for text in ["a", "\"", "\n", "\0", "ü", "\u{1f980}"] {
+            let cause = Cause {
+                incarnation: Incarnation(u128::MAX),
+                attempts: u32::MAX,
+                reason: Some(shortened(&text.repeat(1000))),
+            };
+            let displaced = format!(r#","{DISPLACED_NAME_BYTES}":255"#).len() + 1;
+            let size = source.letter(&record, cause).size() + displaced;
+            assert!(
+                (900..=felix_wire::DEAD_LETTER_ALLOWANCE_BYTES).contains(&size),
+                "{text:?}: {size}"
+            );
+        }
+    }
 
     #[test]
     fn only_a_weaker_class_is_warned_of() {

@@ -1,11 +1,14 @@
 //! [`Job`]: a record that a member of a consumer group has to process, and the ways to settle it.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
-use felix_wire::{ErrorCode, ErrorKind};
+use felix_wire::{ErrorCode, ErrorKind, GroupKind};
 
+use super::dead_letter::{Cause, DeadLetters, shortened};
+use super::deliver_at::{MAX_POSTPONEMENT, time_until};
+use super::settle_error::{self, SettleError};
 use super::shared::Shared;
 use super::state::{JobKey, Request, Started, Verdict};
 use crate::error::debug_is_display;
@@ -98,6 +101,59 @@ impl Job {
     /// Returns the record to the group at once. That does not count as a failure.
     pub fn release(mut self) {
         self.settle(Verdict::Release);
+    }
+
+    /// Returns the record to the group until a time, at most 49 days from now. That does not count as a failure, and the record holds
+    /// up no other. Retention does not wait for it.
+    ///
+    /// Ordered groups and responders cannot postpone. After an error the job is not settled: get it back with
+    /// [`SettleError::into_job`].
+    pub fn postpone(mut self, until: SystemTime) -> Result<(), SettleError> {
+        let delay = time_until(until);
+        let may_postpone = |key| self.shared.update(|state| state.may_postpone(key));
+        let reason = if self.shared.kind != GroupKind::Shared {
+            settle_error::Reason::NotShared
+        } else if delay > MAX_POSTPONEMENT {
+            settle_error::Reason::TooDistant
+        } else if !self.key.as_ref().is_some_and(may_postpone) {
+            settle_error::Reason::NotUpgraded
+        } else {
+            self.settle(Verdict::Postpone(Instant::now() + delay));
+            return Ok(());
+        };
+        Err(SettleError::new(self, reason))
+    }
+
+    /// Makes the record a [dead letter](crate::GroupBuilder::dead_letters) at once. Its header gets up to 400 bytes of `reason`. If the
+    /// letter cannot be published, the job is nacked.
+    ///
+    /// It fails if the member has no dead-letter stream. The job is then not settled: get it back with [`SettleError::into_job`].
+    pub fn reject(self, reason: &str) -> Result<(), SettleError> {
+        let Some(dead_letters) = self.shared.dead_letters.clone() else {
+            return Err(SettleError::new(self, settle_error::Reason::NoDeadLetters));
+        };
+        self.become_dead_letter(dead_letters, Some(shortened(reason)));
+        Ok(())
+    }
+
+    /// Publishes the record in the background. The job stays in progress meanwhile, so `max_in_flight` bounds these tasks. Without a
+    /// reason, the program has not seen this attempt.
+    pub(super) fn become_dead_letter(self, dead_letters: Arc<DeadLetters>, reason: Option<String>) {
+        // The publisher has its own timeout. A nack before its end would lead to a second dead letter.
+        self.extend(Duration::MAX);
+        let incarnation = |key| self.shared.update(|state| state.incarnation_of(key));
+        let cause = Cause {
+            incarnation: self.key.as_ref().map(incarnation).unwrap_or_default(),
+            attempts: self.attempt - u32::from(reason.is_none()),
+            reason,
+        };
+        dead_letters.runtime.clone().spawn(async move {
+            if dead_letters.publish(&self.record, cause).await {
+                self.ack();
+            } else {
+                self.nack();
+            }
+        });
     }
 
     /// Gives the job at least `time` from now before it times out. This has no effect once it has timed out.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::dead_letter::DeadLetters;
 use super::job::Job;
 use super::shared::Shared;
 use super::state::{Next, State};
@@ -55,12 +54,11 @@ pub struct Member {
 
 struct Inner {
     shared: Arc<Shared>,
-    dead_letters: Option<DeadLetters>,
 }
 
 impl Member {
-    pub(super) fn new(shared: Arc<Shared>, dead_letters: Option<DeadLetters>) -> Self {
-        let inner = Arc::new(Inner { shared, dead_letters });
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
+        let inner = Arc::new(Inner { shared });
         Self { inner }
     }
 
@@ -128,13 +126,12 @@ impl Member {
 
     /// The event for the program. A dead letter is published instead.
     fn event(&self, next: Next) -> Option<GroupEvent> {
-        let Inner { shared, dead_letters } = &*self.inner;
+        let shared = &self.inner.shared;
         match next {
             Next::Job(started) => Some(GroupEvent::Job(Job::new(shared.clone(), started))),
             Next::Gap(gap) => Some(GroupEvent::Gap(gap)),
             Next::DeadLetter(started) => {
-                let job = Job::new(shared.clone(), started);
-                dead_letters.as_ref()?.publish(job);
+                Job::new(shared.clone(), started).become_dead_letter(shared.dead_letters.clone()?, None);
                 None
             }
             Next::End(_) => None,
@@ -163,7 +160,7 @@ impl Member {
 
     /// The warning that was logged at the opening if the dead-letter stream has a weaker class than the group's stream.
     pub fn dead_letter_warning(&self) -> Option<&str> {
-        self.inner.dead_letters.as_ref()?.warning()
+        self.inner.shared.dead_letters.as_ref()?.warning()
     }
 }
 

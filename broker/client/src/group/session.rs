@@ -15,6 +15,7 @@ use felix_wire::{
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
+use super::deliver_at::postponement;
 use super::shared::Shared;
 use super::state::{Arrival, Prefetched, Settings};
 use crate::backoff::Backoff;
@@ -348,11 +349,17 @@ impl Session {
         let (shared, shard) = (&self.shared, self.index());
         match frame {
             Frame::Jobs(jobs) => {
-                let arrival = decode(self.shard, jobs).map_err(OpenFailure::Final)?;
+                let arrival = decode(self.shard, jobs, self.params.kind).map_err(OpenFailure::Final)?;
+                if !arrival.early.is_empty() && shared.update(|state| state.take_nack_warning(shard)) {
+                    tracing::warn!(
+                        "the brokers cannot postpone yet, so a record that comes before its deliver-at time gets a failure; upgrade them all to 0.4.0, and remove hold_formats_at"
+                    );
+                }
                 let now = Instant::now();
                 shared.update(|state| state.receive(shard, arrival, now));
             }
             Frame::GroupStatus(status) => shared.update(|state| state.status(shard, status)),
+            Frame::MayPostpone => shared.update(|state| state.allow_postponing(shard)),
             Frame::Assignment(assignment) => shared.update(|state| state.assign(&assignment.shards)),
             Frame::Gap(gap) => shared.update(|state| state.gap(Gap::new(self.shard, &gap))),
             other => return Err(failure_of(other)),
@@ -362,15 +369,23 @@ impl Session {
 }
 
 /// Checks the batches of a frame and splits them into records, outside of the member's lock.
-fn decode(shard: ShardId, jobs: Jobs) -> Result<Arrival, SubscribeError> {
-    let (mut records, mut bytes) = (Vec::new(), 0);
+fn decode(shard: ShardId, jobs: Jobs, kind: GroupKind) -> Result<Arrival, SubscribeError> {
+    let (mut records, mut early, mut bytes) = (Vec::new(), Vec::new(), 0);
     for entry in jobs.batches {
         bytes += entry.batch.len() as u64;
         let batch = Batch::check(entry.batch).map_err(SubscribeError::damaged)?;
         records.reserve(batch.record_count() as usize);
         for record in ReceivedBatch::whole(shard, batch).records() {
+            let record = record?.to_received();
+            if !record.headers.is_empty()
+                && kind == GroupKind::Shared
+                && let Some(until) = postponement(&record)
+            {
+                early.push((record.offset, until));
+                continue;
+            }
             records.push(Prefetched {
-                record: record?.to_received(),
+                record,
                 attempt: entry.attempt,
                 expires_in_ms: entry.expires_in_ms,
             });
@@ -381,6 +396,7 @@ fn decode(shard: ShardId, jobs: Jobs) -> Result<Arrival, SubscribeError> {
         backlog: jobs.backlog,
         bytes,
         records,
+        early,
     })
 }
 

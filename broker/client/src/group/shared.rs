@@ -1,10 +1,12 @@
 //! [`Shared`]: a member's state behind its one lock, and the wake-ups that follow from each change.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
+use felix_wire::GroupKind;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use super::dead_letter::DeadLetters;
 use super::state::State;
 use crate::error::{ConnectError, SubscribeError};
 
@@ -17,15 +19,19 @@ pub(super) struct Shared {
     /// For each shard, wakes its task when it has frames to send.
     due: Box<[Notify]>,
     ended: CancellationToken,
+    pub(super) kind: GroupKind,
+    pub(super) dead_letters: Option<Arc<DeadLetters>>,
 }
 
 impl Shared {
-    pub(super) fn new(state: State, shards: u32) -> Self {
+    pub(super) fn new(state: State, shards: u32, kind: GroupKind, dead_letters: Option<DeadLetters>) -> Self {
         Self {
             state: Mutex::new(state),
             available: Notify::new(),
             due: (0..shards).map(|_| Notify::new()).collect(),
             ended: CancellationToken::new(),
+            kind,
+            dead_letters: dead_letters.map(Arc::new),
         }
     }
 

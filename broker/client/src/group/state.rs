@@ -8,6 +8,7 @@ mod credit;
 mod gaps;
 mod in_progress;
 mod isolation;
+mod postponing;
 mod settlements;
 mod shard;
 #[cfg(test)]
@@ -16,7 +17,7 @@ mod tests;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use felix_wire::Outcome;
+use felix_wire::{Incarnation, Outcome};
 
 use crate::error::{ConnectError, GroupError, SubscribeError};
 use crate::record::{Gap, Received};
@@ -97,6 +98,7 @@ pub(super) enum Verdict {
     Ack,
     /// With a delay, or with the group's backoff.
     Nack(Option<Duration>),
+    Postpone(Instant),
     Release,
     Reply(Bytes),
 }
@@ -120,6 +122,7 @@ pub(super) struct State {
     /// The number of jobs that were settled since all shards last sent their settlements.
     unflushed: usize,
     last_heartbeat: Option<Instant>,
+    has_warned_of_nacks: bool,
     is_closing: bool,
     /// Since when the closing member has had no job in progress.
     drained_since: Option<Instant>,
@@ -142,6 +145,7 @@ impl State {
             fetching: None,
             unflushed: 0,
             last_heartbeat: None,
+            has_warned_of_nacks: false,
             is_closing: false,
             drained_since: None,
             outcome: None,
@@ -257,6 +261,16 @@ impl State {
         self.in_progress.extend(key, now.checked_add(time));
     }
 
+    /// The incarnation of a job's shard to which its offset belongs; 0 if the shard has a later one.
+    pub(super) fn incarnation_of(&self, key: &JobKey) -> Incarnation {
+        let lease = self.in_progress.lease(key);
+        let shard = &self.shards[lease.shard];
+        shard
+            .incarnation
+            .filter(|_| shard.epoch == lease.epoch)
+            .unwrap_or_default()
+    }
+
     pub(super) fn settle(&mut self, key: JobKey, verdict: Verdict) {
         let (lease, has_timed_out) = self.in_progress.remove(key);
         if !has_timed_out {
@@ -307,6 +321,7 @@ impl State {
         match verdict {
             Verdict::Ack => settlements.push(Outcome::Ack, lease.offset, None),
             Verdict::Release => settlements.push(Outcome::Release, lease.offset, None),
+            Verdict::Postpone(until) => settlements.push_until(Outcome::Postpone, lease.offset, until),
             Verdict::Reply(value) => settlements.push_reply(lease.offset, value),
             // The record only comes back to become a dead letter, which needs no delay.
             Verdict::Nack(_) if self.settings.max_attempts == Some(lease.attempt) => {

@@ -54,8 +54,10 @@ async fn a_dead_letter_says_where_it_came_from_and_frees_its_ordered_shard() {
         assert_eq!(number_and_attempt(&next_job(&member).await), (1, 1));
 
         let (letter, origin, _) = next_letter(&mut from_the_start(&client, DEAD).await).await;
-        let expected =
-            json!({"stream": STREAM, "shard": 0, "offset": offset, "group": "billing", "attempts": 2});
+        let incarnation = client.metadata(STREAM).await.unwrap().incarnation.to_string();
+        let expected = json!({
+            "stream": STREAM, "shard": 0, "incarnation": incarnation, "offset": offset, "group": "billing", "attempts": 2,
+        });
         assert_eq!(origin, expected);
         assert_eq!(
             (&letter.value[..], letter.key.as_deref()),
@@ -66,6 +68,20 @@ async fn a_dead_letter_says_where_it_came_from_and_frees_its_ordered_shard() {
             (Some(&b"7"[..]), Nanos(5))
         );
     }
+}
+
+#[tokio::test]
+async fn a_rejected_record_is_a_dead_letter_at_once_and_frees_its_ordered_shard() {
+    let (broker, client) = start(StreamClass::Memory, 1).await;
+    broker.create_stream(DEAD, StreamSpec::default()).await.unwrap();
+    let member = open(member_of(&client, "billing").ordered().dead_letters(DEAD, 5)).await;
+    publish(&client, 0..2, 8).await;
+    let reason = "no such account\n".repeat(1000);
+    next_job(&member).await.reject(&reason).unwrap();
+    assert_eq!(number_and_attempt(&next_job(&member).await), (1, 1));
+    let (letter, origin, _) = next_letter(&mut from_the_start(&client, DEAD).await).await;
+    assert_eq!((number_of(&letter.value), &origin["attempts"]), (0, &json!(1)));
+    assert_eq!(origin["reason"], reason[..377]);
 }
 
 #[tokio::test]

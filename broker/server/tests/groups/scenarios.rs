@@ -2,7 +2,7 @@
 
 use std::{
     pin::pin,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use felix_client::{Client, Member, Record, Start};
@@ -13,6 +13,7 @@ use crate::support::{STREAM, TIMEOUT, numbered, publish, within};
 
 pub(crate) async fn all(client: &Client) {
     failed_records_are_redelivered(client).await;
+    postponed_records_come_later_without_a_failure(client).await;
     jobs_time_out_unless_extended(client).await;
     a_closing_member_finishes_its_jobs_and_returns_the_rest(client).await;
     a_failing_record_holds_up_its_ordered_shard(client).await;
@@ -47,6 +48,25 @@ async fn failed_records_are_redelivered(client: &Client) {
     assert!(nacked_at.elapsed() >= Duration::from_millis(190), "no delay");
     // A record that waits for its retry holds up no other.
     job.nack_after(2 * TIMEOUT);
+    assert_nothing_is_left(client, &member).await;
+}
+
+async fn postponed_records_come_later_without_a_failure(client: &Client) {
+    let member = open(member_of(client, "later")).await;
+    let publisher = within(client.publisher(STREAM).open()).await.unwrap();
+    let soon = || SystemTime::now() + Duration::from_millis(300);
+    let expect = async |time| {
+        let job = next_job(&member).await;
+        assert_eq!(number_and_attempt(&job), (0, 1));
+        assert!(SystemTime::now() + Duration::from_millis(100) >= time, "no delay");
+        job
+    };
+    let time = soon();
+    let record = Record::new(numbered(0, 8)).deliver_at(time);
+    within(publisher.send(record).await.unwrap()).await.unwrap();
+    let (job, time) = (expect(time).await, soon());
+    job.postpone(time).unwrap();
+    expect(time).await.postpone(time + 2 * TIMEOUT).unwrap();
     assert_nothing_is_left(client, &member).await;
 }
 

@@ -59,6 +59,10 @@ impl InProgress {
         JobKey(index)
     }
 
+    pub(super) fn lease(&self, key: &JobKey) -> Lease {
+        self.slots[key.0].lease
+    }
+
     /// Moves a job's deadline, unless that would shorten its time.
     pub(super) fn extend(&mut self, key: &JobKey, deadline: Option<Instant>) {
         let slot = &mut self.slots[key.0];

@@ -1,5 +1,5 @@
-//! [`Settlements`]: a member's acks, nacks, releases and replies for one shard. It joins them into ranges, and keeps them until the
-//! shard has stored them, because a new leader may not have them.
+//! [`Settlements`]: a member's acks, nacks, postponements, releases and replies for one shard. It joins them into ranges, and keeps
+//! them until the shard has stored them, because a new leader may not have them.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -17,6 +17,8 @@ const MIN_BACKOFF: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(super) struct Settlements {
     unsent: Vec<Settlement>,
+    /// Those whose delay ends at a given time. It is computed when they are sent, so that it does not end earlier.
+    unsent_until: Vec<(Outcome, u64, Instant)>,
     unsent_replies: Vec<Reply>,
     /// The frames that were sent on the current QUIC stream and are not stored.
     unstored: VecDeque<Sent>,
@@ -55,20 +57,25 @@ impl Settlements {
         }
     }
 
+    pub(super) fn push_until(&mut self, outcome: Outcome, offset: u64, until: Instant) {
+        self.unsent_until.push((outcome, offset, until));
+    }
+
     pub(super) fn push_reply(&mut self, offset: u64, value: Bytes) {
         let offset = Offset(offset);
         self.unsent_replies.push(Reply { offset, value });
     }
 
     pub(super) fn has_unsent(&self) -> bool {
-        !self.unsent.is_empty() || !self.unsent_replies.is_empty()
+        !self.unsent.is_empty() || !self.unsent_until.is_empty() || !self.unsent_replies.is_empty()
     }
 
-    /// Whether nothing would be lost with the shard's leader. Only acks and nacks need storing.
+    /// Whether nothing would be lost with the shard's leader. Releases and claims need no storing.
     pub(super) fn is_stored(&self) -> bool {
         let are_transient = |settlements: &[Settlement]| settlements.iter().all(|one| !is_lasting(one));
         let mut unstored = self.unstored.iter();
         self.unsent_replies.is_empty()
+            && self.unsent_until.is_empty()
             && are_transient(&self.unsent)
             && unstored.all(|sent| matches!(sent, Sent::Settle(settlements, _) if are_transient(settlements)))
     }
@@ -79,6 +86,13 @@ impl Settlements {
 
     /// Appends the frames for what was not sent yet.
     pub(super) fn take_frames(&mut self, frames: &mut Vec<Frame>, now: Instant) {
+        for (outcome, offset, until) in std::mem::take(&mut self.unsent_until) {
+            let millis = until
+                .saturating_duration_since(now)
+                .as_nanos()
+                .div_ceil(1_000_000);
+            self.push(outcome, offset, Some(u32::try_from(millis).unwrap_or(u32::MAX)));
+        }
         let known = self.unstored.len();
         self.unstored
             .extend(self.unsent_replies.drain(..).map(Sent::Reply));
@@ -133,22 +147,26 @@ impl Settlements {
         }
         self.unsent.extend(before.unsent);
         self.unsent.retain(is_lasting);
+        self.unsent_until = before.unsent_until;
         self.unsent_replies.extend(before.unsent_replies);
     }
 }
 
 /// Whether the shard has to store it.
 fn is_lasting(settlement: &Settlement) -> bool {
-    matches!(settlement.outcome, Outcome::Ack | Outcome::Nack)
+    matches!(
+        settlement.outcome,
+        Outcome::Ack | Outcome::Nack | Outcome::Postpone
+    )
 }
 
-/// Whether it is a nack whose record may have been dispatched again. Repeating it would fail that attempt, while leaving it out at
-/// worst leaves one failure uncounted.
+/// Whether it is a nack or a postponement whose record may have been dispatched again. Repeating it would end that attempt, while
+/// leaving it out at worst leaves one failure uncounted.
 fn is_outdated(settlement: &Settlement, age: Duration) -> bool {
     let delay = settlement
         .delay_ms
         .map(|delay| Duration::from_millis(delay.into()));
-    settlement.outcome == Outcome::Nack && age >= delay.unwrap_or(MIN_BACKOFF)
+    matches!(settlement.outcome, Outcome::Nack | Outcome::Postpone) && age >= delay.unwrap_or(MIN_BACKOFF)
 }
 
 /// The shard counts a delay from the arrival of its nack, so one that arrives late has only what is left.
@@ -167,4 +185,27 @@ fn join(last: &mut Settlement, next: &Settlement) -> bool {
     let count = last.count.checked_add(next.count).filter(|_| continues);
     last.count = count.unwrap_or(last.count);
     count.is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_postponement_keeps_its_time_over_reconnects_and_is_not_repeated_after_it() {
+        let (start, mut settlements) = (Instant::now(), Settlements::default());
+        settlements.push_until(Outcome::Postpone, 7, start + Duration::from_secs(10));
+        settlements.age_unsent(Duration::from_secs(3));
+        assert!(settlements.has_unsent() && !settlements.is_stored());
+        let delays = [1, 4, 10].map(|seconds| {
+            let (now, mut frames) = (start + Duration::from_secs(seconds), Vec::new());
+            settlements.resume(now);
+            settlements.take_frames(&mut frames, now);
+            let Some(Frame::Settle(settle)) = frames.pop() else {
+                return None;
+            };
+            settle.settlements[0].delay_ms
+        });
+        assert_eq!(delays, [Some(9000), Some(6000), None]);
+    }
 }

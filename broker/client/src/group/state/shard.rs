@@ -18,6 +18,8 @@ pub(in crate::group) struct Arrival {
     /// The size of its batches.
     pub(in crate::group) bytes: u64,
     pub(in crate::group) records: Vec<Prefetched>,
+    /// The offsets of the records that have come before their time, with that time.
+    pub(in crate::group) early: Vec<(u64, Instant)>,
 }
 
 /// What a member knows of one shard.
@@ -25,7 +27,9 @@ pub(in crate::group) struct Arrival {
 pub(super) struct Shard {
     /// Whether the member may take records from it. That is always so, except in an ordered group.
     pub(super) is_assigned: bool,
-    incarnation: Option<Incarnation>,
+    pub(super) incarnation: Option<Incarnation>,
+    /// Whether this incarnation has sent `may postpone`.
+    pub(super) may_postpone: bool,
     /// Counts the shard's incarnations.
     pub(super) epoch: u32,
     pub(super) max_reply_bytes: u32,
@@ -98,7 +102,7 @@ impl State {
         let shard = &mut self.shards[index];
         if shard.incarnation.replace(answer.incarnation) != Some(answer.incarnation) {
             shard.epoch = shard.epoch.wrapping_add(1);
-            shard.settlements = Settlements::default();
+            (shard.settlements, shard.may_postpone) = (Settlements::default(), false);
         }
         shard.settlements.resume(now);
         shard.max_reply_bytes = answer.max_reply_bytes;
@@ -122,16 +126,18 @@ impl State {
     }
 
     pub(in crate::group) fn receive(&mut self, index: usize, arrival: Arrival, now: Instant) {
+        self.postpone_unseen(index, &arrival.early);
+        let records = arrival.records.len() + arrival.early.len();
         let shard = &mut self.shards[index];
         let stream = &mut shard.stream;
         stream.backlog = arrival.backlog as usize;
         stream.silent_ticks = 0;
         let mut is_wanted = shard.is_assigned && !self.is_closing;
         if arrival.is_isolated {
-            stream.has_isolated &= !arrival.records.is_empty();
+            stream.has_isolated &= records > 0;
             is_wanted &= self.fetching.take_if(|fetching| *fetching == index).is_some();
         } else {
-            stream.received.records += arrival.records.len() as u64;
+            stream.received.records += records as u64;
             stream.received.bytes += arrival.bytes;
         }
         shard.prefetched += arrival.records.len();

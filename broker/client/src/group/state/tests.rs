@@ -33,6 +33,7 @@ fn step(world: &mut World, kind: u8, number: usize) {
         (12, _) => world.cancel(number % 4),
         (13..=17, Some(job)) => world.settle(job, Verdict::Ack),
         (18, Some(job)) => world.settle(job, Verdict::Reply(Bytes::new())),
+        (19, Some(job)) if number > 127 => world.settle(job, Verdict::Postpone(world.now)),
         (19, Some(job)) => world.settle(job, Verdict::Nack(None)),
         (20, Some(job)) => world.settle(job, Verdict::Release),
         (21..=24, _) => world.write(),

@@ -295,6 +295,7 @@ impl World {
             backlog: shard.stream.told.backlog,
             bytes,
             records,
+            early: Vec::new(),
         }));
     }
 

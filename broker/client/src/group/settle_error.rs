@@ -1,0 +1,58 @@
+//! [`SettleError`]: why a job could not be postponed or rejected.
+
+use felix_wire::{ErrorCode, ErrorKind};
+
+use super::job::Job;
+use crate::error::debug_is_display;
+
+/// Why a job was not postponed or rejected. The error holds the job, which is nacked if it is dropped with the error.
+#[derive(thiserror::Error)]
+#[error("{reason}")]
+pub struct SettleError {
+    job: Box<Job>,
+    reason: Reason,
+}
+
+debug_is_display!(SettleError);
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Reason {
+    #[error(
+        "an ordered group or a responder cannot postpone a job; nack it with a delay, or use a shared group"
+    )]
+    NotShared,
+    #[error(
+        "the brokers cannot postpone jobs yet; upgrade them all to 0.4.0, and remove hold_formats_at (spec.holdFormatsAt in Kubernetes)"
+    )]
+    NotUpgraded,
+    #[error("until is more than 49 days away; give an earlier time, and postpone the job again then")]
+    TooDistant,
+    #[error("the member has no dead-letter stream to reject a job to; open it with dead_letters")]
+    NoDeadLetters,
+}
+
+impl SettleError {
+    pub(super) fn new(job: Job, reason: Reason) -> Self {
+        let job = Box::new(job);
+        Self { job, reason }
+    }
+
+    /// The job, which is still to be settled.
+    pub fn into_job(self) -> Job {
+        *self.job
+    }
+
+    /// The code with which the broker would have refused it, if the broker has a say.
+    pub fn code(&self) -> Option<ErrorCode> {
+        match self.reason {
+            Reason::NotShared => Some(ErrorCode::GroupKindMismatch),
+            Reason::NotUpgraded => Some(ErrorCode::UpgradeInProgress),
+            Reason::TooDistant | Reason::NoDeadLetters => None,
+        }
+    }
+
+    /// Whether to retry.
+    pub fn kind(&self) -> ErrorKind {
+        ErrorKind::DoNotRetry
+    }
+}

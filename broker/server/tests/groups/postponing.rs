@@ -1,0 +1,161 @@
+//! Postponed jobs with one broker: what refuses them, what they wait for, and their memory.
+
+use std::time::{Duration, SystemTime};
+
+use felix_broker::{StreamClass, settings::Bytes};
+use felix_client::{DELIVER_AT_HEADER, ErrorCode, GroupEvent, Job, Record};
+use felix_wire::Outcome;
+use hyper::Method;
+use serde_json::json;
+
+use super::{
+    start,
+    workers::{member_of, next_job, number_and_attempt, open},
+};
+use crate::support::{
+    STREAM, broker_of, client_of,
+    member::{RawMember, join_request},
+    next_number, numbered, process, publish, until_metric,
+    wire::greeted,
+    within,
+};
+
+const DAY: Duration = Duration::from_hours(24);
+
+#[tokio::test]
+async fn a_refusal_names_its_remedy_and_gives_the_job_back() {
+    let (_broker, client) = start(StreamClass::Memory, 1).await;
+    let shared = open(member_of(&client, "shared")).await;
+    let ordered = open(member_of(&client, "ordered").ordered()).await;
+    publish(&client, 0..1, 8).await;
+    for (member, delay, words) in [
+        (&shared, 50 * DAY, "49 days"),
+        (&ordered, DAY, "use a shared group"),
+    ] {
+        let job = next_job(member).await;
+        let error = job.postpone(SystemTime::now() + delay).unwrap_err();
+        assert!(error.to_string().contains(words), "{error}");
+        let error = error.into_job().reject("hopeless").unwrap_err();
+        assert!(error.to_string().contains("open it with dead_letters"), "{error}");
+        error.into_job().release();
+        assert_eq!(number_and_attempt(&next_job(member).await), (0, 1));
+    }
+}
+
+#[tokio::test]
+async fn only_a_shared_group_waits_for_the_time_of_a_record() {
+    let (broker, client) = start(StreamClass::Durable, 1).await;
+    let shared = open(member_of(&client, "shared")).await;
+    let ordered = open(member_of(&client, "ordered").ordered()).await;
+    let mut subscription = within(client.subscribe(STREAM).open()).await.unwrap();
+    let publisher = within(client.publisher(STREAM).open()).await.unwrap();
+    let record = |number| Record::new(numbered(number, 8));
+    for record in [
+        record(0).deliver_at(SystemTime::now() + 1000 * DAY),
+        record(1).header(DELIVER_AT_HEADER, u64::MAX.to_string()),
+        record(2).header(DELIVER_AT_HEADER, "soon"),
+        record(3).deliver_at(SystemTime::UNIX_EPOCH - DAY),
+    ] {
+        within(publisher.send(record).await.unwrap()).await.unwrap();
+    }
+    assert_eq!(next_number(&mut subscription).await, 0);
+    assert_eq!(number_and_attempt(&next_job(&ordered).await), (0, 1));
+    for number in [2, 3] {
+        let job = next_job(&shared).await;
+        assert_eq!(number_and_attempt(&job), (number, 1));
+        job.ack();
+    }
+    let series = format!(r#"felix_group_postponed_records{{stream="{STREAM}",group="shared"}}"#);
+    until_metric(&broker, &series, |records| records == 2).await;
+}
+
+#[tokio::test]
+async fn a_group_that_fills_the_memory_for_postponed_jobs_holds_up_no_other() {
+    const RECORDS: u64 = 20_000;
+    let broker = broker_of(
+        |settings| settings.memory_budget = Some(Bytes(32 << 20)),
+        |spec| (spec.class, spec.shards) = (StreamClass::Durable, 1),
+    )
+    .await;
+    let client = client_of(&broker).await;
+    let lazy = open(member_of(&client, "lazy")).await;
+    let eager = open(member_of(&client, "eager")).await;
+    publish(&client, 0..RECORDS, 8).await;
+    let postponer = lazy.clone();
+    tokio::spawn(async move {
+        while let Ok(Some(GroupEvent::Job(job))) = postponer.next().await {
+            job.postpone(SystemTime::now() + DAY).unwrap();
+        }
+    });
+    // A quarter of the rings' 10 MiB, at 192 bytes each.
+    let fitting = (10 << 20) / 4 / 192;
+    let series = format!(r#"felix_group_postponed_records{{stream="{STREAM}",group="lazy"}}"#);
+    until_metric(&broker, &series, |records| records >= fitting).await;
+
+    // While control state is short, a group could hold only 256.
+    let mut held = Vec::new();
+    for _ in 0..RECORDS {
+        held.push(next_job(&eager).await);
+        if held.len() == 500 {
+            held.drain(..).for_each(Job::ack);
+        }
+    }
+    within(lazy.close()).await.unwrap();
+    until_metric(&broker, &series, |records| records <= fitting + 2000).await;
+}
+
+#[tokio::test]
+async fn postponing_waits_for_the_upgrade_and_then_survives_a_crash() {
+    let dir = tempfile::tempdir().unwrap();
+    let any_ports = [([127, 0, 0, 1], 0).into(); 3];
+    let broker = process::start_with(dir.path(), any_ports, &["--hold-formats-at=0.3"]).await;
+    let (api, path) = (broker.api(), format!("/api/v1/streams/{STREAM}"));
+    let body = json!({ "owner": "test", "spec": { "class": "durable", "shards": 1 } });
+    assert_eq!(api.call(Method::PUT, &path, Some(body)).await.0, 201);
+    let client = broker.client().await;
+    let member = open(member_of(&client, "billing")).await;
+    let publisher = within(client.publisher(STREAM).open()).await.unwrap();
+    for number in [0, 1] {
+        let time = SystemTime::now() + if number == 0 { DAY } else { Duration::ZERO };
+        let record = Record::new(numbered(number, 8)).deliver_at(time);
+        within(publisher.send(record).await.unwrap()).await.unwrap();
+    }
+    let job = next_job(&member).await;
+    assert_eq!(number_and_attempt(&job).0, 1);
+    let error = job.postpone(SystemTime::now()).unwrap_err();
+    assert!(error.to_string().contains("remove hold_formats_at"), "{error}");
+    let mut job = error.into_job();
+
+    let body = json!({ "shard": 0, "incarnation": "0".repeat(32), "offsets": [1] });
+    let redrive = format!("{path}/groups/billing/redrive");
+    let (status, response) = api.call(Method::POST, &redrive, Some(body)).await;
+    assert_eq!((status, &response["code"]), (409, &json!("UpgradeInProgress")));
+    let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
+    let mut untold = RawMember::join(&connection, join_request("raw", 1))
+        .await
+        .unwrap();
+    untold.settle(Outcome::Postpone, 0..1).await;
+    assert_eq!(untold.error().await.code, ErrorCode::UpgradeInProgress);
+
+    let addresses = broker.addresses();
+    assert!(broker.terminate().await.success());
+    let broker = process::start_at(dir.path(), addresses).await;
+    within(async {
+        while let Err(error) = job.postpone(SystemTime::now() + DAY) {
+            job = error.into_job();
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    })
+    .await;
+    within(member.close()).await.unwrap();
+    broker.kill().await;
+    let broker = process::start_at(dir.path(), addresses).await;
+    let member = open(member_of(&client, "billing")).await;
+    publish(&client, 2..3, 8).await;
+    assert_eq!(number_and_attempt(&next_job(&member).await), (2, 1));
+    let (_, list) = broker
+        .api()
+        .call(Method::GET, &format!("{path}/groups"), None)
+        .await;
+    assert_eq!(list["groups"][0]["postponed"], 1, "{list}");
+}
