@@ -6,6 +6,7 @@ pub(crate) mod brokers;
 pub(crate) mod clients;
 pub(crate) mod groups;
 pub(crate) mod limits;
+pub(crate) mod redrive;
 pub(crate) mod reset;
 pub(crate) mod stream_changes;
 pub(crate) mod streams;

@@ -66,6 +66,7 @@ pub(crate) enum Command {
     /// Lists the consumer groups of this stream.
     Groups(String),
     ResetGroup(ResetGroup),
+    Redrive(Redrive),
     DeleteGroup(DeleteGroup),
     Brokers,
     Clients,
@@ -91,6 +92,10 @@ pub(crate) struct Publish {
     /// Add a header to each record; may be repeated
     #[arg(long = "header", short = 'H', value_name = "NAME=VALUE", value_parser = values::header)]
     pub(crate) headers: Vec<(String, String)>,
+    /// No member of a shared group gets the records before this: a delay such as 10m, or a time such as 2026-05-04T12:00Z
+    #[arg(long, value_name = "TIME", value_parser = values::later)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) deliver_at: Option<Timestamp>,
     /// Publish all of standard input as one record, byte for byte
     #[arg(long)]
     pub(crate) raw: bool,
@@ -247,6 +252,20 @@ pub(crate) struct ResetGroup {
     /// Do not ask for confirmation
     #[arg(long, short)]
     pub(crate) yes: bool,
+}
+
+#[derive(Args, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Redrive {
+    /// Name of the stream
+    #[arg(value_parser = values::stream)]
+    pub(crate) stream: String,
+    /// Name of the group
+    #[arg(value_parser = values::subscription)]
+    pub(crate) name: String,
+    /// The stream that has the group's dead letters
+    #[arg(long, value_name = "STREAM", value_parser = values::stream)]
+    pub(crate) dead_letters: String,
 }
 
 #[derive(Args, Debug, Deserialize, Serialize)]

@@ -86,6 +86,7 @@ fn unconfirmed_action(command: &Command) -> Option<String> {
         | Command::UpdateStream(_)
         | Command::Subscriptions(_)
         | Command::Groups(_)
+        | Command::Redrive(_)
         | Command::Brokers
         | Command::Clients
         | Command::Limits(_)

@@ -66,7 +66,7 @@ struct Flags {
     /// Name of the FelixCluster [default: the only one of the namespace]
     #[arg(long, global = true, value_name = "NAME")]
     cluster: Option<String>,
-    /// Publish, tail, request, reply, reset or forward as this ServiceAccount, to see what it may do [default: default]
+    /// Publish, tail, request, reply, reset, redrive or forward as this ServiceAccount, to see what it may do [default: default]
     #[arg(long, global = true, value_name = "[NAMESPACE/]NAME", value_parser = Account::parse)]
     service_account: Option<Account>,
 }
@@ -147,6 +147,7 @@ async fn execute(request: Request, flags: Flags, stop: &Stop) -> Result<Exit, Fa
         | Command::DeleteSubscription(_)
         | Command::Groups(_)
         | Command::ResetGroup(_)
+        | Command::Redrive(_)
         | Command::DeleteGroup(_)
         | Command::Brokers
         | Command::Limits(_)

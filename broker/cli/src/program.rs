@@ -14,7 +14,9 @@ use clap::{
 use felix_backup::Location;
 
 use crate::{
-    admin::{brokers, clients, groups, limits, reset, stream_changes, streams, subscriptions, update},
+    admin::{
+        brokers, clients, groups, limits, redrive, reset, stream_changes, streams, subscriptions, update,
+    },
     backup, bench,
     command::{
         Command, CommandLine, Line, Options, Request,
@@ -117,6 +119,7 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
                     | Command::ResetSubscription(_)
                     | Command::DeleteSubscription(_)
                     | Command::ResetGroup(_)
+                    | Command::Redrive(_)
                     | Command::DeleteGroup(_)
             ) || matches!(&request.command, Command::Limits(flags) if flags.is_change())
             {
@@ -191,6 +194,7 @@ async fn execute(
         }
         Command::Groups(stream) => stop.guard(groups::list(&stream, &connection, options)).await?,
         Command::ResetGroup(flags) => stop.guard(groups::reset(&flags, &connection, options)).await?,
+        Command::Redrive(flags) => redrive::run(&flags, &connection, options, stop).await?,
         Command::DeleteGroup(flags) => stop.guard(groups::delete(&flags, &connection, options)).await?,
         Command::Brokers => stop.guard(brokers::list(&connection, options)).await?,
         Command::Clients => stop.guard(clients::list(&connection, options)).await?,

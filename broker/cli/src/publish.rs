@@ -229,6 +229,9 @@ impl<'a> Sender<'a> {
             record = record.header(name, value);
             bytes += name.len() + value.len();
         }
+        if let Some(time) = self.flags.deliver_at {
+            record = record.deliver_at(time.into());
+        }
         let ack = self.publisher.send(record).await?;
         self.in_flight.push_back(Sent { ack, line, bytes });
         self.in_flight_bytes += bytes;

@@ -28,6 +28,7 @@ pub(crate) async fn list(stream: &str, connection: &Connection, options: Options
             "LAG",
             "UNACKNOWLEDGED",
             "HIGHEST ATTEMPT",
+            "POSTPONED",
         ];
         let found = api.stream(stream).await?;
         let is_exact = found.is_some_and(|found| found.stream.spec.class == StreamClass::Memory);
@@ -46,6 +47,7 @@ fn row(group: &Value, is_exact: bool) -> Vec<String> {
         upper_limit.map_or_else(|| cell(&group["lag"]), table::at_most),
         cell(&group["unacknowledged"]),
         cell(&group["highestAttempt"]),
+        cell(&group["postponed"]),
     ]
 }
 
@@ -91,15 +93,19 @@ pub(crate) async fn delete(
 }
 
 /// A change calls this first, to wait for the stream's shards and to tell a missing stream from a missing group.
-async fn fetch(api: &Client, stream: &str, options: Options) -> Result<Value, Failure> {
+pub(super) async fn fetch(api: &Client, stream: &str, options: Options) -> Result<Value, Failure> {
     get_of_stream(api, stream, (&paths::groups(stream), "groups"), options).await
 }
 
-fn explain(error: Error, stream: &str, name: &str) -> Failure {
+pub(super) fn explain(error: Error, stream: &str, name: &str) -> Failure {
     if error.is_not_found() {
-        return Failure::permanent(format!(
-            "{stream} has no group {name}; the command `groups {stream}` lists them"
-        ));
+        return no_such_group(stream, name);
     }
     error.into()
+}
+
+pub(super) fn no_such_group(stream: &str, name: &str) -> Failure {
+    Failure::permanent(format!(
+        "{stream} has no group {name}; the command `groups {stream}` lists them"
+    ))
 }

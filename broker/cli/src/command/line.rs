@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 
 use super::{
     Bench, ClusterLimits, Command, CreateStream, DeleteGroup, DeleteStream, DeleteSubscription, LimitStream,
-    Publish, Reply, ResetGroup, ResetSubscription, SendRequest, Tail, UpdateStream, values,
+    Publish, Redrive, Reply, ResetGroup, ResetSubscription, SendRequest, Tail, UpdateStream, values,
 };
 use crate::{completions::Shell, exit::Failure};
 
@@ -42,7 +42,7 @@ pub(crate) enum CommandLine {
     Streams(Streams),
     /// List the named subscriptions of a stream with their lag, or reset or delete one
     Subscriptions(Subscriptions),
-    /// List the consumer groups of a stream with their members and lag, or reset or delete one
+    /// List the consumer groups of a stream with their members and lag, or reset, redrive or delete one
     Groups(Groups),
     /// List the brokers, and how many shards each leads
     Brokers,
@@ -108,6 +108,8 @@ pub(crate) struct Groups {
 enum GroupChange {
     /// Move a group to another start; stop its members first
     Reset(ResetGroup),
+    /// Hand dead letters back to the group that has failed them, and to no other
+    Redrive(Redrive),
     /// Delete a group with its position; this ends its members
     Delete(DeleteGroup),
 }
@@ -158,10 +160,11 @@ impl CommandLine {
             Self::Groups(Groups { stream, change }) => match (stream, change) {
                 (Some(stream), None) => Command::Groups(stream),
                 (None, Some(GroupChange::Reset(flags))) => Command::ResetGroup(flags),
+                (None, Some(GroupChange::Redrive(flags))) => Command::Redrive(flags),
                 (None, Some(GroupChange::Delete(flags))) => Command::DeleteGroup(flags),
                 (None, None) | (Some(_), Some(_)) => {
                     return Err(Failure::usage(
-                        "write `groups reset STREAM NAME` or `groups delete STREAM NAME`",
+                        "write `groups reset STREAM NAME`, `groups redrive STREAM NAME` or `groups delete STREAM NAME`",
                     ));
                 }
             },

@@ -115,6 +115,13 @@ pub(super) fn origin(text: &str) -> Result<Origin, &'static str> {
     }
 }
 
+/// A time, or a delay from now.
+pub(super) fn later(text: &str) -> Result<Timestamp, &'static str> {
+    let delayed = || Timestamp::now().checked_add(duration(text).ok()?).ok();
+    let time = text.trim().parse().ok().or_else(delayed);
+    time.ok_or("write a delay such as 10m, or a time with its zone such as 2026-05-04T12:00Z")
+}
+
 /// A group reads all shards, and one offset would mean another record in each.
 pub(super) fn group_origin(text: &str) -> Result<Origin, &'static str> {
     let start = origin(text)

@@ -56,7 +56,7 @@ pub(super) enum Identity {
     Client(Option<Account>),
     /// The token of the admin API.
     Admin,
-    /// Both tokens, because a reset deletes a named subscription through the admin API and creates it again as a client.
+    /// Both tokens, for a command that changes something through the admin API, and subscribes as a client.
     AdminAndClient(Option<Account>),
 }
 
@@ -65,16 +65,16 @@ impl Identity {
         match command {
             Command::Publish(_) | Command::Tail(_) | Command::Request(_) | Command::Reply(_) => Ok(Self::Client(account)),
             // The admin token must not leave the cluster's namespace.
-            Command::ResetSubscription(_)
+            Command::ResetSubscription(_) | Command::Redrive(_)
                 if account
                     .as_ref()
                     .is_some_and(|account| account.namespace.is_some()) =>
             {
                 Err(Failure::usage(
-                    "a reset runs in the cluster's namespace; write --service-account NAME with an account of that",
+                    "a reset or a redrive runs in the cluster's namespace; write --service-account NAME with an account of that",
                 ))
             }
-            Command::ResetSubscription(_) => Ok(Self::AdminAndClient(account)),
+            Command::ResetSubscription(_) | Command::Redrive(_) => Ok(Self::AdminAndClient(account)),
             Command::Streams
             | Command::Shards(_)
             | Command::CreateStream(_)
@@ -91,7 +91,7 @@ impl Identity {
             | Command::LimitStream(_)
             | Command::Bench(_) => account.map_or(Ok(Self::Admin), |_| {
                 Err(Failure::usage(
-                    "--service-account is for publish, tail, request, reply, port-forward and subscriptions reset only; leave it out",
+                    "--service-account is for publish, tail, request, reply, port-forward, subscriptions reset and groups redrive only; leave it out",
                 ))
             }),
         }

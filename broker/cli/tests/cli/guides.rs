@@ -41,7 +41,12 @@ fn the_page_of_the_command_line_creates_each_stream_before_it_uses_it() {
         match Vec::from_iter(line.split(' '))[..] {
             ["streams", "create", name, ..] => streams.push(name),
             ["streams", "delete", name, ..] => streams.retain(|stream| *stream != name),
-            ["subscriptions" | "groups", "reset" | "delete", name, ..]
+            [
+                "subscriptions" | "groups",
+                "reset" | "redrive" | "delete",
+                name,
+                ..,
+            ]
             | [
                 "publish" | "tail" | "request" | "reply" | "subscriptions" | "groups",
                 name,

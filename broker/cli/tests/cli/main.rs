@@ -13,6 +13,7 @@ mod patterns;
 mod plugin;
 mod port_forward;
 mod publish;
+mod redrive;
 mod released;
 mod replace;
 mod streams;

@@ -1,0 +1,164 @@
+//! `groups redrive` and `publish --deliver-at`.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use felix_client::{Client, GroupEvent, Job, Member, Record, Start};
+use serde_json::json;
+
+use crate::support::{BOTH, Broker, in_time};
+
+const REDRIVE: &str = "groups redrive payments billing --dead-letters dead";
+
+async fn start() -> (Broker, Client) {
+    let broker = Broker::start().await;
+    broker
+        .stream("dead", json!({ "class": "durable", "shards": 2 }))
+        .await;
+    let client = in_time(broker.client().connect()).await.unwrap();
+    (broker, client)
+}
+
+async fn join(client: &Client, stream: &str, group: &str) -> Member {
+    let builder = client.subscribe(stream).start(Start::Earliest).group(group);
+    let builder = builder.session_timeout(Duration::from_secs(180));
+    in_time(builder.dead_letters("dead", 1).open()).await.unwrap()
+}
+
+#[allow(clippy::panic, reason = "a gap fails the test")]
+async fn next_job(member: &Member) -> Job {
+    match in_time(member.next()).await.unwrap().unwrap() {
+        GroupEvent::Job(job) => job,
+        GroupEvent::Gap(gap) => panic!("{gap}"),
+    }
+}
+
+/// Rejects this many jobs, and waits until their letters and acks are stored.
+async fn reject(member: Member, jobs: usize) {
+    for _ in 0..jobs {
+        next_job(&member).await.reject("no such account").unwrap();
+    }
+    in_time(member.close()).await.unwrap();
+}
+
+#[tokio::test]
+async fn letters_go_back_once_and_only_to_their_group() {
+    let (broker, client) = start().await;
+    broker.felix("publish payments a b").ends(0).await;
+    broker.felix("publish orders x").ends(0).await;
+    for (stream, group, jobs) in [
+        ("payments", "billing", 2),
+        ("payments", "mail", 2),
+        ("orders", "billing", 1),
+    ] {
+        reject(join(&client, stream, group).await, jobs).await;
+    }
+    for run in BOTH {
+        for redriven in [2, 0] {
+            let json = run(&broker, &format!("{REDRIVE} --json")).ends(0).await.json();
+            assert_eq!(json[0]["redriven"], redriven);
+        }
+        let groups = broker.felix("groups payments --json").ends(0).await.json();
+        assert_eq!(
+            [0, 1].map(|at| groups[at]["unacknowledged"].as_u64()),
+            [Some(2), Some(0)]
+        );
+        // They fail again, which makes new letters.
+        reject(join(&client, "payments", "billing").await, 2).await;
+    }
+    let line = "groups redrive orders billing --dead-letters dead";
+    let text = broker.felix(line).ends(0).await.text;
+    assert_eq!(text, "records handed back to the group billing of orders: 1\n");
+    let job = next_job(&join(&client, "orders", "billing").await).await;
+    assert_eq!((&job.record().value[..], job.attempt()), (&b"x"[..], 1));
+}
+
+#[tokio::test]
+async fn a_redrive_that_is_killed_and_repeated_loses_no_letter() {
+    const RECORDS: usize = 7000;
+    let (broker, client) = start().await;
+    let publisher = in_time(client.publisher("payments").open()).await.unwrap();
+    for number in 0..RECORDS {
+        drop(in_time(publisher.send(Record::new(number.to_string()))).await);
+    }
+    in_time(publisher.close()).await.unwrap();
+    reject(join(&client, "payments", "billing").await, RECORDS).await;
+
+    let (member, mut back) = (join(&client, "payments", "billing").await, BTreeSet::new());
+    let mut take_until = async |records: usize| {
+        while back.len() < records {
+            let job = next_job(&member).await;
+            back.insert(job.record().value.to_vec());
+            job.ack();
+        }
+    };
+    // A record reaches the member before its redrive is synced. So each command is killed while it waits for the broker, or soon after.
+    for records in [1, 2001, 4001] {
+        let mut killed = broker.felix(REDRIVE);
+        take_until(records).await;
+        killed.0.kill().await.unwrap();
+    }
+    tokio::join!(broker.felix(REDRIVE).ends(0), take_until(RECORDS));
+}
+
+#[tokio::test]
+async fn a_letter_whose_record_is_gone_is_named_and_left() {
+    let (broker, client) = start().await;
+    broker.felix("publish payments a").ends(0).await;
+    reject(join(&client, "payments", "billing").await, 1).await;
+    broker.0.delete_stream("payments").await.unwrap();
+    broker.stream("payments", json!({ "class": "durable" })).await;
+    broker.felix("publish payments b c d").ends(0).await;
+    broker
+        .felix("tail payments -g billing -o earliest -c 3")
+        .ends(0)
+        .await;
+    let older = r#"felix.dead-letter={"stream":"payments","group":"billing","shard":0,"offset":1}"#;
+    broker
+        .felix(&format!("publish dead old -H {older}"))
+        .ends(0)
+        .await;
+
+    let ended = broker.felix(&format!("{REDRIVE} --json")).ends(1).await;
+    let json = ended
+        .noted("payments no longer has its record")
+        .noted("0.3.0")
+        .json();
+    assert_eq!((&json[0]["redriven"], &json[0]["left"]), (&json!(0), &json!(2)));
+}
+
+#[tokio::test]
+async fn mistakes_name_the_remedy() {
+    let (broker, client) = start().await;
+    let _shared = join(&client, "payments", "billing").await;
+    let ordered = client.subscribe("payments").group("ledger").ordered();
+    let _ordered = in_time(ordered.open()).await.unwrap();
+    for (line, code, words) in [
+        ("payments billing", 2, "--dead-letters"),
+        ("payments nobody --dead-letters dead", 1, "has no group nobody"),
+        ("payments ledger --dead-letters dead", 1, "only a shared group"),
+        ("payments billing --dead-letters orders", 1, "use a durable"),
+        ("payments billing --dead-letters nowhere", 1, "nowhere"),
+    ] {
+        let line = format!("groups redrive {line}");
+        broker.felix(&line).ends(code).await.noted(words);
+    }
+    let line = "publish orders a --deliver-at tomorrow";
+    broker.felix(line).ends(2).await.noted("write a delay");
+}
+
+#[tokio::test]
+async fn a_record_for_later_is_passed_and_shown() {
+    let broker = Broker::start().await;
+    for run in BOTH {
+        run(&broker, "publish orders later --deliver-at 1h").ends(0).await;
+    }
+    broker
+        .felix("publish orders now --deliver-at 2001-01-01T00:00Z")
+        .ends(0)
+        .await;
+    let tail = broker.felix("tail orders -g billing -o earliest -c 1");
+    assert_eq!(tail.ends(0).await.text, "now\n");
+    let rows = broker.felix("groups orders").ends(0).await.rows(usize::MAX);
+    assert!(rows[0].ends_with("POSTPONED"), "{rows:?}");
+    assert_eq!(rows[1], "billing shared 0 0 0 0 2");
+}
