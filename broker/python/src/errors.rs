@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use felix_client::{
-    ConnectError, ErrorCode, ErrorKind, GroupError, PublishError, ReplyError, SubscribeError,
+    ConnectError, ErrorCode, ErrorKind, GroupError, PublishError, ReplyError, SettleError, SubscribeError,
 };
 use pyo3::exceptions::PyValueError;
 use pyo3::{PyErr, import_exception};
@@ -94,6 +94,10 @@ pub(crate) fn of_reply(error: &ReplyError) -> PyErr {
     // In Python, `is_request` is an attribute.
     let message = error.to_string().replace("is_request()", "is_request");
     of_kind(error.kind(), &message, Some(error.code()))
+}
+
+pub(crate) fn of_settle(error: &SettleError) -> PyErr {
+    of_kind(error.kind(), &error.to_string(), error.code())
 }
 
 fn connect_code(error: &ConnectError) -> Option<ErrorCode> {

@@ -1,7 +1,9 @@
 //! A job, which any thread may settle once.
 
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, UNIX_EPOCH};
 
+use felix_client::SettleError;
 use pyo3::prelude::*;
 
 use crate::engine::{Engine, Local, duration};
@@ -22,6 +24,24 @@ impl Job {
         let job = lock(job).take();
         Ok(job.map(|job| engine.enter(|| settle(job))).is_some())
     }
+
+    /// After an error the job is not settled.
+    fn try_settle(
+        &self,
+        settle: impl FnOnce(felix_client::Job) -> Result<(), SettleError>,
+    ) -> PyResult<bool> {
+        let (job, engine) = self.0.get()?;
+        let mut job = lock(job);
+        let Some(unsettled) = job.take() else {
+            return Ok(false);
+        };
+        let Err(error) = engine.enter(|| settle(unsettled)) else {
+            return Ok(true);
+        };
+        let raised = errors::of_settle(&error);
+        *job = Some(error.into_job());
+        Err(raised)
+    }
 }
 
 #[pymethods]
@@ -39,6 +59,15 @@ impl Job {
 
     fn release(&self) -> PyResult<bool> {
         self.settle(felix_client::Job::release)
+    }
+
+    /// `until` counts nanoseconds since 1970.
+    fn postpone(&self, until: u64) -> PyResult<bool> {
+        self.try_settle(|job| job.postpone(UNIX_EPOCH + Duration::from_nanos(until)))
+    }
+
+    fn reject(&self, reason: &str) -> PyResult<bool> {
+        self.try_settle(|job| job.reject(reason))
     }
 
     /// After an error the job is not settled.

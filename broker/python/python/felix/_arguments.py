@@ -2,6 +2,7 @@
 
 import inspect
 import os
+import time
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
 from typing import TypeAlias
@@ -111,6 +112,22 @@ def nanoseconds(name: str, value: object) -> int:
     if isinstance(value, datetime):
         value = (value.astimezone() - EPOCH) // timedelta(microseconds=1) * 1000
     return unsigned(f"{name}, in nanoseconds since 1970,", value)
+
+
+def later(name: str, value: object) -> int:
+    """A time or a delay from now, in nanoseconds since 1970. A number could mean either."""
+    if isinstance(value, timedelta):
+        return nanoseconds(name, time.time_ns() + value // timedelta(microseconds=1) * 1000)
+    if not isinstance(value, datetime):
+        raise TypeError(f"{name} must be a datetime or a timedelta, not {type(value).__name__}")
+    return nanoseconds(name, value)
+
+
+def with_deliver_at(headers: Headers, deliver_at: datetime | timedelta | None) -> Headers:
+    if deliver_at is None:
+        return headers
+    milliseconds = -(-later("deliver_at", deliver_at) // 1_000_000)
+    return [*header_pairs(headers or ()), ("felix.deliver-at", str(milliseconds))]
 
 
 def start(value: object) -> tuple[str, int | None]:

@@ -1,6 +1,7 @@
 """Jobs, which are the same in both interfaces, because settling one never waits."""
 
 from contextlib import suppress
+from datetime import datetime, timedelta
 from time import monotonic
 
 from . import _arguments as check
@@ -43,6 +44,19 @@ class Job:
         """Returns the record to the group at once. That does not count as a failure."""
         _require_first(self._native.release())
 
+    def postpone(self, until: datetime | timedelta) -> None:
+        """Returns the record to the group until a time, or for a delay, of at most 49 days. That does not count as a failure.
+
+        Ordered groups and responders cannot postpone. If this raises, the job is not settled.
+        """
+        _require_first(self._native.postpone(check.later("until", until)))
+
+    def reject(self, reason: str) -> None:
+        """Makes the record a dead letter at once, with up to 400 bytes of `reason`. If this raises, the job is not settled."""
+        if not isinstance(reason, str):
+            raise TypeError(f"reason must be str, not {type(reason).__name__}")
+        _require_first(self._native.reject(reason.encode(errors="backslashreplace").decode()))
+
     def reply(self, value: Data) -> None:
         """Sends `value` to the requester, and acknowledges the request. If this raises, the job is not settled."""
         _require_first(self._native.reply(check.data("value", value)))
@@ -80,4 +94,4 @@ class Job:
 
 def _require_first(has_settled: bool) -> None:
     if not has_settled:
-        raise FinalError("the job is already settled; call only one of ack(), nack(), release() and reply()")
+        raise FinalError("the job is already settled; call only one of ack, nack, release, postpone, reject and reply")

@@ -1,6 +1,6 @@
 """Publishers and the acknowledgements of their records."""
 
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from . import _arguments as check
 from . import _native
@@ -46,10 +46,16 @@ class Publisher(BasePublisher, ClosesOnExit):
     """Publishes to one stream. `Client.publisher` opens it, and threads may share it."""
 
     def publish(
-        self, value: Data, *, key: Data | None = None, headers: Headers = (), timestamp: datetime | int | None = None
+        self,
+        value: Data,
+        *,
+        key: Data | None = None,
+        headers: Headers = (),
+        timestamp: datetime | int | None = None,
+        deliver_at: datetime | timedelta | None = None,
     ) -> Receipt:
         """Sends a record and waits until it is stored. For many records, `send` is much faster."""
-        return self.send(value, key=key, headers=headers, timestamp=timestamp).result()
+        return self.send(value, key=key, headers=headers, timestamp=timestamp, deliver_at=deliver_at).result()
 
     def send(
         self,
@@ -58,6 +64,7 @@ class Publisher(BasePublisher, ClosesOnExit):
         key: Data | None = None,
         headers: Headers = (),
         timestamp: datetime | int | None = None,
+        deliver_at: datetime | timedelta | None = None,
         timeout: Seconds | None = None,
     ) -> Ack:
         """Sends a record without waiting for its acknowledgement. A str is sent as UTF-8.
@@ -65,8 +72,10 @@ class Publisher(BasePublisher, ClosesOnExit):
         Args:
             key: Records of one key keep their order, whatever the number of shards.
             timestamp: When the record was made, if not now. An int counts nanoseconds since 1970.
+            deliver_at: The time, or the delay, before which no member of a shared group gets the record.
             timeout: How long to wait while 8 MiB of the shard are unacknowledged. After it, the record is not sent.
         """
+        headers = check.with_deliver_at(headers, deliver_at)
         return self._send(check.record(value, key, headers, timestamp), check.timeout(timeout))
 
     def send_deletion(self, key: Data, *, headers: Headers = (), timeout: Seconds | None = None) -> Ack:

@@ -1,7 +1,7 @@
 """Publishers and the acknowledgements of their records, for asyncio."""
 
 from collections.abc import Generator
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any
 
 from .. import _arguments as check
@@ -30,12 +30,19 @@ class Publisher(BasePublisher, ClosesOnExit):
     """Publishes to one stream. `Client.publisher` opens it, and tasks may share it."""
 
     async def publish(
-        self, value: Data, *, key: Data | None = None, headers: Headers = (), timestamp: datetime | int | None = None
+        self,
+        value: Data,
+        *,
+        key: Data | None = None,
+        headers: Headers = (),
+        timestamp: datetime | int | None = None,
+        deliver_at: datetime | timedelta | None = None,
     ) -> Receipt:
         """Sends a record and waits until it is stored. For many records of one task, `send` is much faster.
 
         If it is cancelled, the record is either not sent, or stays in flight like one whose `Ack` nobody awaits.
         """
+        headers = check.with_deliver_at(headers, deliver_at)
         ack = await self._send(check.record(value, key, headers, timestamp), None)
         return await ack.result()
 
@@ -46,10 +53,12 @@ class Publisher(BasePublisher, ClosesOnExit):
         key: Data | None = None,
         headers: Headers = (),
         timestamp: datetime | int | None = None,
+        deliver_at: datetime | timedelta | None = None,
         timeout: Seconds | None = None,
     ) -> Ack:
         """Sends a record as `felix.Publisher.send` does. If it is cancelled, the record is not sent."""
         await checkpoint()
+        headers = check.with_deliver_at(headers, deliver_at)
         return await self._send(check.record(value, key, headers, timestamp), check.timeout(timeout))
 
     async def send_deletion(self, key: Data, *, headers: Headers = (), timeout: Seconds | None = None) -> Ack:

@@ -1,0 +1,59 @@
+"""Jobs for later, and jobs that are rejected."""
+
+import json
+import time
+from datetime import datetime, timedelta, timezone
+
+import felix
+import pytest
+
+from real_broker import Broker
+
+SOON = timedelta(milliseconds=500)
+DAY = timedelta(days=1)
+
+
+def test_a_postponed_job_is_passed_and_comes_again_without_a_failure(client: felix.Client) -> None:
+    with client.member("orders", "billing", session_timeout=60) as member, client.publisher("orders") as publisher:
+        publisher.publish("tomorrow", deliver_at=datetime.now(timezone.utc) + DAY, headers={"trace": "7"})
+        publisher.send("tomorrow", deliver_at=DAY)
+        publisher.publish("now")
+        with member.receive() as job:
+            assert job.record.value == b"now"
+            postponed_at = time.monotonic()
+            job.postpone(SOON)
+        with member.receive() as job:
+            assert (job.record.value, job.attempt) == (b"now", 1)
+            assert time.monotonic() - postponed_at > 0.4
+
+
+async def test_asyncio_publishes_for_later_and_rejects(broker: Broker) -> None:
+    broker.put_stream("dead", {})
+    async with broker.aio_client() as client:
+        dead, publisher = await client.subscribe("dead"), await client.publisher("orders")
+        member = await client.member("orders", "billing", session_timeout=60, dead_letters="dead", max_attempts=5)
+        await publisher.send("tomorrow", deliver_at=DAY)
+        due = datetime.now() + SOON
+        await publisher.publish("soon", deliver_at=due)
+        async with await member.receive() as job:
+            assert job.record.value == b"soon"
+            assert datetime.now() >= due
+            job.reject("no such account \udc80")
+        origin = json.loads(dict((await dead.receive()).headers)["felix.dead-letter"])
+        assert (origin["reason"], origin["attempts"]) == ("no such account \\udc80", 1)
+
+
+def test_a_refusal_leaves_the_job_unsettled(client: felix.Client) -> None:
+    with client.member("orders", "ledger", ordered=True, session_timeout=60) as member:
+        publisher = client.publisher("orders")
+        publisher.publish("x")
+        job = member.receive()
+        with pytest.raises(felix.FinalError, match="use a shared group"):
+            job.postpone(DAY)
+        with pytest.raises(felix.FinalError, match="open it with dead_letters"):
+            job.reject("hopeless")
+        with pytest.raises(TypeError, match="until must be a datetime or a timedelta"):
+            job.postpone(60)  # type: ignore[arg-type]
+        with pytest.raises(TypeError, match="deliver_at must be a datetime or a timedelta"):
+            publisher.publish("x", deliver_at=60)  # type: ignore[arg-type]
+        job.ack()
