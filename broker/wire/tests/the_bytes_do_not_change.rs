@@ -87,6 +87,8 @@ const FROZEN: &[(&str, u32)] = &[
     ("subscribe-horizon", 0x6e5e15a6),
     ("snapshot", 0xbbf841f0),
     ("deliver-part", 0x2958f617),
+    ("may-postpone", 0x7593ffee),
+    ("settle-postpone", 0xbc06349c),
     ("kafka-metadata", 0x57358b2f),
     ("throttled", 0x3c7b1804),
     ("rate-limit", 0x6442ebd2),

@@ -21,6 +21,7 @@ pub(crate) enum Feature {
     Groups,
     Kafka,
     Limits,
+    Postponing,
     Requests,
     Restores,
     Zones,
@@ -142,7 +143,9 @@ impl Feature {
             | Self::Limits
             | Self::Requests
             | Self::Zones => Release::V0_3,
-            Self::Compaction | Self::GroupDeltas | Self::Kafka | Self::Restores => Release::V0_4,
+            Self::Compaction | Self::GroupDeltas | Self::Kafka | Self::Postponing | Self::Restores => {
+                Release::V0_4
+            }
         }
     }
 
@@ -155,6 +158,7 @@ impl Feature {
             Self::Groups => "groups",
             Self::Kafka => "Kafka's groups, users with a password and streams with `partitioner: kafka`",
             Self::Limits => "limits",
+            Self::Postponing => "postponed and redriven jobs",
             Self::Requests => "requests",
             Self::Restores => "restores",
             Self::Zones => "zones",

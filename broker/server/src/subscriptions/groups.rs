@@ -33,6 +33,8 @@ use crate::{
 
 /// Maximum bytes of one read for a group.
 const READ_BYTES: u64 = 1 << 20;
+/// The same for a read that does not continue the last one. Postponed records come due in any order, and each may need a read.
+const SEEK_BYTES: u64 = 64 << 10;
 /// The longest session timeout. A new leader may wait this long for a dead member, and delivers nothing meanwhile.
 const MAX_SESSION_TIMEOUT_MS: u32 = 30 * 60 * 1000;
 /// A shard that is joined later than this after a group's creation may have got records since, and goes by their time. Before that, it
@@ -235,20 +237,24 @@ pub(crate) async fn read_log(
     let Some(log) = membership.shard.disk_log() else {
         return Ok(false);
     };
-    let mut reader = membership
+    let mut state = membership
         .last_reader()
         .unwrap_or_else(|| ReadState::new(log, SnapshotCursor::default()));
     // A group takes every record that the log still has, so it needs no more than this of a late joiner.
-    reader.snapshots = if from == Offset::ZERO && membership.is_at_beginning() {
+    state.snapshots = if from == Offset::ZERO && membership.is_at_beginning() {
         SnapshotCursor::resume(Offset::ZERO)
     } else {
-        reader.snapshots.after_records()
+        state.snapshots.after_records()
     };
-    let (mut cursor, mut deliveries) = (LogCursor::at(context, membership.shard, reader, from), Vec::new());
     let credit = ReadCredit {
         ring: READ_BYTES,
-        log: READ_BYTES,
+        log: if state.reader.is_at(from) {
+            READ_BYTES
+        } else {
+            SEEK_BYTES
+        },
     };
+    let (mut cursor, mut deliveries) = (LogCursor::at(context, membership.shard, state, from), Vec::new());
     let _source = cursor.poll(credit, &mut deliveries).await?;
     membership.keep_reader(cursor.into_state());
     let mut deliveries = split_into_runs(deliveries);

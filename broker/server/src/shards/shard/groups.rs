@@ -11,7 +11,7 @@ use std::{
 use felix_admin::state_allowance;
 use felix_core::{
     Consumer, ConsumerId, GROUP_ENTRY_BYTES, GroupAccess, GroupConfig, GroupLogLimits, GroupLookup,
-    GroupRefusal, GroupReport, MemberOutput, MemberProgress, Requester, StallLimit,
+    GroupRefusal, GroupReport, MemberOutput, MemberProgress, NotRedriven, Redrive, Requester, StallLimit,
 };
 use felix_wire::{ErrorCode, Generation, JoinGroup, Nanos, Offset, Start, SubscriptionName};
 use tokio::sync::Notify;
@@ -160,6 +160,21 @@ impl ShardHandle {
         self.store_groups(wall).await
     }
 
+    /// See [`GroupAccess::redrive`].
+    pub(crate) fn redrive_group(
+        &self,
+        name: &SubscriptionName,
+        offsets: &[Offset],
+        now: Duration,
+    ) -> Result<NotRedriven, GroupError> {
+        let redrive = Redrive {
+            offsets,
+            first_in_log: self.status().offsets.start,
+            is_postponing_short: self.slot.memory.is_short_for_postponing(),
+        };
+        self.with_groups(now, |groups| groups.redrive(name, redrive))
+    }
+
     /// See [`GroupAccess::tick`]. Returns the groups that have lost records by [`GroupAccess::drop_stalled_records`].
     pub(crate) fn tick_groups(&self, now: Duration, limit: StallLimit) -> Vec<SubscriptionName> {
         let limit = self.slot.memory.keeps_publishers_out().then_some(limit);
@@ -276,6 +291,7 @@ impl Membership<'_> {
         let progress = MemberProgress {
             sent_bytes,
             is_memory_short: self.shard.slot.memory.is_short_for_groups(),
+            is_postponing_short: self.shard.slot.memory.is_short_for_postponing(),
         };
         self.apply(|groups, consumer| groups.poll(consumer, progress))
     }
@@ -284,7 +300,7 @@ impl Membership<'_> {
     pub(crate) fn is_at_beginning(&self) -> bool {
         let mut reports = self.shard.group_reports().into_iter();
         let own = reports.find(|report| report.name == self.consumer.group);
-        own.is_some_and(|own| own.position == Offset::ZERO && own.unacknowledged == 0)
+        own.is_some_and(|own| own.position == Offset::ZERO && own.unacknowledged + own.postponed == 0)
     }
 
     /// The reader with which any member of the group has last read the log. It knows where the next batch lies.
