@@ -171,3 +171,42 @@ impl RestoredLog {
         Ok(sink(batch, index)?)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use felix_wire::{Incarnation, ShardId, SparseBuilder, Stamp};
+
+    use super::*;
+
+    #[test]
+    fn a_compacted_log_skips_more_offsets_than_a_batch_can_take() {
+        let (key, far) = (
+            ShardKey {
+                incarnation: Incarnation(1),
+                shard: ShardId(0),
+            },
+            (1 << 33) + 9,
+        );
+        let sample = IncomingBatch::control(Nanos(1), b"key", b"value")
+            .unwrap()
+            .stamp(&Stamp::default());
+        let mut sparse = SparseBuilder::new(Offset(far));
+        assert!(sparse.push(Offset(far), &sample.records().next().unwrap().unwrap()));
+        let sparse = sparse.seal(Offset(far + 1), &Stamp::default()).unwrap();
+        let mut written = Vec::new();
+        let sink = &mut |batch: Batch, _| {
+            written.push((batch.next_offset().0, batch.is_control(), batch.is_loss()));
+            Ok(())
+        };
+        let plain = RestoredLog::new(key, true, Offset(far)).append(sparse.bytes()[..].into(), sink);
+        assert!(matches!(plain, Err(RestoreError::Batch(_))));
+        let mut log = RestoredLog::compacted(key, true);
+        log.append_gap(Offset(0)..Offset(2), sink).unwrap();
+        log.append(sparse.bytes()[..].into(), sink).unwrap();
+        let skips = [(1 << 32) + 2, (1 << 33) + 2, far].map(|end| (end, true, false));
+        assert_eq!(
+            written,
+            [&[(2, true, true)], &skips[..], &[(far + 1, false, false)]].concat()
+        );
+    }
+}

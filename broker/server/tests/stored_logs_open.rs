@@ -4,6 +4,7 @@
 //! subscription that has committed the first record, and a state file. The last record is only in the journal, as after a power loss.
 //! `log-2` has a direct segment with the offsets 2 to 5. Retention has removed those before.
 //! `restored-1` comes from a backup whose last object was missing. A named subscription stands at that gap. Another restore is unfinished.
+//! `restored-compacted` comes from `backup-compacted`, and has no snapshot yet.
 
 use std::{fs, path::Path, process::Command};
 
@@ -163,5 +164,28 @@ async fn a_restored_log_tells_its_gap_with_and_without_its_state_file() {
                 .unwrap()
                 .contains(r#""restores":{"half""#)
         );
+    }
+}
+
+#[tokio::test]
+async fn a_restored_compacted_log_has_no_gap_between_its_records() {
+    for has_state_file in [true, false] {
+        let directory = copy("restored-compacted");
+        assert!(felix_broker::check(directory.path(), &mut Vec::new()).unwrap());
+        if !has_state_file {
+            remove_state_file(directory.path());
+        }
+        let broker = process::start(directory.path(), None).await;
+        let client = broker.client().await;
+        let mut named = within(client.subscribe(STREAM).name("billing").open())
+            .await
+            .unwrap();
+        for offset in [3, 4, 18, 56] {
+            let delivery = next(&mut named).await;
+            assert!(
+                matches!(&delivery, Delivery::Record(record) if record.offset == offset),
+                "{delivery:?}"
+            );
+        }
     }
 }

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
+    path::Path,
 };
 
 use felix_client::{Publisher, Record};
@@ -243,4 +244,19 @@ async fn a_restored_stream_is_compacted_and_backed_up_again() {
     second.run(&new.broker, "backup URL", 0).await;
     second.run(&new.broker, "restore URL prices --as again", 0).await;
     assert_eq!(read(&new.broker, "again").await.0, new.table);
+}
+
+#[tokio::test]
+async fn the_first_format_is_restored_whatever_its_age() {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/backup-compacted");
+    let url = format!("file://{}", sample.canonicalize().unwrap().display());
+    let broker = Broker::start().await;
+    broker.felix(&format!("backup verify {url}")).ends(0).await;
+    broker
+        .felix(&format!("restore {url} orders --as copy"))
+        .ends(0)
+        .await;
+    let expected = [("beer", 3, "5"), ("busy", 18, "done"), ("wine", 56, "8")];
+    let expected = expected.map(|(key, offset, value)| (key.to_owned(), (offset, value.to_owned())));
+    assert_eq!(read(&broker, "copy").await.0, Table::from(expected));
 }
