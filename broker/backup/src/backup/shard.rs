@@ -157,6 +157,10 @@ impl ShardCopy<'_> {
                         break;
                     }
                     filling.push(batch);
+                    // A horizon may lie within a batch of the log.
+                    if is_full_copy {
+                        offsets.end = offsets.end.max(next);
+                    }
                     copied.shard.last_batch = copied.shard.last_batch.max(Some(id_of(batch)));
                     if filling.len() >= OBJECT_BYTES {
                         send(mem::replace(&mut filling, Filling::new(next)).seal(next)).await;
