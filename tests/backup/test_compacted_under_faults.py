@@ -1,4 +1,4 @@
-"""Backs up a compacted quorum stream while it is updated and compacted, and brokers and backups are killed. Then it restores that.
+"""Backs up a compacted quorum stream under load, while brokers and backups are killed, and restores it into three new brokers.
 
 The restored table has to be that of the full history, up to where each shard ends. FELIX_FAULTS and FELIX_SEEDS are as in
 test_backups_under_faults.py.
@@ -34,7 +34,7 @@ def update(brokers: Brokers, history: list[Change], stop: threading.Event, chanc
     def acknowledged(error: KafkaError | None, message: Message) -> None:
         key, value = message.key() or b"", message.value()
         errors.append(error)
-        history.append((message.partition() or 0, message.offset() or 0, key.decode(), value and value.decode() or None))
+        history.append((message.partition() or 0, message.offset() or 0, key.decode(), value.decode() if value else None))
 
     keys = itertools.chain(range(KEYS), (int(KEYS * chance.random() ** 8) for _ in itertools.count()))
     while not stop.is_set():

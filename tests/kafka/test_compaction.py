@@ -1,4 +1,4 @@
-"""Compacted topics whose history has left the log: each client reads one, and distributed Kafka Connect keeps its state in three."""
+"""Compacted topics whose history has left the log: each client reads one, and Kafka Connect keeps its state in three."""
 
 import itertools
 import json
@@ -14,7 +14,7 @@ from confluent_kafka import Producer
 
 from brokers import DEADLINE_SECONDS, Brokers, free_ports, running, wait_for
 from clients import Driver, felix, felix_program, java, librdkafka_settings, tail
-from processes import started
+from processes import Command, started
 from test_clients import OTHERS, QUICK
 
 # The least that a stream may keep.
@@ -69,13 +69,15 @@ def connect_worker(brokers: Brokers, folder: Path) -> Iterator[Callable[..., Any
         *(prefix + line for prefix in ("", "producer.") for line in tls),
     ]
     (folder / "worker").write_text("\n".join(settings))
-    with started([*java(), "org.apache.kafka.connect.cli.ConnectDistributed", folder / "worker"], sys.stdout, sys.stderr) as worker:
+    command: Command = [*java(), "org.apache.kafka.connect.cli.ConnectDistributed", folder / "worker"]
+    with started(command, sys.stdout, sys.stderr) as worker:
 
         def call(method: str, path: str, body: object = None) -> Any:
             assert worker.poll() is None, "the worker has ended"
+            text = None if body is None else json.dumps(body)
             try:
                 with closing(HTTPConnection(brokers.host, port, timeout=DEADLINE_SECONDS)) as connection:
-                    connection.request(method, path, None if body is None else json.dumps(body), {"content-type": "application/json"})
+                    connection.request(method, path, text, {"content-type": "application/json"})
                     response = connection.getresponse()
                     return json.load(response) if response.status < 300 else None
             except OSError:

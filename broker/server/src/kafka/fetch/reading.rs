@@ -113,15 +113,11 @@ impl<'a> Reading<'a> {
             let credit = limit
                 .saturating_sub(self.bytes())
                 .clamp(POLLED_BYTES.start, POLLED_BYTES.end) as u64;
-            let source = cursor
-                .poll(
-                    ReadCredit {
-                        ring: credit,
-                        log: credit,
-                    },
-                    &mut deliveries,
-                )
-                .await?;
+            let credit = ReadCredit {
+                ring: credit,
+                log: credit,
+            };
+            let source = cursor.poll(credit, &mut deliveries).await?;
             // The next batch waits for its repair.
             let Some(end) = deliveries.last().and_then(Delivery::end) else {
                 return Ok(());
