@@ -63,8 +63,10 @@ def test_groups_show_their_lag(broker: Broker, client: felix.Client) -> None:
         for number in range(5):
             client.publisher("orders").publish(str(number))
         with member.receive():
-            assert admin.groups("orders") == [felix.Group("billing", "shared", 1, 5, {0: 5}, 1, 1)]
+            assert admin.groups("orders") == [felix.Group("billing", "shared", 1, 5, {0: 5}, 1, 1, 0)]
         until(lambda: admin.groups("orders")[0].lag == 4)
+        member.receive().postpone(timedelta(hours=1))
+        until(lambda: [(group.lag, group.postponed) for group in admin.groups("orders")] == [(3, 1)])
 
 
 def test_wrong_settings_are_explained(broker: Broker) -> None:

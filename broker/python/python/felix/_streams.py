@@ -78,6 +78,8 @@ class Group:
     """The records that were delivered and are not acknowledged."""
     highest_attempt: int
     """The highest attempt of these; 0 if there are none."""
+    postponed: int
+    """The records that wait for the time to which they were postponed. The other numbers leave them out."""
 
 
 def _one_of(*allowed: str) -> Callable[[str, object], object]:
@@ -203,4 +205,5 @@ def group(found: Json) -> Group:
         lag_by_shard={shard["shard"]: shard["lag"] for shard in found["shards"]},
         unacknowledged=found["unacknowledged"],
         highest_attempt=found["highestAttempt"],
+        postponed=found.get("postponed", 0),
     )
