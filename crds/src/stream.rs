@@ -136,6 +136,11 @@ pub struct FelixStreamSpec {
     )]
     #[schemars(schema_with = "rate")]
     pub publish_bytes_per_second: Option<i64>,
+    /// Number of ids that each shard remembers, to store a record with an id only once. Without it, such records are refused. It
+    /// can change at any time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 131_072))]
+    pub deduplication_window: Option<i32>,
     /// What happens to publishers when the broker is out of memory, or when they reach publishBytesPerSecond. pace (the default):
     /// they wait (backpressure). shed: their records are refused with a retryable error.
     #[serde(default)]

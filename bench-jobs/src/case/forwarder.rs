@@ -80,6 +80,7 @@ async fn serve_stream(mut send: SendStream, mut recv: RecvStream, hub: Hub) -> a
                 max_batch_bytes: MAX_BATCH_BYTES as u32,
                 max_record_bytes: MAX_BATCH_BYTES as u32 / 2,
                 owner: None,
+                knows_ids: false,
             });
             send.write_chunk(encode(&opened)).await?;
             publisher(send, recv, buffer, hub).await
@@ -162,6 +163,7 @@ async fn forward(buffer: &mut BytesMut, hub: &Hub, acks: &mut Vec<AckEntry>) -> 
         acks.push(Ok(felix_wire::Ack {
             base_offset: from,
             reached: Reached::InMemory,
+            duplicate: false,
         }));
     }
     if !joined.is_empty() {

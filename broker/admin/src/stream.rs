@@ -113,6 +113,9 @@ pub struct StreamSpec {
     /// The rate limit of each shard; no limit unless set. Brokers before 0.3.0 reject the field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub publish_bytes_per_second: Option<u64>,
+    /// How many ids of records each shard remembers; none unless set. Brokers before 0.4.0 reject the field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deduplication_window: Option<u32>,
 }
 
 impl Default for StreamSpec {
@@ -127,6 +130,7 @@ impl Default for StreamSpec {
             retention: Retention::default(),
             access: None,
             publish_bytes_per_second: None,
+            deduplication_window: None,
         }
     }
 }

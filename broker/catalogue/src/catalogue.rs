@@ -188,6 +188,11 @@ pub enum ChangeError {
     /// The same for users with a password.
     #[error("spec.users needs all brokers at 0.4.0 or later, without held formats; finish the upgrade")]
     UsersNotFinalized,
+    /// The same for a stream that takes records with an id.
+    #[error(
+        "spec.deduplicationWindow needs all brokers at 0.4.0 or later, without held formats; finish the upgrade"
+    )]
+    IdsNotFinalized,
     /// A step of a restore is refused, or a restore has the name.
     #[error(transparent)]
     Restore(#[from] RestoreRefusal),
@@ -295,12 +300,7 @@ impl Catalogue {
             return Err(RestoreRefusal::InProgress.into());
         }
         let full = self.streams.len() + self.restores.len() + self.deleted.len() >= MAX_STREAMS;
-        let finalized =
-            if put.spec.partitioner == Partitioner::Kafka && !self.is_finalized(crate::Release::V0_4) {
-                Err(ChangeError::PartitionerNotFinalized)
-            } else {
-                self.check_finalized(put.spec.publish_bytes_per_second.is_some())
-            };
+        let finalized = self.check_formats(&put.spec);
         let Some(entry) = self.streams.get_mut(put.name) else {
             if full {
                 return Err(ChangeError::Full);
@@ -331,6 +331,19 @@ impl Catalogue {
         }
         self.version += 1;
         Ok(PutOutcome::Changed)
+    }
+
+    /// Refuses a spec with a field that a release could not read to which a rollback is still possible.
+    fn check_formats(&self, spec: &StreamSpec) -> Result<(), ChangeError> {
+        if self.is_finalized(crate::Release::V0_4) {
+            Ok(())
+        } else if spec.partitioner == Partitioner::Kafka {
+            Err(ChangeError::PartitionerNotFinalized)
+        } else if spec.deduplication_window.is_some() {
+            Err(ChangeError::IdsNotFinalized)
+        } else {
+            self.check_finalized(spec.publish_bytes_per_second.is_some())
+        }
     }
 
     /// Removes a stream and all that it holds.

@@ -23,8 +23,9 @@ pub use file::{FileStore, OpenError};
 pub use release::Release;
 pub use reserve::{RESERVE_FILE, refill_reserve, with_reserve};
 pub use spec::{
-    MAX_AGE_SECONDS, MAX_RING_BYTES, MAX_SHARDS, MIN_RING_BYTES, MIN_WINDOW_BYTES, OverloadPolicy,
-    Partitioner, RetentionSpec, SlowSubscriberPolicy, SlowSubscriberSpec, SpecError, StreamClass, StreamSpec,
+    MAX_AGE_SECONDS, MAX_DEDUPLICATION_WINDOW, MAX_RING_BYTES, MAX_SHARDS, MIN_RING_BYTES, MIN_WINDOW_BYTES,
+    OverloadPolicy, Partitioner, RetentionSpec, SlowSubscriberPolicy, SlowSubscriberSpec, SpecError,
+    StreamClass, StreamSpec,
 };
 pub use status::{BrokerStatus, BrokerStatuses, LeaderStatus, ReplicaStatus, Voters};
 pub use store::{CatchUpFuture, Store, SwapError, SwapFuture};

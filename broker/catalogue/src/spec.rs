@@ -14,6 +14,9 @@ pub const MAX_RING_BYTES: u64 = 64 * 1024 * 1024 * 1024;
 /// Smallest window of a subscription, in bytes.
 pub const MIN_WINDOW_BYTES: u64 = 4 * 1024;
 
+/// Maximum number of ids that a shard remembers. They are 4 MiB in each state file, and in a snapshot for a follower.
+pub const MAX_DEDUPLICATION_WINDOW: u32 = 1 << 17;
+
 const DAY_SECONDS: u64 = 24 * 60 * 60;
 const DEFAULT_AGE_SECONDS: u64 = 7 * DAY_SECONDS;
 /// A shorter age, or fewer bytes, is more likely a mistaken unit than intended.
@@ -163,6 +166,9 @@ pub struct StreamSpec {
     /// The rate limit of each shard, for all its publishers together. `None` means no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub publish_bytes_per_second: Option<u64>,
+    /// How many ids of records each shard remembers, 1 to [`MAX_DEDUPLICATION_WINDOW`]. With `None`, records with an id are refused.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deduplication_window: Option<u32>,
 }
 
 impl Default for StreamSpec {
@@ -177,6 +183,7 @@ impl Default for StreamSpec {
             retention: None,
             access: None,
             publish_bytes_per_second: None,
+            deduplication_window: None,
         }
     }
 }
@@ -229,6 +236,12 @@ impl StreamSpec {
             self.publish_bytes_per_second,
             MIN_PUBLISH_BYTES_PER_SECOND,
         )?;
+        if let Some(ids) = self.deduplication_window
+            && !(1..=MAX_DEDUPLICATION_WINDOW).contains(&ids)
+        {
+            let message = format!("is {ids}, must be 1 to {MAX_DEDUPLICATION_WINDOW}, or left out");
+            return out("spec.deduplicationWindow", message);
+        }
         match self.class {
             StreamClass::Memory => self.check_memory(),
             StreamClass::Durable | StreamClass::Quorum => self.check_durable(),
@@ -342,6 +355,12 @@ mod tests {
                 r#""retention":{"ageSeconds":59}"#,
                 Some("spec.retention.ageSeconds"),
             ),
+            (r#""deduplicationWindow":131072"#, None),
+            (
+                r#""deduplicationWindow":131073"#,
+                Some("spec.deduplicationWindow"),
+            ),
+            (r#""deduplicationWindow":0"#, Some("spec.deduplicationWindow")),
             (r#""retention":{"bytes":0}"#, Some("spec.retention.bytes")),
             (
                 r#""slowSubscriber":{"policy":"drop_old"}"#,

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-use felix_wire::{ErrorKind, Offset, Reached};
+use felix_wire::ErrorKind;
 
 use crate::error::PublishError;
-use crate::record::Receipt;
+use crate::record::{IdReceipt, Receipt};
 
 /// Resolves when the broker has acknowledged or refused the record, or when it is clear that the outcome will stay unknown.
 ///
@@ -65,6 +65,41 @@ impl Future for Ack {
         self.waker = Some(self.batch.wait(self.waker, cx.waker()));
         // Check again: the result may have arrived before the waker was registered.
         self.try_take().map_or(Poll::Pending, Poll::Ready)
+    }
+}
+
+/// An [`Ack`] that also says whether the record was a duplicate. Any `Ack` converts into one.
+#[must_use = "a record is only known to be stored once its acknowledgement has been awaited"]
+#[derive(Debug)]
+pub struct IdAck(Ack);
+
+impl From<Ack> for IdAck {
+    fn from(ack: Ack) -> Self {
+        Self(ack)
+    }
+}
+
+impl IdAck {
+    /// The result, if it has already arrived.
+    pub fn try_take(&self) -> Option<Result<IdReceipt, PublishError>> {
+        Some(self.0.try_take()?.map(|receipt| self.complete(receipt)))
+    }
+
+    fn complete(&self, receipt: Receipt) -> IdReceipt {
+        let outcome = self.0.batch.outcome.get();
+        IdReceipt {
+            duplicate: matches!(outcome, Some(Outcome::Stored(ack)) if ack.duplicate),
+            ..receipt.into()
+        }
+    }
+}
+
+impl Future for IdAck {
+    type Output = Result<IdReceipt, PublishError>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let polled = Pin::new(&mut self.0).poll(cx);
+        polled.map_ok(|receipt| self.complete(receipt))
     }
 }
 
@@ -159,7 +194,7 @@ pub(crate) struct BatchAck {
 /// The outcome of a batch.
 #[derive(Debug)]
 enum Outcome {
-    Stored { base: Offset, reached: Reached },
+    Stored(felix_wire::Ack),
     Failed { error: PublishError, reads: u64 },
 }
 
@@ -182,8 +217,17 @@ impl BatchAck {
     }
 
     /// Resolves all futures: the batch is stored. Each batch is resolved once.
-    pub(crate) fn stored(&self, base: Offset, reached: Reached) {
-        self.resolve(Outcome::Stored { base, reached });
+    pub(crate) fn acknowledged(&self, ack: felix_wire::Ack) {
+        self.resolve(Outcome::Stored(ack));
+    }
+
+    #[cfg(test)]
+    pub(crate) fn stored(&self, base_offset: felix_wire::Offset, reached: felix_wire::Reached) {
+        self.acknowledged(felix_wire::Ack {
+            base_offset,
+            reached,
+            duplicate: false,
+        });
     }
 
     /// Resolves all futures: the batch, which has `records` records, has failed.
@@ -213,10 +257,10 @@ impl BatchAck {
 
     fn receipt(&self, index: u32) -> Option<Result<Receipt, PublishError>> {
         self.outcome.get().map(|outcome| match outcome {
-            Outcome::Stored { base, reached } => Ok(Receipt {
+            Outcome::Stored(ack) => Ok(Receipt {
                 shard: self.shard,
-                offset: base.plus(index.into()).0,
-                reached: *reached,
+                offset: ack.base_offset.plus(index.into()).0,
+                reached: ack.reached,
             }),
             Outcome::Failed { error, .. } => Err(error.clone()),
         })
@@ -254,6 +298,8 @@ mod tests {
     use std::cell::Cell;
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::task::Wake;
+
+    use felix_wire::{Offset, Reached};
 
     use super::*;
 

@@ -345,6 +345,11 @@ pub enum PublishError {
     /// The broker's version does not support requests.
     #[error("the broker does not know requests; upgrade it")]
     RequestsUnsupported,
+    /// The version of the shard's leader does not support records with an id.
+    #[error(
+        "the broker does not know records with an id; upgrade it, and set the stream's deduplicationWindow"
+    )]
+    IdsUnsupported,
 }
 
 /// The broker's message, or the meaning of the code if there is none. The reset of a QUIC stream carries only a code.
@@ -399,6 +404,7 @@ impl PublishError {
             | Self::OtherPublisher
             | Self::ZeroTimeout
             | Self::RequestsUnsupported
+            | Self::IdsUnsupported
             | Self::Closed => ErrorKind::DoNotRetry,
         }
     }

@@ -55,19 +55,20 @@ mod subscription;
 mod token;
 mod transport;
 
-pub use ack::Ack;
+pub use ack::{Ack, IdAck};
 pub use client::{BrokerIdentity, Client, TransportStats};
 pub use config::Builder;
 pub use error::{ConnectError, GroupError, MetadataError, PublishError, SubscribeError};
 pub use felix_wire::{
     DEAD_LETTER_HEADER, DELIVER_AT_HEADER, ErrorCode, ErrorKind, FilterError, GapReason, Header, Headers,
-    Incarnation, Lost, Metadata, NameError, Nanos, PushError, Reached, SlowPolicy, StreamClass, StreamName,
+    ID_HEADER, Incarnation, Lost, Metadata, NameError, Nanos, PushError, Reached, SlowPolicy, StreamClass,
+    StreamName,
 };
 pub use group::{GroupBuilder, GroupEvent, Job, Member, ReplyError, SettleError};
 pub use position::{ParsePositionError, Position};
 pub use publisher::{Batch, Publisher, PublisherBuilder, PushBatchError, TrySendError};
 pub use received::{BatchDelivery, ReceivedBatch, ReceivedRef};
-pub use record::{Delivery, Gap, Payload, Receipt, Received, ReceivedHeaders, Record};
+pub use record::{Delivery, Gap, IdReceipt, Payload, Receipt, Received, ReceivedHeaders, Record};
 pub use requester::{Requester, RequesterBuilder};
 pub use subscription::{Start, SubscribeBuilder, Subscription};
 pub use transport::{ParseTransportError, Transport};
@@ -76,7 +77,7 @@ pub use transport::{ParseTransportError, Transport};
 const _: () = {
     const fn is_shared<T: Send + Sync>() {}
     is_shared::<(Client, Builder)>();
-    is_shared::<(Publisher, PublisherBuilder, Batch, Record<'_>, Ack)>();
+    is_shared::<(Publisher, PublisherBuilder, Batch, Record<'_>, Ack, IdAck)>();
     is_shared::<(Subscription, SubscribeBuilder, Position, Delivery, BatchDelivery)>();
     is_shared::<(
         Member,

@@ -90,6 +90,8 @@ pub(crate) struct Outbox {
     has_sent: bool,
     /// The sequence number of the next batch's first record.
     next_sequence: Sequence,
+    /// See [`felix_wire::OpenPublish::answered`].
+    answered: Sequence,
     /// The incarnation of the stream that batches are sent to.
     incarnation: Incarnation,
     limits: Limits,
@@ -127,6 +129,7 @@ impl Outbox {
             epoch: ProducerEpoch(0),
             has_sent: false,
             next_sequence: Sequence(0),
+            answered: Sequence(0),
             incarnation,
             limits,
             pacing: Pacing::default(),
@@ -168,6 +171,16 @@ impl Outbox {
     /// Whether the broker may have batches of this epoch.
     pub(crate) fn has_sent(&self) -> bool {
         self.has_sent
+    }
+
+    /// The sequence after the last duplicate of this epoch, which a new leader has to be told.
+    pub(crate) fn answered(&self) -> Sequence {
+        self.answered
+    }
+
+    /// Whether it holds a record with an id.
+    pub(crate) fn has_ids(&self) -> bool {
+        self.sealed.iter().any(|sealed| sealed.batch.has_id())
     }
 
     /// Maximum size of a record that the broker accepts, in bytes of key, headers and value.

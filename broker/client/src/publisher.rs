@@ -1,6 +1,8 @@
 //! [`Publisher`]: the public interface for publishing. It chooses the shard of each record, and waits if that shard's buffer is
 //! full. The rest is done by the [`ShardPublisher`] of each shard.
 
+mod ids;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -239,24 +241,24 @@ impl Publisher {
     /// Sends a record if that is possible without waiting.
     pub fn try_send(&self, record: &Record<'_>) -> Result<Ack, TrySendError> {
         let shard = self.shard_of_record(record.key_bytes())?;
-        shard.try_send(record, false).map_err(|error| match error {
-            NotAccepted::Full => TrySendError::Full,
-            NotAccepted::Never(error) => TrySendError::Failed(error),
-        })
+        Ok(shard.try_send(record, false)?)
     }
 
     /// Creates an empty batch, for records without keys or with keys of one shard. Its first record decides the shard: that of
     /// the key, or else the next one round-robin. [`send`](Self::send) is just as fast and accepts all keys, because it forms
     /// batches for every shard automatically.
     pub fn batch(&self) -> Batch {
-        let shard = self.next_shard();
+        self.batch_for(self.next_shard().map(|shard| &**shard))
+    }
+
+    fn batch_for(&self, shard: Option<&ShardPublisher>) -> Batch {
         let shards = u32::try_from(self.inner.shards.len()).unwrap_or(u32::MAX);
-        let (builder, record_bytes) = shard.map(|shard| shard.builder()).unzip();
+        let (builder, record_bytes) = shard.map(ShardPublisher::builder).unzip();
         Batch {
             producer: self.inner.producer,
             builder,
             begun: None,
-            shard: shard.map_or(ShardId(0), |shard| shard.shard()),
+            shard: shard.map_or(ShardId(0), ShardPublisher::shard),
             shards,
             partitioner: self.inner.partitioner,
             record_bytes: record_bytes.unwrap_or_default(),
@@ -471,6 +473,15 @@ pub enum PushBatchError {
 }
 
 debug_is_display!(TrySendError, PushBatchError);
+
+impl From<NotAccepted> for TrySendError {
+    fn from(error: NotAccepted) -> Self {
+        match error {
+            NotAccepted::Full => Self::Full,
+            NotAccepted::Never(error) => Self::Failed(error),
+        }
+    }
+}
 
 impl From<PushBatchError> for PublishError {
     fn from(error: PushBatchError) -> Self {

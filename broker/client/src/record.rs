@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use felix_wire::{
-    BatchBuilder, DELIVER_AT_HEADER, GapReason, Header, Headers, Lost, Nanos, PushError, Reached, ShardId,
-    record_fits,
+    BatchBuilder, DELIVER_AT_HEADER, GapReason, Header, Headers, ID_HEADER, Lost, Nanos, PushError, Reached,
+    ShardId, record_fits,
 };
 
 /// Bytes of a record to send, borrowed or owned. Created with `into()` from slices, arrays, strings, `Vec<u8>` and [`Bytes`].
@@ -161,6 +161,24 @@ impl<'a> Record<'a> {
         self.key.as_deref()
     }
 
+    /// Calls `then` with this record, whose first header is `id`. An id among its headers, as in a record that was received, is
+    /// left out.
+    pub(crate) fn with_id<T>(&self, id: &[u8], then: impl FnOnce(&Record<'_>) -> T) -> T {
+        let id = Header {
+            name: ID_HEADER,
+            value: id,
+        };
+        let others = self.wire_headers().filter(|header| header.name != ID_HEADER);
+        then(&Record {
+            value: Payload::Borrowed(&self.value),
+            deletes: self.deletes,
+            key: self.key_bytes().map(Payload::Borrowed),
+            headers: Vec::new(),
+            listed: &Vec::from_iter([id].into_iter().chain(others)),
+            timestamp: self.timestamp,
+        })
+    }
+
     /// Appends the record to a batch, and returns its index there. `now` is called if the record has no timestamp.
     #[inline]
     pub(crate) fn push_to(
@@ -242,6 +260,37 @@ pub struct Receipt {
     pub offset: u64,
     /// What the acknowledgement guarantees.
     pub reached: Reached,
+}
+
+/// Where the first record with an id was stored, and whether that was another one.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct IdReceipt {
+    /// The shard that has stored it.
+    pub shard: u32,
+    /// Its offset in the shard.
+    pub offset: u64,
+    /// What the acknowledgement guarantees.
+    pub reached: Reached,
+    /// The shard had the id already, and has not stored this record. The client's own retries do not count.
+    pub duplicate: bool,
+}
+
+impl From<Receipt> for IdReceipt {
+    fn from(
+        Receipt {
+            shard,
+            offset,
+            reached,
+        }: Receipt,
+    ) -> Self {
+        Self {
+            shard,
+            offset,
+            reached,
+            duplicate: false,
+        }
+    }
 }
 
 /// What a subscription yields. Every offset is covered by a record or a gap, and no further variants will be added.

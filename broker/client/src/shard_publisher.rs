@@ -66,6 +66,8 @@ struct State {
     replies: Replies,
     /// The QUIC stream on which batches are sent; `None` while the publisher is not open at the broker.
     stream: Option<SendStream>,
+    /// Whether the leader on that QUIC stream knows records with an id.
+    knows_ids: bool,
     /// Whether the publisher is moving to the shard's leader. No further batch is then begun on this QUIC stream.
     moving: bool,
     /// Whether a requester waits for a moment without pending replies, to move to the shard's leader.
@@ -123,6 +125,7 @@ impl ShardPublisher {
                 outbox,
                 replies: Replies::default(),
                 stream: None,
+                knows_ids: false,
                 moving: false,
                 moves_when_idle: false,
                 unavailable: None,
@@ -202,6 +205,9 @@ impl ShardPublisher {
     ) -> Result<Ack, NotAccepted> {
         let mut state = self.lock();
         state.check(has_permit)?;
+        if state.stream.is_some() && !state.knows_ids && batch.as_ref().is_some_and(BatchBuilder::has_id) {
+            return Err(NotAccepted::Never(PublishError::IdsUnsupported));
+        }
         let ack = state
             .outbox
             .push_batch(batch, Instant::now())

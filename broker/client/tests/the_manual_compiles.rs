@@ -12,9 +12,10 @@ use felix_client::{
 };
 use tokio::signal::unix::{SignalKind, signal};
 
-const PAGES: [&str; 4] = [
+const PAGES: [&str; 5] = [
     include_str!("../../../docs/src/clients.md"),
     include_str!("../../../docs/src/groups.md"),
+    include_str!("../../../docs/src/ids.md"),
     include_str!("../../../docs/src/keys.md"),
     include_str!("../../../docs/src/requests.md"),
 ];
@@ -39,6 +40,14 @@ async fn publish(client: Client) -> Done {
     }
     publisher.close().await?; // waits for all acknowledgements
     client.close().await;
+    Ok(())
+}
+
+#[allow(dead_code, reason = "it is only compiled")]
+async fn publish_with_an_id(publisher: felix_client::Publisher) -> Done {
+    let record = Record::new("two beers");
+    let receipt = publisher.send_with_id("order-17", record).await?.await?;
+    println!("offset {}, duplicate: {}", receipt.offset, receipt.duplicate);
     Ok(())
 }
 
@@ -187,7 +196,7 @@ fn the_programs_are_those_of_the_manual() {
     let programs: Vec<_> = blocks
         .map(|block| block.split_once('\n').unwrap().1.split("```").next().unwrap())
         .collect();
-    assert_eq!(programs.len(), 14);
+    assert_eq!(programs.len(), 16);
     for program in programs {
         assert!(
             words(HERE).contains(&words(program)),

@@ -38,6 +38,7 @@
 //! # What always holds
 //! - Offsets are dense: each batch begins where its predecessor ended.
 //! - A producer's records are stored in the order of their sequences, each at most once.
+//! - Within the shard's window, no two records have the same id.
 //! - Nothing is delivered before the log has reported it as synced.
 //! - The deliveries and gaps of a cursor together cover all offsets from its start on, each once. With a key filter, they leave out
 //!   only batches in which no record matches.
@@ -57,6 +58,7 @@ mod effect;
 mod filters;
 mod groups;
 mod history;
+mod id_table;
 mod key_index;
 mod limits;
 mod named_subscriptions;
@@ -79,6 +81,7 @@ pub use groups::{
     GroupRefusal, GroupReport, Groups, MAX_GROUPS, MAX_MEMBERS, MAX_PENDING_REQUESTS, MAX_POSTPONED,
     MAX_UNACKNOWLEDGED, MemberOutput, MemberProgress, NotRedriven, Redrive, StallLimit,
 };
+pub use id_table::ID_BYTES;
 pub use limits::{BATCH_OVERHEAD, Limits, MAX_BATCHES_PER_POLL, filter_bytes};
 pub use named_subscriptions::{
     Claim, MAX_NAMED_SUBSCRIPTIONS, NAMED_SUBSCRIPTION_BYTES, NameRefusal, NamedSubscriptions,

@@ -1,6 +1,6 @@
 //! The limits of a shard, and the overheads that its memory accounting assumes.
 
-use felix_wire::KeyFilter;
+use felix_wire::{IdWindow, KeyFilter};
 
 /// Maximum size of an entry of the ring, in bytes.
 pub(crate) const ENTRY_BYTES: u64 = 96;
@@ -40,6 +40,8 @@ pub struct Limits {
     pub max_producers: usize,
     /// Maximum number of acks that wait for the log. At this number, publishers wait.
     pub max_pending_acks: usize,
+    /// How many ids of records are remembered. By default none, and records with an id are refused.
+    pub id_window: IdWindow,
 }
 
 impl Default for Limits {
@@ -49,6 +51,7 @@ impl Default for Limits {
             max_filters: 20_000,
             max_producers: 16_384,
             max_pending_acks: 1 << 16,
+            id_window: IdWindow(0),
         }
     }
 }

@@ -12,13 +12,15 @@ use felix_wire::{
 
 pub(crate) use forgotten::Forgotten;
 
-/// What to do with a batch, decided by its producer, epoch and sequence number alone.
+/// What to do with a batch, decided by its producer, epoch, sequence number and id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// It has the next sequence number.
     Next,
     /// It is stored already, from this offset on.
     Duplicate(Offset),
+    /// Another batch has stored a record with its id, at this offset.
+    KnownId(Offset),
     /// It is refused.
     Refuse(Refusal),
 }
@@ -134,6 +136,20 @@ impl Producers {
         }
     }
 
+    /// Lets a present producer go on at `origin` at the earliest. The sequences that it skips were those of duplicate ids.
+    pub(crate) fn skip_to(&mut self, origin: Origin) {
+        let present = self.present.get_mut(&origin.producer);
+        let Some(producer) = present.and_then(|present| present.known.as_mut()) else {
+            return;
+        };
+        if producer.epoch < origin.epoch {
+            *producer = Producer::new(origin.epoch);
+        }
+        if producer.epoch == origin.epoch {
+            producer.next = producer.next.max(origin.sequence);
+        }
+    }
+
     /// A producer has closed a publisher. After its last one, it may be forgotten.
     pub(crate) fn leave(&mut self, id: ProducerId, now: Nanos) {
         let Some(present) = self.present.get_mut(&id) else {
@@ -169,12 +185,11 @@ impl Producers {
     pub(crate) fn restore(&mut self, origin: Origin, records: u64, offset: Offset, at: Nanos) {
         let known = self.take_absent(origin.producer);
         let mut producer = known
-            .filter(|known| known.epoch == origin.epoch && known.next == origin.sequence)
+            .filter(|known| known.epoch == origin.epoch && known.next <= origin.sequence)
             // The batch does not continue the known sequence, so the earlier runs are dropped.
-            .unwrap_or_else(|| Producer {
-                next: origin.sequence,
-                ..Producer::new(origin.epoch)
-            });
+            .unwrap_or_else(|| Producer::new(origin.epoch));
+        // Duplicate ids take sequences that the log does not have.
+        producer.next = origin.sequence;
         producer.record(records, offset);
         self.add_absent(origin.producer, producer, at);
     }
@@ -276,7 +291,11 @@ impl Producer {
         let sequence = self.next;
         self.next = sequence.plus(records);
         match self.runs.back_mut() {
-            Some(run) if run.offset.plus(run.records) == offset => run.records += records,
+            Some(run)
+                if run.offset.plus(run.records) == offset && run.sequence.plus(run.records) == sequence =>
+            {
+                run.records += records;
+            }
             Some(_) | None => {
                 // Popped before the push, so that the queue's capacity never grows beyond the limit.
                 if self.runs.len() == MAX_UNACKED_BATCHES {

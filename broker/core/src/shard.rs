@@ -4,6 +4,7 @@ mod client_access;
 mod control;
 mod filters;
 mod groups;
+mod ids;
 mod read;
 mod recovery;
 mod replicated;
@@ -26,6 +27,7 @@ use crate::effect::{Effect, PublisherId};
 use crate::filters::Filters;
 use crate::groups::Groups;
 use crate::history::History;
+use crate::id_table::IdTable;
 use crate::limits::Limits;
 use crate::producers::{Producers, Verdict};
 use crate::ring::cost;
@@ -57,9 +59,9 @@ pub struct ShardConfig {
 pub enum Publish {
     /// The batch was accepted or refused; an [`Effect::Ack`] says which, now or later.
     Taken,
-    /// The batch is a duplicate that an earlier attempt has stored; an [`Effect::Ack`] says where.
+    /// An earlier attempt has stored the batch, or another batch its id; an [`Effect::Ack`] says where.
     Known,
-    /// The ring is full of batches that are not synced yet. Try again after [`Effect::WakePublishers`].
+    /// The ring is full of batches that are not synced yet, or one of them has the same id. Try again after [`Effect::WakePublishers`].
     Wait(IncomingBatch),
 }
 
@@ -85,6 +87,8 @@ pub struct UnreadBatch {
     pub origin: Origin,
     /// The number of its records.
     pub records: u64,
+    /// Whether it announces an id.
+    pub has_id: bool,
 }
 
 impl UnreadBatch {
@@ -93,6 +97,7 @@ impl UnreadBatch {
         Self {
             origin: header.origin,
             records: header.offsets(),
+            has_id: header.has_id,
         }
     }
 }
@@ -118,6 +123,9 @@ pub struct Shard {
     /// The offset up to which every replica of a quorum shard has synced.
     synced_by_all: Offset,
     producers: Producers,
+    ids: IdTable,
+    /// See [`Self::let_ids_grow`].
+    ids_may_grow: bool,
     control: ControlStates,
     /// The run of control batches that was the latest when this leader began, or when retention reached it.
     early_controls: Range<Offset>,
@@ -142,6 +150,8 @@ impl Shard {
             last_append_time: Nanos(0),
             synced_by_all: Offset::ZERO,
             producers: Producers::new(config.limits.max_producers),
+            ids: IdTable::default(),
+            ids_may_grow: true,
             control: ControlStates::default(),
             early_controls: Range::default(),
             acks: Acks::default(),
@@ -208,10 +218,12 @@ impl Shard {
     ) -> Publish {
         let origin = batch.header().origin;
         let records = batch.header().offsets();
+        let id = batch.id();
         let verdict = if self.log_failed {
             Verdict::Refuse(ErrorCode::LogFailed.into())
         } else {
-            self.producers.check_sequence(origin, records)
+            let verdict = self.producers.check_sequence(origin, records);
+            id.map_or(verdict, |id| self.check_id(id, verdict))
         };
         let budget = self.config.ring_bytes;
         let needs_majority = self.config.reached == Reached::Quorum;
@@ -230,6 +242,7 @@ impl Shard {
                 self.respond(publisher, base.plus(records), self.stored(base), effects);
                 return Publish::Known;
             }
+            Verdict::KnownId(first) => return self.acknowledge_duplicate(publisher, batch, first, effects),
             // The size is checked after deduplication, so that a batch that was stored when the ring was larger is still
             // acknowledged.
             Verdict::Next if cost(batch.len()) > budget => {
@@ -237,13 +250,14 @@ impl Shard {
                     code: ErrorCode::BatchTooLarge,
                     detail: budget,
                 };
-                self.refuse_unread(publisher, UnreadBatch { origin, records }, refusal, effects);
+                self.refuse_unread(publisher, UnreadBatch::of(batch.header()), refusal, effects);
             }
             Verdict::Next if !self.has_capacity_for(batch.len()) => return self.make_wait(batch),
             Verdict::Next => {
                 let base = self.end();
                 effects.push(Effect::Write(self.append(batch, now)));
                 self.producers.record(origin, records, base);
+                self.record_id(id, base);
                 self.respond(publisher, self.end(), self.stored(base), effects);
             }
         }
@@ -261,7 +275,11 @@ impl Shard {
     pub fn refuse_unread(
         &mut self,
         publisher: PublisherId,
-        UnreadBatch { origin, records }: UnreadBatch,
+        UnreadBatch {
+            origin,
+            records,
+            has_id,
+        }: UnreadBatch,
         refusal: Refusal,
         effects: &mut Vec<Effect>,
     ) {
@@ -269,8 +287,10 @@ impl Shard {
             Verdict::Duplicate(base) => {
                 return self.respond(publisher, base.plus(records), self.stored(base), effects);
             }
+            // Its id was a duplicate, and only the id leads to the offset. So the producer has to send it once more.
+            Verdict::Refuse(own) if has_id && own.code == ErrorCode::DuplicateForgotten => refusal,
             Verdict::Refuse(own) if own.code != ErrorCode::SequenceGap => own,
-            Verdict::Refuse(_) | Verdict::Next => refusal,
+            Verdict::Refuse(_) | Verdict::Next | Verdict::KnownId(_) => refusal,
         };
         self.refuse(publisher, refusal, effects);
     }
@@ -412,11 +432,11 @@ impl Shard {
         self.cursors.pinned().get()
     }
 
-    /// All bytes that the shard holds: the ring, the batches of slow subscriptions and of groups, control state, and the state of
+    /// All bytes that the shard holds: the ring, the batches of slow subscriptions and of groups, control state, ids, and the state of
     /// producers without a publisher.
     pub fn held_bytes(&self) -> u64 {
         let batches = self.ring_bytes() + self.pinned_bytes() + self.groups().record_bytes();
-        batches + self.producers.absent_bytes() + self.control.bytes()
+        batches + self.producers.absent_bytes() + self.ids.bytes() + self.control.bytes()
     }
 
     /// Memory is short: evicts the ring, then shrinks the windows of slow subscriptions, largest first, until `bytes` are freed.
@@ -476,6 +496,7 @@ impl Shard {
                 Reached::Synced => self.tail(),
                 Reached::Quorum => self.synced_by_all,
             },
+            id_window: self.config.limits.id_window,
         });
         self.last_term = self.config.term;
         self.history.push(batch.clone());
@@ -496,6 +517,7 @@ impl Shard {
         Ok(Ack {
             base_offset,
             reached: self.config.reached,
+            duplicate: false,
         })
     }
 
@@ -510,6 +532,7 @@ impl Shard {
         self.history.truncate_after(offset);
         self.last_term = self.history.last_term();
         self.producers.truncate(self.end());
+        self.ids.truncate(self.end());
         self.control.truncate(self.end());
         self.acks.fail_behind(self.end(), code);
         self.acks.release(self.tail(), effects);

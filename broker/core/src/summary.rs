@@ -14,6 +14,7 @@ pub(crate) const GROUPS_1: u32 = 5;
 pub(crate) const GROUPS_2: u32 = 6;
 pub(crate) const CONTROL_SIZES: u32 = 7;
 pub(crate) const TABLE: u32 = 8;
+pub(crate) const IDS: u32 = 12;
 
 pub(crate) fn write_section(out: &mut Vec<u8>, tag: u32, write: impl FnOnce(&mut Vec<u8>)) {
     let mut section = Vec::new();

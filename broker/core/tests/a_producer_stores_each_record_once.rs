@@ -48,6 +48,7 @@ fn stored(offset: u64) -> AckEntry {
     Ok(Ack {
         base_offset: Offset(offset),
         reached: Reached::InMemory,
+        duplicate: false,
     })
 }
 
@@ -241,7 +242,11 @@ fn a_duplicate_is_not_refused_for_lack_of_capacity() {
         let overloaded = ErrorCode::Overloaded.into();
         shard.refuse_unread(
             PublisherId(1),
-            UnreadBatch { origin, records: 1 },
+            UnreadBatch {
+                origin,
+                records: 1,
+                has_id: false,
+            },
             overloaded,
             &mut effects,
         );

@@ -735,6 +735,7 @@ fn stored(base: u64) -> AckEntry {
     Ok(Ack {
         base_offset: Offset(base),
         reached: Reached::InMemory,
+        duplicate: false,
     })
 }
 

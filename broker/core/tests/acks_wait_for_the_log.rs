@@ -35,6 +35,7 @@ fn stored(offset: u64) -> AckEntry {
     Ok(Ack {
         base_offset: Offset(offset),
         reached: Reached::InMemory,
+        duplicate: false,
     })
 }
 

@@ -10,6 +10,7 @@ mod a_table_survives_crashes;
 mod acks_wait_for_the_log;
 mod committed_offsets_survive_crashes;
 mod groups;
+mod ids_are_stored_once;
 mod memory_is_freed;
 mod no_record_is_allocated_for;
 mod support;

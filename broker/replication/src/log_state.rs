@@ -5,13 +5,13 @@ use std::collections::VecDeque;
 use bytes::{Buf, BufMut};
 use felix_core::{Limits, ReplicatedState, StateUpdate};
 use felix_log::{End, ShardKey};
-use felix_wire::{Batch, Nanos, Offset, Stamp, Term};
+use felix_wire::{Batch, IdWindow, Nanos, Offset, Stamp, Term};
 
 use crate::{Members, ReplicaId};
 
 /// The tag of its section in a state file.
 const SECTION: u32 = 4;
-/// Maximum bytes of state in a snapshot, so that it fits a message. The producers that have been silent for longest are left out.
+/// Maximum bytes of state in a snapshot beside its ids, so that it fits a message. The producers that have been silent for longest are left out.
 const SNAPSHOT_BYTES: u64 = 4 << 20;
 
 #[derive(Clone, Debug)]
@@ -69,7 +69,7 @@ impl LogState {
         Members::in_batch(batch).filter(|_| index > self.state_index)
     }
 
-    /// The stamp of the next batch.
+    /// The stamp of the next batch, as a control batch has it.
     pub(crate) fn stamp(&self, key: ShardKey, term: Term, now: Nanos) -> Stamp {
         let end = self.end();
         Stamp {
@@ -80,6 +80,7 @@ impl LogState {
             base_offset: end.offset,
             append_time: now.max(end.time),
             synced: self.synced_by_all,
+            id_window: IdWindow(0),
         }
     }
 
@@ -160,9 +161,8 @@ impl LogState {
             applied: base,
             ..self.clone()
         };
-        other
-            .state
-            .forget_producers(Nanos(u64::MAX), self.state.bytes().saturating_sub(SNAPSHOT_BYTES));
+        let excess = (self.state.bytes() - self.state.id_bytes()).saturating_sub(SNAPSHOT_BYTES);
+        other.state.forget_producers(Nanos(u64::MAX), excess);
         other.encode()
     }
 

@@ -215,6 +215,11 @@ impl Replica {
         self.core.held_bytes() + self.log_state().state.bytes()
     }
 
+    /// The part of [`Self::held_bytes`] that ids take. A leader has them twice.
+    pub fn id_bytes(&self) -> u64 {
+        self.core.id_bytes() + self.log_state().state.id_bytes()
+    }
+
     /// See [`Shard::forget_producers`].
     pub(crate) fn forget_producers(&mut self, gone_before: Nanos, bytes: u64) {
         self.core.forget_producers(gone_before, bytes);

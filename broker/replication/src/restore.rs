@@ -8,7 +8,7 @@ use std::ops::Range;
 use bytes::BytesMut;
 use felix_core::{Positions, StateUpdate};
 use felix_log::{End, ShardKey, start_of_offset_epoch};
-use felix_wire::{Batch, BatchError, IncomingBatch, MAX_BATCH_BYTES, Nanos, Offset, Term};
+use felix_wire::{Batch, BatchError, IdWindow, IncomingBatch, MAX_BATCH_BYTES, Nanos, Offset, Stamp, Term};
 
 use crate::log_state::LogState;
 
@@ -49,6 +49,8 @@ pub struct RestoredLog {
     is_replicated: bool,
     state: LogState,
     has_batches: bool,
+    /// That of the last batch of the backup.
+    id_window: IdWindow,
 }
 
 impl RestoredLog {
@@ -59,6 +61,7 @@ impl RestoredLog {
             is_replicated,
             state: LogState::default(),
             has_batches: false,
+            id_window: IdWindow(0),
         };
         log.skip_to(first);
         log
@@ -68,6 +71,7 @@ impl RestoredLog {
     pub fn append(&mut self, bytes: BytesMut, sink: Sink<'_>) -> Result<(), RestoreError> {
         let stored = Batch::check(bytes.freeze())?;
         let (base, time) = (stored.base_offset(), stored.append_time());
+        self.id_window = stored.id_window();
         let batch = IncomingBatch::check(stored.into_bytes().into(), MAX_BATCH_BYTES)?;
         self.fill_to(base, time, sink)?;
         self.push(batch, time, sink)
@@ -139,11 +143,17 @@ impl RestoredLog {
         Ok(())
     }
 
-    /// Producers are left out of the state: one that goes on after the restore has sent more than the backup has.
+    /// Producers are left out of the state: one that goes on after the restore has sent more than the backup has. Ids are
+    /// kept, so that it can send its records again.
     fn push(&mut self, batch: IncomingBatch, time: Nanos, sink: Sink<'_>) -> Result<(), RestoreError> {
-        let batch = batch.stamp(&self.state.stamp(self.key, TERM, time));
+        let batch = batch.stamp(&Stamp {
+            id_window: self.id_window,
+            ..self.state.stamp(self.key, TERM, time)
+        });
         if batch.is_control() {
             self.state.state.apply(&StateUpdate::of(&batch));
+        } else {
+            self.state.state.apply_id(&batch);
         }
         let index = self.state.applied.index + 1;
         self.state.jump_to(End::after(&batch, index));

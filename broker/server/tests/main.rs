@@ -28,6 +28,7 @@ mod paths_lose_reorder_and_double;
 mod poison_records_become_dead_letters;
 mod quotas;
 mod records_go_through;
+mod records_with_ids;
 mod reference_pages_agree;
 mod requests;
 mod restarts_are_survived;

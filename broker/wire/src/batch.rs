@@ -7,12 +7,13 @@ use crate::builder::BatchBuilder;
 use crate::error::ErrorCode;
 use crate::header::{
     BATCH_VERSION, BatchHeader, HEADER_LEN, Origin, Stamp, append_time, attributes, base_offset,
-    check_payload, check_stamp, decode_header, decode_stamp, is_control, last_offset_delta, read_header,
-    record_count, write_header, write_stamp,
+    check_payload, check_stamp, decode_header, decode_stamp, has_id, id_window, is_control,
+    last_offset_delta, read_header, record_count, write_header, write_stamp,
 };
 use crate::ids::{Nanos, Offset};
-use crate::limits::MAX_BATCH_BYTES;
+use crate::limits::{MAX_BATCH_BYTES, MAX_ID_BYTES};
 use crate::record::{RecordCursor, RecordError, Records, record_fits};
+use crate::record_id::{ID_HEADER, IdHash, IdWindow, find_id};
 
 /// A batch from a producer: checked, not yet stamped.
 #[derive(Debug)]
@@ -31,6 +32,9 @@ impl IncomingBatch {
         }
         check_payload(&bytes)?;
         check_records(&bytes, &header, max_record_bytes)?;
+        if header.has_id && find_id(&header, &bytes[HEADER_LEN..]).is_none() {
+            return Err(BatchError::Id);
+        }
         Ok(Self { bytes, header })
     }
 
@@ -98,6 +102,12 @@ impl IncomingBatch {
     )]
     pub fn len(&self) -> usize {
         self.bytes.len()
+    }
+
+    /// The id of its record, if it announces one.
+    #[inline]
+    pub fn id(&self) -> Option<IdHash> {
+        self.header.has_id.then(|| hash_id(&self.bytes))?
     }
 
     /// Whether any record has a key. This walks over the records.
@@ -205,6 +215,18 @@ impl Batch {
         self.is_control() && !self.header().dense
     }
 
+    /// The id of its record, if it announces one.
+    #[inline]
+    pub fn id(&self) -> Option<IdHash> {
+        has_id(&self.bytes).then(|| hash_id(&self.bytes))?
+    }
+
+    /// See [`Stamp::id_window`].
+    #[inline]
+    pub fn id_window(&self) -> IdWindow {
+        id_window(&self.bytes)
+    }
+
     /// The records, borrowed from the batch. Nothing is allocated.
     pub fn records(&self) -> Records<'_> {
         Records::new(self)
@@ -214,6 +236,10 @@ impl Batch {
     pub(crate) fn payload(&self) -> &[u8] {
         &self.bytes[HEADER_LEN..]
     }
+}
+
+fn hash_id(bytes: &[u8]) -> Option<IdHash> {
+    find_id(&decode_header(bytes), &bytes[HEADER_LEN..]).map(IdHash::of)
 }
 
 fn check_records(bytes: &[u8], header: &BatchHeader, max_record_bytes: usize) -> Result<(), BatchError> {
@@ -267,6 +293,11 @@ pub enum BatchError {
     /// The header checksum does not match, or the batch has no stamp.
     #[error("the batch's header checksum does not match")]
     HeaderChecksum,
+    /// The batch announces an id and has none.
+    #[error(
+        "a batch with an id must be one record whose first header is {ID_HEADER}, of 1 to {MAX_ID_BYTES} bytes"
+    )]
+    Id,
     /// A record is malformed.
     #[error("record {index} of the batch: {error}")]
     Record {
@@ -293,6 +324,7 @@ impl BatchError {
             | Self::Count
             | Self::PayloadChecksum
             | Self::HeaderChecksum
+            | Self::Id
             | Self::Record { .. } => ErrorCode::InvalidBatch,
         }
     }

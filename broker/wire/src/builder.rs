@@ -4,7 +4,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::codec::{MAX_VARINT_BYTES, put_varint, varint_len, write_varint, zigzag};
 use crate::frame::{FRAME_HEAD_LEN, FrameHead, FrameKind};
-use crate::header::{BatchHeader, Codec, HEADER_LEN, Origin, decode_header, write_header};
+use crate::header::{BatchHeader, Codec, HEADER_LEN, Origin, decode_header, has_id, write_header};
 use crate::ids::Nanos;
 use crate::limits::{
     MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_HEADER_NAME_BYTES, MAX_KEY_BYTES, MAX_RECORD_HEADERS,
@@ -24,6 +24,7 @@ pub struct BatchBuilder {
     records: u32,
     first_timestamp: Nanos,
     max_timestamp: Nanos,
+    has_id: bool,
 }
 
 /// Why a record was not added to a batch.
@@ -65,6 +66,7 @@ impl BatchBuilder {
             records: 0,
             first_timestamp: Nanos(0),
             max_timestamp: Nanos(0),
+            has_id: false,
         }
     }
 
@@ -130,6 +132,17 @@ impl BatchBuilder {
         Ok(self.records - 1)
     }
 
+    /// Asks the shard to store the batch only if it does not know its id. The batch has to be one record, whose first header is
+    /// [`ID_HEADER`](crate::ID_HEADER).
+    pub const fn announce_id(&mut self) {
+        self.has_id = true;
+    }
+
+    /// Whether [`Self::announce_id`] was called.
+    pub const fn has_id(&self) -> bool {
+        self.has_id
+    }
+
     /// How many records there are.
     pub const fn records(&self) -> u32 {
         self.records
@@ -154,6 +167,7 @@ impl BatchBuilder {
             codec: Codec::None,
             control: false,
             dense: true,
+            has_id: self.has_id,
             record_count: self.records,
             last_offset_delta: self.records - 1,
             uncompressed_len: (self.buffer.len() - PREFIX_LEN) as u32,
@@ -286,6 +300,11 @@ impl SealedBatch {
     /// The batch alone.
     pub fn batch(&self) -> Bytes {
         self.frame.slice(FRAME_HEAD_LEN..)
+    }
+
+    /// Whether it announces an id.
+    pub fn has_id(&self) -> bool {
+        has_id(&self.frame[FRAME_HEAD_LEN..])
     }
 
     /// The producer, its epoch, and the sequence number of the first record.

@@ -146,6 +146,10 @@ errors! {
     DuplicateForgotten = 0x0225;
     /// A publisher with the same producer id and a higher epoch, which is the detail, has taken over.
     Fenced = 0x0226;
+    /// The stream takes no records with an id; set its deduplicationWindow.
+    IdsNotAllowed = 0x0227;
+    /// The broker has no memory for another id; lower a stream's deduplicationWindow, or give the broker more memory.
+    TooManyIds = 0x0228;
     /// The stream does not permit this policy for slow subscriptions.
     PolicyNotAllowed = 0x0230;
     /// A newer subscription of the same name has taken over.

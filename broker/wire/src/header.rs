@@ -6,6 +6,7 @@ use crc_fast::{CrcAlgorithm, Digest};
 use crate::batch::BatchError;
 use crate::ids::{Incarnation, Nanos, Offset, ProducerEpoch, ProducerId, Sequence, ShardId, Term};
 use crate::limits::{MAX_BATCH_BYTES, MAX_BATCH_RECORDS};
+use crate::record_id::IdWindow;
 
 /// Length of a batch's header in bytes; the records follow.
 pub const HEADER_LEN: usize = at::RECORDS;
@@ -48,7 +49,7 @@ mod at {
     pub(super) const SYNCED: usize = 120;
     pub(super) const SHARD: usize = 128;
     pub(super) const HEADER_LEN: usize = 132;
-    pub(super) const ZERO_STAMP: usize = 134;
+    pub(super) const ID_WINDOW: usize = 134;
     pub(super) const HEADER_CHECKSUM: usize = 136;
     pub(super) const RECORDS: usize = 140;
 }
@@ -58,6 +59,7 @@ mod attribute {
     pub(super) const CODEC: u16 = 0b111;
     pub(super) const CONTROL: u16 = 1 << 3;
     pub(super) const DENSE: u16 = 1 << 4;
+    pub(super) const ID: u16 = 1 << 5;
     pub(super) const MUST_UNDERSTAND: u16 = 0xff00;
 }
 
@@ -89,6 +91,8 @@ pub struct BatchHeader {
     pub control: bool,
     /// Every offset from the first to the last has its record, so records carry no offset delta.
     pub dense: bool,
+    /// The batch is one record whose first header is its id, which the shard stores only once.
+    pub has_id: bool,
     /// How many records there are.
     pub record_count: u32,
     /// The last offset that the batch takes, less its base offset.
@@ -135,6 +139,8 @@ pub struct Stamp {
     pub append_time: Nanos,
     /// Everything below this offset was known to be synced when the batch was stamped.
     pub synced: Offset,
+    /// How many ids the shard remembers once it has this batch. It means nothing in a control batch.
+    pub id_window: IdWindow,
 }
 
 /// Writes a header without a stamp in front of the records and computes the payload checksum. `bytes` begins with [`HEADER_LEN`]
@@ -146,6 +152,7 @@ pub(crate) fn write_header(bytes: &mut [u8], header: &BatchHeader) {
     };
     attributes |= if header.control { attribute::CONTROL } else { 0 };
     attributes |= if header.dense { attribute::DENSE } else { 0 };
+    attributes |= if header.has_id { attribute::ID } else { 0 };
     let stored_len = (bytes.len() - HEADER_LEN) as u32;
     bytes[..HEADER_LEN].fill(0);
     put(bytes, at::MAGIC, MAGIC);
@@ -178,7 +185,7 @@ pub(crate) fn write_stamp(bytes: &mut [u8], stamp: &Stamp) {
     put(bytes, at::SYNCED, stamp.synced.0.to_le_bytes());
     put(bytes, at::SHARD, stamp.shard.0.to_le_bytes());
     put(bytes, at::HEADER_LEN, (HEADER_LEN as u16).to_le_bytes());
-    put(bytes, at::ZERO_STAMP, [0; 2]);
+    put(bytes, at::ID_WINDOW, stamp.id_window.0.to_le_bytes());
     let checksum = header_checksum(bytes);
     put(bytes, at::HEADER_CHECKSUM, checksum.to_le_bytes());
 }
@@ -228,6 +235,7 @@ pub(crate) fn decode_header(bytes: &[u8]) -> BatchHeader {
         codec: Codec::None,
         control: attributes & attribute::CONTROL != 0,
         dense: attributes & attribute::DENSE != 0,
+        has_id: attributes & attribute::ID != 0,
         record_count: read_u32(bytes, at::RECORD_COUNT),
         last_offset_delta: read_u32(bytes, at::LAST_OFFSET_DELTA),
         uncompressed_len: read_u32(bytes, at::UNCOMPRESSED_LEN),
@@ -275,7 +283,18 @@ pub(crate) fn decode_stamp(bytes: &[u8]) -> Stamp {
         base_offset: base_offset(bytes),
         append_time: append_time(bytes),
         synced: Offset(read_u64(bytes, at::SYNCED)),
+        id_window: id_window(bytes),
     }
+}
+
+#[inline]
+pub(crate) fn id_window(bytes: &[u8]) -> IdWindow {
+    IdWindow(read_u16(bytes, at::ID_WINDOW))
+}
+
+#[inline]
+pub(crate) fn has_id(bytes: &[u8]) -> bool {
+    attributes(bytes) & attribute::ID != 0
 }
 
 #[inline]

@@ -50,6 +50,7 @@ mod named;
 mod pacing;
 mod publish;
 mod record;
+mod record_id;
 mod request;
 mod route;
 mod session;
@@ -84,6 +85,7 @@ pub use record::{
     DEAD_LETTER_HEADER, DELIVER_AT_HEADER, Header, Headers, Record, RecordCursor, RecordError, Records,
     record_fits,
 };
+pub use record_id::{ID_HEADER, IdHash, IdWindow};
 pub use request::{FEATURE_REQUESTS, OpenRequest, RESPONDERS_GROUP, Reply, Shed};
 pub use route::{Brokers, FEATURE_LEADERS, FEATURE_ROUTES, Leaders, Owner, Routes};
 pub use session::{

@@ -30,6 +30,9 @@ pub const MAX_HEADER_NAME_BYTES: usize = 255;
 /// Longest key of a record in bytes: 64 KiB less one, so that keys stay cheap to hash and compare.
 pub const MAX_KEY_BYTES: usize = (64 << 10) - 1;
 
+/// Longest id of a record in bytes.
+pub const MAX_ID_BYTES: usize = 255;
+
 /// Longest stream name in bytes: what Kubernetes allows an object name to be, so every object name is a stream name.
 pub const MAX_STREAM_NAME_BYTES: usize = 253;
 

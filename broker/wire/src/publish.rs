@@ -8,7 +8,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use crate::codec::{Fields, put_text};
 use crate::error::ErrorCode;
 use crate::frame::DecodeError;
-use crate::ids::{Incarnation, Offset, ProducerEpoch, ProducerId, ShardId};
+use crate::ids::{Incarnation, Offset, ProducerEpoch, ProducerId, Sequence, ShardId};
 use crate::limits::MAX_ACKS_PER_FRAME;
 use crate::name::StreamName;
 use crate::route::Owner;
@@ -26,6 +26,9 @@ pub struct OpenPublish {
     pub epoch: ProducerEpoch,
     /// Batches of this epoch were sent on an earlier QUIC stream, so one with sequence 0 may be stored already.
     pub sent_before: bool,
+    /// The sequence after the last batch of this epoch that was acknowledged as a duplicate, or 0. Duplicates leave nothing in the
+    /// log, so a new leader would wait for their sequences.
+    pub answered: Sequence,
 }
 
 impl OpenPublish {
@@ -37,6 +40,11 @@ impl OpenPublish {
             producer: ProducerId(fields.u128("producer id")?),
             epoch: ProducerEpoch(fields.u32("producer epoch")?),
             sent_before: fields.flag("sent before")?,
+            answered: Sequence(if fields.is_at_end() {
+                0
+            } else {
+                fields.u64("answered")?
+            }),
         })
     }
 
@@ -46,6 +54,9 @@ impl OpenPublish {
         out.put_u128_le(self.producer.0);
         out.put_u32_le(self.epoch.0);
         out.put_u8(self.sent_before.into());
+        if self.answered > Sequence(0) {
+            out.put_u64_le(self.answered.0);
+        }
     }
 }
 
@@ -61,6 +72,8 @@ pub struct PublishOpened {
     pub max_record_bytes: u32,
     /// The broker that leads the shard; `None` from a broker without peers.
     pub owner: Option<Owner>,
+    /// Whether the leader knows records with an id. An older one would store them without looking at the id.
+    pub knows_ids: bool,
 }
 
 impl PublishOpened {
@@ -71,6 +84,7 @@ impl PublishOpened {
             max_batch_bytes: fields.u32("max batch bytes")?,
             max_record_bytes: fields.u32("max record bytes")?,
             owner: Owner::decode_optional(&mut fields)?,
+            knows_ids: !fields.is_at_end() && fields.flag("knows ids")?,
         })
     }
 
@@ -78,8 +92,13 @@ impl PublishOpened {
         out.put_u128_le(self.incarnation.0);
         out.put_u32_le(self.max_batch_bytes);
         out.put_u32_le(self.max_record_bytes);
-        if let Some(owner) = &self.owner {
-            owner.encode(out);
+        match &self.owner {
+            Some(owner) => owner.encode(out),
+            None if self.knows_ids => Owner::encode_none(out),
+            None => {}
+        }
+        if self.knows_ids {
+            out.put_u8(1);
         }
     }
 }
@@ -120,6 +139,8 @@ pub struct Ack {
     pub base_offset: Offset,
     /// Its durability.
     pub reached: Reached,
+    /// Another batch has stored a record with the same id. The offset is that record's.
+    pub duplicate: bool,
 }
 
 /// A batch is not stored, or that is unknown; the code's kind says which.
@@ -145,8 +166,10 @@ pub type AckEntry = Result<Ack, Refusal>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acks(Vec<AckEntry>);
 
-/// Length of an entry in bytes: code `u16` (0 for an ack), reached `u8`, a zero byte, offset or detail `u64`.
+/// Length of an entry in bytes: code `u16` (0 for an ack), reached `u8`, flags `u8`, offset or detail `u64`.
 const ENTRY_LEN: usize = 12;
+/// The flag for [`Ack::duplicate`].
+const DUPLICATE: u8 = 1;
 
 impl Acks {
     /// The first entries, as many as a frame holds; the others stay in `entries`.
@@ -191,7 +214,11 @@ impl Acks {
             };
             out.put_u16_le(code);
             out.put_u8(reached);
-            out.put_u8(0);
+            out.put_u8(if entry.is_ok_and(|ack| ack.duplicate) {
+                DUPLICATE
+            } else {
+                0
+            });
             out.put_u64_le(number);
         }
     }
@@ -205,7 +232,7 @@ const QUORUM: u8 = 48;
 fn decode_entry(body: &mut Bytes) -> Result<AckEntry, DecodeError> {
     let code = body.get_u16_le();
     let reached = body.get_u8();
-    body.advance(1);
+    let flags = body.get_u8();
     let number = body.get_u64_le();
     if code != 0 {
         return Ok(Err(Refusal {
@@ -222,6 +249,7 @@ fn decode_entry(body: &mut Bytes) -> Result<AckEntry, DecodeError> {
     Ok(Ok(Ack {
         base_offset: Offset(number),
         reached,
+        duplicate: flags & DUPLICATE != 0,
     }))
 }
 

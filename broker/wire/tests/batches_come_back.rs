@@ -78,6 +78,7 @@ pub(crate) fn stamp() -> Stamp {
         base_offset: Offset(1000),
         append_time: Nanos(99),
         synced: Offset(990),
+        id_window: felix_wire::IdWindow(0),
     }
 }
 

@@ -119,34 +119,45 @@ fn session() -> impl Strategy<Value = Frame> {
 fn publishing() -> impl Strategy<Value = Frame> {
     let reached = select(vec![Reached::InMemory, Reached::Synced, Reached::Quorum]);
     let entry = prop_oneof![
-        (any::<u64>(), reached).prop_map(|(base, reached)| Ok(Ack {
+        (any::<(u64, bool)>(), reached).prop_map(|((base, duplicate), reached)| Ok(Ack {
             base_offset: Offset(base),
-            reached
+            reached,
+            duplicate
         })),
         (code(), any::<u64>()).prop_map(|(code, detail)| Err(Refusal { code, detail })),
     ];
     prop_oneof![
-        (name(), any::<u32>(), any::<u128>(), any::<(u32, bool)>()).prop_map(
-            |(stream, shard, producer, (epoch, sent_before))| {
+        (
+            name(),
+            any::<u32>(),
+            any::<u128>(),
+            any::<(u32, bool, Option<u64>)>()
+        )
+            .prop_map(|(stream, shard, producer, (epoch, sent_before, answered))| {
                 Frame::OpenPublish(OpenPublish {
                     stream,
                     shard: ShardId(shard),
                     producer: ProducerId(producer),
                     epoch: ProducerEpoch(epoch),
                     sent_before,
+                    answered: felix_wire::Sequence(answered.unwrap_or(0)),
                 })
-            }
-        ),
-        (any::<u128>(), any::<[u32; 2]>(), option::of(owner())).prop_map(
-            |(life, [max_batch_bytes, max_record_bytes], owner)| {
+            }),
+        (
+            any::<u128>(),
+            any::<[u32; 2]>(),
+            option::of(owner()),
+            any::<bool>()
+        )
+            .prop_map(|(life, [max_batch_bytes, max_record_bytes], owner, knows_ids)| {
                 Frame::PublishOpened(PublishOpened {
                     incarnation: Incarnation(life),
                     max_batch_bytes,
                     max_record_bytes,
+                    knows_ids: knows_ids && owner.is_some(),
                     owner,
                 })
-            }
-        ),
+            }),
         payload().prop_map(Frame::Publish),
         (name(), owner(), vec(any::<u32>().prop_map(ShardId), 0..20)).prop_map(|(stream, owner, shards)| {
             Frame::Routes(Routes {
@@ -451,7 +462,11 @@ fn numbers_that_newer_versions_add_are_read_as_what_is_known() {
     };
     let acked = |reached| {
         let base_offset = Offset(7);
-        Frame::Acks(Acks::take_from(&mut vec![Ok(Ack { base_offset, reached })]))
+        Frame::Acks(Acks::take_from(&mut vec![Ok(Ack {
+            base_offset,
+            reached,
+            duplicate: false,
+        })]))
     };
     for (number, reached) in [
         (255, Reached::Quorum),

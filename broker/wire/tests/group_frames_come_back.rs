@@ -113,6 +113,7 @@ fn requesting() -> impl Strategy<Value = Frame> {
             producer: ProducerId(producer),
             epoch: ProducerEpoch(epoch),
             sent_before,
+            answered: felix_wire::Sequence(0),
         };
         Frame::OpenRequest(OpenRequest { timeout_ms, publish })
     });

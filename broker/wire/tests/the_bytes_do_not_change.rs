@@ -13,14 +13,17 @@ use std::path::{Path, PathBuf};
 
 use bytes::{Bytes, BytesMut};
 use felix_wire::{
-    Batch, BatchError, DecodeError, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, HEADER_LEN, IncomingBatch,
-    MAX_BATCH_RECORDS, MAX_FRAME_BYTES, Offset, RecordError, Selection,
+    Batch, BatchBuilder, BatchError, DecodeError, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, HEADER_LEN,
+    Header, ID_HEADER, IdHash, IncomingBatch, MAX_BATCH_RECORDS, MAX_FRAME_BYTES, Nanos, Offset, RecordError,
+    Selection,
 };
 
 #[path = "support/group_frames.rs"]
 mod group_frames;
 #[path = "support/group_values.rs"]
 mod group_values;
+#[path = "support/id_frames.rs"]
+mod id_frames;
 #[path = "support/frames.rs"]
 mod made;
 #[path = "support/values.rs"]
@@ -87,6 +90,11 @@ const FROZEN: &[(&str, u32)] = &[
     ("may-postpone", 0x7593ffee),
     ("settle-postpone", 0xbc06349c),
     ("kafka-metadata", 0x57358b2f),
+    ("open-publish-answered", 0xa554d19b),
+    ("publish-opened-ids", 0x7717fb30),
+    ("publish-id", 0x7ececde5),
+    ("deliver-id", 0x27805ee4),
+    ("acks-duplicate", 0xb31cd723),
     ("throttled", 0x3c7b1804),
     ("rate-limit", 0x6442ebd2),
     ("skipped", 0xa0d83bfe),
@@ -230,6 +238,31 @@ fn counts_and_offsets_that_contradict_each_other_are_refused() {
         offset,
         "the second record lies before the first"
     );
+}
+
+#[test]
+fn a_batch_that_announces_an_id_is_one_record_that_has_one() {
+    let check = |headers: &[(&str, &[u8])], records| {
+        let mut builder = BatchBuilder::new(BytesMut::new(), 1 << 16);
+        for _ in 0..records {
+            let headers = headers.iter().map(|&(name, value)| Header { name, value });
+            builder.push(Nanos(1), None, headers, b"").unwrap();
+        }
+        builder.announce_id();
+        let sealed = builder.seal(made::origin()).unwrap();
+        IncomingBatch::check(sealed.batch()[..].into(), 1 << 16).map(|batch| batch.id())
+    };
+    let (id, other) = ((ID_HEADER, &[7; 255][..]), ("other", &b"x"[..]));
+    assert_eq!(check(&[id, other], 1), Ok(Some(IdHash::of(id.1))));
+    assert_eq!(check(&[id], 2), Err(BatchError::Id));
+    for headers in [
+        &[][..],
+        &[other, id],
+        &[(ID_HEADER, b"")],
+        &[(ID_HEADER, &[7; 256])],
+    ] {
+        assert_eq!(check(headers, 1), Err(BatchError::Id), "{headers:?}");
+    }
 }
 
 #[test]

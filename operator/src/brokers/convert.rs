@@ -42,6 +42,7 @@ pub(crate) fn stream_spec(spec: &FelixStreamSpec) -> StreamSpec {
         retention: retention.unwrap_or_default(),
         access: None,
         publish_bytes_per_second: spec.publish_bytes_per_second.map(i64::unsigned_abs),
+        deduplication_window: spec.deduplication_window.map(i32::unsigned_abs),
     }
 }
 

@@ -403,6 +403,10 @@ fn refused(wanted: &ValidatedStream, error: BrokerApiError) -> Result<Outcome, R
         _ if error.is_unknown_field("partitioner") => Ok(Outcome::Refused(
             "spec.partitioner needs brokers of 0.4.0: upgrade the brokers with spec.image of the FelixCluster".to_owned(),
         )),
+        _ if error.is_unknown_field("deduplicationWindow") => Ok(Outcome::Refused(
+            "spec.deduplicationWindow needs brokers of 0.4.0: upgrade the brokers with spec.image of the FelixCluster, or remove the field"
+                .to_owned(),
+        )),
         _ if matches!(status, 409 | 422) => Ok(Outcome::Refused(refusal_message(refusal))),
         _ => Ok(Outcome::ClusterNotReady(error.to_string())),
     }

@@ -2,6 +2,7 @@
 
 mod access;
 mod durable;
+mod ids;
 mod limits;
 mod partitioner;
 mod several_brokers;

@@ -44,7 +44,10 @@ impl Outbox {
             Ok(ack) => {
                 self.shard_error = None;
                 if let Some(sealed) = self.pop() {
-                    sealed.ack.stored(ack.base_offset, ack.reached);
+                    if ack.duplicate {
+                        self.answered = sealed.batch.origin().sequence.plus(1);
+                    }
+                    sealed.ack.acknowledged(ack);
                 }
                 Next::Continue
             }
@@ -101,6 +104,10 @@ impl Outbox {
                 return Next::Continue;
             }
             RetryDecision::FailStored => {
+                // If it has an id, it may be a duplicate whose first record has left the window.
+                if let Some(oldest) = self.sealed.front().filter(|oldest| oldest.batch.has_id()) {
+                    self.answered = oldest.batch.origin().sequence.plus(1);
+                }
                 self.fail_oldest(error, false);
                 return Next::Continue;
             }
@@ -287,7 +294,7 @@ impl Outbox {
     fn begin_epoch(&mut self) {
         self.epoch = ProducerEpoch(self.epoch.0 + u32::from(self.has_sent));
         self.has_sent = false;
-        self.next_sequence = Sequence(0);
+        (self.next_sequence, self.answered) = (Sequence(0), Sequence(0));
         self.rewind = None;
     }
 

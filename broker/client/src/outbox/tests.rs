@@ -39,6 +39,7 @@ fn stored(offset: u64) -> AckEntry {
     Ok(WireAck {
         base_offset: Offset(offset),
         reached: Reached::InMemory,
+        duplicate: false,
     })
 }
 

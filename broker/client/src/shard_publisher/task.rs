@@ -74,9 +74,9 @@ impl ShardPublisher {
         reason = "every other frame is equally unexpected"
     )]
     async fn open_at(&self, link: Arc<Link>) -> Result<(OpenedStream, Option<Owner>), StreamEnd> {
-        let (epoch, sent_before) = {
-            let state = self.lock();
-            (state.outbox.epoch(), state.outbox.has_sent())
+        let (epoch, sent_before, answered) = {
+            let outbox = &self.lock().outbox;
+            (outbox.epoch(), outbox.has_sent(), outbox.answered())
         };
         let publish = OpenPublish {
             stream: self.destination.stream.clone(),
@@ -84,6 +84,7 @@ impl ShardPublisher {
             producer: self.destination.producer,
             epoch,
             sent_before,
+            answered,
         };
         let (first, max_frame_bytes) = match self.destination.request_timeout {
             None => (Frame::OpenPublish(publish), MAX_ANSWER_BYTES),
@@ -140,6 +141,10 @@ impl ShardPublisher {
             .outbox
             .adopt_limits(opened.max_batch_bytes, opened.max_record_bytes);
         state.sizes = Some((opened.max_batch_bytes, opened.max_record_bytes));
+        state.knows_ids = opened.knows_ids;
+        if !opened.knows_ids && state.outbox.has_ids() {
+            return Err(StreamEnd::Stopped(PublishError::IdsUnsupported));
+        }
         match state.outbox.opened(opened.incarnation) {
             Next::Continue if state.outbox.epoch() == stream.epoch => {
                 state.stream = Some(stream.send);
@@ -478,8 +483,10 @@ pub(super) fn ended_by(code: ErrorCode, detail: u64) -> StreamEnd {
 
 /// Whether the stream or its access rule was deleted and may come back, or a broker is older for a while.
 fn may_pass(error: &PublishError) -> bool {
-    matches!(error, PublishError::RequestsUnsupported)
-        || matches!(error, PublishError::Refused { code, .. } if is_missing(*code) || *code == ErrorCode::UpgradeInProgress)
+    matches!(
+        error,
+        PublishError::RequestsUnsupported | PublishError::IdsUnsupported
+    ) || matches!(error, PublishError::Refused { code, .. } if is_missing(*code) || *code == ErrorCode::UpgradeInProgress)
 }
 
 /// Transient errors lead to another attempt. The others are final.

@@ -567,6 +567,7 @@ async fn publisher(
             max_batch_bytes: MAX_BATCH_BYTES,
             max_record_bytes: MAX_RECORD_BYTES,
             owner: world.cluster.owner(open.shard),
+            knows_ids: false,
         });
         match world.closed_to_publishers {
             Some(code) => error(code),
@@ -624,6 +625,7 @@ impl World {
             return Ok(Ack {
                 base_offset: *base_offset,
                 reached: Reached::InMemory,
+                duplicate: false,
             });
         }
         let expected = match shard.producers.get(&origin.producer) {
@@ -654,6 +656,7 @@ impl World {
         Ok(Ack {
             base_offset,
             reached: Reached::InMemory,
+            duplicate: false,
         })
     }
 }

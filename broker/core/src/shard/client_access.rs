@@ -4,7 +4,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use felix_wire::{
-    Generation, KeyFilter, Nanos, Offset, Origin, ProducerEpoch, ProducerId, Refusal, SubscriptionName,
+    Generation, IdWindow, KeyFilter, Nanos, Offset, Origin, ProducerEpoch, ProducerId, Refusal,
+    SubscriptionName,
 };
 
 use super::{Admission, GroupAccess, Shard, UnreadBatch};
@@ -37,6 +38,21 @@ impl<'a> ClientAccess<'a> {
     /// See [`Shard::adopt_producer`].
     pub fn adopt_producer(self, origin: Origin) {
         self.shard.adopt_producer(origin);
+    }
+
+    /// See [`Shard::skip_answered`].
+    pub fn skip_answered(self, origin: Origin) {
+        self.shard.skip_answered(origin);
+    }
+
+    /// See [`Shard::set_id_window`].
+    pub const fn set_id_window(self, window: IdWindow) {
+        self.shard.set_id_window(window);
+    }
+
+    /// See [`Shard::let_ids_grow`].
+    pub const fn let_ids_grow(self, may_grow: bool) {
+        self.shard.let_ids_grow(may_grow);
     }
 
     /// See [`Shard::close_publisher`].

@@ -8,33 +8,36 @@ use felix_wire::{Batch, Nanos, Offset, Term};
 use super::Shard;
 use crate::control::ControlStates;
 use crate::history::History;
+use crate::id_table::IdTable;
 use crate::producers::Producers;
-use crate::summary::{PRODUCERS, read_section, write_section};
+use crate::summary::{IDS, PRODUCERS, read_section, write_section};
 
 impl Shard {
-    /// A snapshot of the producers and the control state, as of the synced batches.
+    /// A snapshot of the producers, the ids and the control state, as of the synced batches.
     pub fn summary(&self) -> Vec<u8> {
         let mut out = Vec::new();
         write_section(&mut out, PRODUCERS, |out| {
             self.producers
                 .write_summary(self.tail(), self.last_append_time, out)
         });
+        self.ids.write_summary(self.tail(), &mut out);
         if self.control.written_to() > Offset::ZERO || !self.groups().is_empty() || !self.table().is_empty() {
             self.control.snapshot(self.tail(), &mut out);
         }
         out
     }
 
-    /// Replaces producers and control state by those of a [`Self::summary`]. Nothing else is kept, because a recovery may start
+    /// Replaces producers, ids and control state by those of a [`Self::summary`]. Nothing else is kept, because a recovery may start
     /// over.
     pub fn restore_summary(&mut self, mut summary: &[u8]) {
         self.producers = Producers::new(self.config.limits.max_producers);
+        self.ids = IdTable::default();
         self.control = ControlStates::default();
         while let Some((tag, section)) = read_section(&mut summary) {
-            if tag == PRODUCERS {
-                self.producers.read_summary(section);
-            } else {
-                self.control.restore(tag, section);
+            match tag {
+                PRODUCERS => self.producers.read_summary(section),
+                IDS => self.ids = IdTable::from_summary(section),
+                _ => self.control.restore(tag, section),
             }
         }
     }
@@ -48,17 +51,16 @@ impl Shard {
         } else if header.control {
             self.control.apply(batch, batch.base_offset());
         } else {
-            self.producers.restore(
-                header.origin,
-                header.offsets(),
-                batch.base_offset(),
-                batch.append_time(),
-            );
+            let (offset, time) = (batch.base_offset(), batch.append_time());
+            self.producers
+                .restore(header.origin, header.offsets(), offset, time);
+            self.ids.replay(batch.id(), batch.id_window(), offset, time);
         }
     }
 
     /// Batches of the log are missing. Any producer may have stored something there, so all are forgotten. Named subscriptions
-    /// stay, because an older committed offset only causes records to be delivered again.
+    /// stay, because an older committed offset only causes records to be delivered again. Ids stay too: those of the
+    /// missing records are unknown, so these can be stored again.
     pub fn replay_hole(&mut self) {
         self.control.mark_all_due();
         self.producers = Producers::new(self.config.limits.max_producers);
@@ -72,6 +74,7 @@ impl Shard {
             self.config.term = self.config.term.max(Term(last_term.0.saturating_add(1)));
         }
         self.last_append_time = last_time;
+        self.ids.truncate(offset);
         self.control.truncate(offset);
         self.early_controls = self.names().latest_controls();
         self.history = History::new(offset, self.last_term);

@@ -1,16 +1,17 @@
-//! The replicated state machine of a quorum shard: the producers and control state that every replica builds from committed
+//! The replicated state machine of a quorum shard: the producers, ids and control state that every replica builds from committed
 //! batches, and from which a new leader makes its shard.
 
 use alloc::vec::Vec;
 
-use felix_wire::{Batch, Nanos, Offset, Origin};
+use felix_wire::{Batch, IdHash, IdWindow, Nanos, Offset, Origin};
 
 use super::{Shard, ShardConfig};
 use crate::control::ControlStates;
 use crate::history::History;
+use crate::id_table::IdTable;
 use crate::limits::Limits;
 use crate::producers::{Forgotten, Producers};
-use crate::summary::{FORGOTTEN, PRODUCERS, read_section, write_section};
+use crate::summary::{FORGOTTEN, IDS, PRODUCERS, read_section, write_section};
 
 /// The part of a batch that [`ReplicatedState`] needs. It does not keep the records in memory.
 #[derive(Clone, Debug)]
@@ -25,6 +26,10 @@ pub enum StateUpdate {
         offset: Offset,
         /// When they were appended.
         time: Nanos,
+        /// The id, if it is a record with one.
+        id: Option<IdHash>,
+        /// How many ids the shard remembers from here on.
+        id_window: IdWindow,
     },
     /// A control batch.
     Control(Batch),
@@ -42,14 +47,17 @@ impl StateUpdate {
             records: header.offsets(),
             offset: batch.base_offset(),
             time: batch.append_time(),
+            id: batch.id(),
+            id_window: batch.id_window(),
         }
     }
 }
 
-/// The producers and the control state of a quorum shard.
+/// The producers, the ids and the control state of a quorum shard.
 #[derive(Clone, Debug)]
 pub struct ReplicatedState {
     producers: Producers,
+    ids: IdTable,
     control: ControlStates,
 }
 
@@ -57,16 +65,21 @@ impl ReplicatedState {
     /// Reads what [`Self::summarize`] wrote. An empty summary is that of an empty log.
     pub fn from_summary(mut summary: &[u8], limits: Limits) -> Self {
         let mut producers = Producers::new(limits.max_producers);
-        let mut control = ControlStates::default();
+        let (mut ids, mut control) = (IdTable::default(), ControlStates::default());
         producers.forgotten = Some(Forgotten::default());
         while let Some((tag, section)) = read_section(&mut summary) {
             match tag {
                 FORGOTTEN => producers.forgotten = Some(Forgotten::from_bytes(section)),
                 PRODUCERS => producers.read_summary(section),
+                IDS => ids = IdTable::from_summary(section),
                 _ => control.restore(tag, section),
             }
         }
-        Self { producers, control }
+        Self {
+            producers,
+            ids,
+            control,
+        }
     }
 
     /// Appends the sections of a state file.
@@ -78,6 +91,7 @@ impl ReplicatedState {
         write_section(out, PRODUCERS, |out| {
             self.producers.write_summary(all, Nanos(0), out)
         });
+        self.ids.write_summary(all, out);
         self.control.snapshot(all, out);
     }
 
@@ -89,7 +103,12 @@ impl ReplicatedState {
                 records,
                 offset,
                 time,
-            } => self.producers.restore(origin, records, offset, time),
+                id,
+                id_window,
+            } => {
+                self.producers.restore(origin, records, offset, time);
+                self.ids.replay(id, id_window, offset, time);
+            }
             // Records were lost, and any producer may have stored something there. Committed offsets stay before the loss, so that
             // their subscriptions get the gap.
             StateUpdate::Control(batch) if batch.is_loss() => {
@@ -100,6 +119,12 @@ impl ReplicatedState {
         }
     }
 
+    /// Applies only the id of the next batch, and not its producer.
+    pub fn apply_id(&mut self, batch: &Batch) {
+        let (offset, time) = (batch.base_offset(), batch.append_time());
+        self.ids.replay(batch.id(), batch.id_window(), offset, time);
+    }
+
     /// Forgets producers that have stored nothing since `gone_before`, until `bytes` are freed.
     pub fn forget_producers(&mut self, gone_before: Nanos, bytes: u64) {
         self.producers.forget(gone_before, bytes);
@@ -107,7 +132,12 @@ impl ReplicatedState {
 
     /// Bytes of memory that the state takes.
     pub fn bytes(&self) -> u64 {
-        self.producers.absent_bytes() + self.control.bytes()
+        self.producers.absent_bytes() + self.ids.bytes() + self.control.bytes()
+    }
+
+    /// The part of [`Self::bytes`] that the ids take.
+    pub fn id_bytes(&self) -> u64 {
+        self.ids.bytes()
     }
 
     /// See [`Shard::bytes_beside_records`].
@@ -122,6 +152,7 @@ impl ReplicatedState {
             history: History::new(end, config.term),
             last_append_time: time,
             producers: self.producers.clone(),
+            ids: self.ids.clone(),
             control: self.control.clone(),
             early_controls: self.control.named_subscriptions.latest_controls(),
             ..Shard::new(config)
@@ -165,6 +196,8 @@ mod tests {
                 records: 1,
                 offset: Offset(id as u64),
                 time: Nanos(1),
+                id: None,
+                id_window: IdWindow(0),
             });
         }
         state.summarize(&mut summary);

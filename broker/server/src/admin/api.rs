@@ -8,6 +8,7 @@ mod broker;
 mod cluster;
 mod error;
 mod groups;
+mod id_memory;
 mod limits;
 pub(crate) mod log_health;
 mod peers;

@@ -409,7 +409,10 @@ mod tests {
                 records: 3,
             }],
             groups: vec![groups::GroupSeries::new("orders", "billing")],
-            stream_series: vec![streams::StreamSeries::default()],
+            stream_series: vec![streams::StreamSeries {
+                oldest_id_age: Some(16),
+                ..streams::StreamSeries::default()
+            }],
             udp_dropped: vec![("peer", 15)],
             cluster_id: "c".into(),
             broker_id: "b".into(),

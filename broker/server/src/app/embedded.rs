@@ -187,6 +187,7 @@ impl EmbeddedBroker {
         let gate = &broker.admin.subscription_context.upgrade_gate;
         let changed = gate.change_limits(|| broker.catalogue.put(new.clone())).await;
         let not_finalized = match new.spec.partitioner {
+            Partitioner::Felix if new.spec.deduplication_window.is_some() => ChangeError::IdsNotFinalized,
             Partitioner::Felix => ChangeError::NotFinalized,
             Partitioner::Kafka => ChangeError::PartitionerNotFinalized,
         };

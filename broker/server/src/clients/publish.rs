@@ -106,6 +106,7 @@ pub(crate) async fn serve(
         max_batch_bytes: u32::try_from(publisher.max_batch_bytes).unwrap_or(u32::MAX),
         max_record_bytes: u32::try_from(publisher.max_record_bytes).unwrap_or(u32::MAX),
         owner: context.as_owner(),
+        knows_ids: true,
     });
     // The limit comes first, so that the client knows it before it takes a record.
     if let Some(limit) = publisher.take_changed_limit()
@@ -412,7 +413,8 @@ impl Publisher {
 
     fn check(&self, bytes: BytesMut) -> Result<IncomingBatch, Refusal> {
         let batch = IncomingBatch::check(bytes, self.max_record_bytes).map_err(refusal)?;
-        if !self.is_own(&batch.header().origin) {
+        // A request that is a duplicate would get no reply.
+        if !self.is_own(&batch.header().origin) || (batch.header().has_id && self.requests.is_some()) {
             return Err(ErrorCode::InvalidBatch.into());
         }
         if self.misplaces_keys && batch.has_keys() {
@@ -470,6 +472,7 @@ fn refusal(error: BatchError) -> Refusal {
         | BatchError::Count
         | BatchError::PayloadChecksum
         | BatchError::HeaderChecksum
+        | BatchError::Id
         | BatchError::Record { .. } => 0,
     };
     Refusal {

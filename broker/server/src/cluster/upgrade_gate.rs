@@ -18,6 +18,7 @@ pub(crate) enum Feature {
     Filters,
     GroupDeltas,
     Groups,
+    Ids,
     Kafka,
     Limits,
     Postponing,
@@ -112,6 +113,7 @@ impl UpgradeGate {
             Err(CatalogueError::Change(
                 ChangeError::PartitionerNotFinalized | ChangeError::UsersNotFinalized,
             )) => Feature::Kafka,
+            Err(CatalogueError::Change(ChangeError::IdsNotFinalized)) => Feature::Ids,
             Err(CatalogueError::Change(ChangeError::Restore(RestoreRefusal::NotFinalized))) => {
                 Feature::Restores
             }
@@ -141,7 +143,7 @@ impl Feature {
             | Self::Limits
             | Self::Requests
             | Self::Zones => Release::V0_3,
-            Self::GroupDeltas | Self::Kafka | Self::Postponing | Self::Restores => Release::V0_4,
+            Self::GroupDeltas | Self::Ids | Self::Kafka | Self::Postponing | Self::Restores => Release::V0_4,
         }
     }
 
@@ -151,6 +153,7 @@ impl Feature {
             Self::Filters => "key filters",
             Self::GroupDeltas => "deltas of groups",
             Self::Groups => "groups",
+            Self::Ids => "streams with a deduplicationWindow",
             Self::Kafka => "Kafka's groups, users with a password and streams with `partitioner: kafka`",
             Self::Limits => "limits",
             Self::Postponing => "postponed and redriven jobs",

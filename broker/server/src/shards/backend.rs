@@ -84,6 +84,14 @@ impl Backend {
         }
     }
 
+    /// The part of [`Self::held_bytes`] that the ids of records take.
+    pub(super) fn id_bytes(&self) -> u64 {
+        match self {
+            Self::Memory(_) | Self::Durable(_) => self.core().id_bytes(),
+            Self::Quorum(quorum) => quorum.driver.replica().id_bytes(),
+        }
+    }
+
     /// See [`Shard::forget_producers`].
     pub(super) fn forget_producers(&mut self, gone_before: Nanos, bytes: u64) {
         match self {

@@ -39,6 +39,10 @@ const CONTROL_STATE_PART: u64 = 8;
 /// The same for the postponed records of groups, which do not count as control state.
 const POSTPONED_PART: u64 = 4;
 
+/// The ids of records are never reclaimed either. Streams may ask for the budget divided by this, on average over the brokers. A
+/// broker takes twice as much, because it may lead more shards than others.
+const IDS_PART: u64 = 4;
+
 /// Unsynced batches may take the budget divided by this, so that a slow disk does not stop memory streams.
 const UNSYNCED_PART: u64 = 4;
 
@@ -74,6 +78,8 @@ struct Inner {
     in_control_state: AtomicU64,
     /// The part of `used` that postponed records take.
     postponed: AtomicU64,
+    /// The part of `used` that the ids of records take.
+    in_ids: AtomicU64,
     /// The part of `used` that is not synced yet.
     unsynced: AtomicU64,
     written: Mutex<Written>,
@@ -96,6 +102,7 @@ impl MemoryAccount {
             in_log_buffers: AtomicU64::new(0),
             in_control_state: AtomicU64::new(0),
             postponed: AtomicU64::new(0),
+            in_ids: AtomicU64::new(0),
             unsynced: AtomicU64::new(0),
             written: Mutex::default(),
             may_reclaim: AtomicBool::new(true),
@@ -187,6 +194,21 @@ impl MemoryAccount {
         self.0
             .in_control_state
             .fetch_add(after.wrapping_sub(before), Relaxed);
+    }
+
+    /// Bytes for ids that the streams may ask of each broker.
+    pub(crate) fn share_of_ids(&self) -> u64 {
+        self.0.budget / IDS_PART
+    }
+
+    /// Whether a shard that this broker leads may remember one more id.
+    pub(crate) fn has_room_for_ids(&self) -> bool {
+        self.0.in_ids.load(Relaxed) < 2 * self.share_of_ids()
+    }
+
+    /// Records a change in the bytes that a holder's ids take.
+    pub(crate) fn change_ids(&self, before: u64, after: u64) {
+        self.0.in_ids.fetch_add(after.wrapping_sub(before), Relaxed);
     }
 
     /// Records a change in the bytes that a holder has.

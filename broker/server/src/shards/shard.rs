@@ -166,6 +166,11 @@ impl ShardHandle {
             locked.update(|backend| {
                 let core = backend.client_access();
                 core.open_publisher(open.producer, open.epoch, open.sent_before);
+                backend.client_access().skip_answered(Origin {
+                    producer: open.producer,
+                    epoch: open.epoch,
+                    sequence: open.answered,
+                });
             });
         }
         // A later end finds the mailbox registered.
@@ -207,6 +212,10 @@ impl ShardHandle {
         out: &mut Vec<AckEntry>,
     ) -> Publish {
         self.offer((own, out), batch.len(), now, |backend| {
+            if batch.header().has_id {
+                let may_grow = self.slot.memory.has_room_for_ids();
+                backend.client_access().let_ids_grow(may_grow);
+            }
             backend.publish(own.publisher, batch, now)
         })
     }
@@ -321,6 +330,11 @@ impl ShardHandle {
     /// See [`Shard::has_only_control`].
     pub(crate) fn has_only_control(&self, offsets: Range<Offset>) -> bool {
         self.read_core(|core| core.has_only_control(offsets))
+    }
+
+    /// See [`Shard::oldest_id`].
+    pub(crate) fn oldest_id(&self) -> Option<Nanos> {
+        self.read_core(Shard::oldest_id)
     }
 
     /// See [`Shard::next_sequence`].

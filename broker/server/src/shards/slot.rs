@@ -18,10 +18,10 @@ use std::{
 
 use felix_catalogue::StreamSpec;
 use felix_core::{
-    Admission, AttachError, ConsumerId, CursorId, FilterId, Publish, PublisherId, Shard, ShardConfig,
+    Admission, AttachError, ConsumerId, CursorId, FilterId, Limits, Publish, PublisherId, Shard, ShardConfig,
 };
 use felix_log::{Reader, Retention, ShardKey, ShardLog, Volume};
-use felix_wire::{AckEntry, Incarnation, KeyFilter, Nanos, SubscriptionName, Term};
+use felix_wire::{AckEntry, IdWindow, Incarnation, KeyFilter, Nanos, SubscriptionName, Term};
 use tokio::sync::Notify;
 
 use crate::{
@@ -167,7 +167,7 @@ impl ShardSlot {
         }
     }
 
-    /// Applies a changed retention, rate limit and size of the ring. Publishers are woken, because their largest batch depends on that size.
+    /// Applies a changed retention, rate limit, window of ids and size of the ring. Publishers are woken, because their largest batch depends on that size.
     pub(super) fn change_spec(&self, spec: &StreamSpec) {
         if let Some(log) = &self.log {
             log.set_retention(retention(spec));
@@ -180,6 +180,8 @@ impl ShardSlot {
             .backend
             .client_access()
             .set_ring_bytes(spec.ring_bytes);
+        let window = limits(spec).id_window;
+        locked.state.backend.client_access().set_id_window(window);
         let mut wake_ups = WakeUps::default();
         wake_ups
             .mailboxes
@@ -203,6 +205,13 @@ impl ShardSlot {
 impl Drop for ShardSlot {
     fn drop(&mut self) {
         self.lock().state.uncount(&self.memory);
+    }
+}
+
+pub(super) fn limits(spec: &StreamSpec) -> Limits {
+    Limits {
+        id_window: IdWindow::at_least(spec.deduplication_window.unwrap_or(0)),
+        ..Limits::default()
     }
 }
 

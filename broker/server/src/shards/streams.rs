@@ -87,6 +87,10 @@ impl LiveStreams {
         }
     }
 
+    pub(crate) const fn memory(&self) -> &MemoryAccount {
+        &self.memory
+    }
+
     pub(crate) fn storage(&self) -> &Arc<Storage> {
         &self.storage
     }

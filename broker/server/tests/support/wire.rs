@@ -187,6 +187,7 @@ pub(crate) fn open_publish(producer: u128) -> Frame {
         producer: ProducerId(producer),
         epoch: ProducerEpoch(0),
         sent_before: false,
+        answered: Sequence(0),
     })
 }
 

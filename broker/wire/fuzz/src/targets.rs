@@ -52,6 +52,7 @@ pub(crate) fn batch(data: &[u8]) {
     let checksum = crc32c::crc32c_append(head, &bytes[HEADER_LEN..]);
     bytes[68..72].copy_from_slice(&checksum.to_le_bytes());
     if let Ok(incoming) = IncomingBatch::check(BytesMut::from(&bytes[..]), 1 << 20) {
+        assert_eq!(incoming.id().is_some(), incoming.header().has_id);
         let base_offset = Offset(7);
         let stamped = incoming.stamp(&Stamp {
             base_offset,
@@ -69,6 +70,7 @@ pub(crate) fn batch(data: &[u8]) {
     let checksum = crc32c::crc32c_append(u32::from_be_bytes(*b"flxh"), &bytes[..136]);
     bytes[136..140].copy_from_slice(&checksum.to_le_bytes());
     if let Ok(batch) = Batch::check(bytes.into()) {
+        assert!(batch.id().is_none() || batch.header().has_id);
         read(&batch);
         cut(&batch);
     }

@@ -16,8 +16,8 @@ HERE = Path(__file__).resolve().parent
 GOLDEN = Path(sys.argv[1]) if len(sys.argv) > 1 else HERE.parent / "golden"
 PAGE = (HERE.parents[3] / "docs/src/wire.md").read_text(encoding="utf-8")
 
-# Bytes of a frame that mean nothing where they stand: an entry's last small number, and an end that is not there.
-IGNORED: dict[str, list[int] | range] = {"acks": [9, 21, 33], "gap-former-life": range(15, 23)}
+# Bytes of a frame that mean nothing where they stand: an entry's flags but the first, and an end that is not there.
+IGNORED: dict[str, list[int] | range] = {"acks": [9, 21, 33], "acks-duplicate": [9], "gap-former-life": range(15, 23)}
 
 
 def goldens() -> Iterator[tuple[str, bytes, Values]]:
@@ -62,8 +62,9 @@ def each_changed_byte_of_a_batch_is_refused() -> str:
 def each_cut_is_refused() -> str:
     cuts = 0
     for name, data, values in goldens():
-        # A body may end before its owner, its end, its filter or the number of further records.
-        older = {key: value for key, value in values.items() if key not in ("owner", "end", "filter", "more")}
+        # A body may end before its owner, or another field that came later.
+        later = ("owner", "end", "filter", "more", "answered", "knows ids")
+        older = {key: value for key, value in values.items() if key not in later}
         allowed = (None, older) if older != values else (None,)
         for length in range(len(data)):
             assert read(data[:length]) is None, f"{name}: its first {length} bytes are taken for the whole"
@@ -98,7 +99,7 @@ def batches_of_other_kinds_are_refused() -> None:
             (8, 0, "no records"),
         ):
             assert read(summed_again(data, start, at, number)) is None, f"{name}: {what}"
-        ignorable = summed_again(data, start, 6, data[start + 6] | 0x20)
+        ignorable = summed_again(data, start, 6, data[start + 6] | 0x40)
         assert read(ignorable) == values, f"{name}: an attribute that may be ignored"
 
 

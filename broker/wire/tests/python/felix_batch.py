@@ -192,6 +192,11 @@ def batch(data: bytes, stamped: bool) -> Values:
         if values["control"] or not values["dense"]:
             raise Refused("a producer's batch is dense and not control")
     values["records"] = _records(Fields(data[HEADER:]), values, count)
+    if "id" in values and not stamped:
+        name, hexadecimal = next(iter(values["records"][0]["headers"]), ("", ""))
+        if count != 1 or name != "felix.id":
+            raise Refused("a batch announces an id and has none")
+        bounded(len(hexadecimal) // 2, 1, 255, "the length of an id")
     return values
 
 
@@ -208,6 +213,7 @@ def _producers_part(header: Fields, stored: int) -> tuple[Values, int]:
         "dense": bool(attributes & 16),
         "last offset delta": header.u32(),
     }
+    values |= nonzero("id", attributes >> 5 & 1)
     if values["codec"]:
         raise Refused("the codec is not defined")
     if header.u32() != stored:
@@ -238,8 +244,7 @@ def _stamp(header: Fields) -> Values:
     }
     if header.u16() != HEADER:
         raise Refused("the batch has no stamp")
-    header.u16()
-    return stamp
+    return stamp | nonzero("id window", header.u16())
 
 
 def _records(fields: Fields, values: Values, count: int) -> list[Values]:
@@ -279,6 +284,11 @@ def _record(fields: Fields, delta: int, values: Values) -> Values:
         "headers": headers,
         "value": None if deletes else fields.raw(length).hex(),
     }
+
+
+def nonzero(name: str, number: int) -> Values:
+    """A field that came after the first release, whose files do not have it."""
+    return {name: number} if number else {}
 
 
 def bounded(number: int, lowest: int, highest: int, what: str) -> int:

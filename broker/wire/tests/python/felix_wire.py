@@ -4,7 +4,7 @@ For tests only: it checks everything that the page lets a receiver check, and is
 library. Values come under the page's names for the fields; ids and bytes as hexadecimal digits, what is absent as None.
 """
 
-from felix_batch import MAX_FRAME, Fields, Refused, Values, batch, bounded
+from felix_batch import MAX_FRAME, Fields, Refused, Values, batch, bounded, nonzero
 
 
 def frame(data: bytes) -> Values:
@@ -68,7 +68,7 @@ def _open_publish(body: Fields) -> Values:
         "producer id": body.id(),
         "producer epoch": body.u32(),
         "sent before": bounded(body.u8(), 0, 1, "sent before"),
-    }
+    } | nonzero("answered", 0 if body.is_at_end() else body.u64())
 
 
 def _owner(body: Fields) -> dict[str, str]:
@@ -102,11 +102,12 @@ def _brokers(body: Fields) -> Values:
 
 
 def _publish_opened(body: Fields) -> Values:
-    return {
+    values = {
         "incarnation": body.id(),
         "largest batch in bytes": body.u32(),
         "largest record in bytes": body.u32(),
     } | _owner_or_nothing(body)
+    return values | nonzero("knows ids", 0 if body.is_at_end() else bounded(body.u8(), 0, 1, "knows ids"))
 
 
 def _publish(body: Fields) -> Values:
@@ -129,10 +130,10 @@ def _acks(body: Fields) -> Values:
     entries = []
     while not body.is_at_end():
         error, reached = body.u16(), body.u8()
-        body.u8()
+        duplicate = nonzero("duplicate", body.u8() & 1)
         if error == 0 and reached < 16:
             raise Refused("an ack does not say what was reached")
-        entries.append({"error": error, "reached": reached, "number": body.u64()})
+        entries.append({"error": error, "reached": reached, "number": body.u64()} | duplicate)
     if len(entries) > 64:
         raise Refused("too many entries")
     return {"entries": entries}

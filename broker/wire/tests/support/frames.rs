@@ -13,7 +13,7 @@ use felix_wire::{
 pub(crate) const LIFE: Incarnation = Incarnation(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10);
 pub(crate) const PRODUCER: ProducerId = ProducerId(0x1112_1314_1516_1718_191a_1b1c_1d1e_1f20);
 
-fn origin() -> Origin {
+pub(crate) fn origin() -> Origin {
     Origin {
         producer: PRODUCER,
         epoch: ProducerEpoch(3),
@@ -21,7 +21,7 @@ fn origin() -> Origin {
     }
 }
 
-fn stamp() -> Stamp {
+pub(crate) fn stamp() -> Stamp {
     Stamp {
         incarnation: LIFE,
         shard: ShardId(2),
@@ -30,6 +30,7 @@ fn stamp() -> Stamp {
         base_offset: Offset(1000),
         append_time: Nanos(1_700_000_000_000_000_900),
         synced: Offset(990),
+        id_window: felix_wire::IdWindow(0),
     }
 }
 
@@ -179,15 +180,14 @@ fn session() -> Vec<(&'static str, Frame)> {
 }
 
 fn publishing() -> Vec<(&'static str, Frame)> {
+    let ack = |offset, reached| Ack {
+        base_offset: Offset(offset),
+        reached,
+        duplicate: false,
+    };
     let mut acks = vec![
-        Ok(Ack {
-            base_offset: Offset(1000),
-            reached: Reached::InMemory,
-        }),
-        Ok(Ack {
-            base_offset: Offset(1003),
-            reached: Reached::Quorum,
-        }),
+        Ok(ack(1000, Reached::InMemory)),
+        Ok(ack(1003, Reached::Quorum)),
         Err(Refusal {
             code: ErrorCode::SequenceGap,
             detail: 46,
@@ -202,6 +202,7 @@ fn publishing() -> Vec<(&'static str, Frame)> {
                 producer: PRODUCER,
                 epoch: ProducerEpoch(3),
                 sent_before: true,
+                answered: Sequence(0),
             }),
         ),
         (
@@ -211,6 +212,7 @@ fn publishing() -> Vec<(&'static str, Frame)> {
                 max_batch_bytes: 1 << 20,
                 max_record_bytes: 1 << 19,
                 owner: None,
+                knows_ids: false,
             }),
         ),
         ("publish", Frame::Publish(sealed(false).slice(FRAME_HEAD_LEN..))),
@@ -368,6 +370,7 @@ fn routes() -> Vec<(&'static str, Frame)> {
         max_batch_bytes: 4 << 20,
         max_record_bytes: 1 << 20,
         owner: Some(owner.clone()),
+        knows_ids: false,
     };
     let subscribed = Subscribed {
         incarnation: LIFE,
@@ -467,6 +470,7 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         deliveries(),
         gaps(),
         super::group_frames::frames(),
+        super::id_frames::frames(),
     ]
     .concat()
 }

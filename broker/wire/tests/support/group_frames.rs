@@ -165,6 +165,7 @@ fn requests() -> Vec<(&'static str, Frame)> {
             producer: PRODUCER,
             epoch: ProducerEpoch(3),
             sent_before: false,
+            answered: felix_wire::Sequence(0),
         },
     };
     let reply = Reply {

@@ -80,6 +80,14 @@ pub(crate) fn with_owner(mut values: Value, owner: Option<&Owner>) -> Value {
     values
 }
 
+/// Adds a field that came after the first release, whose files do not have it.
+fn with_nonzero(name: &str, number: u64, mut values: Value) -> Value {
+    if number != 0 {
+        values[name] = number.into();
+    }
+    values
+}
+
 fn session(frame: &Frame) -> Value {
     match frame {
         Frame::Hello(hello) => self::hello(hello),
@@ -141,20 +149,28 @@ fn hello(hello: &Hello) -> Value {
 
 fn publishing(frame: &Frame) -> Value {
     match frame {
-        Frame::OpenPublish(open) => json!({
-            "frame": "open publish",
-            "stream name": open.stream.as_str(),
-            "shard": open.shard.0,
-            "producer id": id(open.producer.0),
-            "producer epoch": open.epoch.0,
-            "sent before": u8::from(open.sent_before),
-        }),
-        Frame::PublishOpened(opened) => json!({
-            "frame": "publish opened",
-            "incarnation": id(opened.incarnation.0),
-            "largest batch in bytes": opened.max_batch_bytes,
-            "largest record in bytes": opened.max_record_bytes,
-        }),
+        Frame::OpenPublish(open) => with_nonzero(
+            "answered",
+            open.answered.0,
+            json!({
+                "frame": "open publish",
+                "stream name": open.stream.as_str(),
+                "shard": open.shard.0,
+                "producer id": id(open.producer.0),
+                "producer epoch": open.epoch.0,
+                "sent before": u8::from(open.sent_before),
+            }),
+        ),
+        Frame::PublishOpened(opened) => with_nonzero(
+            "knows ids",
+            opened.knows_ids.into(),
+            json!({
+                "frame": "publish opened",
+                "incarnation": id(opened.incarnation.0),
+                "largest batch in bytes": opened.max_batch_bytes,
+                "largest record in bytes": opened.max_record_bytes,
+            }),
+        ),
         Frame::Publish(bytes) => {
             // A stamp is needed to read the records; it is not a part of what was sent.
             let sent = IncomingBatch::check(bytes[..].into(), 1 << 20).unwrap();
@@ -173,7 +189,9 @@ fn publishing(frame: &Frame) -> Value {
 fn entry(entry: &AckEntry) -> Value {
     match entry {
         Ok(ack) => {
-            json!({ "error": 0, "reached": 16 * (ack.reached as u8 + 1), "number": ack.base_offset.0 })
+            let values =
+                json!({ "error": 0, "reached": 16 * (ack.reached as u8 + 1), "number": ack.base_offset.0 });
+            with_nonzero("duplicate", ack.duplicate.into(), values)
         }
         Err(refusal) => json!({ "error": refusal.code.to_wire(), "reached": 0, "number": refusal.detail }),
     }
@@ -299,7 +317,7 @@ pub(crate) fn batch(batch: &Batch) -> Value {
         .records()
         .map(|record| self::record(&record.unwrap()))
         .collect();
-    json!({
+    let mut values = json!({
         "codec": 0,
         "control": header.control,
         "dense": header.dense,
@@ -320,7 +338,9 @@ pub(crate) fn batch(batch: &Batch) -> Value {
             "shard": stamp.shard.0,
         },
         "records": records,
-    })
+    });
+    values["stamp"] = with_nonzero("id window", stamp.id_window.0.into(), values["stamp"].take());
+    with_nonzero("id", header.has_id.into(), values)
 }
 
 fn record(record: &Record<'_>) -> Value {

@@ -131,6 +131,14 @@ spec:
                 x-kubernetes-validations:
                 - message: 'clusterRef cannot change: make another FelixStream instead'
                   rule: self == oldSelf
+              deduplicationWindow:
+                description: |-
+                  Number of ids that each shard remembers, to store a record with an id only once. Without it, such records are refused. It
+                  can change at any time.
+                format: int32
+                maximum: 131072.0
+                minimum: 1.0
+                type: integer
               deletionPolicy:
                 default: Retain
                 description: Whether the stream stays on the broker or is deleted with this FelixStream.

@@ -200,6 +200,7 @@ impl From<ChangeError> for ApiError {
             ChangeError::NotFinalized
             | ChangeError::PartitionerNotFinalized
             | ChangeError::UsersNotFinalized
+            | ChangeError::IdsNotFinalized
             | ChangeError::Restore(RestoreRefusal::NotFinalized) => {
                 conflict(ErrorCode::UpgradeInProgress.name(), ErrorKind::DoNotRetry)
             }

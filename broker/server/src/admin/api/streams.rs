@@ -10,7 +10,7 @@ use felix_catalogue::{Catalogue, PutOutcome, StreamEntry, StreamSpec};
 use felix_wire::StreamName;
 use serde::Deserialize;
 
-use super::{Api, body::JsonBody, error::ApiError, log_health::LogHealth};
+use super::{Api, body::JsonBody, error::ApiError, id_memory, log_health::LogHealth};
 use crate::{admin::context::AdminContext, shards::catalogue::NewStream};
 
 pub(super) async fn list(State(api): State<Api>) -> Json<StreamList<StreamSpec>> {
@@ -55,6 +55,7 @@ pub(super) async fn put(
     JsonBody(body): JsonBody<PutBody>,
 ) -> Result<(StatusCode, Json<StreamResponse<StreamSpec>>), ApiError> {
     let name = StreamName::new(&name).map_err(|error| ApiError::invalid("name", error.to_string()))?;
+    id_memory::check(&api.broker, name.as_str(), &body.spec)?;
     let request = NewStream {
         name: &name,
         owner: &body.owner,

@@ -66,7 +66,8 @@ impl MetricsSource {
             .iter()
             .map(|stream| (stream.name().to_string(), group_admin::list(stream)))
             .chain(self.kafka.groups_for_metrics(bounds));
-        let readings = streams.iter().map(|stream| Reading::take(stream)).collect();
+        let now = clients.clock.now();
+        let readings = streams.iter().map(|stream| Reading::take(stream, now)).collect();
         clients.metrics.render(&Snapshot {
             cluster_id: clients.identity.cluster_id.clone(),
             broker_id: clients.identity.broker_id.clone(),

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use felix_wire::StreamName;
+use felix_wire::{Nanos, StreamName};
 use prometheus_client::{
     metrics::{counter::Counter, family::Family},
     registry::Registry,
@@ -18,7 +18,7 @@ use crate::{
     base::metrics::{
         Traffic,
         table::{
-            STREAM_DELIVERED_BYTES, STREAM_DELIVERED_RECORDS, STREAM_PUBLISHED_BYTES,
+            STREAM_DELIVERED_BYTES, STREAM_DELIVERED_RECORDS, STREAM_OLDEST_ID_AGE, STREAM_PUBLISHED_BYTES,
             STREAM_PUBLISHED_RECORDS, STREAM_STORED_BYTES,
         },
     },
@@ -38,16 +38,23 @@ pub(super) struct Reading {
     /// Since the last scrape.
     traffic: Traffic,
     stored_bytes: u64,
+    /// In seconds, for the shard whose ids reach back least far.
+    oldest_id_age: Option<u64>,
 }
 
 impl Reading {
     /// Resets the stream's counters.
-    pub(super) fn take(stream: &Stream) -> Self {
+    pub(super) fn take(stream: &Stream, now: Nanos) -> Self {
         let shards = stream.shards();
+        let oldest_id = stream
+            .spec()
+            .deduplication_window
+            .and_then(|_| shards.iter().filter_map(|(_, shard)| shard.oldest_id()).max());
         Self {
             name: stream.name().clone(),
             traffic: stream.counters().take(),
             stored_bytes: shards.iter().map(|(_, shard)| shard.status().bytes).sum(),
+            oldest_id_age: oldest_id.map(|time| Duration::from_nanos(now.0.saturating_sub(time.0)).as_secs()),
         }
     }
 }
@@ -58,6 +65,7 @@ pub(crate) struct StreamSeries {
     pub(super) stream: String,
     pub(super) traffic: Traffic,
     pub(super) stored_bytes: u64,
+    pub(super) oldest_id_age: Option<u64>,
 }
 
 /// Turns the readings of each scrape into series. The traffic between two scrapes is added either to the stream's series or to
@@ -101,7 +109,7 @@ impl StreamMetrics {
         if has_others {
             ranked.select_nth_unstable_by(MAX_SERIES, busiest_first);
         }
-        let (mut series, mut stored_by_others) = (Vec::new(), 0);
+        let (mut series, mut stored_by_others, mut age_of_others) = (Vec::new(), 0, None);
         for (rank, (reading, mut counted)) in ranked.into_iter().enumerate() {
             counted.has_series = rank < MAX_SERIES;
             if counted.has_series {
@@ -110,10 +118,12 @@ impl StreamMetrics {
                     stream: reading.name.to_string(),
                     traffic: counted.total,
                     stored_bytes: reading.stored_bytes,
+                    oldest_id_age: reading.oldest_id_age,
                 });
             } else {
                 state.others += reading.traffic;
                 stored_by_others += reading.stored_bytes;
+                age_of_others = reading.oldest_id_age.into_iter().chain(age_of_others).min();
             }
             state.streams.insert(reading.name, counted);
         }
@@ -121,6 +131,7 @@ impl StreamMetrics {
             stream: OTHERS.to_owned(),
             traffic: state.others,
             stored_bytes: stored_by_others,
+            oldest_id_age: age_of_others,
         }));
         series
     }
@@ -154,6 +165,10 @@ pub(super) fn register_streams(registry: &mut Registry, streams: &[StreamSeries]
     counter(&STREAM_DELIVERED_BYTES, |traffic| traffic.delivered_bytes);
     let stored = streams.iter().map(|series| (label(series), series.stored_bytes));
     register(registry, &STREAM_STORED_BYTES, gauges(stored));
+    let ages = streams
+        .iter()
+        .filter_map(|series| Some((label(series), series.oldest_id_age?)));
+    register(registry, &STREAM_OLDEST_ID_AGE, gauges(ages));
 }
 
 #[cfg(test)]
@@ -178,6 +193,7 @@ mod tests {
                     ..Traffic::default()
                 },
                 stored_bytes: 1,
+                oldest_id_age: None,
             };
             self.now += Duration::from_secs(30);
             self.metrics.series((0..streams).map(reading).collect(), self.now)

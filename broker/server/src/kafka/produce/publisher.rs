@@ -120,6 +120,7 @@ impl Publisher {
             ),
             epoch: ProducerEpoch(producer.map_or(0, |producer| producer.epoch.into())),
             sent_before: producer.is_some_and(|producer| producer.sequence > 0),
+            answered: Sequence(0),
         };
         let id = next_publisher_id();
         let mailbox = partition.shard.open_publisher(id, &open);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use felix_catalogue::{ReplicaStatus, ShardRef, StreamSpec};
-use felix_core::{Limits, ShardConfig};
+use felix_core::ShardConfig;
 use felix_log::{ShardKey, ShardLog, Volume};
 use felix_replication::{Driver, Replica, ReplicaConfig};
 use felix_wire::{Offset, Reached, Term};
@@ -15,7 +15,7 @@ use crate::shards::{
         quorum::{Assignment, BrokerHost, QuorumBackend},
     },
     shard::ShardHandle,
-    slot::ShardSlot,
+    slot::{ShardSlot, limits},
 };
 
 pub(crate) struct LocalReplica {
@@ -50,7 +50,7 @@ impl LocalReplica {
                 term: Term(0),
                 reached: Reached::Quorum,
                 ring_bytes: spec.ring_bytes,
-                limits: Limits::default(),
+                limits: limits(spec),
             },
             placement: assignment.placement(),
             budget: Arc::clone(&replicas.budget),

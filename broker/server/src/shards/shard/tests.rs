@@ -45,6 +45,7 @@ pub(crate) fn of(producer: u128) -> OpenPublish {
         producer: ProducerId(producer),
         epoch: ProducerEpoch(0),
         sent_before: false,
+        answered: Sequence(0),
     }
 }
 

@@ -43,6 +43,8 @@ struct Counted {
     /// The part that named subscriptions and groups take, without postponed records.
     control: u64,
     postponed: u64,
+    /// The part that the ids of records take.
+    ids: u64,
     /// The part that waits for a sync, or for a Raft commit.
     unsynced: u64,
 }
@@ -149,6 +151,7 @@ impl State {
             total: self.backend.held_bytes(),
             control: core.control_bytes() - postponed,
             postponed,
+            ids: self.backend.id_bytes(),
             unsynced: core.unsynced_bytes(),
         };
         self.set_counted(now, memory).unsynced > now.unsynced
@@ -170,6 +173,9 @@ impl State {
         }
         if before.postponed != now.postponed {
             memory.change_postponed(before.postponed, now.postponed);
+        }
+        if before.ids != now.ids {
+            memory.change_ids(before.ids, now.ids);
         }
         if before.unsynced != now.unsynced {
             memory.change_unsynced(before.unsynced, now.unsynced);

@@ -9,7 +9,7 @@ use arc_swap::ArcSwap;
 use felix_catalogue::{
     OverloadPolicy, Partitioner, ShardEntry, SlowSubscriberPolicy, StreamEntry, StreamSpec,
 };
-use felix_core::{Dropped, Limits, ShardConfig};
+use felix_core::{Dropped, ShardConfig};
 use felix_log::{ShardKey, Status, Volume};
 use felix_wire::{Incarnation, Reached, ShardId, SlowPolicy, StreamClass, StreamName, Term};
 
@@ -20,7 +20,7 @@ use crate::{
         memory_account::MemoryAccount,
         replicas::{LocalReplica, LocalReplicas},
         shard::ShardHandle,
-        slot::ShardSlot,
+        slot::{ShardSlot, limits},
     },
 };
 
@@ -266,7 +266,7 @@ impl Stream {
                     term: Term(u64::from(wanted.term)),
                     reached: logs.reached(),
                     ring_bytes: entry.spec.ring_bytes,
-                    limits: Limits::default(),
+                    limits: limits(&entry.spec),
                 };
                 location.shard = ShardHandle::of(&logs.open_slot(config, &entry.spec, memory));
             }

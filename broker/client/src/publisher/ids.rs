@@ -1,0 +1,45 @@
+//! Publishes records with an id. Each is a batch of its own, so that a shard can drop it without rewriting a batch.
+
+use felix_wire::MAX_ID_BYTES;
+
+use super::{Batch, Publisher, TrySendError};
+use crate::ack::IdAck;
+use crate::error::PublishError;
+use crate::record::Record;
+
+impl Publisher {
+    /// Like [`send`](Self::send), but the record is stored only if its shard does not remember `id`, from whichever publisher.
+    /// So after a restart or an unknown outcome, send it again with the same id and key. Without a key, the id chooses the shard.
+    ///
+    /// The stream needs a `deduplicationWindow`. An id has 1 to 255 bytes, and subscribers find it in the header
+    /// [`ID_HEADER`](crate::ID_HEADER). This waits while 64 batches of the shard are unacknowledged.
+    pub async fn send_with_id(
+        &self,
+        id: impl AsRef<[u8]>,
+        record: Record<'_>,
+    ) -> Result<IdAck, PublishError> {
+        let batch = self.batch_with_id(id.as_ref(), &record)?;
+        Ok(self.send_batch(batch).await?.into())
+    }
+
+    /// Sends a record with an id if that is possible without waiting.
+    pub fn try_send_with_id(&self, id: impl AsRef<[u8]>, record: &Record<'_>) -> Result<IdAck, TrySendError> {
+        let mut batch = self.batch_with_id(id.as_ref(), record)?;
+        let shard = self.shard_of_batch(&batch)?;
+        Ok(shard.try_send_batch(&mut batch.builder, false)?.into())
+    }
+
+    fn batch_with_id(&self, id: &[u8], record: &Record<'_>) -> Result<Batch, PublishError> {
+        if !(1..=MAX_ID_BYTES).contains(&id.len()) {
+            let reason = format!("its id has {} bytes; give 1 to {MAX_ID_BYTES}", id.len());
+            return Err(PublishError::Record { reason });
+        }
+        let shard = self.shard_of_record(Some(record.key_bytes().unwrap_or(id)))?;
+        let mut batch = self.batch_for(Some(shard));
+        record.with_id(id, |record| batch.push(record))?;
+        if let Some(builder) = &mut batch.builder {
+            builder.announce_id();
+        }
+        Ok(batch)
+    }
+}

@@ -1,0 +1,150 @@
+//! Records with an id on one broker: duplicates, the stream's window, its memory and its feature level.
+
+use felix_broker::{EmbeddedBroker, FullStreamSpec};
+use felix_client::{Delivery, ErrorCode, ID_HEADER, IdReceipt, PublishError, Publisher, Record, Start};
+use hyper::Method;
+use serde_json::json;
+
+use crate::support::{STREAM, broker_of, broker_with, client_of, metric, next, process, within};
+
+const AGE: &str = r#"felix_stream_oldest_id_age_seconds{stream="orders"}"#;
+
+async fn set_window(broker: &EmbeddedBroker, shards: u16, window: Option<u32>) {
+    let spec = FullStreamSpec {
+        shards,
+        deduplication_window: window,
+        ..FullStreamSpec::default()
+    };
+    broker.put_stream(STREAM, spec).await.unwrap();
+}
+
+async fn open(broker: &EmbeddedBroker) -> Publisher {
+    within(client_of(broker).await.publisher(STREAM).open())
+        .await
+        .unwrap()
+}
+
+pub(crate) async fn publish_id(publisher: &Publisher, id: &str) -> Result<IdReceipt, PublishError> {
+    within(within(publisher.send_with_id(id, Record::new("x"))).await?).await
+}
+
+#[tokio::test]
+async fn an_id_chooses_its_shard_and_is_stored_once_while_the_stream_has_a_window() {
+    let broker = broker_with(|spec| spec.shards = 4).await;
+    let (one, other) = (open(&broker).await, open(&broker).await);
+    let error = publish_id(&one, "a").await.unwrap_err();
+    assert!(
+        error.to_string().contains("set its deduplicationWindow"),
+        "{error}"
+    );
+
+    set_window(&broker, 4, Some(100)).await;
+    assert_eq!(metric(&broker.metrics_text(), AGE), None);
+    for id in ["a", "b", "c", "d", "e"] {
+        let (first, second) = (
+            publish_id(&one, id).await.unwrap(),
+            publish_id(&other, id).await.unwrap(),
+        );
+        assert_eq!((first.duplicate, second.duplicate), (false, true));
+        assert_eq!((first.shard, first.offset), (second.shard, second.offset));
+    }
+    let metrics = broker.metrics_text();
+    assert_eq!(metric(&metrics, "felix_publish_records_total"), Some(5));
+    assert!(metric(&metrics, AGE).is_some_and(|seconds| seconds < 600));
+    for id in [String::new(), "x".repeat(256)] {
+        let error = publish_id(&one, &id).await.unwrap_err();
+        assert!(error.to_string().contains("give 1 to 255"), "{error}");
+    }
+
+    set_window(&broker, 4, None).await;
+    assert!(publish_id(&one, "a").await.is_err());
+    assert_eq!(metric(&broker.metrics_text(), AGE), None);
+}
+
+#[tokio::test]
+async fn records_with_and_without_an_id_keep_their_order_around_duplicates() {
+    let broker = broker_with(|_| {}).await;
+    set_window(&broker, 1, Some(1000)).await;
+    let (publisher, mut expected) = (open(&broker).await, Vec::new());
+    for number in 0..300_u32 {
+        let (id, value) = ((number / 2).to_string(), number.to_string());
+        // The header of a record that was received is no id of the new one.
+        let record = Record::new(&value).header(ID_HEADER, "0");
+        drop(within(publisher.send_with_id(&id, record.clone())).await.unwrap());
+        drop(within(publisher.send(record)).await.unwrap());
+        expected.extend((number % 2 == 0).then(|| (id, value.clone())));
+        expected.push(("0".to_owned(), value));
+    }
+    within(publisher.close()).await.unwrap();
+    let all = client_of(&broker).await.subscribe(STREAM).start(Start::Earliest);
+    let mut all = within(all.open()).await.unwrap();
+    for (id, value) in expected {
+        let Delivery::Record(record) = next(&mut all).await else {
+            panic!("a gap")
+        };
+        let ids = Vec::from_iter(record.headers.iter().map(|header| header.value));
+        assert_eq!((ids, &record.value[..]), (vec![id.as_bytes()], value.as_bytes()));
+    }
+}
+
+/// An embedded broker does not check the window against its memory, as the admin API does.
+#[tokio::test]
+async fn ids_that_find_no_memory_are_refused_and_hold_up_nothing_else() {
+    let broker = broker_of(
+        |settings| settings.memory_budget = Some(felix_broker::settings::Bytes(32 << 20)),
+        |_| {},
+    )
+    .await;
+    set_window(&broker, 1, Some(131_072)).await;
+    let (publisher, mut sent) = (open(&broker).await, 0);
+    let error = loop {
+        for id in sent..sent + 1000 {
+            drop(
+                within(publisher.send_with_id(id.to_string(), Record::new("")))
+                    .await
+                    .unwrap(),
+            );
+        }
+        sent += 1000;
+        assert!(sent < 90_000, "ids take more than their part of the memory");
+        if let Err(error) = within(publisher.flush()).await {
+            break error;
+        }
+    };
+    assert!(
+        error.to_string().contains(ErrorCode::TooManyIds.name()),
+        "{error}"
+    );
+    assert!(publish_id(&publisher, "0").await.unwrap().duplicate);
+    within(within(publisher.send(Record::new("plain"))).await.unwrap())
+        .await
+        .unwrap();
+    set_window(&broker, 1, Some(100)).await;
+    assert!(!publish_id(&publisher, "new").await.unwrap().duplicate);
+}
+
+#[tokio::test]
+async fn a_window_waits_for_the_end_of_an_upgrade_and_has_to_fit_the_memory() {
+    for (flag, window, status, words) in [
+        ("--hold-formats-at=0.3", 100, 409, "remove hold_formats_at"),
+        (
+            "--memory-budget=64MiB",
+            40_961,
+            422,
+            "memory for 40960 ids in each shard",
+        ),
+        ("--memory-budget=64MiB", 40_960, 201, "deduplicationWindow"),
+    ] {
+        let (directory, any) = (tempfile::tempdir().unwrap(), ([127, 0, 0, 1], 0).into());
+        let broker = process::start_with(directory.path(), [any; 3], &[flag]).await;
+        let body = json!({"owner": "test", "spec": {"shards": 2, "deduplicationWindow": window}});
+        let response = broker
+            .api()
+            .call(Method::PUT, "/api/v1/streams/a", Some(body))
+            .await;
+        assert!(
+            response.0 == status && response.1.to_string().contains(words),
+            "{response:?}"
+        );
+    }
+}
