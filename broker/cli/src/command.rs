@@ -96,6 +96,14 @@ pub(crate) struct Publish {
     #[arg(long, value_name = "TIME", value_parser = values::later)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) deliver_at: Option<Timestamp>,
+    /// Store the one record only if the stream does not remember this id; needs its --deduplication-window
+    #[arg(long)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) id: Option<String>,
+    /// Give each record an id of PREFIX and its line number, so that the same input can be published again
+    #[arg(long, value_name = "PREFIX", conflicts_with = "id")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) id_prefix: Option<String>,
     /// Publish all of standard input as one record, byte for byte
     #[arg(long)]
     pub(crate) raw: bool,

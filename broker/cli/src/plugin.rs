@@ -128,7 +128,7 @@ async fn execute(request: Request, flags: Flags, stop: &Stop) -> Result<Exit, Fa
         }
         Command::UpdateStream(_) => {
             return Err(Failure::usage(
-                "the operator would undo the change; set spec.retention, spec.ringBytes or spec.publishBytesPerSecond with `kubectl edit felixstream`",
+                "the operator would undo the change; set spec.retention, spec.ringBytes, spec.deduplicationWindow or spec.publishBytesPerSecond with `kubectl edit felixstream`",
             ));
         }
         Command::LimitStream(_) => {

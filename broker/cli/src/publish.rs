@@ -6,7 +6,7 @@ mod summary;
 
 use std::{collections::VecDeque, convert::Infallible, os::unix::ffi::OsStrExt, time::Duration};
 
-use felix_client::{Ack, PublishError, Publisher, Record};
+use felix_client::{IdAck, PublishError, Publisher, Record};
 
 use crate::{
     command::{Options, Publish},
@@ -109,7 +109,7 @@ struct Sender<'a> {
 }
 
 struct Sent {
-    ack: Ack,
+    ack: IdAck,
     line: u64,
     bytes: usize,
 }
@@ -232,7 +232,15 @@ impl<'a> Sender<'a> {
         if let Some(time) = self.flags.deliver_at {
             record = record.deliver_at(time.into());
         }
-        let ack = self.publisher.send(record).await?;
+        let numbered = self
+            .flags
+            .id_prefix
+            .as_ref()
+            .map(|prefix| format!("{prefix}{line}"));
+        let ack = match self.flags.id.as_ref().or(numbered.as_ref()) {
+            Some(id) => self.publisher.send_with_id(id, record).await?,
+            None => self.publisher.send(record).await?.into(),
+        };
         self.in_flight.push_back(Sent { ack, line, bytes });
         self.in_flight_bytes += bytes;
         Ok(())

@@ -84,6 +84,9 @@ pub(super) fn to_usage_error(error: Error) -> Failure {
     if error.is_unknown_field("partitioner") {
         return Failure::permanent("this broker has no --partitioner; upgrade it");
     }
+    if error.is_unknown_field("deduplicationWindow") {
+        return Failure::permanent("this broker has no --deduplication-window; upgrade it");
+    }
     error.into()
 }
 

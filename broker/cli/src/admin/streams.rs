@@ -121,6 +121,9 @@ fn render_shards(stream: &Stream, shards: &[Shard], subscriptions: &[Subscriptio
     if stream.spec.partitioner == felix_admin::Partitioner::Kafka {
         add("PARTITIONER", &|_| "kafka".to_owned());
     }
+    if let Some(ids) = stream.spec.deduplication_window {
+        add("DEDUPLICATION WINDOW", &|_| ids.to_string());
+    }
     if !subscriptions.is_empty() {
         add("COMMITTED", &|shard| committed(subscriptions, shard.shard));
     }

@@ -108,6 +108,8 @@ fn describe(stream: &Stream) -> String {
             .map(|bytes| format!("ring {}", exact_bytes(bytes))),
         spec.publish_bytes_per_second
             .map(|bytes| format!("rate limit {}/s", exact_bytes(bytes))),
+        spec.deduplication_window
+            .map(|ids| format!("deduplication window {ids}")),
     ];
     Vec::from_iter(settings.into_iter().flatten()).join(", ")
 }

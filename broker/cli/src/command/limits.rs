@@ -66,6 +66,6 @@ pub(super) fn rate(text: &str) -> Result<NewLimit<u64>, &'static str> {
         .ok_or("write the bytes of one second, such as 10Mi or 5MB/s, or none")
 }
 
-fn count(text: &str) -> Result<NewLimit<u32>, &'static str> {
+pub(super) fn count(text: &str) -> Result<NewLimit<u32>, &'static str> {
     limit(text, |text| text.parse().ok()).ok_or("write a whole number, or none")
 }

@@ -126,6 +126,12 @@ impl CommandLine {
                 if matches!(&publish.values[..], [value] if is_standard_input(value)) {
                     publish.values.clear();
                 }
+                let is_one_record = publish.values.len() == 1 || (publish.values.is_empty() && publish.raw);
+                if publish.id.is_some() && !is_one_record {
+                    return Err(Failure::usage(
+                        "--id is for one record: give one VALUE or --raw, or number the records with --id-prefix",
+                    ));
+                }
                 Command::Publish(publish)
             }
             Self::Tail(tail) => Command::Tail(tail),

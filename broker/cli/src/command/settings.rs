@@ -40,6 +40,10 @@ pub(crate) struct Settings {
     #[arg(long, value_name = "SIZE", value_parser = values::rate)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     publish_bytes_per_second: Option<u64>,
+    /// How many ids each shard remembers, to store a record with an id only once [default: such records are refused]
+    #[arg(long, value_name = "NUMBER")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    deduplication_window: Option<u32>,
 }
 
 impl Settings {
@@ -67,6 +71,7 @@ impl Settings {
                 bytes: self.retention_bytes,
             },
             publish_bytes_per_second: self.publish_bytes_per_second,
+            deduplication_window: self.deduplication_window,
             ..StreamSpec::default()
         }
     }
@@ -121,6 +126,12 @@ impl Settings {
                 existing.publish_bytes_per_second,
                 size,
             ),
+            other(
+                "deduplication-window",
+                self.deduplication_window.map(u64::from),
+                existing.deduplication_window.map(u64::from),
+                |ids| ids.to_string(),
+            ),
         ];
         let flags = Vec::from_iter(flags.into_iter().flatten()).join(" ");
         if flags.is_empty() {
@@ -142,6 +153,7 @@ impl Settings {
             "spec.retention.bytes" => Some("--retention-bytes"),
             "spec.ringBytes" => Some("--ring-bytes"),
             "spec.publishBytesPerSecond" => Some("--publish-bytes-per-second"),
+            "spec.deduplicationWindow" => Some("--deduplication-window"),
             "spec.defaultRetentionBytes" => Some("--default-retention-bytes"),
             "spec.connectionsPerIdentity" => Some("--connections-per-identity"),
             _ => None,

@@ -26,6 +26,10 @@ pub(crate) struct UpdateStream {
     /// How much each shard takes from its publishers in a second, for example 10Mi, or none
     #[arg(long, group = "settings", value_name = "SIZE", value_parser = limits::rate)]
     publish_bytes_per_second: Option<NewLimit<u64>>,
+    /// How many ids each shard remembers, or none
+    #[arg(long, group = "settings", value_name = "NUMBER", value_parser = limits::count)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    deduplication_window: Option<NewLimit<u32>>,
     // Class and shards cannot change. They are accepted, so that the flags of `create` can be reused.
     #[arg(long, group = "settings", hide = true, ignore_case = true, value_parser = settings::class())]
     class: Option<StreamClass>,
@@ -70,6 +74,9 @@ impl UpdateStream {
         spec.retention.bytes = self.retention_bytes.map_or(spec.retention.bytes, NewLimit::value);
         if let Some(limit) = self.publish_bytes_per_second {
             spec.publish_bytes_per_second = limit.value();
+        }
+        if let Some(window) = self.deduplication_window {
+            spec.deduplication_window = window.value();
         }
         if let Some(ring) = self.ring_bytes {
             spec.ring_bytes = Some(ring);

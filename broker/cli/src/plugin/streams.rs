@@ -265,6 +265,9 @@ fn manifest(cluster: &Cluster, stream: &str, wanted: &StreamSpec, others: &[Valu
     if let Some(bytes) = wanted.publish_bytes_per_second {
         spec["publishBytesPerSecond"] = json!(bytes);
     }
+    if let Some(ids) = wanted.deduplication_window {
+        spec["deduplicationWindow"] = json!(ids);
+    }
     if let Some(bytes) = wanted.ring_bytes {
         spec["ringBytes"] = json!(bytes);
     }
@@ -284,6 +287,7 @@ fn spec_of(object: &Value) -> StreamSpec {
         partitioner: serde_json::from_value(spec["partitioner"].clone()).unwrap_or_default(),
         ring_bytes: bytes(&spec["ringBytes"]),
         publish_bytes_per_second: bytes(&spec["publishBytesPerSecond"]),
+        deduplication_window: serde_json::from_value(spec["deduplicationWindow"].clone()).ok(),
         retention: Retention {
             age_seconds: values::seconds(text(&spec["retention"]["age"])).ok(),
             bytes: bytes(&spec["retention"]["bytes"]),
@@ -314,6 +318,7 @@ mod tests {
             partitioner: felix_admin::Partitioner::Kafka,
             ring_bytes: Some(1 << 30),
             publish_bytes_per_second: Some(1 << 20),
+            deduplication_window: Some(5000),
             retention: Retention {
                 age_seconds: Some(86_400 + 90),
                 bytes: Some(1 << 40),

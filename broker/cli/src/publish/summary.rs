@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use felix_client::{ErrorKind, PublishError, Reached, Receipt};
+use felix_client::{ErrorKind, IdReceipt, PublishError, Reached};
 use serde::Serialize;
 
 use super::line_set::LineSet;
@@ -14,6 +14,9 @@ use crate::exit::{Exit, Failure};
 #[serde(rename_all = "camelCase")]
 pub(super) struct Summary {
     acknowledged: u64,
+    /// The acknowledged records whose id was stored already.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    duplicates: Option<u64>,
     not_stored: u64,
     unknown: u64,
     /// The line of the first record that was sent and failed. Later ones may have been acknowledged.
@@ -38,10 +41,13 @@ struct LastAck {
 
 impl Summary {
     /// Counts the outcome of a record. Call it in the order of the lines.
-    pub(super) fn count(&mut self, line: u64, outcome: &Result<Receipt, PublishError>) {
+    pub(super) fn count(&mut self, line: u64, outcome: &Result<IdReceipt, PublishError>) {
         match outcome {
             Ok(receipt) => {
                 self.acknowledged += 1;
+                if receipt.duplicate {
+                    *self.duplicates.get_or_insert(0) += 1;
+                }
                 self.last = Some(LastAck {
                     shard: receipt.shard,
                     offset: receipt.offset,
@@ -132,6 +138,11 @@ impl fmt::Display for Summary {
             };
             write!(f, " ({safety}){which} at offset {offset} of shard {shard}")?;
         }
+        match self.duplicates {
+            Some(1) => write!(f, "; 1 was a duplicate")?,
+            Some(duplicates) => write!(f, "; {duplicates} were duplicates")?,
+            None => {}
+        }
         if let Some(first) = self.first_failed {
             write!(
                 f,
@@ -145,18 +156,21 @@ impl fmt::Display for Summary {
 
 #[cfg(test)]
 mod tests {
+    use felix_client::Receipt;
+
     use super::*;
 
-    const NOT_SENT: Result<Receipt, PublishError> = Err(PublishError::NotSent {
+    const NOT_SENT: Result<IdReceipt, PublishError> = Err(PublishError::NotSent {
         reason: String::new(),
     });
 
-    fn stored(reached: Reached) -> Result<Receipt, PublishError> {
+    fn stored(reached: Reached) -> Result<IdReceipt, PublishError> {
         Ok(Receipt {
             shard: 1,
             offset: 7,
             reached,
-        })
+        }
+        .into())
     }
 
     #[test]

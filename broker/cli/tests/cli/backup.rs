@@ -66,6 +66,23 @@ async fn values(broker: &Broker, stream: &str) -> String {
 }
 
 #[tokio::test]
+async fn a_restored_stream_knows_the_ids_of_its_backup_and_no_later_ones() {
+    let (old, new, backups) = (Broker::start().await, Broker::start().await, Backups::new());
+    run(
+        &old,
+        "streams create once --class durable --deduplication-window 100",
+    )
+    .await;
+    run(&old, "publish once --id-prefix row- one two").await;
+    backups.run(&old, "backup URL", 0).await;
+    run(&old, "publish once --id-prefix row- one two three").await;
+    backups.run(&new, "restore URL once", 0).await;
+    let again = run(&new, "publish once --id-prefix row- one two three --json").await;
+    assert_eq!(again.json()[0]["duplicates"], 2);
+    assert_eq!(values(&new, "once").await, "one two three ");
+}
+
+#[tokio::test]
 async fn a_new_cluster_gets_records_and_positions_and_then_a_gap() {
     let (old, backups) = (Broker::start().await, Backups::new());
     old.stream(

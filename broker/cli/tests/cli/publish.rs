@@ -26,6 +26,51 @@ async fn arguments_and_lines_become_records() {
 }
 
 #[tokio::test]
+async fn records_with_an_id_are_stored_once() {
+    for run in BOTH {
+        let broker = Broker::start().await;
+        run(&broker, "publish orders --id a one")
+            .ends(1)
+            .await
+            .noted("deduplicationWindow");
+        broker
+            .felix("streams create once --deduplication-window 10")
+            .ends(0)
+            .await;
+        let updated = broker
+            .felix("streams update once --deduplication-window 100")
+            .ends(0)
+            .await;
+        assert!(
+            updated.text.contains("deduplication window 100"),
+            "{}",
+            updated.text
+        );
+        run(&broker, "publish once --id-prefix row-")
+            .fed("a\nb\n")
+            .await
+            .ends(0)
+            .await;
+        let again = run(&broker, "publish once --id-prefix row-")
+            .fed("a\nb\nc\n")
+            .await;
+        assert!(
+            again
+                .ends(0)
+                .await
+                .text
+                .ends_with("offset 2 of shard 0; 2 were duplicates\n")
+        );
+        assert_eq!(
+            run(&broker, "publish once --id row-2 other").ends(0).await.text,
+            "1 record acknowledged (in memory) at offset 1 of shard 0; 1 was a duplicate\n"
+        );
+        run(&broker, "publish once --id x one two").ends(2).await;
+        assert_eq!(run(&broker, "tail once -e").ends(0).await.text, "a\nb\nc\n");
+    }
+}
+
+#[tokio::test]
 async fn binary_values_come_back_unchanged() {
     let value: Vec<u8> = (0..=255).cycle().take(300_000).collect();
     for run in BOTH {
