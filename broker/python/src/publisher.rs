@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use felix_client::{Nanos, Record, TrySendError};
+use felix_client::{IdAck, Nanos, Record, TrySendError};
 use pyo3::prelude::*;
 use pyo3::pybacked::{PyBackedBytes, PyBackedStr};
 
@@ -36,20 +36,27 @@ pub(crate) type Outgoing = (
 
 #[pymethods]
 impl Publisher {
-    fn send(&self, record: Outgoing) -> PyResult<Operation> {
+    fn send(&self, record: Outgoing, id: Option<PyBackedBytes>) -> PyResult<Operation> {
         let (publisher, engine) = self.0.get()?;
         let (publisher, errors, owner) = (publisher.clone(), self.1.clone(), engine.clone());
         Ok(Operation::new(engine, async move {
-            let sent = publisher.send(borrowed(&record)).await;
+            let sent = match id {
+                Some(id) => publisher.send_with_id(id, borrowed(&record)).await,
+                None => publisher.send(borrowed(&record)).await.map(IdAck::from),
+            };
             let ack = sent.map_err(|error| errors.of_publish(error))?;
             Ok(Ack::new(ack, errors, &owner))
         }))
     }
 
     /// Sends a record unless the buffer is full. That saves the operation for most records.
-    fn try_send(&self, record: Outgoing) -> PyResult<Option<Ack>> {
+    fn try_send(&self, record: Outgoing, id: Option<PyBackedBytes>) -> PyResult<Option<Ack>> {
         let (publisher, engine) = self.0.get()?;
-        match engine.enter(|| publisher.try_send(&borrowed(&record))) {
+        let sent = engine.enter(|| match id {
+            Some(id) => publisher.try_send_with_id(id, &borrowed(&record)),
+            None => publisher.try_send(&borrowed(&record)).map(IdAck::from),
+        });
+        match sent {
             Ok(ack) => Ok(Some(Ack::new(ack, self.1.clone(), engine))),
             Err(TrySendError::Failed(error)) => Err(self.1.of_publish(error)),
             Err(_) => Ok(None),
@@ -96,24 +103,24 @@ pub(crate) fn borrowed((value, key, headers, timestamp): &Outgoing) -> Record<'_
 }
 
 #[pyclass(frozen, module = "felix._native")]
-pub(crate) struct Ack(Local<Arc<Shared<felix_client::Ack>>>, StreamErrors);
+pub(crate) struct Ack(Local<Arc<Shared<IdAck>>>, StreamErrors);
 
 impl Ack {
-    fn new(ack: felix_client::Ack, errors: StreamErrors, engine: &Arc<Engine>) -> Self {
+    fn new(ack: IdAck, errors: StreamErrors, engine: &Arc<Engine>) -> Self {
         Self(Local::new(Shared::new(ack), engine), errors)
     }
 }
 
 #[pymethods]
 impl Ack {
-    /// Waits for shard and offset.
+    /// Waits for shard, offset, and whether the record was a duplicate.
     fn result(&self) -> PyResult<Operation> {
         let (ack, engine) = self.0.get()?;
         let (ack, errors) = (ack.clone(), self.1.clone());
         Ok(Operation::new(engine, async move {
             let outcome = ack.wait(|ack, cx| Pin::new(ack).poll(cx)).await;
             let receipt = outcome.map_err(|error| errors.of_publish(error))?;
-            Ok((receipt.shard, receipt.offset))
+            Ok((receipt.shard, receipt.offset, receipt.duplicate))
         }))
     }
 }

@@ -50,18 +50,20 @@ class Publisher(BasePublisher, ClosesOnExit):
         value: Data,
         *,
         key: Data | None = None,
+        id: Data | None = None,
         headers: Headers = (),
         timestamp: datetime | int | None = None,
         deliver_at: datetime | timedelta | None = None,
     ) -> Receipt:
         """Sends a record and waits until it is stored. For many records, `send` is much faster."""
-        return self.send(value, key=key, headers=headers, timestamp=timestamp, deliver_at=deliver_at).result()
+        return self.send(value, key=key, id=id, headers=headers, timestamp=timestamp, deliver_at=deliver_at).result()
 
     def send(
         self,
         value: Data,
         *,
         key: Data | None = None,
+        id: Data | None = None,
         headers: Headers = (),
         timestamp: datetime | int | None = None,
         deliver_at: datetime | timedelta | None = None,
@@ -71,16 +73,19 @@ class Publisher(BasePublisher, ClosesOnExit):
 
         Args:
             key: Records of one key keep their order, whatever the number of shards.
+            id: The shard stores one record of each id that it remembers, from whichever publisher. The stream needs a
+                `deduplicationWindow`. Without a key, the id chooses the shard.
             timestamp: When the record was made, if not now. An int counts nanoseconds since 1970.
             deliver_at: The time, or the delay, before which no member of a shared group gets the record.
-            timeout: How long to wait while 8 MiB of the shard are unacknowledged. After it, the record is not sent.
+            timeout: How long to wait while 8 MiB of the shard, or 64 records with an id, are unacknowledged. After it, the
+                record is not sent.
         """
         headers = check.with_deliver_at(headers, deliver_at)
-        return self._send(check.record(value, key, headers, timestamp), check.timeout(timeout))
+        return self._send(check.record(value, key, headers, timestamp), id, check.timeout(timeout))
 
-    def send_deletion(self, key: Data, *, headers: Headers = (), timeout: Seconds | None = None) -> Ack:
+    def send_deletion(self, key: Data, *, id: Data | None = None, headers: Headers = (), timeout: Seconds | None = None) -> Ack:
         """Sends a record without a value, a tombstone, which tells subscribers that its key is deleted."""
-        return self._send(check.deletion(key, headers), check.timeout(timeout))
+        return self._send(check.deletion(key, headers), id, check.timeout(timeout))
 
     def flush(self, timeout: Seconds | None = None) -> None:
         """Waits for all records sent so far. Raises if some have failed, unless their `Ack` or an earlier flush reported it."""
@@ -96,5 +101,6 @@ class Publisher(BasePublisher, ClosesOnExit):
     def __repr__(self) -> str:
         return f"<felix.Publisher to {self.stream}>"
 
-    def _send(self, record: Outgoing, timeout: float | None) -> Ack:
-        return Ack(self._native.try_send(record) or self._native.send(record).wait(timeout), self._lease)
+    def _send(self, record: Outgoing, id: Data | None, timeout: float | None) -> Ack:
+        id = None if id is None else check.data("id", id)
+        return Ack(self._native.try_send(record, id) or self._native.send(record, id).wait(timeout), self._lease)

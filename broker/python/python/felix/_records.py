@@ -53,3 +53,5 @@ class Receipt:
 
     shard: int
     offset: int
+    duplicate: bool = False
+    """Whether the shard had the record's id already. The offset is then that of the first record with this id."""

@@ -34,6 +34,7 @@ class Publisher(BasePublisher, ClosesOnExit):
         value: Data,
         *,
         key: Data | None = None,
+        id: Data | None = None,
         headers: Headers = (),
         timestamp: datetime | int | None = None,
         deliver_at: datetime | timedelta | None = None,
@@ -43,7 +44,7 @@ class Publisher(BasePublisher, ClosesOnExit):
         If it is cancelled, the record is either not sent, or stays in flight like one whose `Ack` nobody awaits.
         """
         headers = check.with_deliver_at(headers, deliver_at)
-        ack = await self._send(check.record(value, key, headers, timestamp), None)
+        ack = await self._send(check.record(value, key, headers, timestamp), id, None)
         return await ack.result()
 
     async def send(
@@ -51,6 +52,7 @@ class Publisher(BasePublisher, ClosesOnExit):
         value: Data,
         *,
         key: Data | None = None,
+        id: Data | None = None,
         headers: Headers = (),
         timestamp: datetime | int | None = None,
         deliver_at: datetime | timedelta | None = None,
@@ -59,12 +61,14 @@ class Publisher(BasePublisher, ClosesOnExit):
         """Sends a record as `felix.Publisher.send` does. If it is cancelled, the record is not sent."""
         await checkpoint()
         headers = check.with_deliver_at(headers, deliver_at)
-        return await self._send(check.record(value, key, headers, timestamp), check.timeout(timeout))
+        return await self._send(check.record(value, key, headers, timestamp), id, check.timeout(timeout))
 
-    async def send_deletion(self, key: Data, *, headers: Headers = (), timeout: Seconds | None = None) -> Ack:
+    async def send_deletion(
+        self, key: Data, *, id: Data | None = None, headers: Headers = (), timeout: Seconds | None = None
+    ) -> Ack:
         """Sends a record without a value, a tombstone, which tells subscribers that its key is deleted."""
         await checkpoint()
-        return await self._send(check.deletion(key, headers), check.timeout(timeout))
+        return await self._send(check.deletion(key, headers), id, check.timeout(timeout))
 
     async def flush(self, timeout: Seconds | None = None) -> None:
         """Waits for all records sent so far, as `felix.Publisher.flush` does. If it is cancelled, they stay in flight."""
@@ -80,5 +84,6 @@ class Publisher(BasePublisher, ClosesOnExit):
     def __repr__(self) -> str:
         return f"<felix.aio.Publisher to {self.stream}>"
 
-    async def _send(self, record: Outgoing, timeout: float | None) -> Ack:
-        return Ack(self._native.try_send(record) or await wait(self._native.send(record), timeout), self._lease)
+    async def _send(self, record: Outgoing, id: Data | None, timeout: float | None) -> Ack:
+        id = None if id is None else check.data("id", id)
+        return Ack(self._native.try_send(record, id) or await wait(self._native.send(record, id), timeout), self._lease)
