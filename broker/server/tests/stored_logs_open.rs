@@ -4,6 +4,7 @@
 //! subscription that has committed the first record, and a state file. The last record is only in the journal, as after a power loss.
 //! `log-2` has a direct segment with the offsets 2 to 5. Retention has removed those before.
 //! `restored-1` comes from a backup whose last object was missing. A named subscription stands at that gap. Another restore is unfinished.
+//! `ids-1` has the ids `a` and `b` in its state file, and `c` in the log behind that.
 
 use std::{fs, path::Path, process::Command};
 
@@ -138,6 +139,24 @@ async fn a_direct_segment_without_its_header_is_read_by_its_marker_or_else_leave
             }
         }
         assert!(matches!(next(&mut all).await, Delivery::Record(record) if record.offset >= 6));
+    }
+}
+
+#[tokio::test]
+async fn ids_are_known_with_and_without_their_state_file() {
+    for has_state_file in [true, false] {
+        let directory = copy("ids-1");
+        if !has_state_file {
+            remove_state_file(directory.path());
+        }
+        let broker = process::start(directory.path(), None).await;
+        let publisher = within(broker.client().await.publisher(STREAM).open())
+            .await
+            .unwrap();
+        for (offset, id) in (0..).zip(["a", "b", "c", "d"]) {
+            let receipt = crate::records_with_ids::publish_id(&publisher, id).await.unwrap();
+            assert_eq!((receipt.offset, receipt.duplicate), (offset, id != "d"));
+        }
     }
 }
 
