@@ -18,6 +18,7 @@ mod group_admin;
 mod group_faults;
 mod groups;
 mod growing;
+mod ids;
 mod kafka;
 mod kafka_groups;
 mod key_filters;

@@ -328,7 +328,8 @@ impl Cluster {
     }
 
     pub(crate) fn publish(&mut self, shard: usize) {
-        self.shards[shard].producers[self.dice.index(2)].add_batch(self.now, &mut self.dice);
+        let shard = &mut self.shards[shard];
+        shard.producers[self.dice.index(2)].add_batch(self.now, &mut self.dice, &mut shard.outcomes);
     }
 
     /// Ends a broker's process for a number of steps, with or without a power loss.

@@ -32,6 +32,7 @@ mod files;
 #[path = "../../../fuzz/storage.rs"]
 mod fuzz;
 mod groups;
+mod ids;
 #[path = "../../../log/tests/fake_disk/machine.rs"]
 mod machine;
 mod model;

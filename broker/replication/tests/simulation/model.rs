@@ -15,6 +15,7 @@ use crate::producer::{Outcomes, Producer, label_of};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     pub(crate) acks: usize,
+    pub(crate) duplicates: usize,
     pub(crate) not_stored: usize,
     pub(crate) unknown: usize,
     pub(crate) leaders: usize,
@@ -239,8 +240,10 @@ impl Shard {
                 "a batch is stored twice or out of order"
             );
         }
+        self.check_ids(&all);
         let mut next = BTreeMap::new();
-        for (_, batch) in read().filter(|_| !self.may_have_gaps) {
+        // A duplicate takes a sequence that the log does not have.
+        for (_, batch) in read().filter(|_| !self.may_have_gaps && self.outcomes.ids.is_empty()) {
             let origin = batch.header().origin;
             let behind = origin.sequence.plus(batch.header().offsets());
             let expected = next.insert((origin.producer, origin.epoch), behind);

@@ -9,13 +9,13 @@ use std::{
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use felix_core::{Publish, PublisherId, UnreadBatch};
 use felix_wire::{
-    AckEntry, Batch, ErrorCode, ErrorKind, FRAME_HEAD_LEN, Incarnation, IncomingBatch, Nanos, Offset,
-    ProducerId, Reached, ShardId, Term,
+    AckEntry, Batch, ErrorCode, ErrorKind, FRAME_HEAD_LEN, Header, ID_HEADER, IdWindow, Incarnation,
+    IncomingBatch, Nanos, Offset, Origin, ProducerId, Reached, ShardId, Term,
 };
 
 use crate::{
     client::{
-        ack::Ack,
+        ack::IdAck,
         outbox::{Limits, Next, Outbox},
     },
     cluster::STEP,
@@ -43,6 +43,10 @@ pub(crate) struct Outcomes {
     pub(crate) acks: BTreeMap<Offset, (Label, u64)>,
     pub(crate) not_stored: BTreeSet<Label>,
     pub(crate) unknown: usize,
+    /// The id of each batch that was sent with one.
+    pub(crate) ids: BTreeMap<Label, u64>,
+    /// The batches that were acknowledged as duplicates, with the offsets in their receipts.
+    pub(crate) duplicates: Vec<(Offset, Label)>,
 }
 
 struct Stream {
@@ -58,7 +62,7 @@ pub(crate) struct Producer {
     outbox: Outbox,
     batches: u64,
     /// The label and number of records of each batch without an outcome.
-    open: VecDeque<(Label, u64, Ack)>,
+    open: VecDeque<(Label, u64, IdAck)>,
     stream: Option<Stream>,
     former: VecDeque<Stream>,
     /// The delivery timeout.
@@ -66,6 +70,8 @@ pub(crate) struct Producer {
     /// Brokers refuse one batch in this number for lack of memory.
     pub(crate) overload: Option<u64>,
     pub(crate) refusals: usize,
+    /// Unless this is 0, most batches have an id. Only leaders learn it, as if followers lagged behind the catalogue.
+    pub(crate) id_window: IdWindow,
 }
 
 fn time(step: u64) -> Instant {
@@ -94,6 +100,7 @@ impl Producer {
             timeout: Duration::from_secs(86_400),
             overload: None,
             refusals: 0,
+            id_window: IdWindow(0),
         }
     }
 
@@ -101,18 +108,31 @@ impl Producer {
         self.open.is_empty()
     }
 
-    pub(crate) fn add_batch(&mut self, now: u64, dice: &mut Dice) {
+    pub(crate) fn add_batch(&mut self, now: u64, dice: &mut Dice, outcomes: &mut Outcomes) {
         if self.open.len() == WINDOW {
             return;
         }
         let (mut builder, records) = (self.outbox.builder(), dice.pick(&[1, 1, 3]));
+        // The producers send about as many batches, so they often have the same id in flight.
+        let id = (self.id_window.ids() > 0 && records == 1)
+            .then(|| self.batches.saturating_sub(dice.pick(&[0, 0, 1, 2, 9, 30])));
+        let id_bytes = id.map(u64::to_le_bytes);
+        if id.is_some() {
+            builder.announce_id();
+        }
         for _ in 0..records {
             let mut value = self.batches.to_le_bytes().to_vec();
             value.put_bytes(dice.any() as u8, dice.pick(&[0, 0, 0, 292]));
-            builder.push(Nanos(1), None, [].into_iter(), &value).unwrap();
+            let headers = id_bytes.iter().map(|value| Header {
+                name: ID_HEADER,
+                value,
+            });
+            builder.push(Nanos(1), None, headers, &value).unwrap();
         }
         if let Ok(ack) = self.outbox.push_batch(&mut Some(builder), time(now)) {
-            self.open.push_back(((self.id, self.batches), records, ack));
+            self.open
+                .push_back(((self.id, self.batches), records, ack.into()));
+            outcomes.ids.extend(id.map(|id| ((self.id, self.batches), id)));
             self.batches += 1;
         }
     }
@@ -161,8 +181,10 @@ impl Producer {
                 ErrorCode::Overloaded,
                 ErrorCode::SequenceGap,
             ];
+            let may_be_forgotten =
+                self.id_window == IdWindow(1) && refusal.code == ErrorCode::DuplicateForgotten;
             assert!(
-                expected.contains(&refusal.code),
+                expected.contains(&refusal.code) || may_be_forgotten,
                 "a retry is refused: {refusal:?}"
             );
             self.refusals += 1;
@@ -187,11 +209,15 @@ impl Producer {
     fn open_stream(&mut self, replica: &Arc<SimReplica>, term: Term, dice: &mut Dice) {
         self.leave_stream();
         let (epoch, sent_before) = (self.outbox.epoch(), self.outbox.has_sent());
-        replica
-            .state()
-            .driver
-            .client_access()
-            .open_publisher(self.id, epoch, sent_before);
+        replica.drive(|driver| {
+            driver.client_access().set_id_window(self.id_window);
+            driver.client_access().open_publisher(self.id, epoch, sent_before);
+            driver.client_access().skip_answered(Origin {
+                producer: self.id,
+                epoch,
+                sequence: self.outbox.answered(),
+            });
+        });
         if matches!(self.outbox.opened(INCARNATION), Next::Continue) && self.outbox.epoch() == epoch {
             self.stream = Some(Stream {
                 publisher: PublisherId(dice.any()),
@@ -224,6 +250,9 @@ impl Producer {
             && let Some(outcome) = ack.try_take()
         {
             match outcome {
+                Ok(receipt) if receipt.duplicate => {
+                    outcomes.duplicates.push((Offset(receipt.offset), *label))
+                }
                 Ok(receipt) => {
                     assert_eq!(receipt.reached, Reached::Quorum);
                     let former = outcomes.acks.insert(Offset(receipt.offset), (*label, *records));

@@ -24,22 +24,46 @@ use crate::{
 
 /// Number of seeds that are run unless a range is given.
 const DEFAULT_SEEDS: u64 = 50;
+const DEFAULT_SEEDS_WITH_IDS: u64 = 16;
 const STEPS: usize = 1000;
 
 #[test]
 fn replicas_and_logs_agree_with_the_model() {
+    let (runs, counts) = run_seeds(DEFAULT_SEEDS, false);
+    if runs >= DEFAULT_SEEDS {
+        let cases = [counts.second_commits, counts.direct_writes, counts.recycled_files];
+        assert!(!cases.contains(&0), "the seeds miss a case: {counts:?}");
+    }
+}
+
+#[test]
+fn racing_producers_store_each_id_once() {
+    let (runs, counts) = run_seeds(DEFAULT_SEEDS_WITH_IDS, true);
+    if runs >= DEFAULT_SEEDS_WITH_IDS {
+        let cases = [
+            counts.duplicates,
+            counts.snapshots,
+            counts.truncations,
+            counts.moves,
+        ];
+        assert!(!cases.contains(&0), "the seeds miss a case: {counts:?}");
+    }
+}
+
+/// Returns the number of runs, and what has happened in them.
+fn run_seeds(by_default: u64, has_ids: bool) -> (u64, Counts) {
     let number = |text: &str| -> u64 {
         text.parse()
             .expect("FELIX_SEEDS is a seed such as 7 or a range such as 0..20000")
     };
-    let seeds = env::var("FELIX_SEEDS").map_or(0..DEFAULT_SEEDS, |text| match text.split_once("..") {
+    let seeds = env::var("FELIX_SEEDS").map_or(0..by_default, |text| match text.split_once("..") {
         Some((from, to)) => number(from)..number(to),
         None => number(&text)..number(&text) + 1,
     });
     let (began, runs, mut counts) = (Instant::now(), seeds.end - seeds.start, Counts::default());
     let fails = |seed: &u64| {
         let before = counts;
-        panic::catch_unwind(|| run(*seed, runs == 1, before))
+        panic::catch_unwind(|| run(*seed, has_ids, runs == 1, before))
             .map(|after| counts = after)
             .is_err()
     };
@@ -50,18 +74,15 @@ fn replicas_and_logs_agree_with_the_model() {
         failed[0]
     );
     println!("{runs} seeds in {:.1?}: {counts:?}", began.elapsed());
-    if runs >= DEFAULT_SEEDS {
-        let cases = [counts.second_commits, counts.direct_writes, counts.recycled_files];
-        assert!(!cases.contains(&0), "the seeds miss a case: {counts:?}");
-    }
+    (runs, counts)
 }
 
 #[test]
 fn a_seed_can_be_repeated() {
     for seed in 0..2 {
         assert_eq!(
-            run(seed, false, Counts::default()),
-            run(seed, false, Counts::default())
+            run(seed, seed == 1, false, Counts::default()),
+            run(seed, seed == 1, false, Counts::default())
         );
     }
 }
@@ -69,7 +90,7 @@ fn a_seed_can_be_repeated() {
 /// Something that happens to a broker, or to its replica of a shard.
 type Failure = fn(&mut Cluster, usize, usize);
 
-fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
+fn run(seed: u64, has_ids: bool, traces: bool, counts: Counts) -> Counts {
     let mut dice = Dice::new(seed);
     let (brokers, shards) = (dice.pick(&[3, 5]), 1 + dice.index(3));
     let all: [Failure; 20] = [
@@ -108,11 +129,11 @@ fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
     }
     for shard in &mut cluster.shards {
         shard.preferred_is_draining = seed.is_multiple_of(3);
+        if has_ids {
+            shard.race_with_ids(seed.is_multiple_of(2));
+        }
     }
-    for producer in cluster.shards.iter_mut().flat_map(|shard| &mut shard.producers) {
-        producer.timeout = Duration::from_secs(cluster.dice.pick(&[2, 10, 60]));
-        producer.overload = cluster.dice.pick(&[None, None, Some(40)]);
-    }
+    vary_producers(&mut cluster);
     add_groups(&mut cluster, seed);
     cluster.splits_commits = true;
     if cluster.dice.one_in(2) {
@@ -139,6 +160,13 @@ fn run(seed: u64, traces: bool, counts: Counts) -> Counts {
         end_processes(&mut cluster, kills_voters);
     }
     finish(cluster)
+}
+
+fn vary_producers(cluster: &mut Cluster) {
+    for producer in cluster.shards.iter_mut().flat_map(|shard| &mut shard.producers) {
+        producer.timeout = Duration::from_secs(cluster.dice.pick(&[2, 10, 60]));
+        producer.overload = cluster.dice.pick(&[None, None, Some(40)]);
+    }
 }
 
 /// Groups write control batches all the time. So most runs have none, and their shards can become idle.
@@ -196,6 +224,7 @@ fn finish(mut cluster: Cluster) -> Counts {
     }
     for shard in &cluster.shards {
         cluster.counts.acks += shard.outcomes.acks.len();
+        cluster.counts.duplicates += shard.outcomes.duplicates.len();
         cluster.counts.not_stored += shard.outcomes.not_stored.len();
         cluster.counts.unknown += shard.outcomes.unknown;
         cluster.counts.leaders += shard.leaders.len();

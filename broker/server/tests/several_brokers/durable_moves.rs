@@ -35,7 +35,7 @@ async fn until_logs(site: &Site, counts: [usize; 4]) {
 }
 
 /// `PUT` begins to drain a broker, and `DELETE` takes that back.
-async fn drain(site: &Site, broker: u8, method: Method) {
+pub(super) async fn drain(site: &Site, broker: u8, method: Method) {
     let id = &site.get(broker, "cluster").await["brokerId"];
     let path = format!("cluster/brokers/{}/drain", id.as_str().unwrap());
     until(
