@@ -10,7 +10,7 @@ from real_broker import Broker
 SPEC = {"class": "durable", "deduplicationWindow": 1000}
 
 
-def test_a_stream_without_a_window_names_the_field(client: felix.Client) -> None:
+def test_a_stream_without_a_window_names_the_field(broker: Broker, client: felix.Client) -> None:
     publisher = client.publisher("orders")
     with pytest.raises(felix.FinalError, match="deduplicationWindow"):
         publisher.publish("x", id="order-17")
@@ -18,6 +18,8 @@ def test_a_stream_without_a_window_names_the_field(client: felix.Client) -> None
         publisher.publish("x", id="")
     with pytest.raises(TypeError, match="id must be bytes or str"):
         publisher.publish("x", id=17)  # type: ignore[arg-type]
+    assert broker.admin().update_stream("orders", deduplication_window=10).deduplication_window == 10
+    assert [publisher.publish("x", id="order-17").duplicate for _ in range(2)] == [False, True]
 
 
 def test_threads_race_and_a_restart_forgets_nothing(broker: Broker, client: felix.Client) -> None:

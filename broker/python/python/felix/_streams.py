@@ -27,6 +27,7 @@ class StreamChanges(TypedDict, total=False):
     retention_bytes: int | None
     ring_bytes: int | None
     publish_bytes_per_second: int | None
+    deduplication_window: int | None
     overload: Overload | None
     policy: Policy | None
     window_bytes: int | None
@@ -55,6 +56,8 @@ class Stream:
     retention_bytes: int | None
     ring_bytes: int
     publish_bytes_per_second: int | None
+    deduplication_window: int | None
+    """How many ids of records each shard remembers."""
     overload: Overload
     policy: Policy
     """The default for slow subscribers of a memory stream, with `window_bytes` and `allow_block`."""
@@ -133,6 +136,7 @@ _FIELDS = {
     "retention_bytes": _Field("retention.bytes"),
     "ring_bytes": _Field("ringBytes"),
     "publish_bytes_per_second": _Field("publishBytesPerSecond"),
+    "deduplication_window": _Field("deduplicationWindow"),
     "overload": _Field("overload", _one_of("pace", "shed"), "pace"),
     "policy": _Field("slowSubscriber.policy", _one_of("block", "drop_new", "drop_old"), "drop_new"),
     "window_bytes": _Field("slowSubscriber.windowBytes"),
