@@ -193,6 +193,11 @@ pub enum ChangeError {
     /// The same for users with a password.
     #[error("spec.users needs all brokers at 0.4.0 or later, without held formats; finish the upgrade")]
     UsersNotFinalized,
+    /// The same for a stream that takes records with an id.
+    #[error(
+        "spec.deduplicationWindow needs all brokers at 0.4.0 or later, without held formats; finish the upgrade"
+    )]
+    IdsNotFinalized,
     /// A step of a restore is refused, or a restore has the name.
     #[error(transparent)]
     Restore(#[from] RestoreRefusal),
@@ -341,6 +346,8 @@ impl Catalogue {
             Err(ChangeError::CompactionNotFinalized)
         } else if spec.partitioner == Partitioner::Kafka {
             Err(ChangeError::PartitionerNotFinalized)
+        } else if spec.deduplication_window.is_some() {
+            Err(ChangeError::IdsNotFinalized)
         } else {
             self.check_finalized(spec.publish_bytes_per_second.is_some())
         }

@@ -451,6 +451,39 @@ fn a_reader_gets_its_gap_although_the_log_has_the_last_expired_deletion() {
 }
 
 #[test]
+fn measuring_finds_that_deletions_make_a_snapshot_smaller() {
+    let mut world = World::new(1000, 1000, false);
+    world.publish(&[(11, false), (12, false), (14, false)]);
+    world.run_round();
+    world.publish(&[(12, true), (14, true)]);
+    world.sync();
+    let (old, mut cursor) = (world.snapshot(), SnapshotCursor::LATE_JOINER);
+    let mut round = Round::new(&old, world.shard.tail(), &world.settings);
+    let mut pass = |round: &mut Round| {
+        while let Some(next) = round.wanted() {
+            round.take(&world.read(&mut cursor, next).0);
+            if round.wanted() == Some(Offset::ZERO) {
+                break;
+            }
+        }
+        round.expected_bytes()
+    };
+    assert!(pass(&mut round) > old.bytes());
+    round.measure();
+    assert!((50..old.bytes()).contains(&pass(&mut round)));
+    assert!(
+        round.due_batch(Nanos(1)).unwrap().is_none(),
+        "measuring has packed records"
+    );
+    world.round = Some((round, cursor));
+    while world.round.is_some() {
+        world.compact();
+    }
+    assert_eq!(records_of_snapshot(&world), 3);
+    world.catch_up(Reader::late_joiner());
+}
+
+#[test]
 fn a_damaged_part_stays_a_gap_at_its_offsets() {
     let mut world = with_deletions();
     // The third part has key 5, at offset 5.

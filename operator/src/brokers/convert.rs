@@ -45,6 +45,7 @@ pub(crate) fn stream_spec(spec: &FelixStreamSpec) -> StreamSpec {
         }),
         access: None,
         publish_bytes_per_second: spec.publish_bytes_per_second.map(i64::unsigned_abs),
+        deduplication_window: spec.deduplication_window.map(i32::unsigned_abs),
     }
 }
 

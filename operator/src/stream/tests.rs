@@ -3,6 +3,7 @@
 mod access;
 mod compaction;
 mod durable;
+mod ids;
 mod limits;
 mod partitioner;
 mod several_brokers;

@@ -124,6 +124,9 @@ fn render_shards(stream: &Stream, shards: &[Shard], subscriptions: &[Subscriptio
     if let Some(compaction) = stream.spec.compaction {
         add("COMPACTED", &|_| deletions(compaction));
     }
+    if let Some(ids) = stream.spec.deduplication_window {
+        add("DEDUPLICATION WINDOW", &|_| ids.to_string());
+    }
     if !subscriptions.is_empty() {
         add("COMMITTED", &|shard| committed(subscriptions, shard.shard));
     }

@@ -20,6 +20,9 @@ const MIN_BACKLOG_BYTES: u64 = 1 << 20;
 /// Replaced and deleted values leave the snapshot within this time.
 const MAX_DELAY: Duration = Duration::from_secs(24 * 3600);
 
+/// About what a record takes in a part beside its key, headers and value.
+const RECORD_OVERHEAD_BYTES: u64 = 16;
+
 /// The log of a shard from its horizon on.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Backlog {
@@ -67,6 +70,8 @@ pub struct ShardTooLarge;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     FirstPass,
+    /// The second pass without packing, to find the size of the snapshot.
+    Measuring,
     SecondPass,
     /// The last parts and their list are yet to be appended.
     Finishing,
@@ -89,9 +94,8 @@ pub struct Round {
     expires_below: Offset,
     /// The latest append time of the first pass.
     time: Nanos,
-    /// The bytes of the first record of each key in the first pass.
-    new_bytes: u64,
-    old_bytes: u64,
+    /// The old snapshot and the first record of each key in the first pass, or what was measured.
+    expected_bytes: u64,
     snapshot: Snapshot,
     /// The open part, and the stamp of the batch that had its last record.
     open: Option<(SparseBuilder, Stamp)>,
@@ -111,8 +115,7 @@ impl Round {
             part_bytes: settings.part_bytes,
             expires_below: expires_below.unwrap_or_default(),
             time: Nanos(0),
-            new_bytes: 0,
-            old_bytes: old.bytes,
+            expected_bytes: old.bytes,
             snapshot: Snapshot {
                 horizon: tail,
                 expired_below: old.expired_below,
@@ -135,12 +138,23 @@ impl Round {
 
     /// The offset from which the round needs deliveries; `None` once it has read all.
     pub fn wanted(&self) -> Option<Offset> {
-        matches!(self.phase, Phase::FirstPass | Phase::SecondPass).then_some(self.next)
+        matches!(
+            self.phase,
+            Phase::FirstPass | Phase::Measuring | Phase::SecondPass
+        )
+        .then_some(self.next)
     }
 
     /// About the most bytes that the snapshot takes. It is known from the end of the first pass on.
     pub const fn expected_bytes(&self) -> u64 {
-        self.old_bytes + self.new_bytes
+        self.expected_bytes
+    }
+
+    /// Inserts a pass that makes [`Self::expected_bytes`] nearly exact, before the second one begins. After many deletions or updates
+    /// that is far less. Otherwise a nearly full disk could never be freed by deleting keys.
+    pub fn measure(&mut self) {
+        debug_assert!(self.phase == Phase::SecondPass && self.next == Offset::ZERO);
+        (self.phase, self.expected_bytes) = (Phase::Measuring, 0);
     }
 
     /// Takes the deliveries that begin at [`Self::wanted`].
@@ -150,9 +164,12 @@ impl Round {
             match (delivery, self.phase) {
                 (Delivery::Batch { batch, .. }, _) if batch.is_control() => {}
                 (Delivery::Batch { batch, .. }, Phase::FirstPass) => self.note_keys(batch),
-                (Delivery::Batch { batch, .. }, Phase::SecondPass) => self.pack_survivors(batch),
+                (Delivery::Batch { batch, .. }, Phase::Measuring | Phase::SecondPass) => {
+                    self.pack_survivors(batch)
+                }
                 (Delivery::Gap(_), Phase::SecondPass) => self.add_gap(self.next..end),
-                (Delivery::Gap(_), Phase::FirstPass) | (_, Phase::Finishing | Phase::Done) => {}
+                (Delivery::Gap(_), Phase::FirstPass | Phase::Measuring)
+                | (_, Phase::Finishing | Phase::Done) => {}
             }
             self.next = end;
             if end >= self.snapshot.horizon {
@@ -195,7 +212,7 @@ impl Round {
                 self.snapshot.horizon = offset;
                 return;
             };
-            self.new_bytes += if is_new { record_bytes } else { 0 };
+            self.expected_bytes += if is_new { record_bytes } else { 0 };
         }
     }
 
@@ -207,6 +224,8 @@ impl Round {
             }
             if record.deletes && offset < self.expires_below {
                 self.snapshot.expired_below = self.snapshot.expired_below.max(offset.plus(1));
+            } else if self.phase == Phase::Measuring {
+                self.expected_bytes += record.size() as u64 + RECORD_OVERHEAD_BYTES;
             } else {
                 self.pack(offset, &record, &stamp);
             }
@@ -254,6 +273,8 @@ impl Round {
                 self.expires_below = Offset::ZERO;
             }
             self.snapshot.add_time(self.time);
+            (self.phase, self.next) = (Phase::SecondPass, Offset::ZERO);
+        } else if self.phase == Phase::Measuring {
             (self.phase, self.next) = (Phase::SecondPass, Offset::ZERO);
         } else if self.phase == Phase::SecondPass {
             self.seal();

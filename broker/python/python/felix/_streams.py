@@ -28,6 +28,7 @@ class StreamChanges(TypedDict, total=False):
     deletion_retention: Seconds | None
     ring_bytes: int | None
     publish_bytes_per_second: int | None
+    deduplication_window: int | None
     overload: Overload | None
     policy: Policy | None
     window_bytes: int | None
@@ -61,6 +62,8 @@ class Stream:
     retention_bytes: int | None
     ring_bytes: int
     publish_bytes_per_second: int | None
+    deduplication_window: int | None
+    """How many ids of records each shard remembers."""
     overload: Overload
     policy: Policy
     """The default for slow subscribers of a memory stream, with `window_bytes` and `allow_block`."""
@@ -84,6 +87,8 @@ class Group:
     """The records that were delivered and are not acknowledged."""
     highest_attempt: int
     """The highest attempt of these; 0 if there are none."""
+    postponed: int
+    """The records that wait for the time to which they were postponed. The other numbers leave them out."""
 
 
 def _one_of(*allowed: str) -> Callable[[str, object], object]:
@@ -150,6 +155,7 @@ _FIELDS = {
     "retention_bytes": _Field("retention.bytes"),
     "ring_bytes": _Field("ringBytes"),
     "publish_bytes_per_second": _Field("publishBytesPerSecond"),
+    "deduplication_window": _Field("deduplicationWindow"),
     "overload": _Field("overload", _one_of("pace", "shed"), "pace"),
     "policy": _Field("slowSubscriber.policy", _one_of("block", "drop_new", "drop_old"), "drop_new"),
     "window_bytes": _Field("slowSubscriber.windowBytes"),
@@ -225,4 +231,5 @@ def group(found: Json) -> Group:
         lag_by_shard={shard["shard"]: shard["lag"] for shard in found["shards"]},
         unacknowledged=found["unacknowledged"],
         highest_attempt=found["highestAttempt"],
+        postponed=found.get("postponed", 0),
     )

@@ -24,11 +24,12 @@ use crate::{
 
 /// Number of seeds that are run unless a range is given.
 const DEFAULT_SEEDS: u64 = 50;
+const DEFAULT_SEEDS_WITH_IDS: u64 = 16;
 const STEPS: usize = 1000;
 
 #[test]
 fn replicas_and_logs_agree_with_the_model() {
-    if let Some(counts) = run_seeds(DEFAULT_SEEDS, false) {
+    if let Some(counts) = run_seeds(DEFAULT_SEEDS, Streams::Plain) {
         let cases = [counts.second_commits, counts.direct_writes, counts.recycled_files];
         assert!(!cases.contains(&0), "the seeds miss a case: {counts:?}");
     }
@@ -36,7 +37,7 @@ fn replicas_and_logs_agree_with_the_model() {
 
 #[test]
 fn readers_of_compacted_shards_get_the_table_of_the_full_history() {
-    if let Some(counts) = run_seeds(DEFAULT_SEEDS / 2, true) {
+    if let Some(counts) = run_seeds(DEFAULT_SEEDS / 2, Streams::Compacted) {
         let cases = [
             counts.rounds,
             counts.checked_tables,
@@ -48,8 +49,28 @@ fn readers_of_compacted_shards_get_the_table_of_the_full_history() {
     }
 }
 
+#[test]
+fn racing_producers_store_each_id_once() {
+    if let Some(counts) = run_seeds(DEFAULT_SEEDS_WITH_IDS, Streams::WithIds) {
+        let cases = [
+            counts.duplicates,
+            counts.snapshots,
+            counts.truncations,
+            counts.moves,
+        ];
+        assert!(!cases.contains(&0), "the seeds miss a case: {counts:?}");
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Streams {
+    Plain,
+    WithIds,
+    Compacted,
+}
+
 /// Returns the counts if at least the default number of seeds has run.
-fn run_seeds(default_seeds: u64, compacts: bool) -> Option<Counts> {
+fn run_seeds(default_seeds: u64, streams: Streams) -> Option<Counts> {
     let number = |text: &str| -> u64 {
         text.parse()
             .expect("FELIX_SEEDS is a seed such as 7 or a range such as 0..20000")
@@ -61,7 +82,7 @@ fn run_seeds(default_seeds: u64, compacts: bool) -> Option<Counts> {
     let (began, runs, mut counts) = (Instant::now(), seeds.end - seeds.start, Counts::default());
     let fails = |seed: &u64| {
         let before = counts;
-        panic::catch_unwind(|| run(*seed, runs == 1, compacts, before))
+        panic::catch_unwind(|| run(*seed, runs == 1, streams, before))
             .map(|after| counts = after)
             .is_err()
     };
@@ -77,10 +98,10 @@ fn run_seeds(default_seeds: u64, compacts: bool) -> Option<Counts> {
 
 #[test]
 fn a_seed_can_be_repeated() {
-    for seed in 0..2 {
+    for (seed, streams) in [(0, Streams::Compacted), (1, Streams::WithIds)] {
         assert_eq!(
-            run(seed, false, seed == 0, Counts::default()),
-            run(seed, false, seed == 0, Counts::default())
+            run(seed, false, streams, Counts::default()),
+            run(seed, false, streams, Counts::default())
         );
     }
 }
@@ -88,7 +109,7 @@ fn a_seed_can_be_repeated() {
 /// Something that happens to a broker, or to its replica of a shard.
 type Failure = fn(&mut Cluster, usize, usize);
 
-fn run(seed: u64, traces: bool, compacts: bool, counts: Counts) -> Counts {
+fn run(seed: u64, traces: bool, streams: Streams, counts: Counts) -> Counts {
     let mut dice = Dice::new(seed);
     let (brokers, shards) = (dice.pick(&[3, 5]), 1 + dice.index(3));
     let all: [Failure; 20] = [
@@ -127,12 +148,12 @@ fn run(seed: u64, traces: bool, compacts: bool, counts: Counts) -> Counts {
     }
     for shard in &mut cluster.shards {
         shard.preferred_is_draining = seed.is_multiple_of(3);
+        if streams == Streams::WithIds {
+            shard.race_with_ids(seed.is_multiple_of(2));
+        }
     }
-    for producer in cluster.shards.iter_mut().flat_map(|shard| &mut shard.producers) {
-        producer.timeout = Duration::from_secs(cluster.dice.pick(&[2, 10, 60]));
-        producer.overload = cluster.dice.pick(&[None, None, Some(40)]);
-    }
-    add_consumers(&mut cluster, seed, compacts);
+    vary_producers(&mut cluster);
+    add_consumers(&mut cluster, seed, streams);
     cluster.splits_commits = true;
     if cluster.dice.one_in(2) {
         (cluster.allows_direct_segments, cluster.sizes.largest_segment) = (true, 30_000);
@@ -160,9 +181,16 @@ fn run(seed: u64, traces: bool, compacts: bool, counts: Counts) -> Counts {
     finish(cluster)
 }
 
+fn vary_producers(cluster: &mut Cluster) {
+    for producer in cluster.shards.iter_mut().flat_map(|shard| &mut shard.producers) {
+        producer.timeout = Duration::from_secs(cluster.dice.pick(&[2, 10, 60]));
+        producer.overload = cluster.dice.pick(&[None, None, Some(40)]);
+    }
+}
+
 /// Groups write control batches all the time. So most runs have none, and their shards can become idle.
-fn add_consumers(cluster: &mut Cluster, seed: u64, compacts: bool) {
-    if compacts {
+fn add_consumers(cluster: &mut Cluster, seed: u64, streams: Streams) {
+    if streams == Streams::Compacted {
         cluster.compact_first_shard();
     } else if seed % 4 == 1 {
         let mut dice = Dice::new(!seed);
@@ -218,6 +246,7 @@ fn finish(mut cluster: Cluster) -> Counts {
     }
     for shard in &cluster.shards {
         cluster.counts.acks += shard.outcomes.acks.len();
+        cluster.counts.duplicates += shard.outcomes.duplicates.len();
         cluster.counts.not_stored += shard.outcomes.not_stored.len();
         cluster.counts.unknown += shard.outcomes.unknown;
         cluster.counts.leaders += shard.leaders.len();

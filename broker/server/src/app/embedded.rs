@@ -188,6 +188,7 @@ impl EmbeddedBroker {
         let changed = gate.change_limits(|| broker.catalogue.put(new.clone())).await;
         let not_finalized = match new.spec.partitioner {
             _ if new.spec.compaction.is_some() => ChangeError::CompactionNotFinalized,
+            Partitioner::Felix if new.spec.deduplication_window.is_some() => ChangeError::IdsNotFinalized,
             Partitioner::Felix => ChangeError::NotFinalized,
             Partitioner::Kafka => ChangeError::PartitionerNotFinalized,
         };

@@ -19,6 +19,7 @@ pub(crate) enum Feature {
     Filters,
     GroupDeltas,
     Groups,
+    Ids,
     Kafka,
     Limits,
     Postponing,
@@ -114,6 +115,7 @@ impl UpgradeGate {
             Err(CatalogueError::Change(
                 ChangeError::PartitionerNotFinalized | ChangeError::UsersNotFinalized,
             )) => Feature::Kafka,
+            Err(CatalogueError::Change(ChangeError::IdsNotFinalized)) => Feature::Ids,
             Err(CatalogueError::Change(ChangeError::Restore(RestoreRefusal::NotFinalized))) => {
                 Feature::Restores
             }
@@ -143,9 +145,12 @@ impl Feature {
             | Self::Limits
             | Self::Requests
             | Self::Zones => Release::V0_3,
-            Self::Compaction | Self::GroupDeltas | Self::Kafka | Self::Postponing | Self::Restores => {
-                Release::V0_4
-            }
+            Self::Compaction
+            | Self::GroupDeltas
+            | Self::Ids
+            | Self::Kafka
+            | Self::Postponing
+            | Self::Restores => Release::V0_4,
         }
     }
 
@@ -156,6 +161,7 @@ impl Feature {
             Self::Filters => "key filters",
             Self::GroupDeltas => "deltas of groups",
             Self::Groups => "groups",
+            Self::Ids => "streams with a deduplicationWindow",
             Self::Kafka => "Kafka's groups, users with a password and streams with `partitioner: kafka`",
             Self::Limits => "limits",
             Self::Postponing => "postponed and redriven jobs",

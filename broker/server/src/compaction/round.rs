@@ -32,7 +32,7 @@ pub(super) enum RoundError {
     #[error("the broker stops")]
     Stopping,
     #[error(
-        "the volume has no space for a snapshot of about {0} bytes; enlarge it, or shorten the retention of a stream"
+        "the volume has no space for a snapshot of about {0} bytes; enlarge it, delete keys, or shorten the retention of other streams"
     )]
     NoSpace(u64),
     #[error("the log has damage that waits for its repair")]
@@ -82,11 +82,16 @@ pub(super) async fn run(
         let state = ReadState::new(log, SnapshotCursor::LATE_JOINER);
         LogCursor::at(context, shard, state, from).uncounted()
     };
-    let mut cursor = late_joiner(old.horizon());
+    let (mut cursor, mut is_measured) = (late_joiner(old.horizon()), false);
     while let Some(from) = round.wanted() {
-        // The second pass begins.
+        // The next pass begins.
         if from < cursor.next() {
-            check_space(context, log, round.expected_bytes()).await?;
+            if !has_space(context, log, round.expected_bytes()).await? {
+                if std::mem::replace(&mut is_measured, true) {
+                    return Err(RoundError::NoSpace(round.expected_bytes()));
+                }
+                round.measure();
+            }
             cursor = late_joiner(Offset::ZERO);
         }
         round = feed(context, round, &mut cursor).await?;
@@ -126,17 +131,9 @@ async fn feed(
 }
 
 /// The parts of a round that runs out of space would stay until a later one succeeds.
-async fn check_space(
-    context: &SubscriptionContext,
-    log: &Arc<ShardLog>,
-    bytes: u64,
-) -> Result<(), RoundError> {
+async fn has_space(context: &SubscriptionContext, log: &Arc<ShardLog>, bytes: u64) -> io::Result<bool> {
     let log = Arc::clone(log);
-    let has_space = context
-        .disk_reads
-        .search(move || log.has_space_for(bytes))
-        .await?;
-    has_space.then_some(()).ok_or(RoundError::NoSpace(bytes))
+    context.disk_reads.search(move || log.has_space_for(bytes)).await
 }
 
 async fn in_time<T, E: Into<RoundError>>(step: impl Future<Output = Result<T, E>>) -> Result<T, RoundError> {

@@ -201,6 +201,7 @@ impl From<ChangeError> for ApiError {
             | ChangeError::PartitionerNotFinalized
             | ChangeError::CompactionNotFinalized
             | ChangeError::UsersNotFinalized
+            | ChangeError::IdsNotFinalized
             | ChangeError::Restore(RestoreRefusal::NotFinalized) => {
                 conflict(ErrorCode::UpgradeInProgress.name(), ErrorKind::DoNotRetry)
             }
