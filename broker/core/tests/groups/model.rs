@@ -83,6 +83,8 @@ pub(super) struct Model {
     pub(super) is_ordered: bool,
     /// Format 1 says only whether a record is isolated.
     pub(super) stores_losses: bool,
+    /// A new leader of an ordered group takes back the acks that follow an unacknowledged control batch, which the model lacks.
+    pub(super) may_undo_acks: bool,
     pub(super) now: Duration,
     pub(super) records: BTreeMap<u64, Record>,
     pub(super) sessions: BTreeMap<MemberId, Session>,
@@ -292,9 +294,9 @@ impl Model {
             if may_repeat && !record.is_ready(self.now) {
                 continue;
             }
-            let is_abandoned = record.request.is_some() && record.state == State::Acknowledged;
+            let may_be_done = record.request.is_some() || self.may_undo_acks;
             assert!(
-                record.is_ready(self.now) || is_abandoned,
+                record.is_ready(self.now) || (may_be_done && record.state == State::Acknowledged),
                 "record {offset} is in a gap: {record:?}"
             );
             record.state = State::Acknowledged;
@@ -341,6 +343,7 @@ impl Model {
     /// A new leader goes on from `stored`, with a log that ends at `end`. It knows no holder, and the delays go on.
     pub(super) fn recover(&mut self, stored: &Self, end: u64) {
         self.records.split_off(&end);
+        self.may_undo_acks = self.is_ordered;
         for (offset, record) in &mut self.records {
             *record = stored.records.get(offset).copied().unwrap_or(Record::NEW);
             if !stored.stores_losses {

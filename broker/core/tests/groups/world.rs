@@ -394,9 +394,16 @@ impl World {
             // The model learns of a dispatch only from its frame, and has to know who holds these records.
             self.run_all();
         }
-        if self
-            .model
-            .is_late_or_early(id, offsets.clone(), settlement.outcome)
+        // The model counts a gap as acknowledged earlier than the shard does, so it would not wait for such a record.
+        let is_in_gap = offsets.clone().any(|offset| {
+            offset < self.leader.first.0 && self.model.records[&offset].state == State::Acknowledged
+        });
+        let waits_long = settlement.outcome == Outcome::Postpone
+            || (settlement.outcome == Outcome::Nack && settlement.delay_ms > Some(1000));
+        if (is_in_gap && waits_long)
+            || self
+                .model
+                .is_late_or_early(id, offsets.clone(), settlement.outcome)
             || (settlement.outcome == Outcome::Postpone && !self.may_postpone())
         {
             settlement.outcome = Outcome::Release;
