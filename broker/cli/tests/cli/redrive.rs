@@ -5,7 +5,10 @@ use std::{collections::BTreeSet, time::Duration};
 use felix_client::{Client, GroupEvent, Job, Member, Record, Start};
 use serde_json::json;
 
-use crate::support::{BOTH, Broker, in_time};
+use crate::{
+    support::{BOTH, Broker, in_time},
+    tokens::{authenticate, token},
+};
 
 const REDRIVE: &str = "groups redrive payments billing --dead-letters dead";
 
@@ -124,6 +127,18 @@ async fn a_letter_whose_record_is_gone_is_named_and_left() {
         .noted("0.3.0")
         .json();
     assert_eq!((&json[0]["redriven"], &json[0]["left"]), (&json!(0), &json!(2)));
+}
+
+#[tokio::test]
+async fn a_redrive_needs_the_right_to_read_the_letters() {
+    let (broker, client) = start().await;
+    broker.felix("publish payments a").ends(0).await;
+    reject(join(&client, "payments", "billing").await, 1).await;
+    let line = format!("{REDRIVE} --token {}", token("checkout", "felix"));
+    authenticate(&broker, "token").await;
+    broker.felix(&line).ends(1).await.noted("Forbidden");
+    authenticate(&broker, "audit").await;
+    assert!(broker.felix(&line).ends(0).await.text.ends_with(": 1\n"));
 }
 
 #[tokio::test]
