@@ -4,7 +4,7 @@
 use std::error::Error;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use crate::support::{Broker, STREAM};
 use felix_client::{
@@ -137,6 +137,15 @@ async fn share(client: Client, bill: impl AsyncFn(&Received) -> Done) -> Done {
             GroupEvent::Gap(gap) => eprintln!("{gap}"), // one member is told
         }
     }
+    Ok(())
+}
+
+#[allow(dead_code, reason = "it is only compiled")]
+#[rustfmt::skip]
+async fn work_later(publisher: felix_client::Publisher, job: felix_client::Job) -> Done {
+    let tomorrow = SystemTime::now() + Duration::from_hours(24);
+    publisher.send(Record::new("remind Ann").deliver_at(tomorrow)).await?;
+    job.postpone(tomorrow)?; // at most 49 days ahead
     Ok(())
 }
 
