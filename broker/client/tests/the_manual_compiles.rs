@@ -144,7 +144,7 @@ async fn share(client: Client, bill: impl AsyncFn(&Received) -> Done) -> Done {
 #[rustfmt::skip]
 async fn work_later(publisher: felix_client::Publisher, job: felix_client::Job) -> Done {
     let tomorrow = SystemTime::now() + Duration::from_hours(24);
-    publisher.send(Record::new("remind Ann").deliver_at(tomorrow)).await?;
+    publisher.send(Record::new("remind Ann").deliver_at(tomorrow)).await?.await?;
     job.postpone(tomorrow)?; // at most 49 days ahead
     Ok(())
 }
