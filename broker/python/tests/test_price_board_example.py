@@ -27,7 +27,9 @@ def run(broker: Broker, *arguments: str) -> None:
 @contextmanager
 def board(broker: Broker) -> Iterator[Iterator[str]]:
     """The lines of a running board, which Ctrl-C ends cleanly."""
-    with subprocess.Popen([*PROGRAM, "show"], env=environment(broker), stdout=subprocess.PIPE, text=True) as process:
+    # A shell makes its background jobs ignore SIGINT, and the tests may run in one.
+    command = ["env", "--default-signal=INT", *PROGRAM, "show"]
+    with subprocess.Popen(command, env=environment(broker), stdout=subprocess.PIPE, text=True) as process:
         try:
             yield (line.rstrip() for line in process.stdout or ())
             process.send_signal(signal.SIGINT)
