@@ -33,7 +33,8 @@ def test_the_service_bills_orders_and_stops_cleanly(broker: Broker, client: feli
             for table in range(3):
                 web.request("POST", "/orders", json.dumps({"table": table, "item": "tea"}), {"Content-Type": "application/json"})
                 response = web.getresponse()
-                assert (response.status, json.load(response)) == (202, {"shard": 0, "offset": table + 1})
+                receipt = {"shard": 0, "offset": table + 1, "duplicate": False}
+                assert (response.status, json.load(response)) == (202, receipt)
             web.request("GET", "/health")
             assert web.getresponse().status == 200
             assert {invoices.receive().value for _ in range(3)} == {b"tea for table %d" % table for table in range(3)}
