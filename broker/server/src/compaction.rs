@@ -16,7 +16,7 @@ use crate::{
     shards::{memory_account::MemoryAccount, shard::ShardHandle, streams::Stream},
     subscriptions::context::SubscriptionContext,
 };
-use backlog::BacklogWatch;
+use backlog::BacklogMeter;
 use round::RoundError;
 
 /// The pause after no shard has needed a round.
@@ -28,7 +28,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(600);
 /// What is remembered of a shard during one term.
 struct Watched {
     shard: Arc<ShardHandle>,
-    backlog: BacklogWatch,
+    backlog: BacklogMeter,
     backoff: Duration,
     retry_at: Instant,
 }
@@ -77,7 +77,7 @@ impl Watched {
     fn new(shard: Arc<ShardHandle>) -> Self {
         Self {
             shard,
-            backlog: BacklogWatch::default(),
+            backlog: BacklogMeter::default(),
             backoff: FIRST_BACKOFF,
             retry_at: Instant::now(),
         }

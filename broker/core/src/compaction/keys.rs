@@ -14,7 +14,7 @@ pub(super) const KEY_BYTES: usize = 20;
 const OFFSET_BITS: u32 = 32;
 
 #[derive(Debug)]
-pub(super) struct Keys {
+pub(super) struct KeyTable {
     hasher: SipHasher13,
     /// The low bits hold one more than the distance from `first`, so 0 is a free slot.
     slots: Vec<u128>,
@@ -22,7 +22,7 @@ pub(super) struct Keys {
     free: usize,
 }
 
-impl Keys {
+impl KeyTable {
     pub(super) fn new(capacity: usize, seed: &[u8; 16]) -> Self {
         Self {
             hasher: SipHasher13::new_with_key(seed),

@@ -10,7 +10,7 @@ use core::time::Duration;
 
 use felix_wire::{Batch, IncomingBatch, Nanos, Offset, Record, SparseBuilder, Stamp};
 
-use super::keys::{KEY_BYTES, Keys};
+use super::keys::{KEY_BYTES, KeyTable};
 use super::snapshot::{MAX_ENTRIES, Part, Snapshot};
 use super::stored::{self, KEY, PART_KEY};
 use crate::cursor::Delivery;
@@ -88,7 +88,7 @@ enum Phase {
 pub struct Round {
     phase: Phase,
     next: Offset,
-    keys: Keys,
+    keys: KeyTable,
     part_bytes: usize,
     /// The deletions below this offset expire.
     expires_below: Offset,
@@ -111,7 +111,7 @@ impl Round {
         Self {
             phase: Phase::FirstPass,
             next: old.horizon,
-            keys: Keys::new(Self::table_bytes(old, tail, settings) / KEY_BYTES, &settings.seed),
+            keys: KeyTable::new(Self::table_bytes(old, tail, settings) / KEY_BYTES, &settings.seed),
             part_bytes: settings.part_bytes,
             expires_below: expires_below.unwrap_or_default(),
             time: Nanos(0),

@@ -20,7 +20,7 @@ pub const PART_OVERHEAD_BYTES: usize = 256;
 pub(super) const KEY: &[u8] = b"snapshot";
 
 #[derive(Clone, Debug)]
-struct Written {
+struct StoredSnapshot {
     snapshot: Arc<Snapshot>,
     /// The offset of the control batch that has completed it.
     at: Offset,
@@ -29,8 +29,8 @@ struct Written {
 /// The last snapshot of a shard, and the one that counts until the last is synced.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Snapshots {
-    last: Option<Written>,
-    former: Option<Written>,
+    last: Option<StoredSnapshot>,
+    former: Option<StoredSnapshot>,
 }
 
 impl Snapshots {
@@ -39,7 +39,7 @@ impl Snapshots {
         self.written_below(tail).map(|written| &written.snapshot)
     }
 
-    fn written_below(&self, tail: Offset) -> Option<&Written> {
+    fn written_below(&self, tail: Offset) -> Option<&StoredSnapshot> {
         let both = [&self.last, &self.former];
         both.into_iter().flatten().find(|written| written.at < tail)
     }
@@ -57,7 +57,7 @@ impl ControlState for Snapshots {
             .and_then(|record| decode(record.value))
         {
             self.former = self.written_below(tail).cloned();
-            self.last = Some(Written {
+            self.last = Some(StoredSnapshot {
                 snapshot: Arc::new(snapshot),
                 at: batch.base_offset(),
             });
@@ -81,7 +81,7 @@ impl ControlState for Snapshots {
     fn restore(&mut self, tag: u32, mut section: &[u8]) {
         if tag == SNAPSHOT {
             let written = offset(&mut section).zip(decode(section).map(Arc::new));
-            self.last = written.map(|(at, snapshot)| Written { snapshot, at });
+            self.last = written.map(|(at, snapshot)| StoredSnapshot { snapshot, at });
             self.former = None;
         }
     }
@@ -100,7 +100,8 @@ impl ControlState for Snapshots {
     fn mark_all_due(&mut self) {}
 
     fn bytes(&self) -> u64 {
-        let bytes = |written: &Option<Written>| written.as_ref().map_or(0, |it| it.snapshot.memory_bytes());
+        let bytes =
+            |written: &Option<StoredSnapshot>| written.as_ref().map_or(0, |it| it.snapshot.memory_bytes());
         bytes(&self.last) + bytes(&self.former)
     }
 

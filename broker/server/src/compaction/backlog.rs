@@ -9,14 +9,14 @@ use felix_wire::{Nanos, Offset};
 use crate::{shards::shard::ShardHandle, subscriptions::context::SubscriptionContext};
 
 #[derive(Default)]
-pub(super) struct BacklogWatch {
-    first: Option<FirstBatch>,
+pub(super) struct BacklogMeter {
+    first: Option<BacklogStart>,
     /// The bytes of backlog and snapshot when they were last measured.
     sizes: (u64, u64),
 }
 
 /// The first batch above a horizon.
-struct FirstBatch {
+struct BacklogStart {
     horizon: Offset,
     end: Offset,
     bytes: u64,
@@ -25,7 +25,7 @@ struct FirstBatch {
     reader: Reader,
 }
 
-impl BacklogWatch {
+impl BacklogMeter {
     pub(super) const fn sizes(&self) -> (u64, u64) {
         self.sizes
     }
@@ -40,9 +40,9 @@ impl BacklogWatch {
         if shard.tail() <= horizon {
             return false;
         }
-        let is_current = |first: &FirstBatch| first.horizon == horizon && first.log_bytes().is_some();
+        let is_current = |first: &BacklogStart| first.horizon == horizon && first.log_bytes().is_some();
         if !self.first.as_ref().is_some_and(is_current) {
-            self.first = FirstBatch::read(context, shard, horizon).await;
+            self.first = BacklogStart::read(context, shard, horizon).await;
         }
         let Some((first, log_bytes)) = self.first.as_ref().and_then(|it| Some((it, it.log_bytes()?))) else {
             return false;
@@ -57,7 +57,7 @@ impl BacklogWatch {
     }
 }
 
-impl FirstBatch {
+impl BacklogStart {
     /// The bytes of the log from this batch on.
     fn log_bytes(&self) -> Option<u64> {
         Some(self.bytes + self.reader.bytes_from(self.end)?)
