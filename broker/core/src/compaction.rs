@@ -4,6 +4,7 @@
 //! with the original offsets. The records are packed into *parts*, which are control batches. A last control batch lists the parts.
 //! Once that is synced, retention may remove the log below the horizon, and a [`SnapshotCursor`] reads the parts in its place.
 
+mod backlog;
 mod cursor;
 mod keys;
 mod round;
@@ -11,8 +12,9 @@ mod runs;
 mod snapshot;
 mod stored;
 
+pub use backlog::Backlog;
 pub use cursor::{Plan, SnapshotCursor};
-pub use round::{Backlog, Round, RoundSettings, ShardTooLarge};
+pub use round::{Round, RoundSettings, ShardTooLarge};
 pub use runs::split_into_runs;
 pub use snapshot::Snapshot;
 pub(crate) use stored::Snapshots;
