@@ -12,7 +12,7 @@ mod runs;
 mod snapshot;
 mod stored;
 
-pub use backlog::Backlog;
+pub use backlog::{Backlog, PublishCredit};
 pub use cursor::{Plan, SnapshotCursor};
 pub use round::{Round, RoundSettings, ShardTooLarge};
 pub use runs::split_into_runs;

@@ -74,8 +74,8 @@ mod table;
 
 pub use attach::{Attach, AttachError};
 pub use compaction::{
-    Backlog, PART_KEY, PART_OVERHEAD_BYTES, Plan, Round, RoundSettings, ShardTooLarge, Snapshot,
-    SnapshotCursor, split_into_runs,
+    Backlog, PART_KEY, PART_OVERHEAD_BYTES, Plan, PublishCredit, Round, RoundSettings, ShardTooLarge,
+    Snapshot, SnapshotCursor, split_into_runs,
 };
 pub use cursor::{CursorId, Delivery};
 pub use cursors::Dropped;

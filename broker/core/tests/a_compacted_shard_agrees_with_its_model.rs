@@ -4,12 +4,12 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
 use bytes::BytesMut;
 use felix_core::{
-    Backlog, Delivery, Effect, Plan, PublisherId, Round, RoundSettings, Shard, Snapshot, SnapshotCursor,
-    split_into_runs,
+    Delivery, Effect, Plan, PublisherId, Round, RoundSettings, Shard, ShardTooLarge, Snapshot,
+    SnapshotCursor, split_into_runs,
 };
 use felix_wire::{
     Batch, BatchBuilder, Gap, GapReason, Header, IncomingBatch, Lost, Nanos, Offset, ProducerEpoch,
-    ProducerId, Term,
+    ProducerId, Stamp, Term,
 };
 use proptest::prelude::*;
 
@@ -469,8 +469,9 @@ fn measuring_finds_that_deletions_make_a_snapshot_smaller() {
         round.expected_bytes()
     };
     assert!(pass(&mut round) > old.bytes());
-    round.measure();
-    assert!((50..old.bytes()).contains(&pass(&mut round)));
+    assert!(round.measure());
+    let measured = pass(&mut round);
+    assert!(!round.measure(), "it measures again");
     assert!(
         round.due_batch(Nanos(1)).unwrap().is_none(),
         "measuring has packed records"
@@ -479,8 +480,44 @@ fn measuring_finds_that_deletions_make_a_snapshot_smaller() {
     while world.round.is_some() {
         world.compact();
     }
+    world.sync();
     assert_eq!(records_of_snapshot(&world), 3);
+    let written = world.snapshot().bytes();
+    assert!(written < old.bytes() && (written..written + 256).contains(&measured));
     world.catch_up(Reader::late_joiner());
+}
+
+#[test]
+fn a_shard_with_too_many_parts_is_refused_before_any_is_written() {
+    let outcome = |keys: u64| {
+        let one_key = |key: u64| {
+            let mut builder = BatchBuilder::new(BytesMut::new(), 1 << 10);
+            builder
+                .push(Nanos(1), Some(&key.to_le_bytes()), std::iter::empty(), &[])
+                .unwrap();
+            let sealed = builder.seal(origin(1, 0, 0)).unwrap();
+            let batch = IncomingBatch::check(BytesMut::from(&sealed.batch()[..]), 1 << 10).unwrap();
+            let stamp = Stamp {
+                base_offset: Offset(key),
+                ..Stamp::default()
+            };
+            Delivery::from_offset(Offset(key), batch.stamp(&stamp))
+        };
+        let log = Vec::from_iter((0..keys).map(one_key));
+        // Each record becomes a part.
+        let settings = World::new(2 << 20, 1, false).settings;
+        let mut round = Round::new(&Snapshot::default(), Offset(keys), &settings);
+        loop {
+            round.take(&log);
+            if let Some(due) = round.due_batch(Nanos(1)).transpose() {
+                return due.map(drop);
+            }
+        }
+    };
+    assert_eq!(
+        [outcome(1 << 16), outcome((1 << 16) + 1)],
+        [Ok(()), Err(ShardTooLarge)]
+    );
 }
 
 #[test]
@@ -501,16 +538,4 @@ fn a_damaged_part_stays_a_gap_at_its_offsets() {
         world.publish(&[(7, false)]);
         world.run_round();
     }
-}
-
-#[test]
-fn a_round_is_due_when_the_backlog_outweighs_the_snapshot_or_is_a_day_old() {
-    let snapshot = with_deletions().snapshot();
-    let needs_round = |bytes: u64, hours: Option<u64>| {
-        let age = hours.map(|hours| Duration::from_secs(hours * 3600));
-        let log_bytes = snapshot.bytes() + bytes;
-        Backlog { log_bytes, age }.needs_round(&snapshot)
-    };
-    assert!(!needs_round(1 << 20, Some(23)) && !needs_round(1000, None));
-    assert!(needs_round((1 << 20) + 1, None) && needs_round(1000, Some(24)));
 }

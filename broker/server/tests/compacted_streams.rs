@@ -211,6 +211,37 @@ async fn a_reader_that_falls_into_a_later_snapshot_ends_only_at_its_horizon() {
     reading.assert_has(&board.table);
 }
 
+/// Small records cost compaction the most, and prepared batches cost the publisher nothing.
+#[tokio::test]
+async fn publishers_that_outrun_compaction_wait_for_it() {
+    const BATCH_KEYS: u32 = 20_000;
+    let (directory, broker) = broker(json!({})).await;
+    let client = broker.client().await;
+    let publisher = within(client.publisher(STREAM).batch_bytes(1 << 20).open())
+        .await
+        .unwrap();
+    let batch_of = |number: u32| {
+        let mut batch = publisher.batch();
+        for key in 0..BATCH_KEYS {
+            let key = (number % 4 * BATCH_KEYS + key).to_le_bytes();
+            batch.push(&Record::new(&[0; 32][..]).key(&key[..])).unwrap();
+        }
+        batch
+    };
+    let mut peak = 0;
+    for (number, batch) in Vec::from_iter((0..100).map(batch_of)).into_iter().enumerate() {
+        if number == 4 {
+            until(async || count(&broker, "felix_compaction_rounds_total").await > 0).await;
+        }
+        drop(within(publisher.send_batch(batch)).await.unwrap());
+        peak = peak.max(segments(directory.path()).iter().map(|(_, bytes)| bytes).sum());
+    }
+    within(publisher.close()).await.unwrap();
+    // Of 80 MiB, 3 are live and 8 are the reserve. The rest is for retention, which may lag.
+    assert!(peak < 40 << 20, "the log has taken {peak} bytes");
+    assert!(count(&broker, "felix_compaction_throttled_total").await > 0);
+}
+
 #[tokio::test]
 async fn an_idle_shard_writes_nothing() {
     let (_directory, broker) = broker(json!({})).await;

@@ -1,4 +1,7 @@
-//! Decides when a round is due.
+//! Decides when a round is due, and how much publishers may add until it has ended.
+//!
+//! At the end of a round the log has two snapshots, the backlog with which the round began, and what was published meanwhile. With
+//! the numbers here that is 2 + 3/4 + 1/2 snapshots, and [`RESERVE_BYTES`].
 
 use core::time::Duration;
 
@@ -8,25 +11,162 @@ use super::snapshot::Snapshot;
 const MIN_BACKLOG_BYTES: u64 = 1 << 20;
 /// Replaced and deleted values leave the snapshot within this time.
 const MAX_DELAY: Duration = Duration::from_secs(24 * 3600);
+/// The credit of a shard when its round becomes due. Publishers that are slower than compaction never use it up.
+const RESERVE_BYTES: i64 = 8 << 20;
+/// Rounds read this many bytes for each byte of credit. A round reads the snapshot once and its backlog twice.
+const READ_PER_CREDIT: u64 = 5;
 
 /// The log of a shard from its horizon on.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Backlog {
-    /// Its bytes, including those of the snapshot.
-    pub log_bytes: u64,
+    /// Its bytes, without those of the snapshot.
+    pub bytes: u64,
+    /// The bytes of the snapshot.
+    pub snapshot_bytes: u64,
     /// The age of its first batch, if it may have records.
     pub age: Option<Duration>,
 }
 
 impl Backlog {
-    /// Its bytes without the snapshot.
-    pub const fn bytes(&self, snapshot: &Snapshot) -> u64 {
-        self.log_bytes.saturating_sub(snapshot.bytes)
+    /// The backlog of a log that has `log_bytes` from the snapshot's horizon on.
+    pub const fn new(snapshot: &Snapshot, log_bytes: u64, age: Option<Duration>) -> Self {
+        Self {
+            bytes: log_bytes.saturating_sub(snapshot.bytes),
+            snapshot_bytes: snapshot.bytes,
+            age,
+        }
     }
 
-    /// Whether a round is due. Waiting for as many bytes as the snapshot has keeps both the writes and a late joiner's reads in
-    /// proportion.
-    pub fn needs_round(&self, snapshot: &Snapshot) -> bool {
-        self.bytes(snapshot) > snapshot.bytes.max(MIN_BACKLOG_BYTES) || self.age >= Some(MAX_DELAY)
+    /// Whether a round is due. A limit that grows with the snapshot keeps both the writes and a late joiner's reads in proportion.
+    pub fn needs_round(&self) -> bool {
+        self.bytes > self.limit() || self.age >= Some(MAX_DELAY)
+    }
+
+    fn limit(&self) -> u64 {
+        MIN_BACKLOG_BYTES.max(self.snapshot_bytes / 4 * 3)
+    }
+}
+
+/// The bytes that publishers may add to a compacted shard before they have to wait. A batch may overdraw it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PublishCredit(i64);
+
+impl Default for PublishCredit {
+    fn default() -> Self {
+        Self(RESERVE_BYTES)
+    }
+}
+
+impl PublishCredit {
+    /// Follows a new measurement. Beyond the limit of the backlog only [grants](Self::grant) add credit.
+    pub fn follow(&mut self, backlog: &Backlog) {
+        self.0 = match backlog.limit().checked_sub(backlog.bytes) {
+            Some(room) => RESERVE_BYTES.saturating_add_unsigned(room),
+            None => self.0.min(RESERVE_BYTES),
+        };
+    }
+
+    /// A batch of `bytes` was appended.
+    pub const fn spend(&mut self, bytes: u64) {
+        self.0 = self.0.saturating_sub_unsigned(bytes);
+    }
+
+    /// A round of any shard has read `bytes`. This is one of `shards` whose credit [is low](Self::is_low).
+    pub fn grant(&mut self, bytes: u64, shards: usize) {
+        let share = bytes.div_ceil(READ_PER_CREDIT * shards as u64);
+        self.0 = self
+            .0
+            .max(self.0.saturating_add_unsigned(share).min(RESERVE_BYTES));
+    }
+
+    /// Whether the shard's backlog has passed its limit, and publishers draw on the reserve.
+    pub const fn is_low(self) -> bool {
+        self.0 < RESERVE_BYTES
+    }
+
+    /// Whether publishers have to wait.
+    pub const fn is_used_up(self) -> bool {
+        self.0 <= 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    fn backlog(bytes: u64, snapshot_bytes: u64) -> Backlog {
+        Backlog {
+            bytes,
+            snapshot_bytes,
+            age: None,
+        }
+    }
+
+    /// Publishes all that the credit allows, and returns its bytes.
+    fn flood(credit: &mut PublishCredit) -> u64 {
+        let mut bytes = 0;
+        while !credit.is_used_up() {
+            credit.spend(MIB / 16);
+            bytes += MIB / 16;
+        }
+        bytes
+    }
+
+    #[test]
+    fn a_round_is_due_beyond_three_quarters_of_the_snapshot_or_after_a_day() {
+        assert!(!backlog(MIB, 0).needs_round() && backlog(MIB + 1, 0).needs_round());
+        assert!(!backlog(75 * MIB, 100 * MIB).needs_round() && backlog(76 * MIB, 100 * MIB).needs_round());
+        let aged = |hours: u64| Backlog {
+            age: Some(Duration::from_secs(hours * 3600)),
+            ..backlog(1000, 0)
+        };
+        assert!(!aged(23).needs_round() && aged(24).needs_round());
+    }
+
+    #[test]
+    fn flooded_shards_take_less_than_three_and_a_half_times_their_snapshots() {
+        const SNAPSHOT: u64 = 100 * MIB;
+        for count in [1, 2, 3, 10] {
+            let mut shards = alloc::vec![(PublishCredit::default(), 0); count];
+            for compacted in (0..count).cycle().take(20 * count) {
+                for (credit, bytes) in &mut shards {
+                    credit.follow(&backlog(*bytes, SNAPSHOT));
+                    *bytes += flood(credit);
+                }
+                let below_horizon = shards[compacted].1;
+                assert!(
+                    backlog(below_horizon, SNAPSHOT).needs_round(),
+                    "publishers wait for no round"
+                );
+                for _ in 0..(SNAPSHOT + 2 * below_horizon) / MIB {
+                    for (credit, bytes) in &mut shards {
+                        credit.grant(MIB, count);
+                        *bytes += flood(credit);
+                    }
+                }
+                let logs = SNAPSHOT + shards.iter().map(|(_, bytes)| SNAPSHOT + bytes).sum::<u64>();
+                assert!(
+                    2 * logs < 7 * SNAPSHOT * count as u64,
+                    "{count} shards take {logs} bytes"
+                );
+                shards[compacted].1 -= below_horizon;
+            }
+        }
+    }
+
+    #[test]
+    fn grants_refill_the_reserve_and_no_more() {
+        let mut credit = PublishCredit::default();
+        credit.follow(&backlog(0, 0));
+        credit.spend(MIB);
+        assert!(!credit.is_low());
+        assert_eq!(flood(&mut credit), 8 * MIB);
+        credit.follow(&backlog(9 * MIB, 0));
+        assert!(credit.is_used_up());
+        credit.grant(1000 * MIB, 1);
+        assert!(!credit.is_low());
+        assert_eq!(flood(&mut credit), 8 * MIB);
     }
 }

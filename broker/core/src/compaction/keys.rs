@@ -5,6 +5,7 @@
 
 use alloc::vec;
 use alloc::vec::Vec;
+use core::hint::black_box;
 
 use felix_wire::Offset;
 use siphasher::sip128::SipHasher13;
@@ -12,6 +13,9 @@ use siphasher::sip128::SipHasher13;
 /// The bytes for each key, with the fifth of the slots that stays free.
 pub(super) const KEY_BYTES: usize = 20;
 const OFFSET_BITS: u32 = 32;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct KeyHash(u128);
 
 #[derive(Debug)]
 pub(super) struct KeyTable {
@@ -36,35 +40,48 @@ impl KeyTable {
         self.first.is_none()
     }
 
+    pub(super) fn hash(&self, key: &[u8]) -> KeyHash {
+        KeyHash(self.hasher.hash(key).as_u128() >> OFFSET_BITS)
+    }
+
+    /// Loads the slots of these keys into the cache. No branch depends on a load, so the processor waits for all of them at once.
+    pub(super) fn prefetch(&self, hashes: impl Iterator<Item = KeyHash>) {
+        black_box(hashes.fold(0, |sum, hash| sum ^ self.slots[self.home(hash)] as u64));
+    }
+
     /// Notes a record. Offsets have to rise. `None` if the table cannot take it; otherwise whether the key is new.
-    pub(super) fn insert(&mut self, key: &[u8], offset: Offset) -> Option<bool> {
+    pub(super) fn insert(&mut self, hash: KeyHash, offset: Offset) -> Option<bool> {
         let first = *self.first.get_or_insert(offset);
         let number = u32::try_from(first.distance_to(offset) + 1).ok()?;
-        let (index, hash) = self.find(key);
+        let index = self.find(hash);
         let is_new = self.slots[index] == 0;
         self.free = self.free.checked_sub(is_new.into())?;
-        self.slots[index] = hash << OFFSET_BITS | u128::from(number);
+        self.slots[index] = hash.0 << OFFSET_BITS | u128::from(number);
         Some(is_new)
     }
 
     /// Whether the key has a record after `offset`.
-    pub(super) fn has_later(&self, key: &[u8], offset: Offset) -> bool {
-        let number = self.slots[self.find(key).0] as u32;
+    pub(super) fn has_later(&self, hash: KeyHash, offset: Offset) -> bool {
+        let number = self.slots[self.find(hash)] as u32;
         let last = self.first.zip(number.checked_sub(1));
         last.is_some_and(|(first, distance)| first.plus(distance.into()) > offset)
     }
 
-    /// The slot of a key, or else the free one that it would get, and its hash.
-    fn find(&self, key: &[u8]) -> (usize, u128) {
-        let hash = self.hasher.hash(key).as_u128() >> OFFSET_BITS;
-        let mut index = ((u128::from(hash as u64) * self.slots.len() as u128) >> 64) as usize;
-        while self.slots[index] != 0 && self.slots[index] >> OFFSET_BITS != hash {
+    /// The slot at which the search for a key begins.
+    fn home(&self, hash: KeyHash) -> usize {
+        ((u128::from(hash.0 as u64) * self.slots.len() as u128) >> 64) as usize
+    }
+
+    /// The slot of a key, or else the free one that it would get.
+    fn find(&self, hash: KeyHash) -> usize {
+        let mut index = self.home(hash);
+        while self.slots[index] != 0 && self.slots[index] >> OFFSET_BITS != hash.0 {
             index = if index + 1 == self.slots.len() {
                 0
             } else {
                 index + 1
             };
         }
-        (index, hash)
+        index
     }
 }

@@ -5,18 +5,19 @@
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use core::mem;
 use core::ops::Range;
 use core::time::Duration;
 
 use felix_wire::{Batch, IncomingBatch, Nanos, Offset, Record, SparseBuilder, Stamp};
 
-use super::keys::{KEY_BYTES, KeyTable};
+use super::keys::{KEY_BYTES, KeyHash, KeyTable};
 use super::snapshot::{MAX_ENTRIES, Part, Snapshot};
-use super::stored::{self, KEY, PART_KEY};
+use super::stored::{self, KEY, PART_KEY, PART_OVERHEAD_BYTES};
 use crate::cursor::Delivery;
 
-/// About what a record takes in a part beside its key, headers and value.
-const RECORD_OVERHEAD_BYTES: u64 = 16;
+/// The keys of this many records are looked up together, so that their cache misses overlap.
+const LOOKUPS: usize = 32;
 
 /// How a round works.
 #[derive(Clone, Copy, Debug)]
@@ -43,17 +44,19 @@ pub struct ShardTooLarge;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     FirstPass,
-    /// The second pass without packing, to find the size of the snapshot.
+    /// The second pass without writing, to find the size of the snapshot.
     Measuring,
     SecondPass,
     /// The last parts and their list are yet to be appended.
     Finishing,
     Done,
+    /// Measuring has found more parts than a snapshot can list.
+    TooLarge,
 }
 
 /// One round. Its caller repeats this until neither has anything:
 ///
-/// 1. It appends each [`Self::due_batch`], and calls [`Self::appended`]. All earlier batches have to be synced before it does.
+/// 1. It appends each [`Self::due_batch`], and calls [`Self::appended`].
 /// 2. It reads at [`Self::wanted`] with a [late joiner's cursor](super::SnapshotCursor::LATE_JOINER), and calls [`Self::take`].
 ///
 /// A round that is given up leaves parts in the log that nothing refers to.
@@ -69,6 +72,8 @@ pub struct Round {
     time: Nanos,
     /// The old snapshot and the first record of each key in the first pass, or what was measured.
     expected_bytes: u64,
+    /// The number of parts that measuring has found, from its beginning on.
+    measured_parts: Option<usize>,
     snapshot: Snapshot,
     /// The open part, and the stamp of the batch that had its last record.
     open: Option<(SparseBuilder, Stamp)>,
@@ -89,6 +94,7 @@ impl Round {
             expires_below: expires_below.unwrap_or_default(),
             time: Nanos(0),
             expected_bytes: old.bytes,
+            measured_parts: None,
             snapshot: Snapshot {
                 horizon: tail,
                 expired_below: old.expired_below,
@@ -124,10 +130,13 @@ impl Round {
     }
 
     /// Inserts a pass that makes [`Self::expected_bytes`] nearly exact, before the second one begins. After many deletions or updates
-    /// that is far less. Otherwise a nearly full disk could never be freed by deleting keys.
-    pub fn measure(&mut self) {
-        debug_assert!(self.phase == Phase::SecondPass && self.next == Offset::ZERO);
-        (self.phase, self.expected_bytes) = (Phase::Measuring, 0);
+    /// that is far less. Otherwise a nearly full disk could never be freed by deleting keys. Returns false if that pass is over.
+    pub fn measure(&mut self) -> bool {
+        debug_assert!(self.next == Offset::ZERO);
+        if self.measured_parts.is_none() {
+            (self.phase, self.expected_bytes, self.measured_parts) = (Phase::Measuring, 0, Some(0));
+        }
+        self.phase == Phase::Measuring
     }
 
     /// Takes the deliveries that begin at [`Self::wanted`].
@@ -140,9 +149,9 @@ impl Round {
                 (Delivery::Batch { batch, .. }, Phase::Measuring | Phase::SecondPass) => {
                     self.pack_survivors(batch)
                 }
-                (Delivery::Gap(_), Phase::SecondPass) => self.add_gap(self.next..end),
-                (Delivery::Gap(_), Phase::FirstPass | Phase::Measuring)
-                | (_, Phase::Finishing | Phase::Done) => {}
+                (Delivery::Gap(_), Phase::Measuring | Phase::SecondPass) => self.add_gap(self.next..end),
+                (Delivery::Gap(_), Phase::FirstPass)
+                | (_, Phase::Finishing | Phase::Done | Phase::TooLarge) => {}
             }
             self.next = end;
             if end >= self.snapshot.horizon {
@@ -153,7 +162,8 @@ impl Round {
 
     /// The next control batch, if one is ready.
     pub fn due_batch(&self, now: Nanos) -> Result<Option<IncomingBatch>, ShardTooLarge> {
-        if self.snapshot.parts.len() + self.snapshot.gaps.len() > MAX_ENTRIES {
+        if self.phase == Phase::TooLarge || self.snapshot.parts.len() + self.snapshot.gaps.len() > MAX_ENTRIES
+        {
             return Err(ShardTooLarge);
         }
         let batch = match self.sealed.front() {
@@ -177,32 +187,50 @@ impl Round {
         self.snapshot.bytes += length as u64;
     }
 
+    /// Visits the records of a batch from `next` to the horizon, with the hashes of their keys.
+    fn visit<'a>(&mut self, batch: &'a Batch, visit: impl Fn(&mut Self, Offset, &Record<'_>, KeyHash)) {
+        let mut records = records(batch, self.next..self.snapshot.horizon).peekable();
+        let mut some = Vec::with_capacity(LOOKUPS);
+        while records.peek().is_some() {
+            let hashed = |(offset, record): (Offset, Record<'a>)| {
+                (offset, self.keys.hash(record.key.unwrap_or_default()), record)
+            };
+            some.clear();
+            some.extend(records.by_ref().take(LOOKUPS).map(hashed));
+            self.keys.prefetch(some.iter().map(|(_, hash, _)| *hash));
+            for (offset, hash, record) in &some {
+                // The table of keys has filled.
+                if *offset >= self.snapshot.horizon {
+                    return;
+                }
+                visit(self, *offset, record, *hash);
+            }
+        }
+    }
+
     fn note_keys(&mut self, batch: &Batch) {
         self.time = self.time.max(batch.append_time());
         let record_bytes = (batch.len() as u64).div_ceil(batch.record_count().into());
-        for (offset, record) in records(batch, self.next..self.snapshot.horizon) {
-            let Some(is_new) = self.keys.insert(record.key.unwrap_or_default(), offset) else {
-                self.snapshot.horizon = offset;
-                return;
-            };
-            self.expected_bytes += if is_new { record_bytes } else { 0 };
-        }
+        self.visit(batch, |round, offset, _, hash| {
+            match round.keys.insert(hash, offset) {
+                Some(is_new) => round.expected_bytes += if is_new { record_bytes } else { 0 },
+                None => round.snapshot.horizon = offset,
+            }
+        });
     }
 
     fn pack_survivors(&mut self, batch: &Batch) {
         let stamp = batch.stamp();
-        for (offset, record) in records(batch, self.next..self.snapshot.horizon) {
-            if record.key.is_some_and(|key| self.keys.has_later(key, offset)) {
-                continue;
+        self.visit(batch, |round, offset, record, hash| {
+            if record.key.is_some() && round.keys.has_later(hash, offset) {
+                return;
             }
-            if record.deletes && offset < self.expires_below {
-                self.snapshot.expired_below = self.snapshot.expired_below.max(offset.plus(1));
-            } else if self.phase == Phase::Measuring {
-                self.expected_bytes += record.size() as u64 + RECORD_OVERHEAD_BYTES;
+            if record.deletes && offset < round.expires_below {
+                round.snapshot.expired_below = round.snapshot.expired_below.max(offset.plus(1));
             } else {
-                self.pack(offset, &record, &stamp);
+                round.pack(offset, record, &stamp);
             }
-        }
+        });
     }
 
     fn pack(&mut self, offset: Offset, record: &Record<'_>, stamp: &Stamp) {
@@ -224,7 +252,13 @@ impl Round {
     }
 
     fn seal(&mut self) {
-        if let Some((part, stamp)) = self.open.take() {
+        let Some((part, stamp)) = self.open.take() else {
+            return;
+        };
+        if let (Phase::Measuring, Some(parts)) = (self.phase, &mut self.measured_parts) {
+            *parts += 1;
+            self.expected_bytes += (part.len() + PART_OVERHEAD_BYTES) as u64;
+        } else {
             let end = part.end();
             self.sealed.extend(part.seal(end, &stamp));
         }
@@ -240,18 +274,31 @@ impl Round {
     }
 
     fn end_pass(&mut self) {
-        if self.phase == Phase::FirstPass {
-            // The last record never expires, because Kafka's consumers wait for it.
-            if self.keys.is_empty() {
-                self.expires_below = Offset::ZERO;
+        self.seal();
+        match self.phase {
+            Phase::FirstPass => {
+                // The last record never expires, because Kafka's consumers wait for it.
+                if self.keys.is_empty() {
+                    self.expires_below = Offset::ZERO;
+                }
+                self.snapshot.add_time(self.time);
+                (self.phase, self.next) = (Phase::SecondPass, Offset::ZERO);
+                // Two consecutive parts have more than `part_bytes`. A round that fails later would leave its parts in the log.
+                if self.expected_bytes / self.part_bytes as u64 > MAX_ENTRIES as u64 / 4 {
+                    self.measure();
+                }
             }
-            self.snapshot.add_time(self.time);
-            (self.phase, self.next) = (Phase::SecondPass, Offset::ZERO);
-        } else if self.phase == Phase::Measuring {
-            (self.phase, self.next) = (Phase::SecondPass, Offset::ZERO);
-        } else if self.phase == Phase::SecondPass {
-            self.seal();
-            self.phase = Phase::Finishing;
+            Phase::Measuring => {
+                let entries = self.measured_parts.unwrap_or(0) + mem::take(&mut self.snapshot.gaps).len();
+                self.phase = if entries > MAX_ENTRIES {
+                    Phase::TooLarge
+                } else {
+                    Phase::SecondPass
+                };
+                self.next = Offset::ZERO;
+            }
+            Phase::SecondPass => self.phase = Phase::Finishing,
+            Phase::Finishing | Phase::Done | Phase::TooLarge => {}
         }
     }
 }

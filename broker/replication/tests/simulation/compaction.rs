@@ -193,7 +193,7 @@ impl Compaction {
         drop(state);
         if let Some(batch) = running.round.due_batch(now).unwrap() {
             let length = batch.len();
-            if is_synced && replica.drive(|driver| driver.append_control(batch, now)).is_ok() {
+            if replica.drive(|driver| driver.append_control(batch, now)).is_ok() {
                 running.round.appended(at, length);
             }
         } else if let Some(next) = running.round.wanted() {

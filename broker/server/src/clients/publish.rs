@@ -459,10 +459,11 @@ pub(crate) fn max_batch_bytes(context: &ClientContext, stream: &Stream) -> usize
     let ring = stream.spec().ring_bytes.saturating_sub(BATCH_OVERHEAD);
     let permit = context.budget.max_batch_bytes();
     // Each record has to fit into a part of a snapshot.
-    let overhead = stream
-        .spec()
-        .compaction
-        .map_or(0, |_| felix_core::PART_OVERHEAD_BYTES);
+    let overhead = if stream.is_compacted() {
+        felix_core::PART_OVERHEAD_BYTES
+    } else {
+        0
+    };
     usual
         .min(MAX_BATCH_BYTES - overhead)
         .min(usize::try_from(ring.min(permit)).unwrap_or(usize::MAX))

@@ -11,8 +11,6 @@ use crate::{shards::shard::ShardHandle, subscriptions::context::SubscriptionCont
 #[derive(Default)]
 pub(super) struct BacklogMeter {
     first: Option<BacklogStart>,
-    /// The bytes of backlog and snapshot when they were last measured.
-    sizes: (u64, u64),
 }
 
 /// The first batch above a horizon.
@@ -26,34 +24,26 @@ struct BacklogStart {
 }
 
 impl BacklogMeter {
-    pub(super) const fn sizes(&self) -> (u64, u64) {
-        self.sizes
-    }
-
-    /// False also while the log cannot be read.
-    pub(super) async fn needs_round(&mut self, context: &SubscriptionContext, shard: &ShardHandle) -> bool {
-        let (Ok(()), Ok(snapshot)) = (shard.check_log(), shard.snapshot()) else {
-            return false;
-        };
-        let snapshot = snapshot.unwrap_or_default();
+    /// `None` while the log cannot be read.
+    pub(super) async fn measure(
+        &mut self,
+        context: &SubscriptionContext,
+        shard: &ShardHandle,
+    ) -> Option<Backlog> {
+        shard.check_log().ok()?;
+        let snapshot = shard.snapshot().ok()?.unwrap_or_default();
         let horizon = snapshot.horizon();
         if shard.tail() <= horizon {
-            return false;
+            return Some(Backlog::new(&snapshot, 0, None));
         }
         let is_current = |first: &BacklogStart| first.horizon == horizon && first.log_bytes().is_some();
         if !self.first.as_ref().is_some_and(is_current) {
             self.first = BacklogStart::read(context, shard, horizon).await;
         }
-        let Some((first, log_bytes)) = self.first.as_ref().and_then(|it| Some((it, it.log_bytes()?))) else {
-            return false;
-        };
+        let first = self.first.as_ref()?;
         let age = Duration::from_nanos(context.clock.now().0.saturating_sub(first.time.0));
-        let backlog = Backlog {
-            log_bytes,
-            age: (shard.records_end() > horizon).then_some(age),
-        };
-        self.sizes = (backlog.bytes(&snapshot), snapshot.bytes());
-        backlog.needs_round(&snapshot)
+        let age = (shard.records_end() > horizon).then_some(age);
+        Some(Backlog::new(&snapshot, first.log_bytes()?, age))
     }
 }
 

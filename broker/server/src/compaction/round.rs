@@ -1,8 +1,8 @@
 //! Runs one round of compaction: reads for it, lets it work on a blocking thread, and appends what it has packed.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
-use felix_core::{Round, RoundSettings, ShardTooLarge, SnapshotCursor};
+use felix_core::{Delivery, Round, RoundSettings, ShardTooLarge, SnapshotCursor};
 use felix_log::ShardLog;
 use felix_wire::{ErrorCode, Offset};
 use tokio::time::timeout;
@@ -11,14 +11,15 @@ use crate::{
     base::request_error::RequestError,
     shards::{
         disk_reads::ReadState,
-        memory_account::MemoryAccount,
+        memory_account::{HeldByWrite, MemoryAccount},
         shard::{ControlStateError, ShardHandle},
     },
     subscriptions::{context::SubscriptionContext, cursor::ReadCredit, log_cursor::LogCursor},
 };
 
-/// A publisher may have to wait for the sync of one part.
 const PART_BYTES: usize = 256 << 10;
+/// Maximum number of parts that wait for their sync. A publisher's batch may have to wait behind them.
+const PARTS_IN_FLIGHT: usize = 4;
 /// The table of keys takes the memory budget divided by this, up to [`MAX_TABLE_BYTES`].
 const TABLE_PART: u64 = 16;
 const MAX_TABLE_BYTES: u64 = 128 << 20;
@@ -59,75 +60,111 @@ impl From<RequestError> for RoundError {
     }
 }
 
-/// Completes when the new snapshot is synced.
-pub(super) async fn run(
-    context: &SubscriptionContext,
-    memory: &MemoryAccount,
-    shard: &ShardHandle,
-    deletion_retention: Option<Duration>,
-) -> Result<(), RoundError> {
-    let log = shard.disk_log().ok_or(ControlStateError::NotDurable)?;
-    let settings = RoundSettings {
-        table_bytes: (memory.budget() / TABLE_PART).min(MAX_TABLE_BYTES) as usize,
-        part_bytes: PART_BYTES,
-        seed: rand::random(),
-        deletion_retention,
-        now: context.clock.now(),
-    };
-    let old = in_time(shard.last_snapshot()).await?;
-    let tail = shard.tail();
-    let _held = memory.hold(Round::table_bytes(&old, tail, &settings) as u64 + BUFFER_BYTES);
-    let mut round = Round::new(&old, tail, &settings);
-    let late_joiner = |from| {
-        let state = ReadState::new(log, SnapshotCursor::LATE_JOINER);
-        LogCursor::at(context, shard, state, from).uncounted()
-    };
-    let (mut cursor, mut is_measured) = (late_joiner(old.horizon()), false);
-    while let Some(from) = round.wanted() {
-        // The next pass begins.
-        if from < cursor.next() {
-            if !has_space(context, log, round.expected_bytes()).await? {
-                if std::mem::replace(&mut is_measured, true) {
-                    return Err(RoundError::NoSpace(round.expected_bytes()));
-                }
-                round.measure();
-            }
-            cursor = late_joiner(Offset::ZERO);
-        }
-        round = feed(context, round, &mut cursor).await?;
-        while let Some(batch) = round.due_batch(context.clock.now())? {
-            let at = in_time(shard.append_to_snapshot(&batch, context.clock.now())).await?;
-            round.appended(at, batch.len());
-            context
-                .metrics
-                .log
-                .compaction
-                .written_bytes
-                .inc_by(batch.len() as u64);
-        }
-    }
-    in_time(shard.last_snapshot()).await.map(drop)
+/// A round that has begun.
+pub(super) struct RunningRound<'a> {
+    context: &'a SubscriptionContext,
+    shard: &'a ShardHandle,
+    log: &'a Arc<ShardLog>,
+    /// `None` while a blocking thread has it, and after that has failed.
+    round: Option<Round>,
+    cursor: LogCursor<'a>,
+    /// The offsets after the last parts.
+    in_flight: VecDeque<Offset>,
+    _held: HeldByWrite<'a>,
 }
 
-async fn feed(
-    context: &SubscriptionContext,
-    mut round: Round,
-    cursor: &mut LogCursor<'_>,
-) -> Result<Round, RoundError> {
-    let credit = ReadCredit {
-        ring: 1 << 20,
-        log: u64::MAX,
-    };
-    let mut deliveries = Vec::new();
-    let _source = in_time(cursor.poll(credit, &mut deliveries)).await?;
-    if deliveries.is_empty() {
-        return Err(RoundError::Unreadable);
+impl<'a> RunningRound<'a> {
+    pub(super) async fn begin(
+        context: &'a SubscriptionContext,
+        memory: &'a MemoryAccount,
+        shard: &'a ShardHandle,
+        deletion_retention: Option<Duration>,
+    ) -> Result<Self, RoundError> {
+        let log = shard.disk_log().ok_or(ControlStateError::NotDurable)?;
+        let settings = RoundSettings {
+            table_bytes: (memory.budget() / TABLE_PART).min(MAX_TABLE_BYTES) as usize,
+            part_bytes: PART_BYTES,
+            seed: rand::random(),
+            deletion_retention,
+            now: context.clock.now(),
+        };
+        let old = in_time(shard.last_snapshot()).await?;
+        let tail = shard.tail();
+        Ok(Self {
+            context,
+            shard,
+            log,
+            _held: memory.hold(Round::table_bytes(&old, tail, &settings) as u64 + BUFFER_BYTES),
+            round: Some(Round::new(&old, tail, &settings)),
+            cursor: late_joiner(context, shard, log, old.horizon()),
+            in_flight: VecDeque::from([Offset::ZERO; PARTS_IN_FLIGHT]),
+        })
     }
-    let work = move || {
-        round.take(&deliveries);
-        Ok(round)
-    };
-    Ok(context.disk_reads.search(work).await?)
+
+    /// Reads once, and appends what that yields. Returns the bytes that it has read, or `None` when the new snapshot is synced.
+    pub(super) async fn step(&mut self) -> Result<Option<u64>, RoundError> {
+        let Some((from, mut round)) = self.round.take().and_then(|round| Some((round.wanted()?, round)))
+        else {
+            return in_time(self.shard.last_snapshot()).await.map(|_| None);
+        };
+        // The next pass begins.
+        if from < self.cursor.next() {
+            if !has_space(self.context, self.log, round.expected_bytes()).await? && !round.measure() {
+                return Err(RoundError::NoSpace(round.expected_bytes()));
+            }
+            self.cursor = late_joiner(self.context, self.shard, self.log, Offset::ZERO);
+        }
+        let deliveries = self.read().await?;
+        let bytes = deliveries.iter().map(|delivery| match delivery {
+            Delivery::Batch { batch, .. } => batch.len() as u64,
+            Delivery::Gap(_) => 0,
+        });
+        let bytes = bytes.sum();
+        let work = move || {
+            round.take(&deliveries);
+            Ok(round)
+        };
+        let mut round = self.context.disk_reads.search(work).await?;
+        self.append_due(&mut round).await?;
+        self.round = Some(round);
+        Ok(Some(bytes))
+    }
+
+    async fn read(&mut self) -> Result<Vec<Delivery>, RoundError> {
+        let credit = ReadCredit {
+            ring: 1 << 20,
+            log: u64::MAX,
+        };
+        let mut deliveries = Vec::new();
+        let _source = in_time(self.cursor.poll(credit, &mut deliveries)).await?;
+        if deliveries.is_empty() {
+            return Err(RoundError::Unreadable);
+        }
+        Ok(deliveries)
+    }
+
+    /// A log loses only its end, and then the term is over or the log has failed. So no list of parts is stored without them.
+    async fn append_due(&mut self, round: &mut Round) -> Result<(), RoundError> {
+        let (clock, metrics) = (&self.context.clock, &self.context.metrics.log.compaction);
+        while let Some(batch) = round.due_batch(clock.now())? {
+            let synced = self.in_flight.pop_front().unwrap_or_default();
+            let at = in_time(self.shard.append_to_snapshot(&batch, synced, clock.now())).await?;
+            self.in_flight.push_back(at.plus(1));
+            round.appended(at, batch.len());
+            metrics.written_bytes.inc_by(batch.len() as u64);
+        }
+        Ok(())
+    }
+}
+
+fn late_joiner<'a>(
+    context: &'a SubscriptionContext,
+    shard: &'a ShardHandle,
+    log: &Arc<ShardLog>,
+    from: Offset,
+) -> LogCursor<'a> {
+    let state = ReadState::new(log, SnapshotCursor::LATE_JOINER);
+    LogCursor::at(context, shard, state, from).uncounted()
 }
 
 /// The parts of a round that runs out of space would stay until a later one succeeds.

@@ -29,7 +29,7 @@ use crate::shards::{
 };
 pub(crate) use crate::shards::{
     mailbox::{Mailbox, WakeGroup},
-    slot::Ended,
+    slot::{CreditSignals, Ended},
 };
 pub(crate) use attached::Attached;
 pub(crate) use control_state::ControlStateError;

@@ -3,6 +3,7 @@
 //! A slot lives as long as its log, through any number of terms. Clients reach it only through a
 //! [`ShardHandle`](super::shard::ShardHandle), which is good for one term. No task waits while a slot is locked.
 
+mod credit;
 mod holder;
 mod listener;
 mod state;
@@ -34,6 +35,8 @@ use crate::{
         token_bucket::{RateLimited, TokenBucket},
     },
 };
+pub(super) use credit::Credit;
+pub(crate) use credit::CreditSignals;
 use state::{State, WakeUps};
 
 /// Why this broker no longer serves a shard.
@@ -246,7 +249,19 @@ impl Locked<'_> {
 
     /// See [`Shard::admit`]. It runs for each batch, and causes no ack, wake-up or change of memory, so it skips [`Self::unlock`].
     pub(super) fn admit(mut self) -> Admission {
+        if self
+            .credit()
+            .as_ref()
+            .is_some_and(|credit| credit.left.is_used_up())
+        {
+            return Admission::Wait;
+        }
         self.state.backend.client_access().admit()
+    }
+
+    /// Whoever adds credit has to wake the publishers.
+    pub(super) fn credit(&mut self) -> &mut Option<Credit> {
+        &mut self.state.credit
     }
 
     /// Charges a batch to the rate limit, if there is one.
@@ -276,8 +291,12 @@ impl Locked<'_> {
         let state = &mut *self.state;
         let end = state.backend.core().end();
         let published = publish(&mut state.backend);
+        let is_appended = state.backend.core().end() != end;
+        if let Some(credit) = state.credit.as_mut().filter(|_| is_appended) {
+            credit.spend(bytes as u64);
+        }
         if let Some(bucket) = &mut state.bucket
-            && state.backend.core().end() == end
+            && !is_appended
             && !matches!(published, Publish::Wait(_))
         {
             bucket.refund(bytes as u64);

@@ -1,14 +1,17 @@
-//! A million keys of 100 bytes with ten million updates, and ten times as many in ten shards: the size of the log, the broker's
-//! memory, and the time of a late joiner. `dev/test-long` runs it with release programs.
+//! A million keys of 100 bytes with ten million updates, ten times as many in ten shards, and a shard of 2 GB: the size of the log, the
+//! broker's memory, the time of a late joiner, and the latency of publishers. `dev/test-long` runs it with release programs.
 
 use std::{
     fs,
     path::Path,
+    sync::mpsc,
+    thread,
     time::{Duration, Instant},
 };
 
 use felix_client::{Client, Delivery, Record};
-use serde_json::json;
+use serde_json::{Value, json};
+use tempfile::TempDir;
 
 use super::{
     board::{late_joiner, segments},
@@ -20,10 +23,24 @@ use crate::support::{
 };
 
 const KEYS_PER_SHARD: u64 = 1_000_000;
-const UPDATES_PER_KEY: u64 = 10;
 const KEY_BYTES: usize = 8;
-const VALUE_BYTES: usize = 100;
 const BUDGET: u64 = 512 << 20;
+/// The full history that each shard keeps.
+const HISTORY_BYTES: u64 = 16 << 20;
+const THROTTLED: &str = "felix_compaction_throttled_total";
+
+#[derive(Clone, Copy)]
+struct Workload {
+    shards: u64,
+    value_bytes: usize,
+    updates_per_key: u64,
+}
+
+const SMALL: Workload = Workload {
+    shards: 1,
+    value_bytes: 100,
+    updates_per_key: 10,
+};
 
 /// The key of an update: first each in turn, and then any.
 const fn key_of(number: u64, keys: u64) -> u64 {
@@ -50,11 +67,43 @@ fn usage(broker: &Process) -> (u64, Duration) {
     )
 }
 
-/// Returns the latest update of each key, and the largest size of the logs.
-async fn publish(client: &Client, keys: u64, volume: &Path) -> (Vec<u64>, u64) {
+/// Watches the size of the logs. The function that it returns ends that, and gives the largest size.
+fn watch_logs(volume: &Path) -> impl FnOnce() -> u64 {
+    let ((stop, stopped), volume) = (mpsc::channel::<()>(), volume.to_owned());
+    let watcher = thread::spawn(move || {
+        let mut peak = 0;
+        while stopped.recv_timeout(Duration::from_millis(50)) == Err(mpsc::RecvTimeoutError::Timeout) {
+            peak = peak.max(log_bytes(&volume));
+        }
+        peak
+    });
+    move || {
+        drop(stop);
+        watcher.join().unwrap()
+    }
+}
+
+async fn start(shards: u64, compaction: Value) -> (TempDir, Process) {
+    let (directory, any) = (tempfile::tempdir().unwrap(), ([127, 0, 0, 1], 0).into());
+    let budget = format!("--memory-budget={BUDGET}");
+    let broker = process::start_with(directory.path(), [any; 3], &[&budget]).await;
+    let retention = json!({"bytes": HISTORY_BYTES});
+    let spec =
+        json!({"class": "durable", "shards": shards, "retention": retention, "compaction": compaction});
+    put(&broker, STREAM, spec).await;
+    (directory, broker)
+}
+
+/// Publishes as fast as it can, or else one thousand records in each `pace`. Returns the latest update of each key.
+async fn publish(client: &Client, workload: Workload, pace: Option<Duration>) -> Vec<u64> {
+    let keys = workload.shards * KEYS_PER_SHARD;
     let publisher = client.publisher(STREAM).open().await.unwrap();
-    let (mut latest, mut value, mut peak) = (vec![0; keys as usize], [b'.'; VALUE_BYTES], 0);
-    for number in 0..keys * (1 + UPDATES_PER_KEY) {
+    let (mut latest, mut value) = (vec![0; keys as usize], vec![b'.'; workload.value_bytes]);
+    let mut ticks = pace.map(tokio::time::interval);
+    for number in 0..keys * (1 + workload.updates_per_key) {
+        if let Some(ticks) = ticks.as_mut().filter(|_| number % 1000 == 0) {
+            ticks.tick().await;
+        }
         let key = key_of(number, keys);
         latest[key as usize] = number;
         value[..8].copy_from_slice(&number.to_le_bytes());
@@ -65,12 +114,9 @@ async fn publish(client: &Client, keys: u64, volume: &Path) -> (Vec<u64>, u64) {
                 .await
                 .unwrap(),
         );
-        if number % (keys / 20) == 0 {
-            peak = peak.max(log_bytes(volume));
-        }
     }
     publisher.close().await.unwrap();
-    (latest, peak)
+    latest
 }
 
 /// Returns the number of records that it has read.
@@ -91,19 +137,21 @@ async fn join(client: &Client, latest: &[u64]) -> u64 {
     records
 }
 
-async fn run(shards: u64) {
-    let (directory, any) = (tempfile::tempdir().unwrap(), ([127, 0, 0, 1], 0).into());
+async fn run(workload: Workload) {
+    let Workload {
+        shards,
+        value_bytes,
+        updates_per_key,
+    } = workload;
+    let (directory, broker) = start(shards, json!({})).await;
     let (volume, keys) = (directory.path(), shards * KEYS_PER_SHARD);
-    let broker = process::start_with(volume, [any; 3], &[&format!("--memory-budget={BUDGET}")]).await;
-    let spec =
-        json!({"class": "durable", "shards": shards, "retention": {"bytes": 16 << 20}, "compaction": {}});
-    put(&broker, STREAM, spec).await;
-    let (client, began) = (broker.client().await, Instant::now());
-    let (latest, peak) = publish(&client, keys, volume).await;
-    let (published, live) = (began.elapsed(), keys * (KEY_BYTES + VALUE_BYTES) as u64);
+    let (client, began, peak) = (broker.client().await, Instant::now(), watch_logs(volume));
+    let latest = publish(&client, workload, None).await;
+    let (published, live) = (began.elapsed(), keys * (KEY_BYTES + value_bytes) as u64);
     let has_settled = async || {
         let backlog = count(&broker, "felix_compaction_backlog_bytes").await;
-        backlog <= count(&broker, "felix_compaction_snapshot_bytes").await && log_bytes(volume) < 4 * live
+        4 * backlog <= 3 * count(&broker, "felix_compaction_snapshot_bytes").await
+            && log_bytes(volume) < 5 * live / 2
     };
     while !has_settled().await {
         assert!(
@@ -113,21 +161,22 @@ async fn run(shards: u64) {
         );
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    let (settled, (memory, processor)) = (began.elapsed(), usage(&broker));
+    let (settled, peak, (memory, processor)) = (began.elapsed(), peak(), usage(&broker));
     let joining = Instant::now();
     let records = join(&client, &latest).await;
     let share = |bytes: u64| bytes as f64 / live as f64;
     println!(
-        "{keys} keys in {shards} shards: published in {published:.1?}, compacted after {settled:.1?} in {} rounds; logs {:.2} times the live \
+        "{keys} keys of {value_bytes} B in {shards} shards: published in {published:.1?}, compacted after {settled:.1?} in {} rounds; logs {:.2} times the live \
          data, {:.2} at most; {} MiB of memory; {:.2?} of processor time for each update; a late joiner reads {:.2} records for each key in {:.2?}",
         count(&broker, "felix_compaction_rounds_total").await,
         share(log_bytes(volume)),
         share(peak),
         memory >> 20,
-        processor / (keys * (1 + UPDATES_PER_KEY)) as u32,
+        processor / (keys * (1 + updates_per_key)) as u32,
         records as f64 / keys as f64,
         joining.elapsed(),
     );
+    assert!(peak < 4 * live + shards * HISTORY_BYTES);
     assert!(memory < BUDGET && records < keys * 5 / 2);
     assert_eq!(count(&broker, "felix_compaction_failures_total").await, 0);
 }
@@ -135,11 +184,67 @@ async fn run(shards: u64) {
 #[tokio::test]
 #[ignore = "writes 3 GB"]
 async fn in_one_shard() {
-    run(1).await;
+    run(SMALL).await;
 }
 
 #[tokio::test]
 #[ignore = "writes 30 GB"]
 async fn ten_times_in_ten_shards() {
-    run(10).await;
+    run(Workload { shards: 10, ..SMALL }).await;
+}
+
+#[tokio::test]
+#[ignore = "writes 20 GB"]
+async fn in_a_shard_of_2_gb() {
+    run(Workload {
+        value_bytes: 2000,
+        updates_per_key: 3,
+        ..SMALL
+    })
+    .await;
+}
+
+/// The times to the acks of single records, in rising order, beside 100,000 updates a second.
+async fn ack_times(broker: &Process) -> Vec<Duration> {
+    let (bulk, client) = (broker.client().await, broker.client().await);
+    let workload = Workload {
+        updates_per_key: 2,
+        ..SMALL
+    };
+    let updates =
+        tokio::spawn(async move { publish(&bulk, workload, Some(Duration::from_millis(10))).await });
+    let (publisher, mut times) = (client.publisher(STREAM).open().await.unwrap(), Vec::new());
+    // Its period is no divisor of the other publisher's.
+    let mut ticks = tokio::time::interval(Duration::from_millis(7));
+    while !updates.is_finished() {
+        let due = ticks.tick().await;
+        publisher
+            .send(Record::new("probe").key("probe"))
+            .await
+            .unwrap()
+            .await
+            .unwrap();
+        times.push(due.elapsed());
+    }
+    updates.await.unwrap();
+    times.sort_unstable();
+    times
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes a minute"]
+async fn a_publisher_that_is_slower_than_compaction_is_not_throttled() {
+    for (name, compaction) in [("plain", Value::Null), ("compacted", json!({}))] {
+        let (_directory, broker) = start(1, compaction).await;
+        let times = ack_times(&broker).await;
+        let [p50, p99, max] = [50, 99, 100].map(|percent| times[(times.len() - 1) * percent / 100]);
+        let rounds = count(&broker, "felix_compaction_rounds_total").await;
+        println!(
+            "acks of a {name} stream beside 100000 updates a second and {rounds} rounds: p50 {p50:.1?}, p99 {p99:.1?}, at most {max:.1?}"
+        );
+        assert_eq!(
+            (rounds > 2, count(&broker, THROTTLED).await),
+            (name == "compacted", 0)
+        );
+    }
 }

@@ -55,6 +55,7 @@ fn register_compaction(registry: &mut Registry, LogMetrics { compaction, .. }: &
     register(registry, &COMPACTION_ROUNDS, compaction.rounds.clone());
     register(registry, &COMPACTION_FAILURES, compaction.failures.clone());
     register(registry, &COMPACTION_BYTES, compaction.written_bytes.clone());
+    register(registry, &COMPACTION_THROTTLED, compaction.throttled.clone());
     register(registry, &COMPACTION_BACKLOG, compaction.backlog_bytes.clone());
     register(registry, &COMPACTION_SNAPSHOTS, compaction.snapshot_bytes.clone());
 }

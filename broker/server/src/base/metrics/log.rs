@@ -24,6 +24,7 @@ pub(crate) struct CompactionMetrics {
     pub(crate) rounds: Counter,
     pub(crate) failures: Counter,
     pub(crate) written_bytes: Counter,
+    pub(crate) throttled: Counter,
     pub(crate) backlog_bytes: Gauge,
     pub(crate) snapshot_bytes: Gauge,
 }

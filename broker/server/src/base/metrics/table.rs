@@ -124,6 +124,8 @@ metrics! {
     COMPACTION_FAILURES = "counter" "felix_compaction_failures_total" [""]
         "Rounds of compaction that have failed, mostly for lack of space. No key is lost, but the log keeps growing";
     COMPACTION_BYTES = "counter" "felix_compaction_written_bytes_total" [""] "Bytes that rounds have written";
+    COMPACTION_THROTTLED = "counter" "felix_compaction_throttled_total" [""]
+        "Times that the publishers of a shard had to wait for compaction";
     COMPACTION_BACKLOG = "gauge" "felix_compaction_backlog_bytes" [""]
         "Bytes after the snapshots of the compacted shards that this broker leads";
     COMPACTION_SNAPSHOTS = "gauge" "felix_compaction_snapshot_bytes" [""] "Bytes of these snapshots";

@@ -1,14 +1,15 @@
-//! The snapshot of a compacted shard: how readers find it, and how a round appends it.
+//! The snapshot of a compacted shard: how readers find it, how a round appends it, and the credit of publishers meanwhile.
 
 use std::sync::Arc;
 
-use felix_core::Snapshot;
+use felix_core::{Backlog, Snapshot};
 use felix_wire::{IncomingBatch, Nanos, Offset};
 
 use super::{
     Ended, ShardHandle,
     control_state::{ControlStateError, append_control, was_appended},
 };
+use crate::shards::slot::{Credit, CreditSignals};
 
 impl ShardHandle {
     pub(crate) fn is_compacted(&self) -> bool {
@@ -26,17 +27,19 @@ impl ShardHandle {
         Ok(self.snapshot()?.unwrap_or_default())
     }
 
-    /// Appends a batch of a snapshot, and returns its offset. It waits for the sync of the one before, so that a snapshot lists only
-    /// parts that are stored, and publishers wait for one part at most.
+    /// Appends a batch of a snapshot once the log is synced up to `synced`, and returns its offset.
     pub(crate) async fn append_to_snapshot(
         &self,
         batch: &IncomingBatch,
+        synced: Offset,
         now: Nanos,
     ) -> Result<Offset, ControlStateError> {
-        self.control_synced().await?;
         let mut at = Offset::ZERO;
         let append = || {
             self.check_log()?;
+            if self.tail() < synced {
+                return Ok(false);
+            }
             let batch = batch.clone();
             was_appended(self.lock()?.update(|backend| {
                 at = backend.core().end();
@@ -45,5 +48,48 @@ impl ShardHandle {
         };
         self.until(append).await?;
         Ok(at)
+    }
+
+    /// Limits publishers by this backlog. Without one they have no limit.
+    pub(crate) fn follow_backlog(&self, backlog: Option<&Backlog>, signals: &Arc<CreditSignals>) {
+        self.change_credit(|credit| match backlog {
+            Some(backlog) => credit
+                .get_or_insert_with(|| Credit::new(signals))
+                .left
+                .follow(backlog),
+            None => *credit = None,
+        });
+    }
+
+    /// See [`felix_core::PublishCredit::is_low`].
+    pub(crate) fn has_low_credit(&self) -> bool {
+        self.lock().is_ok_and(|mut locked| {
+            locked
+                .credit()
+                .as_ref()
+                .is_some_and(|credit| credit.left.is_low())
+        })
+    }
+
+    /// See [`felix_core::PublishCredit::grant`].
+    pub(crate) fn grant_credit(&self, read_bytes: u64, shards: usize) {
+        self.change_credit(|credit| {
+            if let Some(credit) = credit {
+                credit.left.grant(read_bytes, shards);
+            }
+        });
+    }
+
+    fn change_credit(&self, change: impl FnOnce(&mut Option<Credit>)) {
+        let Ok(mut locked) = self.lock() else { return };
+        let was_used_up = locked
+            .credit()
+            .as_ref()
+            .is_some_and(|credit| credit.left.is_used_up());
+        change(locked.credit());
+        drop(locked);
+        if was_used_up {
+            self.publishers().notify_waiters();
+        }
     }
 }

@@ -10,7 +10,7 @@ use felix_core::{ConsumerId, Effect, FilterId, PublisherId};
 use felix_wire::SubscriptionName;
 use tokio::sync::Notify;
 
-use super::{Caller, Ended, Leadership};
+use super::{Caller, Credit, Ended, Leadership};
 use crate::shards::{
     backend::Backend, disk_reads::ReadState, mailbox::Mailbox, memory_account::MemoryAccount,
     token_bucket::TokenBucket,
@@ -33,6 +33,8 @@ pub(super) struct State {
     pub(super) ring_bytes: u64,
     /// `None` unless the stream has a rate limit.
     pub(super) bucket: Option<TokenBucket>,
+    /// `None` unless this broker compacts the shard, and can do so now.
+    pub(super) credit: Option<Credit>,
     counted: Counted,
 }
 
@@ -71,6 +73,7 @@ impl State {
             members: BTreeMap::new(),
             group_readers: BTreeMap::new(),
             bucket: None,
+            credit: None,
             counted: Counted::default(),
         };
         state.follow_term(&mut WakeUps::default());
@@ -124,6 +127,7 @@ impl State {
         self.filters.clear();
         self.members.clear();
         self.group_readers.clear();
+        self.credit = None;
         self.leadership = term.map(|term| {
             self.backend.client_access().set_ring_bytes(self.ring_bytes);
             let ended = OnceLock::new();
