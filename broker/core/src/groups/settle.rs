@@ -115,18 +115,19 @@ impl Group {
             }
             Outcome::Ack => self.acknowledge(range),
             Outcome::Release => self.release(member, range, |_| true),
-            Outcome::Claim if claimable.is_some() => self.claim(member, range),
+            // The member's job may be the one that became the dead letter, and its ack would then count.
+            Outcome::Claim if claimable.is_some() => self.claim(member, range, |run| !run.is_redriven),
             Outcome::Claim | Outcome::ConfirmGaps => {}
             Outcome::Nack => {
                 if claimable.is_some() {
-                    self.claim(member, range.clone());
+                    self.claim(member, range.clone(), |_| true);
                 }
                 self.nack(member, range, delay(settlement));
             }
             Outcome::Postpone => {
                 self.check_shared()?;
                 if claimable.is_some() && self.may_postpone_claims(settlement.count.into()) {
-                    self.claim(member, range.clone());
+                    self.claim(member, range.clone(), |_| true);
                 }
                 self.postpone(member, range, delay(settlement).unwrap_or_default());
             }
@@ -134,14 +135,14 @@ impl Group {
         Ok(())
     }
 
-    /// Gives the member the records that it held, and those that wait for a member. Others were settled since.
-    fn claim(&mut self, member: MemberId, range: Range<Offset>) {
+    /// Gives the member the records that it held, and those that wait for a member and that it `may_have`. Others were settled since.
+    fn claim(&mut self, member: MemberId, range: Range<Offset>, may_have: fn(&Run) -> bool) {
         let fits = self.runs.records_in_progress() + range.start.distance_to(range.end) <= MAX_CLAIMED;
         let may_take = fits && !self.is_superseded(member);
         self.runs.update(range, |run| {
             Some(match run.hold_of(member) {
                 Some(hold) => run.held_by(member, hold.is_alone),
-                None if may_take && run.is_available() => run.held_by(member, false),
+                None if may_take && run.is_available() && may_have(&run) => run.held_by(member, false),
                 None => run,
             })
         });

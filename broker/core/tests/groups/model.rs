@@ -314,7 +314,7 @@ impl Model {
         // A member that resumes claims a record with its nack or postponement too.
         if resumes && matches!(outcome, Outcome::Claim | Outcome::Nack | Outcome::Postpone) {
             let is_own = record.holder() == Some(member);
-            if is_own || record.is_ready(self.now) {
+            if is_own || (record.is_ready(self.now) && !(record.is_redriven && outcome == Outcome::Claim)) {
                 let is_alone = matches!(record.state, State::Held { is_alone: true, .. });
                 record.state = State::Held {
                     member,

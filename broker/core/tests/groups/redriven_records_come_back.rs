@@ -39,6 +39,33 @@ fn the_former_ack_does_not_count_when_it_is_sent_again() {
 }
 
 #[test]
+fn the_member_that_made_the_dead_letter_cannot_claim_its_record_back() {
+    let mut leader = Leader::with_group(None, GroupKind::Shared);
+    let join = join_frame(1, GroupKind::Shared);
+    let mut task = leader.open(&join, 10);
+    let first = leader.store_records(1).start;
+    leader.run(&mut task);
+    // The member waits for the receipt of the letter, and is lost meanwhile.
+    leader.pass(Duration::from_secs(3600));
+    assert_eq!(leader.redrive(&[first]), Ok(NotRedriven::default()));
+    let mut task = leader
+        .join(&JoinGroup {
+            resumes: true,
+            ..join
+        })
+        .unwrap();
+    leader
+        .settle(&task, &[settlement(Outcome::Claim, first, 1)])
+        .unwrap();
+    leader.credit(&task, 0).unwrap();
+    leader
+        .settle(&task, &[settlement(Outcome::Ack, first, 1)])
+        .unwrap();
+    leader.credit(&task, 10).unwrap();
+    assert_eq!(jobs_in(&leader.run(&mut task)), [(first, 1)]);
+}
+
+#[test]
 fn a_record_that_was_cut_out_of_a_kept_batch_is_read_again() {
     for policy in [None, Some(SlowPolicy::Block)] {
         let mut leader = Leader::with_group(policy, GroupKind::Shared);
