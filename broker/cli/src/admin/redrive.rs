@@ -118,6 +118,12 @@ impl Redriver<'_> {
                 "the memory stream {source} cannot store which letters were handed back; use a durable or quorum dead-letter stream"
             )));
         }
+        let stream = self.api.stream(source).await?;
+        if stream.is_some_and(|found| found.stream.spec.compaction.is_some()) {
+            return Err(Failure::permanent(format!(
+                "the compacted stream {source} keeps only the last letter of each key; use a dead-letter stream that is not compacted"
+            )));
+        }
         let builder = client.subscribe(source).name(&subscription_name(self.flags));
         let opened = builder.start(Start::Earliest).until_end().open().await;
         let mut subscription = opened.map_err(Failure::from).map_err(in_source)?;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use felix_client::{Client, GroupEvent, Job, Member, Record, Start};
+use felix_client::{Client, Delivery, GroupEvent, Job, Member, Record, Start};
 use serde_json::json;
 
 use crate::{
@@ -127,6 +127,40 @@ async fn a_letter_whose_record_is_gone_is_named_and_left() {
         .noted("0.3.0")
         .json();
     assert_eq!((&json[0]["redriven"], &json[0]["left"]), (&json!(0), &json!(2)));
+}
+
+#[tokio::test]
+async fn a_compacted_stream_hands_back_what_it_has_kept_and_names_the_rest() {
+    let (broker, client) = start().await;
+    broker
+        .stream("prices", json!({ "class": "durable", "compaction": {} }))
+        .await;
+    broker.felix("publish prices -K = beer=4 wine=7").ends(0).await;
+    reject(join(&client, "prices", "board").await, 2).await;
+    let publisher = in_time(client.publisher("prices").open()).await.unwrap();
+    // Two of these make a round due, which removes the first price of beer.
+    let late_joiner = || client.subscribe("prices").start(Start::Earliest).open();
+    for _ in 0..2 {
+        let receipt = in_time(publisher.send(Record::new(vec![5; 600_000]).key("beer"))).await;
+        in_time(receipt.unwrap()).await.unwrap();
+    }
+    in_time(async {
+        while !matches!(late_joiner().await.unwrap().next().await, Ok(Some(Delivery::Record(first))) if first.offset > 0) {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    })
+    .await;
+
+    let ended = broker
+        .felix("groups redrive prices board --dead-letters dead --json")
+        .ends(1)
+        .await;
+    let json = ended.noted("prices no longer has its record").json();
+    assert_eq!((&json[0]["redriven"], &json[0]["left"]), (&json!(1), &json!(1)));
+    let job = next_job(&join(&client, "prices", "board").await).await;
+    assert_eq!(&job.record().value[..], b"7");
+    let line = "groups redrive prices board --dead-letters prices";
+    broker.felix(line).ends(1).await.noted("that is not compacted");
 }
 
 #[tokio::test]

@@ -1,14 +1,19 @@
 //! Hands records of one shard back to a consumer group, for the admin API.
 
-use felix_admin::{RedriveGroup, Redriven};
-use felix_wire::{Offset, ShardId, SubscriptionName};
+use std::collections::BTreeSet;
 
-use super::{context::SubscriptionContext, groups::storage};
+use felix_admin::{RedriveGroup, Redriven};
+use felix_core::{Delivery, SnapshotCursor};
+use felix_wire::{ErrorCode, Offset, ShardId, SubscriptionName};
+
+use super::{context::SubscriptionContext, cursor::ReadCredit, groups::storage, log_cursor::LogCursor};
 use crate::{
     base::request_error::RequestError,
     cluster::upgrade_gate::Feature,
     shards::{
+        disk_reads::ReadState,
         lookup::{confirmed, find_shard},
+        shard::ShardHandle,
         streams::Stream,
     },
 };
@@ -32,13 +37,52 @@ pub(crate) async fn redrive(
             busy: Vec::new(),
         });
     }
-    let offsets = Vec::from_iter(request.offsets.iter().copied().map(Offset));
+    let mut offsets = Vec::from_iter(request.offsets.iter().copied().map(Offset));
+    let replaced = replaced(context, &shard, &offsets).await?;
+    offsets.retain(|offset| !replaced.contains(offset));
     let taken = shard.redrive_group(name, &offsets, context.session_clock.now());
-    let left = confirmed(&shard, taken).await?;
+    let mut left = confirmed(&shard, taken).await?;
+    left.gone.extend(replaced);
     shard.store_groups(context.clock.now()).await?;
     let numbers = |offsets: Vec<Offset>| offsets.into_iter().map(|offset| offset.0).collect();
     Ok(Redriven {
         gone: numbers(left.gone),
         busy: numbers(left.busy),
     })
+}
+
+/// The offsets whose records compaction has removed. The group would pass them without a gap.
+async fn replaced(
+    context: &SubscriptionContext,
+    shard: &ShardHandle,
+    offsets: &[Offset],
+) -> Result<BTreeSet<Offset>, RequestError> {
+    let (Some(log), Some(snapshot)) = (shard.disk_log(), shard.snapshot()?) else {
+        return Ok(BTreeSet::new());
+    };
+    let horizon = snapshot.horizon();
+    let mut missing = BTreeSet::from_iter(offsets.iter().copied().filter(|offset| *offset < horizon));
+    let state = ReadState::new(log, SnapshotCursor::resume(horizon));
+    let mut cursor = LogCursor::at(context, shard, state, Offset::ZERO).uncounted();
+    while let Some(&next) = missing.range(cursor.next()..).next() {
+        cursor.skip_to(next);
+        let mut deliveries = Vec::new();
+        let _source = cursor
+            .poll(ReadCredit { ring: 0, log: 0 }, &mut deliveries)
+            .await?;
+        if deliveries.is_empty() {
+            let message = "the shard's log waits for its repair; try again";
+            return Err(RequestError::new(ErrorCode::Overloaded, message));
+        }
+        for delivery in &deliveries {
+            if let Delivery::Batch { batch, .. } = delivery
+                && !batch.is_control()
+            {
+                for record in batch.records().flatten() {
+                    missing.remove(&record.offset(batch.base_offset()));
+                }
+            }
+        }
+    }
+    Ok(missing)
 }
