@@ -51,11 +51,7 @@ impl ControlState for Snapshots {
     }
 
     fn apply(&mut self, batch: &Batch, tail: Offset) {
-        let record = batch.records().next().and_then(Result::ok);
-        if let Some(snapshot) = record
-            .filter(|record| record.key == Some(KEY))
-            .and_then(|record| decode(record.value))
-        {
+        if let Some(snapshot) = control_value(batch, KEY).and_then(decode) {
             self.former = self.written_below(tail).cloned();
             self.last = Some(StoredSnapshot {
                 snapshot: Arc::new(snapshot),
@@ -112,9 +108,13 @@ impl ControlState for Snapshots {
 
 /// The records in a control batch that is a part.
 pub(super) fn part_in(batch: &Batch) -> Option<Batch> {
+    Batch::check(batch.bytes().slice_ref(control_value(batch, PART_KEY)?)).ok()
+}
+
+/// The value of a control batch's first record, if that has this key.
+fn control_value<'a>(batch: &'a Batch, key: &[u8]) -> Option<&'a [u8]> {
     let record = batch.records().next()?.ok()?;
-    let is_part = batch.is_control() && record.key == Some(PART_KEY);
-    Batch::check(batch.bytes().slice_ref(is_part.then_some(record.value)?)).ok()
+    (batch.is_control() && record.key == Some(key)).then_some(record.value)
 }
 
 pub(super) fn encode(snapshot: &Snapshot) -> Vec<u8> {

@@ -204,6 +204,11 @@ impl Group {
     pub(super) fn acknowledge(&mut self, range: Range<Offset>) {
         self.storage.is_due |= self.runs.update(range.clone(), |_| None) || range.end > self.next;
         self.next = self.next.max(range.end);
+        self.drop_acknowledged_batches(range);
+    }
+
+    /// Drops the batches that overlap `range` and have only acknowledged records.
+    pub(super) fn drop_acknowledged_batches(&mut self, range: Range<Offset>) {
         let is_done = |part: Range<Offset>| part.end <= self.next && self.runs.within(part).next().is_none();
         self.records.prune(range.clone(), is_done);
         self.requests.prune(range, is_done);

@@ -83,9 +83,7 @@ impl Group {
         // The batch that is kept for its neighbours may have been cut.
         self.records.forget(offset);
         self.runs.insert(range, REDRIVEN);
-        let is_done = |part: Range<Offset>| part.end <= self.next && self.runs.within(part).next().is_none();
-        let neighbours = Offset(offset.0.saturating_sub(1))..offset.plus(2);
-        self.records.prune(neighbours, is_done);
+        self.drop_acknowledged_batches(Offset(offset.0.saturating_sub(1))..offset.plus(2));
         true
     }
 

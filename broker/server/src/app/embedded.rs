@@ -10,8 +10,8 @@ use std::{
 };
 
 use felix_access::Authentication;
+use felix_catalogue::ChangeError;
 use felix_catalogue::PutAuthentication;
-use felix_catalogue::{ChangeError, Partitioner};
 use felix_wire::{NameError, StreamName};
 use tokio::runtime::Handle;
 
@@ -186,13 +186,11 @@ impl EmbeddedBroker {
         let broker = self.server.broker();
         let gate = &broker.admin.subscription_context.upgrade_gate;
         let changed = gate.change_limits(|| broker.catalogue.put(new.clone())).await;
-        let not_finalized = match new.spec.partitioner {
-            _ if new.spec.compaction.is_some() => ChangeError::CompactionNotFinalized,
-            Partitioner::Felix if new.spec.deduplication_window.is_some() => ChangeError::IdsNotFinalized,
-            Partitioner::Felix => ChangeError::NotFinalized,
-            Partitioner::Kafka => ChangeError::PartitionerNotFinalized,
+        match changed {
+            Ok(changed) => changed?,
+            // The catalogue says which field has to wait for the upgrade.
+            Err(_) => broker.catalogue.put(new).await?,
         };
-        changed.unwrap_or_else(|_| Err(not_finalized.into()))?;
         Ok(())
     }
 
