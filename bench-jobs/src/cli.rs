@@ -17,7 +17,7 @@ pub use felix_latency::{Class, PolicyChoice};
 use crate::{disk, loopback};
 pub use case::{CaseArgs, RoleArgs};
 pub use compare::{CompareArgs, CompareCase};
-pub use durable::{AcksTarget, DurableArgs, Measurement, Source};
+pub use durable::{AcksTarget, DurableArgs, Measurement, Source, Table};
 pub use job::JobArgs;
 pub use latency::LatencyArgs;
 pub(crate) use latency::latency_settings;

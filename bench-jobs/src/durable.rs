@@ -1,7 +1,8 @@
-//! `felix-bench durable`: measures what `case` cannot, because no new record is delivered: acks alone, reading stored records, and the
-//! time of a restart. The broker is a process of its own, and the clients are in this one.
+//! `felix-bench durable`: measures what `case` cannot, because no new record is delivered: acks alone, reading stored records, a late
+//! joiner of a compacted stream, and the time of a restart. The broker is a process of its own, and the clients are in this one.
 
 mod acks;
+mod join;
 mod read;
 mod setup;
 mod start;
@@ -58,6 +59,9 @@ pub(crate) async fn run(args: &DurableArgs) -> anyhow::Result<()> {
             object["class"] = serde_json::to_value(class)?;
             object["shards"] = shards.into();
             object
+        }
+        Measurement::Join { keys, from } => {
+            join::measure(setup, keys, from, args.nats_server.as_deref()).await?
         }
         Measurement::Read { from, log_mib } => read::measure(setup, from, log_mib).await?,
         Measurement::Start { log_mib, keep } => {

@@ -183,3 +183,21 @@ fn jetstream_delivers_what_it_takes_in_each_way() {
         assert_eq!(found["delivered"], found["published"], "{found}");
     }
 }
+
+#[test]
+fn a_late_joiner_is_timed_with_every_key() {
+    let peers = ["jetstream-last", "jetstream-all"]
+        .into_iter()
+        .filter(|_| cfg!(feature = "nats"));
+    for from in peers.chain(["felix"]) {
+        let found = run(&format!(
+            "durable join --keys 5000 --from {from} --broker {}",
+            broker()
+        ));
+        assert!(
+            (5000..=15_000).contains(&found["records"].as_u64().unwrap()),
+            "{found}"
+        );
+        assert!(found["caughtUpNanoseconds"].as_u64().unwrap() > 0, "{found}");
+    }
+}

@@ -56,6 +56,15 @@ pub enum Measurement {
         #[command(flatten)]
         retention: Retention,
     },
+    /// The time in which a new subscriber gets the latest record of each key. Each key has had three values of 100 bytes on average.
+    Join {
+        /// Number of keys, all in one shard.
+        #[arg(long, value_name = "KEYS", default_value_t = 1_000_000, value_parser = value_parser!(u64).range(1..=5_000_000))]
+        keys: u64,
+        /// What is read.
+        #[arg(long, value_enum, default_value = "felix", ignore_case = true)]
+        from: Table,
+    },
     /// The rate at which a subscriber reads stored records, and the acks of a publisher to the same shard meanwhile.
     Read {
         /// Where the broker finds the records.
@@ -95,4 +104,15 @@ pub enum Source {
     Cache,
     /// In the log, which has to be read from the device.
     Disk,
+}
+
+/// What keeps the latest record of each key, and how it is read.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
+pub enum Table {
+    /// A compacted stream.
+    Felix,
+    /// JetStream with one message for each subject, and a consumer of the last message for each subject.
+    JetstreamLast,
+    /// The same stream, and a consumer of all its messages.
+    JetstreamAll,
 }

@@ -1,7 +1,7 @@
 //! What durable streams are compared with, and the bound that each ratio must keep. Pure.
 
 use super::against::Against;
-use super::figure::Figure::{AckP50, AckP99, Acks, AddedTime, Bytes, Deliveries, Start};
+use super::figure::Figure::{AckP50, AckP99, Acks, AddedTime, Bytes, CaughtUp, Deliveries, Start};
 use super::fio;
 use super::row::Row;
 use super::sides::MEMORY;
@@ -47,6 +47,10 @@ pub(super) const JETSTREAM_PUBLISHERS: Against = SYNCING.differs(
 
 pub(super) const JETSTREAM_STREAMS: Against = SYNCING.differs(
     "JetStream has a stream for each shard, and syncs the files of each. Felix syncs small writes of all shards in one journal.",
+);
+
+const JETSTREAM_TABLE: Against = Against::named("jetstream", "JetStream").differs(
+    "JetStream removes a replaced message at once, and delivers one for each key. Felix also delivers those since its last snapshot.",
 );
 
 pub(super) const ROWS: &[Row] = &[
@@ -207,6 +211,21 @@ pub(super) const ROWS: &[Row] = &[
             "durable acks --shards 64 --target jetstream",
         ],
         lines: &[(JETSTREAM_STREAMS, Runs(0, 1), Acks, None)],
+    },
+    Row {
+        name: "durable/jetstream/join",
+        title: "a late joiner of a million keys of 100 B",
+        commands: &[
+            "durable join",
+            "durable join --from jetstream-last",
+            "durable join --from jetstream-all",
+        ],
+        lines: &[(
+            JETSTREAM_TABLE,
+            Best(0, 1, &["the last message for each subject", "all messages"]),
+            CaughtUp,
+            Some(0.5),
+        )],
     },
     Row {
         name: "durable/read",

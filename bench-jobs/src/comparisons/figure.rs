@@ -25,6 +25,8 @@ pub(super) enum Figure {
     AckP99,
     /// From the start of a broker to its first ack.
     Start,
+    /// From subscribing until the subscriber has the latest record of each key.
+    CaughtUp,
     /// Replies to requests a second.
     Replies,
     /// Processor seconds of all processes for a delivered gigabyte.
@@ -55,6 +57,7 @@ impl Figure {
             Self::AckP50 => ("ackP50Nanoseconds", Nanoseconds, "median time to the ack"),
             Self::AckP99 => ("ackP99Nanoseconds", Nanoseconds, "p99 time to the ack"),
             Self::Start => ("startNanoseconds", Nanoseconds, "time"),
+            Self::CaughtUp => ("caughtUpNanoseconds", Nanoseconds, "time until it is caught up"),
             Self::Replies => ("repliesPerSecond", PerSecond, "replies"),
             Self::Cost => ("cpuSecondsPerGigabyte", SecondsPerGigabyte, "processor time"),
             Self::CostOfPublished => (
@@ -98,7 +101,7 @@ impl Figure {
             Self::P99 => format!("p99 {}", time(value as u64)),
             Self::AckP50 => format!("ack p50 {}", time(value as u64)),
             Self::AckP99 => format!("ack p99 {}", time(value as u64)),
-            Self::Start => time(value as u64),
+            Self::Start | Self::CaughtUp => time(value as u64),
             Self::Cost => format!("{value:.2} s a GB"),
             Self::CostOfPublished => format!("{} a published record", time(value as u64)),
             Self::CostOfDelivered => format!("{} a delivered record", time(value as u64)),
