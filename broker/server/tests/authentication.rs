@@ -8,5 +8,6 @@ mod provider;
 mod providers;
 mod rights;
 pub(crate) mod setup;
+mod state;
 mod tokens;
 mod unauthenticated;

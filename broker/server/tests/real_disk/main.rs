@@ -8,6 +8,7 @@
 
 mod admin;
 mod bulk;
+mod compaction;
 mod crashes;
 mod full;
 mod image;

@@ -9,6 +9,7 @@ mod ca_key;
 mod chart_definitions;
 mod closing;
 mod command_line;
+mod compacted;
 mod crash_points;
 mod draining;
 mod durable;
