@@ -109,7 +109,10 @@ fn reason(reason: GapReason) -> (&'static str, &'static str) {
             "former_incarnation",
             "the broker restarted or the stream was created anew",
         ),
-        GapReason::Damaged => ("damaged", "they are damaged"),
+        GapReason::Damaged => (
+            "damaged",
+            "they are damaged, or a restore has skipped their offsets",
+        ),
         GapReason::Unlisted(_) | _ => ("other", "of a reason that this version does not know"),
     }
 }
