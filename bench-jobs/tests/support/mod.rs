@@ -67,11 +67,12 @@ pub(crate) fn lines(file: &Path) -> Vec<Value> {
         .collect()
 }
 
-/// When the newest file below a folder was changed.
+/// When the newest file below a folder was changed, apart from tests.
 fn newest(folder: &Path) -> SystemTime {
     let entries = std::fs::read_dir(folder)
         .unwrap()
-        .map(|entry| entry.unwrap().path());
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| !path.ends_with("tests"));
     let changed = entries.map(|path| {
         if path.is_dir() {
             newest(&path)
