@@ -19,7 +19,7 @@ pub(super) enum RetryDecision {
     /// Another publisher has fenced this one, which is finished.
     Stop,
     /// The broker has forgotten this producer. Batches that were sent on earlier QUIC streams fail, because they may be stored.
-    /// The others are sent again in a new epoch.
+    /// The others, and those with an id, are sent again in a new epoch.
     NextEpoch,
     /// The batch is sent again on a new QUIC stream, byte for byte. The broker deduplicates it if it is already stored.
     SendAgain,

@@ -84,7 +84,7 @@ impl Outbox {
         let error = refused(refusal);
         match RetryDecision::of(refusal.code, progress) {
             RetryDecision::Stop => return Next::Stop(error),
-            RetryDecision::NextEpoch => self.restart_epoch(Progress::SentBefore, &error),
+            RetryDecision::NextEpoch => self.restart_forgotten(&error),
             RetryDecision::SendAgain => {}
             RetryDecision::Hold => {
                 // Later batches still count as sent: once this one is stored, the broker may still read them from this QUIC
@@ -154,7 +154,7 @@ impl Outbox {
             if self.rewind.is_some() {
                 self.end_epoch(&PublishError::NewIncarnation);
             } else {
-                self.restart_epoch(Progress::Sent, &PublishError::NewIncarnation);
+                self.restart_epoch(&PublishError::NewIncarnation);
             }
             return Next::Reopen;
         }
@@ -298,13 +298,33 @@ impl Outbox {
         self.rewind = None;
     }
 
-    /// Fails with `error` the batches whose progress is at least `may_be_stored`. The others continue in the next epoch, in the
-    /// same order.
-    fn restart_epoch(&mut self, may_be_stored: Progress, error: &PublishError) {
+    /// Continues in the next epoch, after the shard has forgotten the producer. The batches that an earlier QUIC stream may have stored
+    /// fail with `error`, unless the shard can tell that by their ids.
+    fn restart_forgotten(&mut self, error: &PublishError) {
+        let was_sent_before = |sealed: &&Sealed| sealed.progress == Progress::SentBefore;
+        let earlier = Vec::from_iter(self.sealed.iter().take_while(was_sent_before));
+        let with_ids = earlier
+            .iter()
+            .rev()
+            .take_while(|sealed| sealed.batch.has_id())
+            .count();
+        for _ in with_ids..earlier.len() {
+            if let Some(sealed) = self.pop() {
+                sealed.fail(error.clone());
+            }
+        }
+        self.renumber();
+        for sealed in self.sealed.iter_mut().take(with_ids) {
+            sealed.progress = Progress::SentBefore;
+        }
+    }
+
+    /// Fails with `error` the batches that may be stored. The others continue in the next epoch, in the same order.
+    fn restart_epoch(&mut self, error: &PublishError) {
         while self
             .sealed
             .front()
-            .is_some_and(|oldest| oldest.progress >= may_be_stored)
+            .is_some_and(|oldest| oldest.progress != Progress::Held)
         {
             if let Some(sealed) = self.pop() {
                 sealed.fail(error.clone());

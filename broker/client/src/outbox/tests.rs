@@ -303,6 +303,35 @@ fn a_producer_that_the_shard_forgot_starts_a_new_epoch() {
 }
 
 #[test]
+fn a_forgotten_producer_sends_its_records_with_ids_again() {
+    let mut outbox = outbox(limits());
+    let without_id = send_one(&mut outbox);
+    let mut builder = outbox.builder();
+    builder.announce_id();
+    let record = Record::new("x").header(felix_wire::ID_HEADER, "order-17");
+    record.push_to(&mut builder, record::now).unwrap();
+    let with_id = outbox.push_batch(&mut Some(builder), Instant::now()).unwrap();
+    write_all(&mut outbox);
+    outbox.opened(INCARNATION);
+    write_all(&mut outbox);
+    outbox.answer(Err(ErrorCode::UnknownProducer.into()));
+    assert_eq!(
+        without_id.try_take().unwrap().unwrap_err().kind(),
+        ErrorKind::Unknown
+    );
+    assert_eq!((outbox.epoch(), sequences(&outbox)), (ProducerEpoch(1), vec![0]));
+
+    // A refusal of the new attempt does not show that the first one stored nothing.
+    outbox.opened(INCARNATION);
+    write_all(&mut outbox);
+    outbox.answer(Err(ErrorCode::IdsNotAllowed.into()));
+    assert_eq!(
+        with_id.try_take().unwrap().unwrap_err().kind(),
+        ErrorKind::Unknown
+    );
+}
+
+#[test]
 fn an_unknown_outcome_is_sent_again_under_the_same_sequence() {
     let mut outbox = outbox(limits());
     let ack = send_one(&mut outbox);
