@@ -282,7 +282,7 @@ impl StreamSpec {
         }
         let RetentionSpec { age_seconds, bytes } = self.retention.unwrap_or_default();
         if let Some(age) = age_seconds.filter(|age| !(MIN_AGE_SECONDS..=MAX_AGE_SECONDS).contains(age)) {
-            let message = format!("is {age}, must be {MIN_AGE_SECONDS} to {MAX_AGE_SECONDS}");
+            let message = format!("is {age}, must be {MIN_AGE_SECONDS} to {MAX_AGE_SECONDS} seconds");
             return out("spec.retention.ageSeconds", message);
         }
         let deletions = self.compaction.unwrap_or_default().deletion_retention;

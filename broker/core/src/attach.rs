@@ -23,7 +23,7 @@ pub struct Attach {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AttachError {
     /// The requested start lies after the last record.
-    #[error("the shard ends at offset {end}, before the wanted start")]
+    #[error("the shard ends at offset {end}, before the wanted start; start there or earlier")]
     StartBeyondEnd {
         /// Where the shard ends.
         end: Offset,
