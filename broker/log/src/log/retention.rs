@@ -84,8 +84,9 @@ impl Age {
 
 impl Retention {
     /// The size at which a segment is closed. Segments grow with their log, so that a shorter retention can always free most of it.
+    /// A log far above its limit, as a compacted one may be, gets larger ones, because removing many small ones is slower than writing them.
     pub(crate) fn segment_bytes(&self, log_bytes: u64, sizes: &Sizes) -> u64 {
-        let by_limit = self.bytes.unwrap_or(u64::MAX) / u64::from(PARTS);
+        let by_limit = self.bytes.unwrap_or(u64::MAX).max(log_bytes / 4) / u64::from(PARTS);
         (log_bytes / 4)
             .min(by_limit)
             .clamp(sizes.smallest_segment, sizes.largest_segment)
@@ -141,6 +142,9 @@ mod tests {
             [size(None, 0), size(None, 40 << 20), size(None, 1 << 40)],
             [1, 10, 64]
         );
-        assert_eq!(size(Some(16 << 20), 1 << 40), 2);
+        assert_eq!(
+            [64 << 20, 320 << 20].map(|log| size(Some(16 << 20), log)),
+            [2, 10]
+        );
     }
 }
