@@ -7,6 +7,7 @@
 mod backlog;
 mod cursor;
 mod keys;
+mod marks;
 mod round;
 mod runs;
 mod snapshot;
@@ -14,7 +15,7 @@ mod stored;
 
 pub use backlog::{Backlog, PublishCredit};
 pub use cursor::{Plan, SnapshotCursor};
-pub use round::{Round, RoundSettings, ShardTooLarge};
+pub use round::{Round, RoundFailure, RoundSettings};
 pub use runs::split_into_runs;
 pub use snapshot::Snapshot;
 pub(crate) use stored::Snapshots;

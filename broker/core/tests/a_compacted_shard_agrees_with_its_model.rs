@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
 use bytes::BytesMut;
 use felix_core::{
-    Delivery, Effect, Plan, PublisherId, Round, RoundSettings, Shard, ShardTooLarge, Snapshot,
-    SnapshotCursor, split_into_runs,
+    Delivery, Effect, Plan, PublisherId, Round, RoundFailure, RoundSettings, Shard, Snapshot, SnapshotCursor,
+    split_into_runs,
 };
 use felix_wire::{
     Batch, BatchBuilder, Gap, GapReason, Header, IncomingBatch, Lost, Nanos, Offset, ProducerEpoch,
@@ -114,6 +114,8 @@ impl World {
             round: None,
             settings: RoundSettings {
                 table_bytes,
+                // Twelve keys always fit, and a long backlog does not.
+                max_marks: 24,
                 part_bytes,
                 seed: [7; 16],
                 deletion_retention: expires.then_some(DELETION_RETENTION),
@@ -466,7 +468,7 @@ fn measuring_finds_that_deletions_make_a_snapshot_smaller() {
                 break;
             }
         }
-        round.expected_bytes()
+        round.bytes_to_write().unwrap()
     };
     assert!(pass(&mut round) > old.bytes());
     assert!(round.measure());
@@ -516,8 +518,75 @@ fn a_shard_with_too_many_parts_is_refused_before_any_is_written() {
     };
     assert_eq!(
         [outcome(1 << 16), outcome((1 << 16) + 1)],
-        [Ok(()), Err(ShardTooLarge)]
+        [Ok(()), Err(RoundFailure::TooLarge)]
     );
+}
+
+/// Twelve keys with two values each, of which the table takes three at a time.
+fn with_a_small_table() -> World {
+    let mut world = World::new(60, 1000, false);
+    world.settings.max_marks = 1000;
+    (0..24).for_each(|number| world.publish(&[(number % 12, false)]));
+    world.sync();
+    world
+}
+
+/// Runs a round without appending anything. `before_pass` may change the log.
+fn first_due_batch(world: &mut World, before_pass: impl Fn(&mut World, usize)) -> Result<(), RoundFailure> {
+    let mut round = Round::new(&world.snapshot(), world.shard.tail(), &world.settings);
+    let (mut cursor, mut passes) = (SnapshotCursor::LATE_JOINER, 0);
+    while let Some(next) = round.wanted() {
+        if next == Offset::ZERO {
+            passes += 1;
+            before_pass(world, passes);
+        }
+        let mut deliveries = world.read(&mut cursor, next).0;
+        if deliveries.is_empty() {
+            deliveries.push(Delivery::Gap(Gap {
+                from: next,
+                to: Some(next.plus(1)),
+                reason: GapReason::Damaged,
+                lost: Lost::Unknown,
+            }));
+        }
+        round.take(&deliveries);
+    }
+    round.due_batch(Nanos(1)).map(drop)
+}
+
+#[test]
+fn one_round_compacts_more_keys_than_its_table_holds() {
+    let mut world = with_a_small_table();
+    world.run_round();
+    world.sync();
+    assert_eq!(
+        (world.snapshot().horizon(), records_of_snapshot(&world)),
+        (Offset(24), 12)
+    );
+
+    (0..4).for_each(|key| world.publish(&[(key, false)]));
+    world.sync();
+    world.settings.max_marks = 22;
+    assert_eq!(
+        first_due_batch(&mut world, |_, _| {}),
+        Err(RoundFailure::TooManyKeys)
+    );
+}
+
+#[test]
+fn damage_between_two_passes_fails_the_round_before_a_mark_hits_the_wrong_record() {
+    for (pass, expected) in [
+        (1, Ok(())),
+        (7, Err(RoundFailure::Damaged)),
+        (9, Err(RoundFailure::Damaged)),
+    ] {
+        let damage = |world: &mut World, passes| world.damaged = (passes >= pass).then_some(Offset(1));
+        assert_eq!(
+            first_due_batch(&mut with_a_small_table(), damage),
+            expected,
+            "pass {pass}"
+        );
+    }
 }
 
 #[test]

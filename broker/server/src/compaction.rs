@@ -149,8 +149,8 @@ impl Compactor<'_> {
         let compaction = stream.spec().compaction.unwrap_or_default();
         let deletion_retention = compaction.deletion_retention.map(Duration::from_secs);
         let mut round = RunningRound::begin(self.context, self.memory, shard, deletion_retention).await?;
-        while let Some(read_bytes) = round.step().await? {
-            self.grant_credit(read_bytes);
+        while let Some(progress) = round.step().await? {
+            self.grant_credit(progress);
             if self.measured_at.elapsed() >= POLL_INTERVAL {
                 self.measure_all(Some(id)).await;
             }
@@ -159,10 +159,10 @@ impl Compactor<'_> {
     }
 
     /// Shards that wait for their turn get credit too, so their publishers are slowed down and never stopped.
-    fn grant_credit(&self, read_bytes: u64) {
+    fn grant_credit(&self, progress: u64) {
         let low = Vec::from_iter(self.shards.values().filter(|one| one.shard.has_low_credit()));
         low.iter()
-            .for_each(|one| one.shard.grant_credit(read_bytes, low.len()));
+            .for_each(|one| one.shard.grant_credit(progress, low.len()));
     }
 }
 

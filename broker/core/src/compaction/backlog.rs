@@ -47,6 +47,40 @@ impl Backlog {
     }
 }
 
+/// Weighs what a round reads. One that fills its table of keys several times reads that many times as much for the same backlog.
+#[derive(Debug)]
+pub(super) struct Progress {
+    /// The backlog at which the round became due.
+    due_bytes: u64,
+    noted_bytes: u64,
+    full_tables: u64,
+    /// How many tables the round is expected to need.
+    tables: u64,
+}
+
+impl Progress {
+    pub(super) fn new(old: &Snapshot) -> Self {
+        Self {
+            due_bytes: Backlog::new(old, 0, None).limit(),
+            noted_bytes: 0,
+            full_tables: 0,
+            tables: 1,
+        }
+    }
+
+    /// Returns what these bytes count for.
+    pub(super) const fn read(&mut self, bytes: u64, are_noted: bool) -> u64 {
+        self.noted_bytes += if are_noted { bytes } else { 0 };
+        bytes.div_ceil(self.tables)
+    }
+
+    pub(super) fn table_has_filled(&mut self) {
+        self.full_tables += 1;
+        let expected = (self.due_bytes * self.full_tables).div_ceil(self.noted_bytes.max(1));
+        self.tables = expected.max(self.full_tables + 1);
+    }
+}
+
 /// The bytes that publishers may add to a compacted shard before they have to wait. A batch may overdraw it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PublishCredit(i64);
@@ -71,7 +105,7 @@ impl PublishCredit {
         self.0 = self.0.saturating_sub_unsigned(bytes);
     }
 
-    /// A round of any shard has read `bytes`. This is one of `shards` whose credit [is low](Self::is_low).
+    /// A round of any shard has made `bytes` of [progress](super::Round::take). This is one of `shards` whose credit [is low](Self::is_low).
     pub fn grant(&mut self, bytes: u64, shards: usize) {
         let share = bytes.div_ceil(READ_PER_CREDIT * shards as u64);
         self.0 = self

@@ -23,6 +23,7 @@ pub(super) struct KeyTable {
     /// The low bits hold one more than the distance from `first`, so 0 is a free slot.
     slots: Vec<u128>,
     first: Option<Offset>,
+    capacity: usize,
     free: usize,
 }
 
@@ -32,8 +33,18 @@ impl KeyTable {
             hasher: SipHasher13::new_with_key(seed),
             slots: vec![0; capacity + capacity / 4 + 1],
             first: None,
+            capacity,
             free: capacity,
         }
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.slots.fill(0);
+        (self.first, self.free) = (None, self.capacity);
+    }
+
+    pub(super) const fn memory_bytes(&self) -> usize {
+        self.capacity * KEY_BYTES
     }
 
     pub(super) const fn is_empty(&self) -> bool {

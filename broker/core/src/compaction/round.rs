@@ -1,7 +1,10 @@
 //! One round of compaction, as a state machine that its caller feeds with what a late joiner would read.
 //!
-//! The first pass reads the log from the old horizon on, and notes the last offset of each key. Where it ends, or where its table is
-//! full, is the new horizon. The second pass reads from offset 0 to there, and packs the records that no later one replaces.
+//! *Noting* reads the log from the old horizon on, and notes the last offset of each key. *Packing* then reads from offset 0 to where
+//! that has ended, the new horizon, and packs the records that no later one replaces.
+//!
+//! If the table of keys fills, *marking* reads from offset 0 to there and marks the replaced records. Noting then goes on with an
+//! empty table. A snapshot for each full table would be simpler, but all of them would stay in the log until the last one.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -11,7 +14,9 @@ use core::time::Duration;
 
 use felix_wire::{Batch, IncomingBatch, Nanos, Offset, Record, SparseBuilder, Stamp};
 
+use super::backlog::Progress;
 use super::keys::{KEY_BYTES, KeyHash, KeyTable};
+use super::marks::Marks;
 use super::snapshot::{MAX_ENTRIES, Part, Snapshot};
 use super::stored::{self, KEY, PART_KEY, PART_OVERHEAD_BYTES};
 use crate::cursor::Delivery;
@@ -24,6 +29,8 @@ const LOOKUPS: usize = 32;
 pub struct RoundSettings {
     /// The most memory for the table of keys.
     pub table_bytes: usize,
+    /// The most records that a round marks, with one bit each. A snapshot may have half as many.
+    pub max_marks: usize,
     /// A part ends at about this size.
     pub part_bytes: usize,
     /// The secret key of the keys' hash.
@@ -34,24 +41,35 @@ pub struct RoundSettings {
     pub now: Nanos,
 }
 
-/// A round cannot write its snapshot.
+/// Why a round cannot write its snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the shard has more live data than a snapshot can hold; delete keys, or copy them into a stream with more shards"
-)]
-pub struct ShardTooLarge;
+pub enum RoundFailure {
+    /// The snapshot would have more parts than it can list.
+    #[error(
+        "the shard has more live data than a snapshot can hold; delete keys, or copy them into a stream with more shards"
+    )]
+    TooLarge,
+    /// See [`RoundSettings::max_marks`].
+    #[error(
+        "the shard has too many keys for this broker's memory; give it more, or copy the keys into a stream with more shards"
+    )]
+    TooManyKeys,
+    /// Two passes have met different records.
+    #[error("records were damaged during the round; the next one goes on without them")]
+    Damaged,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    FirstPass,
-    /// The second pass without writing, to find the size of the snapshot.
+    Noting,
+    Marking,
+    /// Packing without writing, to find the size of the snapshot.
     Measuring,
-    SecondPass,
+    Packing,
     /// The last parts and their list are yet to be appended.
     Finishing,
     Done,
-    /// Measuring has found more parts than a snapshot can list.
-    TooLarge,
+    Failed(RoundFailure),
 }
 
 /// One round. Its caller repeats this until neither has anything:
@@ -64,16 +82,21 @@ enum Phase {
 pub struct Round {
     phase: Phase,
     next: Offset,
+    /// The offsets of the backlog.
+    backlog: Range<Offset>,
+    settings: RoundSettings,
     keys: KeyTable,
-    part_bytes: usize,
+    marks: Marks,
     /// The deletions below this offset expire.
     expires_below: Offset,
-    /// The latest append time of the first pass.
+    /// The latest append time that noting has met.
     time: Nanos,
-    /// The old snapshot and the first record of each key in the first pass, or what was measured.
+    /// The old snapshot and the records whose keys were new to the table, or what was measured.
     expected_bytes: u64,
     /// The number of parts that measuring has found, from its beginning on.
     measured_parts: Option<usize>,
+    progress: Progress,
+    /// Until noting is over, its horizon is the end of the pass.
     snapshot: Snapshot,
     /// The open part, and the stamp of the batch that had its last record.
     open: Option<(SparseBuilder, Stamp)>,
@@ -86,15 +109,22 @@ impl Round {
         let expires_below = settings
             .deletion_retention
             .map(|age| old.older_than(age, settings.now));
+        let offsets = usize::try_from(old.horizon.distance_to(tail)).unwrap_or(usize::MAX);
         Self {
-            phase: Phase::FirstPass,
+            phase: Phase::Noting,
             next: old.horizon,
-            keys: KeyTable::new(Self::table_bytes(old, tail, settings) / KEY_BYTES, &settings.seed),
-            part_bytes: settings.part_bytes,
+            backlog: old.horizon..tail,
+            settings: *settings,
+            keys: KeyTable::new(
+                offsets.min(settings.table_bytes / KEY_BYTES).max(1),
+                &settings.seed,
+            ),
+            marks: Marks::default(),
             expires_below: expires_below.unwrap_or_default(),
             time: Nanos(0),
             expected_bytes: old.bytes,
             measured_parts: None,
+            progress: Progress::new(old),
             snapshot: Snapshot {
                 horizon: tail,
                 expired_below: old.expired_below,
@@ -106,74 +136,76 @@ impl Round {
         }
     }
 
-    /// The memory that [`Self::new`] takes for the table of keys.
-    pub fn table_bytes(old: &Snapshot, tail: Offset, settings: &RoundSettings) -> usize {
-        let offsets = usize::try_from(old.horizon.distance_to(tail)).unwrap_or(usize::MAX);
-        offsets
-            .saturating_mul(KEY_BYTES)
-            .min(settings.table_bytes)
-            .max(KEY_BYTES)
+    /// The memory of its table of keys and its marks.
+    pub const fn memory_bytes(&self) -> usize {
+        self.keys.memory_bytes() + self.marks.memory_bytes()
     }
 
     /// The offset from which the round needs deliveries; `None` once it has read all.
     pub fn wanted(&self) -> Option<Offset> {
         matches!(
             self.phase,
-            Phase::FirstPass | Phase::Measuring | Phase::SecondPass
+            Phase::Noting | Phase::Marking | Phase::Measuring | Phase::Packing
         )
         .then_some(self.next)
     }
 
-    /// About the most bytes that the snapshot takes. It is known from the end of the first pass on.
-    pub const fn expected_bytes(&self) -> u64 {
-        self.expected_bytes
+    /// About the most bytes that the snapshot takes, if the round is about to begin writing it.
+    pub fn bytes_to_write(&self) -> Option<u64> {
+        (self.phase == Phase::Packing && self.next == Offset::ZERO).then_some(self.expected_bytes)
     }
 
-    /// Inserts a pass that makes [`Self::expected_bytes`] nearly exact, before the second one begins. After many deletions or updates
-    /// that is far less. Otherwise a nearly full disk could never be freed by deleting keys. Returns false if that pass is over.
+    /// Inserts a pass that makes [`Self::bytes_to_write`] nearly exact. After many deletions or updates that is far less. Otherwise
+    /// a nearly full disk could never be freed by deleting keys. Returns false if the round has had that pass.
     pub fn measure(&mut self) -> bool {
-        debug_assert!(self.next == Offset::ZERO);
+        debug_assert!(self.bytes_to_write().is_some());
         if self.measured_parts.is_none() {
             (self.phase, self.expected_bytes, self.measured_parts) = (Phase::Measuring, 0, Some(0));
         }
         self.phase == Phase::Measuring
     }
 
-    /// Takes the deliveries that begin at [`Self::wanted`].
-    pub fn take(&mut self, deliveries: &[Delivery]) {
+    /// Takes the deliveries that begin at [`Self::wanted`]. Returns the progress that [earns credit](super::PublishCredit::grant).
+    pub fn take(&mut self, deliveries: &[Delivery]) -> u64 {
+        let (phase, mut bytes) = (self.phase, 0);
         for delivery in deliveries {
-            let end = delivery.end().unwrap_or(self.next).min(self.snapshot.horizon);
-            match (delivery, self.phase) {
+            match (delivery, phase) {
                 (Delivery::Batch { batch, .. }, _) if batch.is_control() => {}
-                (Delivery::Batch { batch, .. }, Phase::FirstPass) => self.note_keys(batch),
-                (Delivery::Batch { batch, .. }, Phase::Measuring | Phase::SecondPass) => {
+                (Delivery::Batch { batch, .. }, Phase::Noting) => self.note_keys(batch),
+                (Delivery::Batch { batch, .. }, Phase::Marking) => self.mark_replaced(batch),
+                (Delivery::Batch { batch, .. }, Phase::Measuring | Phase::Packing) => {
                     self.pack_survivors(batch)
                 }
-                (Delivery::Gap(_), Phase::Measuring | Phase::SecondPass) => self.add_gap(self.next..end),
-                (Delivery::Gap(_), Phase::FirstPass)
-                | (_, Phase::Finishing | Phase::Done | Phase::TooLarge) => {}
+                (Delivery::Gap(gap), Phase::Measuring | Phase::Packing) => {
+                    self.add_gap(self.next..gap.to.unwrap_or(self.next).min(self.snapshot.horizon));
+                }
+                (Delivery::Gap(_), Phase::Noting | Phase::Marking) => {}
+                (_, Phase::Finishing | Phase::Done | Phase::Failed(_)) => {}
             }
-            self.next = end;
-            if end >= self.snapshot.horizon {
-                return self.end_pass();
+            if let Delivery::Batch { batch, .. } = delivery {
+                bytes += self.progress.read(batch.len() as u64, phase == Phase::Noting);
+            }
+            self.next = delivery.end().unwrap_or(self.next).min(self.snapshot.horizon);
+            if self.next == self.snapshot.horizon || self.has_no_more_marks() {
+                self.end_pass();
+                break;
             }
         }
+        bytes
     }
 
     /// The next control batch, if one is ready.
-    pub fn due_batch(&self, now: Nanos) -> Result<Option<IncomingBatch>, ShardTooLarge> {
-        if self.phase == Phase::TooLarge || self.snapshot.parts.len() + self.snapshot.gaps.len() > MAX_ENTRIES
-        {
-            return Err(ShardTooLarge);
+    pub fn due_batch(&self, now: Nanos) -> Result<Option<IncomingBatch>, RoundFailure> {
+        if self.snapshot.parts.len() + self.snapshot.gaps.len() > MAX_ENTRIES {
+            return Err(RoundFailure::TooLarge);
         }
-        let batch = match self.sealed.front() {
-            Some(part) => IncomingBatch::control(now, PART_KEY, part.bytes()),
-            None if self.phase == Phase::Finishing => {
-                IncomingBatch::control(now, KEY, &stored::encode(&self.snapshot))
-            }
-            None => return Ok(None),
+        let batch = match (self.phase, self.sealed.front()) {
+            (Phase::Failed(failure), _) => return Err(failure),
+            (_, Some(part)) => IncomingBatch::control(now, PART_KEY, part.bytes()),
+            (Phase::Finishing, None) => IncomingBatch::control(now, KEY, &stored::encode(&self.snapshot)),
+            (_, None) => return Ok(None),
         };
-        batch.map(Some).ok_or(ShardTooLarge)
+        batch.map(Some).ok_or(RoundFailure::TooLarge)
     }
 
     /// The due batch of `length` bytes has got the offset `at`.
@@ -219,10 +251,30 @@ impl Round {
         });
     }
 
+    fn is_replaced(&mut self, offset: Offset, record: &Record<'_>, hash: KeyHash) -> bool {
+        self.marks.advance(offset) || (record.key.is_some() && self.keys.has_later(hash, offset))
+    }
+
+    fn mark_replaced(&mut self, batch: &Batch) {
+        self.visit(batch, |round, offset, record, hash| {
+            if round.is_replaced(offset, record, hash) {
+                round.marks.mark();
+            }
+        });
+        // Each round would get only a little further, and leave a snapshot in the log.
+        if self.next < self.backlog.start && self.marks.count() > self.settings.max_marks / 2 {
+            self.phase = Phase::Failed(RoundFailure::TooManyKeys);
+        }
+    }
+
+    fn has_no_more_marks(&self) -> bool {
+        self.phase == Phase::Marking && self.marks.count() >= self.settings.max_marks
+    }
+
     fn pack_survivors(&mut self, batch: &Batch) {
         let stamp = batch.stamp();
         self.visit(batch, |round, offset, record, hash| {
-            if record.key.is_some() && round.keys.has_later(hash, offset) {
+            if round.is_replaced(offset, record, hash) {
                 return;
             }
             if record.deletes && offset < round.expires_below {
@@ -235,7 +287,7 @@ impl Round {
 
     fn pack(&mut self, offset: Offset, record: &Record<'_>, stamp: &Stamp) {
         if let Some((part, last)) = &mut self.open
-            && part.len() + record.size() <= self.part_bytes
+            && part.len() + record.size() <= self.settings.part_bytes
             && part.push(offset, record)
         {
             *last = *stamp;
@@ -275,30 +327,44 @@ impl Round {
 
     fn end_pass(&mut self) {
         self.seal();
+        let has_no_more_marks = self.has_no_more_marks();
+        if self.phase != Phase::Noting && !self.marks.end_pass() {
+            self.phase = Phase::Failed(RoundFailure::Damaged);
+        }
         match self.phase {
-            Phase::FirstPass => {
-                // The last record never expires, because Kafka's consumers wait for it.
-                if self.keys.is_empty() {
-                    self.expires_below = Offset::ZERO;
-                }
-                self.snapshot.add_time(self.time);
-                (self.phase, self.next) = (Phase::SecondPass, Offset::ZERO);
-                // Two consecutive parts have more than `part_bytes`. A round that fails later would leave its parts in the log.
-                if self.expected_bytes / self.part_bytes as u64 > MAX_ENTRIES as u64 / 4 {
-                    self.measure();
-                }
+            Phase::Noting if self.snapshot.horizon < self.backlog.end => {
+                self.progress.table_has_filled();
+                (self.phase, self.next) = (Phase::Marking, Offset::ZERO);
             }
+            // The rest of the backlog is left to the next round.
+            Phase::Marking if has_no_more_marks => self.begin_packing(),
+            Phase::Marking => {
+                self.keys.clear();
+                (self.phase, self.snapshot.horizon) = (Phase::Noting, self.backlog.end);
+            }
+            Phase::Noting => self.begin_packing(),
             Phase::Measuring => {
                 let entries = self.measured_parts.unwrap_or(0) + mem::take(&mut self.snapshot.gaps).len();
-                self.phase = if entries > MAX_ENTRIES {
-                    Phase::TooLarge
-                } else {
-                    Phase::SecondPass
-                };
-                self.next = Offset::ZERO;
+                (self.phase, self.next) = (Phase::Packing, Offset::ZERO);
+                if entries > MAX_ENTRIES {
+                    self.phase = Phase::Failed(RoundFailure::TooLarge);
+                }
             }
-            Phase::SecondPass => self.phase = Phase::Finishing,
-            Phase::Finishing | Phase::Done | Phase::TooLarge => {}
+            Phase::Packing => self.phase = Phase::Finishing,
+            Phase::Finishing | Phase::Done | Phase::Failed(_) => {}
+        }
+    }
+
+    fn begin_packing(&mut self) {
+        // The last record never expires, because Kafka's consumers wait for it.
+        if self.keys.is_empty() {
+            self.expires_below = Offset::ZERO;
+        }
+        self.snapshot.add_time(self.time);
+        (self.phase, self.next) = (Phase::Packing, Offset::ZERO);
+        // Two consecutive parts have more than `part_bytes`. A round that fails later would leave its parts in the log.
+        if self.expected_bytes / self.settings.part_bytes as u64 > MAX_ENTRIES as u64 / 4 {
+            self.measure();
         }
     }
 }

@@ -222,6 +222,7 @@ impl Cluster {
         self.compaction = Some(Compaction {
             settings: RoundSettings {
                 table_bytes: dice.pick(&[200, 2000]),
+                max_marks: 100,
                 part_bytes: dice.pick(&[200, 1000]),
                 seed: [dice.any() as u8; 16],
                 deletion_retention: dice.pick(&[None, Some(Duration::from_millis(500))]),

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
-use felix_core::{Delivery, Round, RoundSettings, ShardTooLarge, SnapshotCursor};
+use felix_core::{Delivery, Round, RoundFailure, RoundSettings, SnapshotCursor};
 use felix_log::ShardLog;
 use felix_wire::{ErrorCode, Offset};
 use tokio::time::timeout;
@@ -20,8 +20,8 @@ use crate::{
 const PART_BYTES: usize = 256 << 10;
 /// Maximum number of parts that wait for their sync. A publisher's batch may have to wait behind them.
 const PARTS_IN_FLIGHT: usize = 4;
-/// The table of keys takes the memory budget divided by this, up to [`MAX_TABLE_BYTES`].
-const TABLE_PART: u64 = 16;
+/// The table of keys takes the rings' memory divided by this, up to [`MAX_TABLE_BYTES`]. Marks may take half as much again.
+const TABLE_PART: u64 = 12;
 const MAX_TABLE_BYTES: u64 = 128 << 20;
 /// What a round holds beside its table: a read, the parts that it yields, and the copy of one.
 const BUFFER_BYTES: u64 = 3 << 20;
@@ -45,7 +45,7 @@ pub(super) enum RoundError {
     #[error(transparent)]
     Write(#[from] ControlStateError),
     #[error(transparent)]
-    TooLarge(#[from] ShardTooLarge),
+    Failed(#[from] RoundFailure),
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -70,7 +70,8 @@ pub(super) struct RunningRound<'a> {
     cursor: LogCursor<'a>,
     /// The offsets after the last parts.
     in_flight: VecDeque<Offset>,
-    _held: HeldByWrite<'a>,
+    memory: &'a MemoryAccount,
+    held: HeldByWrite<'a>,
 }
 
 impl<'a> RunningRound<'a> {
@@ -81,53 +82,55 @@ impl<'a> RunningRound<'a> {
         deletion_retention: Option<Duration>,
     ) -> Result<Self, RoundError> {
         let log = shard.disk_log().ok_or(ControlStateError::NotDurable)?;
+        let table_bytes = (memory.budget() / TABLE_PART).min(MAX_TABLE_BYTES) as usize;
         let settings = RoundSettings {
-            table_bytes: (memory.budget() / TABLE_PART).min(MAX_TABLE_BYTES) as usize,
+            table_bytes,
+            max_marks: table_bytes / 2 * 8,
             part_bytes: PART_BYTES,
             seed: rand::random(),
             deletion_retention,
             now: context.clock.now(),
         };
         let old = in_time(shard.last_snapshot()).await?;
-        let tail = shard.tail();
+        let round = Round::new(&old, shard.tail(), &settings);
         Ok(Self {
             context,
             shard,
             log,
-            _held: memory.hold(Round::table_bytes(&old, tail, &settings) as u64 + BUFFER_BYTES),
-            round: Some(Round::new(&old, tail, &settings)),
+            memory,
+            held: hold_for(&round, memory),
+            round: Some(round),
             cursor: late_joiner(context, shard, log, old.horizon()),
             in_flight: VecDeque::from([Offset::ZERO; PARTS_IN_FLIGHT]),
         })
     }
 
-    /// Reads once, and appends what that yields. Returns the bytes that it has read, or `None` when the new snapshot is synced.
+    /// Reads once, and appends what that yields. Returns its [progress](Round::take), or `None` when the new snapshot is synced.
     pub(super) async fn step(&mut self) -> Result<Option<u64>, RoundError> {
         let Some((from, mut round)) = self.round.take().and_then(|round| Some((round.wanted()?, round)))
         else {
             return in_time(self.shard.last_snapshot()).await.map(|_| None);
         };
+        if let Some(bytes) = round.bytes_to_write()
+            && !has_space(self.context, self.log, bytes).await?
+            && !round.measure()
+        {
+            return Err(RoundError::NoSpace(bytes));
+        }
         // The next pass begins.
-        if from < self.cursor.next() {
-            if !has_space(self.context, self.log, round.expected_bytes()).await? && !round.measure() {
-                return Err(RoundError::NoSpace(round.expected_bytes()));
-            }
-            self.cursor = late_joiner(self.context, self.shard, self.log, Offset::ZERO);
+        if from != self.cursor.next() {
+            self.cursor = late_joiner(self.context, self.shard, self.log, from);
         }
         let deliveries = self.read().await?;
-        let bytes = deliveries.iter().map(|delivery| match delivery {
-            Delivery::Batch { batch, .. } => batch.len() as u64,
-            Delivery::Gap(_) => 0,
-        });
-        let bytes = bytes.sum();
-        let work = move || {
-            round.take(&deliveries);
-            Ok(round)
-        };
-        let mut round = self.context.disk_reads.search(work).await?;
+        let held_bytes = round.memory_bytes();
+        let work = move || Ok((round.take(&deliveries), round));
+        let (progress, mut round) = self.context.disk_reads.search(work).await?;
+        if round.memory_bytes() != held_bytes {
+            self.held = hold_for(&round, self.memory);
+        }
         self.append_due(&mut round).await?;
         self.round = Some(round);
-        Ok(Some(bytes))
+        Ok(Some(progress))
     }
 
     async fn read(&mut self) -> Result<Vec<Delivery>, RoundError> {
@@ -155,6 +158,10 @@ impl<'a> RunningRound<'a> {
         }
         Ok(())
     }
+}
+
+fn hold_for<'a>(round: &Round, memory: &'a MemoryAccount) -> HeldByWrite<'a> {
+    memory.hold(round.memory_bytes() as u64 + BUFFER_BYTES)
 }
 
 fn late_joiner<'a>(

@@ -24,7 +24,6 @@ use crate::support::{
 
 const KEYS_PER_SHARD: u64 = 1_000_000;
 const KEY_BYTES: usize = 8;
-const BUDGET: u64 = 512 << 20;
 /// The full history that each shard keeps.
 const HISTORY_BYTES: u64 = 16 << 20;
 const THROTTLED: &str = "felix_compaction_throttled_total";
@@ -34,12 +33,14 @@ struct Workload {
     shards: u64,
     value_bytes: usize,
     updates_per_key: u64,
+    budget: u64,
 }
 
 const SMALL: Workload = Workload {
     shards: 1,
     value_bytes: 100,
     updates_per_key: 10,
+    budget: 512 << 20,
 };
 
 /// The key of an update: first each in turn, and then any.
@@ -83,9 +84,9 @@ fn watch_logs(volume: &Path) -> impl FnOnce() -> u64 {
     }
 }
 
-async fn start(shards: u64, compaction: Value) -> (TempDir, Process) {
+async fn start(Workload { shards, budget, .. }: Workload, compaction: Value) -> (TempDir, Process) {
     let (directory, any) = (tempfile::tempdir().unwrap(), ([127, 0, 0, 1], 0).into());
-    let budget = format!("--memory-budget={BUDGET}");
+    let budget = format!("--memory-budget={budget}");
     let broker = process::start_with(directory.path(), [any; 3], &[&budget]).await;
     let retention = json!({"bytes": HISTORY_BYTES});
     let spec =
@@ -142,8 +143,9 @@ async fn run(workload: Workload) {
         shards,
         value_bytes,
         updates_per_key,
+        budget,
     } = workload;
-    let (directory, broker) = start(shards, json!({})).await;
+    let (directory, broker) = start(workload, json!({})).await;
     let (volume, keys) = (directory.path(), shards * KEYS_PER_SHARD);
     let (client, began, peak) = (broker.client().await, Instant::now(), watch_logs(volume));
     let latest = publish(&client, workload, None).await;
@@ -167,17 +169,18 @@ async fn run(workload: Workload) {
     let share = |bytes: u64| bytes as f64 / live as f64;
     println!(
         "{keys} keys of {value_bytes} B in {shards} shards: published in {published:.1?}, compacted after {settled:.1?} in {} rounds; logs {:.2} times the live \
-         data, {:.2} at most; {} MiB of memory; {:.2?} of processor time for each update; a late joiner reads {:.2} records for each key in {:.2?}",
+         data, {:.2} at most; {} of {} MiB of memory; {:.2?} of processor time for each update; a late joiner reads {:.2} records for each key in {:.2?}",
         count(&broker, "felix_compaction_rounds_total").await,
         share(log_bytes(volume)),
         share(peak),
         memory >> 20,
+        budget >> 20,
         processor / (keys * (1 + updates_per_key)) as u32,
         records as f64 / keys as f64,
         joining.elapsed(),
     );
     assert!(peak < 4 * live + shards * HISTORY_BYTES);
-    assert!(memory < BUDGET && records < keys * 5 / 2);
+    assert!(memory < budget && records < keys * 5 / 2);
     assert_eq!(count(&broker, "felix_compaction_failures_total").await, 0);
 }
 
@@ -198,6 +201,17 @@ async fn ten_times_in_ten_shards() {
 async fn in_a_shard_of_2_gb() {
     run(Workload {
         value_bytes: 2000,
+        updates_per_key: 3,
+        ..SMALL
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "takes a minute"]
+async fn with_a_table_for_a_sixth_of_the_keys() {
+    run(Workload {
+        budget: 128 << 20,
         updates_per_key: 3,
         ..SMALL
     })
@@ -235,7 +249,7 @@ async fn ack_times(broker: &Process) -> Vec<Duration> {
 #[ignore = "takes a minute"]
 async fn a_publisher_that_is_slower_than_compaction_is_not_throttled() {
     for (name, compaction) in [("plain", Value::Null), ("compacted", json!({}))] {
-        let (_directory, broker) = start(1, compaction).await;
+        let (_directory, broker) = start(SMALL, compaction).await;
         let times = ack_times(&broker).await;
         let [p50, p99, max] = [50, 99, 100].map(|percent| times[(times.len() - 1) * percent / 100]);
         let rounds = count(&broker, "felix_compaction_rounds_total").await;

@@ -72,10 +72,10 @@ impl ShardHandle {
     }
 
     /// See [`felix_core::PublishCredit::grant`].
-    pub(crate) fn grant_credit(&self, read_bytes: u64, shards: usize) {
+    pub(crate) fn grant_credit(&self, progress: u64, shards: usize) {
         self.change_credit(|credit| {
             if let Some(credit) = credit {
-                credit.left.grant(read_bytes, shards);
+                credit.left.grant(progress, shards);
             }
         });
     }
