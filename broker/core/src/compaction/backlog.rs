@@ -1,7 +1,7 @@
 //! Decides when a round is due, and how much publishers may add until it has ended.
 //!
 //! At the end of a round the log has two snapshots, the backlog with which the round began, and what was published meanwhile. With
-//! the numbers here that is 2 + 3/4 + 1/2 snapshots, and [`RESERVE_BYTES`].
+//! the numbers here that is 2 + 3/4 + 1/3 snapshots, and [`RESERVE_BYTES`].
 
 use core::time::Duration;
 
@@ -14,7 +14,7 @@ const MAX_DELAY: Duration = Duration::from_secs(24 * 3600);
 /// The credit of a shard when its round becomes due. Publishers that are slower than compaction never use it up.
 const RESERVE_BYTES: i64 = 8 << 20;
 /// Rounds read this many bytes for each byte of credit. A round reads the snapshot once and its backlog twice.
-const READ_PER_CREDIT: u64 = 5;
+const READ_PER_CREDIT: u64 = 7;
 
 /// The log of a shard from its horizon on.
 #[derive(Clone, Copy, Debug, Default)]
