@@ -5,13 +5,14 @@ use felix_broker::{EmbeddedConfig, embedded};
 use crate::support::Broker;
 
 const CLI: &str = include_str!("../../../../docs/src/cli.md");
-const GUIDES: [&str; 8] = [
+const GUIDES: [&str; 9] = [
     include_str!("../../../../README.md"),
     include_str!("../../../../docs/src/standalone.md"),
     CLI,
     include_str!("../../../../docs/src/python.md"),
     include_str!("../../../../docs/src/limits.md"),
     include_str!("../../../../docs/src/ids.md"),
+    include_str!("../../../../docs/src/compaction.md"),
     include_str!("../../../../examples/fastapi_service.py"),
     include_str!("../../../../examples/patterns/src/bin/groups.rs"),
 ];
