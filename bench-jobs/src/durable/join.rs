@@ -22,9 +22,9 @@ const UPDATES_PER_KEY: u64 = 3;
 
 /// The number of each key's latest update.
 #[derive(PartialEq, Eq)]
-struct Latest(Vec<u64>);
+struct LatestUpdates(Vec<u64>);
 
-impl Latest {
+impl LatestUpdates {
     fn new(keys: u64) -> Self {
         Self(vec![u64::MAX; keys as usize])
     }
@@ -57,7 +57,7 @@ fn updates(keys: u64) -> impl Iterator<Item = (String, [u8; VALUE_BYTES])> {
 
 /// What a late joiner has got, and its time from subscribing until it was caught up.
 struct Joined {
-    table: Latest,
+    table: LatestUpdates,
     records: u64,
     time: Duration,
 }
@@ -78,7 +78,7 @@ pub(super) async fn measure(
             jetstream::join(program, setup.data, keys, from).await?
         }
     };
-    let mut expected = Latest::new(keys);
+    let mut expected = LatestUpdates::new(keys);
     updates(keys).try_for_each(|(_, value)| expected.take(&value))?;
     ensure!(joined.table == expected, "the late joiner's table is wrong");
     Ok(json!({
@@ -104,7 +104,7 @@ async fn felix(setup: Setup<'_>, keys: u64) -> anyhow::Result<Joined> {
     publisher.close().await?;
 
     let client = setup.client(&broker.access(), STREAM).connect().await?;
-    let (mut table, mut records, began) = (Latest::new(keys), 0, Instant::now());
+    let (mut table, mut records, began) = (LatestUpdates::new(keys), 0, Instant::now());
     let late_joiner = client.subscribe(STREAM).start(Start::Earliest).until_end();
     let mut subscription = late_joiner.open().await?;
     loop {

@@ -33,7 +33,7 @@ const FIRST_BACKOFF: Duration = Duration::from_secs(2);
 const MAX_BACKOFF: Duration = Duration::from_secs(600);
 
 /// A shard by its stream's incarnation and its number.
-type ShardId = (Incarnation, usize);
+type WatchedId = (Incarnation, usize);
 
 /// What is remembered of a shard during one term.
 struct Watched {
@@ -50,7 +50,7 @@ struct Compactor<'a> {
     context: &'a SubscriptionContext,
     memory: &'a MemoryAccount,
     signals: Arc<CreditSignals>,
-    shards: HashMap<ShardId, Watched>,
+    shards: HashMap<WatchedId, Watched>,
     measured_at: Instant,
 }
 
@@ -85,7 +85,7 @@ pub(crate) async fn run(context: &SubscriptionContext, memory: &MemoryAccount) {
 impl Compactor<'_> {
     /// Finds the compacted shards that this broker leads, and measures them. The parts of the `running` round are in its shard's
     /// backlog, so that shard keeps its credit.
-    async fn measure_all(&mut self, running: Option<ShardId>) {
+    async fn measure_all(&mut self, running: Option<WatchedId>) {
         let (context, mut former) = (self.context, mem::take(&mut self.shards));
         let streams = context.catalogue.streams().durable();
         for stream in streams.into_iter().filter(|stream| stream.is_compacted()) {
@@ -111,7 +111,7 @@ impl Compactor<'_> {
     }
 
     /// Runs one round for a shard.
-    async fn compact(&mut self, id: ShardId) {
+    async fn compact(&mut self, id: WatchedId) {
         let Some(one) = self.shards.get(&id).filter(|one| one.needs_round()) else {
             return;
         };
@@ -142,7 +142,7 @@ impl Compactor<'_> {
 
     async fn run_round(
         &mut self,
-        id: ShardId,
+        id: WatchedId,
         stream: &Stream,
         shard: &ShardHandle,
     ) -> Result<(), RoundError> {

@@ -12,7 +12,7 @@ use async_nats::jetstream::stream::Config;
 use bytes::Bytes;
 use futures::StreamExt;
 
-use super::{Joined, Latest, updates};
+use super::{Joined, LatestUpdates, updates};
 use crate::cli::{Class, Table};
 use crate::plan::jetstream::{JetStreamOptions, SyncPolicy};
 use crate::servers::nats::JetStreamServers;
@@ -58,7 +58,7 @@ pub(super) async fn join(program: &Path, data: &Path, keys: u64, from: Table) ->
         }
     }
 
-    let (mut table, began) = (Latest::new(keys), Instant::now());
+    let (mut table, began) = (LatestUpdates::new(keys), Instant::now());
     let consumer = push::OrderedConfig {
         deliver_subject: client.new_inbox(),
         filter_subject: if from == Table::JetstreamLast {

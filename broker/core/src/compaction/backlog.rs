@@ -49,7 +49,7 @@ impl Backlog {
 
 /// Weighs what a round reads. One that fills its table of keys several times reads that many times as much for the same backlog.
 #[derive(Debug)]
-pub(super) struct Progress {
+pub(super) struct ReadWeight {
     /// The backlog at which the round became due.
     due_bytes: u64,
     noted_bytes: u64,
@@ -58,7 +58,7 @@ pub(super) struct Progress {
     tables: u64,
 }
 
-impl Progress {
+impl ReadWeight {
     pub(super) fn new(old: &Snapshot) -> Self {
         Self {
             due_bytes: Backlog::new(old, 0, None).limit(),

@@ -9,7 +9,7 @@ use felix_wire::Offset;
 
 /// The records that a pass has met.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Met {
+struct PassDigest {
     count: usize,
     sum_of_offsets: u64,
 }
@@ -17,21 +17,21 @@ struct Met {
 #[derive(Debug, Default)]
 pub(super) struct Marks {
     bits: Vec<u64>,
-    now: Met,
+    now: PassDigest,
     /// What the pass before has met, until this one has met the same.
-    before: Met,
+    before: PassDigest,
 }
 
 impl Marks {
     /// Moves on to the next record of the pass, and returns whether it is marked.
     pub(super) fn advance(&mut self, offset: Offset) -> bool {
         let place = self.now.count;
-        self.now = Met {
+        self.now = PassDigest {
             count: place + 1,
             sum_of_offsets: self.now.sum_of_offsets.wrapping_add(offset.0),
         };
         if self.now == self.before {
-            self.before = Met::default();
+            self.before = PassDigest::default();
         }
         self.bits
             .get(place / 64)
@@ -53,8 +53,8 @@ impl Marks {
     /// Ends a pass. Returns false if it has not begun with the records of the pass before.
     #[must_use]
     pub(super) fn end_pass(&mut self) -> bool {
-        let is_same = self.before == Met::default();
-        (self.before, self.now) = (self.now, Met::default());
+        let is_same = self.before == PassDigest::default();
+        (self.before, self.now) = (self.now, PassDigest::default());
         is_same
     }
 
