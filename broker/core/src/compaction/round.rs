@@ -167,9 +167,9 @@ impl Round {
 
     /// Takes the deliveries that begin at [`Self::wanted`]. Returns the progress that [earns credit](super::PublishCredit::grant).
     pub fn take(&mut self, deliveries: &[Delivery]) -> u64 {
-        let (phase, mut bytes) = (self.phase, 0);
+        let mut bytes = 0;
         for delivery in deliveries {
-            match (delivery, phase) {
+            match (delivery, self.phase) {
                 (Delivery::Batch { batch, .. }, _) if batch.is_control() => {}
                 (Delivery::Batch { batch, .. }, Phase::Noting) => self.note_keys(batch),
                 (Delivery::Batch { batch, .. }, Phase::Marking) => self.mark_replaced(batch),
@@ -183,7 +183,9 @@ impl Round {
                 (_, Phase::Finishing | Phase::Done | Phase::Failed(_)) => {}
             }
             if let Delivery::Batch { batch, .. } = delivery {
-                bytes += self.read_weight.read(batch.len() as u64, phase == Phase::Noting);
+                bytes += self
+                    .read_weight
+                    .read(batch.len() as u64, self.phase == Phase::Noting);
             }
             self.next = delivery.end().unwrap_or(self.next).min(self.snapshot.horizon);
             if self.next == self.snapshot.horizon || self.has_no_more_marks() {
@@ -328,7 +330,7 @@ impl Round {
     fn end_pass(&mut self) {
         self.seal();
         let has_no_more_marks = self.has_no_more_marks();
-        if self.phase != Phase::Noting && !self.marks.end_pass() {
+        if !matches!(self.phase, Phase::Noting | Phase::Failed(_)) && !self.marks.end_pass() {
             self.phase = Phase::Failed(RoundFailure::Damaged);
         }
         match self.phase {
