@@ -308,11 +308,7 @@ impl Outbox {
             .rev()
             .take_while(|sealed| sealed.batch.has_id())
             .count();
-        for _ in with_ids..earlier.len() {
-            if let Some(sealed) = self.pop() {
-                sealed.fail(error.clone());
-            }
-        }
+        self.fail_first(earlier.len() - with_ids, error);
         self.renumber();
         for sealed in self.sealed.iter_mut().take(with_ids) {
             sealed.progress = Progress::SentBefore;
@@ -321,16 +317,17 @@ impl Outbox {
 
     /// Fails with `error` the batches that may be stored. The others continue in the next epoch, in the same order.
     fn restart_epoch(&mut self, error: &PublishError) {
-        while self
-            .sealed
-            .front()
-            .is_some_and(|oldest| oldest.progress != Progress::Held)
-        {
+        let was_sent = |sealed: &&Sealed| sealed.progress != Progress::Held;
+        self.fail_first(self.sealed.iter().take_while(was_sent).count(), error);
+        self.renumber();
+    }
+
+    fn fail_first(&mut self, count: usize, error: &PublishError) {
+        for _ in 0..count {
             if let Some(sealed) = self.pop() {
                 sealed.fail(error.clone());
             }
         }
-        self.renumber();
     }
 
     /// Begins the next epoch, and gives the remaining batches new sequence numbers.
