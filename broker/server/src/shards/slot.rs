@@ -19,7 +19,8 @@ use std::{
 
 use felix_catalogue::StreamSpec;
 use felix_core::{
-    Admission, AttachError, ConsumerId, CursorId, FilterId, Limits, Publish, PublisherId, Shard, ShardConfig,
+    Admission, AttachError, ConsumerId, CursorId, FilterId, Limits, Publish, PublishCredit, PublisherId,
+    Shard, ShardConfig,
 };
 use felix_log::{Retention, ShardKey, ShardLog, Volume};
 use felix_wire::{AckEntry, IdWindow, Incarnation, KeyFilter, Nanos, SubscriptionName, Term};
@@ -249,14 +250,15 @@ impl Locked<'_> {
 
     /// See [`Shard::admit`]. It runs for each batch, and causes no ack, wake-up or change of memory, so it skips [`Self::unlock`].
     pub(super) fn admit(mut self) -> Admission {
-        if self
-            .credit()
-            .as_ref()
-            .is_some_and(|credit| credit.left.is_used_up())
-        {
+        if self.credit_is(PublishCredit::is_used_up) {
             return Admission::Wait;
         }
         self.state.backend.client_access().admit()
+    }
+
+    /// False for a shard without a limit.
+    pub(super) fn credit_is(&self, test: impl FnOnce(PublishCredit) -> bool) -> bool {
+        self.state.credit.as_ref().is_some_and(|credit| test(credit.left))
     }
 
     /// Whoever adds credit has to wake the publishers.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use felix_core::{Backlog, Snapshot};
+use felix_core::{Backlog, PublishCredit, Snapshot};
 use felix_wire::{IncomingBatch, Nanos, Offset};
 
 use super::{
@@ -61,17 +61,13 @@ impl ShardHandle {
         });
     }
 
-    /// See [`felix_core::PublishCredit::is_low`].
+    /// See [`PublishCredit::is_low`].
     pub(crate) fn has_low_credit(&self) -> bool {
-        self.lock().is_ok_and(|mut locked| {
-            locked
-                .credit()
-                .as_ref()
-                .is_some_and(|credit| credit.left.is_low())
-        })
+        self.lock()
+            .is_ok_and(|locked| locked.credit_is(PublishCredit::is_low))
     }
 
-    /// See [`felix_core::PublishCredit::grant`].
+    /// See [`PublishCredit::grant`].
     pub(crate) fn grant_credit(&self, progress: u64, shards: usize) {
         self.change_credit(|credit| {
             if let Some(credit) = credit {
@@ -82,10 +78,7 @@ impl ShardHandle {
 
     fn change_credit(&self, change: impl FnOnce(&mut Option<Credit>)) {
         let Ok(mut locked) = self.lock() else { return };
-        let was_used_up = locked
-            .credit()
-            .as_ref()
-            .is_some_and(|credit| credit.left.is_used_up());
+        let was_used_up = locked.credit_is(PublishCredit::is_used_up);
         change(locked.credit());
         drop(locked);
         if was_used_up {
