@@ -10,7 +10,6 @@ use tokio::time::timeout;
 use crate::{
     base::request_error::RequestError,
     shards::{
-        disk_reads::ReadState,
         memory_account::{HeldByWrite, MemoryAccount},
         shard::{ControlStateError, ShardHandle},
     },
@@ -170,8 +169,7 @@ fn late_joiner<'a>(
     log: &Arc<ShardLog>,
     from: Offset,
 ) -> LogCursor<'a> {
-    let state = ReadState::new(log, SnapshotCursor::LATE_JOINER);
-    LogCursor::at(context, shard, state, from).uncounted()
+    LogCursor::internal(context, shard, log, SnapshotCursor::LATE_JOINER, from)
 }
 
 /// The parts of a round that runs out of space would stay until a later one succeeds.

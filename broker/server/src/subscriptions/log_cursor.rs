@@ -93,10 +93,17 @@ impl<'a> LogCursor<'a> {
         self
     }
 
-    /// Keeps what the broker reads for itself out of the metrics of subscriptions.
-    pub(crate) const fn uncounted(mut self) -> Self {
-        self.is_counted = false;
-        self
+    /// A cursor with which the broker reads for itself. It counts in no metric of subscriptions.
+    pub(crate) fn internal(
+        context: &'a SubscriptionContext,
+        shard: &'a ShardHandle,
+        log: &Arc<ShardLog>,
+        snapshots: SnapshotCursor,
+        next: Offset,
+    ) -> Self {
+        let mut cursor = Self::at(context, shard, ReadState::new(log, snapshots), next);
+        cursor.is_counted = false;
+        cursor
     }
 
     pub(super) fn into_state(self) -> ReadState {

@@ -11,7 +11,6 @@ use crate::{
     base::request_error::RequestError,
     cluster::upgrade_gate::Feature,
     shards::{
-        disk_reads::ReadState,
         lookup::{confirmed, find_shard},
         shard::ShardHandle,
         streams::Stream,
@@ -62,8 +61,7 @@ async fn replaced(
     };
     let horizon = snapshot.horizon();
     let mut missing = BTreeSet::from_iter(offsets.iter().copied().filter(|offset| *offset < horizon));
-    let state = ReadState::new(log, SnapshotCursor::resume(horizon));
-    let mut cursor = LogCursor::at(context, shard, state, Offset::ZERO).uncounted();
+    let mut cursor = LogCursor::internal(context, shard, log, SnapshotCursor::resume(horizon), Offset::ZERO);
     while let Some(&next) = missing.range(cursor.next()..).next() {
         cursor.skip_to(next);
         let mut deliveries = Vec::new();
