@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use felix_broker::{EmbeddedBroker, EmbeddedConfig, StreamSpec, embedded, settings::Bytes};
-use felix_client::{Client, ConnectError, Transport};
+use felix_client::{Client, ConnectError, Delivery, SlowPolicy, Transport};
 use hyper::Method;
 use tokio::task::JoinSet;
 
@@ -111,6 +111,38 @@ async fn a_client_that_fell_back_returns_to_udp_without_a_loss_or_a_repeat() {
     assert_eq!(client.transport_stats().unwrap().transport, Transport::Udp);
     within(member.close()).await.unwrap();
     client.close().await;
+    broker.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_subscription_that_is_not_read_while_it_returns_to_udp_is_told_of_every_loss() {
+    const RECORDS: u64 = 4096;
+    let broker = broker_with(|spec| spec.slow_subscriber.window_bytes = 1 << 20).await;
+    let mut forward = PortForward::to(broker.addr()).await;
+    let client = connect(forward.address, &broker, Transport::Auto).await;
+    let subscribe = client.subscribe(STREAM).policy(SlowPolicy::DropNew);
+    let mut subscription = within(subscribe.open()).await.unwrap();
+    forward.pass_udp();
+    // The subscription has a QUIC stream on each connection until it is read.
+    until_metric(&broker, "felix_subscriptions", |count| count == 2).await;
+    publish(&client, 0..RECORDS, 8192).await;
+
+    let (mut next, mut lost) = (0, 0);
+    while next < RECORDS {
+        let (from, to) = match within(subscription.next()).await.unwrap().unwrap() {
+            Delivery::Record(record) => (record.offset, record.offset + 1),
+            Delivery::Gap(gap) => {
+                lost += gap.records().unwrap();
+                (gap.from, gap.to.unwrap())
+            }
+        };
+        assert_eq!(from, next);
+        next = to;
+    }
+    let series = format!("felix_subscribe_dropped_total{{stream=\"{STREAM}\",policy=\"drop_new\"}}");
+    let counted = metric(&broker.metrics_text(), &series).unwrap();
+    println!("{lost} lost, {counted} counted");
+    assert!(0 < lost && lost <= counted, "{lost} lost, {counted} counted");
     broker.shutdown().await;
 }
 

@@ -68,7 +68,9 @@ pub fn metrics_page() -> String {
          minutes. What the others do meanwhile is counted under the stream `_others`, so no counter falls or jumps. `felix_log_bytes` has\n\
          the 1,000 largest streams and `_others`, and `felix_publish_throttled_total` only the 1,000 that were throttled most.\n\n\
          `felix_udp_receive_dropped_packets_total` exists only on Linux. Packets that the kernel has merged (GRO) count as one.\n\n\
-         `felix_subscribe_dropped_total` has a series, at 0, as soon as a subscription has its policy: for 1,000 streams, and `_others`.\n\n\
+         `felix_subscribe_dropped_total` has a series, at 0, as soon as a subscription has its policy: for 1,000 streams, and `_others`.\n\
+         It can be higher than the sum of the gaps. A subscription that moves to another connection is counted on both until its program has\n\
+         read up to the move, and one that reconnects may still get records that were counted.\n\n\
          A group has its series from its creation on, at each broker that leads a shard of its stream. Take the `max` of members and\n\
          attempts over the brokers, and the `sum` of the rest. Only the 1,000 groups that lag most have their own series; the gauges of\n\
          the others are combined as `_others`.\n\n\

@@ -9,7 +9,9 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use felix_client::{Client, Delivery, Gap, Publisher, Receipt, Record, SlowPolicy, Start, Subscription};
+use felix_client::{
+    Client, Delivery, Gap, Publisher, Receipt, Record, SlowPolicy, Start, Subscription, Transport,
+};
 use felix_e2e::{QUICK, Samples, Space, cluster, scenario, stream};
 use serde_json::json;
 
@@ -189,7 +191,9 @@ async fn prepare(space: &Space) -> Result<Client> {
     space
         .ready_cluster(&cluster(CLUSTER, &json!({})), &[stream(STREAM, CLUSTER, &orders)])
         .await?;
-    space.connect(CLUSTER).await
+    // `auto` may begin over TCP while the Service is new. A subscription that then moves to UDP is counted on both connections.
+    let client = space.client_of(CLUSTER).await?.transport(Transport::Udp);
+    Ok(client.connect().await?)
 }
 
 async fn subscribe(client: &Client, policy: SlowPolicy) -> Result<Subscription> {
