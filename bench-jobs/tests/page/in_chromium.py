@@ -65,7 +65,9 @@ def check_points(browser: Chromium, report: Path) -> None:
     charts = browser.evaluate(INSPECT)["charts"]
     for sweep, values in made_up.SWEEPS.items():
         left_out = 2 if sweep == "payload" else 0
-        points = len(values) * len(made_up.curves(sweep)) - left_out
+        # Beside other systems, channels are only in the tables.
+        curves = [curve for curve in made_up.curves(sweep) if curve[0] != "channels"]
+        points = len(values) * len(curves) - left_out
         # The prediction of Little's law doubles the points of one chart.
         drawn = {
             count // (2 if name.endswith("ack-p50") else 1)
@@ -79,7 +81,7 @@ def check_points(browser: Chromium, report: Path) -> None:
 
 
 def check_charts(browser: Chromium, report: Path) -> None:
-    """A chart of each kind, as a file of its own."""
+    """A chart of each kind, as a file of its own. It has literal colours, so it is light in both schemes."""
     for name in ("sweep-rate-p99", "sweep-shapes-throughput", "systems-payload-throughput", "comparison-felix-and-nats"):
         chart = report / "svg" / f"{name}.svg"
         browser.load(chart)
@@ -87,7 +89,7 @@ def check_charts(browser: Chromium, report: Path) -> None:
             browser.emulate(WIDTHS["desktop"], scheme)
             seen = browser.evaluate(INSPECT)
             assert not seen["faults"], f"{name}: {seen['faults']}"
-            assert seen["isDark"] == (scheme == "dark")
+            assert not seen["isDark"]
         assert browser.requests() == [chart.as_uri()], browser.requests()
 
 
