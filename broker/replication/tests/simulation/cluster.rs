@@ -322,7 +322,8 @@ impl Cluster {
         }
         // A log that is not open may still turn out to be damaged, even if nothing was ever published.
         let is_open = !matches!(state.replica().status().role, Role::Opening | Role::Failed);
-        if state.read_to == shard.end() && is_open {
+        // Damage may also lie in a batch that nobody has read yet.
+        if state.read_to == shard.end() && is_open && replica.log.status().damaged.is_empty() {
             shard
                 .damaged_replica
                 .take_if(|id| *id == state.replica().placement().id);
