@@ -46,7 +46,7 @@ impl Cursor {
             next: Some(position.next),
             present: None,
             snapshot: Snapshot {
-                horizon: Offset::ZERO,
+                horizon: position.horizon,
                 first_horizon: position.first_horizon,
             },
         }
@@ -68,6 +68,7 @@ impl Cursor {
             incarnation,
             next,
             first_horizon: self.first_horizon(),
+            horizon: self.later_horizon(),
         })
     }
 
@@ -76,6 +77,15 @@ impl Cursor {
         let Snapshot { first_horizon, .. } = self.snapshot;
         if self.next.unwrap_or_default() < first_horizon {
             first_horizon
+        } else {
+            Offset::ZERO
+        }
+    }
+
+    /// See [`Subscribe::horizon`](felix_wire::Subscribe::horizon).
+    pub(crate) fn later_horizon(&self) -> Offset {
+        if self.next.unwrap_or_default().max(self.first_horizon()) < self.horizon() {
+            self.horizon()
         } else {
             Offset::ZERO
         }
@@ -196,6 +206,22 @@ mod tests {
         assert_eq!(cursor.request(), (Start::Offset(Offset(150)), INCARNATION));
         cursor.subscribed(&subscribed(INCARNATION, 150));
         cursor.delivered(&deliver(150, 151)).unwrap();
+    }
+
+    #[test]
+    fn it_names_a_later_snapshot_until_it_has_passed_its_horizon() {
+        let mut cursor = Cursor::at(ShardPosition::new(Incarnation(1), Offset(3)));
+        for (horizon, named) in [(10, 0), (20, 20), (15, 20)] {
+            cursor.enter(Snapshot {
+                horizon: Offset(horizon),
+                first_horizon: Offset(10),
+            });
+            assert_eq!(cursor.later_horizon(), Offset(named));
+        }
+        let mut resumed = Cursor::at(cursor.position().unwrap());
+        assert_eq!(resumed.later_horizon(), Offset(20));
+        resumed.delivered(&deliver(3, 20)).unwrap();
+        assert_eq!(resumed.later_horizon(), Offset::ZERO);
     }
 
     #[test]

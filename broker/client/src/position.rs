@@ -29,6 +29,8 @@ pub(crate) struct ShardPosition {
     pub(crate) next: Offset,
     /// See [`Subscribe::first_horizon`](felix_wire::Subscribe::first_horizon). It is 0 once `next` has reached it.
     pub(crate) first_horizon: Offset,
+    /// See [`Subscribe::horizon`](felix_wire::Subscribe::horizon).
+    pub(crate) horizon: Offset,
 }
 
 impl ShardPosition {
@@ -37,6 +39,7 @@ impl ShardPosition {
             incarnation,
             next,
             first_horizon: Offset::ZERO,
+            horizon: Offset::ZERO,
         }
     }
 }
@@ -75,7 +78,8 @@ impl Position {
 }
 
 /// The format is `INCARNATION:OFFSET,OFFSET,...` with the offsets of the shards. `/INCARNATION:` replaces the comma where the
-/// next shard has another incarnation. `~HORIZON` follows the offset of a late joiner that is still in its first snapshot.
+/// next shard has another incarnation. `~HORIZON` follows the offset of a late joiner that is still in its first snapshot,
+/// and then `+HORIZON` that of a reader in a later snapshot.
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut incarnation = None;
@@ -87,6 +91,9 @@ impl fmt::Display for Position {
             }
             if position.first_horizon > position.next {
                 write!(f, "~{}", position.first_horizon)?;
+            }
+            if position.horizon > position.next {
+                write!(f, "+{}", position.horizon)?;
             }
         }
         Ok(())
@@ -121,11 +128,13 @@ fn positions(text: &str) -> impl Iterator<Item = Option<ShardPosition>> {
                 .ok()
                 .filter(|incarnation| *incarnation != Incarnation::default());
             offsets.split(',').map(move |offset| {
+                let (offset, horizon) = offset.split_once('+').unwrap_or((offset, "0"));
                 let (offset, first_horizon) = offset.split_once('~').unwrap_or((offset, "0"));
                 Some(ShardPosition {
                     incarnation: incarnation?,
                     next: Offset(offset.parse().ok()?),
                     first_horizon: Offset(first_horizon.parse().ok()?),
+                    horizon: Offset(horizon.parse().ok()?),
                 })
             })
         })
@@ -149,8 +158,9 @@ mod tests {
         assert_eq!(one.to_string(), "000000000000000000000000000000ab:17");
         let three = position(&[(1, 0), (1, 5), (2, u64::MAX)]);
         let full = position(&vec![(u128::MAX, u64::MAX); MAX_SHARDS as usize]);
-        let in_snapshot = format!("{one}~40,3").parse::<Position>().unwrap();
+        let in_snapshot = format!("{one}~40,3+9,4~5+6").parse::<Position>().unwrap();
         assert_eq!(in_snapshot.of(0).unwrap().first_horizon, Offset(40));
+        assert_eq!(in_snapshot.of(1).unwrap().horizon, Offset(9));
         for position in [one, three, full, in_snapshot] {
             let text = position.to_string();
             assert!(text.len() < 64 << 10, "{}", text.len());

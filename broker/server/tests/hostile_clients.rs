@@ -210,6 +210,7 @@ async fn an_unknown_shard_and_a_start_beyond_the_end_are_refused_on_their_stream
             credit: 0,
             filter: None,
             first_horizon: felix_wire::Offset::ZERO,
+            horizon: felix_wire::Offset::ZERO,
         })
     };
     for (frame, code) in [
@@ -261,6 +262,7 @@ async fn credit_bounds_what_is_sent_and_more_credit_resumes() {
         credit: 1,
         filter: None,
         first_horizon: felix_wire::Offset::ZERO,
+        horizon: felix_wire::Offset::ZERO,
     });
     within(send.write_all(&encoded(&subscribe))).await.unwrap();
     read_frame(&mut recv).await;

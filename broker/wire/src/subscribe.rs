@@ -85,6 +85,8 @@ pub struct Subscribe {
     pub filter: Option<KeyFilter>,
     /// What the last [`Snapshot`](crate::Snapshot) frame of this incarnation has said, if the subscription resumes; otherwise 0.
     pub first_horizon: Offset,
+    /// The highest horizon that it was told of, if that lies above its start and its first horizon; otherwise 0.
+    pub horizon: Offset,
 }
 
 impl Subscribe {
@@ -117,11 +119,8 @@ impl Subscribe {
             window,
             credit,
             filter: KeyFilter::decode_optional(&mut fields)?,
-            first_horizon: if fields.is_at_end() {
-                Offset::ZERO
-            } else {
-                Offset(fields.u64("first horizon")?)
-            },
+            first_horizon: offset_or_nothing(&mut fields, "first horizon")?,
+            horizon: offset_or_nothing(&mut fields, "horizon")?,
         })
     }
 
@@ -149,7 +148,7 @@ impl Subscribe {
         out.put_u8(self.policy.map_or(0, SlowPolicy::to_wire));
         out.put_u64_le(self.window);
         out.put_u64_le(self.credit);
-        let has_horizon = self.first_horizon > Offset::ZERO;
+        let has_horizon = self.first_horizon.max(self.horizon) > Offset::ZERO;
         match &self.filter {
             Some(filter) => filter.encode(out),
             None if has_horizon => out.put_u8(0),
@@ -158,7 +157,17 @@ impl Subscribe {
         if has_horizon {
             out.put_u64_le(self.first_horizon.0);
         }
+        if self.horizon > Offset::ZERO {
+            out.put_u64_le(self.horizon.0);
+        }
     }
+}
+
+fn offset_or_nothing(fields: &mut Fields, field: &'static str) -> Result<Offset, DecodeError> {
+    if fields.is_at_end() {
+        return Ok(Offset::ZERO);
+    }
+    fields.u64(field).map(Offset)
 }
 
 /// The subscription is registered: every record from here on is delivered or accounted for by a gap.

@@ -62,6 +62,7 @@ pub(crate) fn subscribe(filter: Option<KeyFilter>) -> Subscribe {
         credit: 0,
         filter,
         first_horizon: felix_wire::Offset::ZERO,
+        horizon: felix_wire::Offset::ZERO,
     }
 }
 
@@ -101,7 +102,10 @@ fn the_decoder_checks_a_filter_too() {
         decode(&[1, 2, 0, 0]),
         Err(DecodeError::Value { field: "filter kind" })
     );
-    assert_eq!(decode(b"\0\0\0\0\0\0\0\0\0a later field"), Ok(plain.clone()));
+    assert_eq!(
+        decode(&[&[0; 17][..], b"a later field"].concat()),
+        Ok(plain.clone())
+    );
 }
 
 #[test]

@@ -250,6 +250,7 @@ fn subscribing() -> impl Strategy<Value = Frame> {
                     credit,
                     filter: None,
                     first_horizon: Offset::ZERO,
+                    horizon: Offset::ZERO,
                 })
             }),
         (any::<(u128, u64, u64, Option<u64>)>(), option::of(policy())).prop_map(

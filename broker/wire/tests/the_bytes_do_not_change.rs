@@ -88,6 +88,7 @@ const FROZEN: &[(&str, u32)] = &[
     ("fetch-isolated-more", 0x9969080e),
     ("shed", 0x1473b6d0),
     ("subscribe-horizon", 0x6e5e15a6),
+    ("subscribe-later-horizon", 0x91a55d18),
     ("snapshot", 0xbbf841f0),
     ("deliver-part", 0x2958f617),
     ("may-postpone", 0x7593ffee),

@@ -305,6 +305,7 @@ impl Session {
                 credit: 0,
                 filter: None,
                 first_horizon: felix_wire::Offset::ZERO,
+                horizon: felix_wire::Offset::ZERO,
             },
         })
     }

@@ -71,6 +71,7 @@ impl SubscribeParams {
             credit,
             filter: self.filter.clone(),
             first_horizon: cursor.first_horizon(),
+            horizon: cursor.later_horizon(),
         };
         let Some(named) = &self.named else {
             return Ok(Frame::Subscribe(subscribe));
@@ -240,6 +241,7 @@ async fn find_end(
         credit: 1,
         filter: None,
         first_horizon: Offset::ZERO,
+        horizon: Offset::ZERO,
     });
     let (_send, recv) = link.open(&subscribe).await?;
     let latest = read_response(&mut FrameReader::new(recv, MAX_FRAME_BYTES), params, shard, None).await?;

@@ -44,6 +44,7 @@ pub(super) fn join_frame(member: u128, kind: GroupKind) -> JoinGroup {
             credit: 0,
             filter: None,
             first_horizon: Offset::ZERO,
+            horizon: Offset::ZERO,
         },
     }
 }

@@ -97,6 +97,16 @@ impl TableReader {
     }
 
     fn poll(&mut self, replica: &SimReplica, shard: &mut Shard, counts: &mut Counts) {
+        // A leader that was replaced refuses a reader that is in a later snapshot.
+        let own = replica
+            .state()
+            .replica()
+            .core()
+            .snapshot()
+            .map(|own| own.horizon());
+        if self.next.max(own.unwrap_or_default()) < self.horizon {
+            return;
+        }
         let polled = read(replica, &mut self.cursor, self.next, shard);
         self.horizon = self.horizon.max(polled.horizon);
         for delivery in &polled.deliveries {

@@ -377,6 +377,7 @@ impl Member {
                 credit: 0,
                 filter: None,
                 first_horizon: Offset::ZERO,
+                horizon: Offset::ZERO,
             },
         };
         let consumer = leader.groups(|groups| {

@@ -147,6 +147,7 @@ impl Partition {
             credit: 0,
             filter: None,
             first_horizon: Offset::ZERO,
+            horizon: Offset::ZERO,
         };
         let (cursor, terms) = Cursor::open(context, &self.stream, &self.shard, &request, None).await?;
         Ok((cursor, terms.from))

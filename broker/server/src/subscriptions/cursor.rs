@@ -61,6 +61,9 @@ impl<'a> Cursor<'a> {
         request: &Subscribe,
         named: Option<&mut Named>,
     ) -> Result<(Self, Terms), RequestError> {
+        shard
+            .check_snapshot(request.horizon.max(request.first_horizon))
+            .await?;
         let opened = match (named, shard.disk_log()) {
             // Boxed, so that the tasks of other subscriptions stay small.
             (Some(named), _) => Box::pin(named.begin(context, stream, shard, request)).await,

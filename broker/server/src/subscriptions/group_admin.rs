@@ -103,6 +103,7 @@ pub(crate) async fn reset(
             credit: 0,
             filter: None,
             first_horizon: Offset::ZERO,
+            horizon: Offset::ZERO,
         };
         let (_, terms) = Cursor::open(context, stream, shard, &request, None).await?;
         storage::prepare(context, shard)?;

@@ -1,6 +1,8 @@
 //! Compacted streams in a cluster: every replica has every key, and so has a durable shard after its move.
 
+use felix_wire::{ErrorCode, Frame, Offset};
 use hyper::Method;
+use rustix::process::Signal;
 use serde_json::json;
 
 use super::{
@@ -9,7 +11,7 @@ use super::{
 };
 use crate::{
     compacted_streams::board::{Board, KEYS, Reading, late_joiner, spec},
-    support::STREAM,
+    support::{STREAM, wire, within},
 };
 
 #[tokio::test]
@@ -54,4 +56,30 @@ async fn a_moved_durable_shard_has_its_snapshot_and_goes_on_compacting() {
     Reading::of(late_joiner(&client)).await.assert_has(&board.table);
     board.update_until_removal(&client, &site.volume(to)).await;
     Reading::of(late_joiner(&client)).await.assert_has(&board.table);
+}
+
+#[tokio::test]
+async fn a_reader_from_a_later_snapshot_is_served_only_by_a_leader_that_has_a_majority() {
+    let site = Site::new().with_three_brokers().await;
+    site.put_stream(0, STREAM, spec("quorum", &json!({}))).await;
+    let leader = site.stable_leaders(STREAM).await[0];
+    let (_endpoint, connection, _send, _recv) = wire::greeted(&site[leader]).await;
+    let resume = async || {
+        let mut first = wire::subscribe(None, 0);
+        if let Frame::Subscribe(request) = &mut first {
+            request.horizon = Offset(1000);
+        }
+        let (mut send, mut recv) = connection.open_bi().await.unwrap();
+        within(send.write_all(&wire::encoded(&first))).await.unwrap();
+        wire::read_frame(&mut recv).await
+    };
+    until(&resume, |frame| matches!(frame, Frame::Subscribed(_))).await;
+    for step in [1, 2] {
+        site.signal((leader + step) % 3, Signal::STOP);
+    }
+    let response = resume().await;
+    assert!(
+        matches!(&response, Frame::Error(error) if error.code == ErrorCode::NotLeader),
+        "{response:?}"
+    );
 }

@@ -37,6 +37,7 @@ pub(crate) fn join_request(group: &str, member: u128) -> JoinGroup {
             credit: 0,
             filter: None,
             first_horizon: Offset::ZERO,
+            horizon: Offset::ZERO,
         },
     }
 }

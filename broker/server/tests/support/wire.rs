@@ -294,5 +294,6 @@ pub(crate) fn subscribe(policy: Option<SlowPolicy>, credit: u64) -> Frame {
         credit,
         filter: None,
         first_horizon: felix_wire::Offset::ZERO,
+        horizon: felix_wire::Offset::ZERO,
     })
 }

@@ -63,7 +63,7 @@ def each_cut_is_refused() -> str:
     cuts = 0
     for name, data, values in goldens():
         # A body may end before its owner, or another field that came later.
-        later = ("owner", "end", "filter", "first horizon", "more", "answered", "knows ids")
+        later = ("owner", "end", "filter", "first horizon", "horizon", "more", "answered", "knows ids")
         older = {key: value for key, value in values.items() if key not in later}
         allowed = (None, older) if older != values else (None,)
         for length in range(len(data)):
@@ -80,7 +80,7 @@ def what_later_versions_add_is_passed_over() -> None:
     for name, data, values in goldens():
         if values["frame"] not in ("publish", "acks", "deliver", "jobs", "reply", "skipped"):
             # Where the owner, the end or the filter is missing, an empty one stands before later fields.
-            added = bytes(15) + b"new"
+            added = bytes(23) + b"new"
             longer = data[:2] + (len(data) - 6 + len(added)).to_bytes(4, "little") + data[6:] + added
             assert read(longer) == values, f"{name}: a field at its end is not passed over"
     assert read(bytes.fromhex("3f00 00000000")) is None, "an unknown kind that must be understood"

@@ -152,13 +152,14 @@ def _subscribe(body: Fields) -> Values:
             "credit": body.u64(),
         }
         | _filter_or_nothing(body)
-        | _first_horizon_or_nothing(body)
+        | _offset_or_nothing(body, "first horizon")
+        | _offset_or_nothing(body, "horizon")
     )
 
 
-def _first_horizon_or_nothing(body: Fields) -> Values:
-    horizon = 0 if body.is_at_end() else body.u64()
-    return {"first horizon": horizon} if horizon else {}
+def _offset_or_nothing(body: Fields, name: str) -> Values:
+    offset = 0 if body.is_at_end() else body.u64()
+    return {name: offset} if offset else {}
 
 
 def _snapshot(body: Fields) -> Values:

@@ -264,6 +264,7 @@ fn subscribing() -> Vec<(&'static str, Frame)> {
                 credit: 1 << 22,
                 filter: None,
                 first_horizon: Offset::ZERO,
+                horizon: Offset::ZERO,
             }),
         ),
         (
@@ -278,6 +279,7 @@ fn subscribing() -> Vec<(&'static str, Frame)> {
                 credit: 0,
                 filter: None,
                 first_horizon: Offset::ZERO,
+                horizon: Offset::ZERO,
             }),
         ),
         (
@@ -322,6 +324,7 @@ fn named() -> Vec<(&'static str, Frame)> {
             credit: 1 << 22,
             filter: None,
             first_horizon: Offset::ZERO,
+            horizon: Offset::ZERO,
         },
     };
     let subscribed = SubscribedNamed {

@@ -21,6 +21,7 @@ fn subscribe() -> Subscribe {
         credit: 0,
         filter: None,
         first_horizon: Offset::ZERO,
+        horizon: Offset::ZERO,
     }
 }
 
@@ -191,6 +192,10 @@ fn compaction() -> Vec<(&'static str, Frame)> {
         first_horizon: Offset(5000),
         ..subscribe()
     };
+    let in_later_snapshot = Subscribe {
+        horizon: Offset(9000),
+        ..subscribe()
+    };
     let snapshot = Snapshot {
         horizon: Offset(9000),
         first_horizon: Offset(5000),
@@ -205,6 +210,7 @@ fn compaction() -> Vec<(&'static str, Frame)> {
     let part = part.seal(Offset(1401), &whole.stamp()).unwrap();
     vec![
         ("subscribe-horizon", Frame::Subscribe(resumed)),
+        ("subscribe-later-horizon", Frame::Subscribe(in_later_snapshot)),
         ("snapshot", Frame::Snapshot(snapshot)),
         ("deliver-part", deliver(part.into_bytes(), Selection::All)),
     ]

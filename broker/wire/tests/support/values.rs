@@ -290,6 +290,9 @@ pub(crate) fn subscribe(subscribe: &Subscribe) -> Value {
     if subscribe.first_horizon.0 > 0 {
         values["first horizon"] = subscribe.first_horizon.0.into();
     }
+    if subscribe.horizon.0 > 0 {
+        values["horizon"] = subscribe.horizon.0.into();
+    }
     values
 }
 

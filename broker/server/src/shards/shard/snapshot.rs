@@ -27,6 +27,16 @@ impl ShardHandle {
         Ok(self.snapshot()?.unwrap_or_default())
     }
 
+    /// Fails if a reader has been in a later snapshot than this leader has, because this leader was replaced. It would lead the
+    /// reader past the gap for deletions that have expired since.
+    pub(crate) async fn check_snapshot(&self, horizon: Offset) -> Result<(), Ended> {
+        let is_behind = horizon > Offset::ZERO && self.snapshot()?.is_none_or(|own| own.horizon() < horizon);
+        if is_behind && Box::pin(self.turns_out_replaced()).await {
+            return Err(Ended::Term);
+        }
+        Ok(())
+    }
+
     /// Appends a batch of a snapshot once the log is synced up to `synced`, and returns its offset.
     pub(crate) async fn append_to_snapshot(
         &self,
