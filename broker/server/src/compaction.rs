@@ -33,10 +33,10 @@ const FIRST_BACKOFF: Duration = Duration::from_secs(2);
 const MAX_BACKOFF: Duration = Duration::from_secs(600);
 
 /// A shard by its stream's incarnation and its number.
-type WatchedId = (Incarnation, usize);
+type CompactedShardId = (Incarnation, usize);
 
 /// What is remembered of a shard during one term.
-struct Watched {
+struct CompactedShard {
     stream: Arc<Stream>,
     shard: Arc<ShardHandle>,
     meter: BacklogMeter,
@@ -50,7 +50,7 @@ struct Compactor<'a> {
     context: &'a SubscriptionContext,
     memory: &'a MemoryAccount,
     signals: Arc<CreditSignals>,
-    shards: HashMap<WatchedId, Watched>,
+    shards: HashMap<CompactedShardId, CompactedShard>,
     measured_at: Instant,
 }
 
@@ -85,14 +85,14 @@ pub(crate) async fn run(context: &SubscriptionContext, memory: &MemoryAccount) {
 impl Compactor<'_> {
     /// Finds the compacted shards that this broker leads, and measures them. The parts of the `running` round are in its shard's
     /// backlog, so that shard keeps its credit.
-    async fn measure_all(&mut self, running: Option<WatchedId>) {
+    async fn measure_all(&mut self, running: Option<CompactedShardId>) {
         let (context, mut former) = (self.context, mem::take(&mut self.shards));
         let streams = context.catalogue.streams().durable();
         for stream in streams.into_iter().filter(|stream| stream.is_compacted()) {
             for (number, shard) in stream.shards() {
                 let id = (stream.incarnation(), number);
                 let same = former.remove(&id).filter(|known| !known.shard.has_ended());
-                let mut one = same.unwrap_or_else(|| Watched::new(Arc::clone(&stream), shard));
+                let mut one = same.unwrap_or_else(|| CompactedShard::new(Arc::clone(&stream), shard));
                 one.backlog = one.meter.measure(context, &one.shard).await;
                 if running != Some(id) {
                     one.set_credit(&self.signals);
@@ -111,7 +111,7 @@ impl Compactor<'_> {
     }
 
     /// Runs one round for a shard.
-    async fn compact(&mut self, id: WatchedId) {
+    async fn compact(&mut self, id: CompactedShardId) {
         let Some(one) = self.shards.get(&id).filter(|one| one.needs_round()) else {
             return;
         };
@@ -142,7 +142,7 @@ impl Compactor<'_> {
 
     async fn run_round(
         &mut self,
-        id: WatchedId,
+        id: CompactedShardId,
         stream: &Stream,
         shard: &ShardHandle,
     ) -> Result<(), RoundError> {
@@ -174,7 +174,7 @@ impl Drop for Compactor<'_> {
     }
 }
 
-impl Watched {
+impl CompactedShard {
     fn new(stream: Arc<Stream>, shard: Arc<ShardHandle>) -> Self {
         Self {
             stream,

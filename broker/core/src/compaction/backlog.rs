@@ -49,7 +49,7 @@ impl Backlog {
 
 /// Weighs what a round reads. One that fills its table of keys several times reads that many times as much for the same backlog.
 #[derive(Debug)]
-pub(super) struct ReadWeight {
+pub(super) struct ProgressMeter {
     /// The backlog at which the round became due.
     due_bytes: u64,
     noted_bytes: u64,
@@ -58,7 +58,7 @@ pub(super) struct ReadWeight {
     tables: u64,
 }
 
-impl ReadWeight {
+impl ProgressMeter {
     pub(super) fn new(old: &Snapshot) -> Self {
         Self {
             due_bytes: Backlog::new(old, 0, None).limit(),

@@ -14,7 +14,7 @@ use core::time::Duration;
 
 use felix_wire::{Batch, IncomingBatch, Nanos, Offset, Record, SparseBuilder, Stamp};
 
-use super::backlog::ReadWeight;
+use super::backlog::ProgressMeter;
 use super::keys::{KEY_BYTES, KeyHash, KeyTable};
 use super::marks::Marks;
 use super::snapshot::{MAX_ENTRIES, Part, Snapshot};
@@ -95,7 +95,7 @@ pub struct Round {
     expected_bytes: u64,
     /// The number of parts that measuring has found, from its beginning on.
     measured_parts: Option<usize>,
-    read_weight: ReadWeight,
+    progress: ProgressMeter,
     /// Until noting is over, its horizon is the end of the pass.
     snapshot: Snapshot,
     /// The open part, and the stamp of the batch that had its last record.
@@ -124,7 +124,7 @@ impl Round {
             time: Nanos(0),
             expected_bytes: old.bytes,
             measured_parts: None,
-            read_weight: ReadWeight::new(old),
+            progress: ProgressMeter::new(old),
             snapshot: Snapshot {
                 horizon: tail,
                 expired_below: old.expired_below,
@@ -184,7 +184,7 @@ impl Round {
             }
             if let Delivery::Batch { batch, .. } = delivery {
                 bytes += self
-                    .read_weight
+                    .progress
                     .read(batch.len() as u64, self.phase == Phase::Noting);
             }
             self.next = delivery.end().unwrap_or(self.next).min(self.snapshot.horizon);
@@ -335,7 +335,7 @@ impl Round {
         }
         match self.phase {
             Phase::Noting if self.snapshot.horizon < self.backlog.end => {
-                self.read_weight.table_has_filled();
+                self.progress.table_has_filled();
                 (self.phase, self.next) = (Phase::Marking, Offset::ZERO);
             }
             // The rest of the backlog is left to the next round.
