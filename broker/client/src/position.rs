@@ -18,7 +18,8 @@ use crate::error::debug_is_display;
 /// It includes the incarnation of the stream that its offsets belong to. So a stream that has lost its records or was created
 /// again in the meantime is reported with a gap, and is never mistaken for the old one.
 ///
-/// Its text form has no white space, and is shorter than 64 KiB (54 bytes with one shard). Later versions can read it.
+/// Its text form has no white space, and is shorter than 64 KiB (54 bytes with one shard), or 100 KiB for a compacted stream.
+/// Later versions can read it.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Position(Vec<ShardPosition>);
 
@@ -166,6 +167,17 @@ mod tests {
             assert!(text.len() < 64 << 10, "{}", text.len());
             assert_eq!(format!("{text}\n").parse(), Ok(position));
         }
+    }
+
+    #[test]
+    fn the_longest_text_of_a_compacted_stream_has_its_bound() {
+        let shards = (1..=MAX_SHARDS).map(|shard| {
+            let (incarnation, end) = (Incarnation(shard.into()), u64::MAX);
+            format!("{incarnation}:{}~{}+{end}", end - 2, end - 1)
+        });
+        let text = shards.collect::<Vec<_>>().join("/");
+        assert_eq!(text.parse::<Position>().unwrap().to_string(), text);
+        assert!(text.len() < 100 << 10, "{}", text.len());
     }
 
     #[test]
