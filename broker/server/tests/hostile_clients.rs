@@ -10,9 +10,7 @@ use crate::support::{
 use bytes::{Bytes, BytesMut};
 use felix_broker::settings::Millis;
 use felix_client::{Client, ErrorCode};
-use felix_wire::{
-    AuthMethod, Frame, FrameHead, FrameKind, Hello, Incarnation, ShardId, Start, StreamName, Subscribe,
-};
+use felix_wire::{AuthMethod, Frame, FrameHead, FrameKind, Hello, ShardId, Start, StreamName, Subscribe};
 use quinn::{Connection, ConnectionError};
 
 async fn closed_with(connection: &Connection, code: ErrorCode) {
@@ -200,18 +198,11 @@ async fn an_unknown_shard_and_a_start_beyond_the_end_are_refused_on_their_stream
     let broker = broker_with(|_| {}).await;
     let (_endpoint, connection, _control, _answers) = greeted(&broker).await;
     let subscribe = |shard, start| {
-        Frame::Subscribe(Subscribe {
-            stream: StreamName::new(STREAM).unwrap(),
-            shard: ShardId(shard),
+        Frame::Subscribe(Subscribe::new(
+            StreamName::new(STREAM).unwrap(),
+            ShardId(shard),
             start,
-            incarnation: Incarnation(0),
-            policy: None,
-            window: 0,
-            credit: 0,
-            filter: None,
-            first_horizon: felix_wire::Offset::ZERO,
-            horizon: felix_wire::Offset::ZERO,
-        })
+        ))
     };
     for (frame, code) in [
         (subscribe(5, Start::Latest), ErrorCode::UnknownShard),
@@ -253,16 +244,8 @@ async fn credit_bounds_what_is_sent_and_more_credit_resumes() {
     let (_endpoint, connection, _control, _answers) = greeted(&broker).await;
     let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
     let subscribe = Frame::Subscribe(Subscribe {
-        stream: StreamName::new(STREAM).unwrap(),
-        shard: ShardId(0),
-        start: Start::Latest,
-        incarnation: Incarnation(0),
-        policy: None,
-        window: 0,
         credit: 1,
-        filter: None,
-        first_horizon: felix_wire::Offset::ZERO,
-        horizon: felix_wire::Offset::ZERO,
+        ..Subscribe::new(StreamName::new(STREAM).unwrap(), ShardId(0), Start::Latest)
     });
     within(send.write_all(&encoded(&subscribe))).await.unwrap();
     read_frame(&mut recv).await;

@@ -90,6 +90,23 @@ pub struct Subscribe {
 }
 
 impl Subscribe {
+    /// A new subscription of all records in any incarnation, with the stream's defaults and no limit of credit.
+    #[must_use]
+    pub const fn new(stream: StreamName, shard: ShardId, start: Start) -> Self {
+        Self {
+            stream,
+            shard,
+            start,
+            incarnation: Incarnation(0),
+            policy: None,
+            window: 0,
+            credit: 0,
+            filter: None,
+            first_horizon: Offset::ZERO,
+            horizon: Offset::ZERO,
+        }
+    }
+
     pub(crate) fn decode(body: Bytes) -> Result<Self, DecodeError> {
         let mut fields = Fields::new(body);
         let stream = fields.stream_name()?;

@@ -2,9 +2,9 @@
 
 use bytes::{Bytes, BytesMut};
 use felix_wire::{
-    DecodeError, FRAME_HEAD_LEN, FilterError, Frame, FrameKind, Generation, Incarnation, KeyFilter,
-    KeyPattern, MAX_FILTER_BYTES, MAX_FILTER_PATTERNS, MAX_REQUEST_BYTES, MAX_STREAM_NAME_BYTES, ShardId,
-    Start, StreamName, Subscribe, SubscribeNamed, SubscriptionName,
+    DecodeError, FRAME_HEAD_LEN, FilterError, Frame, FrameKind, Generation, KeyFilter, KeyPattern,
+    MAX_FILTER_BYTES, MAX_FILTER_PATTERNS, MAX_REQUEST_BYTES, MAX_STREAM_NAME_BYTES, ShardId, Start,
+    StreamName, Subscribe, SubscribeNamed, SubscriptionName,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -53,16 +53,12 @@ fn keys(count: usize, length: usize) -> impl Iterator<Item = KeyPattern> {
 
 pub(crate) fn subscribe(filter: Option<KeyFilter>) -> Subscribe {
     Subscribe {
-        stream: StreamName::new(&"s".repeat(MAX_STREAM_NAME_BYTES)).unwrap(),
-        shard: ShardId(0),
-        start: Start::Latest,
-        incarnation: Incarnation(0),
-        policy: None,
-        window: 0,
-        credit: 0,
         filter,
-        first_horizon: felix_wire::Offset::ZERO,
-        horizon: felix_wire::Offset::ZERO,
+        ..Subscribe::new(
+            StreamName::new(&"s".repeat(MAX_STREAM_NAME_BYTES)).unwrap(),
+            ShardId(0),
+            Start::Latest,
+        )
     }
 }
 

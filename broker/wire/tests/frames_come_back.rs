@@ -236,23 +236,27 @@ fn subscribing() -> impl Strategy<Value = Frame> {
             start,
             any::<u128>(),
             option::of(policy()),
-            any::<[u64; 2]>()
+            any::<[u64; 2]>(),
+            any::<[Option<u64>; 2]>()
         )
-            .prop_map(|(stream, shard, start, life, policy, [window, credit])| {
-                let (shard, incarnation) = (ShardId(shard), Incarnation(life));
-                Frame::Subscribe(Subscribe {
-                    stream,
-                    shard,
-                    start,
-                    incarnation,
-                    policy,
-                    window,
-                    credit,
-                    filter: None,
-                    first_horizon: Offset::ZERO,
-                    horizon: Offset::ZERO,
-                })
-            }),
+            .prop_map(
+                |(stream, shard, start, life, policy, [window, credit], horizons)| {
+                    let [first_horizon, horizon] = horizons.map(|horizon| Offset(horizon.unwrap_or(0)));
+                    let (shard, incarnation) = (ShardId(shard), Incarnation(life));
+                    Frame::Subscribe(Subscribe {
+                        stream,
+                        shard,
+                        start,
+                        incarnation,
+                        policy,
+                        window,
+                        credit,
+                        filter: None,
+                        first_horizon,
+                        horizon,
+                    })
+                }
+            ),
         (any::<(u128, u64, u64, Option<u64>)>(), option::of(policy())).prop_map(
             |((life, from, window, end), policy)| {
                 Frame::Subscribed(Subscribed {

@@ -296,16 +296,10 @@ impl Session {
             resumes: self.incarnation.is_some(),
             assigned: self.shared.update(|state| state.assignment()),
             subscribe: Subscribe {
-                stream: params.stream.clone(),
-                shard: self.shard,
-                start: params.start,
                 incarnation: self.incarnation.unwrap_or_default(),
                 policy: params.policy,
                 window: params.window,
-                credit: 0,
-                filter: None,
-                first_horizon: felix_wire::Offset::ZERO,
-                horizon: felix_wire::Offset::ZERO,
+                ..Subscribe::new(params.stream.clone(), self.shard, params.start)
             },
         })
     }

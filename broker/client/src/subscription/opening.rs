@@ -231,17 +231,11 @@ async fn find_end(
     incarnation: Incarnation,
 ) -> Result<Offset, OpenFailure> {
     let subscribe = Frame::Subscribe(Subscribe {
-        stream: params.stream.clone(),
-        shard,
-        start: Start::Latest,
-        incarnation: Incarnation(0),
         policy: params.policy,
         window: params.window,
         // 0 would mean no limit.
         credit: 1,
-        filter: None,
-        first_horizon: Offset::ZERO,
-        horizon: Offset::ZERO,
+        ..Subscribe::new(params.stream.clone(), shard, Start::Latest)
     });
     let (_send, recv) = link.open(&subscribe).await?;
     let latest = read_response(&mut FrameReader::new(recv, MAX_FRAME_BYTES), params, shard, None).await?;

@@ -35,16 +35,8 @@ pub(super) fn join_frame(member: u128, kind: GroupKind) -> JoinGroup {
         resumes: false,
         assigned: ShardSet::default(),
         subscribe: Subscribe {
-            stream: StreamName::new("orders").unwrap(),
-            shard: ShardId(0),
-            start: Start::Earliest,
             incarnation: INCARNATION,
-            policy: None,
-            window: 0,
-            credit: 0,
-            filter: None,
-            first_horizon: Offset::ZERO,
-            horizon: Offset::ZERO,
+            ..Subscribe::new(StreamName::new("orders").unwrap(), ShardId(0), Start::Earliest)
         },
     }
 }

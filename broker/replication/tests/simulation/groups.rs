@@ -13,9 +13,8 @@ use felix_core::{
 };
 use felix_log::{Read, Reader};
 use felix_wire::{
-    Batch, Frame, GapReason, Generation, GroupKind, Incarnation, Jobs, JoinGroup, MemberCredit, MemberId,
-    Nanos, Offset, Outcome, Settlement, ShardId, ShardSet, Start, StreamName, Subscribe, SubscriptionName,
-    Term,
+    Batch, Frame, GapReason, Generation, GroupKind, Jobs, JoinGroup, MemberCredit, MemberId, Nanos, Offset,
+    Outcome, Settlement, ShardId, ShardSet, Start, StreamName, Subscribe, SubscriptionName, Term,
 };
 
 use crate::{cluster::STEP, dice::Dice, model::Shard, replica::SimReplica};
@@ -367,18 +366,7 @@ impl Member {
             session_timeout_ms: 3000,
             resumes: self.resumes,
             assigned: ShardSet::default(),
-            subscribe: Subscribe {
-                stream: StreamName::new("orders").unwrap(),
-                shard: ShardId(0),
-                start: Start::Earliest,
-                incarnation: Incarnation(0),
-                policy: None,
-                window: 0,
-                credit: 0,
-                filter: None,
-                first_horizon: Offset::ZERO,
-                horizon: Offset::ZERO,
-            },
+            subscribe: Subscribe::new(StreamName::new("orders").unwrap(), ShardId(0), Start::Earliest),
         };
         let consumer = leader.groups(|groups| {
             groups.create(&name(), config, Offset::ZERO)?;

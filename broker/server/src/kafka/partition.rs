@@ -5,7 +5,7 @@ use std::{ops::Range, sync::Arc};
 use felix_core::Delivery;
 use felix_kafka::{ErrorCode, NANOS_PER_MILLI, Refusal};
 use felix_log::OFFSET_JUMP;
-use felix_wire::{Batch, Incarnation, Offset, ShardId, SlowPolicy, Start, Subscribe};
+use felix_wire::{Batch, Offset, ShardId, SlowPolicy, Start, Subscribe};
 use tokio::time::{self, Instant};
 
 use super::client::Client;
@@ -138,16 +138,9 @@ impl Partition {
         start: Start,
     ) -> Result<(Cursor<'a>, Offset), RequestError> {
         let request = Subscribe {
-            stream: self.stream.name().clone(),
-            shard: self.id,
-            start,
-            incarnation: Incarnation(0),
             policy: self.is_in_memory().then_some(SlowPolicy::DropOld),
             window: u64::MAX,
-            credit: 0,
-            filter: None,
-            first_horizon: Offset::ZERO,
-            horizon: Offset::ZERO,
+            ..Subscribe::new(self.stream.name().clone(), self.id, start)
         };
         let (cursor, terms) = Cursor::open(context, &self.stream, &self.shard, &request, None).await?;
         Ok((cursor, terms.from))

@@ -3,7 +3,7 @@
 use felix_admin::{Group, GroupKind, GroupShard};
 use felix_core::{GroupRefusal, GroupReport};
 use felix_log::start_of_offset_epoch;
-use felix_wire::{Generation, Incarnation, Nanos, Offset, ShardId, Start, Subscribe, SubscriptionName};
+use felix_wire::{Generation, Nanos, Offset, ShardId, Start, Subscribe, SubscriptionName};
 
 use super::{
     committed_offsets::check_logs_are_open, context::SubscriptionContext, cursor::Cursor, groups::storage,
@@ -88,23 +88,13 @@ pub(crate) async fn reset(
     to: ResetTo,
 ) -> Result<usize, RequestError> {
     let shards = stream.shards();
+    let start = match to {
+        ResetTo::Earliest => Start::Earliest,
+        ResetTo::Latest => Start::Latest,
+        ResetTo::Time(time) => Start::Time(Nanos(time)),
+    };
     for (number, shard) in &shards {
-        let request = Subscribe {
-            stream: stream.name().clone(),
-            shard: ShardId(*number as u32),
-            start: match to {
-                ResetTo::Earliest => Start::Earliest,
-                ResetTo::Latest => Start::Latest,
-                ResetTo::Time(time) => Start::Time(Nanos(time)),
-            },
-            incarnation: Incarnation(0),
-            policy: None,
-            window: 0,
-            credit: 0,
-            filter: None,
-            first_horizon: Offset::ZERO,
-            horizon: Offset::ZERO,
-        };
+        let request = Subscribe::new(stream.name().clone(), ShardId(*number as u32), start);
         let (_, terms) = Cursor::open(context, stream, shard, &request, None).await?;
         storage::prepare(context, shard)?;
         let now = (context.clock.now(), context.session_clock.now());

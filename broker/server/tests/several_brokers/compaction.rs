@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     compacted_streams::board::{Board, KEYS, Reading, late_joiner, spec},
-    support::{STREAM, wire, within},
+    support::{STREAM, wire},
 };
 
 #[tokio::test]
@@ -64,15 +64,8 @@ async fn a_reader_from_a_later_snapshot_is_served_only_by_a_leader_that_has_a_ma
     site.put_stream(0, STREAM, spec("quorum", &json!({}))).await;
     let leader = site.stable_leaders(STREAM).await[0];
     let (_endpoint, connection, _send, _recv) = wire::greeted(&site[leader]).await;
-    let resume = async || {
-        let mut first = wire::subscribe(None, 0);
-        if let Frame::Subscribe(request) = &mut first {
-            request.horizon = Offset(1000);
-        }
-        let (mut send, mut recv) = connection.open_bi().await.unwrap();
-        within(send.write_all(&wire::encoded(&first))).await.unwrap();
-        wire::read_frame(&mut recv).await
-    };
+    let resume =
+        async || wire::response_to_subscribe(&connection, |request| request.horizon = Offset(1000)).await;
     until(&resume, |frame| matches!(frame, Frame::Subscribed(_))).await;
     for step in [1, 2] {
         site.signal((leader + step) % 3, Signal::STOP);

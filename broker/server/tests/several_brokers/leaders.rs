@@ -127,13 +127,10 @@ async fn a_leader_without_followers_neither_acks_nor_delivers() {
     let signal_followers = |signal| [1, 2].map(|step| site.signal((leader + step) % 3, signal));
     let (_endpoint, connection, _send, _recv) = wire::greeted(&site[leader]).await;
     let start_beyond_the_end = async || {
-        let (mut first, (mut send, mut recv)) =
-            (wire::subscribe(None, 0), connection.open_bi().await.unwrap());
-        if let Frame::Subscribe(request) = &mut first {
-            request.start = Start::Offset(Offset(1000));
-        }
-        within(send.write_all(&wire::encoded(&first))).await.unwrap();
-        let Frame::Error(error) = wire::read_frame(&mut recv).await else {
+        let start = Start::Offset(Offset(1000));
+        let Frame::Error(error) =
+            wire::response_to_subscribe(&connection, |request| request.start = start).await
+        else {
             panic!("it is not refused")
         };
         error.code

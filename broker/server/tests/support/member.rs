@@ -5,9 +5,8 @@
 use std::ops::Range;
 
 use felix_wire::{
-    Batch, ErrorFrame, Frame, Generation, GroupJoined, GroupKind, Incarnation, JoinGroup, MemberCredit,
-    MemberId, Offset, Outcome, Settle, Settlement, ShardId, ShardSet, Start, StreamName, Subscribe,
-    SubscriptionName,
+    Batch, ErrorFrame, Frame, Generation, GroupJoined, GroupKind, JoinGroup, MemberCredit, MemberId, Offset,
+    Outcome, Settle, Settlement, ShardId, ShardSet, Start, StreamName, Subscribe, SubscriptionName,
 };
 use quinn::{Connection, RecvStream, SendStream};
 
@@ -27,18 +26,7 @@ pub(crate) fn join_request(group: &str, member: u128) -> JoinGroup {
         session_timeout_ms: 10 * TIMEOUT.as_millis() as u32,
         resumes: false,
         assigned: ShardSet::default(),
-        subscribe: Subscribe {
-            stream: StreamName::new(STREAM).unwrap(),
-            shard: ShardId(0),
-            start: Start::Latest,
-            incarnation: Incarnation(0),
-            policy: None,
-            window: 0,
-            credit: 0,
-            filter: None,
-            first_horizon: Offset::ZERO,
-            horizon: Offset::ZERO,
-        },
+        subscribe: Subscribe::new(StreamName::new(STREAM).unwrap(), ShardId(0), Start::Latest),
     }
 }
 

@@ -8,8 +8,8 @@ use felix_client::Transport;
 use felix_lossy_proxy::Path;
 use felix_wire::{
     ALPN, AuthMethod, BatchBuilder, ErrorCode, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, HEADER_LEN,
-    Hello, Incarnation, MAX_FRAME_BYTES, Nanos, OpenPublish, Origin, ProducerEpoch, ProducerId, Sequence,
-    ShardId, SlowPolicy, Start, StreamName, Subscribe, VERSION,
+    Hello, MAX_FRAME_BYTES, Nanos, OpenPublish, Origin, ProducerEpoch, ProducerId, Sequence, ShardId,
+    SlowPolicy, Start, StreamName, Subscribe, VERSION,
 };
 use quinn::{Connection, Endpoint, RecvStream, SendStream};
 use rustls::pki_types::{CertificateDer, pem::PemObject};
@@ -285,15 +285,22 @@ fn put_number(bytes: &mut Vec<u8>, mut number: usize) {
 /// A subscription of [`STREAM`] from now on.
 pub(crate) fn subscribe(policy: Option<SlowPolicy>, credit: u64) -> Frame {
     Frame::Subscribe(Subscribe {
-        stream: StreamName::new(STREAM).unwrap(),
-        shard: ShardId(0),
-        start: Start::Latest,
-        incarnation: Incarnation(0),
         policy,
-        window: 0,
         credit,
-        filter: None,
-        first_horizon: felix_wire::Offset::ZERO,
-        horizon: felix_wire::Offset::ZERO,
+        ..Subscribe::new(StreamName::new(STREAM).unwrap(), ShardId(0), Start::Latest)
     })
+}
+
+/// The first response to a subscription of [`STREAM`] with these changes.
+pub(crate) async fn response_to_subscribe(
+    connection: &Connection,
+    change: impl FnOnce(&mut Subscribe),
+) -> Frame {
+    let mut request = Subscribe::new(StreamName::new(STREAM).unwrap(), ShardId(0), Start::Latest);
+    change(&mut request);
+    let (mut send, mut recv) = connection.open_bi().await.unwrap();
+    within(send.write_all(&encoded(&Frame::Subscribe(request))))
+        .await
+        .unwrap();
+    read_frame(&mut recv).await
 }

@@ -255,32 +255,16 @@ fn subscribing() -> Vec<(&'static str, Frame)> {
         (
             "subscribe",
             Frame::Subscribe(Subscribe {
-                stream: stream(),
-                shard: ShardId(2),
-                start: Start::Offset(Offset(1000)),
                 incarnation: LIFE,
                 policy: Some(SlowPolicy::DropOld),
                 window: 1 << 20,
                 credit: 1 << 22,
-                filter: None,
-                first_horizon: Offset::ZERO,
-                horizon: Offset::ZERO,
+                ..Subscribe::new(stream(), ShardId(2), Start::Offset(Offset(1000)))
             }),
         ),
         (
             "subscribe-latest",
-            Frame::Subscribe(Subscribe {
-                stream: stream(),
-                shard: ShardId(0),
-                start: Start::Latest,
-                incarnation: Incarnation(0),
-                policy: None,
-                window: 0,
-                credit: 0,
-                filter: None,
-                first_horizon: Offset::ZERO,
-                horizon: Offset::ZERO,
-            }),
+            Frame::Subscribe(Subscribe::new(stream(), ShardId(0), Start::Latest)),
         ),
         (
             "subscribed",
@@ -315,16 +299,9 @@ fn named() -> Vec<(&'static str, Frame)> {
         generation,
         committed: Some(Offset(990)),
         subscribe: Subscribe {
-            stream: stream(),
-            shard: ShardId(2),
-            start: Start::Offset(Offset(1000)),
             incarnation: LIFE,
-            policy: None,
-            window: 0,
             credit: 1 << 22,
-            filter: None,
-            first_horizon: Offset::ZERO,
-            horizon: Offset::ZERO,
+            ..Subscribe::new(stream(), ShardId(2), Start::Offset(Offset(1000)))
         },
     };
     let subscribed = SubscribedNamed {

@@ -12,16 +12,10 @@ use super::made::{LIFE, PRODUCER, deliver, owner, sealed, stamped, stream};
 
 fn subscribe() -> Subscribe {
     Subscribe {
-        stream: stream(),
-        shard: ShardId(2),
-        start: Start::Earliest,
         incarnation: LIFE,
         policy: Some(SlowPolicy::Block),
         window: 1 << 20,
-        credit: 0,
-        filter: None,
-        first_horizon: Offset::ZERO,
-        horizon: Offset::ZERO,
+        ..Subscribe::new(stream(), ShardId(2), Start::Earliest)
     }
 }
 
