@@ -91,12 +91,13 @@ pub(super) async fn apply_all(
         // A pod that is created from the new template with the old settings would count as up to date.
         _ if needed_by_pods.contains(&None) => {}
         Ok(_) => {
-            if observed.workload.stateful_set.is_none() {
+            let read = observed.workload.stateful_set.as_ref();
+            if read.is_none() {
                 // The claims of a StatefulSet have no owner, so they would leak if the FelixCluster has just been deleted.
                 owner.ensure_exists().await?;
             }
             applied.has_stateful_set = failures
-                .record(apply(client, &objects.stateful_set).await)?
+                .record(apply_if_unchanged(client, &objects.stateful_set, read).await)?
                 .is_some();
         }
         Err(correction) => {

@@ -189,8 +189,8 @@ pub(crate) async fn apply(client: &Client, desired: &Desired) -> Result<Outcome,
     }
 }
 
-/// Like [`apply`], for an object whose content was derived from `read`. It fails if the object has changed since then, so that a
-/// deleted key does not come back from the operator's memory, and somebody else's key is not overwritten.
+/// Like [`apply`], for an object whose content was derived from `read`. It does not write if the object has changed since then, so
+/// that a deleted key does not come back from the operator's memory, and somebody else's change is not overwritten.
 ///
 /// # Errors
 /// See [`ApplyError`].
@@ -200,6 +200,12 @@ pub(crate) async fn apply_if_unchanged<K: Resource>(
     read: Option<&K>,
 ) -> Result<Outcome, ApplyError> {
     let live = find(client, desired).await?;
+    // A new status also changes the resource version, and is no reason to end a reconcile.
+    if let Some(live) = &live
+        && differs(desired, live)?.is_none()
+    {
+        return Ok(Outcome::Unchanged);
+    }
     check_unchanged(desired, live.as_ref(), read)?;
     match live {
         Some(live) => change(client, desired, &live).await,

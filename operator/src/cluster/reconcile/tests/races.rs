@@ -168,6 +168,38 @@ async fn what_is_deleted_between_read_and_write_is_not_recreated_from_the_stale_
 }
 
 #[tokio::test]
+async fn a_template_that_another_operator_writes_meanwhile_waits_for_a_restart() {
+    for number in 1..=requests(Lab::serve).await.len() {
+        let lab = lab(&spec());
+        lab.serve().await;
+        let mut theirs = lab.api.get(STATEFUL_SET).unwrap();
+        theirs["metadata"]["annotations"]["felix.dev/template-hash"] = json!("another");
+        lab.api.before_request(number, move |server| {
+            server.store(STATEFUL_SET, theirs);
+        });
+        let _ = lab.reconcile().await;
+        lab.settle().await;
+        let reason = lab.condition("Progressing").reason;
+        assert_eq!(reason, "PendingRestart", "before request {number}");
+    }
+}
+
+#[tokio::test]
+async fn a_new_status_of_the_stateful_set_does_not_end_a_reconcile() {
+    for number in 1..=requests(Lab::serve).await.len() {
+        let lab = lab(&spec());
+        lab.serve().await;
+        let mut set = lab.api.get(STATEFUL_SET).unwrap();
+        set["status"]["collisionCount"] = json!(1);
+        lab.api.before_request(number, move |server| {
+            server.store(STATEFUL_SET, set);
+        });
+        let reconciled = lab.reconcile().await;
+        assert!(reconciled.is_ok(), "before request {number}: {reconciled:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_service_that_somebody_makes_in_the_same_moment_is_not_taken_over() {
     const SERVICE: &str = "/api/v1/namespaces/ns/services/demo";
     let requests = requests(async |_: &Lab| {}).await;
