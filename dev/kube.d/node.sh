@@ -59,6 +59,8 @@ clusterDNS: [$control_ip]
 clusterDomain: cluster.local
 containerRuntimeEndpoint: unix://$(socket_of "$n")
 podLogsDir: $dir/pod-logs
+# A test that follows a log misses lines when the kubelet rotates it.
+containerLogMaxSize: 1Gi
 # Renewed every two seconds, so that a busy machine does not look like a dead node.
 nodeLeaseDurationSeconds: 8
 nodeStatusUpdateFrequency: 4s

@@ -69,14 +69,18 @@ impl GroupHistory {
         self.members.contains(member)
     }
 
-    /// The first of these records that no member has handled.
-    pub fn first_unhandled(&self, published: &[Place]) -> Option<Place> {
-        let is_handled = |place| {
+    /// Those of these records that no member has handled.
+    pub fn unhandled(&self, published: &[Place]) -> impl Iterator<Item = Place> {
+        published.iter().copied().filter(|place| {
             self.records
                 .get(place)
-                .is_some_and(|record| !record.members.is_empty())
-        };
-        published.iter().find(|place| !is_handled(*place)).copied()
+                .is_none_or(|record| record.members.is_empty())
+        })
+    }
+
+    /// The first of these records that no member has handled.
+    pub fn first_unhandled(&self, published: &[Place]) -> Option<Place> {
+        self.unhandled(published).next()
     }
 
     /// Checks that all these records were handled, and that only lost members caused repeats. Returns the number of repeats.

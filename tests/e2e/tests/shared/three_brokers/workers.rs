@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail};
 use felix_e2e::{QUICK, Space, USUAL, poll};
 use felix_load::{GroupHistory, Load};
 use futures::{AsyncBufReadExt, TryStreamExt};
@@ -55,8 +55,11 @@ impl<'a> Workers<'a> {
     pub(super) async fn finish(mut self, load: &Load) -> Result<()> {
         let published = load.acked(self.stream);
         poll("the workers have handled all records", QUICK, async || {
-            let unhandled = lock(&self.history).first_unhandled(&published);
-            ensure!(unhandled.is_none(), "{unhandled:?} is not handled");
+            let history = lock(&self.history);
+            let mut unhandled = history.unhandled(&published);
+            if let Some(first) = unhandled.next() {
+                bail!("no log has {first:?} and {} more records", unhandled.count());
+            }
             Ok(Some(()))
         })
         .await?;
