@@ -210,5 +210,13 @@ async fn idle_quorum_shards_cost_little() {
         .await;
     }
     site.until_fully_replicated().await;
+    // A broker writes the state files of new logs at 32 a second, and is not idle before it has written all.
+    for broker in 0..3 {
+        let saved = async || {
+            let logs = folders(&site, broker);
+            logs.iter().filter(|log| log.join("state").exists()).count()
+        };
+        until(saved, |saved| *saved == shards).await;
+    }
     check_idle_cost(&site, &format!("{shards} idle quorum shards"), bound).await;
 }
