@@ -243,11 +243,9 @@ async fn credit_bounds_what_is_sent_and_more_credit_resumes() {
     let good = client_of(&broker).await;
     let (_endpoint, connection, _control, _answers) = greeted(&broker).await;
     let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
-    let subscribe = Frame::Subscribe(Subscribe {
-        credit: 1,
-        ..Subscribe::new(StreamName::new(STREAM).unwrap(), ShardId(0), Start::Latest)
-    });
-    within(send.write_all(&encoded(&subscribe))).await.unwrap();
+    within(send.write_all(&encoded(&subscribe(None, 1))))
+        .await
+        .unwrap();
     read_frame(&mut recv).await;
     publish(&good, 0..1, 100).await;
     publish(&good, 1..2, 100).await;

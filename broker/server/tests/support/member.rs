@@ -6,17 +6,17 @@ use std::ops::Range;
 
 use felix_wire::{
     Batch, ErrorFrame, Frame, Generation, GroupJoined, GroupKind, JoinGroup, MemberCredit, MemberId, Offset,
-    Outcome, Settle, Settlement, ShardId, ShardSet, Start, StreamName, Subscribe, SubscriptionName,
+    Outcome, Settle, Settlement, ShardSet, SubscriptionName,
 };
 use quinn::{Connection, RecvStream, SendStream};
 
 use super::{
-    STREAM, TIMEOUT,
-    wire::{encoded, read_frame},
+    TIMEOUT,
+    wire::{encoded, plain_request, read_frame},
     within,
 };
 
-/// The first join of a member to shard 0 of [`STREAM`]. Its session outlasts the test, so it needs no heartbeats.
+/// The first join of a member to shard 0 of [`STREAM`](super::STREAM). Its session outlasts the test, so it needs no heartbeats.
 pub(crate) fn join_request(group: &str, member: u128) -> JoinGroup {
     JoinGroup {
         group: SubscriptionName::new(group).unwrap(),
@@ -26,7 +26,7 @@ pub(crate) fn join_request(group: &str, member: u128) -> JoinGroup {
         session_timeout_ms: 10 * TIMEOUT.as_millis() as u32,
         resumes: false,
         assigned: ShardSet::default(),
-        subscribe: Subscribe::new(StreamName::new(STREAM).unwrap(), ShardId(0), Start::Latest),
+        subscribe: plain_request(),
     }
 }
 

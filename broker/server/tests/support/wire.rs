@@ -282,12 +282,17 @@ fn put_number(bytes: &mut Vec<u8>, mut number: usize) {
     bytes.push(number as u8);
 }
 
+/// The request for shard 0 of [`STREAM`] from now on, with all defaults.
+pub(super) fn plain_request() -> Subscribe {
+    Subscribe::new(StreamName::new(STREAM).unwrap(), ShardId(0), Start::Latest)
+}
+
 /// A subscription of [`STREAM`] from now on.
 pub(crate) fn subscribe(policy: Option<SlowPolicy>, credit: u64) -> Frame {
     Frame::Subscribe(Subscribe {
         policy,
         credit,
-        ..Subscribe::new(StreamName::new(STREAM).unwrap(), ShardId(0), Start::Latest)
+        ..plain_request()
     })
 }
 
@@ -296,7 +301,7 @@ pub(crate) async fn response_to_subscribe(
     connection: &Connection,
     change: impl FnOnce(&mut Subscribe),
 ) -> Frame {
-    let mut request = Subscribe::new(StreamName::new(STREAM).unwrap(), ShardId(0), Start::Latest);
+    let mut request = plain_request();
     change(&mut request);
     let (mut send, mut recv) = connection.open_bi().await.unwrap();
     within(send.write_all(&encoded(&Frame::Subscribe(request))))
