@@ -33,8 +33,6 @@ use crate::{
 
 /// Timeout for one reconcile. If it expires, the API server or a broker hangs.
 pub(crate) const RECONCILE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Changes of an object within this time cause only one reconcile.
-const DEBOUNCE: Duration = Duration::from_millis(200);
 
 /// The reconcile logic for one kind.
 pub(crate) trait Reconciler: Send + Sync + 'static {
@@ -81,11 +79,8 @@ pub(crate) async fn run<R: Reconciler>(
         retries: retries.clone(),
     });
     controller
-        .with_config(
-            controller::Config::default()
-                .concurrency(CONCURRENCY)
-                .debounce(DEBOUNCE),
-        )
+        // No debounce: each event restarts it, so an object that keeps changing would never be reconciled.
+        .with_config(controller::Config::default().concurrency(CONCURRENCY))
         .graceful_shutdown_on(stop.cancelled_owned())
         .trigger_backoff(WatchPause)
         .run(reconcile, error_policy, shared)
@@ -220,6 +215,49 @@ mod tests {
         }
     }
 
+    /// Cancels its token at the first reconcile.
+    struct Once(CancellationToken);
+
+    impl Reconciler for Once {
+        type Object = FelixCluster;
+        const KIND: &'static str = "FelixCluster";
+
+        async fn reconcile(&self, _: Arc<FelixCluster>) -> Result<Action, ReconcileError> {
+            self.0.cancel();
+            Ok(Action::await_change())
+        }
+    }
+
+    fn context(api: &FakeApi) -> Arc<Context> {
+        let Command::Run(args) = Cli::parse_from(["felix-operator", "run"]).command else {
+            panic!("not run")
+        };
+        let metrics = Metrics::register(&mut Registry::default());
+        Arc::new(Context::new(api.client(), &args, metrics))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_object_that_keeps_changing_is_reconciled() {
+        let api = FakeApi::default();
+        let (context, stop) = (context(&api), CancellationToken::new());
+        let controller = Controller::new(context.api("ns"), watcher::Config::default());
+        let change = async {
+            for tick in 0..1000 {
+                let cluster = json!({
+                    "apiVersion": "felix.dev/v1alpha1", "kind": "FelixCluster",
+                    "metadata": { "name": "odd", "namespace": "ns", "uid": "u", "labels": { "tick": tick.to_string() } },
+                    "spec": { "storage": { "size": "1Gi" } },
+                });
+                api.put(CLUSTER, cluster);
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::select! {
+            () = run(controller, Once(stop.clone()), context, stop) => {}
+            () = change => panic!("no reconcile in 1,000 changes"),
+        }
+    }
+
     #[tokio::test]
     async fn an_object_that_cannot_be_read_gets_a_condition_and_waits_for_a_change() {
         let api = FakeApi::default();
@@ -229,14 +267,7 @@ mod tests {
             "spec": { "storage": { "size": "1Gi" } },
         });
         api.put(CLUSTER, odd.clone());
-        let Command::Run(args) = Cli::parse_from(["felix-operator", "run"]).command else {
-            panic!("not run")
-        };
-        let context = Arc::new(Context::new(
-            api.client(),
-            &args,
-            Metrics::register(&mut Registry::default()),
-        ));
+        let context = context(&api);
         let readable: FelixCluster = serde_json::from_value(odd.clone()).unwrap();
         let findings = [
             Finding::yes("Ready", "Serving", ""),
