@@ -189,8 +189,8 @@ pub(crate) async fn apply(client: &Client, desired: &Desired) -> Result<Outcome,
     }
 }
 
-/// Like [`apply`], for an object whose content was derived from `read`. It does not write if the object has changed since then, so
-/// that a deleted key does not come back from the operator's memory, and somebody else's change is not overwritten.
+/// Like [`apply`], for an object whose content was derived from `read`. It fails if the object has changed since then, so that a
+/// deleted key does not come back from the operator's memory, and somebody else's change is not overwritten.
 ///
 /// # Errors
 /// See [`ApplyError`].
@@ -200,12 +200,6 @@ pub(crate) async fn apply_if_unchanged<K: Resource>(
     read: Option<&K>,
 ) -> Result<Outcome, ApplyError> {
     let live = find(client, desired).await?;
-    // A new status also changes the resource version, and is no reason to end a reconcile.
-    if let Some(live) = &live
-        && differs(desired, live)?.is_none()
-    {
-        return Ok(Outcome::Unchanged);
-    }
     check_unchanged(desired, live.as_ref(), read)?;
     match live {
         Some(live) => change(client, desired, &live).await,
@@ -229,7 +223,7 @@ pub(crate) async fn find(client: &Client, desired: &Desired) -> Result<Option<Dy
     Ok(live)
 }
 
-/// Fails unless `live` has the uid and the resource version of `read`.
+/// Fails unless `live` has the [`revision`] of `read`.
 ///
 /// # Errors
 /// [`ApplyError::Conflict`].
@@ -238,14 +232,25 @@ pub(crate) fn check_unchanged<K: Resource>(
     live: Option<&DynamicObject>,
     read: Option<&K>,
 ) -> Result<(), ApplyError> {
-    let version = |meta: &ObjectMeta| (meta.uid.clone(), meta.resource_version.clone());
-    if live.map(|live| version(live.meta())) == read.map(|read| version(read.meta())) {
+    if live.map(|live| revision(live.meta())) == read.map(|read| revision(read.meta())) {
         Ok(())
     } else {
         Err(ApplyError::Conflict {
             object: desired.label(),
         })
     }
+}
+
+/// What changes with an object's content. The resource version also changes with the status and with the annotations of others, who
+/// could then keep the operator from ever writing. So it counts only for kinds without a generation.
+fn revision(meta: &ObjectMeta) -> impl PartialEq {
+    let version = meta
+        .resource_version
+        .as_ref()
+        .filter(|_| meta.generation.is_none());
+    let annotations = meta.annotations.iter().flatten();
+    let ours = Vec::from_iter(annotations.filter(|(key, _)| key.starts_with("felix.dev/")));
+    (&meta.uid, meta.generation, version, ours)
 }
 
 /// Creates a missing object. It fails if somebody else creates the object at the same time.

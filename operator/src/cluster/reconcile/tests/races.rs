@@ -167,12 +167,21 @@ async fn what_is_deleted_between_read_and_write_is_not_recreated_from_the_stale_
     }
 }
 
+/// The StatefulSet of a cluster that serves, with the generation that a real API server gives it.
+async fn served_stateful_set(lab: &Lab) -> Value {
+    lab.serve().await;
+    let mut set = lab.api.get(STATEFUL_SET).unwrap();
+    set["metadata"]["generation"] = json!(1);
+    set["status"]["observedGeneration"] = json!(1);
+    lab.api.put(STATEFUL_SET, set.clone());
+    set
+}
+
 #[tokio::test]
 async fn a_template_that_another_operator_writes_meanwhile_waits_for_a_restart() {
     for number in 1..=requests(Lab::serve).await.len() {
         let lab = lab(&spec());
-        lab.serve().await;
-        let mut theirs = lab.api.get(STATEFUL_SET).unwrap();
+        let mut theirs = served_stateful_set(&lab).await;
         theirs["metadata"]["annotations"]["felix.dev/template-hash"] = json!("another");
         lab.api.before_request(number, move |server| {
             server.store(STATEFUL_SET, theirs);
@@ -185,17 +194,26 @@ async fn a_template_that_another_operator_writes_meanwhile_waits_for_a_restart()
 }
 
 #[tokio::test]
-async fn a_new_status_of_the_stateful_set_does_not_end_a_reconcile() {
-    for number in 1..=requests(Lab::serve).await.len() {
+async fn of_the_changes_during_a_reconcile_only_those_of_the_spec_delay_the_stateful_set() {
+    let requests = requests(Lab::serve).await;
+    let first_read = requests
+        .iter()
+        .position(|request| *request == format!("GET {STATEFUL_SET}"))
+        .unwrap();
+    for (generation, expected) in [(1, "OnDelete"), (2, "RollingUpdate")] {
         let lab = lab(&spec());
-        lab.serve().await;
-        let mut set = lab.api.get(STATEFUL_SET).unwrap();
+        let mut set = served_stateful_set(&lab).await;
+        set["spec"]["updateStrategy"]["type"] = json!("RollingUpdate");
+        lab.api.put(STATEFUL_SET, set.clone());
+        set["metadata"]["generation"] = json!(generation);
+        set["metadata"]["annotations"]["example.com/seen"] = json!("now");
         set["status"]["collisionCount"] = json!(1);
-        lab.api.before_request(number, move |server| {
+        lab.api.before_request(first_read + 2, move |server| {
             server.store(STATEFUL_SET, set);
         });
-        let reconciled = lab.reconcile().await;
-        assert!(reconciled.is_ok(), "before request {number}: {reconciled:?}");
+        let _ = lab.reconcile().await;
+        let set = lab.api.get(STATEFUL_SET).unwrap();
+        assert_eq!(set["spec"]["updateStrategy"]["type"], expected);
     }
 }
 
