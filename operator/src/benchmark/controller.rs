@@ -287,16 +287,10 @@ fn has_ended(job: &Job) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser as _;
-    use prometheus_client::registry::Registry;
     use serde_json::Value;
 
     use super::{super::summary::tests::document, *};
-    use crate::{
-        config::{Cli, Command},
-        metrics::Metrics,
-        testing::fake_api::FakeApi,
-    };
+    use crate::testing::{self, fake_api::FakeApi};
 
     const PATH: &str = "/apis/felix.dev/v1alpha1/namespaces/ns/felixbenchmarks/b";
 
@@ -344,12 +338,7 @@ mod tests {
     }
 
     async fn reconcile(api: &FakeApi, seen: Value) -> Result<Action, ReconcileError> {
-        let Command::Run(args) =
-            Cli::parse_from(["felix-operator", "run", "--operator-namespace=ns"]).command
-        else {
-            panic!("not the run command")
-        };
-        let context = Context::new(api.client(), &args, Metrics::register(&mut Registry::default()));
+        let context = testing::context(api, "felix-operator run --operator-namespace=ns");
         let reconciler = BenchmarkReconciler {
             context: Arc::new(context),
         };

@@ -188,17 +188,11 @@ where
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser as _;
     use felix_crds::{FelixCluster, FelixClusterStatus, Finding};
-    use prometheus_client::registry::Registry;
     use serde_json::json;
 
     use super::*;
-    use crate::{
-        config::{Cli, Command},
-        metrics::Metrics,
-        testing::fake_api::FakeApi,
-    };
+    use crate::testing::{self, fake_api::FakeApi};
 
     const CLUSTER: &str = "/apis/felix.dev/v1alpha1/namespaces/ns/felixclusters/odd";
 
@@ -215,10 +209,9 @@ mod tests {
         }
     }
 
-    /// Cancels its token at the first reconcile.
-    struct Once(CancellationToken);
+    struct StopAtFirstReconcile(CancellationToken);
 
-    impl Reconciler for Once {
+    impl Reconciler for StopAtFirstReconcile {
         type Object = FelixCluster;
         const KIND: &'static str = "FelixCluster";
 
@@ -228,18 +221,13 @@ mod tests {
         }
     }
 
-    fn context(api: &FakeApi) -> Arc<Context> {
-        let Command::Run(args) = Cli::parse_from(["felix-operator", "run"]).command else {
-            panic!("not run")
-        };
-        let metrics = Metrics::register(&mut Registry::default());
-        Arc::new(Context::new(api.client(), &args, metrics))
-    }
-
     #[tokio::test(start_paused = true)]
     async fn an_object_that_keeps_changing_is_reconciled() {
         let api = FakeApi::default();
-        let (context, stop) = (context(&api), CancellationToken::new());
+        let (context, stop) = (
+            Arc::new(testing::context(&api, "felix-operator run")),
+            CancellationToken::new(),
+        );
         let controller = Controller::new(context.api("ns"), watcher::Config::default());
         let change = async {
             for tick in 0..1000 {
@@ -253,7 +241,7 @@ mod tests {
             }
         };
         tokio::select! {
-            () = run(controller, Once(stop.clone()), context, stop) => {}
+            () = run(controller, StopAtFirstReconcile(stop.clone()), context, stop) => {}
             () = change => panic!("no reconcile in 1,000 changes"),
         }
     }
@@ -267,7 +255,7 @@ mod tests {
             "spec": { "storage": { "size": "1Gi" } },
         });
         api.put(CLUSTER, odd.clone());
-        let context = context(&api);
+        let context = Arc::new(testing::context(&api, "felix-operator run"));
         let readable: FelixCluster = serde_json::from_value(odd.clone()).unwrap();
         let findings = [
             Finding::yes("Ready", "Serving", ""),

@@ -13,12 +13,10 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use clap::Parser as _;
 use felix_crds::FelixStream;
 use futures::{FutureExt as _, StreamExt as _, stream};
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::PartialObjectMeta;
-use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
 use tokio::time::{Duration, Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -27,14 +25,13 @@ use super::{controller::StreamReconciler, lookup::find, watch::release};
 use crate::{
     brokers::CachePolicy,
     cluster::{delete_requested_streams, reached_through},
-    config::{Cli, Command},
-    metrics::Metrics,
     runtime::{
         context::{Context, WatchTarget},
         controllers::Reconciler as _,
         retry::ReconcileError,
     },
     testing::{
+        self,
         fake_api::FakeApi,
         fake_broker::{AdminRequest, FakeBroker, broker_info, certificates, in_secret},
     },
@@ -163,11 +160,7 @@ async fn lab_with(
         });
         api.put(&path(&name(number)), stream);
     }
-    let arguments = "felix-operator run --operator-namespace ns";
-    let Command::Run(args) = Cli::parse_from(arguments.split(' ')).command else {
-        panic!("not run")
-    };
-    let mut context = Context::new(api.client(), &args, Metrics::register(&mut Registry::default()));
+    let mut context = testing::context(&api, "felix-operator run --operator-namespace ns");
     context.admin_port = broker.address.port();
     Lab {
         api,

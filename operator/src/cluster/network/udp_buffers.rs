@@ -159,16 +159,10 @@ fn config_map(namespace: &str, buffers: UdpBufferSpec) -> ConfigMap {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser as _;
-    use prometheus_client::registry::Registry;
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::{
-        config::{Cli, Command},
-        metrics::Metrics,
-        testing::fake_api::FakeApi,
-    };
+    use crate::testing::{self, fake_api::FakeApi};
 
     const CONFIG_MAP: &str = "/api/v1/namespaces/tuner/configmaps/felix-udp-buffers";
 
@@ -183,11 +177,7 @@ mod tests {
     }
 
     fn context(api: &FakeApi, arguments: &str) -> Arc<Context> {
-        let Command::Run(args) = Cli::parse_from(arguments.split(' ')).command else {
-            panic!("not run")
-        };
-        let metrics = Metrics::register(&mut Registry::default());
-        Arc::new(Context::new(api.client(), &args, metrics))
+        Arc::new(testing::context(api, arguments))
     }
 
     #[tokio::test(start_paused = true)]

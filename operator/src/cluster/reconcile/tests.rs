@@ -27,9 +27,7 @@ mod zones;
 
 use std::collections::BTreeMap;
 
-use clap::Parser as _;
 use felix_crds::ConditionStatus;
-use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
 
 use super::*;
@@ -40,9 +38,8 @@ use crate::{
         restarts::template,
         test_support::validated,
     },
-    config::{Cli, Command},
-    metrics::Metrics,
     testing::{
+        self,
         fake_api::{FakeApi, Moment},
         fake_broker::{FakeBroker, in_secret},
     },
@@ -62,18 +59,8 @@ struct Lab {
 
 fn lab(spec: &Value) -> Lab {
     let api = FakeApi::default();
-    let arguments = [
-        "felix-operator",
-        "run",
-        "--operator-namespace",
-        "ns",
-        "--cluster-domain",
-        "cluster.local",
-    ];
-    let Command::Run(args) = Cli::parse_from(arguments).command else {
-        panic!("not the run command")
-    };
-    let context = Context::new(api.client(), &args, Metrics::register(&mut Registry::default()));
+    let arguments = "felix-operator run --operator-namespace ns --cluster-domain cluster.local";
+    let context = testing::context(&api, arguments);
     api.put("/api/v1/namespaces/ns", json!({ "metadata": { "name": "ns" } }));
     api.put(
         CLUSTER,
