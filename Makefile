@@ -3,7 +3,7 @@
 # Debian packages.
 
 .DEFAULT_GOAL := help
-.PHONY: help try demo hello hello-pod demo-local test test-long lint unit e2e bench figures kube-up kube-down images clean
+.PHONY: help try demo hello hello-pod demo-local test test-long lint check unit e2e bench figures kube-up kube-down images clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-11s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
@@ -32,6 +32,9 @@ test-long: ## all checks on release programs, and their long forms, which take m
 
 lint: ## rustfmt, clippy, cargo-deny, shellcheck, actionlint, ruff, mypy, gofmt, go vet, helm lint, the book and its links
 	@dev/lint
+
+check: ## the short loop: clippy and the tests that start no process, for the crates that you have changed
+	@dev/check/changed $(BASE)
 
 unit: ## the tests that need neither root nor Kubernetes
 	@dev/unit

@@ -18,7 +18,11 @@ if is_full; then tested_profile=release; else tested_profile=dev; fi
 # What every debug build passes to cargo. A dependency's features follow from the chosen packages and features, and from whether a
 # test is among the targets. Any other choice compiles tokio and all above it again. Targets such as --bin choose what is built.
 debug_build=(--locked --workspace --features 'felix-broker/small-pod,felix-bench/small-packets,felix-e2e/cluster')
-debug_build+=(--config "build.rustc-workspace-wrapper='$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)/optimise-libraries'")
+optimise_libraries=(--config "build.rustc-workspace-wrapper='$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)/optimise-libraries'")
+debug_build+=("${optimise_libraries[@]}")
+# The same for single crates, which follow as `-p CRATE`. felix-features gives their dependencies the features of the workspace.
+# shellcheck disable=SC2034 # not every script uses it
+crate_build=(--locked -p felix-features "${optimise_libraries[@]}")
 # Only the whole set tests how the benchmark measures other systems. Go builds the NATS server.
 nats_feature=()
 if is_full && command -v go >/dev/null; then

@@ -37,6 +37,17 @@ progress() {
   if [ -t 2 ]; then printf '\r\033[K' >&2; fi
 }
 
+# go_on COMMAND...: runs it, and goes on if it fails. A script that uses this ends with `finish`, which then fails.
+go_on() {
+  local status
+  set +e
+  (set -e; "$@")
+  status=$?
+  set -e
+  [ "$status" = 0 ] || has_failed=yes
+}
+finish() { [ -z "${has_failed:-}" ] || exit 1; }
+
 # step WHAT COMMAND...: says what it does and how long it took. Call it plainly, never in a condition: bash would
 # then ignore `set -e` within COMMAND.
 step() {
