@@ -14,12 +14,14 @@ pub enum Release {
     V0_3,
     /// 0.4.0
     V0_4,
+    /// 0.5.0
+    V0_5,
 }
 
 impl Release {
     /// The release of this program.
-    pub const CURRENT: Self = Self::V0_4;
-    const ALL: [Self; 3] = [Self::V0_2, Self::V0_3, Self::V0_4];
+    pub const CURRENT: Self = Self::V0_5;
+    const ALL: [Self; 4] = [Self::V0_2, Self::V0_3, Self::V0_4, Self::V0_5];
 
     /// The highest feature level of a cluster that this release can take part in.
     pub const fn level(self) -> u32 {
@@ -27,6 +29,7 @@ impl Release {
             Self::V0_2 => REPLICATION_LEVEL,
             Self::V0_3 => 3,
             Self::V0_4 => 4,
+            Self::V0_5 => 5,
         }
     }
 
@@ -41,6 +44,7 @@ impl Release {
             Self::V0_2 => "0.2",
             Self::V0_3 => "0.3",
             Self::V0_4 => "0.4",
+            Self::V0_5 => "0.5",
         }
     }
 }
@@ -85,7 +89,7 @@ mod tests {
             assert_eq!(text.parse(), Ok(Release::V0_2), "{text:?}");
         }
         for text in ["", "0.1.0", "0.20", "0.2.", "0.2.x", "2", "true"] {
-            let expected = "a release from 0.2.0 to 0.4.0".to_owned();
+            let expected = "a release from 0.2.0 to 0.5.0".to_owned();
             assert_eq!(text.parse::<Release>(), Err(expected), "{text:?}");
         }
     }
