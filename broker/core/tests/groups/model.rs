@@ -1,7 +1,7 @@
 //! The rules of a group, record by record: each is acknowledged, held by one member, or waiting. A record that was told as a gap counts
 //! as acknowledged. The model does not choose who gets what; it checks each choice of the shard.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -37,6 +37,8 @@ pub(super) struct Record {
     /// It was postponed, and not dispatched since.
     is_postponed: bool,
     pub(super) is_redriven: bool,
+    /// It counts as acknowledged because of a gap that may only repeat a former leader's. The shard may still have it waiting.
+    pub(super) is_in_repeated_gap: bool,
 }
 
 impl Record {
@@ -47,6 +49,7 @@ impl Record {
         failures: 0,
         is_postponed: false,
         is_redriven: false,
+        is_in_repeated_gap: false,
     };
 
     pub(super) const fn holder(&self) -> Option<MemberId> {
@@ -83,8 +86,11 @@ pub(super) struct Model {
     pub(super) is_ordered: bool,
     /// Format 1 says only whether a record is isolated.
     pub(super) stores_losses: bool,
-    /// A new leader of an ordered group takes back the acks that follow an unacknowledged control batch, which the model lacks.
+    /// A new leader of an ordered group has dispatched nothing yet. Its first dispatch takes back the acks that follow the group's
+    /// position. Acks come in order here, so there are such acks only if that dispatch is a gap for a control batch.
     pub(super) may_undo_acks: bool,
+    /// The records whose acks were taken back, and that have not been in a gap since.
+    pub(super) undone_acks: BTreeSet<u64>,
     pub(super) now: Duration,
     pub(super) records: BTreeMap<u64, Record>,
     pub(super) sessions: BTreeMap<MemberId, Session>,
@@ -247,6 +253,7 @@ impl Model {
     /// Checks one `jobs` frame, given as offsets and attempts.
     pub(super) fn dispatch(&mut self, member: MemberId, jobs: &[(u64, u32)], is_isolated: bool) {
         let Some((first, _)) = jobs.first() else { return };
+        self.may_undo_acks = false;
         let is_available = self.available().iter().any(|(offset, _)| offset == first);
         assert!(
             is_available,
@@ -290,17 +297,36 @@ impl Model {
 
     /// Checks the records of a new gap. One that may repeat a former leader's can span records in any state.
     pub(super) fn gap(&mut self, offsets: Range<u64>, may_repeat: bool) {
+        if self.may_undo_acks && !self.records.contains_key(&offsets.start) {
+            let later = self.records.range(offsets.start..);
+            let acknowledged = later.filter(|(_, record)| record.state == State::Acknowledged);
+            self.undone_acks.extend(acknowledged.map(|(offset, _)| *offset));
+        }
+        // A repeated gap is no dispatch.
+        self.may_undo_acks &= may_repeat;
         for (offset, record) in self.records.range_mut(offsets) {
             if may_repeat && !record.is_ready(self.now) {
                 continue;
             }
-            let may_be_done = record.request.is_some() || self.may_undo_acks;
+            let may_be_done = record.request.is_some() || self.undone_acks.remove(offset);
             assert!(
                 record.is_ready(self.now) || (may_be_done && record.state == State::Acknowledged),
                 "record {offset} is in a gap: {record:?}"
             );
             record.state = State::Acknowledged;
+            record.is_in_repeated_gap = may_repeat;
         }
+    }
+
+    /// The shard has let the member postpone a record of a repeated gap, so it had not acknowledged it.
+    pub(super) fn reopen(&mut self, member: MemberId, offset: u64) {
+        let record = self.records.get_mut(&offset).unwrap();
+        record.is_in_repeated_gap = false;
+        record.state = State::Held {
+            member,
+            is_alone: false,
+            is_claimed: true,
+        };
     }
 
     pub(super) fn settle(
@@ -344,6 +370,7 @@ impl Model {
     pub(super) fn recover(&mut self, stored: &Self, end: u64) {
         self.records.split_off(&end);
         self.may_undo_acks = self.is_ordered;
+        self.undone_acks.clone_from(&stored.undone_acks);
         for (offset, record) in &mut self.records {
             *record = stored.records.get(offset).copied().unwrap_or(Record::NEW);
             if !stored.stores_losses {

@@ -394,16 +394,29 @@ impl World {
             // The model learns of a dispatch only from its frame, and has to know who holds these records.
             self.run_all();
         }
-        // The model counts a gap as acknowledged earlier than the shard does, so it would not wait for such a record.
-        let is_in_gap = offsets.clone().any(|offset| {
-            offset < self.leader.first.0 && self.model.records[&offset].state == State::Acknowledged
+        let is_in_doubt = offsets.clone().any(|offset| {
+            let record = &self.model.records[&offset];
+            record.is_in_repeated_gap && record.state == State::Acknowledged
         });
-        let waits_long = settlement.outcome == Outcome::Postpone
-            || (settlement.outcome == Outcome::Nack && settlement.delay_ms > Some(1000));
-        if (is_in_gap && waits_long)
-            || self
-                .model
-                .is_late_or_early(id, offsets.clone(), settlement.outcome)
+        if is_in_doubt && settlement.outcome == Outcome::Postpone && settlement.count > 1 {
+            // The shard's report tells for only one record at a time whether it was postponed.
+            for offset in offsets {
+                let one = Settlement {
+                    from: Offset(offset),
+                    count: 1,
+                    ..settlement
+                };
+                self.settle(member, one);
+            }
+            return;
+        }
+        if is_in_doubt && settlement.outcome == Outcome::Nack {
+            // The report does not tell of a nack at all, so the model would not wait for the end of a long delay.
+            settlement.delay_ms = settlement.delay_ms.map(|delay| delay.min(1000));
+        }
+        if self
+            .model
+            .is_late_or_early(id, offsets.clone(), settlement.outcome)
             || (settlement.outcome == Outcome::Postpone && !self.may_postpone())
         {
             settlement.outcome = Outcome::Release;
@@ -412,10 +425,14 @@ impl World {
         let request = record
             .request
             .filter(|_| settlement.outcome == Outcome::Ack && settlement.count == 1);
+        let postponed = self.leader.report(0).unwrap().postponed;
         let sent = self.send(member, |leader, task| match request {
             None => leader.settle(task, &[settlement]).map(|()| None),
             Some(_) => leader.reply(task, settlement.from),
         });
+        if is_in_doubt && self.leader.report(0).unwrap().postponed > postponed {
+            self.model.reopen(id, offsets.start);
+        }
         let own = &mut self.members[member];
         let mut frame = u64::MAX;
         if let (Some(requester), Some(stream)) = (sent, &mut own.stream) {
