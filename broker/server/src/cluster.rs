@@ -9,6 +9,7 @@ mod member_status;
 pub(crate) mod membership;
 pub(crate) mod moves;
 pub(crate) mod own_zone;
+pub(crate) mod placement;
 mod raft_driver;
 pub(crate) mod rebalancer;
 pub(crate) mod repair;

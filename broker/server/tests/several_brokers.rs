@@ -29,6 +29,7 @@ mod lost_replicas;
 mod new_ca;
 mod outside_clients;
 mod peer_transports;
+mod placement;
 mod postponed_jobs;
 mod proxied;
 mod quotas;

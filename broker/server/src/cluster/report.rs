@@ -114,16 +114,6 @@ impl Cluster {
             .is_some_and(|member| !member.silent && self.linked_boot_id(broker) == Some(member.boot_id))
     }
 
-    /// The members whose heartbeats have stopped.
-    pub(crate) fn without_heartbeat(&self) -> Vec<u64> {
-        let catalogue = self.catalogue();
-        // Brokers of a lower feature level send no heartbeats.
-        let is_away = |key: &u64| {
-            catalogue.level() >= felix_catalogue::REPLICATION_LEVEL && !self.replication.is_alive(*key)
-        };
-        catalogue.members().keys().copied().filter(is_away).collect()
-    }
-
     /// All members that serve.
     pub(super) fn serving(&self) -> BTreeSet<u64> {
         self.catalogue()

@@ -15,7 +15,10 @@ use felix_kafka::{
 use felix_wire::Incarnation;
 
 use super::client::{Client, stream_name};
-use crate::{auth::policy::Action, cluster::upgrade_gate::Feature, shards::catalogue::CatalogueError};
+use crate::{
+    auth::policy::Action, cluster::placement::brokers_to_avoid, cluster::upgrade_gate::Feature,
+    shards::catalogue::CatalogueError,
+};
 
 /// The owner of the streams that Kafka's clients create. They cannot delete those of other owners.
 const OWNER: &str = "kafka";
@@ -63,10 +66,7 @@ async fn create(client: &Client, topic: &NewTopic, validate_only: bool) -> Resul
     let gate = &clients.subscription_context.upgrade_gate;
     let finalized = gate.finalize_upgrade(Feature::Kafka).await;
     finalized.map_err(|error| Refusal::new(ErrorCode::PolicyViolation, error.message))?;
-    let away = clients
-        .cluster
-        .as_ref()
-        .map(|cluster| cluster.without_heartbeat());
+    let away = brokers_to_avoid(clients.cluster.as_deref(), name.as_str()).await;
     let incarnation = Incarnation(rand::random()).to_string();
     let put_if_new = |next: &mut Catalogue| {
         let put = PutStream {
@@ -78,9 +78,7 @@ async fn create(client: &Client, topic: &NewTopic, validate_only: bool) -> Resul
             now_ms: clients.clock.now().0 / 1_000_000,
         };
         let is_new = !next.streams().contains_key(name.as_str());
-        is_new
-            .then(|| next.put_stream_avoiding(put, away.as_deref().unwrap_or_default()))
-            .transpose()
+        is_new.then(|| next.put_stream_avoiding(put, &away)).transpose()
     };
     let (outcome, _) = clients.catalogue.change(put_if_new).await.map_err(refusal)?;
     outcome.map(drop).ok_or_else(exists)

@@ -19,6 +19,7 @@ use tokio::time::timeout;
 use super::{Api, body::JsonBody, error::ApiError};
 use crate::{
     cluster,
+    cluster::placement::brokers_to_avoid,
     shards::upload::{self, UploadError},
 };
 
@@ -71,8 +72,7 @@ pub(super) async fn begin(
         default_retention_bytes: body.default_retention_bytes,
         epochs: &epochs,
     };
-    let away = broker.cluster.as_ref().map(|cluster| cluster.without_heartbeat());
-    let away = away.unwrap_or_default();
+    let away = brokers_to_avoid(broker.cluster.as_deref(), &name).await;
     let change = || {
         broker
             .catalogue

@@ -11,7 +11,9 @@ use felix_wire::StreamName;
 use serde::Deserialize;
 
 use super::{Api, body::JsonBody, error::ApiError, id_memory, log_health::LogHealth};
-use crate::{admin::context::AdminContext, shards::catalogue::NewStream};
+use crate::{
+    admin::context::AdminContext, cluster::placement::brokers_to_avoid, shards::catalogue::NewStream,
+};
 
 pub(super) async fn list(State(api): State<Api>) -> Json<StreamList<StreamSpec>> {
     let catalogue = api.broker.catalogue.current();
@@ -61,12 +63,7 @@ pub(super) async fn put(
         owner: &body.owner,
         expected_version: body.catalogue_version,
         spec: body.spec,
-        away: api
-            .broker
-            .cluster
-            .as_ref()
-            .map(|cluster| cluster.without_heartbeat())
-            .unwrap_or_default(),
+        away: brokers_to_avoid(api.broker.cluster.as_deref(), name.as_str()).await,
     };
     let (gate, change) = (&api.broker.subscription_context.upgrade_gate, || {
         api.broker.catalogue.put(request.clone())

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use crate::{
     base::request_error::RequestError,
+    cluster::placement::brokers_to_avoid,
     cluster::{
         shard_leader::{ELECTION_TIMEOUT, ShardLeader},
         upgrade_gate::Feature,
@@ -61,10 +62,7 @@ pub(crate) async fn create(context: &SubscriptionContext) -> Result<(), RequestE
         Incarnation(rand::random()).to_string(),
         context.clock.now().0 / 1_000_000,
     );
-    let away = context
-        .cluster
-        .as_ref()
-        .map(|cluster| cluster.without_heartbeat());
+    let away = brokers_to_avoid(context.cluster.as_deref(), QUORUM).await;
     let put = |next: &mut Catalogue, name: &str, class| -> Result<(), ChangeError> {
         if next.streams().contains_key(name) {
             return Ok(());
@@ -77,8 +75,7 @@ pub(crate) async fn create(context: &SubscriptionContext) -> Result<(), RequestE
             incarnation: &incarnation,
             now_ms,
         };
-        next.put_stream_avoiding(put, away.as_deref().unwrap_or_default())
-            .map(drop)
+        next.put_stream_avoiding(put, &away).map(drop)
     };
     let either = |next: &mut Catalogue| {
         put(next, QUORUM, StreamClass::Quorum).or_else(|_| put(next, DURABLE, StreamClass::Durable))

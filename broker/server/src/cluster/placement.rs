@@ -1,0 +1,47 @@
+//! Finds the brokers that get no shards of a new stream.
+
+use std::time::Duration;
+
+use felix_catalogue::{Catalogue, REPLICATION_LEVEL};
+use tokio::time;
+
+use super::Cluster;
+use crate::peers::replication::TICK;
+
+/// How long a new stream waits for a broker that has just joined or restarted, or that stalls. Memory shards never move, so a stream
+/// that avoids such a broker stays unbalanced. The operator creates streams as soon as the last broker has joined.
+const WAIT_FOR_BROKERS: Duration = Duration::from_secs(3);
+
+/// The members without heartbeats. If `stream` is new, this first gives them a moment to be heard.
+pub(crate) async fn brokers_to_avoid(cluster: Option<&Cluster>, stream: &str) -> Vec<u64> {
+    let Some(cluster) = cluster else {
+        return Vec::new();
+    };
+    if !cluster.catalogue().streams().contains_key(stream) {
+        let until_all_are_heard = async {
+            while awaits_a_broker(cluster) {
+                time::sleep(TICK).await;
+            }
+        };
+        time::timeout(WAIT_FOR_BROKERS, until_all_are_heard).await.ok();
+    }
+    let catalogue = cluster.catalogue();
+    let members = catalogue.members().keys().copied();
+    members
+        .filter(|node_id| lacks_heartbeats(cluster, &catalogue, *node_id))
+        .collect()
+}
+
+/// Whether a member that should take shards has not recorded its start yet, or sends no heartbeats.
+fn awaits_a_broker(cluster: &Cluster) -> bool {
+    let catalogue = cluster.catalogue();
+    catalogue.members().iter().any(|(node_id, member)| {
+        let is_expected = !member.silent && !member.draining;
+        is_expected && (member.boot_id == 0 || lacks_heartbeats(cluster, &catalogue, *node_id))
+    })
+}
+
+fn lacks_heartbeats(cluster: &Cluster, catalogue: &Catalogue, node_id: u64) -> bool {
+    // Brokers of a lower feature level send no heartbeats.
+    catalogue.level() >= REPLICATION_LEVEL && !cluster.replication.is_alive(node_id)
+}
