@@ -30,6 +30,7 @@ IMPORTS = {
     "felix_client": """\
 use std::{borrow::Borrow, error::Error, fmt::{Debug, Display}, hash::Hash, ops::Deref, str::FromStr, time::Duration};
 use std::path::{Path, PathBuf};
+use std::time::{Instant, SystemTime};
 
 use bytes::Bytes;
 """,
@@ -158,6 +159,8 @@ def use_function(of: Type, signature: str) -> str:
     taken = [f"this: {one.replace('self', of.full)}" if "self" in one else one for one in taken]
     if is_async:
         given = f"impl Future<Output = {given}> + Send"
+        # The future holds its arguments.
+        taken = [one.replace("impl AsRef<[u8]>", "impl AsRef<[u8]> + Send") for one in taken]
     if name == "mark_restored":  # its `Result<()>` is that of anyhow
         given = "Result<(), impl Display + Debug>"
     for on_page, in_program in RETURNED.items():

@@ -8,8 +8,17 @@ use felix_client::{Client, Record};
 use felix_released::{VARYING_FIELDS, lost, texts};
 use serde_json::Value;
 
-/// The broker shows this metric only once it has fetched the keys of an identity provider.
-const NEEDS_A_PROVIDER: &str = "felix_issuer_keys_age_seconds";
+/// The broker shows these metrics only once it has an identity provider, a client of Kafka, a peer or a record with an id.
+const SHOWN_WHEN_USED: &[&str] = &[
+    "felix_issuer_keys_age_seconds",
+    "felix_kafka_closed_connections_total",
+    "felix_kafka_errors_total",
+    "felix_kafka_gaps_total",
+    "felix_kafka_requests_total",
+    "felix_peer_tcp_fallbacks_total",
+    "felix_peer_transport",
+    "felix_stream_oldest_id_age_seconds",
+];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_admin_api_answers_as_it_did() {
@@ -94,7 +103,7 @@ fn check_metrics(text: &str) {
             .into_iter()
             .flat_map(|labels| labels.split(','))
             .collect();
-        if name == NEEDS_A_PROVIDER {
+        if SHOWN_WHEN_USED.contains(&name) {
             assert!(reference::metrics_page().contains(&format!("| `{name}` | {kind} |")));
             continue;
         }

@@ -25,6 +25,8 @@ use crate::{
 pub(super) const V0_2: &str = "bc39284";
 /// The same for 0.3.0.
 pub(super) const V0_3: &str = "77b9d096";
+/// The same for 0.4.0.
+const V0_4: &str = "168aaa24";
 /// The last commit whose broker has level 1.
 const LEVEL_1: &str = "fd9451e";
 /// Unlike the flag, this variable is ignored by 0.2.0.
@@ -182,6 +184,11 @@ async fn with_held_formats_a_cluster_of_0_3_rolls_forward_and_back() {
     rolls_forward_and_back(V0_3, "0.3.0").await;
 }
 
+#[tokio::test]
+async fn with_held_formats_a_cluster_of_0_4_rolls_forward_and_back() {
+    rolls_forward_and_back(V0_4, "0.4.0").await;
+}
+
 async fn rolls_forward_and_back(commit: &str, version: &'static str) {
     let Some(released) = broker_of(commit) else {
         return;
@@ -189,12 +196,14 @@ async fn rolls_forward_and_back(commit: &str, version: &'static str) {
     let mut site = Site::new();
     site.variables.insert(HOLD, version);
     let current = site.program.clone();
-    let mut cluster = Busy::start(site, &released, commit == V0_3).await;
+    let mut cluster = Busy::start(site, &released, commit != V0_2).await;
     for broker in 0..3 {
         cluster.replace(broker, &current).await;
-        let (upgraded, older) = [1, 2].split_at(broker.into());
+        // Brokers replicate over TCP from 0.4.0 on.
+        let with_tcp = if commit == V0_4 { 2 } else { broker.into() };
+        let (over_tcp, over_udp) = [1, 2].split_at(with_tcp);
         if !cluster.site.takes_tcp_ports {
-            until_transports(&cluster.site, 0, older, upgraded).await;
+            until_transports(&cluster.site, 0, over_udp, over_tcp).await;
         }
     }
     for broker in 0..3 {
@@ -213,13 +222,18 @@ async fn with_held_formats_0_3_and_this_version_open_what_the_other_left_after_a
     each_opens_what_the_other_left(V0_3, "0.3.0").await;
 }
 
+#[tokio::test]
+async fn with_held_formats_0_4_and_this_version_open_what_the_other_left_after_a_kill() {
+    each_opens_what_the_other_left(V0_4, "0.4.0").await;
+}
+
 async fn each_opens_what_the_other_left(commit: &str, version: &str) {
     let Some(released) = broker_of(commit) else {
         return;
     };
     let site = Site::new();
     let current = site.program.clone();
-    let mut cluster = Busy::start(site, &released, commit == V0_3).await;
+    let mut cluster = Busy::start(site, &released, commit != V0_2).await;
     cluster.check(0).await;
     cluster.site.flags.insert("hold-formats-at", version.to_owned());
     cluster.kill_all_and_start(&current).await;
@@ -230,7 +244,7 @@ async fn each_opens_what_the_other_left(commit: &str, version: &str) {
 
 #[tokio::test]
 async fn without_held_formats_a_cluster_rolls_forward() {
-    let Some(released) = broker_of(V0_3) else {
+    let Some(released) = broker_of(V0_4) else {
         return;
     };
     let site = Site::new();
@@ -244,7 +258,7 @@ async fn without_held_formats_a_cluster_rolls_forward() {
 
 #[tokio::test]
 async fn shards_move_from_released_brokers_to_a_new_one_and_back() {
-    let Some(released) = broker_of(V0_3) else {
+    let Some(released) = broker_of(V0_4) else {
         return;
     };
     let mut site = Site::new();
