@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use bytes::{Buf, BufMut};
 
-// The tags of the sections. `felix-replication` uses tag 4.
+// The tags of the sections. `felix-replication` uses tag 4, and `felix-log` the tags 20 and 21.
 pub(crate) const PRODUCERS: u32 = 1;
 pub(crate) const NAMED_SUBSCRIPTIONS: u32 = 2;
 pub(crate) const FORGOTTEN: u32 = 3;

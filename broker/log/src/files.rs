@@ -5,3 +5,4 @@ pub(crate) mod disk;
 pub(crate) mod journal_file;
 pub(crate) mod replay;
 pub(crate) mod state_file;
+pub(crate) mod trails;

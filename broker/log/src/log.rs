@@ -8,4 +8,5 @@ pub(crate) mod segments;
 pub(crate) mod shard_log;
 
 mod commit_order;
+mod seek;
 mod segment_age;

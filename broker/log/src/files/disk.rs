@@ -25,6 +25,7 @@ use crate::{
         machine::{Access, File, Instrumented, Machine, is_out_of_files},
         sizes::Sizes,
     },
+    files::trails::Trails,
     formats::{
         frame::{FramedBatch, SegmentKey},
         paths::ShardKey,
@@ -74,6 +75,7 @@ pub(crate) struct Disk {
     pub(crate) unwritten_bytes: Arc<AtomicU64>,
     pub(crate) hard_states: HardStates,
     pub(crate) direct: DirectSegments,
+    pub(crate) trails: Trails,
     /// When the journal has to be erased, by the monotonic clock.
     pub(crate) erasure_due: Mutex<Option<Duration>>,
     /// Counts the syncs of group commits and of folders.
@@ -94,6 +96,7 @@ impl Disk {
             unwritten_bytes: Arc::default(),
             hard_states: HardStates::default(),
             direct: DirectSegments::default(),
+            trails: Trails::default(),
             erasure_due: Mutex::default(),
             progress: AtomicU64::new(1),
             observer,

@@ -1,10 +1,10 @@
 //! The frame that precedes each batch in segments and in the journal. It holds the length, the log index and a checksum.
 
-use std::io;
+use std::{io, ops::Range};
 
 use bytes::{Buf, BufMut};
 use crc_fast::{CrcAlgorithm, Digest};
-use felix_wire::{Batch, HEADER_LEN, MAX_BATCH_BYTES, Offset};
+use felix_wire::{Batch, BatchHeader, HEADER_LEN, MAX_BATCH_BYTES, Offset};
 
 /// Length of a frame in bytes: kind, length, log index, checksum.
 pub(crate) const FRAME_LEN: usize = CHECKSUM_AT + 4;
@@ -13,6 +13,8 @@ pub(crate) const CHECKED_LEN: usize = FRAME_LEN + HEADER_LEN;
 /// No log gets this far. A stored log index above it is damage, because counting on from it could overflow.
 pub const MAX_INDEX: u64 = u64::MAX / 2;
 const CHECKSUM_AT: usize = 4 + 4 + 8;
+/// The position of the base offset in a batch's header.
+const BASE_OFFSET_AT: usize = 104;
 const KIND_BATCH: u32 = 1;
 /// Only the journal has frames of this kind.
 const KIND_HARD_STATE: u32 = 2;
@@ -166,6 +168,14 @@ pub(crate) fn decode(
         return Err(io::Error::new(io::ErrorKind::Unsupported, message));
     }
     Ok((index <= MAX_INDEX).then_some((index, length)))
+}
+
+/// The header and the offsets of the batch whose frame [`decode`] has accepted at the beginning of `bytes`.
+pub(crate) fn peek_batch(bytes: &[u8]) -> Option<(BatchHeader, Range<Offset>)> {
+    let batch = bytes.get(FRAME_LEN..CHECKED_LEN)?;
+    let header = BatchHeader::peek(batch)?;
+    let base = (&batch[BASE_OFFSET_AT..]).get_u64_le();
+    Some((header, Offset(base)..Offset(base.checked_add(header.offsets())?)))
 }
 
 /// The checksum covers the location, so that a copy of a frame (inside a record, or from a misdirected write) is not valid.

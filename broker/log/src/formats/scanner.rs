@@ -3,20 +3,23 @@
 use std::{io, sync::Arc};
 
 use bytes::{Buf, Bytes};
-use felix_wire::Batch;
+use felix_wire::{Batch, Offset};
 use memchr::memmem;
 
 use crate::{
     base::machine::File,
     formats::{
         frame::{self, CHECKED_LEN, FRAME_LEN, FramedBatch, Location, SegmentKey},
+        hints::Hint,
         paths::ShardKey,
-        segment_header::{ZEROS, first_position, padding_after},
+        segment_header::{BLOCK, ZEROS, first_position, padding_after},
     },
 };
 
 /// Maximum number of bytes for one read call, unless a batch is larger. A batch keeps the whole buffer of its read in memory.
 const PIECE: usize = 256 << 10;
+/// A search for an offset reads this many bytes at a time, and of a larger batch only the header.
+const SEEK_PIECE: usize = 32 << 10;
 /// What every batch begins with.
 const BATCH_MAGIC: &[u8] = b"FLXB";
 
@@ -95,12 +98,57 @@ impl Scanner {
         self.piece = bytes.min(PIECE);
     }
 
-    /// The length of the next batch, if a valid frame comes next.
-    pub(crate) fn peek_length(&mut self) -> io::Result<Option<usize>> {
+    /// The length of the next batch and the number of its records, if a valid frame comes next.
+    pub(crate) fn peek_size(&mut self) -> io::Result<Option<(usize, u32)>> {
+        let Some((_, length)) = self.peek_frame()? else {
+            return Ok(None);
+        };
+        Ok(frame::peek_batch(&self.ahead).map(|(header, _)| (length, header.record_count)))
+    }
+
+    /// Moves from frame to frame up to the batch that holds `offset`, without checking the records in between. `pass` gets a hint
+    /// for each frame. Returns false if it meets anything but consecutive batches.
+    pub(crate) fn seek(&mut self, offset: Offset, mut pass: impl FnMut(Hint)) -> io::Result<bool> {
+        let mut expected = None;
+        while let Some((index, length)) = self.peek_frame()?
+            && let Some((_, offsets)) = frame::peek_batch(&self.ahead)
+            && offsets.start <= offset
+            && expected.is_none_or(|expected| expected == offsets.start)
+        {
+            pass(Hint {
+                offset: offsets.start,
+                location: self.location,
+                index,
+            });
+            if offset < offsets.end {
+                return Ok(true);
+            }
+            expected = Some(offsets.end);
+            self.advance(FRAME_LEN + length);
+            if length < SEEK_PIECE {
+                self.fill(CHECKED_LEN, SEEK_PIECE)?;
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether no more than padding may be left.
+    pub(crate) const fn is_in_last_block(&self) -> bool {
+        self.end.saturating_sub(self.location.position) < BLOCK as u64
+    }
+
+    /// Returns to the beginning of the segment.
+    pub(crate) fn rewind(&mut self) {
+        self.location.position = first_position(self.key);
+        self.ahead.clear();
+    }
+
+    /// The log index and the length of the next batch, if a valid frame comes next.
+    fn peek_frame(&mut self) -> io::Result<Option<(u64, usize)>> {
         if !self.fill_frame()? {
             return Ok(None);
         }
-        Ok(frame::decode(self.location, self.key, &self.ahead)?.map(|(_, length)| length))
+        frame::decode(self.location, self.key, &self.ahead)
     }
 
     /// Skips padding, and returns whether the buffer has enough bytes to check a frame.
@@ -132,19 +180,25 @@ impl Scanner {
         Ok(())
     }
 
-    /// Returns whether `needed` bytes are in the buffer. If a read is necessary for that, it reads `wanted` bytes.
+    /// Returns whether `needed` bytes are in the buffer. If a read is necessary for that, it fills the buffer to `wanted` bytes.
     fn fill(&mut self, needed: usize, wanted: usize) -> io::Result<bool> {
-        let left = self.end.saturating_sub(self.location.position);
-        if self.ahead.len() < needed && left >= needed as u64 {
-            self.ahead = self
-                .file
-                .read_at(self.location.position, left.min(wanted as u64) as usize)?;
+        let (position, kept) = (self.location.position, self.ahead.len());
+        let left = self.end.saturating_sub(position);
+        if kept < needed && left >= needed as u64 {
+            let wanted = left.min(wanted as u64) as usize;
+            // A small rest is read again, which saves a copy of the whole buffer.
+            self.ahead = if kept <= wanted / 8 {
+                self.file.read_at(position, wanted)?
+            } else {
+                let missing = self.file.read_at(position + kept as u64, wanted - kept)?;
+                [&self.ahead[..], &missing[..]].concat().into()
+            };
         }
         Ok(self.ahead.len() >= needed)
     }
 
     fn advance(&mut self, bytes: usize) {
-        self.ahead.advance(bytes);
+        self.ahead.advance(bytes.min(self.ahead.len()));
         self.location = self.location.plus(bytes);
     }
 }

@@ -7,9 +7,9 @@ use std::{io, sync::Arc};
 use felix_wire::{Batch, Gap, GapReason, Lost, Nanos, Offset};
 
 use crate::{
-    base::machine::{Access, if_found},
     formats::{
         frame::{FramedBatch, Location},
+        hints::Hint,
         offset_epoch::{OFFSET_JUMP, lost_between},
     },
     log::{
@@ -22,6 +22,26 @@ use crate::{
 const BATCH_OVERHEAD_BYTES: usize = 32;
 /// Maximum number of bytes that a search by time reads at once.
 const SEARCHED_AT_ONCE: usize = 256 << 10;
+/// A read leaves a hint in its trail after each of this many parts.
+const TRAIL_PARTS: usize = 8;
+/// A read takes at least this many pieces, so that little is wasted if the batch in the last one does not fit.
+const MIN_PIECES: usize = 4;
+
+/// Describes a caller that converts the batches into another format, and has to drop those that do not fit afterwards. With it, such
+/// batches are not read from the disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Conversion {
+    /// Bytes that are added for each record when the size of a read is counted.
+    pub bytes_per_record: usize,
+    /// A read returns no batch if its first one counts for more bytes than this.
+    pub max_first_batch: Option<usize>,
+}
+
+impl Conversion {
+    const fn bytes_of(self, length: usize, records: u32) -> usize {
+        length + BATCH_OVERHEAD_BYTES + records as usize * self.bytes_per_record
+    }
+}
 
 /// The result of a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +60,7 @@ pub struct Reader {
     known: Option<(Offset, Location)>,
     /// The log index and the offset of the batch that follows the last read by index.
     next_index: Option<(u64, Offset)>,
+    conversion: Conversion,
 }
 
 impl Reader {
@@ -49,7 +70,16 @@ impl Reader {
             log,
             known: None,
             next_index: None,
+            conversion: Conversion {
+                bytes_per_record: 0,
+                max_first_batch: None,
+            },
         }
+    }
+
+    /// Applies to the reads from now on.
+    pub const fn set_conversion(&mut self, conversion: Conversion) {
+        self.conversion = conversion;
     }
 
     /// Whether the last read has ended at `offset`.
@@ -60,10 +90,11 @@ impl Reader {
     /// Reads from the offset `from` on: at most `bytes`, but at least one batch.
     pub fn read(&mut self, from: Offset, bytes: usize) -> io::Result<Read> {
         let mut missing_to = from;
+        let known = self.known_before(from);
         let (span, in_memory) = self.log.contents(|segments, unwritten| {
             (
                 segments
-                    .find(from, self.known)
+                    .find(from, known)
                     .map(|span| before_unwritten(span, unwritten)),
                 read_unwritten(unwritten, from, bytes),
             )
@@ -107,6 +138,17 @@ impl Reader {
         }))
     }
 
+    /// The nearest location before `from` that this reader or a recent one has found.
+    fn known_before(&self, from: Offset) -> Option<(Offset, Location)> {
+        if self.is_at(from) {
+            return self.known;
+        }
+        let layout = self.log.segments(|segments| segments.layout);
+        let hint = self.log.disk.trails.nearest(layout, from);
+        let own = self.known.filter(|(offset, _)| *offset <= from);
+        own.max(hint.map(|hint| (hint.offset, hint.location)))
+    }
+
     /// Returns the batches from `from` on. If no intact batch is there, `Err` has the next offset that may have one.
     fn read_span(
         &mut self,
@@ -114,21 +156,19 @@ impl Reader {
         from: Offset,
         bytes: usize,
     ) -> io::Result<Result<Vec<Batch>, Offset>> {
-        let Some(file) = if_found(
-            self.log
-                .disk
-                .open_segment(self.log.key, span.from.segment, Access::Read),
-        )?
-        else {
+        let Some(mut scanner) = self.log.scanner_at(span, from)? else {
             return Ok(Err(span.end_offset));
         };
-        let mut scanner = self
-            .log
-            .disk
-            .formats(self.log.key)
-            .scanner(file, span.from, span.end_position)?;
+        let conversion = self.conversion;
+        if let Some(max) = conversion.max_first_batch
+            && let Some((length, records)) = scanner.peek_size()?
+            && conversion.bytes_of(length, records) > max
+        {
+            return Ok(Ok(Vec::new()));
+        }
         let (mut batches, mut next, mut left) = (Vec::new(), from, bytes);
-        scanner.read_ahead_at_most(left);
+        let (mut trail, mut next_hint_at, mut end_hint) = (Vec::new(), 0, None);
+        scanner.read_ahead_at_most(bytes / MIN_PIECES);
         while next < span.end_offset
             && let Some(framed) = scanner.next()?
         {
@@ -144,15 +184,26 @@ impl Reader {
                 continue;
             }
             (next, self.known) = (end, Some((end, framed.after())));
-            left = left.saturating_sub(framed.batch.len() + BATCH_OVERHEAD_BYTES);
+            if framed.location.position >= next_hint_at {
+                trail.push(Hint::of(&framed));
+                next_hint_at = framed.location.position + (bytes / TRAIL_PARTS) as u64;
+            }
+            end_hint = Some(Hint::after(&framed));
+            left = left.saturating_sub(conversion.bytes_of(framed.batch.len(), framed.batch.record_count()));
             batches.push(framed.batch);
-            scanner.read_ahead_at_most(left);
+            scanner.read_ahead_at_most(left.min(bytes / MIN_PIECES));
             if scanner
-                .peek_length()?
-                .is_none_or(|length| length + BATCH_OVERHEAD_BYTES > left)
+                .peek_size()?
+                .is_none_or(|(length, records)| conversion.bytes_of(length, records) > left)
             {
                 break;
             }
+        }
+        // Nobody continues a read of 0 bytes, which only looks at one batch.
+        if bytes > 0 && !batches.is_empty() {
+            self.log.add_hints(span.layout, trail.iter().copied());
+            trail.extend(end_hint);
+            self.log.disk.trails.add(span.layout, from, trail);
         }
         Ok(if batches.is_empty() {
             // A repair may have moved the batch.
@@ -195,7 +246,9 @@ impl Reader {
     /// The offset after the last batch that is known to be older than `time`. A reader that starts there gets a gap for all
     /// missing records that might be of that time or later.
     pub fn find_time(&mut self, time: Nanos) -> io::Result<Offset> {
-        let (end, bases) = self.log.segments(|segments| (segments.end(), segments.bases()));
+        let (end, bases) = self
+            .log
+            .segments(|segments| (segments.end(), segments.indexed_offsets()));
         let ends_in_damage = self.log.segments(|segments| {
             segments
                 .damaged()

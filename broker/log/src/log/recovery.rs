@@ -17,6 +17,7 @@ use crate::{
     },
     formats::{
         frame::{Location, SegmentKey},
+        hints::Hint,
         paths::ShardKey,
         segment_header::HEADER_BYTES,
     },
@@ -74,7 +75,7 @@ pub(crate) fn recover(
     }
     let hard_state = disk.hard_states.of(shard);
     folder.replica_watermark = listener.is_replicated().then_some(hard_state.synced_to);
-    let mut scan = replay(&folder, &state, hard_state.synced_to, listener, stops)?;
+    let mut scan = replay(&folder, &mut state, hard_state.synced_to, listener, stops)?;
     // A damaged journal does not count for a log that has never had a segment: it had nothing to lose.
     let is_end_lost = scan.ends_in_damage()
         || folder.missing_last(&state).is_some()
@@ -97,6 +98,7 @@ pub(crate) fn recover(
     let is_marked = update_markers(disk, shard, &folder)?;
     rewrite_headers(disk, shard, &folder, &scan.damaged_headers)?;
     let mut segments = Segments::new(with_ages(disk, shard, &folder.segments)?, scan.end);
+    segments.restore(state.hints, state.control_runs);
     let is_saved = scan.end == state.end && scan.damaged.is_empty();
     for range in state.damaged.into_iter().chain(scan.damaged) {
         tracing::error!(%shard, from = range.start.0, to = range.end.0, "records of the log are damaged");
@@ -214,10 +216,11 @@ fn load_state(disk: &Disk, shard: ShardKey) -> io::Result<StateFile> {
     })
 }
 
-/// Replays to the listener the summary in the state file, and then the batches that the state file does not cover.
+/// Replays to the listener the summary in the state file, and then the batches that the state file does not cover. The hints and
+/// the runs of control batches in `state` get those batches too.
 fn replay(
     folder: &LogFolder<'_>,
-    state: &StateFile,
+    state: &mut StateFile,
     synced_to: Offset,
     listener: &dyn LogListener,
     stops: impl Fn() -> bool,
@@ -235,6 +238,8 @@ fn replay(
         }
         if batch.base_offset() >= replayed_to {
             listener.replay(Replayed::Batch(batch));
+            state.hints.add(Hint::of(framed));
+            state.control_runs.note(framed);
             replayed_to = batch.next_offset();
         }
         Ok(())

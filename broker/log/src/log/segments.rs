@@ -1,4 +1,4 @@
-//! What is kept in memory about the synced part of a log: its segments, its end, its damage, and the locations of some recent
+//! What is kept in memory about the synced part of a log: its segments, its end, its damage, its hints and its runs of control
 //! batches.
 
 use std::{collections::VecDeque, ops::Range, time::Duration};
@@ -6,14 +6,16 @@ use std::{collections::VecDeque, ops::Range, time::Duration};
 use felix_wire::Offset;
 
 use crate::{
-    formats::{end::End, frame::Location},
+    files::{state_file::StateFile, trails::Layout},
+    formats::{
+        control_runs::ControlRuns,
+        end::End,
+        frame::{FramedBatch, Location},
+        hints::{Hint, Hints},
+    },
     log::retention::{Age, ClockReading, Retention},
 };
 
-/// The distance in bytes between two hints (remembered locations). With them, a subscriber that has just fallen out of the ring
-/// need not search its segment from the beginning.
-const HINT_DISTANCE: u64 = 1 << 20;
-const MAX_HINTS: usize = 256;
 /// Maximum number of damaged ranges in the list; further ones are merged with their neighbours. Subscribers still get exact gaps.
 const MAX_DAMAGED: usize = 64;
 
@@ -34,17 +36,20 @@ pub(crate) struct SegmentRange {
     pub(crate) from: Location,
     pub(crate) end_position: u64,
     pub(crate) end_offset: Offset,
+    pub(crate) layout: Layout,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Segments {
     /// When the log was opened.
     pub(crate) opened: ClockReading,
+    /// It changes when the log is opened or repaired.
+    pub(crate) layout: Layout,
     list: VecDeque<Segment>,
     bytes: u64,
     end: End,
-    /// The offset, location and log index of some recent batches.
-    hints: VecDeque<(Offset, Location, u64)>,
+    hints: Hints,
+    control_runs: ControlRuns,
     damaged: Vec<Range<Offset>>,
     /// Damaged offsets that a repair has given up on.
     given_up: Vec<Range<Offset>>,
@@ -57,6 +62,26 @@ impl Segments {
             list: list.into(),
             end,
             ..Self::default()
+        }
+    }
+
+    /// Takes over what recovery has found.
+    pub(crate) fn restore(&mut self, hints: Hints, mut control_runs: ControlRuns) {
+        self.hints = hints;
+        control_runs.retain_before(&self.bases());
+        self.control_runs = control_runs;
+        self.forget_removed();
+    }
+
+    /// The contents of a state file with this summary.
+    pub(crate) fn state(&self, summary: Vec<u8>) -> StateFile {
+        StateFile {
+            end: self.end,
+            location: self.end_location(),
+            damaged: self.damaged.clone(),
+            summary,
+            control_runs: self.control_runs.clone(),
+            hints: self.hints.clone(),
         }
     }
 
@@ -91,6 +116,18 @@ impl Segments {
         self.list.iter().map(|segment| segment.base).collect()
     }
 
+    /// The offsets at which a read needs no search, in rising order: those of the segments and of the hints.
+    pub(crate) fn indexed_offsets(&self) -> Vec<Offset> {
+        let mut offsets = self.bases();
+        offsets.extend(self.hints.iter().map(|hint| hint.offset));
+        offsets.sort_unstable();
+        offsets
+    }
+
+    pub(crate) const fn control_runs(&self) -> &ControlRuns {
+        &self.control_runs
+    }
+
     pub(crate) const fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -111,32 +148,39 @@ impl Segments {
         });
     }
 
-    /// Records that the last segment is now synced up to `location`. The ages are those of the first and the last new batch.
-    pub(crate) fn extend(&mut self, end: End, location: Location, [first, age]: [Age; 2]) {
-        let Some(last) = self.list.back_mut() else { return };
+    /// Records that these batches are now synced in the last segment. The ages are those of the first and the last one.
+    pub(crate) fn extend(&mut self, batches: &[FramedBatch], [first, age]: [Age; 2]) {
+        let Some((last, newest)) = self.list.back_mut().zip(batches.last()) else {
+            return;
+        };
         if last.bytes == 0 {
             last.first = first;
         }
         (last.age, last.has_exact_age) = (age, true);
-        if last.bytes / HINT_DISTANCE != location.position / HINT_DISTANCE {
-            if self.hints.len() == MAX_HINTS {
-                self.hints.pop_front();
-            }
-            self.hints.push_back((end.offset, location, end.index + 1));
+        self.bytes += newest.after().position - last.bytes;
+        last.bytes = newest.after().position;
+        self.end = End::after(&newest.batch, newest.index);
+        for framed in batches {
+            self.hints.add(Hint::of(framed));
+            self.control_runs.note(framed);
         }
-        self.bytes += location.position - last.bytes;
-        last.bytes = location.position;
-        self.end = end;
+    }
+
+    /// Adds a hint that a read has found, unless retention has removed its segment meanwhile.
+    pub(crate) fn add_hint(&mut self, hint: Hint) {
+        if hint.location.segment >= self.first_offset() {
+            self.hints.add(hint);
+        }
     }
 
     /// Where to look for `offset`; `None` if it was removed. `known` is an additional hint from the caller.
     pub(crate) fn find(&self, offset: Offset, known: Option<(Offset, Location)>) -> Option<SegmentRange> {
         let after = self.list.partition_point(|segment| segment.base <= offset);
         let segment = self.list.get(after.checked_sub(1)?)?;
-        let hints = self
-            .hints
-            .iter()
-            .map(|&(at, location, _)| (at, location))
+        let hint = self.hints.nearest(offset);
+        let hints = hint
+            .map(|hint| (hint.offset, hint.location))
+            .into_iter()
             .chain(known);
         let nearest = hints
             .filter(|(at, location)| *at <= offset && location.segment == segment.base)
@@ -145,12 +189,16 @@ impl Segments {
             from: nearest.map_or_else(|| Location::start_of(segment.base), |(_, location)| location),
             end_position: segment.bytes,
             end_offset: self.list.get(after).map_or(self.end.offset, |next| next.base),
+            layout: self.layout,
         })
     }
 
     /// The offset of the last hint whose log index is at most `index`.
     pub(crate) fn hint_for(&self, index: u64) -> Option<Offset> {
-        self.hints.iter().rfind(|hint| hint.2 <= index).map(|hint| hint.0)
+        self.hints
+            .iter()
+            .rfind(|hint| hint.index <= index)
+            .map(|hint| hint.offset)
     }
 
     /// The offsets of the oldest segment, if retention has to remove it. The last segment always stays, because its name is the
@@ -182,7 +230,13 @@ impl Segments {
 
     pub(crate) fn remove_oldest(&mut self) {
         self.bytes -= self.list.pop_front().map_or(0, |oldest| oldest.bytes);
+        self.forget_removed();
+    }
+
+    fn forget_removed(&mut self) {
         let first = self.first_offset();
+        self.hints.remove(Offset::ZERO..first);
+        self.control_runs.remove_below(first);
         self.damaged.retain(|range| range.end > first);
         self.given_up.retain(|range| range.end > first);
     }
@@ -199,6 +253,8 @@ impl Segments {
         if self.is_damaged(&range) || range.end <= self.first_offset() {
             return false;
         }
+        // A repair may move these batches.
+        self.hints.remove(range.clone());
         add_range(&mut self.damaged, range);
         true
     }
@@ -247,7 +303,7 @@ impl Segments {
     /// Records that a repair has written a segment up to `location`, which may lie beyond its former end. Its hints are dropped,
     /// because a repair leaves out padding.
     pub(crate) fn record_repair(&mut self, location: Location) {
-        self.hints.retain(|(_, hint, _)| hint.segment != location.segment);
+        self.hints.remove_segment(location.segment);
         if let Some(segment) = self
             .list
             .iter_mut()
@@ -278,12 +334,19 @@ fn add_range(list: &mut Vec<Range<Offset>>, mut range: Range<Offset>) {
 
 #[cfg(test)]
 mod tests {
+    use felix_wire::{IncomingBatch, Nanos, Stamp};
+
     use super::*;
 
-    fn end(offset: u64) -> End {
-        End {
-            offset: Offset(offset),
-            ..End::default()
+    fn batch_at(offset: u64, location: Location) -> FramedBatch {
+        let stamp = Stamp {
+            base_offset: Offset(offset),
+            ..Stamp::default()
+        };
+        FramedBatch {
+            location,
+            index: offset,
+            batch: IncomingBatch::control(Nanos(1), b"", b"").unwrap().stamp(&stamp),
         }
     }
 
@@ -292,12 +355,12 @@ mod tests {
         let (mut segments, now) = (Segments::default(), Duration::ZERO);
         let location = |mebibytes: usize| Location::default().plus(mebibytes << 20);
         segments.begin_segment(now);
-        segments.extend(end(10), location(1), [Age::zero(now); 2]);
-        segments.extend(end(20), location(2), [Age::zero(now); 2]);
+        let batches = [batch_at(10, location(1)), batch_at(19, location(2))];
+        segments.extend(&batches, [Age::zero(now); 2]);
         segments.begin_segment(now);
         let from = |offset, known| segments.find(Offset(offset), known).unwrap().from;
         assert_eq!(
-            [from(9, None), from(10, None), from(19, None)],
+            [from(9, None), from(10, None), from(18, None)],
             [location(0), location(1), location(1)]
         );
         let known = Some((Offset(15), location(1).plus(7)));

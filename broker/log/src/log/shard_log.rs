@@ -25,8 +25,14 @@ use felix_wire::{Batch, Nanos, Offset};
 
 use crate::{
     base::lock,
-    files::{disk::Disk, state_file::StateFile},
-    formats::{frame::FramedBatch, hard_state::HardState, paths::ShardKey},
+    files::{
+        disk::Disk,
+        state_file::{StateFile, put_control_runs},
+        trails::Layout,
+    },
+    formats::{
+        control_runs::ControlRuns, frame::FramedBatch, hard_state::HardState, hints::Hint, paths::ShardKey,
+    },
     log::{commit_order::MAX_IN_FLIGHT, listener::LogListener, retention::Retention, segments::Segments},
 };
 pub use commit::PendingCommit;
@@ -308,6 +314,18 @@ impl ShardLog {
         self.segments(Segments::first_offset)
     }
 
+    /// Where the control batches begin that lie directly before the segment at `base`, also if retention has removed them. So a reader
+    /// has missed no record from there up to `base`. It is `base` itself if no such batch is known.
+    pub fn start_of_control_before(&self, base: Offset) -> Offset {
+        self.segments(|segments| segments.control_runs().start_before(base))
+    }
+
+    /// Adds [`Self::start_of_control_before`] to the summary with which another log begins at `base` (see [`Truncation`]).
+    pub fn add_control_before(&self, base: Offset, summary: &mut Vec<u8>) {
+        let run = self.start_of_control_before(base)..base;
+        put_control_runs(summary, &ControlRuns::new(Some(run), base));
+    }
+
     /// Whether the volume has space for this many bytes of records. Blocks.
     pub fn has_space_for(&self, bytes: u64) -> io::Result<bool> {
         self.disk.has_space_for(bytes)
@@ -336,6 +354,14 @@ impl ShardLog {
 
     pub(crate) fn segments<T>(&self, inspect: impl FnOnce(&Segments) -> T) -> T {
         inspect(&self.shared().segments)
+    }
+
+    /// Keeps hints that a reader has found, unless batches may have moved since it began.
+    pub(crate) fn add_hints(&self, layout: Layout, hints: impl Iterator<Item = Hint>) {
+        let segments = &mut self.shared().segments;
+        if segments.layout == layout {
+            hints.for_each(|hint| segments.add_hint(hint));
+        }
     }
 
     /// Records damage that a reader has found. In a failed or stalled log new damage is an error instead, so that no reader skips

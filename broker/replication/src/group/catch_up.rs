@@ -146,8 +146,8 @@ impl Group {
             }
             // Repair covers only committed batches, and no follower can get this one to commit it.
             ReadOutcome::Damaged(end) | ReadOutcome::Lost(end) if end.index > applied => self.is_lost = true,
-            ReadOutcome::Removed(base) => self.send_snapshot(id, base, false, out),
-            ReadOutcome::Lost(base) if !is_sending => self.send_snapshot(id, base, true, out),
+            ReadOutcome::Removed(base) => self.send_snapshot(id, base, false, local, out),
+            ReadOutcome::Lost(base) if !is_sending => self.send_snapshot(id, base, true, local, out),
             ReadOutcome::Nothing | ReadOutcome::Damaged(_) | ReadOutcome::Lost(_) => {
                 catch_up.retry_at = ticks + RETRY_TICKS
             }
@@ -155,10 +155,19 @@ impl Group {
     }
 
     /// A snapshot gets no response. If it is lost, the follower rejects the next batches and gets another.
-    fn send_snapshot(&mut self, to: ReplicaId, base: End, skips_damage: bool, out: &mut Output) {
+    fn send_snapshot(
+        &mut self,
+        to: ReplicaId,
+        base: End,
+        skips_damage: bool,
+        local: &Local,
+        out: &mut Output,
+    ) {
         let mut message = self.heartbeat(to);
         (message.head.msg_type, message.head.reject) = (MessageType::MsgSnapshot, skips_damage);
         message.summary = self.log_state().snapshot(base);
+        let log = &local.writes.log;
+        log.add_control_before(base.offset, &mut message.summary);
         out.messages.push(message);
         if let Some(progress) = self.node.raft.mut_prs().get_mut(to.0) {
             progress.become_probe();

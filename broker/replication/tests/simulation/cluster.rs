@@ -430,8 +430,26 @@ impl Cluster {
             })
         });
         self.shards.iter().for_each(Shard::check_records);
+        self.check_removed_control();
         for (group, shard) in self.groups.iter().zip(&self.shards) {
             self.counts.stored_group_acks += group.check_records(shard);
+        }
+    }
+
+    /// No replica takes a removed record for a control batch, or its readers would get no gap.
+    fn check_removed_control(&self) {
+        for shard in &self.shards {
+            for replica in shard
+                .placed
+                .values()
+                .filter_map(|broker| self.replica(*broker, shard.number))
+            {
+                let first = replica.log.first_offset();
+                let mut removed = shard
+                    .read_batches
+                    .range(replica.log.start_of_control_before(first)..first);
+                assert!(removed.all(|(_, batch)| batch.is_control() && !batch.is_loss()));
+            }
         }
     }
 }

@@ -1,6 +1,8 @@
 //! Scripted scenarios, for what the randomized runs cannot assert exactly or meet too seldom.
 
-use felix_core::Delivery;
+use std::sync::Arc;
+
+use felix_core::{Delivery, leader_batch};
 use felix_log::Worker;
 use felix_replication::{Cause, Driver, Role};
 use felix_wire::{Nanos, Offset, Term};
@@ -418,6 +420,43 @@ fn new_replicas_know_the_named_subscriptions_and_producers_of_removed_segments()
     cluster.shards[0].producers = early;
     (0..9).for_each(|_| cluster.get_ack(0));
     assert!(cluster.counts.snapshots >= 3 && cluster.shards[0].committed_offset.1.is_some());
+}
+
+#[test]
+fn new_replicas_know_the_control_batches_before_their_first_offset() {
+    let mut cluster = without_failures(0, 6, 1);
+    cluster.shards[0].use_short_retention();
+    let mut cluster = started(cluster);
+    let removed_control = |cluster: &Cluster, broker| {
+        let log = Arc::clone(&cluster.replica(broker, 0).unwrap().log);
+        log.start_of_control_before(log.first_offset())..log.first_offset()
+    };
+    let append_control = |cluster: &mut Cluster| {
+        let leader = cluster.replica(0, 0).unwrap();
+        leader.drive(|driver| driver.append_control(leader_batch(Nanos(1)), Nanos(1)).ok());
+        cluster.step();
+    };
+    let records_end = cluster.shards[0].end();
+    cluster.run_until("retention to pass the records", |cluster| {
+        append_control(cluster);
+        removed_control(cluster, 0).end > records_end
+    });
+    // The run that retention has reached is then not the latest one.
+    cluster.get_ack(0);
+    append_control(&mut cluster);
+    pass(&mut cluster, 3 * SECOND);
+    let removed = removed_control(&cluster, 0);
+    assert_eq!(removed.start, records_end);
+
+    cluster.shards[0].retention.bytes = None;
+    cluster.shards[0].wanted.clear();
+    (3..6).for_each(|broker| cluster.shards[0].add_replica(broker));
+    cluster.check_history();
+    cluster.kill(4, Some(Loss::All), 1);
+    cluster.check_history();
+    for broker in 3..6 {
+        assert_eq!(removed_control(&cluster, broker).start, records_end);
+    }
 }
 
 #[test]

@@ -6,7 +6,6 @@ use felix_wire::{Batch, Offset};
 
 use super::{Read, Reader, before_unwritten};
 use crate::{
-    base::machine::{Access, if_found},
     formats::{end::End, frame::FramedBatch},
     log::segments::Segments,
 };
@@ -96,19 +95,9 @@ impl Reader {
             .log
             .contents(|segments, unwritten| Some(before_unwritten(segments.find(from, None)?, unwritten)));
         let Some(span) = span else { return Ok(None) };
-        let Some(file) = if_found(
-            self.log
-                .disk
-                .open_segment(self.log.key, span.from.segment, Access::Read),
-        )?
-        else {
+        let Some(mut scanner) = self.log.scanner_at(span, from)? else {
             return Ok(None);
         };
-        let mut scanner = self
-            .log
-            .disk
-            .formats(self.log.key)
-            .scanner(file, span.from, span.end_position)?;
         while let Some(framed) = scanner.next()?
             && framed.batch.next_offset() <= span.end_offset
         {

@@ -55,6 +55,7 @@ impl ShardLog {
     pub(crate) fn change_damage(&self, change: impl FnOnce(&mut Segments)) {
         let mut shared = self.shared();
         change(&mut shared.segments);
+        shared.segments.layout = self.disk.trails.new_layout();
         shared.unsaved_for.get_or_insert(0);
     }
 }

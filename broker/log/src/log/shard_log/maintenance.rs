@@ -103,6 +103,7 @@ impl ShardLog {
             self.queues.maintenance.is_closed() || self.state() != ShardState::Opening
         })?;
         segments.opened = ClockReading::now(&*self.disk.machine);
+        segments.layout = self.disk.trails.new_layout();
         *write_slot.writer = Some(Writer::new(self.key, &segments, key, is_marked));
         // Clear the stall first: the listener may save a hard state at once, which may stall the log again.
         self.shared().stall = None;

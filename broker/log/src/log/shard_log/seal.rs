@@ -50,14 +50,6 @@ impl ShardLog {
             .commit_to_segment()
             .inspect_err(|error| write_slot.fail(error))?;
         let summary = listener.summary();
-        Ok(self.segments(|segments| {
-            let state = StateFile {
-                end: segments.end(),
-                location: segments.end_location(),
-                damaged: segments.damaged().to_vec(),
-                summary,
-            };
-            (segments.first_offset(), state)
-        }))
+        Ok(self.segments(|segments| (segments.first_offset(), segments.state(summary))))
     }
 }

@@ -83,8 +83,7 @@ impl ShardLog {
             PendingTruncation::Requested(Truncation::Skip(end, summary)) => StateFile {
                 end,
                 location: Location::start_of(end.offset),
-                damaged: self.status().damaged,
-                summary,
+                ..self.segments(|segments| segments.state(summary))
             }
             .save(&self.disk, self.key)?,
             PendingTruncation::Requested(Truncation::All(end, summary)) => {
@@ -104,8 +103,8 @@ impl ShardLog {
         let state = StateFile {
             end,
             location: Location::NOWHERE,
-            damaged: Vec::new(),
             summary,
+            ..StateFile::default()
         };
         state.save(&self.disk, self.key)
     }
@@ -120,13 +119,7 @@ impl ShardLog {
         let span = self
             .segments(|segments| segments.find(offset, None))
             .ok_or_else(no_batch)?;
-        let file = self
-            .disk
-            .open_segment(self.key, span.from.segment, Access::Read)?;
-        let mut scanner = self
-            .disk
-            .formats(self.key)
-            .scanner(file, span.from, span.end_position)?;
+        let mut scanner = self.scanner_at(span, offset)?.ok_or_else(no_batch)?;
         loop {
             let framed = scanner.next()?.ok_or_else(no_batch)?;
             if framed.batch.base_offset() == offset {

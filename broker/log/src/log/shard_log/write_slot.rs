@@ -9,7 +9,7 @@ use std::{
 use super::{BatchKind, PendingCommit, ShardLog, ShardState};
 use crate::{
     base::{lock, machine::is_resource_exhausted},
-    files::{disk::CommitFile, state_file::StateFile},
+    files::disk::CommitFile,
     formats::{end::End, frame::FramedBatch},
     log::{
         retention::{Age, ClockReading},
@@ -183,7 +183,7 @@ impl WriteSlot<'_> {
         });
         // Update the segments before the listener is notified: readers must find the batches in the log before the ring may drop
         // them.
-        shared.segments.extend(end, last.after(), ages);
+        shared.segments.extend(written, ages);
         if file == CommitFile::Journal {
             shared.unwritten.extend(written);
         }
@@ -325,13 +325,7 @@ impl WriteSlot<'_> {
             }
             let summary = listener.summary();
             let mut shared = self.log.shared();
-            let segments = &shared.segments;
-            shared.to_save = Some(StateFile {
-                end: segments.end(),
-                location: segments.end_location(),
-                damaged: segments.damaged().to_vec(),
-                summary,
-            });
+            shared.to_save = Some(shared.segments.state(summary));
             shared.unsaved_for = None;
         });
         self.log.request_maintenance();

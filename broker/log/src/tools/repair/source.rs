@@ -6,7 +6,6 @@ use felix_wire::Offset;
 
 use super::RepairResponse;
 use crate::{
-    base::machine::{Access, if_found},
     formats::frame::{FramedBatch, Location},
     log::{reader::before_unwritten, segments::Segments, shard_log::ShardLog},
 };
@@ -50,11 +49,7 @@ impl RepairSource {
         let Some(span) = span.filter(|_| from < committed) else {
             return Ok(RepairResponse::Later);
         };
-        let file = if_found(log.disk.open_segment(log.key, span.from.segment, Access::Read))?;
-        let written = before_unwritten(span, &unwritten).end_position;
-        let mut scanner = file
-            .map(|file| log.disk.formats(log.key).scanner(file, span.from, written))
-            .transpose()?;
+        let mut scanner = log.scanner_at(before_unwritten(span, &unwritten), from)?;
         let in_file = std::iter::from_fn(|| scanner.as_mut()?.next().transpose());
         let (mut batches, mut next, mut taken, mut next_good) = (Vec::new(), from, 0, span.end_offset);
         for framed in in_file.chain(unwritten.into_iter().map(Ok)) {

@@ -9,8 +9,10 @@ use super::{Content, Header, Import};
 use crate::{
     files::state_file::StateFile,
     formats::{
+        control_runs::ControlRuns,
         end::End,
         frame::{FramedBatch, Location},
+        hints::{Hint, Hints},
     },
     log::retention::Retention,
 };
@@ -27,6 +29,8 @@ pub struct Rebuild {
     location: Option<Location>,
     unwritten: Vec<u8>,
     log_bytes: u64,
+    control_runs: ControlRuns,
+    hints: Hints,
 }
 
 impl Rebuild {
@@ -39,6 +43,8 @@ impl Rebuild {
             location: None,
             unwritten: Vec::new(),
             log_bytes: 0,
+            control_runs: ControlRuns::default(),
+            hints: Hints::default(),
         }
     }
 
@@ -65,6 +71,8 @@ impl Rebuild {
             index,
             batch,
         };
+        self.control_runs.note(&framed);
+        self.hints.add(Hint::of(&framed));
         self.unwritten.extend(framed.frame(None));
         self.unwritten.extend_from_slice(framed.batch.bytes());
         self.log_bytes += framed.after().position - framed.location.position;
@@ -79,6 +87,8 @@ impl Rebuild {
             location: self.location.unwrap_or_default(),
             damaged: Vec::new(),
             summary,
+            control_runs: self.control_runs,
+            hints: self.hints,
         };
         let bytes = state.encode(self.import.key);
         self.import.put(header(state.location, Content::State), &bytes)

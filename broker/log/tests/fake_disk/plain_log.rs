@@ -1,0 +1,150 @@
+//! A log without a core or a model, to which a test appends batches of any kind.
+
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use crc_fast::CrcAlgorithm;
+use felix_log::{
+    BatchKind, End, Export, Import, LogListener, Machine, Replayed, Retention, ShardKey, ShardLog, Sizes,
+};
+use felix_wire::{BatchBuilder, Incarnation, IncomingBatch, Nanos, Offset, Origin, ShardId, Stamp};
+
+use crate::{
+    broker::{Broker, ProcessExit, ROOT},
+    machine::FakeMachine,
+};
+
+const KEY: ShardKey = ShardKey {
+    incarnation: Incarnation(1),
+    shard: ShardId(0),
+};
+
+struct Stateless;
+
+impl LogListener for Stateless {
+    fn replay(&self, _: Replayed<'_>) {}
+    fn opened(&self, _: End) {}
+    fn synced_to(&self, _: Offset) {}
+    fn failed(&self) {}
+    fn capacity_changed(&self) {}
+    fn removed_below(&self, _: Offset) {}
+
+    fn summary(&self) -> Vec<u8> {
+        Vec::new()
+    }
+
+    fn may_remove_below(&self, _: Offset) -> bool {
+        true
+    }
+}
+
+pub(crate) struct PlainLog {
+    pub(crate) broker: Broker,
+    pub(crate) log: Arc<ShardLog>,
+    /// The offset of the next batch.
+    pub(crate) end: Offset,
+    sizes: Sizes,
+    listener: Arc<dyn LogListener>,
+}
+
+impl PlainLog {
+    pub(crate) fn new(sizes: Sizes, retention: Retention) -> Self {
+        let broker = empty_broker(sizes);
+        broker.volume().create(KEY.incarnation, [0]).unwrap();
+        Self::open(broker, sizes, retention)
+    }
+
+    fn open(broker: Broker, sizes: Sizes, retention: Retention) -> Self {
+        let listener: Arc<dyn LogListener> = Arc::new(Stateless);
+        let log = broker.volume().log(KEY, retention, Arc::downgrade(&listener));
+        broker.volume().open(&log);
+        broker.settle();
+        Self {
+            end: log.status().offsets.end,
+            broker,
+            log,
+            sizes,
+            listener,
+        }
+    }
+
+    /// The batch is synced once the broker has settled.
+    pub(crate) fn append(&mut self, batch: IncomingBatch) {
+        let append_time = self.broker.machine.wall_time();
+        let batch = batch.stamp(&Stamp {
+            incarnation: KEY.incarnation,
+            base_offset: self.end,
+            append_time,
+            ..Stamp::default()
+        });
+        self.end = batch.next_offset();
+        let append = || {
+            let permit = self.log.reserve(batch.len(), BatchKind::Records);
+            permit.map(|permit| permit.append(batch.clone()))
+        };
+        assert!((0..5).any(|_| append().inspect_err(|_| self.broker.settle()).is_ok()));
+    }
+
+    pub(crate) fn restart(mut self, ending: ProcessExit) -> Self {
+        self.broker.settle();
+        self.broker.restart(ending);
+        drop(self.listener);
+        Self::open(self.broker, self.sizes, self.log.retention())
+    }
+
+    /// Restarts the broker, and changes the section of the state file that has the hints meanwhile. It must be the only one.
+    pub(crate) fn with_changed_hints(mut self, change: impl FnOnce(&mut [u8])) -> Self {
+        const SECTION_AT: usize = 80;
+        self.broker.settle();
+        self.broker.end(ProcessExit::Stop);
+        {
+            let files = &mut self.broker.machine.state().files;
+            let inode = files.names[&format!("{ROOT}/{KEY}/state")];
+            let inode = &mut files.inodes[inode];
+            let mut bytes = inode.cached[..inode.cached.len() - 4].to_vec();
+            assert_eq!(bytes[SECTION_AT..][..4], 21_u32.to_le_bytes());
+            change(&mut bytes[SECTION_AT + 8..]);
+            let checksum = crc_fast::checksum(CrcAlgorithm::Crc32Iscsi, &bytes) as u32;
+            bytes.extend(checksum.to_le_bytes());
+            inode.write(0, &bytes);
+        }
+        assert!(self.broker.start());
+        Self::open(self.broker, self.sizes, self.log.retention())
+    }
+
+    /// Moves the log to another machine.
+    pub(crate) fn moved(self) -> Self {
+        self.broker.settle();
+        let target = empty_broker(self.sizes);
+        let age = self.broker.machine.state().monotonic_time;
+        target.machine.state().pass(age);
+        let mut export = Export::new(self.log.clone(), 1 << 20);
+        let mut import = Import::begin(target.volume(), KEY, export.bytes_left()).unwrap();
+        while !import.is_complete() {
+            match export.next_piece().unwrap() {
+                Some(piece) => import.take(&piece).unwrap(),
+                None => self.log.seal(),
+            }
+        }
+        drop(import);
+        Self::open(target, self.sizes, self.log.retention())
+    }
+}
+
+fn empty_broker(sizes: Sizes) -> Broker {
+    let machine = FakeMachine::new(0);
+    machine.state().capacity = 1 << 30;
+    let broker = Broker::new(machine, sizes);
+    broker.settle();
+    broker
+}
+
+/// A batch of `count` records with values of `length` bytes.
+pub(crate) fn records(count: usize, length: usize) -> IncomingBatch {
+    let (mut builder, value) = (BatchBuilder::new(BytesMut::new(), 4 << 20), vec![7; length]);
+    for _ in 0..count {
+        builder.push(Nanos(1), None, [].into_iter(), &value).unwrap();
+    }
+    let sealed = builder.seal(Origin::default()).unwrap();
+    IncomingBatch::trust(BytesMut::from(&sealed.batch()[..])).unwrap()
+}
