@@ -75,7 +75,7 @@ mod table;
 pub use attach::{Attach, AttachError};
 pub use compaction::{
     Backlog, PART_KEY, PART_OVERHEAD_BYTES, Plan, PublishCredit, Round, RoundFailure, RoundSettings,
-    Snapshot, SnapshotCursor, split_into_runs,
+    Snapshot, SnapshotCursor, empty_delivery, split_into_runs,
 };
 pub use cursor::{CursorId, Delivery};
 pub use cursors::Dropped;

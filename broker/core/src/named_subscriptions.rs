@@ -188,10 +188,6 @@ impl NamedSubscriptions {
         }
     }
 
-    pub(crate) fn latest_controls(&self) -> Range<Offset> {
-        self.controls.clone()
-    }
-
     /// Records that the holder of a name has processed everything below `offset`. A committed offset never moves back.
     pub(crate) fn commit(
         &mut self,

@@ -10,7 +10,6 @@ mod recovery;
 mod replicated;
 
 use alloc::vec::Vec;
-use core::ops::Range;
 use core::time::Duration;
 
 use felix_wire::{
@@ -127,8 +126,6 @@ pub struct Shard {
     /// See [`Self::let_ids_grow`].
     ids_may_grow: bool,
     control: ControlStates,
-    /// The run of control batches that was the latest when this leader began, or when retention reached it.
-    early_controls: Range<Offset>,
     acks: Acks,
     cursors: Cursors,
     filters: Filters,
@@ -153,7 +150,6 @@ impl Shard {
             ids: IdTable::default(),
             ids_may_grow: true,
             control: ControlStates::default(),
-            early_controls: Range::default(),
             acks: Acks::default(),
             cursors: Cursors::new(),
             filters: Filters::default(),

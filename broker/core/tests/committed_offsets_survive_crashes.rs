@@ -100,7 +100,7 @@ impl World {
 }
 
 #[test]
-fn a_shard_remembers_that_retention_has_removed_only_control_batches() {
+fn control_batches_after_the_last_record_do_not_count_for_the_end_of_the_records() {
     let mut world = World::new();
     let sync = |world: &mut World| world.shard.synced_to(world.shard.end(), &mut Vec::new());
     world.publish();
@@ -116,8 +116,6 @@ fn a_shard_remembers_that_retention_has_removed_only_control_batches() {
     world.take_over(&name(2)).unwrap();
     sync(&mut world);
     assert_eq!(world.shard.records_end(), Offset(6));
-    assert!(world.shard.has_only_control(Offset(2)..Offset(3)));
-    assert!(!world.shard.has_only_control(Offset(1)..Offset(3)));
 }
 
 proptest! {

@@ -8,6 +8,7 @@ mod codec;
 mod error_code;
 pub mod groups;
 mod header;
+mod memory_offsets;
 pub mod messages;
 mod records;
 mod refusal;
@@ -17,7 +18,10 @@ pub use api::ApiKey;
 pub use codec::{Decode, DecodeError, Encode, MAX_ELEMENTS, Reader, Writer};
 pub use error_code::ErrorCode;
 pub use header::{RequestHeader, encode_response};
-pub use records::{BatchLimits, Converted, NANOS_PER_MILLI, Producer, RecordBatch, append_batch};
+pub use memory_offsets::{is_of_former_incarnation, memory_base};
+pub use records::{
+    BatchLimits, Converted, GROWTH_PER_RECORD, NANOS_PER_MILLI, Producer, RecordBatch, append_batch,
+};
 pub use refusal::Refusal;
 pub use sequence::widen_sequence;
 

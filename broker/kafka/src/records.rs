@@ -7,7 +7,7 @@ mod varint;
 
 use crc_fast::CrcAlgorithm;
 
-pub use fetched::append_batch;
+pub use fetched::{GROWTH_PER_RECORD, append_batch};
 pub use produced::{BatchLimits, Converted, Producer, RecordBatch};
 
 const MAGIC: u8 = 2;

@@ -1,6 +1,7 @@
 //! Kafka's protocol against a whole broker. The crate kafka-protocol writes the requests.
 
 mod access;
+mod addresses;
 mod bad_clients;
 pub(crate) mod client;
 mod compaction;
@@ -12,3 +13,4 @@ mod offsets;
 mod passwords;
 mod producers;
 mod records;
+mod replays;

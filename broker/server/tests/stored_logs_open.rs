@@ -17,7 +17,7 @@ use crate::support::{
 use felix_client::{Delivery, Start};
 use tempfile::TempDir;
 
-fn copy(sample: &str) -> TempDir {
+pub(crate) fn copy(sample: &str) -> TempDir {
     let directory = tempfile::tempdir().unwrap();
     let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../tests/released/{sample}/."));
     assert!(

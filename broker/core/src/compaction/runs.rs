@@ -11,7 +11,7 @@ use crate::cursor::Delivery;
 const MAX_RUNS: usize = 2048;
 
 /// Offsets without a record. Every reader passes over a control batch, and looks only at the delivery's range.
-pub(super) fn empty(offsets: Range<Offset>) -> Delivery {
+pub fn empty(offsets: Range<Offset>) -> Delivery {
     let batch = IncomingBatch::control(Nanos(0), &[], &[]).expect("the record is small");
     Delivery::Batch {
         from: offsets.start,

@@ -2,7 +2,6 @@
 //! evicted.
 
 use alloc::vec::Vec;
-use core::ops::Range;
 
 use felix_wire::{Gap, Incarnation, Nanos, Offset, Start};
 
@@ -82,19 +81,8 @@ impl Shard {
         self.names().records_end(self.tail())
     }
 
-    /// Whether these offsets are known to have had only control batches. That is known for the first offsets of a log that has stayed
-    /// without records for longer than its retention.
-    pub fn has_only_control(&self, offsets: Range<Offset>) -> bool {
-        let covers = |run: &Range<Offset>| run.start <= offsets.start && offsets.end <= run.end;
-        covers(&self.early_controls) || covers(&self.names().latest_controls())
-    }
-
     /// Retention has removed the records below `offset` from the log, so the ring evicts them too.
     pub fn remove_below(&mut self, offset: Offset) {
-        let latest = self.names().latest_controls();
-        if latest.start <= offset && latest.end <= self.tail() {
-            self.early_controls = latest;
-        }
         let kept = self.history.ring().first_where(|entry| entry.end.offset > offset);
         self.evict_beyond(kept.map_or(0, |first| self.history.end().bytes - first.start.bytes));
     }

@@ -76,7 +76,6 @@ impl Shard {
         self.last_append_time = last_time;
         self.ids.truncate(offset);
         self.control.truncate(offset);
-        self.early_controls = self.names().latest_controls();
         self.history = History::new(offset, self.last_term);
     }
 }

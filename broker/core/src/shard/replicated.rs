@@ -160,7 +160,6 @@ impl ReplicatedState {
             producers: self.producers.clone(),
             ids: self.ids.clone(),
             control: self.control.clone(),
-            early_controls: self.control.named_subscriptions.latest_controls(),
             ..Shard::new(config)
         }
     }

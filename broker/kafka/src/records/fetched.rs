@@ -7,7 +7,7 @@ use super::{MAGIC, NANOS_PER_MILLI, at, checksum, varint};
 use crate::NO_LEADER_EPOCH;
 
 /// A record takes at most about this many bytes more than in Felix's format, unless it has many headers.
-const GROWTH_PER_RECORD: usize = 8;
+pub const GROWTH_PER_RECORD: usize = 8;
 
 /// Appends the records of `batch` from the offset `from` on as one uncompressed batch, and returns their number. Kafka's offsets are
 /// Felix's plus `base`. Without such records nothing is appended, because some clients cannot read an empty batch.

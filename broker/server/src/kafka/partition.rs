@@ -3,7 +3,7 @@
 use std::{ops::Range, sync::Arc};
 
 use felix_core::Delivery;
-use felix_kafka::{ErrorCode, NANOS_PER_MILLI, Refusal};
+use felix_kafka::{ErrorCode, NANOS_PER_MILLI, Refusal, is_of_former_incarnation, memory_base};
 use felix_log::OFFSET_JUMP;
 use felix_wire::{Batch, Offset, ShardId, SlowPolicy, Start, Subscribe};
 use tokio::time::{self, Instant};
@@ -19,10 +19,6 @@ use crate::{
     },
 };
 
-/// The base of a memory shard's offsets rises by this much with each millisecond, which is more than one consumer reads records.
-const BASE_PER_MILLI: u64 = 10_000;
-/// It counts from the start of 2025. So offsets stay below 2⁵³ until 2053, and tools that hold them as doubles show them exactly.
-const BASE_EPOCH_MILLIS: u64 = 1_735_689_600_000;
 /// The search for a record reads this much at a time.
 const SEARCH_CREDIT: ReadCredit = ReadCredit {
     ring: 1,
@@ -57,14 +53,25 @@ impl Partition {
         Ok(Self { stream, id, shard })
     }
 
-    /// What Kafka's offsets are above Felix's. Those of a memory shard begin at 0 in each incarnation, which Kafka's clients cannot
-    /// be told, so the time of its start lifts them above all former ones.
+    /// What Kafka's offsets are above Felix's.
     pub(super) fn base(&self) -> i64 {
         if !self.is_in_memory() {
             return 0;
         }
-        let millis = (self.shard.opened_at.0 / NANOS_PER_MILLI).saturating_sub(BASE_EPOCH_MILLIS);
-        (millis * BASE_PER_MILLI).cast_signed()
+        memory_base(self.shard.opened_at.0 / NANOS_PER_MILLI)
+    }
+
+    /// Whether a consumer at this offset below the base has read a former incarnation, and may have missed its last records.
+    pub(super) fn had_former_offset(&self, context: &SubscriptionContext, offset: i64) -> bool {
+        let catalogue = context.catalogue.current();
+        let entry = catalogue.streams().get(self.stream.name().as_str());
+        let created_at_ms = entry.map_or(0, |entry| entry.created_at_ms);
+        let uptime_ms = context.clock.uptime().as_millis() as u64;
+        let started_at_ms = (context.clock.now().0 / NANOS_PER_MILLI).saturating_sub(uptime_ms);
+        // A restart without peers changes the incarnation of the whole stream, and any other loss that of the shard.
+        let is_first = created_at_ms >= started_at_ms && self.shard.incarnation == self.stream.incarnation();
+        let first_base = (!is_first).then(|| memory_base(created_at_ms));
+        is_of_former_incarnation(offset, self.base(), first_base)
     }
 
     pub(super) fn is_in_memory(&self) -> bool {
@@ -75,15 +82,19 @@ impl Partition {
         self.base().saturating_add_unsigned(offset.0)
     }
 
-    /// `None` for an offset of a former incarnation.
+    /// `None` for an offset below the base.
     pub(super) fn to_felix(&self, offset: i64) -> Option<Offset> {
         offset.checked_sub(self.base())?.try_into().ok().map(Offset)
     }
 
-    /// From the first offset that is kept to the end of the records. Control batches after the last record do not count, because
-    /// they would look like a lag.
+    /// From the first offset at which a consumer misses no record, to the end of the records. Some clients take every offset before
+    /// that range for lost, so it includes the control batches that retention has removed last. Those after the last record do not
+    /// count, because they would look like a lag.
     pub(super) fn offsets(&self) -> Result<Range<Offset>, RequestError> {
-        let (start, end) = (self.shard.status().offsets.start, self.shard.records_end());
+        let start = self
+            .shard
+            .start_of_control_before(self.shard.status().offsets.start);
+        let end = self.shard.records_end();
         self.shard.check_served()?;
         Ok(start.min(end)..end)
     }
@@ -131,7 +142,8 @@ impl Partition {
         Ok(None)
     }
 
-    /// A cursor for one request, and its first offset. It never makes publishers wait.
+    /// A cursor for one request, and its first offset. It never makes publishers wait. It counts no gaps, because it also serves
+    /// searches, and cannot know what its consumer has read before.
     pub(super) async fn cursor<'a>(
         &'a self,
         context: &'a SubscriptionContext,
@@ -142,7 +154,10 @@ impl Partition {
             window: u64::MAX,
             ..Subscribe::new(self.stream.name().clone(), self.id, start)
         };
-        let (cursor, terms) = Cursor::open(context, &self.stream, &self.shard, &request, None).await?;
+        let (mut cursor, terms) = Cursor::open(context, &self.stream, &self.shard, &request, None).await?;
+        if let Some(cursor) = cursor.in_log() {
+            cursor.stop_counting();
+        }
         Ok((cursor, terms.from))
     }
 }

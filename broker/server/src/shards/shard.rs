@@ -9,7 +9,7 @@ mod named_subscriptions;
 mod snapshot;
 mod table;
 
-use std::{ops::Range, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use felix_catalogue::StreamSpec;
 use felix_core::{Admission, Dropped, Publish, PublisherId, RequestTime, Requester, Shard, UnreadBatch};
@@ -326,11 +326,6 @@ impl ShardHandle {
     /// See [`Shard::records_end`].
     pub(crate) fn records_end(&self) -> Offset {
         self.read_core(Shard::records_end)
-    }
-
-    /// See [`Shard::has_only_control`].
-    pub(crate) fn has_only_control(&self, offsets: Range<Offset>) -> bool {
-        self.read_core(|core| core.has_only_control(offsets))
     }
 
     /// See [`Shard::oldest_id`].

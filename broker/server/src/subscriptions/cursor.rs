@@ -144,6 +144,14 @@ impl<'a> Cursor<'a> {
         }
     }
 
+    /// `None` in a memory stream.
+    pub(crate) fn in_log(&mut self) -> Option<&mut LogCursor<'a>> {
+        match &mut self.kind {
+            Kind::Ring(..) => None,
+            Kind::Log(cursor) => Some(cursor),
+        }
+    }
+
     /// The cursor's attachment to the ring; `None` in a stream with a log.
     pub(super) fn attached(&self) -> Option<&Attached> {
         match &self.kind {

@@ -3,8 +3,8 @@
 
 use std::{io, mem, sync::Arc};
 
-use felix_core::{Delivery, LogStart, Plan, Snapshot, SnapshotCursor, Source};
-use felix_log::{Read, ShardLog, is_resource_exhausted};
+use felix_core::{Delivery, LogStart, Plan, Snapshot, SnapshotCursor, Source, empty_delivery};
+use felix_log::{Conversion, Read, ShardLog, is_resource_exhausted};
 use felix_wire::{Batch, ErrorCode, Gap, GapReason, Lost, Offset, Start, Subscribe};
 
 use crate::{
@@ -106,6 +106,16 @@ impl<'a> LogCursor<'a> {
         cursor
     }
 
+    /// From now on it counts in no metric of subscriptions.
+    pub(crate) const fn stop_counting(&mut self) {
+        self.is_counted = false;
+    }
+
+    /// See [`Conversion`].
+    pub(crate) const fn set_conversion(&mut self, conversion: Conversion) {
+        self.state.reader.set_conversion(conversion);
+    }
+
     pub(super) fn into_state(self) -> ReadState {
         self.state
     }
@@ -194,6 +204,12 @@ impl<'a> LogCursor<'a> {
                 break read;
             }
         };
+        if let (None, Read::Gap(gap)) = (&planned, &read)
+            && self.shard.had_no_records(gap)
+        {
+            out.extend(gap.to.map(|first| empty_delivery(gap.from..first)));
+            return Ok(());
+        }
         if self.is_counted && (planned.is_none() || matches!(read, Read::Batches(_))) {
             self.context.metrics.log.observe_read(&read);
         }

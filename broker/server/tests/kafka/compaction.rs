@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::client::{Kafka, batch, plaintext};
 use crate::{
     authentication::setup::{put_stream, start},
-    support::{number_of, within},
+    support::{metric, number_of, within},
 };
 
 const EARLIEST: i64 = -2;
@@ -110,4 +110,6 @@ async fn a_consumer_passes_over_an_expired_deletion() {
     until_removed(&mut kafka, 2).await;
     assert_eq!(kafka.fetch(1).await.unwrap().records[0].offset, 3);
     assert!(table(&mut kafka).await.keys().eq(["a", "busy", "c"]));
+    let series = "felix_subscribe_skipped_total{reason=\"not_kept\"}";
+    assert_eq!(metric(&broker.metrics_text(), series), Some(0));
 }

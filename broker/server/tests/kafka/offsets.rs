@@ -3,16 +3,19 @@
 use std::{path::Path, time::UNIX_EPOCH};
 
 use felix_broker::EmbeddedBroker;
+use felix_client::{Delivery, Start};
 use kafka_protocol::ResponseError;
 use serde_json::json;
 
 use super::client::{EARLIEST, Kafka, LATEST, batch, broker_with, plaintext};
 use crate::{
     authentication::setup::{put_stream, start, until},
-    support::{STREAM, client_of, metric, within},
+    groups::workers::next_job,
+    stored_logs_open::copy,
+    support::{STREAM, client_of, metric, next, within},
 };
 
-async fn broker_in(directory: &Path, restores: Option<u32>) -> (EmbeddedBroker, Kafka) {
+pub(super) async fn broker_in(directory: &Path, restores: Option<u32>) -> (EmbeddedBroker, Kafka) {
     let broker = start(|config| {
         plaintext(config);
         (config.data_dir, config.settings.restores) = (Some(directory.to_owned()), restores);
@@ -34,6 +37,40 @@ fn gaps(broker: &EmbeddedBroker, reason: &str) -> Option<u64> {
         &broker.metrics_text(),
         &format!("felix_kafka_gaps_total{{reason=\"{reason}\"}}"),
     )
+}
+
+fn not_kept(broker: &EmbeddedBroker) -> Option<u64> {
+    metric(
+        &broker.metrics_text(),
+        "felix_subscribe_skipped_total{reason=\"not_kept\"}",
+    )
+}
+
+/// In the sample, retention has removed the record at offset 0 and the control batches after it. Then came a record and another
+/// control batch.
+#[tokio::test]
+async fn a_reader_that_has_missed_only_control_batches_gets_no_gap() {
+    let directory = copy("control-runs-1");
+    let (broker, mut kafka) = broker_in(directory.path(), None).await;
+    assert_eq!(kafka.offset(EARLIEST).await, Ok(1));
+    let kept = kafka.offset(LATEST).await.unwrap() - 1;
+    assert!(kept > 1);
+    assert_eq!(kafka.fetch(1).await.unwrap().records[0].offset, kept);
+
+    let client = client_of(&broker).await;
+    let from = |offset| client.subscribe(STREAM).start(Start::Offset(offset));
+    for subscription in [from(1), from(1).name("late")] {
+        let delivery = next(&mut within(subscription.open()).await.unwrap()).await;
+        assert!(matches!(delivery, Delivery::Record(record) if record.offset == kept.cast_unsigned()));
+    }
+    let member = within(from(1).group("workers").open()).await.unwrap();
+    assert_eq!(next_job(&member).await.record().offset, kept.cast_unsigned());
+    assert_eq!(not_kept(&broker), Some(0));
+
+    assert_eq!(kafka.fetch(0).await, Err(ResponseError::OffsetOutOfRange));
+    assert_eq!(not_kept(&broker), Some(kept.cast_unsigned()));
+    let delivery = next(&mut within(from(0).open()).await.unwrap()).await;
+    assert!(matches!(delivery, Delivery::Gap(gap) if gap.from == 0));
 }
 
 #[tokio::test]
@@ -127,6 +164,10 @@ async fn the_offsets_of_a_memory_stream_rise_across_incarnations() {
     let (broker, mut kafka) = broker_in(directory.path(), None).await;
     put_stream(&broker, json!({})).await;
     let position = kafka.produce(&batch(0..2, 8)).await.unwrap() + 2;
+    for made_up in [0, position - 10, position - 100_000] {
+        assert_eq!(kafka.fetch(made_up).await.unwrap().records.len(), 2);
+    }
+    assert_eq!(gaps(&broker, "former_incarnation"), Some(0));
     within(broker.shutdown()).await;
 
     let (broker, mut kafka) = broker_in(directory.path(), None).await;
@@ -141,5 +182,8 @@ async fn the_offsets_of_a_memory_stream_rise_across_incarnations() {
         kafka.fetch(position).await.unwrap().numbers(),
         [(first, 2), (first + 1, 3), (first + 2, 4)]
     );
+    for made_up in [0, first - 10] {
+        assert_eq!(kafka.fetch(made_up).await.unwrap().records.len(), 3);
+    }
     assert_eq!(gaps(&broker, "former_incarnation"), Some(1));
 }

@@ -4,9 +4,10 @@ use std::ops::Range;
 
 use felix_core::{Delivery, Source};
 use felix_kafka::{
-    ErrorCode, Refusal, append_batch,
+    ErrorCode, GROWTH_PER_RECORD, Refusal, append_batch,
     messages::fetch::{FetchPartition, Fetched},
 };
+use felix_log::{Conversion, Read};
 use felix_wire::{Batch, GapReason, Offset, Start};
 use tokio::sync::futures::Notified;
 
@@ -20,7 +21,7 @@ use crate::{
     subscriptions::cursor::ReadCredit,
 };
 
-/// Bounds of the bytes of one poll. Below the upper one the log reads nothing ahead, which no later request could use.
+/// Bounds of the bytes of one poll. The lower one passes control batches quickly. Below the upper one the log reads nothing ahead, which no later request could use.
 const POLLED_BYTES: Range<usize> = 16 << 10..1 << 20;
 
 /// What a response can still take.
@@ -107,25 +108,35 @@ impl<'a> Reading<'a> {
         self.client
             .stream(partition.stream.name().as_str(), Action::Subscribe)?;
         let (mut cursor, mut position) = partition.cursor(context, start).await?;
-        let mut gap = (start == Start::Earliest).then_some(GapReason::FormerIncarnation);
-        let mut deliveries = Vec::new();
+        let is_restarted = start == Start::Earliest && partition.had_former_offset(context, self.next);
+        let mut gap = is_restarted.then_some(GapReason::FormerIncarnation);
+        let (mut deliveries, mut least_credit) = (Vec::new(), 1);
         while position < offsets.end {
-            let credit = limit
-                .saturating_sub(self.bytes())
-                .clamp(POLLED_BYTES.start, POLLED_BYTES.end) as u64;
+            let left = limit.saturating_sub(self.bytes());
+            let takes_any_size = room.is_first && self.records.is_empty();
+            if let Some(cursor) = cursor.in_log() {
+                cursor.set_conversion(Conversion {
+                    bytes_per_record: GROWTH_PER_RECORD,
+                    max_first_batch: (!takes_any_size).then_some(left),
+                });
+            }
             let credit = ReadCredit {
-                ring: credit,
-                log: credit,
+                ring: left.clamp(POLLED_BYTES.start, POLLED_BYTES.end) as u64,
+                log: left.clamp(least_credit, POLLED_BYTES.end) as u64,
             };
+            least_credit = POLLED_BYTES.start;
             let source = cursor.poll(credit, &mut deliveries).await?;
-            // The next batch waits for its repair.
+            // The next batch does not fit, or waits for its repair.
             let Some(end) = deliveries.last().and_then(Delivery::end) else {
+                self.is_full |= !takes_any_size;
                 return Ok(());
             };
             position = end;
             let polled: usize = deliveries.iter().map(batch_bytes).sum();
-            self.records
-                .reserve(polled.min(limit.saturating_sub(self.bytes())));
+            if source == Source::Log {
+                context.metrics.log.read_bytes.inc_by(polled as u64);
+            }
+            self.records.reserve(polled.min(left));
             for delivery in deliveries.drain(..) {
                 match delivery {
                     Delivery::Batch { batch, .. } if batch.is_control() => {}
@@ -140,15 +151,21 @@ impl<'a> Reading<'a> {
                         }
                     }
                     Delivery::Gap(skipped) if skipped.reason == GapReason::Damaged => {
-                        gap = Some(skipped.reason)
+                        gap = Some(skipped.reason);
+                        context.metrics.log.observe_read(&Read::Gap(skipped));
                     }
                     // A deletion has expired. Each fetch has a new cursor, so nobody can tell whether this consumer had its key.
                     Delivery::Gap(skipped)
                         if skipped.reason == GapReason::NotKept && partition.shard.is_compacted() => {}
-                    Delivery::Gap(_) => return Err(out_of_range()),
+                    Delivery::Gap(skipped) => {
+                        if source == Source::Log {
+                            context.metrics.log.observe_read(&Read::Gap(skipped));
+                        }
+                        return Err(out_of_range());
+                    }
                 }
             }
-            // A second read of the log would mostly bring a batch that does not fit.
+            // A second read of the log would mostly find that the next batch does not fit.
             if source == Source::Log && position < offsets.end && !self.records.is_empty() {
                 self.is_full = true;
                 return Ok(());
@@ -161,22 +178,11 @@ impl<'a> Reading<'a> {
 
     /// Where to read; `None` if the consumer has all records below `end`.
     fn start(&self, partition: &Partition, end: Offset) -> Result<Option<Start>, Refusal> {
-        let shard = &partition.shard;
         Ok(match partition.to_felix(self.next) {
             _ if self.next < 0 => return Err(out_of_range()),
             None => Some(Start::Earliest),
-            Some(next) if end <= next && next <= shard.tail() => None,
-            Some(next) => {
-                // If retention has removed only control batches, the consumer has lost nothing.
-                let first = shard.status().offsets.start;
-                Some(Start::Offset(
-                    if next < first && shard.has_only_control(next..first) {
-                        first
-                    } else {
-                        next
-                    },
-                ))
-            }
+            Some(next) if end <= next && next <= partition.shard.tail() => None,
+            Some(next) => Some(Start::Offset(next)),
         })
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use felix_core::{AttachError, Delivery, LogStart, Source};
 use felix_log::{ShardLog, ShardState, Status};
-use felix_wire::{Batch, Incarnation, Nanos, Offset, Start};
+use felix_wire::{Batch, Gap, GapReason, Incarnation, Nanos, Offset, Start};
 
 use super::{Ended, ShardHandle};
 
@@ -53,6 +53,20 @@ impl ShardHandle {
             spare_files: 0,
             damaged: Vec::new(),
         }
+    }
+
+    /// See [`ShardLog::start_of_control_before`]. A memory shard has no control batches.
+    pub(crate) fn start_of_control_before(&self, first: Offset) -> Offset {
+        self.disk_log()
+            .map_or(first, |log| log.start_of_control_before(first))
+    }
+
+    /// Whether a read of the log has found a gap that is none, because retention has removed only control batches there.
+    pub(crate) fn had_no_records(&self, gap: &Gap) -> bool {
+        gap.reason == GapReason::NotKept
+            && gap
+                .to
+                .is_some_and(|first| self.start_of_control_before(first) <= gap.from)
     }
 
     /// The append time of the oldest batch in the ring.
