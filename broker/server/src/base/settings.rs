@@ -99,8 +99,9 @@ settings! {
     kafka_bind: Option<SocketAddr> = None;
     /// Whether Kafka's clients connect without TLS. They are refused while tokens are checked or audited. Unset: false.
     kafka_plaintext: Option<bool> = None;
-    /// Host and port at which Kafka's clients reach this broker. Unset: what each has connected to, or with peers
-    /// advertised_tls_name and the port of kafka_bind.
+    /// Host and port at which Kafka's clients reach this broker. Set it behind a mapped port, as in a container. Unset: the
+    /// port of kafka_bind, with the name that the client has sent for TLS or else the local address of its connection; with
+    /// peers, advertised_tls_name.
     kafka_advertised_address: Option<String> = None;
     /// Whether Kafka's clients may create topics, and delete those, while no tokens are checked or audited. Unset: false.
     kafka_manage_topics: Option<bool> = None;

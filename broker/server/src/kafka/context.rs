@@ -27,7 +27,7 @@ pub(crate) struct KafkaContext {
     pub(super) passwords: Arc<Passwords>,
     /// `None` with `kafka_plaintext`.
     pub(super) tls: Option<TlsAcceptor>,
-    /// This broker's host and port in Metadata. `None` if each client is told what it has connected to.
+    /// This broker's host and port in Metadata. `None` if each client is told the broker's end of its connection.
     pub(super) advertised: Option<String>,
     pub(super) coordinator: Arc<Coordinator>,
     /// Whether clients of an open cluster may create and delete topics.
