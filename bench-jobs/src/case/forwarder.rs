@@ -198,6 +198,7 @@ async fn subscriber(mut send: SendStream, subscribe: Subscribe, hub: Hub) -> any
         window: subscribe.window,
         owner: None,
         end: Some(from),
+        first_horizon: Offset::ZERO,
     });
     send.write_chunk(encode(&subscribed)).await?;
     let mut taken: Vec<Forwarded> = Vec::with_capacity(QUEUE);

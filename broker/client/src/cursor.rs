@@ -1,6 +1,6 @@
 //! [`Cursor`]: the position of a subscription in one shard, and where it resumes after a reconnect. It is pure.
 
-use felix_wire::{Deliver, Gap, Incarnation, Offset, Snapshot, Start, Subscribed};
+use felix_wire::{Deliver, Gap, Incarnation, Offset, Snapshot, Start, Subscribe, Subscribed};
 
 use crate::position::ShardPosition;
 
@@ -25,6 +25,8 @@ pub(crate) struct Cursor {
     present: Option<Incarnation>,
     /// What the broker has last said about the snapshots of a compacted shard in this incarnation.
     snapshot: Snapshot,
+    /// It stands for the earliest record at offset 0, and no broker has answered yet.
+    wants_snapshot: bool,
 }
 
 impl Cursor {
@@ -35,6 +37,7 @@ impl Cursor {
             next: None,
             present: None,
             snapshot: Snapshot::default(),
+            wants_snapshot: false,
         }
     }
 
@@ -49,6 +52,24 @@ impl Cursor {
                 horizon: position.horizon,
                 first_horizon: position.first_horizon,
             },
+            wants_snapshot: false,
+        }
+    }
+
+    /// The same cursor, in place of `former`, which could not be opened. A late joiner stays one.
+    pub(crate) fn in_place_of(self, former: &Self) -> Self {
+        Self {
+            wants_snapshot: former.first == Start::Earliest || former.wants_snapshot,
+            ..self
+        }
+    }
+
+    /// The first horizon to subscribe with.
+    pub(crate) fn requested_first_horizon(&self) -> Offset {
+        if self.wants_snapshot {
+            Subscribe::ANY_HORIZON
+        } else {
+            self.first_horizon()
         }
     }
 
@@ -109,10 +130,14 @@ impl Cursor {
 
     /// Records that the broker has opened the subscription.
     pub(crate) fn subscribed(&mut self, subscribed: &Subscribed) {
+        self.wants_snapshot = false;
         let incarnation = *self.incarnation.get_or_insert(subscribed.incarnation);
         if incarnation == subscribed.incarnation {
             self.present = None;
             self.next.get_or_insert(subscribed.from);
+            if subscribed.first_horizon > Offset::ZERO {
+                self.snapshot.first_horizon = subscribed.first_horizon;
+            }
         } else {
             // The gap that ends the former incarnation comes next. Stay in that one until then, so that the gap is requested
             // again if the connection breaks.
@@ -165,6 +190,7 @@ mod tests {
             window: 1,
             owner: None,
             end: None,
+            first_horizon: Offset::ZERO,
         }
     }
 
@@ -222,6 +248,20 @@ mod tests {
         assert_eq!(resumed.later_horizon(), Offset(20));
         resumed.delivered(&deliver(3, 20)).unwrap();
         assert_eq!(resumed.later_horizon(), Offset::ZERO);
+    }
+
+    #[test]
+    fn a_late_joiner_asks_for_the_snapshot_again_before_it_has_read_a_frame() {
+        let mut cursor = Cursor::new(Start::Earliest);
+        let unopened = Cursor::at(ShardPosition::new(INCARNATION, Offset::ZERO)).in_place_of(&cursor);
+        assert_eq!(unopened.requested_first_horizon(), Subscribe::ANY_HORIZON);
+        cursor.subscribed(&Subscribed {
+            first_horizon: Offset(40),
+            ..subscribed(INCARNATION, 0)
+        });
+        for cursor in [cursor, Cursor::at(cursor.position().unwrap())] {
+            assert_eq!(cursor.requested_first_horizon(), Offset(40));
+        }
     }
 
     #[test]

@@ -497,6 +497,14 @@ pub enum SubscribeError {
         "the broker does not tell when a subscription is caught up; upgrade it to 0.4.0, or subscribe with until_end"
     )]
     CaughtUpUnsupported,
+    /// The subscription waits to be caught up, but compaction keeps replacing the records that it has yet to read.
+    #[error(
+        "the subscription cannot catch up, because shard {shard} is written faster than it is read, and compaction keeps replacing the unread records; read faster, or raise the stream's retention so that its full history outlasts the reading"
+    )]
+    CannotCatchUp {
+        /// The shard.
+        shard: u32,
+    },
     /// An error that only members of consumer groups have.
     #[error(transparent)]
     Group(#[from] GroupError),
@@ -530,6 +538,7 @@ impl SubscribeError {
             | Self::KeysInOtherShards { .. }
             | Self::FiltersUnsupported
             | Self::CaughtUpUnsupported
+            | Self::CannotCatchUp { .. }
             | Self::NotNamed
             | Self::NamesUnsupported => ErrorKind::DoNotRetry,
         }

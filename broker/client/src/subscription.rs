@@ -134,7 +134,8 @@ impl SubscribeBuilder {
 
     /// Ends the subscription once it [is caught up](Subscription::is_caught_up). It yields no record that is stored after the
     /// opening, and its [`position`](Subscription::position) and [`commit`](Subscription::commit) cover none. In a compacted stream it
-    /// may read further, to get the records that have replaced older ones meanwhile.
+    /// may read further, to get the records that have replaced older ones meanwhile. If those keep coming faster than it reads, it
+    /// fails with [`SubscribeError::CannotCatchUp`].
     #[must_use]
     pub fn until_end(mut self) -> Self {
         self.until_end = true;
@@ -268,11 +269,15 @@ impl Subscription {
 
     /// Like [`next`](Self::next), but also returns `None` while the subscription [is caught up](Self::is_caught_up). It stays open,
     /// and `next` yields the later records. Some of those may come before, while another shard is behind.
+    ///
+    /// Fails with [`SubscribeError::CannotCatchUp`] if a compacted stream is written faster than it is read. The subscription stays
+    /// open then too.
     pub async fn next_until_caught_up(&mut self) -> Result<Option<Delivery>, SubscribeError> {
         poll_fn(|cx| {
             if self.is_caught_up()? {
                 return Poll::Ready(Ok(None));
             }
+            self.check_catches_up()?;
             let polled = self.poll_with(cx, Inbox::next_record);
             if polled.is_pending() && self.is_caught_up()? {
                 return Poll::Ready(Ok(None));
@@ -301,6 +306,13 @@ impl Subscription {
             }
         }
         Ok(true)
+    }
+
+    /// Fails if the shard that was read last is written faster than it is read, and will not be caught up. Backups need it.
+    #[doc(hidden)]
+    pub fn check_catches_up(&mut self) -> Result<(), SubscribeError> {
+        let shard = self.shards.get_mut(self.current_shard);
+        shard.map_or(Ok(()), ShardReader::check_catches_up)
     }
 
     /// The next record or gap that is already buffered, such as the rest of what arrived with the result of `next`. Also returns

@@ -12,11 +12,12 @@ mod round;
 mod runs;
 mod snapshot;
 mod stored;
+mod times;
 
 pub use backlog::{Backlog, PublishCredit};
 pub use cursor::{Plan, SnapshotCursor};
 pub use round::{Round, RoundFailure, RoundSettings};
-pub use runs::{empty as empty_delivery, split_into_runs};
+pub use runs::{cut_history, empty as empty_delivery, split_into_runs};
 pub use snapshot::Snapshot;
 pub(crate) use stored::Snapshots;
 pub use stored::{PART_KEY, PART_OVERHEAD_BYTES};

@@ -14,6 +14,7 @@ mod allowance;
 mod assignment;
 mod changes;
 mod clocks;
+mod compacted;
 mod dispatch;
 mod group;
 mod load;
@@ -228,6 +229,8 @@ pub struct Groups {
     /// The format that is written.
     format: Format,
     clocks: Clocks,
+    /// The first offset of the log, as the caller has last told it.
+    pub(crate) log_start: Offset,
 }
 
 impl Groups {
@@ -257,6 +260,13 @@ impl Groups {
         self.groups
             .get(name)
             .is_some_and(|group| group.members.contains_key(&member))
+    }
+
+    /// The horizon of the snapshot with which a group has begun; see [`SnapshotCursor::begun_at`](crate::SnapshotCursor::begun_at).
+    pub fn first_horizon(&self, name: &SubscriptionName) -> Offset {
+        self.groups
+            .get(name)
+            .map_or(Offset::ZERO, |group| group.first_horizon)
     }
 
     /// The state of each group, sorted by name. `tail` is the shard's.
@@ -296,11 +306,17 @@ impl Groups {
         context: &mut Context<'_>,
     ) -> Result<(), GroupRefusal> {
         let is_full = self.groups.len() >= MAX_GROUPS;
+        // A group without a start may be one that the shard has lost, and may have got any record.
+        let mut first_horizon = match config.start {
+            Some(_) => context.first_horizon(start, self.log_start),
+            None => Offset::ZERO,
+        };
         match self.groups.get_mut(name) {
             Some(known) if known.config.generation >= config.generation => return Ok(()),
             // Either a deletion has not reached this shard, or shard 0 has lost the group. In the second case nothing may be skipped.
             Some(former) => {
                 start = start.min(former.position());
+                first_horizon = first_horizon.min(former.first_horizon);
                 former.close(context);
             }
             None if is_full => return Err(GroupRefusal::TooManyGroups),
@@ -308,8 +324,9 @@ impl Groups {
         }
         self.is_live = true;
         self.tombstones.retain(|deleted| deleted != name);
-        self.groups
-            .insert(name.clone(), Group::create(config, start, now, self.clocks));
+        let mut group = Group::create(config, start, now, self.clocks);
+        group.first_horizon = first_horizon;
+        self.groups.insert(name.clone(), group);
         Ok(())
     }
 
@@ -322,7 +339,11 @@ impl Groups {
         context: &mut Context<'_>,
     ) -> Result<(), GroupRefusal> {
         let wall = self.clocks.wall_at(now);
-        self.advanced(name, now, context)?.reset(start, wall, context)
+        let first_horizon = context.first_horizon(start.1, self.log_start);
+        let group = self.advanced(name, now, context)?;
+        group.reset(start, wall, context)?;
+        group.first_horizon = first_horizon;
+        Ok(())
     }
 
     /// See [`GroupAccess::delete`](crate::GroupAccess::delete).

@@ -75,7 +75,7 @@ mod table;
 pub use attach::{Attach, AttachError};
 pub use compaction::{
     Backlog, PART_KEY, PART_OVERHEAD_BYTES, Plan, PublishCredit, Round, RoundFailure, RoundSettings,
-    Snapshot, SnapshotCursor, empty_delivery, split_into_runs,
+    Snapshot, SnapshotCursor, cut_history, empty_delivery, split_into_runs,
 };
 pub use cursor::{CursorId, Delivery};
 pub use cursors::Dropped;
@@ -89,7 +89,7 @@ pub use groups::{
 pub use id_table::ID_BYTES;
 pub use limits::{BATCH_OVERHEAD, Limits, MAX_BATCHES_PER_POLL, filter_bytes};
 pub use named_subscriptions::{
-    Claim, MAX_NAMED_SUBSCRIPTIONS, NAMED_SUBSCRIPTION_BYTES, NameRefusal, NamedSubscriptions,
+    Claim, MAX_NAMED_SUBSCRIPTIONS, NAMED_SUBSCRIPTION_BYTES, NameRefusal, NameStart, NamedSubscriptions,
 };
 pub use restore::Positions;
 pub use selector::{Matches, Selected, Selector};

@@ -69,6 +69,26 @@ struct SubscriptionState {
     claim: Claim,
     /// The subscriber has processed everything below this offset.
     committed: Offset,
+    /// The horizon of the snapshot with which the name has begun at offset 0; otherwise 0.
+    first_horizon: Offset,
+}
+
+/// Where a name that is new in a shard begins.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct NameStart {
+    /// Its first committed offset.
+    pub offset: Offset,
+    /// See [`NamedSubscriptions::first_horizon`].
+    pub first_horizon: Offset,
+}
+
+impl From<Offset> for NameStart {
+    fn from(offset: Offset) -> Self {
+        Self {
+            offset,
+            first_horizon: Offset::ZERO,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -112,14 +132,29 @@ impl NamedSubscriptions {
         (state.claim.created == claim.created).then_some(state.committed)
     }
 
+    /// The horizon of the snapshot with which a name has begun; see [`SnapshotCursor::begun_at`](crate::SnapshotCursor::begun_at).
+    pub fn first_horizon(&self, name: &SubscriptionName) -> Offset {
+        let entry = self.entries.get(name);
+        entry.map_or(Offset::ZERO, |entry| entry.state.first_horizon)
+    }
+
+    /// See [`Shard::lower_first_horizons`](crate::Shard::lower_first_horizons).
+    pub(crate) fn lower_first_horizons(&mut self, offset: Offset) {
+        for entry in self.entries.values_mut() {
+            if entry.state.first_horizon > offset.max(entry.state.committed) {
+                entry.state.first_horizon = offset;
+                entry.due = true;
+            }
+        }
+    }
+
     /// The claim that shard 0 gives to a new subscriber while its log ends at `end`, and the control batch that stores it. The
-    /// generation is the offset after that batch, so it rises whatever is deleted or removed. A new name gets `start` as its
-    /// committed offset.
+    /// generation is the offset after that batch, so it rises whatever is deleted or removed. Only a new name takes `start`.
     pub fn prepare_takeover(
         &self,
         name: &SubscriptionName,
         end: Offset,
-        start: Offset,
+        start: NameStart,
         now: Nanos,
     ) -> Result<(Claim, Option<IncomingBatch>), NameRefusal> {
         // A summary may contain a higher generation whose batch was lost in a crash. No client has received that one.
@@ -129,13 +164,12 @@ impl NamedSubscriptions {
         Ok((claim, self.prepare_holder(name, claim, start, now)?))
     }
 
-    /// The control batch with which another shard adopts a claim of shard 0; `None` if it has done so. A new name gets `start` as
-    /// its committed offset.
+    /// The control batch with which another shard adopts a claim of shard 0; `None` if it has done so. Only a new name takes `start`.
     pub fn prepare_claim(
         &self,
         name: &SubscriptionName,
         claim: Claim,
-        start: Offset,
+        start: NameStart,
         now: Nanos,
     ) -> Result<Option<IncomingBatch>, NameRefusal> {
         match self.claim(name) {
@@ -149,14 +183,24 @@ impl NamedSubscriptions {
         &self,
         name: &SubscriptionName,
         claim: Claim,
-        start: Offset,
+        start: NameStart,
         now: Nanos,
     ) -> Result<Option<IncomingBatch>, NameRefusal> {
         if self.entries.len() >= MAX_NAMED_SUBSCRIPTIONS && !self.entries.contains_key(name) {
             return Err(NameRefusal::TooMany);
         }
-        let committed = self.skip_control_batches(self.committed_offset(name, claim).unwrap_or(start));
-        Ok(self.prepare(name, Some(SubscriptionState { claim, committed }), now))
+        let start = self
+            .committed_offset(name, claim)
+            .map_or(start, |offset| NameStart {
+                offset,
+                first_horizon: self.first_horizon(name),
+            });
+        let state = SubscriptionState {
+            claim,
+            committed: self.skip_control_batches(start.offset),
+            first_horizon: start.first_horizon,
+        };
+        Ok(self.prepare(name, Some(state), now))
     }
 
     /// The control batch that deletes the name, if the generation `created` has created it; otherwise `None`.

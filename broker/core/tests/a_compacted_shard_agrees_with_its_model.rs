@@ -1,11 +1,15 @@
 //! A durable compacted shard with a log in memory: rounds, retention, crashes and damage, and readers that keep a table.
 
+mod damaged_parts;
+mod groups_and_names;
+mod starts_by_time;
+
 use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
 use bytes::BytesMut;
 use felix_core::{
     Delivery, Effect, Plan, PublisherId, Round, RoundFailure, RoundSettings, Shard, Snapshot, SnapshotCursor,
-    split_into_runs,
+    cut_history, split_into_runs,
 };
 use felix_wire::{
     Batch, BatchBuilder, Gap, GapReason, Header, IncomingBatch, Lost, Nanos, Offset, ProducerEpoch,
@@ -210,7 +214,13 @@ impl World {
                     .map(|batch| Delivery::from_offset(next, batch)),
             ),
             Plan::Deliver(delivery) => out.push(delivery),
-            Plan::Part(at) => cursor.unpack(&snapshot, next, &self.read_log(at), &mut out),
+            Plan::Part(at) => {
+                cursor.unpack(&snapshot, next, &self.read_log(at), &mut out);
+                if out.is_empty() {
+                    return self.read(cursor, next);
+                }
+            }
+            Plan::History(end) => cut_history(next..end, self.read_log(next), &mut out),
         }
         (
             out,
@@ -230,10 +240,9 @@ impl World {
         let Some((mut round, mut cursor)) = self.round.take() else {
             let old = self.snapshot();
             let begin = || {
-                (
-                    Round::new(&old, tail, &self.settings),
-                    SnapshotCursor::LATE_JOINER,
-                )
+                let round = Round::new(&old, tail, &self.settings);
+                let cursor = round.cursor();
+                (round, cursor)
             };
             self.round = (tail > old.horizon()).then(begin);
             return;
@@ -242,7 +251,14 @@ impl World {
             round.appended(self.shard.end(), batch.len());
             self.history.push(self.shard.append_control(batch, now));
         } else if let Some(next) = round.wanted() {
-            round.take(&self.read(&mut cursor, next).0);
+            let (was_noting, deliveries) = (round.is_noting(), self.read(&mut cursor, next).0);
+            match round.repairing(&self.snapshot(), &cursor) {
+                Some(repairing) => round = repairing,
+                None => _ = round.take(&deliveries),
+            }
+            if round.is_noting() != was_noting || round.wanted() < Some(next.plus(1)) {
+                cursor = round.cursor();
+            }
         } else {
             return;
         }

@@ -56,7 +56,7 @@ impl World {
         let shard = &self.shard;
         let (claim, batch) = shard
             .names()
-            .prepare_takeover(name, shard.end(), shard.tail(), NOW)?;
+            .prepare_takeover(name, shard.end(), shard.tail().into(), NOW)?;
         self.append(batch);
         Ok(claim)
     }
@@ -207,7 +207,7 @@ fn another_shard_refuses_lower_generations_and_replaces_what_a_deletion_has_left
         let batch = world
             .shard
             .names()
-            .prepare_claim(&name(0), claim, world.shard.tail(), NOW)?;
+            .prepare_claim(&name(0), claim, world.shard.tail().into(), NOW)?;
         world.append(batch);
         world.publish();
         world.sync();

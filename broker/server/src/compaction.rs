@@ -192,7 +192,8 @@ impl CompactedShard {
     }
 
     fn needs_round(&self) -> bool {
-        self.backlog_to_compact().is_some_and(Backlog::needs_round)
+        self.backlog_to_compact()
+            .is_some_and(|backlog| backlog.needs_round() || self.shard.has_damaged_snapshot())
     }
 
     /// Publishers do not wait for rounds that fail, because the remedy may be to delete keys.

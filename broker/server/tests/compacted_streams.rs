@@ -2,6 +2,7 @@
 
 pub(crate) mod board;
 mod million_keys;
+mod readers;
 
 use std::{fs, path::Path, time::Duration};
 
@@ -196,7 +197,12 @@ async fn a_reader_that_falls_into_a_later_snapshot_ends_only_at_its_horizon() {
     })
     .await;
     put(&broker, STREAM, spec("durable", &json!({}))).await;
-    until(async || segments(directory.path())[0].0 > 30 * KEYS).await;
+    // The segment with that offset may still be open, or reach above the horizon.
+    until(async || {
+        board.update(&client, 100).await;
+        segments(directory.path())[0].0 > 30 * KEYS
+    })
+    .await;
 
     reading.read(&mut slow, u64::MAX).await;
     let position = slow.position();

@@ -90,6 +90,9 @@ pub struct Subscribe {
 }
 
 impl Subscribe {
+    /// The first horizon with which a subscriber at offset 0 asks for the snapshot, if it has not been told of one.
+    pub const ANY_HORIZON: Offset = Offset(1);
+
     /// A new subscription of all records in any incarnation, with the stream's defaults and no limit of credit.
     #[must_use]
     pub const fn new(stream: StreamName, shard: ShardId, start: Start) -> Self {
@@ -202,6 +205,9 @@ pub struct Subscribed {
     pub owner: Option<Owner>,
     /// The offset after all that the shard can deliver now; `None` from a broker of 0.3.0 or older.
     pub end: Option<Offset>,
+    /// The subscription's [first horizon](Subscribe::first_horizon), if it begins in a snapshot; otherwise 0. A subscriber that
+    /// resumes before it has read a frame needs it to get the snapshot too.
+    pub first_horizon: Offset,
 }
 
 impl Subscribed {
@@ -218,6 +224,7 @@ impl Subscribed {
             } else {
                 fields.optional_u64("end")?.map(Offset)
             },
+            first_horizon: offset_or_nothing(&mut fields, "first horizon")?,
         })
     }
 
@@ -226,13 +233,18 @@ impl Subscribed {
         out.put_u64_le(self.from.0);
         out.put_u8(self.policy.map_or(0, SlowPolicy::to_wire));
         out.put_u64_le(self.window);
+        let has_horizon = self.first_horizon > Offset::ZERO;
+        let has_end = self.end.is_some() || has_horizon;
         if let Some(owner) = &self.owner {
             owner.encode(out);
-        } else if self.end.is_some() {
+        } else if has_end {
             Owner::encode_none(out);
         }
-        if let Some(end) = self.end {
-            put_optional_u64(out, Some(end.0));
+        if has_end {
+            put_optional_u64(out, self.end.map(|end| end.0));
+        }
+        if has_horizon {
+            out.put_u64_le(self.first_horizon.0);
         }
     }
 }

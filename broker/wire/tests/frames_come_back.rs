@@ -271,6 +271,7 @@ fn subscribing() -> impl Strategy<Value = Frame> {
                         server_name: String::new(),
                     }),
                     end: end.map(Offset),
+                    first_horizon: Offset::ZERO,
                 })
             }
         ),
@@ -502,6 +503,7 @@ fn numbers_that_newer_versions_add_are_read_as_what_is_known() {
             window: 1,
             owner: None,
             end: None,
+            first_horizon: Offset::ZERO,
         })
     };
     let known = subscribed(Some(SlowPolicy::Block));

@@ -65,6 +65,7 @@ const FROZEN: &[(&str, u32)] = &[
     ("publish-opened-owner", 0x7c604a98),
     ("subscribed-owner", 0xa0dfb97a),
     ("subscribed-end", 0x3224b924),
+    ("subscribed-horizon", 0xac807642),
     ("routes", 0x8bafa81d),
     ("leaders", 0xc97ca25a),
     ("brokers", 0x46e43903),

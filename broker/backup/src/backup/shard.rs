@@ -214,6 +214,7 @@ impl ShardCopy<'_> {
             if has_reached(subscription) {
                 return Poll::Ready(Ok(None));
             }
+            subscription.check_catches_up()?;
             let polled = pin!(subscription.next_batch()).poll(cx);
             match polled {
                 Poll::Pending if has_reached(subscription) => Poll::Ready(Ok(None)),

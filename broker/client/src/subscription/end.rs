@@ -1,9 +1,13 @@
 //! [`End`]: the offset that a subscription has to reach in one shard to be caught up. It is pure.
 
-use felix_wire::{Offset, Subscribed};
+use felix_wire::{Incarnation, Offset, Subscribed};
 
 use crate::error::SubscribeError;
 use crate::position::ShardPosition;
+
+/// A reader gives up when it has passed its end this often, and has each time found that end raised. It then reads more slowly than
+/// the shard is written. The number of snapshots would be no proof, because many small ones may follow each other during one pass.
+const MAX_PASSES: u8 = 3;
 
 /// Where a shard ended when the subscription first opened it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -12,14 +16,32 @@ pub(super) enum End {
     NotOpened,
     /// Its leader is of 0.3.0 or older, and did not say.
     NotTold,
-    At(ShardPosition),
+    At(Target),
+}
+
+/// An end that is known.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) struct Target {
+    incarnation: Incarnation,
+    next: Offset,
+    /// Where the end was when the reader began its present pass towards it.
+    pass_end: Offset,
+    /// The passes that have not reached the end.
+    passes: u8,
 }
 
 impl End {
     /// Records that the broker has opened the shard. The first end stays, or a reader that often reconnects would never reach it.
     pub(super) fn subscribed(&mut self, subscribed: &Subscribed) {
         let incarnation = subscribed.incarnation;
-        let at = |next| Self::At(ShardPosition::new(incarnation, next));
+        let at = |next| {
+            Self::At(Target {
+                incarnation,
+                next,
+                pass_end: next,
+                passes: 0,
+            })
+        };
         *self = match *self {
             Self::At(end) if end.incarnation == incarnation => return,
             // What was stored at the opening is gone. Only the gap that says so is left to deliver.
@@ -29,9 +51,32 @@ impl End {
     }
 
     /// A reader that has got records of a snapshot lacks those that replaced the others, until it is at the snapshot's horizon.
-    pub(super) fn raise(&mut self, horizon: Offset) {
-        if let Self::At(end) = self {
-            end.next = end.next.max(horizon);
+    /// `next` is the reader's offset.
+    pub(super) fn raise(&mut self, horizon: Offset, next: Offset) {
+        let Self::At(end) = self else { return };
+        if horizon <= end.next {
+            return;
+        }
+        if next >= end.pass_end {
+            let was_reached = next >= end.next;
+            end.passes = if was_reached {
+                0
+            } else {
+                end.passes.saturating_add(1)
+            };
+            end.pass_end = horizon;
+        }
+        end.next = horizon;
+    }
+
+    /// Returns whether the reader should give up waiting for the end, and then counts its passes anew.
+    pub(super) const fn take_overrun(&mut self) -> bool {
+        match self {
+            Self::At(end) if end.passes >= MAX_PASSES => {
+                end.passes = 0;
+                true
+            }
+            Self::At(_) | Self::NotOpened | Self::NotTold => false,
         }
     }
 
@@ -53,8 +98,6 @@ impl End {
 
 #[cfg(test)]
 mod tests {
-    use felix_wire::Incarnation;
-
     use super::*;
 
     /// The end after responses with these incarnations and ends.
@@ -68,6 +111,7 @@ mod tests {
                 window: 0,
                 owner: None,
                 end: told.map(Offset),
+                first_horizon: Offset::ZERO,
             });
         }
         end
@@ -96,6 +140,21 @@ mod tests {
         let end = after(&[(1, Some(10)), (2, Some(20)), (2, Some(30))]);
         assert_eq!(is_reached(end, 1, 5), Some(false));
         assert_eq!(is_reached(end, 2, 0), Some(true));
+    }
+
+    #[test]
+    fn a_reader_gives_up_only_if_the_end_keeps_ahead_of_it() {
+        // The offset at which a reader gives up that meets a later snapshot at each offset.
+        let gives_up_at = |ahead: u64, offsets: u64| {
+            let mut end = after(&[(1, Some(100))]);
+            (1..offsets).find(|next| {
+                end.raise(Offset(next + ahead), Offset(*next));
+                end.take_overrun()
+            })
+        };
+        assert_eq!(gives_up_at(100, 1000), Some(300));
+        assert_eq!(gives_up_at(5000, 1000), None, "it is still in its second pass");
+        assert_eq!(gives_up_at(1, 1000), None, "it has caught up in between");
     }
 
     #[test]

@@ -70,7 +70,7 @@ impl SubscribeParams {
             window: self.window,
             credit,
             filter: self.filter.clone(),
-            first_horizon: cursor.first_horizon(),
+            first_horizon: cursor.requested_first_horizon(),
             horizon: cursor.later_horizon(),
         };
         let Some(named) = &self.named else {

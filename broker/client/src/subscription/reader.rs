@@ -96,11 +96,12 @@ impl ShardReader {
     fn late_cursor(&self) -> Cursor {
         let position = self.cursor.position().unwrap_or_else(|| self.params.beginning());
         // A named subscription's committed offset takes precedence over its start, and only the broker knows it.
-        if self.params.named.is_some() {
+        let cursor = if self.params.named.is_some() {
             Cursor::new(felix_wire::Start::Offset(position.next))
         } else {
             Cursor::at(position)
-        }
+        };
+        cursor.in_place_of(&self.cursor)
     }
 
     /// The position of the first record that was not yet yielded. It is always known once the shard has been open.
@@ -110,6 +111,14 @@ impl ShardReader {
 
     pub(super) fn is_caught_up(&self) -> Result<bool, SubscribeError> {
         self.end.is_reached(self.position())
+    }
+
+    /// Fails if the end recedes faster than the shard is read. The next call counts anew.
+    pub(super) fn check_catches_up(&mut self) -> Result<(), SubscribeError> {
+        if self.end.take_overrun() {
+            return Err(SubscribeError::CannotCatchUp { shard: self.shard.0 });
+        }
+        Ok(())
     }
 
     /// See [`Cursor::horizon`].
@@ -211,7 +220,11 @@ impl ShardReader {
         match self.inbox.take(kind, body, &mut self.cursor, end)? {
             Taken::Delivery => Ok(()),
             Taken::Snapshot { horizon } => {
-                self.end.raise(horizon);
+                let next = self.cursor.position().map(|position| position.next);
+                self.end.raise(horizon, next.unwrap_or_default());
+                if self.params.until_end {
+                    self.check_catches_up()?;
+                }
                 Ok(())
             }
             Taken::Ended { code, message } => self.refused(code, message),

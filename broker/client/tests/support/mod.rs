@@ -714,6 +714,7 @@ async fn subscriber(
         window,
         owner: world.lock().unwrap().cluster.owner(subscribe.shard),
         end,
+        first_horizon: Offset::ZERO,
     })
     .encode(&mut out);
     if world.lock().unwrap().withholds_deliveries {

@@ -3,6 +3,9 @@
 //! **Expired deletions.** A reader may hold a value whose deletion has expired. So it gets a gap at the offset of the last such
 //! deletion, which has no record any more. A reader that began with a snapshot needs none for the deletions below that snapshot's
 //! horizon, because the snapshot had none of their values.
+//!
+//! **Damaged parts.** A reader *falls back* to the full history for the offsets of a part that cannot be read, as far as the log has
+//! them. There it also meets values that were deleted, so from then on it may need the gap for any later deletion that expires.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -23,6 +26,13 @@ pub struct SnapshotCursor {
     is_new_at_zero: bool,
     /// A new reader takes the snapshot even if the log has the whole history.
     wants_snapshot: bool,
+    /// The lowest offset at which the reader has fallen back to the full history.
+    fell_back_at: Option<Offset>,
+    /// The offsets that it reads in the full history, although they lie below the horizon.
+    history_start: Offset,
+    history_end: Offset,
+    /// The first offset of the log, as the last plan knew it.
+    log_start: Offset,
 }
 
 /// Where a reader's next delivery comes from.
@@ -34,6 +44,8 @@ pub enum Plan {
     Deliver(Delivery),
     /// From the part at this offset of the log. [`SnapshotCursor::unpack`] takes what is read there.
     Part(Offset),
+    /// From the log, in place of the snapshot, and only below this offset. [`cut_history`](super::cut_history) takes what is read.
+    History(Offset),
 }
 
 impl SnapshotCursor {
@@ -42,33 +54,55 @@ impl SnapshotCursor {
         first_horizon: Offset::ZERO,
         is_new_at_zero: true,
         wants_snapshot: true,
+        fell_back_at: None,
+        history_start: Offset::ZERO,
+        history_end: Offset::ZERO,
+        log_start: Offset::ZERO,
     };
 
     /// For a subscription that starts at an offset. `first_horizon` is what an earlier cursor has told it, or 0.
     pub fn resume(first_horizon: Offset) -> Self {
         Self {
             first_horizon,
-            is_new_at_zero: true,
             wants_snapshot: first_horizon > Offset::ZERO,
+            ..Self::LATE_JOINER
         }
     }
 
-    /// The same cursor for a reader that may return to offset 0 after it has seen records.
-    #[must_use]
-    pub const fn after_records(self) -> Self {
+    /// For a reader of the full history at these offsets, as far as the log has it.
+    pub(super) fn in_history(offsets: Range<Offset>) -> Self {
         Self {
+            history_start: offsets.start,
+            history_end: offsets.end,
+            ..Self::default()
+        }
+    }
+
+    /// The same cursor for a group or a named subscription. Those may have seen records although they are at offset 0, so the shard
+    /// stores their first horizon when they begin.
+    #[must_use]
+    pub const fn begun_at(self, first_horizon: Offset) -> Self {
+        Self {
+            first_horizon,
             is_new_at_zero: false,
             ..self
         }
     }
 
-    /// See [`Self::resume`].
-    pub const fn first_horizon(&self) -> Offset {
+    /// The reader has got no value whose deletion lies below this offset. See [`Self::resume`].
+    pub fn first_horizon(&self) -> Offset {
         self.first_horizon
+            .min(self.fell_back_at.unwrap_or(Offset(u64::MAX)))
+    }
+
+    /// The lowest offset at which the reader has taken the full history in place of a damaged part.
+    pub const fn fell_back_at(&self) -> Option<Offset> {
+        self.fell_back_at
     }
 
     /// Plans the delivery at `next`. The log has the offsets from `log_start` on.
     pub fn plan(&mut self, snapshot: &Snapshot, next: Offset, log_start: Offset) -> Plan {
+        self.log_start = log_start;
         if next >= snapshot.horizon {
             // The parts lie in the log too, and are not worth reading there.
             let end = snapshot.end_of_parts_at(next);
@@ -86,6 +120,9 @@ impl SnapshotCursor {
     }
 
     fn plan_in(&self, snapshot: &Snapshot, next: Offset) -> Plan {
+        if next >= self.log_start && (self.history_start..self.history_end).contains(&next) {
+            return Plan::History(self.history_end);
+        }
         let (part, damage) = (snapshot.part_from(next), snapshot.gap_from(next));
         let expired = self.expired_from(snapshot, next);
         if let Some(damage) = damage.filter(|damage| damage.start <= next) {
@@ -108,37 +145,59 @@ impl SnapshotCursor {
 
     /// The offset at which this reader gets its gap for expired deletions, unless it has passed it.
     fn expired_from(&self, snapshot: &Snapshot, next: Offset) -> Option<Offset> {
-        (snapshot.expired_below > next.max(self.first_horizon)).then(|| Offset(snapshot.expired_below.0 - 1))
+        (snapshot.expired_below > next.max(self.first_horizon()))
+            .then(|| Offset(snapshot.expired_below.0 - 1))
     }
 
     /// Appends the deliveries from `next` on, after [`Plan::Part`]. `batches` are those of the log from that part on; none if it is
-    /// lost.
-    pub fn unpack(&self, snapshot: &Snapshot, mut next: Offset, batches: &[Batch], out: &mut Vec<Delivery>) {
+    /// lost. If nothing is appended, the reader has fallen back to the full history, and has to plan again.
+    pub fn unpack(
+        &mut self,
+        snapshot: &Snapshot,
+        mut next: Offset,
+        batches: &[Batch],
+        out: &mut Vec<Delivery>,
+    ) {
         let first = next;
         while next < snapshot.horizon {
             let delivery = match self.plan_in(snapshot, next) {
-                Plan::Deliver(delivery) => delivery,
+                Plan::Deliver(delivery) => Some(delivery),
                 Plan::Part(at) => match batches.binary_search_by_key(&at, Batch::base_offset) {
-                    Err(_) if next > first => return,
+                    Err(_) if next > first => None,
                     found => self.of_part(snapshot, next, found.ok().map(|index| &batches[index])),
                 },
-                Plan::Log => return,
+                Plan::Log | Plan::History(_) => None,
             };
+            let Some(delivery) = delivery else { return };
             next = delivery.end().unwrap_or(snapshot.horizon);
             out.push(delivery);
         }
     }
 
-    fn of_part(&self, snapshot: &Snapshot, next: Offset, stored: Option<&Batch>) -> Delivery {
+    /// `None` if the reader falls back.
+    fn of_part(&mut self, snapshot: &Snapshot, next: Offset, stored: Option<&Batch>) -> Option<Delivery> {
         let offsets = snapshot.part_from(next).map(|part| part.offsets.clone());
         let offsets = offsets.unwrap_or(next..snapshot.horizon);
+        let expired = self.expired_from(snapshot, next);
+        let end = expired.map_or(offsets.end, |expired| expired.min(offsets.end));
         let is_expected = |batch: &Batch| (batch.base_offset()..batch.next_offset()) == offsets;
-        let Some(batch) = stored.and_then(part_in).filter(is_expected) else {
-            return gap(next..offsets.end, GapReason::Damaged);
-        };
-        match self.expired_from(snapshot, next).filter(|at| *at < offsets.end) {
-            Some(expired) => repack(&batch, next..expired),
-            None => Delivery::from_offset(next, batch),
+        match stored.and_then(part_in).filter(is_expected) {
+            Some(batch) if end < offsets.end => Some(repack(&batch, next..end)),
+            Some(batch) => Some(Delivery::from_offset(next, batch)),
+            None if next < self.log_start => {
+                Some(gap(next..offsets.end.min(self.log_start), GapReason::Damaged))
+            }
+            None => {
+                self.is_new_at_zero = false;
+                self.fell_back_at = Some(self.fell_back_at.map_or(next, |former| former.min(next)));
+                self.history_start = next;
+                self.history_end = match expired {
+                    Some(_) => end,
+                    // The reader needs no gap so far. It stays that way if it gets the expired deletions from the log too.
+                    None => end.max(snapshot.expired_below).min(snapshot.horizon),
+                };
+                None
+            }
         }
     }
 }

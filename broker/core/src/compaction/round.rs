@@ -5,6 +5,9 @@
 //!
 //! If the table of keys fills, *marking* reads from offset 0 to there and marks the replaced records. Noting then goes on with an
 //! empty table. A snapshot for each full table would be simpler, but all of them would stay in the log until the last one.
+//!
+//! If a part of the old snapshot is damaged, its records come from the log, together with those that were replaced or deleted. So the
+//! round [begins again](Round::repairing), and notes the log from there on.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -15,10 +18,12 @@ use core::time::Duration;
 use felix_wire::{Batch, IncomingBatch, Nanos, Offset, Record, SparseBuilder, Stamp};
 
 use super::backlog::ProgressMeter;
+use super::cursor::SnapshotCursor;
 use super::keys::{KEY_BYTES, KeyHash, KeyTable};
 use super::marks::Marks;
 use super::snapshot::{MAX_ENTRIES, Part, Snapshot};
 use super::stored::{self, KEY, PART_KEY, PART_OVERHEAD_BYTES};
+use super::times::{MAX_TIMES, Times};
 use crate::cursor::Delivery;
 
 /// The keys of this many records are looked up together, so that their cache misses overlap.
@@ -75,7 +80,8 @@ enum Phase {
 /// One round. Its caller repeats this until neither has anything:
 ///
 /// 1. It appends each [`Self::due_batch`], and calls [`Self::appended`].
-/// 2. It reads at [`Self::wanted`] with a [late joiner's cursor](super::SnapshotCursor::LATE_JOINER), and calls [`Self::take`].
+/// 2. It reads at [`Self::wanted`], and calls [`Self::take`] unless [`Self::repairing`] replaces the round. Each pass has its own
+///    [`Self::cursor`].
 ///
 /// A round that is given up leaves parts in the log that nothing refers to.
 #[derive(Debug)]
@@ -89,8 +95,10 @@ pub struct Round {
     marks: Marks,
     /// The deletions below this offset expire.
     expires_below: Offset,
-    /// The latest append time that noting has met.
-    time: Nanos,
+    /// Where noting has begun: at the backlog, or below it after damage.
+    noted_from: Offset,
+    /// The times of the old snapshot, and those that noting has met. The new snapshot gets those of its records.
+    times: Times,
     /// The old snapshot and the records whose keys were new to the table, or what was measured.
     expected_bytes: u64,
     /// The number of parts that measuring has found, from its beginning on.
@@ -109,30 +117,52 @@ impl Round {
         let expires_below = settings
             .deletion_retention
             .map(|age| old.older_than(age, settings.now));
-        let offsets = usize::try_from(old.horizon.distance_to(tail)).unwrap_or(usize::MAX);
         Self {
             phase: Phase::Noting,
             next: old.horizon,
             backlog: old.horizon..tail,
             settings: *settings,
-            keys: KeyTable::new(
-                offsets.min(settings.table_bytes / KEY_BYTES).max(1),
-                &settings.seed,
-            ),
+            keys: key_table(old.horizon..tail, settings),
             marks: Marks::default(),
             expires_below: expires_below.unwrap_or_default(),
-            time: Nanos(0),
+            noted_from: old.horizon,
+            times: old.times.clone(),
             expected_bytes: old.bytes,
             measured_parts: None,
             progress: ProgressMeter::new(old),
             snapshot: Snapshot {
                 horizon: tail,
                 expired_below: old.expired_below,
-                times: old.times.clone(),
                 ..Snapshot::default()
             },
             open: None,
             sealed: VecDeque::new(),
+        }
+    }
+
+    /// The round that has to take the place of this one, if `cursor` has read records from the log that this one has not noted.
+    pub fn repairing(&self, old: &Snapshot, cursor: &SnapshotCursor) -> Option<Self> {
+        let from = cursor.fell_back_at().filter(|from| *from < self.noted_from)?;
+        let mut round = Self::new(old, self.backlog.end, &self.settings);
+        round.next = from;
+        round.noted_from = from;
+        round.keys = key_table(from..self.backlog.end, &self.settings);
+        // The backlog may have no record, and the last record never expires.
+        round.expires_below = Offset::ZERO;
+        Some(round)
+    }
+
+    /// Whether the present pass notes keys. A pass begins when this changes, or when [`Self::wanted`] goes back.
+    pub fn is_noting(&self) -> bool {
+        self.phase == Phase::Noting
+    }
+
+    /// The cursor with which the present pass begins.
+    pub fn cursor(&self) -> SnapshotCursor {
+        if self.is_noting() {
+            SnapshotCursor::in_history(self.noted_from..self.backlog.start)
+        } else {
+            SnapshotCursor::LATE_JOINER
         }
     }
 
@@ -243,7 +273,6 @@ impl Round {
     }
 
     fn note_keys(&mut self, batch: &Batch) {
-        self.time = self.time.max(batch.append_time());
         let record_bytes = (batch.len() as u64).div_ceil(batch.record_count().into());
         self.visit(batch, |round, offset, _, hash| {
             match round.keys.insert(hash, offset) {
@@ -251,6 +280,10 @@ impl Round {
                 None => round.snapshot.horizon = offset,
             }
         });
+        self.times.add(
+            batch.next_offset().min(self.snapshot.horizon),
+            batch.append_time(),
+        );
     }
 
     fn is_replaced(&mut self, offset: Offset, record: &Record<'_>, hash: KeyHash) -> bool {
@@ -278,6 +311,9 @@ impl Round {
         self.visit(batch, |round, offset, record, hash| {
             if round.is_replaced(offset, record, hash) {
                 return;
+            }
+            if !round.snapshot.times.covers(offset) {
+                round.snapshot.times.copy_entry(&round.times, offset);
             }
             if record.deletes && offset < round.expires_below {
                 round.snapshot.expired_below = round.snapshot.expired_below.max(offset.plus(1));
@@ -338,6 +374,10 @@ impl Round {
                 self.progress.table_has_filled();
                 (self.phase, self.next) = (Phase::Marking, Offset::ZERO);
             }
+            // Retention may have removed the log up to the old horizon, so the new one must not lie below.
+            Phase::Marking if has_no_more_marks && self.snapshot.horizon < self.backlog.start => {
+                self.phase = Phase::Failed(RoundFailure::TooManyKeys);
+            }
             // The rest of the backlog is left to the next round.
             Phase::Marking if has_no_more_marks => self.begin_packing(),
             Phase::Marking => {
@@ -352,9 +392,28 @@ impl Round {
                     self.phase = Phase::Failed(RoundFailure::TooLarge);
                 }
             }
-            Phase::Packing => self.phase = Phase::Finishing,
+            Phase::Packing => {
+                self.finish_times();
+                self.phase = Phase::Finishing;
+            }
             Phase::Finishing | Phase::Done | Phase::Failed(_) => {}
         }
+    }
+
+    /// A reader that starts at a later time needs no gap for expired deletions or damage, so their times are kept too.
+    fn finish_times(&mut self) {
+        let Snapshot {
+            expired_below,
+            gaps,
+            times,
+            ..
+        } = &mut self.snapshot;
+        for end in gaps.iter().map(|gap| gap.end).chain([*expired_below]) {
+            if let Some(last) = end.0.checked_sub(1) {
+                times.copy_entry(&self.times, Offset(last));
+            }
+        }
+        times.thin(MAX_TIMES);
     }
 
     fn begin_packing(&mut self) {
@@ -362,13 +421,18 @@ impl Round {
         if self.keys.is_empty() {
             self.expires_below = Offset::ZERO;
         }
-        self.snapshot.add_time(self.time);
         (self.phase, self.next) = (Phase::Packing, Offset::ZERO);
         // Two consecutive parts have more than `part_bytes`. A round that fails later would leave its parts in the log.
         if self.expected_bytes / self.settings.part_bytes as u64 > MAX_ENTRIES as u64 / 4 {
             self.measure();
         }
     }
+}
+
+/// A table for the keys at these offsets, or for as many as fit.
+fn key_table(offsets: Range<Offset>, settings: &RoundSettings) -> KeyTable {
+    let keys = usize::try_from(offsets.start.distance_to(offsets.end)).unwrap_or(usize::MAX);
+    KeyTable::new(keys.min(settings.table_bytes / KEY_BYTES).max(1), &settings.seed)
 }
 
 /// The records of a batch at these offsets.

@@ -1,9 +1,9 @@
-//! Makes deliveries for some of the offsets of a sparse batch.
+//! Makes deliveries for some of the offsets of a batch.
 
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use felix_wire::{Batch, IncomingBatch, Nanos, Offset, SparseBuilder, Stamp};
+use felix_wire::{Batch, Gap, IncomingBatch, Nanos, Offset, SparseBuilder, Stamp};
 
 use crate::cursor::Delivery;
 
@@ -37,6 +37,28 @@ fn sealed(builder: SparseBuilder, offsets: Range<Offset>, source: &Batch) -> Del
     match builder.seal(offsets.end, &source.stamp()) {
         Some(batch) => Delivery::from_offset(offsets.start, batch),
         None => empty(offsets),
+    }
+}
+
+/// Appends the deliveries for the first of these offsets, after [`Plan::History`](super::Plan::History). `batches` are those of the
+/// log from there on. As with parts, no delivery has a record outside of the offsets.
+pub fn cut_history(offsets: Range<Offset>, batches: Vec<Batch>, out: &mut Vec<Delivery>) {
+    let mut next = offsets.start;
+    for batch in batches {
+        let end = batch.next_offset().min(offsets.end);
+        if next >= end || next < batch.base_offset() {
+            return;
+        }
+        let delivery = match Delivery::from_offset(next, batch) {
+            Delivery::Gap(gap) => Delivery::Gap(Gap { to: Some(end), ..gap }),
+            Delivery::Batch { batch, .. } if batch.is_control() => empty(next..end),
+            Delivery::Batch { batch, to, .. } if batch.base_offset() < next || to > end => {
+                repack(&batch, next..end)
+            }
+            whole @ Delivery::Batch { .. } => whole,
+        };
+        next = delivery.end().unwrap_or(end);
+        out.push(delivery);
     }
 }
 

@@ -6,10 +6,10 @@ use core::time::Duration;
 
 use felix_wire::{Nanos, Offset};
 
+use super::times::Times;
+
 /// Maximum number of a snapshot's parts and gaps. Its list then takes 1.5 MiB, and its parts 16 GiB.
 pub(super) const MAX_ENTRIES: usize = 1 << 16;
-/// Maximum number of times that a snapshot remembers.
-pub(super) const MAX_TIMES: usize = 64;
 
 /// The latest record of each key below a horizon. The default is the snapshot of a shard that has had no round.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,8 +23,7 @@ pub struct Snapshot {
     pub(super) parts: Vec<Part>,
     /// The offsets whose records were lost by damage.
     pub(super) gaps: Vec<Range<Offset>>,
-    /// All records below each offset were appended by its time. Parts do not keep the append time of each record.
-    pub(super) times: Vec<(Offset, Nanos)>,
+    pub(super) times: Times,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +43,22 @@ impl Snapshot {
     /// The bytes that its parts take in the log.
     pub const fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// The offset after the last deletion that has expired; 0 if none has.
+    pub const fn expired_below(&self) -> Offset {
+        self.expired_below
+    }
+
+    /// Where a reader of the records from `time` on begins. It skips none of them.
+    pub fn find_time(&self, time: Nanos) -> Offset {
+        self.times.before(time).min(self.horizon)
+    }
+
+    /// Whether one of its parts lies at these offsets of the log.
+    pub fn has_part_at(&self, offsets: &Range<Offset>) -> bool {
+        let first = self.parts.partition_point(|part| part.at < offsets.start);
+        self.parts.get(first).is_some_and(|part| part.at < offsets.end)
     }
 
     /// The first part that ends after `offset`.
@@ -69,49 +84,13 @@ impl Snapshot {
 
     /// An offset below which all records are at least this old.
     pub(super) fn older_than(&self, age: Duration, now: Nanos) -> Offset {
-        let is_old = |time: Nanos| u128::from(time.0) + age.as_nanos() <= now.0.into();
-        let last = self.times.iter().rfind(|(_, time)| is_old(*time));
-        last.map_or(Offset::ZERO, |(offset, _)| *offset)
-    }
-
-    /// Notes that all records below the horizon were appended by `time`. A time that is forgotten only makes records look younger,
-    /// so the one goes that changes their age the least.
-    pub(super) fn add_time(&mut self, time: Nanos) {
-        let time = self.times.last().map_or(time, |(_, last)| time.max(*last));
-        self.times.push((self.horizon, time));
-        if self.times.len() <= MAX_TIMES {
-            return;
-        }
-        let relative_error = |index: &usize| {
-            let (before, after) = (self.times[index - 1].1, self.times[index + 1].1);
-            (u128::from(after.0 - before.0) << 32) / (u128::from(time.0 - before.0) + 1)
-        };
-        if let Some(index) = (1..MAX_TIMES).min_by_key(relative_error) {
-            self.times.remove(index);
-        }
+        let latest = u128::from(now.0).checked_sub(age.as_nanos());
+        latest.map_or(Offset::ZERO, |latest| {
+            self.times.before(Nanos((latest as u64).saturating_add(1)))
+        })
     }
 
     pub(super) const fn memory_bytes(&self) -> u64 {
-        (self.parts.len() * size_of::<Part>() + (self.gaps.len() + self.times.len()) * 16) as u64
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn few_times_date_many_rounds_closely_and_never_too_early() {
-        const ROUNDS: u64 = 100_000;
-        let mut snapshot = Snapshot::default();
-        for round in 1..=ROUNDS {
-            snapshot.horizon = Offset(round);
-            snapshot.add_time(Nanos(round));
-        }
-        assert_eq!(snapshot.times.len(), MAX_TIMES);
-        for age in [0, 1, 10, 300, 7000, 50_000] {
-            let found = ROUNDS - snapshot.older_than(Duration::from_nanos(age), Nanos(ROUNDS)).0;
-            assert!((age..=age + age / 2 + 1).contains(&found), "{found} for {age}");
-        }
+        (self.parts.len() * size_of::<Part>() + (self.gaps.len() + self.times.0.len()) * 16) as u64
     }
 }

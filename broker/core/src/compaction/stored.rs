@@ -8,7 +8,8 @@ use core::ops::Range;
 use bytes::{Buf, BufMut};
 use felix_wire::{Batch, Nanos, Offset};
 
-use super::snapshot::{MAX_ENTRIES, MAX_TIMES, Part, Snapshot};
+use super::snapshot::{MAX_ENTRIES, Part, Snapshot};
+use super::times::{MAX_TIMES, Times};
 use crate::control::ControlState;
 use crate::summary::{SNAPSHOT, write_section};
 
@@ -18,6 +19,8 @@ pub const PART_KEY: &[u8] = b"part";
 pub const PART_OVERHEAD_BYTES: usize = 256;
 /// The key of the control record that completes a snapshot.
 pub(super) const KEY: &[u8] = b"snapshot";
+/// Release 0.4.0 reads no more times than these. If there are more, all follow in a second list, which it ignores.
+const MAX_FIRST_TIMES: usize = 64;
 
 #[derive(Clone, Debug)]
 struct StoredSnapshot {
@@ -126,8 +129,10 @@ pub(super) fn encode(snapshot: &Snapshot) -> Vec<u8> {
         gaps,
         times,
     } = snapshot;
-    let counts = [parts.len(), gaps.len(), times.len()].map(|count| count as u64);
-    let numbers = [horizon.0, expired_below.0, *bytes]
+    let mut first_times = times.clone();
+    first_times.thin(MAX_FIRST_TIMES);
+    let counts = [parts.len(), gaps.len(), first_times.0.len()].map(|count| count as u64);
+    let mut numbers: Vec<u64> = [horizon.0, expired_below.0, *bytes]
         .into_iter()
         .chain(counts)
         .chain(
@@ -136,21 +141,30 @@ pub(super) fn encode(snapshot: &Snapshot) -> Vec<u8> {
                 .flat_map(|part| [part.offsets.start.0, part.offsets.end.0, part.at.0]),
         )
         .chain(gaps.iter().flat_map(|gap| [gap.start.0, gap.end.0]))
-        .chain(times.iter().flat_map(|(offset, time)| [offset.0, time.0]));
-    numbers.flat_map(u64::to_le_bytes).collect()
+        .chain(numbers_of(&first_times))
+        .collect();
+    if first_times != *times {
+        numbers.push(times.0.len() as u64);
+        numbers.extend(numbers_of(times));
+    }
+    numbers.into_iter().flat_map(u64::to_le_bytes).collect()
+}
+
+fn numbers_of(times: &Times) -> impl Iterator<Item = u64> {
+    times.0.iter().flat_map(|(offset, time)| [offset.0, time.0])
 }
 
 fn decode(mut rest: &[u8]) -> Option<Snapshot> {
     let rest = &mut rest;
     let (horizon, expired_below, bytes) = (offset(rest)?, offset(rest)?, offset(rest)?.0);
     let mut count = |most: usize| offset(rest).filter(|count| count.0 <= most as u64);
-    let counts = [count(MAX_ENTRIES)?, count(MAX_ENTRIES)?, count(MAX_TIMES)?];
+    let counts = [count(MAX_ENTRIES)?, count(MAX_ENTRIES)?, count(MAX_FIRST_TIMES)?];
     let [parts, gaps, times] = counts.map(|count| 0..count.0);
     let part = |rest: &mut &[u8]| {
         let offsets = offset(rest)?..offset(rest)?;
         offset(rest).map(|at| Part { offsets, at })
     };
-    let snapshot = Snapshot {
+    let mut snapshot = Snapshot {
         horizon,
         expired_below,
         bytes,
@@ -158,14 +172,20 @@ fn decode(mut rest: &[u8]) -> Option<Snapshot> {
         gaps: gaps
             .map(|_| Some(offset(rest)?..offset(rest)?))
             .collect::<Option<_>>()?,
-        times: times
-            .map(|_| Some((offset(rest)?, Nanos(offset(rest)?.0))))
-            .collect::<Option<_>>()?,
+        times: take_times(rest, times.end)?,
     };
+    if let Some(count) = offset(rest).filter(|count| count.0 <= MAX_TIMES as u64) {
+        snapshot.times = take_times(rest, count.0)?;
+    }
     let is_valid = are_in_order(snapshot.parts.iter().map(|part| &part.offsets), horizon)
         && are_in_order(snapshot.gaps.iter(), horizon)
-        && snapshot.times.is_sorted_by_key(|(_, time)| time);
+        && snapshot.times.0.is_sorted_by_key(|(_, time)| time);
     is_valid.then_some(snapshot)
+}
+
+fn take_times(rest: &mut &[u8], count: u64) -> Option<Times> {
+    let entries = (0..count).map(|_| Some((offset(rest)?, Nanos(offset(rest)?.0))));
+    entries.collect::<Option<_>>().map(Times)
 }
 
 /// Whether no range is empty, overlaps another or passes the horizon. A reader would otherwise not advance.
@@ -178,4 +198,28 @@ fn are_in_order<'a>(mut ranges: impl Iterator<Item = &'a Range<Offset>>, horizon
 
 fn offset(rest: &mut &[u8]) -> Option<Offset> {
     rest.try_get_u64_le().ok().map(Offset)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_times_follow_a_list_that_release_0_4_0_reads() {
+        let snapshot = Snapshot {
+            horizon: Offset(100),
+            times: Times(Vec::from_iter((1..=100).map(|at| (Offset(at), Nanos(at << 32))))),
+            ..Snapshot::default()
+        };
+        let bytes = encode(&snapshot);
+        let (former, second_list) = bytes.split_at(bytes.len() - 8 - 100 * 16);
+        assert_eq!(
+            second_list[..24],
+            [100, 1, 1 << 32].map(u64::to_le_bytes).concat()
+        );
+        let coarse = decode(former).unwrap().times.0;
+        assert!((20..=MAX_FIRST_TIMES).contains(&coarse.len()));
+        assert!(coarse.iter().all(|entry| snapshot.times.0.contains(entry)));
+        assert_eq!(decode(&bytes), Some(snapshot));
+    }
 }

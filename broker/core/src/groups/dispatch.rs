@@ -88,7 +88,7 @@ impl Group {
             let Some(id) = self.next_member(owner, run) else {
                 return;
             };
-            let Some(found) = self.records.fetch(range.start, self.has_log(), context) else {
+            let Some(found) = self.fetch(range.start, context) else {
                 return self.request_read(range.start, context);
             };
             let given = match found {
@@ -143,7 +143,7 @@ impl Group {
     /// Acknowledges the start of `range` if no member has to see it: a control batch, or requests that nobody waits for.
     pub(super) fn skip(&mut self, range: Range<Offset>, context: &mut Context<'_>) -> bool {
         let end = if self.has_log() {
-            self.records.end_of_control_batch(range.start, context.history)
+            self.end_of_empty_offsets(range.start, context)
         } else {
             self.requests.end_of_abandoned(range.start)
         };

@@ -15,6 +15,7 @@ use super::runs::{ALL_OFFSETS, Run, Runs, State};
 use super::stored::Storage;
 use super::unconfirmed_gap::{FormerIncarnationGap, UnconfirmedGap};
 use super::{GROUP_ENTRY_BYTES, GroupConfig, GroupRefusal, GroupReport, MAX_UNACKNOWLEDGED};
+use crate::compaction::Snapshot;
 use crate::cursors::Cursors;
 use crate::effect::Effect;
 use crate::history::History;
@@ -29,6 +30,8 @@ const RECONNECT_GRACE: Duration = Duration::from_secs(30);
 /// The parts of a shard that a group uses during one operation.
 pub(crate) struct Context<'a> {
     pub(crate) history: &'a History,
+    /// `None` unless the shard is compacted, and has had a round.
+    pub(crate) snapshot: Option<&'a Snapshot>,
     pub(crate) cursors: &'a mut Cursors,
     pub(crate) effects: &'a mut Vec<Effect>,
     /// A group's cursor was the last one that blocked publishers, and no longer does.
@@ -55,6 +58,8 @@ pub(crate) struct Group {
     /// The group gets the records from this time on, if its start was a time or the next record. A shard that hears of the group
     /// late begins there.
     pub(super) begins_at: Option<Nanos>,
+    /// The horizon of the snapshot with which the group has begun at offset 0; otherwise 0.
+    pub(super) first_horizon: Offset,
     /// Ordered groups: the member to which this leader has last dispatched.
     pub(super) last_holder: Option<MemberId>,
     /// The value of `next` before acks were undone. Members may still have jobs below it.
@@ -113,6 +118,7 @@ impl Group {
             requests: Requests::default(),
             storage: Storage::default(),
             begins_at: None,
+            first_horizon: Offset::ZERO,
             last_holder: None,
             former_next: Offset::ZERO,
             began_at: None,

@@ -72,7 +72,7 @@ impl Group {
             if left == 0 {
                 break;
             }
-            match self.records.fetch(range.start, self.has_log(), context) {
+            match self.fetch(range.start, context) {
                 None if records == 0 => return Fetch::Read(range.start),
                 Some(Delivery::Batch { to, batch, .. }) if frame.reserve(batch.len()) => {
                     let range = range.start..range.end.min(to).min(range.start.plus(left));

@@ -176,8 +176,10 @@ impl Group {
         &mut self,
         consumer: &Consumer,
         deliveries: Vec<Delivery>,
+        context: &Context<'_>,
     ) -> Result<(), GroupRefusal> {
         self.connection(consumer)?;
+        self.drop_read_ahead(context);
         let is_needed = |range: Range<Offset>| {
             range.end > self.next
                 || self

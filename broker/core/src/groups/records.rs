@@ -227,7 +227,7 @@ impl Records {
         freed
     }
 
-    fn find(&self, offset: Offset) -> Option<&Delivery> {
+    pub(super) fn find(&self, offset: Offset) -> Option<&Delivery> {
         let (_, (to, delivery)) = self.kept.range(..=offset).next_back()?;
         (*to > offset).then_some(delivery)
     }

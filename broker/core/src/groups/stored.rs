@@ -104,7 +104,7 @@ impl Storage {
         self.write_whole();
     }
 
-    const fn write_whole(&mut self) {
+    pub(super) const fn write_whole(&mut self) {
         (self.is_due, self.has_base) = (true, false);
     }
 
@@ -408,6 +408,7 @@ pub(crate) fn restored<'a>(
             time: since_1970(now),
             open: position..position,
             begins_at: None,
+            first_horizon: Offset::ZERO,
             gap: None,
             members: Vec::new(),
             replacements: Vec::new(),

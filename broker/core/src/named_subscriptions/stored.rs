@@ -17,7 +17,42 @@ const DELETED: SubscriptionState = SubscriptionState {
         generation: Generation::NEW,
     },
     committed: Offset::ZERO,
+    first_horizon: Offset::ZERO,
 };
+
+/// The entries that store a state. A first horizon that still counts has an entry of its own before the name's, without a generation.
+/// Release 0.4.0 takes that for a state too, which the next entry replaces.
+fn entries_of(state: SubscriptionState) -> impl Iterator<Item = SubscriptionState> {
+    let first_horizon = SubscriptionState {
+        committed: state.first_horizon,
+        ..DELETED
+    };
+    let counts = state.first_horizon > state.committed;
+    counts.then_some(first_horizon).into_iter().chain([state])
+}
+
+/// Reverses [`entries_of`]: takes the next entry, or the next two. `take_rest` takes what follows the state in each.
+fn take_state<T>(
+    rest: &mut &[u8],
+    take_rest: impl Fn(&mut &[u8]) -> Option<T>,
+) -> Option<(SubscriptionName, SubscriptionState, T)> {
+    let mut first_horizon = Offset::ZERO;
+    loop {
+        let (name, state) = take_name(rest)?;
+        let more = take_rest(rest)?;
+        if state.claim != DELETED.claim || state == DELETED {
+            return Some((
+                name,
+                SubscriptionState {
+                    first_horizon,
+                    ..state
+                },
+                more,
+            ));
+        }
+        first_horizon = state.committed;
+    }
+}
 
 /// The value of a control record with these changes. `None` deletes a name.
 pub(super) fn encode_changes<'a>(
@@ -25,7 +60,9 @@ pub(super) fn encode_changes<'a>(
 ) -> Vec<u8> {
     let mut value = Vec::new();
     for (name, state) in changes {
-        put_name(&mut value, name, state.unwrap_or(DELETED));
+        for entry in entries_of(state.unwrap_or(DELETED)) {
+            put_name(&mut value, name, entry);
+        }
     }
     value
 }
@@ -38,7 +75,12 @@ pub(crate) fn restored<'a>(
         created: restore::GENERATION,
         generation: restore::GENERATION,
     };
-    let changes = names.map(|(name, committed)| (name, Some(SubscriptionState { claim, committed })));
+    let state = |committed| SubscriptionState {
+        claim,
+        committed,
+        first_horizon: Offset::ZERO,
+    };
+    let changes = names.map(|(name, committed)| (name, Some(state(committed))));
     (KEY, encode_changes(changes))
 }
 
@@ -51,9 +93,9 @@ pub(super) fn decode_changes(
         .filter(|record| record.key == Some(KEY))
         .flat_map(|record| {
             let mut rest = record.value;
-            core::iter::from_fn(move || take_name(&mut rest))
+            core::iter::from_fn(move || take_state(&mut rest, |_| Some(())))
         })
-        .map(|(name, state)| (name, (state != DELETED).then_some(state)))
+        .map(|(name, state, ())| (name, (state != DELETED).then_some(state)))
 }
 
 /// Appends the table as it is valid if a crash truncates the log at `tail`.
@@ -63,9 +105,11 @@ pub(super) fn encode_snapshot(table: &NamedSubscriptions, tail: Offset, out: &mu
     }
     for (name, entry) in &table.entries {
         let entry = entry.cut(tail);
-        put_name(out, name, entry.state);
-        out.extend(entry.written_at.0.to_le_bytes());
-        out.push(entry.due.into());
+        for state in entries_of(entry.state) {
+            put_name(out, name, state);
+            out.extend(entry.written_at.0.to_le_bytes());
+            out.push(entry.due.into());
+        }
     }
 }
 
@@ -77,13 +121,14 @@ pub(super) fn decode_snapshot(mut bytes: &[u8]) -> Option<NamedSubscriptions> {
         ..NamedSubscriptions::default()
     };
     while !rest.is_empty() {
-        let (name, state) = take_name(rest)?;
-        let written_at = Offset(take_u64(rest)?);
+        let (name, state, (written_at, due)) = take_state(rest, |rest| {
+            Some((Offset(take_u64(rest)?), *rest.split_off_first()? != 0))
+        })?;
         let entry = Entry {
             state,
             written_at,
             fallback: written_at,
-            due: *rest.split_off_first()? != 0,
+            due,
         };
         names.entries.insert(name, entry);
     }
@@ -93,7 +138,7 @@ pub(super) fn decode_snapshot(mut bytes: &[u8]) -> Option<NamedSubscriptions> {
 fn put_name(
     out: &mut Vec<u8>,
     name: &SubscriptionName,
-    SubscriptionState { claim, committed }: SubscriptionState,
+    SubscriptionState { claim, committed, .. }: SubscriptionState,
 ) {
     out.push(name.as_str().len() as u8);
     out.extend(name.as_str().bytes());
@@ -109,8 +154,12 @@ fn take_name(rest: &mut &[u8]) -> Option<(SubscriptionName, SubscriptionState)> 
         created: Generation(take_u64(rest)?),
         generation: Generation(take_u64(rest)?),
     };
-    let committed = Offset(take_u64(rest)?);
-    Some((name, SubscriptionState { claim, committed }))
+    let state = SubscriptionState {
+        claim,
+        committed: Offset(take_u64(rest)?),
+        first_horizon: Offset::ZERO,
+    };
+    Some((name, state))
 }
 
 fn take_u64(rest: &mut &[u8]) -> Option<u64> {

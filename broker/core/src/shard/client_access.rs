@@ -70,6 +70,11 @@ impl<'a> ClientAccess<'a> {
         self.shard.refuse_unread(publisher, batch, refusal, self.effects);
     }
 
+    /// See [`Shard::lower_first_horizons`].
+    pub fn lower_first_horizons(self, offset: Offset) {
+        self.shard.lower_first_horizons(offset);
+    }
+
     /// See [`Shard::attach`].
     pub fn attach(self, attach: Attach) -> Result<(CursorId, Offset), AttachError> {
         self.shard.attach(attach)

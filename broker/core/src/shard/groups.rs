@@ -51,6 +51,7 @@ impl GroupAccess<'_> {
     /// [`Self::set_wall_time`], if the shard has a log.
     pub fn set_log_limits(&mut self, limits: &GroupLogLimits) {
         let control = &mut self.shard.control;
+        control.groups.log_start = limits.first_offset;
         control
             .groups
             .pace(limits, control.sizes.bytes_from(limits.first_offset));
@@ -161,7 +162,7 @@ impl GroupAccess<'_> {
     /// Takes the result of the read that [`MemberOutput::read_from`] has asked for. The member polls next.
     pub fn supply(&mut self, consumer: &Consumer, deliveries: Vec<Delivery>) -> Result<(), GroupRefusal> {
         self.with_group(&consumer.group, |group, context| {
-            group.supply(consumer, deliveries)?;
+            group.supply(consumer, deliveries, context)?;
             group.dispatch(context);
             Ok(())
         })
@@ -315,6 +316,7 @@ impl Shard {
     ) -> T {
         let mut context = Context {
             history: &self.history,
+            snapshot: self.control.snapshots.at(self.tail()).map(|snapshot| &**snapshot),
             cursors: &mut self.cursors,
             effects,
             has_unblocked: false,

@@ -54,6 +54,13 @@ impl Shard {
         }
     }
 
+    /// A reader has [fallen back](crate::SnapshotCursor::fell_back_at) to the full history at `offset`. The groups and named
+    /// subscriptions that are in their first snapshot meet the same damage, and may get values there whose deletions expire.
+    pub fn lower_first_horizons(&mut self, offset: Offset) {
+        self.control.groups.lower_first_horizons(offset);
+        self.control.named_subscriptions.lower_first_horizons(offset);
+    }
+
     /// Appends the synced batches from `from` on to `out`, if the ring has them: at most `credit` bytes, but at least one batch.
     pub fn read(&self, from: Offset, credit: u64, out: &mut Vec<Delivery>) -> Source {
         if from < self.history.earliest().offset {

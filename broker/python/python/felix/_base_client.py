@@ -112,6 +112,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, MemberT, Req
             shard: Reads only this shard, counted from 0. Not with `name`.
             resume: Resumes at the `position()` of a former subscription.
             until_end: Ends after the records that are stored when it opens. A loop then ends, and `receive` raises `ClosedError`.
+                Raises `FinalError` if a compacted stream is written so much faster than it is read that it would never end.
             policy: What happens when it is too slow for a memory stream. The stream has a default.
             window_bytes: How far it may fall behind before the policy acts. The stream has a default.
             on_gap: Is called with each gap, in its place between the records. Without it, a gap raises `GapError`.

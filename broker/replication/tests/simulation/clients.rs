@@ -53,7 +53,7 @@ pub(crate) fn use_named_subscription(driver: &mut Driver<SimHost>) {
     } else {
         let core = driver.replica().core();
         core.names()
-            .prepare_takeover(&name(), core.end(), Offset::ZERO, Nanos(1))
+            .prepare_takeover(&name(), core.end(), Offset::ZERO.into(), Nanos(1))
             .unwrap()
             .1
     };

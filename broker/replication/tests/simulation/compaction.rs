@@ -42,7 +42,7 @@ fn read(replica: &SimReplica, cursor: &mut SnapshotCursor, next: Offset, shard: 
     }
     let out = &mut polled.deliveries;
     let from = match plan {
-        Plan::Log => next,
+        Plan::Log | Plan::History(_) => next,
         Plan::Part(at) => at,
         Plan::Deliver(delivery) => {
             out.push(delivery);

@@ -36,7 +36,7 @@ use crate::{
     cluster::upgrade_gate::Feature,
     shards::{memory_account::Batches, shard::ShardHandle},
     subscriptions::{
-        cursor::{Cursor, ReadCredit, Terms},
+        cursor::{Cursor, ReadCredit},
         filter::Filter,
         named::{self, Named},
     },
@@ -152,19 +152,19 @@ async fn open_and_serve(
         subscriptions.upgrade_gate.check(Feature::Filters)?;
         check_partitioner(&stream, filter, caller.features)?;
     }
-    let (cursor, Terms { from, policy, window }) =
-        Cursor::open(subscriptions, &stream, &shard, request, named.as_mut()).await?;
-    let filter = open_filter(context, &shard, (&cursor, from), request)?;
+    let (cursor, terms) = Cursor::open(subscriptions, &stream, &shard, request, named.as_mut()).await?;
+    let filter = open_filter(context, &shard, (&cursor, terms.from), request)?;
     let counters = stream.counters().of_lane(caller.connection.lane.index);
     // A subscription keeps only its own shard in memory, not all shards of a deleted stream.
     drop(stream);
     let subscribed = Subscribed {
         incarnation: shard.incarnation,
-        from,
-        policy,
-        window,
+        from: terms.from,
+        policy: terms.policy,
+        window: terms.window,
         owner: context.as_owner(),
         end: Some(shard.tail()),
+        first_horizon: terms.first_horizon,
     };
     let response = match &named {
         Some(Named { generation, .. }) => Frame::SubscribedNamed(SubscribedNamed {
@@ -180,7 +180,7 @@ async fn open_and_serve(
         counters,
         cursor,
         filter,
-        progress: Progress::new(&shard, from),
+        progress: Progress::new(&shard, terms.from),
         taken: Arc::default(),
         credit: (request.credit > 0).then_some(request.credit),
         sent: 0,

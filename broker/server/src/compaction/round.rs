@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
-use felix_core::{Delivery, Round, RoundFailure, RoundSettings, SnapshotCursor};
+use felix_core::{Delivery, Round, RoundFailure, RoundSettings, Snapshot};
 use felix_log::ShardLog;
 use felix_wire::{ErrorCode, Offset};
 use tokio::time::timeout;
@@ -66,7 +66,11 @@ pub(super) struct RunningRound<'a> {
     log: &'a Arc<ShardLog>,
     /// `None` while a blocking thread has it, and after that has failed.
     round: Option<Round>,
+    /// The snapshot that it replaces.
+    old: Arc<Snapshot>,
     cursor: LogCursor<'a>,
+    /// Whether the cursor is that of a pass which notes keys.
+    is_noting: bool,
     /// The offsets after the last parts.
     in_flight: VecDeque<Offset>,
     memory: &'a MemoryAccount,
@@ -98,8 +102,10 @@ impl<'a> RunningRound<'a> {
             log,
             memory,
             held: hold_for(&round, memory),
+            cursor: LogCursor::internal(context, shard, log, round.cursor(), old.horizon()),
+            is_noting: true,
             round: Some(round),
-            cursor: late_joiner(context, shard, log, old.horizon()),
+            old,
             in_flight: VecDeque::from([Offset::ZERO; PARTS_IN_FLIGHT]),
         })
     }
@@ -117,10 +123,16 @@ impl<'a> RunningRound<'a> {
             return Err(RoundError::NoSpace(bytes));
         }
         // The next pass begins.
-        if from != self.cursor.next() {
-            self.cursor = late_joiner(self.context, self.shard, self.log, from);
+        if from != self.cursor.next() || round.is_noting() != self.is_noting {
+            self.cursor = LogCursor::internal(self.context, self.shard, self.log, round.cursor(), from);
+            self.is_noting = round.is_noting();
         }
         let deliveries = self.read().await?;
+        if let Some(repairing) = round.repairing(&self.old, self.cursor.snapshots()) {
+            self.held = hold_for(&repairing, self.memory);
+            self.round = Some(repairing);
+            return Ok(Some(0));
+        }
         let held_bytes = round.memory_bytes();
         let work = move || Ok((round.take(&deliveries), round));
         let (progress, mut round) = self.context.disk_reads.search(work).await?;
@@ -161,15 +173,6 @@ impl<'a> RunningRound<'a> {
 
 fn hold_for<'a>(round: &Round, memory: &'a MemoryAccount) -> HeldByWrite<'a> {
     memory.hold(round.memory_bytes() as u64 + BUFFER_BYTES)
-}
-
-fn late_joiner<'a>(
-    context: &'a SubscriptionContext,
-    shard: &'a ShardHandle,
-    log: &Arc<ShardLog>,
-    from: Offset,
-) -> LogCursor<'a> {
-    LogCursor::internal(context, shard, log, SnapshotCursor::LATE_JOINER, from)
 }
 
 /// The parts of a round that runs out of space would stay until a later one succeeds.

@@ -85,7 +85,11 @@ async fn find_time(
     let from = found.max(partition.shard.status().offsets.start);
     let found = partition.next_records(context, from..Offset(u64::MAX)).await?;
     Ok(found.map_or((NONE, NONE), |(offsets, batch)| {
-        let millis = batch.header().first_timestamp.0 / NANOS_PER_MILLI;
+        // A part of a snapshot may begin with older records.
+        let mut records = batch.records().flatten();
+        let first = records.find(|record| record.offset(batch.base_offset()) >= offsets.start);
+        let timestamp = first.map_or(batch.header().first_timestamp, |record| record.timestamp);
+        let millis = timestamp.0 / NANOS_PER_MILLI;
         (partition.to_kafka(offsets.start), millis.cast_signed())
     }))
 }

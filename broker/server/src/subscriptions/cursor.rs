@@ -41,6 +41,8 @@ pub(crate) struct Terms {
     pub(crate) policy: Option<SlowPolicy>,
     /// In bytes; 0 in a stream with a log.
     pub(crate) window: u64,
+    /// The horizon of the snapshot with which the subscription begins; 0 if it begins otherwise.
+    pub(crate) first_horizon: Offset,
 }
 
 /// Maximum bytes of batches for one poll. A poll returns at least one batch, even if that is larger.
@@ -70,11 +72,12 @@ impl<'a> Cursor<'a> {
             (None, Some(log)) => LogCursor::begin(context, shard, log, request).await,
             (None, None) => return Self::attach_to_ring(stream, shard, request),
         };
-        let cursor = confirmed(shard, opened).await?.opened_by(request);
+        let cursor = confirmed(shard, opened).await?;
         let terms = Terms {
             from: cursor.next(),
             policy: None,
             window: 0,
+            first_horizon: cursor.first_horizon(),
         };
         let kind = Kind::Log(Box::new(cursor));
         Ok((Self { shard, kind }, terms))
@@ -97,6 +100,7 @@ impl<'a> Cursor<'a> {
             from,
             policy: Some(policy),
             window,
+            first_horizon: Offset::ZERO,
         };
         let kind = Kind::Ring(Arc::new(attached), policy);
         Ok((Self { shard, kind }, terms))

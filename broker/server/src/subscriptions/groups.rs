@@ -240,12 +240,7 @@ pub(crate) async fn read_log(
     let mut state = membership
         .last_reader()
         .unwrap_or_else(|| ReadState::new(log, SnapshotCursor::default()));
-    // A group takes every record that the log still has, so it needs no more than this of a late joiner.
-    state.snapshots = if from == Offset::ZERO && membership.is_at_beginning() {
-        SnapshotCursor::resume(Offset::ZERO)
-    } else {
-        state.snapshots.after_records()
-    };
+    state.snapshots = state.snapshots.begun_at(membership.first_horizon());
     let credit = ReadCredit {
         ring: READ_BYTES,
         log: if state.reader.is_at(from) {

@@ -3,9 +3,9 @@
 
 use std::{io, mem, sync::Arc};
 
-use felix_core::{Delivery, LogStart, Plan, Snapshot, SnapshotCursor, Source, empty_delivery};
+use felix_core::{Delivery, LogStart, Plan, Snapshot, SnapshotCursor, Source, cut_history, empty_delivery};
 use felix_log::{Conversion, Read, ShardLog, is_resource_exhausted};
-use felix_wire::{Batch, ErrorCode, Gap, GapReason, Lost, Offset, Start, Subscribe};
+use felix_wire::{ErrorCode, Gap, GapReason, Lost, Offset, Start, Subscribe};
 
 use crate::{
     base::{request_error::RequestError, shutdown::Phase},
@@ -27,9 +27,9 @@ pub(crate) struct LogCursor<'a> {
     read_ahead: Option<ReadAhead<'a>>,
     /// A gap for a former incarnation of the stream that has not been delivered yet.
     opening_gap: Option<Gap>,
-    /// The horizon of the last snapshot that it has read, and whether the subscriber has yet to be told of it.
-    horizon: Offset,
-    is_horizon_due: bool,
+    /// The frame for the last snapshot that it has read, and whether the subscriber has yet to be sent it.
+    snapshot_frame: felix_wire::Snapshot,
+    is_frame_due: bool,
     is_counted: bool,
 }
 
@@ -44,23 +44,34 @@ impl<'a> LogCursor<'a> {
             let message = "a slow subscriber of a durable stream reads from the disk and loses nothing; subscribe without a policy";
             return Err(RequestError::new(ErrorCode::PolicyNotAllowed, message));
         }
-        let state = ReadState::new(log, SnapshotCursor::default());
+        let mut state = ReadState::new(log, SnapshotCursor::resume(request.first_horizon));
         let (next, opening_gap) = match shard.start_in_log(request.start, request.incarnation)?? {
             LogStart::At(offset) => (offset, None),
             LogStart::AfterFormerIncarnation(gap) => (Offset::ZERO, Some(gap)),
             LogStart::Time(time) => {
                 let mut reader = state.reader.clone();
                 let found = context.disk_reads.search(move || reader.find_time(time)).await;
+                let mut found = found.map_err(unreadable)?;
+                // The snapshot is looked up last, so that it covers all that retention has removed during the search.
+                if let Some(snapshot) = shard.snapshot()? {
+                    found = found.max(snapshot.find_time(time));
+                }
                 // A replica's log may have more than Raft has committed.
-                (found.map_err(unreadable)?.min(shard.tail()), None)
+                (found.min(shard.tail()), None)
             }
         };
         // The start is valid only if this broker still serves the shard.
         shard.check_served()?;
-        Ok(Self {
-            opening_gap,
-            ..Self::at(context, shard, state, next)
-        })
+        if request.start == Start::Earliest || opening_gap.is_some() {
+            state.snapshots = SnapshotCursor::LATE_JOINER;
+        }
+        let mut cursor = Self::at(context, shard, state, next);
+        cursor.opening_gap = opening_gap;
+        // A plan at offset 0 decides on the first horizon.
+        if next == Offset::ZERO {
+            cursor.plan()?;
+        }
+        Ok(cursor)
     }
 
     /// A cursor at an offset that is not beyond the tail.
@@ -77,19 +88,18 @@ impl<'a> LogCursor<'a> {
             next,
             read_ahead: None,
             opening_gap: None,
-            horizon: Offset::ZERO,
-            is_horizon_due: false,
+            snapshot_frame: felix_wire::Snapshot {
+                horizon: Offset::ZERO,
+                first_horizon: Offset::ZERO,
+            },
+            is_frame_due: false,
             is_counted: true,
         }
     }
 
-    /// Reads snapshots as the subscriber's own request asks for. A named subscription has begun with another one.
-    pub(super) fn opened_by(mut self, request: &Subscribe) -> Self {
-        self.state.snapshots = if request.start == Start::Earliest || self.opening_gap.is_some() {
-            SnapshotCursor::LATE_JOINER
-        } else {
-            SnapshotCursor::resume(request.first_horizon)
-        };
+    /// See [`SnapshotCursor::begun_at`].
+    pub(super) const fn begun_at(mut self, first_horizon: Offset) -> Self {
+        self.state.snapshots = self.state.snapshots.begun_at(first_horizon);
         self
     }
 
@@ -125,6 +135,20 @@ impl<'a> LogCursor<'a> {
         self.next
     }
 
+    pub(crate) const fn snapshots(&self) -> &SnapshotCursor {
+        &self.state.snapshots
+    }
+
+    /// The subscription's first horizon, as long as that counts; otherwise 0.
+    pub(super) fn first_horizon(&self) -> Offset {
+        let first_horizon = self.state.snapshots.first_horizon();
+        if self.shard.is_compacted() && self.next < first_horizon {
+            first_horizon
+        } else {
+            Offset::ZERO
+        }
+    }
+
     /// See [`Cursor::skip_to`](super::cursor::Cursor::skip_to).
     pub(super) fn skip_to(&mut self, offset: Offset) {
         self.next = self.next.max(offset);
@@ -132,10 +156,7 @@ impl<'a> LogCursor<'a> {
 
     /// See [`Cursor::take_snapshot_frame`](super::cursor::Cursor::take_snapshot_frame).
     pub(super) fn take_snapshot_frame(&mut self) -> Option<felix_wire::Snapshot> {
-        mem::take(&mut self.is_horizon_due).then(|| felix_wire::Snapshot {
-            horizon: self.horizon,
-            first_horizon: self.state.snapshots.first_horizon(),
-        })
+        mem::take(&mut self.is_frame_due).then_some(self.snapshot_frame)
     }
 
     /// See [`Cursor::poll`](super::cursor::Cursor::poll).
@@ -186,49 +207,73 @@ impl<'a> LogCursor<'a> {
         credit: u64,
         out: &mut Vec<Delivery>,
     ) -> Result<(), RequestError> {
-        let read = loop {
-            let from = match &planned {
-                None | Some((Plan::Log, _)) => self.next,
-                Some((Plan::Part(at), _)) => *at,
-                Some((Plan::Deliver(_), _)) => break Read::Batches(Vec::new()),
+        loop {
+            let read = match &planned {
+                Some((Plan::Deliver(_), _)) => Some(Read::Batches(Vec::new())),
+                Some((Plan::Part(at), _)) => self.read_log(*at, read_ahead.take(), credit).await?,
+                None | Some((Plan::Log | Plan::History(_), _)) => {
+                    self.read_log(self.next, read_ahead.take(), credit).await?
+                }
             };
-            let Some(read) = self.read_log(from, read_ahead.take(), credit).await? else {
+            let Some(read) = read else { return Ok(()) };
+            if matches!(read, Read::Gap(_)) {
+                // Retention may have removed what a newer snapshot replaces.
+                let former = mem::replace(&mut planned, self.plan()?);
+                if former != planned {
+                    continue;
+                }
+            }
+            if let (None, Read::Gap(gap)) = (&planned, &read)
+                && self.shard.had_no_records(gap)
+            {
+                out.extend(gap.to.map(|first| empty_delivery(gap.from..first)));
+                return Ok(());
+            }
+            if self.is_counted && (planned.is_none() || matches!(read, Read::Batches(_))) {
+                self.context.metrics.log.observe_read(&read);
+            }
+            let Some((plan, snapshot)) = planned else {
+                match read {
+                    Read::Batches(batches) => out.extend(self.shard.deliveries_of(self.next, batches)),
+                    Read::Gap(gap) => out.push(Delivery::Gap(gap)),
+                }
                 return Ok(());
             };
-            if matches!(read, Read::Batches(_)) {
-                break read;
+            let is_part = matches!(plan, Plan::Part(_));
+            self.deliver_planned(plan, &snapshot, read, out);
+            if !is_part || !out.is_empty() {
+                return Ok(());
             }
-            // Retention may have removed what a newer snapshot replaces.
-            let former = mem::replace(&mut planned, self.plan()?);
-            if former == planned {
-                break read;
+            // The part is damaged, and the cursor has fallen back to the full history.
+            if self.is_counted {
+                self.shard.lower_first_horizons(self.next)?;
             }
-        };
-        if let (None, Read::Gap(gap)) = (&planned, &read)
-            && self.shard.had_no_records(gap)
-        {
-            out.extend(gap.to.map(|first| empty_delivery(gap.from..first)));
-            return Ok(());
+            planned = self.plan()?;
         }
-        if self.is_counted && (planned.is_none() || matches!(read, Read::Batches(_))) {
-            self.context.metrics.log.observe_read(&read);
-        }
-        match (planned, read) {
-            (None, Read::Batches(batches)) => out.extend(self.shard.deliveries_of(self.next, batches)),
-            (None, Read::Gap(gap)) => out.push(Delivery::Gap(gap)),
-            (Some(planned), Read::Batches(batches)) => self.deliver_planned(planned, &batches, out),
-            (Some(planned), Read::Gap(_)) => self.deliver_planned(planned, &[], out),
-        }
-        Ok(())
     }
 
-    fn deliver_planned(&mut self, (plan, snapshot): Planned, batches: &[Batch], out: &mut Vec<Delivery>) {
-        match plan {
-            Plan::Deliver(delivery) => out.push(delivery),
-            Plan::Part(_) | Plan::Log => self.state.snapshots.unpack(&snapshot, self.next, batches, out),
+    fn deliver_planned(&mut self, plan: Plan, snapshot: &Snapshot, read: Read, out: &mut Vec<Delivery>) {
+        let snapshots = &mut self.state.snapshots;
+        match (plan, read) {
+            (Plan::Deliver(delivery), _) => out.push(delivery),
+            (Plan::History(end), Read::Batches(batches)) => cut_history(self.next..end, batches, out),
+            (Plan::History(end), Read::Gap(gap)) => out.push(Delivery::Gap(Gap {
+                to: gap.to.min(Some(end)),
+                lost: Lost::Unknown,
+                ..gap
+            })),
+            (Plan::Part(_) | Plan::Log, Read::Batches(batches)) => {
+                snapshots.unpack(snapshot, self.next, &batches, out);
+            }
+            (Plan::Part(_) | Plan::Log, Read::Gap(_)) => snapshots.unpack(snapshot, self.next, &[], out),
         }
-        if self.next < snapshot.horizon() && self.horizon != snapshot.horizon() {
-            (self.horizon, self.is_horizon_due) = (snapshot.horizon(), true);
+        let frame = felix_wire::Snapshot {
+            horizon: snapshot.horizon(),
+            first_horizon: snapshots.first_horizon(),
+        };
+        if self.next < snapshot.horizon() && self.snapshot_frame != frame {
+            self.snapshot_frame = frame;
+            self.is_frame_due = true;
         }
         for delivery in out.iter().filter(|_| self.is_counted) {
             if let Delivery::Gap(gap) = delivery {

@@ -3,7 +3,7 @@
 //! Only one subscriber holds a name at a time. Shard 0 decides which, by issuing a *generation*, a fencing token. The subscriber
 //! shows that generation to the other shards, which confirm it with shard 0.
 
-use felix_core::{Claim, NameRefusal};
+use felix_core::{Claim, NameRefusal, NameStart};
 use felix_wire::{ErrorCode, Generation, Incarnation, Offset, ShardId, Start, Subscribe, SubscriptionName};
 use tokio::time::Instant;
 
@@ -59,7 +59,11 @@ impl Named {
         }
         // The start is validated before the claim, so that a refused request does not supersede the name's holder.
         let cursor = LogCursor::begin(context, shard, log, &request).await?;
-        let start = cursor.next().min(self.committed.unwrap_or(Offset(u64::MAX)));
+        let mut start = NameStart::from(cursor.next().min(self.committed.unwrap_or(Offset(u64::MAX))));
+        // Otherwise a subscriber of this name may have got records that the snapshot lacks.
+        if !is_old && self.committed.is_none() {
+            start.first_horizon = cursor.first_horizon();
+        }
         // A subscriber that reconnects writes nothing, so it can continue to read a log that has failed.
         let claim = match granted {
             Some(claim) if self.committed.is_some() && held == granted => claim,
@@ -70,9 +74,11 @@ impl Named {
             }
         };
         self.generation = claim.generation;
+        let stored = shard.with_named_subscriptions(|names, _| names.first_horizon(name));
+        let first_horizon = stored.max(request.first_horizon);
         if self.committed.is_some() {
-            shard.commit(name, claim.generation, start)?;
-            return Ok(cursor);
+            shard.commit(name, claim.generation, start.offset)?;
+            return Ok(cursor.begun_at(first_horizon));
         }
         // The former holder may have committed meanwhile.
         let Some(offset) = committed_offset(claim) else {
@@ -81,7 +87,8 @@ impl Named {
             return Err(NameRefusal::Unknown.into());
         };
         request.start = Start::Offset(offset);
-        LogCursor::begin(context, shard, log, &request).await
+        let cursor = LogCursor::begin(context, shard, log, &request).await?;
+        Ok(cursor.begun_at(first_horizon))
     }
 
     /// The claim that shard 0 has issued to this subscriber; `None` if the subscriber asks for a new one.

@@ -64,8 +64,8 @@ def each_cut_is_refused() -> str:
     for name, data, values in goldens():
         # A body may end before its owner, or another field that came later.
         later = ("owner", "end", "filter", "first horizon", "horizon", "more", "answered", "knows ids")
-        older = {key: value for key, value in values.items() if key not in later}
-        allowed = (None, older) if older != values else (None,)
+        older = [{key: values[key] for key in values if key not in later[kept:]} for kept in range(len(later))]
+        allowed = [None, *(fields for fields in older if fields != values)]
         for length in range(len(data)):
             assert read(data[:length]) is None, f"{name}: its first {length} bytes are taken for the whole"
             if length >= 6 and values["frame"] not in ("acks", "skipped", "deliver", "jobs", "reply"):

@@ -187,7 +187,7 @@ def _subscribed(body: Fields) -> Values:
         is_present, end = bounded(body.u8(), 0, 1, "present"), body.u64()
         if is_present:
             values["end"] = end
-    return values
+    return values | _offset_or_nothing(body, "first horizon")
 
 
 def _deliver(body: Fields) -> Values:

@@ -275,6 +275,7 @@ fn subscribing() -> Vec<(&'static str, Frame)> {
                 window: 1 << 20,
                 owner: None,
                 end: None,
+                first_horizon: Offset::ZERO,
             }),
         ),
         (
@@ -286,6 +287,19 @@ fn subscribing() -> Vec<(&'static str, Frame)> {
                 window: 0,
                 owner: None,
                 end: Some(Offset(1234)),
+                first_horizon: Offset::ZERO,
+            }),
+        ),
+        (
+            "subscribed-horizon",
+            Frame::Subscribed(Subscribed {
+                incarnation: LIFE,
+                from: Offset::ZERO,
+                policy: None,
+                window: 0,
+                owner: None,
+                end: Some(Offset(1234)),
+                first_horizon: Offset(1200),
             }),
         ),
         ("credit", Frame::Credit(Credit { limit: 1 << 23 })),
@@ -313,6 +327,7 @@ fn named() -> Vec<(&'static str, Frame)> {
             window: 0,
             owner: None,
             end: None,
+            first_horizon: Offset::ZERO,
         },
     };
     let commit = Commit {
@@ -362,6 +377,7 @@ fn routes() -> Vec<(&'static str, Frame)> {
         window: 1 << 20,
         owner: Some(owner.clone()),
         end: None,
+        first_horizon: Offset::ZERO,
     };
     let leaders = Leaders {
         stream: StreamName::new("orders").unwrap(),

@@ -54,6 +54,9 @@ pub(crate) fn of(frame: &Frame) -> Value {
             if let Some(end) = subscribed.end {
                 values["end"] = end.0.into();
             }
+            if subscribed.first_horizon.0 > 0 {
+                values["first horizon"] = subscribed.first_horizon.0.into();
+            }
             values
         }
         Frame::OpenPublish(_) | Frame::Publish(_) | Frame::Acks(_) => publishing(frame),

@@ -19,7 +19,7 @@ use crate::groups::runs::{ALL_OFFSETS, Run, State};
 use crate::groups::unconfirmed_gap::UnconfirmedGap;
 
 /// The session timeout with which a delta removes a member. No member may have it.
-const REMOVED: u32 = 0;
+pub(super) const REMOVED: u32 = 0;
 
 /// Its times are wall times, since 1970. It does not say who holds a record; members claim theirs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +34,8 @@ pub(super) struct Entry {
     pub(super) open: Range<Offset>,
     /// Only a whole entry has it.
     pub(super) begins_at: Option<Nanos>,
+    /// 0 in a delta, which leaves it as it is.
+    pub(super) first_horizon: Offset,
     /// The unconfirmed gaps of all members, joined into one.
     pub(super) gap: Option<(Range<Offset>, GapReason)>,
     /// With their session timeouts in milliseconds. A delta has those that have changed.
@@ -54,6 +56,7 @@ impl Group {
     pub(super) fn whole_entry(&self, end: Offset, clocks: Clocks, time: Duration) -> Entry {
         let mut entry = self.entry_without_changes(end, time);
         (entry.is_whole, entry.begins_at) = (true, self.begins_at);
+        entry.first_horizon = self.first_horizon;
         entry.members = self.members_to_store().collect();
         entry.replacements = Vec::from([self.replacement(entry.open.clone(), clocks, time)]);
         entry
@@ -109,6 +112,7 @@ impl Group {
             time,
             open: self.position().min(end)..self.next.min(end),
             begins_at: None,
+            first_horizon: Offset::ZERO,
             gap: gap.take().and_then(|gap| Some((gap.from..gap.to?, gap.reason))),
             members: Vec::new(),
             replacements: Vec::new(),
@@ -151,6 +155,7 @@ impl Group {
             .unwrap_or_else(|| Self::recovered(config, Offset::ZERO));
         (group.storage.resets, group.storage.time) = (entry.resets, entry.time);
         group.begins_at = entry.begins_at.or(group.begins_at);
+        group.first_horizon = entry.first_horizon.max(group.first_horizon);
         group.orphaned_gap = entry
             .gap
             .map(|(range, reason)| UnconfirmedGap::recovered(range, reason))

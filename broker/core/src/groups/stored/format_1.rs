@@ -86,6 +86,7 @@ pub(super) fn decode(mut bytes: &[u8], time: Duration) -> Option<Entry> {
         resets: 0,
         time,
         begins_at: None,
+        first_horizon: Offset::ZERO,
         gap,
         members,
         replacements: Vec::from([Replacement {

@@ -7,7 +7,7 @@ use core::time::Duration;
 use bytes::{Buf, BufMut};
 use felix_wire::{GapReason, Generation, GroupKind, MemberId, Nanos, Offset};
 
-use super::entry::{Entry, Replacement, delay_ms, delayed_until, postponed_until};
+use super::entry::{Entry, REMOVED, Replacement, delay_ms, delayed_until, postponed_until};
 use crate::groups::clocks::{since_1970, to_nanos};
 use crate::groups::runs::{Run, State};
 
@@ -44,8 +44,14 @@ pub(super) fn encode(entry: &Entry) -> Vec<u8> {
         put_range(&mut out, Offset::ZERO, range);
         out.put_u8(reason.to_wire());
     }
-    put_varint(&mut out, entry.members.len() as u64);
-    for (id, session_timeout_ms) in &entry.members {
+    let mut members = Vec::new();
+    // A whole entry has no member to remove. So release 0.4.0 passes over a first horizon that has this shape.
+    if entry.first_horizon > Offset::ZERO {
+        members.push((MemberId(entry.first_horizon.0.into()), REMOVED));
+    }
+    members.extend(&entry.members);
+    put_varint(&mut out, members.len() as u64);
+    for (id, session_timeout_ms) in &members {
         out.put_u128_le(id.0);
         put_varint(&mut out, (*session_timeout_ms).into());
     }
@@ -82,6 +88,7 @@ pub(super) fn decode(mut bytes: &[u8]) -> Option<Entry> {
         resets: take_varint(bytes)?,
         open: take_range(bytes, Offset::ZERO)?,
         begins_at: None,
+        first_horizon: Offset::ZERO,
         gap: None,
         members: Vec::new(),
         replacements: Vec::new(),
@@ -95,7 +102,10 @@ pub(super) fn decode(mut bytes: &[u8]) -> Option<Entry> {
     }
     for _ in 0..take_varint(bytes)? {
         let id = MemberId(bytes.try_get_u128_le().ok()?);
-        entry.members.push((id, take_u32(bytes)?));
+        match take_u32(bytes)? {
+            REMOVED if entry.is_whole => entry.first_horizon = Offset(id.0.try_into().ok()?),
+            session_timeout_ms => entry.members.push((id, session_timeout_ms)),
+        }
     }
     let mut end = entry.open.start;
     while !bytes.is_empty() {
@@ -199,6 +209,7 @@ mod tests {
             time: Duration::from_secs(1),
             open: range(300, 320),
             begins_at: Some(Nanos(7)),
+            first_horizon: Offset::ZERO,
             gap: Some((range(5, 9), GapReason::from_wire(1))),
             members: Vec::from([(MemberId(9), 3000)]),
             replacements: replacements
@@ -207,6 +218,17 @@ mod tests {
         };
         assert_eq!(encode(&entry), SAMPLE);
         assert_eq!(decode(SAMPLE), Some(entry));
+    }
+
+    #[test]
+    fn a_whole_entry_has_its_first_horizon_in_the_shape_of_a_removed_member() {
+        let bytes: &[u8] = &[
+            1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, // flags to next
+            1, 44, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, // the first horizon
+        ];
+        let entry = decode(bytes).unwrap();
+        assert_eq!((entry.first_horizon, entry.members.len()), (Offset(300), 0));
+        assert_eq!(encode(&entry), bytes);
     }
 
     #[test]

@@ -296,11 +296,10 @@ impl Membership<'_> {
         self.apply(|groups, consumer| groups.poll(consumer, progress))
     }
 
-    /// Whether the group has dispatched nothing from this shard.
-    pub(crate) fn is_at_beginning(&self) -> bool {
-        let mut reports = self.shard.group_reports().into_iter();
-        let own = reports.find(|report| report.name == self.consumer.group);
-        own.is_some_and(|own| own.position == Offset::ZERO && own.unacknowledged + own.postponed == 0)
+    /// See [`felix_core::Groups::first_horizon`].
+    pub(crate) fn first_horizon(&self) -> Offset {
+        self.shard
+            .read_core(|core| core.groups().first_horizon(&self.consumer.group))
     }
 
     /// The reader with which any member of the group has last read the log. It knows where the next batch lies.

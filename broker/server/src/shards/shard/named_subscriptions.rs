@@ -1,6 +1,6 @@
 //! The named subscriptions of one shard. Each change is a control batch in the shard's log, and its caller waits until that is synced.
 
-use felix_core::{Claim, NAMED_SUBSCRIPTION_BYTES, NameRefusal, NamedSubscriptions, Shard};
+use felix_core::{Claim, NAMED_SUBSCRIPTION_BYTES, NameRefusal, NameStart, NamedSubscriptions, Shard};
 use felix_wire::{Generation, IncomingBatch, Nanos, Offset, SubscriptionName};
 
 use super::{
@@ -48,12 +48,12 @@ impl ShardHandle {
     }
 
     /// Gives a named subscription to the claim that shard 0 has `granted`, or in shard 0 to a new claim. If the subscription is new,
-    /// its committed offset is `start`.
+    /// it begins at `start`.
     pub(crate) async fn claim_subscription(
         &self,
         name: &SubscriptionName,
         granted: Option<Claim>,
-        start: Offset,
+        start: NameStart,
         now: Nanos,
     ) -> Result<Claim, ControlStateError> {
         let mut taken = granted;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use felix_core::{Backlog, PublishCredit, Snapshot};
-use felix_wire::{IncomingBatch, Nanos, Offset};
+use felix_wire::{IncomingBatch, Nanos, Offset, Subscribe};
 
 use super::{
     Ended, ShardHandle,
@@ -30,10 +30,33 @@ impl ShardHandle {
     /// Fails if a reader has been in a later snapshot than this leader has, because this leader was replaced. It would lead the
     /// reader past the gap for deletions that have expired since.
     pub(crate) async fn check_snapshot(&self, horizon: Offset) -> Result<(), Ended> {
-        let is_behind = horizon > Offset::ZERO && self.snapshot()?.is_none_or(|own| own.horizon() < horizon);
+        // No deletion matters below this horizon. A subscriber sends it only to ask for the snapshot.
+        let is_behind =
+            horizon > Subscribe::ANY_HORIZON && self.snapshot()?.is_none_or(|own| own.horizon() < horizon);
         if is_behind && Box::pin(self.turns_out_replaced()).await {
             return Err(Ended::Term);
         }
+        Ok(())
+    }
+
+    /// Whether a part of the snapshot is known to be damaged, and no other replica can repair it. The next round takes its records
+    /// from the full history, so it must not wait until retention has removed that.
+    pub(crate) fn has_damaged_snapshot(&self) -> bool {
+        let (Some(log), Ok(Some(snapshot))) = (self.disk_log(), self.snapshot()) else {
+            return false;
+        };
+        !log.is_replicated()
+            && log
+                .status()
+                .damaged
+                .iter()
+                .any(|offsets| snapshot.has_part_at(offsets))
+    }
+
+    /// See [`felix_core::Shard::lower_first_horizons`].
+    pub(crate) fn lower_first_horizons(&self, offset: Offset) -> Result<(), Ended> {
+        self.lock()?
+            .update(|backend| backend.client_access().lower_first_horizons(offset));
         Ok(())
     }
 

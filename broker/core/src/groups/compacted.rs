@@ -1,0 +1,84 @@
+//! Makes sure that a group of a compacted shard gets a gap for the expired deletions that it may have missed.
+//!
+//! A [`SnapshotCursor`](crate::SnapshotCursor) puts one gap at the last expired deletion, which is enough for a reader that goes
+//! through the offsets in their order. But a group may have acknowledged that offset while it has postponed an earlier one. So if it
+//! has dispatched an offset, and the snapshot lacks its record and has lost a deletion there or later, that offset is a gap too.
+
+use core::ops::Range;
+
+use felix_wire::{Gap, GapReason, Lost, Offset};
+
+use super::Groups;
+use super::group::{Context, Group};
+use crate::compaction::SnapshotCursor;
+use crate::cursor::Delivery;
+
+impl Context<'_> {
+    fn expired_below(&self) -> Offset {
+        self.snapshot
+            .map_or(Offset::ZERO, |snapshot| snapshot.expired_below())
+    }
+
+    /// The first horizon of a group that begins at `start`. A group takes the full history if it can, like a subscription at an offset.
+    pub(super) fn first_horizon(&self, start: Offset, log_start: Offset) -> Offset {
+        let mut cursor = SnapshotCursor::resume(Offset::ZERO);
+        if let Some(snapshot) = self.snapshot {
+            cursor.plan(snapshot, start, log_start);
+        }
+        cursor.first_horizon()
+    }
+}
+
+impl Group {
+    /// The offsets that were dispatched, and may have had a deletion that the group needs and that has expired.
+    fn may_have_expired(&self, context: &Context<'_>) -> Range<Offset> {
+        self.first_horizon..context.expired_below().min(self.next)
+    }
+
+    /// The end of the offsets from `offset` on that have no record and need no gap, if memory has them.
+    pub(super) fn end_of_empty_offsets(&self, offset: Offset, context: &Context<'_>) -> Option<Offset> {
+        let end = self.records.end_of_control_batch(offset, context.history)?;
+        let expired = self.may_have_expired(context);
+        if expired.is_empty() || offset >= expired.end {
+            return Some(end);
+        }
+        (offset < expired.start).then(|| end.min(expired.start))
+    }
+
+    /// The batch or gap that covers `offset`, which dispatch has not skipped. `None` if it has to be read from the log.
+    pub(super) fn fetch(&mut self, offset: Offset, context: &mut Context<'_>) -> Option<Delivery> {
+        // The ring has the full history. It would lead the group past its gap, or give it values that its first snapshot lacks.
+        if offset >= self.first_horizon.max(context.expired_below()) {
+            return self.records.fetch(offset, self.has_log(), context);
+        }
+        Some(match self.records.find(offset)? {
+            Delivery::Batch { to, batch, .. } if batch.is_control() => Delivery::Gap(Gap {
+                from: offset,
+                to: Some(self.may_have_expired(context).end.min(*to)),
+                reason: GapReason::NotKept,
+                lost: Lost::Unknown,
+            }),
+            found @ (Delivery::Batch { .. } | Delivery::Gap(_)) => found.clone(),
+        })
+    }
+
+    /// Has to be called before the group takes a read. What it has read ahead earlier would hide the gap of a newer snapshot.
+    pub(super) fn drop_read_ahead(&mut self, context: &Context<'_>) {
+        if self.next < context.expired_below() {
+            self.records.prune(self.next..context.expired_below(), |_| true);
+        }
+    }
+}
+
+impl Groups {
+    /// See [`Shard::lower_first_horizons`](crate::Shard::lower_first_horizons).
+    pub(crate) fn lower_first_horizons(&mut self, offset: Offset) {
+        for group in self.groups.values_mut() {
+            if group.first_horizon > offset {
+                self.is_live = true;
+                group.first_horizon = offset;
+                group.storage.write_whole();
+            }
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Readers that meet a damaged snapshot, start at a time, or come back before their first record or commit.
+
+use std::{fs, path::Path, time::SystemTime};
+
+use felix_client::{Client, GroupBuilder, GroupEvent, Record, Start};
+use felix_wire::{GapReason, Nanos};
+use serde_json::json;
+
+use super::{
+    board::{KEYS, Reading, apply, late_joiner, segments, spec},
+    broker, count, put, until,
+};
+use crate::{
+    groups::workers::open,
+    support::{
+        STREAM, TIMEOUT, numbered,
+        process::{self, Process},
+        within,
+    },
+};
+
+const ROUNDS: &str = "felix_compaction_rounds_total";
+
+async fn publish(client: &Client, records: impl IntoIterator<Item = Record<'static>>) {
+    let publisher = within(client.publisher(STREAM).open()).await.unwrap();
+    for record in records {
+        drop(within(publisher.send(record)).await.unwrap());
+    }
+    within(publisher.close()).await.unwrap();
+}
+
+fn value(key: String, bytes: usize) -> Record<'static> {
+    Record::new(numbered(0, bytes)).key(key.into_bytes())
+}
+
+fn earliest_member(client: &Client, group: &str) -> GroupBuilder {
+    let subscribe = client.subscribe(STREAM).start(Start::Earliest);
+    subscribe.group(group).session_timeout(TIMEOUT)
+}
+
+/// Updates one key until another round has ended.
+async fn compact(broker: &Process, client: &Client) {
+    let rounds = count(broker, ROUNDS).await;
+    publish(client, (0..12).map(|_| value("other".into(), 100_000))).await;
+    until(async || count(broker, ROUNDS).await > rounds).await;
+}
+
+/// Deletes a key, and waits until the deletion has expired.
+async fn delete_and_expire(broker: &Process, client: &Client, key: &'static str) {
+    publish(client, [Record::deletion(key)]).await;
+    while Reading::of(late_joiner(client).key(key)).await.records > 0 {
+        compact(broker, client).await;
+    }
+}
+
+/// Changes one byte in the last copy of `text` in the segments of a volume.
+fn damage_last(volume: &Path, text: &[u8]) {
+    let folders = fs::read_dir(volume.join("logs")).unwrap().flatten();
+    let files = folders.flat_map(|folder| fs::read_dir(folder.path())).flatten();
+    let mut paths = Vec::from_iter(files.flatten().map(|file| file.path()));
+    paths.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
+    paths.sort();
+    for path in paths.iter().rev() {
+        let mut bytes = fs::read(path).unwrap();
+        if let Some(at) = bytes.windows(text.len()).rposition(|window| window == text) {
+            bytes[at] ^= 1;
+            return fs::write(path, bytes).unwrap();
+        }
+    }
+    panic!("no segment has the text");
+}
+
+#[tokio::test]
+async fn a_damaged_snapshot_is_replaced_at_once_and_costs_no_key() {
+    let (directory, broker) = broker(json!({})).await;
+    put(&broker, STREAM, json!({"class": "durable", "compaction": {}})).await;
+    let client = broker.client().await;
+    publish(&client, (0..KEYS).map(|key| value(format!("key-{key}"), 8))).await;
+    compact(&broker, &client).await;
+    let table = Reading::of(late_joiner(&client)).await.table;
+    broker.terminate().await;
+    damage_last(directory.path(), b"key-1000");
+
+    let broker = process::start(directory.path(), None).await;
+    let client = broker.client().await;
+    Reading::of(late_joiner(&client)).await.assert_has(&table);
+    until(async || count(&broker, ROUNDS).await > 0).await;
+    put(&broker, STREAM, spec("durable", &json!({}))).await;
+    while segments(directory.path())[0].0 < KEYS {
+        compact(&broker, &client).await;
+    }
+    Reading::of(late_joiner(&client)).await.assert_has(&table);
+}
+
+#[tokio::test]
+async fn a_late_joiner_that_resumes_before_its_first_record_skips_the_full_history() {
+    let (_directory, broker) = broker(json!({})).await;
+    put(&broker, STREAM, json!({"class": "durable", "compaction": {}})).await;
+    let client = broker.client().await;
+    publish(&client, (0..KEYS).map(|_| value("one".into(), 8))).await;
+    compact(&broker, &client).await;
+    let position = within(late_joiner(&client).open()).await.unwrap().position();
+    let resumed = late_joiner(&client).resume(position.to_string().parse().unwrap());
+    assert!(Reading::of(resumed).await.records < 20);
+}
+
+#[tokio::test]
+async fn a_start_by_time_gets_no_older_key_from_the_snapshot() {
+    let (directory, broker) = broker(json!({})).await;
+    let client = broker.client().await;
+    publish(&client, (0..100).map(|key| value(format!("old-{key}"), 8))).await;
+    let time = Nanos(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_nanos() as u64);
+    publish(&client, (0..100).map(|key| value(format!("new-{key}"), 8))).await;
+    while segments(directory.path())[0].0 < 200 {
+        compact(&broker, &client).await;
+    }
+    let mut expected = Reading::of(late_joiner(&client)).await.table;
+    expected.retain(|key, _| !key.starts_with(b"old"));
+    let since = late_joiner(&client).start(Start::Time(time));
+    Reading::of(since).await.assert_has(&expected);
+}
+
+#[tokio::test]
+async fn only_names_and_groups_that_began_before_a_deletion_get_its_gap_also_after_a_kill() {
+    let (directory, broker) = broker(json!({"deletionRetentionSeconds": 1})).await;
+    let client = broker.client().await;
+    publish(&client, ["ann", "bob"].map(|key| value(key.into(), 8))).await;
+    compact(&broker, &client).await;
+    // They get records, and neither commit nor acknowledge.
+    let begin = async |name| {
+        assert_eq!(Reading::of(late_joiner(&client).name(name)).await.gaps, []);
+        within(open(earliest_member(&client, name)).await.close())
+            .await
+            .unwrap();
+    };
+    begin("early").await;
+    delete_and_expire(&broker, &client, "ann").await;
+    begin("late").await;
+    broker.kill().await;
+
+    let broker = process::start(directory.path(), None).await;
+    let client = broker.client().await;
+    publish(&client, [value("last".into(), 8)]).await;
+    for (name, expected) in [("early", vec![GapReason::NotKept]), ("late", vec![])] {
+        let named = Reading::of(late_joiner(&client).name(name)).await;
+        let (member, mut mirror) = (open(earliest_member(&client, name)).await, Reading::default());
+        while !mirror.table.contains_key(&b"last"[..]) {
+            match within(member.next()).await.unwrap().unwrap() {
+                GroupEvent::Gap(gap) => mirror.gaps.push(gap),
+                GroupEvent::Job(job) => {
+                    apply(&mut mirror.table, job.record());
+                    job.ack();
+                }
+            }
+        }
+        for gaps in [named.gaps, mirror.gaps] {
+            let mut reasons = Vec::from_iter(gaps.iter().map(|gap| gap.reason));
+            reasons.dedup();
+            assert_eq!(reasons, expected, "{name}");
+        }
+    }
+}
