@@ -196,6 +196,16 @@ groups:
           runbook_url: docs/src/alerts.md#felixclientsrefused
           summary: Brokers in {{ $labels.namespace }} refuse clients because of the limit {{ $labels.limit }}
           description: Raise the FelixCluster's memory limit or its limits.connectionsPerIdentity, or find the client that opens so many.
+      # The second part keeps the alert if no stream holds the memory.
+      - alert: FelixMemoryShort
+        expr: (topk by (namespace, pod, kind) (1, max by (namespace, pod, kind, stream) (felix_stream_memory_bytes)) and on (namespace, pod, kind) rate(felix_memory_short_seconds_total[5m]) > 0.1) or on (namespace, pod, kind) max by (namespace, pod, kind) (rate(felix_memory_short_seconds_total[5m]) > 0.1)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: docs/src/alerts.md#felixmemoryshort
+          summary: '{{ $labels.pod }} in {{ $labels.namespace }} lacks memory for {{ $labels.kind }}{{ with $labels.stream }}, and stream {{ . }} holds the most{{ end }}'
+          description: It refuses or delays work. Relieve that stream as the broker's log advises, or raise the FelixCluster's memory limit.
       # A single burst ends before the alert fires.
       - alert: FelixUdpPacketsDropped
         expr: sum by (namespace, pod) (increase(felix_udp_receive_dropped_packets_total[5m])) > 0

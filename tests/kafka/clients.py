@@ -1,8 +1,9 @@
 """Runs the programs under test. dev/check/kafka-clients names their folders in variables.
 
-All drivers have one command line: CLIENT produce|consume BOOTSTRAP CA TOPIC TOKEN, where TOKEN may be empty.
+All drivers have one command line: CLIENT produce|idempotent|consume BOOTSTRAP CA TOPIC TOKEN, where TOKEN may be empty.
 
 - `produce` sends each line of its input as key and value of a record.
+- `idempotent` turns idempotence on. It sends each line "TOPIC VALUE" at once, and prints an empty line after the ack.
 - `consume` joins the group that is named like the topic, and prints "PARTITION VALUE" for each record until SIGTERM.
 
 They leave their client's defaults alone, except that a new group starts at the earliest offset.
@@ -10,9 +11,10 @@ They leave their client's defaults alone, except that a new group starts at the 
 
 import json
 import os
+import select
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -80,6 +82,23 @@ class Driver:
 
     def produce(self, values: range) -> None:
         run(self._command("produce"), "".join(f"{value}\n" for value in values))
+
+    @contextmanager
+    def idempotent_producer(self) -> Iterator[Callable[[str, str], None]]:
+        """Yields a function that sends a value to a topic, and waits for its ack."""
+        with subprocess.Popen(self._command("idempotent"), stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as process:
+
+            def send(topic: str, value: str) -> None:
+                assert process.stdin
+                assert process.stdout
+                process.stdin.write(f"{topic} {value}\n".encode())
+                assert select.select([process.stdout], [], [], DEADLINE_SECONDS)[0], f"{self.client} gets no ack from {topic}"
+                assert process.stdout.read(1) == b"\n", f"{self.client} has failed to send {value} to {topic}"
+
+            try:
+                yield send
+            finally:
+                process.kill()
 
     @contextmanager
     def member(self, output: Path) -> Iterator[Member]:

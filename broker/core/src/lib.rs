@@ -69,6 +69,7 @@ mod restore;
 mod ring;
 mod selector;
 mod shard;
+mod state_size;
 mod summary;
 mod table;
 
@@ -97,4 +98,5 @@ pub use shard::{
     Admission, ClientAccess, GroupAccess, LogStart, Publish, ReplicatedState, RequestTime, Requester, Shard,
     ShardConfig, Source, StateUpdate, UnreadBatch, leader_batch,
 };
+pub use state_size::StateSize;
 pub use table::{MAX_TABLE_BYTES, Table, TableChange, TableFull};

@@ -40,6 +40,8 @@ pub(crate) struct Producers {
     limit: usize,
     /// Only quorum shards keep this.
     pub(crate) forgotten: Option<Forgotten>,
+    /// See [`Shard::forgotten_until`](crate::Shard::forgotten_until).
+    forgotten_until: Option<Nanos>,
 }
 
 #[derive(Clone, Debug)]
@@ -82,6 +84,7 @@ impl Producers {
             absent_bytes: 0,
             limit: limit.max(1),
             forgotten: None,
+            forgotten_until: None,
         }
     }
 
@@ -90,16 +93,33 @@ impl Producers {
         let target = self.absent_bytes.saturating_sub(bytes);
         while self.absent_bytes > target
             && let Some((_, &id)) = self.departures.first_key_value()
-            && self
-                .absent
-                .get(&id)
-                .is_some_and(|absent| absent.since < gone_before)
+            && let Some(since) = self.absent.get(&id).map(|absent| absent.since)
+            && since < gone_before
         {
+            self.forgotten_until = self.forgotten_until.max(Some(since));
             self.take_absent(id);
             if let Some(forgotten) = &mut self.forgotten {
                 forgotten.add(id);
             }
         }
+    }
+
+    /// The producers were recovered from a log whose last batch has the time `last_time`. A summary does not say who was forgotten
+    /// before it was written, but those have left before all that are remembered.
+    pub(crate) fn finish_recovery(&mut self, last_time: Nanos) {
+        let oldest = self.departures.values().next().and_then(|id| self.absent.get(id));
+        let until = oldest.map_or(last_time, |absent| absent.since);
+        self.forgotten_until = self.forgotten_until.max(Some(until));
+    }
+
+    pub(crate) const fn forgotten_until(&self) -> Option<Nanos> {
+        self.forgotten_until
+    }
+
+    /// See [`Shard::remembers_all_batches`](crate::Shard::remembers_all_batches).
+    pub(crate) fn remembers_all_batches(&self, id: ProducerId) -> bool {
+        let known = self.present.get(&id).and_then(|present| present.known.as_ref());
+        known.is_some_and(|known| known.runs.len() < MAX_UNACKED_BATCHES)
     }
 
     fn take_absent(&mut self, id: ProducerId) -> Option<Producer> {

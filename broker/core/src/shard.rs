@@ -30,6 +30,7 @@ use crate::id_table::IdTable;
 use crate::limits::Limits;
 use crate::producers::{Producers, Verdict};
 use crate::ring::cost;
+use crate::state_size::StateSize;
 pub use client_access::ClientAccess;
 pub use groups::{GroupAccess, Requester};
 pub use read::{LogStart, Source};
@@ -183,6 +184,16 @@ impl Shard {
     /// duplicates, though they may never have been stored.
     pub fn adopt_producer(&mut self, origin: Origin) {
         self.producers.adopt(origin);
+    }
+
+    /// A producer that the shard does not know has stored nothing after this time. `None` if it has stored nothing at all.
+    pub const fn forgotten_until(&self) -> Option<Nanos> {
+        self.producers.forgotten_until()
+    }
+
+    /// Whether the shard still has the offsets of all that a producer with an open publisher has stored since it became known.
+    pub fn remembers_all_batches(&self, producer: ProducerId) -> bool {
+        self.producers.remembers_all_batches(producer)
     }
 
     /// The sequence that the shard expects next of a producer with an open publisher; `None` if it does not know the producer.
@@ -433,6 +444,11 @@ impl Shard {
     pub fn held_bytes(&self) -> u64 {
         let batches = self.ring_bytes() + self.pinned_bytes() + self.groups().record_bytes();
         batches + self.producers.absent_bytes() + self.ids.bytes() + self.control.bytes()
+    }
+
+    /// The part of [`Self::held_bytes`] that is not records.
+    pub fn state_size(&self) -> StateSize {
+        StateSize::of(&self.control, &self.ids, &self.producers)
     }
 
     /// Memory is short: evicts the ring, then shrinks the windows of slow subscriptions, largest first, until `bytes` are freed.

@@ -180,7 +180,9 @@ fn absent_producers_are_counted_and_forgotten_on_request() {
     let of_three = beside_ring(&shard);
     shard.release_memory(u64::MAX);
     assert_eq!((beside_ring(&shard), shard.ring_bytes()), (of_three, 0));
+    assert_eq!(shard.forgotten_until(), None);
     shard.forget_producers(Nanos(2), u64::MAX);
+    assert_eq!(shard.forgotten_until(), Some(Nanos(1)));
     assert_eq!(beside_ring(&shard), of_three / 3 * 2);
     shard.forget_producers(Nanos(u64::MAX), 1);
     assert_eq!(beside_ring(&shard), of_three / 3);

@@ -113,6 +113,7 @@ fn a_producer_that_may_have_stored_something_in_a_hole_is_unknown() {
     shard.replay_batch(&log()[0]);
     shard.replay_hole();
     shard.resume(Offset(12), Term(1), Nanos(4));
+    assert_eq!(shard.forgotten_until(), Some(Nanos(4)));
     enter(&mut shard, 1);
     assert_eq!(
         publish(&mut shard, origin(1, 0, 3), 0).1,

@@ -138,9 +138,9 @@ impl<H: Host> Driver<H> {
         self.input(Replica::retire);
     }
 
-    /// See [`felix_core::Shard::forget_producers`].
-    pub fn forget_producers(&mut self, gone_before: Nanos, bytes: u64) {
-        self.replica.forget_producers(gone_before, bytes);
+    /// See [`felix_core::Shard::forget_producers`]. The core and the replicated state each keep about `keep` bytes of producers.
+    pub fn forget_producers(&mut self, gone_before: Nanos, bytes: u64, keep: u64) {
+        self.replica.forget_producers(gone_before, bytes, keep);
     }
 
     /// To be called every 100 ms. `peer` gives the status of a broker, or `None` if that is silent or unknown.

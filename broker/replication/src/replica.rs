@@ -6,7 +6,7 @@ mod serve;
 
 use std::{fmt, sync::Arc};
 
-use felix_core::{Shard, ShardConfig};
+use felix_core::{Shard, ShardConfig, StateSize};
 use felix_log::{ShardKey, ShardLog};
 use felix_wire::{Nanos, Offset, Reached, Term};
 use raft::eraftpb::MessageType;
@@ -215,17 +215,20 @@ impl Replica {
         self.core.held_bytes() + self.log_state().state.bytes()
     }
 
-    /// The part of [`Self::held_bytes`] that ids take. A leader has them twice.
-    pub fn id_bytes(&self) -> u64 {
-        self.core.id_bytes() + self.log_state().state.id_bytes()
+    /// The part of [`Self::held_bytes`] that the replicated state takes. A leader has the same state once more in its core.
+    pub fn replicated_size(&self) -> StateSize {
+        self.log_state().state.size()
     }
 
-    /// See [`Shard::forget_producers`].
-    pub(crate) fn forget_producers(&mut self, gone_before: Nanos, bytes: u64) {
-        self.core.forget_producers(gone_before, bytes);
+    /// See [`Driver::forget_producers`](crate::Driver::forget_producers).
+    pub(crate) fn forget_producers(&mut self, gone_before: Nanos, bytes: u64, keep: u64) {
+        let excess = |size: StateSize| bytes.min(size.producers.saturating_sub(keep));
+        self.core
+            .forget_producers(gone_before, excess(self.core.state_size()));
         // The replicated state cannot tell which producers are connected, so it forgets them only when any may be forgotten.
         if gone_before == Nanos(u64::MAX) {
-            self.log_state_mut().state.forget_producers(gone_before, bytes);
+            let state = &mut self.log_state_mut().state;
+            state.forget_producers(gone_before, excess(state.size()));
         }
     }
 

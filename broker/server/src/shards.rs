@@ -8,6 +8,7 @@ pub(crate) mod disk_reads;
 pub(crate) mod lookup;
 mod mailbox;
 pub(crate) mod memory_account;
+pub(crate) mod memory_report;
 pub(crate) mod rate_limiter;
 pub(crate) mod replicas;
 mod replies;

@@ -15,6 +15,7 @@ mod durable_moves;
 mod extra_certificate;
 mod failures;
 mod forwarding;
+mod full_memory;
 mod group_admin;
 mod group_faults;
 mod groups;

@@ -27,6 +27,8 @@ public class Driver {
         }
         if (mode.equals("produce")) {
             produce(settings, topic);
+        } else if (mode.equals("idempotent")) {
+            produceOneByOne(settings);
         } else {
             consume(settings, topic);
         }
@@ -37,6 +39,18 @@ public class Driver {
             var lines = new BufferedReader(new InputStreamReader(System.in)).lines();
             for (var ack : lines.map(line -> producer.send(new ProducerRecord<>(topic, line, line))).toList()) {
                 ack.get();
+            }
+        }
+    }
+
+    // The client is idempotent by default.
+    static void produceOneByOne(Properties settings) throws Exception {
+        try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
+            var input = new BufferedReader(new InputStreamReader(System.in));
+            for (var line = input.readLine(); line != null; line = input.readLine()) {
+                var words = line.split(" ");
+                producer.send(new ProducerRecord<>(words[0], words[1])).get();
+                System.out.println();
             }
         }
     }

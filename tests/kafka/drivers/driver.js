@@ -1,6 +1,7 @@
 // kafkajs. ../clients.py describes the command line.
 
 const { readFileSync } = require('node:fs')
+const { createInterface } = require('node:readline')
 const { Kafka } = require('kafkajs')
 
 const [, mode, bootstrap, ca, topic, token] = process.argv.slice(2)
@@ -20,6 +21,17 @@ async function produce() {
   await producer.disconnect()
 }
 
+async function produceOneByOne() {
+  const producer = kafka.producer({ idempotent: true })
+  await producer.connect()
+  for await (const line of createInterface({ input: process.stdin })) {
+    const [name, value] = line.split(' ')
+    await producer.send({ topic: name, messages: [{ value }] })
+    console.log()
+  }
+  await producer.disconnect()
+}
+
 async function consume() {
   const consumer = kafka.consumer({ groupId: topic })
   process.once('SIGTERM', () => consumer.disconnect())
@@ -29,4 +41,5 @@ async function consume() {
 }
 
 if (mode === 'produce') produce()
+else if (mode === 'idempotent') produceOneByOne()
 else consume()

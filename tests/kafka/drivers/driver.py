@@ -4,6 +4,7 @@ import asyncio
 import signal
 import ssl
 import sys
+from collections.abc import Iterator
 from threading import Event
 from typing import Any
 
@@ -18,15 +19,30 @@ def show(partition: int | None, value: bytes | None) -> None:
     print(partition, value.decode(), flush=True)
 
 
+def records_one_by_one() -> Iterator[tuple[str, bytes]]:
+    """The topic and value of each line. The caller asks for the next one when it has the ack."""
+    for line in sys.stdin:
+        name, value = line.split()
+        yield name, value.encode()
+        print(flush=True)
+
+
 def librdkafka() -> None:
     from confluent_kafka import Consumer, KafkaException, Producer
 
     settings: dict[str, Any] = {"bootstrap.servers": bootstrap, "security.protocol": protocol, "ssl.ca.location": ca}
     if token:
         settings |= {"sasl.mechanism": "PLAIN", "sasl.username": "token", "sasl.password": token}
+    errors: list[object] = []
+    if mode == "idempotent":
+        producer = Producer(settings | {"enable.idempotence": True})
+        for name, value in records_one_by_one():
+            producer.produce(name, value, on_delivery=lambda error, _: errors.append(error))
+            producer.flush()
+            assert errors.pop() is None
+        return
     if mode == "produce":
         producer = Producer(settings)
-        errors: list[object] = []
         for line in lines:
             producer.produce(topic, line, line, on_delivery=lambda error, _: errors.append(error))
         producer.flush()
@@ -54,6 +70,13 @@ def keywords() -> dict[str, object]:
 async def aiokafka() -> None:
     from aiokafka import AIOKafkaConsumer, AIOKafkaProducer  # type: ignore[import-untyped]
 
+    if mode == "idempotent":
+        unsent = records_one_by_one()
+        async with AIOKafkaProducer(enable_idempotence=True, **keywords()) as producer:
+            # The client's own tasks run on during a pause.
+            while sent := await asyncio.to_thread(lambda: next(unsent, None)):
+                await producer.send_and_wait(*sent)
+        return
     if mode == "produce":
         async with AIOKafkaProducer(**keywords()) as producer:
             await asyncio.gather(*[await producer.send(topic, line, line) for line in lines])
@@ -68,6 +91,11 @@ async def aiokafka() -> None:
 def kafka_python() -> None:
     from kafka import KafkaConsumer, KafkaProducer  # type: ignore[import-untyped]
 
+    if mode == "idempotent":
+        producer = KafkaProducer(enable_idempotence=True, **keywords())
+        for name, value in records_one_by_one():
+            producer.send(name, value).get()
+        return
     if mode == "produce":
         producer = KafkaProducer(**keywords())
         for ack in [producer.send(topic, line, line) for line in lines]:

@@ -74,6 +74,9 @@ impl Shard {
             self.config.term = self.config.term.max(Term(last_term.0.saturating_add(1)));
         }
         self.last_append_time = last_time;
+        if offset > Offset::ZERO {
+            self.producers.finish_recovery(last_time);
+        }
         self.ids.truncate(offset);
         self.control.truncate(offset);
         self.history = History::new(offset, self.last_term);

@@ -11,6 +11,7 @@ use crate::history::History;
 use crate::id_table::IdTable;
 use crate::limits::Limits;
 use crate::producers::{Forgotten, Producers};
+use crate::state_size::StateSize;
 use crate::summary::{FORGOTTEN, IDS, PRODUCERS, read_section, write_section};
 
 /// The part of a batch that [`ReplicatedState`] needs. It does not keep the records in memory.
@@ -135,6 +136,11 @@ impl ReplicatedState {
         self.producers.absent_bytes() + self.ids.bytes() + self.control.bytes()
     }
 
+    /// [`Self::bytes`] by kind.
+    pub fn size(&self) -> StateSize {
+        StateSize::of(&self.control, &self.ids, &self.producers)
+    }
+
     /// The part of [`Self::bytes`] that the ids take.
     pub fn id_bytes(&self) -> u64 {
         self.ids.bytes()
@@ -154,10 +160,12 @@ impl ReplicatedState {
     /// The shard of a new leader. Its log ends at `end`, with a batch of its own term and this time, and all of it has been
     /// applied.
     pub fn leader_shard(&self, config: ShardConfig, end: Offset, time: Nanos) -> Shard {
+        let mut producers = self.producers.clone();
+        producers.finish_recovery(time);
         Shard {
             history: History::new(end, config.term),
             last_append_time: time,
-            producers: self.producers.clone(),
+            producers,
             ids: self.ids.clone(),
             control: self.control.clone(),
             ..Shard::new(config)
@@ -207,6 +215,8 @@ mod tests {
         }
         state.summarize(&mut summary);
         let mut producers = ReplicatedState::from_summary(&summary, limits).producers;
+        producers.finish_recovery(Nanos(9));
+        assert_eq!(producers.forgotten_until(), Some(Nanos(1)));
         let verdicts = [1, 2, 3].map(origin).map(|origin| {
             producers.enter(origin.producer, origin.epoch, true);
             producers.check_sequence(origin, 1)

@@ -14,6 +14,10 @@ const COMPRESSION: u16 = 0b111;
 /// The bits of a transaction's batches and markers.
 const TRANSACTIONAL: u16 = 0b11_0000;
 const NO_TIMESTAMP: i64 = -1;
+/// No client sends a batch again after this many nanoseconds. The defaults of those that give up at all are at most five minutes.
+const RETRIED_FOR: u64 = 15 * 60 * 1000 * NANOS_PER_MILLI;
+/// By how many nanoseconds a client's clock may be ahead of the broker's.
+const CLOCK_SKEW: u64 = 250 * NANOS_PER_MILLI;
 
 /// A producer's batch whose header and checksum are good.
 #[derive(Debug)]
@@ -101,6 +105,17 @@ impl<'a> RecordBatch<'a> {
                 .try_into()
                 .ok()?,
         })
+    }
+
+    /// Whether the batch was made after `time`, and so is no retry of one that was stored by then. That is so if `time` is long ago,
+    /// or if the first record has a later timestamp. A timestamp in the future shows nothing.
+    pub fn is_newer_than(&self, time: Nanos, now: Nanos) -> bool {
+        if now.0.saturating_sub(time.0) >= RETRIED_FOR {
+            return true;
+        }
+        let millis = u64::try_from(i64::from_be_bytes(self.field(at::BASE_TIMESTAMP))).unwrap_or(0);
+        let made = millis.saturating_mul(NANOS_PER_MILLI).saturating_sub(CLOCK_SKEW);
+        time.0 < made && made <= now.0
     }
 
     /// Whether the conversion may take much longer than the batch's size suggests.
@@ -233,4 +248,24 @@ pub(super) fn too_large(limit: usize) -> Refusal {
     let message =
         format!("the stream takes batches of at most {limit} bytes without compression; lower batch.size");
     Refusal::new(ErrorCode::MessageTooLarge, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_is_new_by_its_timestamp_or_by_the_time_that_has_passed() {
+        let at_second = |second: u64| Nanos(second * 1000 * NANOS_PER_MILLI);
+        let is_new = |timestamp: i64, now| {
+            let mut bytes = [0; at::RECORDS];
+            bytes[at::BASE_TIMESTAMP..][..8].copy_from_slice(&timestamp.to_be_bytes());
+            RecordBatch(&bytes).is_newer_than(at_second(100), at_second(now))
+        };
+        assert!(is_new(101_000, 110) && is_new(110_200, 110));
+        for unclear in [NO_TIMESTAMP, 99_000, 100_200, 111_000, i64::MAX] {
+            assert!(!is_new(unclear, 110), "{unclear}");
+            assert!(is_new(unclear, 1000), "{unclear}");
+        }
+    }
 }

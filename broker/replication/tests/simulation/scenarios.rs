@@ -466,7 +466,7 @@ fn a_quiet_producer_is_known_to_the_next_leader_although_memory_was_short() {
     pass(&mut cluster, 3 * SECOND);
     for broker in 1..3 {
         let replica = cluster.replica(broker, 0).unwrap();
-        replica.drive(|driver| driver.forget_producers(Nanos(u64::MAX - 1), u64::MAX));
+        replica.drive(|driver| driver.forget_producers(Nanos(u64::MAX - 1), u64::MAX, 0));
     }
     cluster.replica(0, 0).unwrap().drive(Driver::retire);
     cluster.check_history();

@@ -26,11 +26,12 @@ pub(crate) use streams::StreamMetrics;
 use crate::{
     auth::metrics::AccessMetrics,
     base::metrics::{
-        Dropped, FileLabel, LaneTotals, Limit, Metrics, QuicTotals, ResultLabel, WatchedFile, table::*,
+        Dropped, FileLabel, LaneTotals, Limit, MemoryKind, Metrics, QuicTotals, ResultLabel, WatchedFile,
+        table::*,
     },
     cluster::report::ClusterGauges,
     net::{mtu::DatagramSizes, udp::Buffers},
-    shards::storage_report::StorageReport,
+    shards::{memory_report::StreamMemory, storage_report::StorageReport},
     subscriptions::committed_offsets::Lag,
 };
 
@@ -49,6 +50,7 @@ pub(crate) struct Snapshot {
     pub(crate) catalogue_version: u64,
     pub(crate) ring_bytes: u64,
     pub(crate) memory: Vec<MemoryShare>,
+    pub(crate) stream_memory: Vec<StreamMemory>,
     pub(crate) buffers: Buffers,
     /// By port, the packets that the kernel has dropped.
     pub(crate) udp_dropped: Vec<(&'static str, u64)>,
@@ -174,6 +176,12 @@ impl Metrics {
                 .inc_by(self.limited[limit as usize].get());
         }
         register(registry, &LIMITED, limited);
+        let short = Family::<_, Counter>::default();
+        for kind in MemoryKind::ALL {
+            let seconds = self.memory_short[kind as usize].get();
+            short.get_or_create(&[("kind", kind.name())]).inc_by(seconds);
+        }
+        register(registry, &MEMORY_SHORT, short);
         for file in [WatchedFile::Certificate, WatchedFile::AdminToken] {
             // Create the series at 0, because Prometheus cannot see the first increase of a series that appears at 1.
             drop(
@@ -238,6 +246,14 @@ fn register_memory(registry: &mut Registry, snapshot: &Snapshot) {
     };
     register(registry, &MEMORY_BUDGET, shares(|share| share.budget));
     register(registry, &MEMORY_USED, shares(|share| share.used));
+    let streams = snapshot.stream_memory.iter().map(|held| {
+        let labels = [
+            ("stream", held.stream.clone()),
+            ("kind", held.kind.name().to_owned()),
+        ];
+        (labels, held.bytes)
+    });
+    register(registry, &STREAM_MEMORY, gauges(streams));
 }
 
 fn register_network(registry: &mut Registry, snapshot: &Snapshot) {
@@ -430,6 +446,11 @@ mod tests {
                 budget: 9,
                 used: 8,
             }],
+            stream_memory: vec![StreamMemory {
+                stream: "jobs".into(),
+                kind: MemoryKind::Postponed,
+                bytes: 17,
+            }],
             buffers: Buffers {
                 receive: buffer,
                 send: buffer,
@@ -494,6 +515,8 @@ mod tests {
             "felix_publish_requests_total{result=\"stored\"} 1",
             "felix_publish_requests_total{result=\"RecordTooLarge\"} 1",
             "felix_publish_records_total 64",
+            "felix_memory_short_seconds_total{kind=\"ids\"} 0",
+            "felix_stream_memory_bytes{stream=\"jobs\",kind=\"postponed\"} 17",
             "felix_udp_buffer_granted_bytes{direction=\"send\"} 4",
             "felix_udp_receive_dropped_packets_total{port=\"peer\"} 15",
             "felix_peer_transport{peer=\"b1\",transport=\"tcp\"} 1",

@@ -24,6 +24,7 @@ use crate::{
     clients::{connections::POLLS_PER_ROUND, subscribe::MIN_BLOCKING_THROUGHPUT},
     compaction,
     net::udp::BufferHandle,
+    shards::memory_report,
     subscriptions::{committed_offsets, groups},
 };
 
@@ -102,7 +103,7 @@ const TICK: Duration = Duration::from_secs(1);
 const DELETION_PAUSE: Duration = Duration::from_secs(30);
 
 /// Ticks the logs, writes the committed offsets of named subscriptions to them, removes those of deleted streams, and allows direct
-/// segments and the deltas of groups. It also runs compaction, and the coordinator of Kafka's groups.
+/// segments and the deltas of groups. It also runs compaction, the coordinator of Kafka's groups, and the reports of short memory.
 pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
     let ticks = async {
         loop {
@@ -143,6 +144,7 @@ pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
         () = deletions => {}
         () = broker.admin.kafka.run() => {}
         () = compaction::run(&broker.clients.subscription_context, &broker.clients.memory) => {}
+        () = memory_report::watch(broker.catalogue.streams(), &broker.metrics) => {}
         () = direct_segments::manage(&broker.clients) => {}
         () = groups::storage::switch_to_deltas(&broker.clients.subscription_context) => {}
     }

@@ -42,6 +42,8 @@ pub(crate) struct Metrics {
     pub(crate) lost_clients: Counter,
     pub(crate) shed_requests: Counter,
     pub(crate) limited: [Counter; Limit::ALL.len()],
+    /// Seconds in which each kind of memory was short.
+    pub(crate) memory_short: [Counter; MemoryKind::ALL.len()],
     pub(crate) reload_failures: Family<FileLabel, Counter>,
 }
 
@@ -143,6 +145,29 @@ impl Limit {
             Self::Publishers => "publishers",
             Self::Subscriptions => "subscriptions",
             Self::KafkaGroups => "kafka_groups",
+        }
+    }
+}
+
+/// What shards hold in memory. Each kind has a limit of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MemoryKind {
+    Records,
+    /// With named subscriptions and all other control state.
+    Groups,
+    Postponed,
+    Ids,
+}
+
+impl MemoryKind {
+    pub(crate) const ALL: [Self; 4] = [Self::Records, Self::Groups, Self::Postponed, Self::Ids];
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Records => "records",
+            Self::Groups => "groups",
+            Self::Postponed => "postponed",
+            Self::Ids => "ids",
         }
     }
 }

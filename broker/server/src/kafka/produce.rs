@@ -136,21 +136,11 @@ struct Offer<'a> {
 impl Offer<'_> {
     async fn send(self, batch: &ProducePartition) -> Result<Sent, Refusal> {
         let context = &self.client.context.clients;
-        let found = Partition::find(
-            self.client,
-            (self.topic, batch.index),
-            Action::Publish,
-            self.deadline,
-        );
-        let partition = self.wait_for(found, None).await?;
-        let batch = RecordBatch::check(&batch.records)?;
-        if batch.is_compressed() {
-            // A small request may be much work, which the lane's other clients must not wait for.
-            tokio::task::yield_now().await;
-        }
-        let publisher = self
-            .wait_for(self.admitted_publisher(partition, &batch), None)
-            .await?;
+        let publishers = &self.client.publishers;
+        let found = self.find_publisher(batch).await;
+        let (publisher, batch) = found.inspect_err(|_| publishers.record_refusal())?;
+        publishers.adopt_if_forgotten(&publisher, &batch)?;
+        self.wait_for(until_admitted(&publisher.partition), None).await?;
         let stream = &publisher.partition.stream;
         let limits = BatchLimits {
             batch_bytes: max_batch_bytes(context, stream),
@@ -170,25 +160,28 @@ impl Offer<'_> {
             .await
     }
 
-    /// Waits until subscriptions, the log and the memory budget admit a batch. It is not decompressed before that.
-    async fn admitted_publisher(
+    /// Checks a batch, and finds its partition and publisher.
+    async fn find_publisher(
         self,
-        partition: Partition,
-        batch: &RecordBatch<'_>,
-    ) -> Result<Arc<Publisher>, Refusal> {
-        let publisher = self
+        batch: &ProducePartition,
+    ) -> Result<(Arc<Publisher>, RecordBatch<'_>), Refusal> {
+        let found = Partition::find(
+            self.client,
+            (self.topic, batch.index),
+            Action::Publish,
+            self.deadline,
+        );
+        let partition = self.wait_for(found, None).await?;
+        let batch = RecordBatch::check(&batch.records)?;
+        if batch.is_compressed() {
+            // A small request may be much work, which the lane's other clients must not wait for.
+            tokio::task::yield_now().await;
+        }
+        let opened = self
             .client
             .publishers
-            .get(self.client, partition, batch.producer())
-            .await?;
-        let Partition { stream, shard, .. } = &publisher.partition;
-        if !shard.until_admitted(stream.sheds()).await {
-            return Err(Refusal::new(
-                ErrorCode::RequestTimedOut,
-                "the broker's memory is used up; slow down",
-            ));
-        }
-        Ok(publisher)
+            .get(self.client, partition, batch.producer());
+        Ok((self.wait_for(opened, None).await?, batch))
     }
 
     /// Runs a step, unless it waits for too long. A step that waits has given the shard nothing, so it can be dropped.
@@ -242,6 +235,17 @@ impl Offer<'_> {
             self.client.context.warn(refusal.code.name(), message);
         }
     }
+}
+
+/// Waits until subscriptions, the log and the memory budget admit a batch. It is not decompressed before that.
+async fn until_admitted(Partition { stream, shard, .. }: &Partition) -> Result<(), Refusal> {
+    if shard.until_admitted(stream.sheds()).await {
+        return Ok(());
+    }
+    Err(Refusal::new(
+        ErrorCode::RequestTimedOut,
+        "the broker's memory is used up; slow down",
+    ))
 }
 
 /// Kafka's clients place keys by other hashes than Felix's, so a subscription by key would miss their records.

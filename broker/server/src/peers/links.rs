@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeSet, HashMap},
     sync::{
         Mutex, MutexGuard,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicU8, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -41,6 +41,8 @@ pub(crate) struct Peers {
     pub(super) liveness: SharedLiveness,
     /// The sync counter of this broker's disk, as far as it is durable.
     own_syncs: AtomicU64,
+    /// The shortages of memory that this broker's heartbeats announce.
+    pub(super) own_shortages: AtomicU8,
     /// Notified when a peer's hello is accepted or a link is made.
     pub(crate) changed: Notify,
 }
@@ -61,6 +63,7 @@ impl Peers {
             }),
             liveness: SharedLiveness::default(),
             own_syncs: own_syncs.into(),
+            own_shortages: AtomicU8::new(0),
             changed: Notify::new(),
         }
     }

@@ -55,6 +55,8 @@ struct Heartbeats {
     /// The id of the only connection whose messages count.
     link: Option<usize>,
     silent_ticks: u32,
+    /// The shortages of memory in the last heartbeat.
+    shortages: u8,
 }
 
 #[derive(Default)]
@@ -103,6 +105,7 @@ impl Liveness {
             boot_id,
             link: Some(link),
             silent_ticks: ENDED,
+            shortages: 0,
         };
         let known = self.heartbeats.entry(peer).or_insert(new);
         known.link = Some(link);
@@ -131,6 +134,19 @@ impl Liveness {
     pub(super) fn record_heartbeat(&mut self, peer: u64) -> bool {
         let known = self.heartbeats.get_mut(&peer);
         known.is_some_and(|known| std::mem::take(&mut known.silent_ticks) >= SILENT_TICKS)
+    }
+
+    pub(super) fn record_shortages(&mut self, peer: u64, shortages: u8) {
+        if let Some(known) = self.heartbeats.get_mut(&peer) {
+            known.shortages = shortages;
+        }
+    }
+
+    /// The peers that are alive and have shortages of memory, with those.
+    pub(super) fn short_peers(&self) -> BTreeMap<u64, u8> {
+        let all = self.heartbeats.iter();
+        let short = all.filter(|(_, known)| known.is_alive() && known.shortages != 0);
+        short.map(|(peer, known)| (*peer, known.shortages)).collect()
     }
 
     /// Records that a process has shut down. Returns whether the peer was alive until now.

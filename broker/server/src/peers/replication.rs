@@ -140,6 +140,16 @@ impl ReplicationTransport {
         links.any(|sender| sender.data_bytes() < self.data_limit(senders.len()) / 4)
     }
 
+    /// Sets the shortages of memory that the next heartbeats announce.
+    pub(crate) fn set_shortages(&self, shortages: u8) {
+        self.peers.own_shortages.store(shortages, Relaxed);
+    }
+
+    /// The peers that are alive and have announced shortages of memory, with those.
+    pub(crate) fn short_peers(&self) -> BTreeMap<u64, u8> {
+        self.liveness().short_peers()
+    }
+
     /// The bytes that wait in all outboxes.
     pub(crate) fn waiting_bytes(&self) -> usize {
         let waiting = |sender: &Arc<LinkSender>| sender.urgent.bytes() + sender.data_bytes();

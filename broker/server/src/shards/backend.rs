@@ -7,7 +7,7 @@ pub(super) mod durable;
 pub(super) mod memory;
 pub(super) mod quorum;
 
-use felix_core::{ClientAccess, Effect, Publish, PublisherId, Shard};
+use felix_core::{ClientAccess, Effect, Publish, PublisherId, Shard, StateSize};
 use felix_log::{End, ReserveError};
 use felix_replication::LogEvent;
 use felix_wire::{IncomingBatch, Nanos, Offset, Term};
@@ -84,20 +84,21 @@ impl Backend {
         }
     }
 
-    /// The part of [`Self::held_bytes`] that the ids of records take.
-    pub(super) fn id_bytes(&self) -> u64 {
+    /// The size of a replica's replicated state; `None` for other backends.
+    pub(super) fn replicated_size(&self) -> Option<StateSize> {
         match self {
-            Self::Memory(_) | Self::Durable(_) => self.core().id_bytes(),
-            Self::Quorum(quorum) => quorum.driver.replica().id_bytes(),
+            Self::Memory(_) | Self::Durable(_) => None,
+            Self::Quorum(quorum) => Some(quorum.driver.replica().replicated_size()),
         }
     }
 
-    /// See [`Shard::forget_producers`].
-    pub(super) fn forget_producers(&mut self, gone_before: Nanos, bytes: u64) {
+    /// See [`Shard::forget_producers`]. Each table of producers keeps about `keep` bytes.
+    pub(super) fn forget_producers(&mut self, gone_before: Nanos, bytes: u64, keep: u64) {
+        let excess = bytes.min(self.core().state_size().producers.saturating_sub(keep));
         match self {
-            Self::Memory(memory) => memory.forget_producers(gone_before, bytes),
-            Self::Durable(durable) => durable.forget_producers(gone_before, bytes),
-            Self::Quorum(quorum) => quorum.driver.forget_producers(gone_before, bytes),
+            Self::Memory(memory) => memory.forget_producers(gone_before, excess),
+            Self::Durable(durable) => durable.forget_producers(gone_before, excess),
+            Self::Quorum(quorum) => quorum.driver.forget_producers(gone_before, bytes, keep),
         }
     }
 

@@ -19,11 +19,14 @@ use crate::shards::memory_account::{HeldByWrite, MemoryAccount};
 const MAX_CONCURRENT: usize = 4;
 /// Maximum bytes of one read. At this size, handing the read to another thread costs little.
 const LARGE_READ: u64 = 1 << 20;
-/// Maximum bytes of one read while slow subscribers hold much of what was read for them.
+/// Maximum bytes of one read while memory is full, or slow subscribers hold much of what was read for them.
 const SMALL_READ: u64 = 16 << 10;
 /// What was read and waits for QUIC may take the budget divided by this. Subscriptions that read a log lose nothing by waiting, so they
 /// must not take the memory of publishers and of memory streams.
 const UNSENT_PART: u64 = 2;
+/// While less than the budget divided by this waits for QUIC, reads go on even if memory is full. Whatever has filled it may need a
+/// read to finish.
+const RESERVED_PART: u64 = 32;
 /// Chunks are read ahead only while they and all waiting writes take no more than the budget divided by this.
 const READ_AHEAD_PART: u64 = 8;
 
@@ -98,7 +101,7 @@ impl DiskReads {
     pub(crate) async fn read(&self, reader: &mut Reader, from: Offset, credit: u64) -> io::Result<Read> {
         let permit = Self::permit(&self.reads).await?;
         self.wait_for_capacity().await;
-        let most = if self.memory.held_by_writes() > self.memory.budget() / 4 {
+        let most = if self.memory.is_full() || self.memory.held_by_writes() > self.memory.budget() / 4 {
             SMALL_READ
         } else {
             self.chunk_bytes()
@@ -194,22 +197,52 @@ impl DiskReads {
             .map_err(io::Error::other)
     }
 
-    /// Waits for memory as a publisher does, so that subscriptions which hold memory without reading are ended for these reads too.
+    /// Beyond the reserved part, this waits for memory as a publisher does. So subscriptions which hold memory without reading are ended
+    /// for these reads too.
     async fn wait_for_memory(&self) {
-        if !self.memory.is_full() {
+        self.memory.reclaim();
+        let is_reserved = |unsent: &u64| *unsent < self.memory.budget() / RESERVED_PART;
+        if !self.memory.is_full() || is_reserved(&self.unsent.borrow()) {
             return;
         }
-        let request = self.memory.request_memory();
+        let (request, mut unsent) = (self.memory.request_memory(), self.unsent.subscribe());
         loop {
             let freed = self.memory.freed();
             if request.poll() {
                 return;
             }
-            freed.await;
+            tokio::select! {
+                () = freed => {}
+                _ = unsent.wait_for(is_reserved) => return,
+            }
         }
     }
 }
 
 fn bytes_of(batches: &[Batch]) -> u64 {
     batches.iter().map(|batch| batch.len() as u64).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        pin::pin,
+        task::{Context, Waker},
+    };
+
+    use super::*;
+
+    #[tokio::test]
+    async fn reads_go_on_in_full_memory_as_long_as_their_readers_take_them() {
+        let memory = MemoryAccount::new(3200);
+        let reads = DiskReads::new(Handle::current(), memory.clone());
+        let context = &mut Context::from_waker(Waker::noop());
+        memory.change(0, 10_000);
+        assert!(pin!(reads.wait_for_capacity()).poll(context).is_ready());
+        let unsent = reads.hold(100);
+        let mut waiting = pin!(reads.wait_for_capacity());
+        assert!(waiting.as_mut().poll(context).is_pending() && memory.keeps_publishers_out());
+        drop(unsent);
+        assert!(waiting.poll(context).is_ready());
+    }
 }

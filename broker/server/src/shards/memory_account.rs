@@ -2,9 +2,15 @@
 //! used up.
 //!
 //! Shards free memory in this order: the state of producers that left long ago, the rings of idle streams, all rings, the state of
-//! other producers, then the windows of subscriptions that may lose records. What is left belongs to subscriptions that must not lose
-//! anything, and to writes that QUIC cannot take yet. Publishers wait until that is free, or are refused.
+//! other producers, then the windows of subscriptions that may lose records. Producers always keep a part of the budget. What is left
+//! belongs to subscriptions that must not lose anything, and to writes that QUIC cannot take yet. Publishers wait until that is free,
+//! or are refused.
+//!
+//! Other state is never freed, so it has [`limits`]. A broker can still get more of it: by an upgrade, a lower budget, or shards that
+//! move to it. That excess does not count towards the budget, so state alone never keeps a publisher or a reader waiting.
 
+mod limits;
+mod shard_memory;
 mod writes;
 
 use std::{
@@ -22,7 +28,10 @@ use std::{
 use felix_wire::Nanos;
 use tokio::sync::{Notify, futures::Notified};
 
-use crate::base::clock::Clock;
+use crate::base::{clock::Clock, metrics::MemoryKind};
+pub(crate) use limits::{Shortages, StateBytes, StateLimits};
+use limits::{fair_share, producers_part, state_limit};
+pub(crate) use shard_memory::ShardMemory;
 use writes::Written;
 pub(crate) use writes::{Batches, HeldByWrite};
 
@@ -34,15 +43,6 @@ const WINDOWS_RECLAIM_TARGET: (u64, u64) = (31, 32);
 /// For this time, in ns, the state of a producer that has left is worth more than records in rings. By default a client resends a batch
 /// for half as long.
 const PRODUCER_RETENTION_NANOS: u64 = 120 * 1_000_000_000;
-/// Control state (named subscriptions and groups) is never reclaimed, so it may take only the budget divided by this.
-const CONTROL_STATE_PART: u64 = 8;
-/// The same for the postponed records of groups, which do not count as control state.
-const POSTPONED_PART: u64 = 4;
-
-/// The ids of records are never reclaimed either. Streams may ask for the budget divided by this, on average over the brokers. A
-/// broker takes twice as much, because it may lead more shards than others.
-const IDS_PART: u64 = 4;
-
 /// Unsynced batches may take the budget divided by this, so that a slow disk does not stop memory streams.
 const UNSYNCED_PART: u64 = 4;
 
@@ -52,8 +52,12 @@ pub(crate) trait Holder: Debug + Send + Sync {
     fn last_published(&self) -> Nanos;
     /// Bytes held beside the ring: for slow subscriptions, and of producers that have left.
     fn bytes_beside_ring(&self) -> u64;
-    /// Forgets producers that left before `gone_before`, until `bytes` are freed.
-    fn forget_producers(&self, gone_before: Nanos, bytes: u64);
+    /// What counts towards the limit of each of [`MemoryKind::ALL`].
+    fn bytes_by_kind(&self) -> [u64; MemoryKind::ALL.len()];
+    /// Bytes of the producers that have left, in the core's table and in that of the replicated state.
+    fn producer_bytes(&self) -> [u64; 2];
+    /// Forgets producers that left before `gone_before`, until `bytes` are freed. Each table keeps about `keep` bytes.
+    fn forget_producers(&self, gone_before: Nanos, bytes: u64, keep: u64);
     /// Evicts about `bytes` from the ring, which may grow again.
     fn shrink_ring(&self, bytes: u64);
     /// Frees `bytes`, also from the windows of slow subscriptions, which get a gap.
@@ -69,17 +73,14 @@ pub(crate) struct MemoryAccount(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     budget: u64,
+    /// What is held, without the state beyond its limit.
     used: AtomicU64,
     /// The part of `used` that waiting writes hold.
     in_writes: AtomicU64,
     /// The part of `used` that the log's buffers for direct I/O take.
     in_log_buffers: AtomicU64,
-    /// The part of `used` that control state takes.
-    in_control_state: AtomicU64,
-    /// The part of `used` that postponed records take.
-    postponed: AtomicU64,
-    /// The part of `used` that the ids of records take.
-    in_ids: AtomicU64,
+    /// The sum of the shards' [`StateBytes`], in the order of [`StateBytes::to_array`].
+    state: [AtomicU64; 6],
     /// The part of `used` that is not synced yet.
     unsynced: AtomicU64,
     written: Mutex<Written>,
@@ -87,6 +88,8 @@ struct Inner {
     may_reclaim: AtomicBool,
     /// Whether a publisher has found no memory since the account became full.
     keeps_publishers_out: AtomicBool,
+    /// Whether one has since [`MemoryAccount::take_has_kept_out`] was last called.
+    has_kept_out: AtomicBool,
     holders: Mutex<Vec<Weak<dyn Holder>>>,
     /// Notified when the account is no longer full.
     freed: Notify,
@@ -100,13 +103,12 @@ impl MemoryAccount {
             used: AtomicU64::new(0),
             in_writes: AtomicU64::new(0),
             in_log_buffers: AtomicU64::new(0),
-            in_control_state: AtomicU64::new(0),
-            postponed: AtomicU64::new(0),
-            in_ids: AtomicU64::new(0),
+            state: Default::default(),
             unsynced: AtomicU64::new(0),
             written: Mutex::default(),
             may_reclaim: AtomicBool::new(true),
             keeps_publishers_out: AtomicBool::new(false),
+            has_kept_out: AtomicBool::new(false),
             holders: Mutex::default(),
             freed: Notify::new(),
             clock: Clock::start(),
@@ -120,12 +122,22 @@ impl MemoryAccount {
 
     /// Bytes that are held.
     pub(crate) fn used(&self) -> u64 {
+        let held = self.state_limits().state.held;
+        self.counted() + held.saturating_sub(state_limit(self.0.budget))
+    }
+
+    fn counted(&self) -> u64 {
         self.0.used.load(Relaxed)
     }
 
     /// Whether more is held than the budget allows.
     pub(crate) fn is_full(&self) -> bool {
-        self.used() > self.0.budget
+        self.counted() > self.0.budget
+    }
+
+    /// Whether anybody has found no memory since the last call.
+    pub(crate) fn take_has_kept_out(&self) -> bool {
+        self.0.has_kept_out.swap(false, Relaxed)
     }
 
     /// Whether publishers wait for memory, or were refused for lack of it. A full account blocks nobody while nobody publishes.
@@ -158,60 +170,37 @@ impl MemoryAccount {
         self.change(self.0.in_log_buffers.swap(bytes, Relaxed), bytes);
     }
 
-    /// Whether control state may take `bytes` more.
-    pub(crate) fn fits_control_state(&self, bytes: u64) -> bool {
-        self.0.in_control_state.load(Relaxed) + bytes <= self.0.budget / CONTROL_STATE_PART
+    /// The limits of the state as they stand on this broker. A shard asks its [`ShardMemory`] instead.
+    pub(crate) fn state_limits(&self) -> StateLimits {
+        StateLimits {
+            budget: self.0.budget,
+            state: StateBytes::from_array(self.0.state.each_ref().map(|sum| sum.load(Relaxed))),
+            followers: Shortages::default(),
+        }
     }
 
-    /// How many more bytes control state may take.
-    pub(crate) fn control_state_room(&self) -> u64 {
-        (self.0.budget / CONTROL_STATE_PART).saturating_sub(self.0.in_control_state.load(Relaxed))
-    }
-
-    /// Whether control state takes more than half of its part. Groups then take few records at a time, so that the other half is left
-    /// for new members and names.
-    pub(crate) fn is_short_for_groups(&self) -> bool {
-        !self.fits_control_state(self.0.budget / CONTROL_STATE_PART / 2)
-    }
-
-    /// Whether postponed records have used up their part.
-    pub(crate) fn is_short_for_postponing(&self) -> bool {
-        self.0.postponed.load(Relaxed) >= self.0.budget / POSTPONED_PART
-    }
-
-    /// Records a change in the bytes that a holder's postponed records take.
-    pub(crate) fn change_postponed(&self, before: u64, after: u64) {
-        self.0.postponed.fetch_add(after.wrapping_sub(before), Relaxed);
-    }
-
-    /// Whether any shard has a named subscription or a group.
+    /// Whether any shard that this broker leads has a named subscription or a group.
     pub(crate) fn has_control_state(&self) -> bool {
-        self.0.in_control_state.load(Relaxed) > 0
+        self.state_limits().state.led_control > 0
     }
 
-    /// Records a change in the bytes that a holder's control state takes.
-    pub(crate) fn change_control_state(&self, before: u64, after: u64) {
-        self.0
-            .in_control_state
-            .fetch_add(after.wrapping_sub(before), Relaxed);
+    /// Records a change in a holder's state. All shards share the counters, so only those that change are touched.
+    pub(crate) fn change_state(&self, before: StateBytes, after: StateBytes) {
+        let [held, others @ ..] = &self.0.state;
+        let pairs = before.to_array().into_iter().zip(after.to_array()).skip(1);
+        for (sum, (before, after)) in others.iter().zip(pairs) {
+            if before != after {
+                sum.fetch_add(after.wrapping_sub(before), Relaxed);
+            }
+        }
+        if before.held != after.held {
+            let (more, limit) = (after.held.wrapping_sub(before.held), state_limit(self.0.budget));
+            let was = held.fetch_add(more, Relaxed);
+            self.change(was.min(limit), was.wrapping_add(more).min(limit));
+        }
     }
 
-    /// Bytes for ids that the streams may ask of each broker.
-    pub(crate) fn share_of_ids(&self) -> u64 {
-        self.0.budget / IDS_PART
-    }
-
-    /// Whether a shard that this broker leads may remember one more id.
-    pub(crate) fn has_room_for_ids(&self) -> bool {
-        self.0.in_ids.load(Relaxed) < 2 * self.share_of_ids()
-    }
-
-    /// Records a change in the bytes that a holder's ids take.
-    pub(crate) fn change_ids(&self, before: u64, after: u64) {
-        self.0.in_ids.fetch_add(after.wrapping_sub(before), Relaxed);
-    }
-
-    /// Records a change in the bytes that a holder has.
+    /// Records a change in the bytes that a holder has beside its [`StateBytes`].
     pub(crate) fn change(&self, before: u64, after: u64) {
         let budget = self.0.budget;
         if after > before {
@@ -267,8 +256,11 @@ impl MemoryAccount {
         let mut all: Vec<Arc<dyn Holder>> = holders.iter().filter_map(Weak::upgrade).collect();
         all.sort_by_cached_key(|holder| holder.last_published());
         let long_ago = Nanos(self.0.clock.now().0.saturating_sub(PRODUCER_RETENTION_NANOS));
+        // An idle producer of Kafka cannot tell that it was forgotten, so a busy shard must not displace those of a quiet one.
+        let tables = all.iter().flat_map(|holder| holder.producer_bytes());
+        let keep = fair_share(tables.collect(), producers_part(self.0.budget));
         let forget =
-            |gone_before| move |holder: &dyn Holder, bytes| holder.forget_producers(gone_before, bytes);
+            |gone_before| move |holder: &dyn Holder, bytes| holder.forget_producers(gone_before, bytes, keep);
         let is_enough = self.reclaim_until(&all, RECLAIM_TARGET, forget(long_ago))
             || self.reclaim_until(&all, RECLAIM_TARGET, |holder, bytes| holder.shrink_ring(bytes))
             || self.reclaim_until(&all, WINDOWS_RECLAIM_TARGET, forget(Nanos(u64::MAX)));
@@ -288,7 +280,7 @@ impl MemoryAccount {
         (part, of): (u64, u64),
         give_up: impl Fn(&dyn Holder, u64),
     ) -> bool {
-        let excess = || self.used().saturating_sub(self.0.budget / of * part);
+        let excess = || self.counted().saturating_sub(self.0.budget / of * part);
         let mut holders = holders.iter();
         while excess() > 0 {
             let Some(holder) = holders.next() else {
@@ -325,6 +317,7 @@ impl MemoryRequest<'_> {
             inner.freed.notify_waiters();
             return true;
         }
+        inner.has_kept_out.store(true, Relaxed);
         if !was_known {
             let holders = holders.iter().filter_map(Weak::upgrade);
             holders.for_each(|holder| holder.notify_backpressure());
@@ -357,15 +350,50 @@ mod tests {
     use felix_wire::{ProducerId, SlowPolicy};
 
     use super::*;
-    use crate::shards::shard::tests::{publish, shard, unread};
+    use crate::shards::shard::tests::{of, publish, shard, unread};
 
     #[test]
     fn named_subscriptions_leave_most_of_the_budget_to_records() {
-        let memory = MemoryAccount::new(8000);
-        memory.change_control_state(0, 900);
+        let memory = ShardMemory::new(MemoryAccount::new(8000));
+        memory.change_state(StateBytes::default(), StateBytes::of_control(900));
         assert!(memory.fits_control_state(100) && !memory.fits_control_state(101));
-        memory.change_control_state(900, 400);
+        memory.change_state(StateBytes::of_control(900), StateBytes::of_control(400));
         assert!(memory.fits_control_state(600) && !memory.fits_control_state(601));
+    }
+
+    #[test]
+    fn state_beyond_its_limit_keeps_no_publisher_out() {
+        let memory = MemoryAccount::new(8000);
+        let states = [5000, 20_000].map(StateBytes::of_control);
+        for state in states {
+            memory.change_state(StateBytes::default(), state);
+        }
+        assert_eq!(memory.used(), 25_000);
+        memory.change(0, 2000);
+        assert!(memory.request_memory().poll() && !memory.take_has_kept_out());
+        memory.change(2000, 2001);
+        assert!(!memory.request_memory().poll() && memory.take_has_kept_out());
+        for state in states {
+            memory.change_state(state, StateBytes::default());
+        }
+        assert_eq!(memory.used(), 2001);
+    }
+
+    #[test]
+    fn the_idle_producer_of_a_quiet_shard_outlasts_full_memory_and_the_producers_of_a_busy_shard() {
+        let memory = MemoryAccount::new(64_000);
+        let (quiet, busy) = (shard(&memory), shard(&memory));
+        publish(&quiet);
+        quiet.close_publisher(PublisherId(1), ProducerId(1), Nanos(1));
+        let idle = quiet.holder().producer_bytes();
+        for producer in 2..100 {
+            busy.open_publisher(PublisherId(2), &of(producer));
+            busy.close_publisher(PublisherId(2), ProducerId(producer), Nanos(2));
+        }
+        memory.change(0, 64_000);
+        assert!(!memory.request_memory().poll());
+        assert!(idle[0] > 0 && quiet.holder().producer_bytes() == idle);
+        assert!((3000..=4000).contains(&(memory.used() - 64_000)));
     }
 
     #[test]

@@ -199,7 +199,10 @@ impl Listener for LocalReplicas {
         } else {
             self.active()
         };
+        replication.set_shortages(memory.state_limits().own_shortages().0);
+        let short_peers = replication.short_peers();
         for replica in due {
+            replica.follow_shortages(&short_peers);
             let peer = |broker| self.context.peer_status(broker, replica.key);
             replica.drive(|driver| driver.tick(&mut tick, peer));
         }

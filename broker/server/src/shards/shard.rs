@@ -333,6 +333,16 @@ impl ShardHandle {
         self.read_core(Shard::oldest_id)
     }
 
+    /// See [`Shard::forgotten_until`].
+    pub(crate) fn forgotten_until(&self) -> Option<Nanos> {
+        self.read_core(Shard::forgotten_until)
+    }
+
+    /// See [`Shard::remembers_all_batches`]. True once the term is over, so that no batch is called stored without proof.
+    pub(crate) fn remembers_all_batches(&self, producer: ProducerId) -> bool {
+        !self.read_core(|core| !core.remembers_all_batches(producer))
+    }
+
     /// See [`Shard::next_sequence`].
     pub(crate) fn next_sequence(&self, producer: ProducerId, epoch: ProducerEpoch) -> Option<Sequence> {
         self.read_core(|core| core.next_sequence(producer, epoch))

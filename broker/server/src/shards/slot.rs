@@ -32,7 +32,7 @@ use crate::{
         backend::{Backend, memory::MemoryBackend, quorum::QuorumBackend},
         disk_reads::ReadState,
         mailbox::{Mailbox, wake},
-        memory_account::MemoryAccount,
+        memory_account::{MemoryAccount, ShardMemory},
         token_bucket::{RateLimited, TokenBucket},
     },
 };
@@ -88,7 +88,7 @@ pub(crate) struct ShardSlot {
     pub(super) is_replicated: bool,
     pub(super) is_compacted: bool,
     pub(super) signals: Signals,
-    pub(super) memory: MemoryAccount,
+    pub(super) memory: ShardMemory,
     /// When the last batch was published, in nanoseconds since 1970.
     last_published: AtomicU64,
 }
@@ -123,14 +123,17 @@ impl ShardSlot {
     }
 
     fn new(backend: Backend, log: Option<Arc<ShardLog>>, is_compacted: bool, memory: &MemoryAccount) -> Self {
+        let mut state = State::new(backend);
+        // The window of ids counts before it has an id.
+        state.count(memory);
         Self {
-            incarnation: backend.core().incarnation(),
-            is_replicated: matches!(backend, Backend::Quorum(_)),
-            state: Mutex::new(State::new(backend)),
+            incarnation: state.backend.core().incarnation(),
+            is_replicated: matches!(state.backend, Backend::Quorum(_)),
+            state: Mutex::new(state),
             log,
             is_compacted,
             signals: Signals::default(),
-            memory: memory.clone(),
+            memory: ShardMemory::new(memory.clone()),
             last_published: AtomicU64::new(0),
         }
     }

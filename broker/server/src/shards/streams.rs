@@ -200,12 +200,11 @@ impl LiveStreams {
 
     /// Bytes held beside the rings, without those of waiting writes.
     pub(crate) fn bytes_beside_rings(&self) -> u64 {
-        let live = self.live.read().unwrap_or_else(fatal::poisoned);
-        live.values()
-            .flat_map(|stream| stream.shards())
-            .map(|(_, shard)| shard.holder().bytes_beside_ring())
-            .chain(self.replicas().map(LocalReplicas::held_bytes))
-            .sum()
+        let mut bytes = self.replicas().map_or(0, LocalReplicas::held_bytes);
+        for stream in self.all() {
+            stream.for_each_holder(|holder| bytes += holder.bytes_beside_ring());
+        }
+        bytes
     }
 
     fn end_stream(&self, stream: &Stream) {

@@ -1,8 +1,11 @@
 //! Idempotent producers, and the limits that hold for all publishers.
 
-use std::time::Instant;
+use std::{
+    ops::Range,
+    time::{Instant, SystemTime, UNIX_EPOCH},
+};
 
-use kafka_protocol::{ResponseError, messages::InitProducerIdRequest, protocol::StrBytes};
+use kafka_protocol::{ResponseError, messages::InitProducerIdRequest, protocol::StrBytes, records::Record};
 use serde_json::json;
 
 use super::client::{Kafka, batch, broker_with, idempotent, plaintext};
@@ -88,6 +91,53 @@ async fn a_memory_stream_lets_a_producer_go_on_that_it_does_not_know() {
         "it was never stored, so it is no duplicate"
     );
     assert_eq!(kafka.read_all().await, [7, 8]);
+}
+
+/// After a restart a durable shard cannot tell a producer that it has forgotten from one that it has never seen.
+#[tokio::test]
+async fn a_forgotten_producer_goes_on_with_a_batch_that_cannot_be_a_retry() {
+    let directory = tempfile::tempdir().unwrap();
+    let start = || {
+        start(|config| {
+            plaintext(config);
+            config.data_dir = Some(directory.path().to_owned());
+        })
+    };
+    let made_at = |time: SystemTime, sequences: Range<u64>| {
+        // The broker allows for a clock that is this far ahead.
+        let timestamp = time.duration_since(UNIX_EPOCH).unwrap().as_millis() as i64 + 250;
+        let records = idempotent(0, sequences).into_iter();
+        Vec::from_iter(records.map(|record| Record { timestamp, ..record }))
+    };
+    let broker = start().await;
+    put_stream(&broker, json!({"class": "durable"})).await;
+    let retry = made_at(SystemTime::now(), 5..7);
+    assert_eq!(Kafka::of(&broker).await.produce(&batch(0..1, 8)).await, Ok(0));
+    within(broker.shutdown()).await;
+
+    let broker = start().await;
+    let mut kafka = Kafka::of(&broker).await;
+    assert_eq!(kafka.produce(&retry).await, Err(ResponseError::UnknownProducerId));
+    let new = made_at(SystemTime::now(), 7..9);
+    let mut other = Kafka::of(&broker).await;
+    let mut refused = other.produce_request(&new);
+    refused.topic_data[0].partition_data[0].index = 1;
+    other.send(&refused, 8).await;
+    other.produced().await.unwrap_err();
+    assert_eq!(
+        other.produce(&made_at(SystemTime::now(), 9..10)).await,
+        Err(ResponseError::NotLeaderOrFollower),
+        "it must not overtake a refused batch"
+    );
+    for _ in 0..2 {
+        assert_eq!(kafka.produce(&new).await, Ok(1));
+    }
+    assert_eq!(
+        kafka.produce(&retry).await,
+        Err(ResponseError::OutOfOrderSequenceNumber),
+        "it may never have been stored, so it is no duplicate"
+    );
+    assert_eq!(kafka.read_all().await, [0, 7, 8]);
 }
 
 #[tokio::test]

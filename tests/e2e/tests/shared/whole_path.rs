@@ -64,6 +64,7 @@ fn a_benchmark_in_a_restricted_namespace_says_the_same_everywhere() -> Result<()
         check_alert_for_abandoned_group(&prometheus, &client).await?;
         known_load::check(&prometheus, &client).await?;
         check_alert_for_dropped_packets(&prometheus).await?;
+        check_alert_for_short_memory(&prometheus).await?;
         let traffic = tokio::spawn(traffic(client));
         // The scenario `benchmarks` runs a sweep, and checks its panels.
         let asked = check_dashboards(&prometheus, |query| !query.contains("$sweep")).await;
@@ -106,6 +107,19 @@ async fn check_alert_for_dropped_packets(prometheus: &Prometheus<'_>) -> Result<
     poll(&query, QUICK, async || Ok(prometheus.query(&query).await?.pop()))
         .await
         .map(drop)
+}
+
+/// The alert is inactive now, and would name the stream with the most memory for groups if each second were short.
+async fn check_alert_for_short_memory(prometheus: &Prometheus<'_>) -> Result<()> {
+    const ALERT: &str = "FelixMemoryShort";
+    const RATE: &str = "rate(felix_memory_short_seconds_total[5m])";
+    let short = alert_expression(ALERT)?.replace(RATE, &format!("({RATE} + 1)"));
+    poll(&short, QUICK, async || {
+        let mut samples = prometheus.query(&short).await?.into_iter();
+        Ok(samples.find(|sample| sample.labels["kind"] == "groups" && sample.labels.contains_key("stream")))
+    })
+    .await?;
+    await_alert(prometheus, ALERT, false).await
 }
 
 /// The alert is silent while a group that lags has a member, and active without one. The group stays, for the dashboard's panels.

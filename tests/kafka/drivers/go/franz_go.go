@@ -27,6 +27,14 @@ func (c franzGo) produce(lines []string) {
 	check(producer.ProduceSync(context.Background(), records...).FirstErr())
 }
 
+// The client is idempotent by default.
+func (c franzGo) idempotentProducer() func(topic, value string) {
+	producer := c.connect()
+	return func(topic, value string) {
+		check(producer.ProduceSync(context.Background(), &kgo.Record{Topic: topic, Value: []byte(value)}).FirstErr())
+	}
+}
+
 func (c franzGo) consume(stopped context.Context) {
 	consumer := c.connect(kgo.ConsumerGroup(c.topic), kgo.ConsumeTopics(c.topic))
 	defer consumer.Close()

@@ -29,6 +29,15 @@ func (c kafkaGo) produce(lines []string) {
 	check(writer.Close())
 }
 
+// The client has no idempotence, so it only waits for acks.
+func (c kafkaGo) idempotentProducer() func(topic, value string) {
+	transport := &kafka.Transport{TLS: c.tls, SASL: c.mechanism()}
+	writer := &kafka.Writer{Addr: kafka.TCP(c.brokers...), Transport: transport, RequiredAcks: kafka.RequireAll, BatchSize: 1}
+	return func(topic, value string) {
+		check(writer.WriteMessages(context.Background(), kafka.Message{Topic: topic, Value: []byte(value)}))
+	}
+}
+
 func (c kafkaGo) consume(stopped context.Context) {
 	reader := kafka.NewReader(kafka.ReaderConfig{
 		Brokers:     c.brokers,

@@ -2,6 +2,7 @@
 package main
 
 import (
+	"bufio"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -22,6 +23,8 @@ type target struct {
 
 type client interface {
 	produce(lines []string)
+	// Returns a function that sends one record, and waits for its ack.
+	idempotentProducer() func(topic, value string)
 	consume(stopped context.Context)
 }
 
@@ -33,6 +36,15 @@ func main() {
 	chosen := map[string]client{"franz-go": franzGo(to), "sarama": saramaClient(to), "kafka-go": kafkaGo(to)}[name]
 	if mode == "produce" {
 		chosen.produce(strings.Fields(string(must(io.ReadAll(os.Stdin)))))
+		return
+	}
+	if mode == "idempotent" {
+		send := chosen.idempotentProducer()
+		for input := bufio.NewScanner(os.Stdin); input.Scan(); {
+			topic, value, _ := strings.Cut(input.Text(), " ")
+			send(topic, value)
+			fmt.Println()
+		}
 		return
 	}
 	stopped, release := signal.NotifyContext(context.Background(), syscall.SIGTERM)

@@ -29,6 +29,19 @@ func (c saramaClient) produce(lines []string) {
 	check(producer.Close())
 }
 
+func (c saramaClient) idempotentProducer() func(topic, value string) {
+	config := c.config()
+	config.Producer.Idempotent = true
+	// Idempotence demands these two.
+	config.Producer.RequiredAcks = sarama.WaitForAll
+	config.Net.MaxOpenRequests = 1
+	producer := must(sarama.NewSyncProducer(c.brokers, config))
+	return func(topic, value string) {
+		_, _, err := producer.SendMessage(&sarama.ProducerMessage{Topic: topic, Value: sarama.StringEncoder(value)})
+		check(err)
+	}
+}
+
 func (c saramaClient) consume(stopped context.Context) {
 	group := must(sarama.NewConsumerGroup(c.brokers, c.topic, c.config()))
 	for stopped.Err() == nil {

@@ -10,10 +10,8 @@ use crate::admin::context::AdminContext;
 /// Checks the `spec` that the stream `name` is to get. The other brokers are assumed to have as much memory as this one.
 pub(super) fn check(broker: &AdminContext, name: &str, spec: &StreamSpec) -> Result<(), ApiError> {
     let catalogue = broker.catalogue.current();
-    let before = catalogue
-        .streams()
-        .get(name)
-        .map_or(0, |entry| id_bytes(&entry.spec));
+    let known = catalogue.streams().get(name).map(|entry| &entry.spec);
+    let before = known.map_or(0, id_bytes);
     // The catalogue explains a window that is out of bounds.
     if id_bytes(spec) <= before || spec.deduplication_window > Some(MAX_DEDUPLICATION_WINDOW) {
         return Ok(());
@@ -24,20 +22,43 @@ pub(super) fn check(broker: &AdminContext, name: &str, spec: &StreamSpec) -> Res
         .map(|entry| id_bytes(&entry.spec))
         .sum();
     let brokers = catalogue.members().len().max(1) as u64;
-    let free = (broker.catalogue.streams().memory().share_of_ids() * brokers).saturating_sub(all - before);
-    if id_bytes(spec) <= free {
+    let limits = broker.catalogue.streams().memory().state_limits();
+    let free = (limits.average_for_windows() * brokers).saturating_sub(all - before);
+    let on_average = free / bytes_for_each_id(spec);
+    let more = limits.room_for_windows() / bytes_on_one_broker(spec, brokers);
+    let beside_groups = more.saturating_add(known.map_or(0, window));
+    if window(spec) <= on_average.min(beside_groups) {
         return Ok(());
     }
-    let message = format!(
-        "the brokers have memory for {} ids in each shard of this stream; lower this window or another, or give them more memory",
-        free / bytes_for_each_id(spec)
-    );
+    let message = if on_average <= beside_groups {
+        format!(
+            "the brokers have memory for {on_average} ids in each shard of this stream; lower this window or another, or give them more memory"
+        )
+    } else {
+        format!(
+            "groups and postponed jobs leave memory for {beside_groups} ids in each shard of this stream; lower this window, delete groups, or give the brokers more memory"
+        )
+    };
     Err(ApiError::invalid("spec.deduplicationWindow", message))
 }
 
 /// The memory that the stream's full windows take in all brokers together.
 fn id_bytes(spec: &StreamSpec) -> u64 {
-    u64::from(spec.deduplication_window.unwrap_or(0)) * bytes_for_each_id(spec)
+    window(spec) * bytes_for_each_id(spec)
+}
+
+fn window(spec: &StreamSpec) -> u64 {
+    spec.deduplication_window.unwrap_or(0).into()
+}
+
+/// The memory for each id of the window in a broker that has its even share of the stream's shards, and leads them all.
+fn bytes_on_one_broker(spec: &StreamSpec, brokers: u64) -> u64 {
+    let shards = u64::from(spec.shards);
+    let tables = match spec.class {
+        StreamClass::Memory | StreamClass::Durable => shards.div_ceil(brokers),
+        StreamClass::Quorum => 2 * (shards * REPLICATION_FACTOR as u64).div_ceil(brokers).min(shards),
+    };
+    tables * ID_BYTES
 }
 
 fn bytes_for_each_id(spec: &StreamSpec) -> u64 {

@@ -26,6 +26,7 @@ use crate::{
         udp::{BufferHandle, Buffers},
     },
     shards::{
+        memory_report,
         storage_report::StorageReport,
         streams::{MAX_SERIES, Stream},
     },
@@ -81,6 +82,7 @@ impl MetricsSource {
             catalogue_version: catalogue.version(),
             ring_bytes: held.saturating_sub(beside_rings),
             memory: self.memory_shares(held),
+            stream_memory: memory_report::largest(clients.catalogue.streams()),
             buffers: **self.buffers.load(),
             udp_dropped: self.udp_dropped(),
             sizes: self.sizes,

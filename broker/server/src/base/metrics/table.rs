@@ -142,6 +142,10 @@ metrics! {
     MEMORY_BUDGET = "gauge" "felix_memory_budget_bytes" ["share"] "Memory budget by share";
     MEMORY_USED = "gauge" "felix_memory_used_bytes" ["share"]
         "Memory in use by share of the budget; for send and receive, bytes reserved";
+    MEMORY_SHORT = "counter" "felix_memory_short_seconds_total" ["kind"]
+        "Seconds in which work was refused or delayed for want of memory, by kind: records, groups, postponed or ids";
+    STREAM_MEMORY = "gauge" "felix_stream_memory_bytes" ["stream, kind"]
+        "Memory that counts towards the limit of a kind, for the ten streams that hold the most of it on this broker";
     UDP_ASKED = "gauge" "felix_udp_buffer_asked_bytes" ["direction"] "UDP socket buffer that the broker asked for";
     UDP_GRANTED = "gauge" "felix_udp_buffer_granted_bytes" ["direction"]
         "UDP socket buffer that the kernel granted, the smallest of all sockets";

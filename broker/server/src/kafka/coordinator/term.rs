@@ -29,7 +29,7 @@ use crate::{
     base::{fatal, metrics::Limit},
     clients::context::ClientContext,
     shards::{
-        memory_account::MemoryAccount,
+        memory_account::{MemoryAccount, StateBytes},
         shard::{ControlStateError, ShardHandle},
         streams::Stream,
     },
@@ -117,9 +117,7 @@ impl Term {
     ) -> Result<Answer, ErrorCode> {
         let (waiter, answer) = oneshot::channel();
         // The table needs as much again.
-        self.with_groups(|groups, now| {
-            ask(groups, waiter, now, self.context.memory.control_state_room() / 2)
-        })?;
+        self.with_groups(|groups, now| ask(groups, waiter, now, self.shard.control_state_room() / 2))?;
         let answer = answer.await.map_err(|_| ErrorCode::NotCoordinator)?;
         if let Answer::Refused(error) = &answer {
             self.record_limit(error);
@@ -139,7 +137,7 @@ impl Term {
         offsets: &[Offset],
     ) -> Result<(), ErrorCode> {
         self.change(|groups, now| {
-            groups.admit_commit(membership, now, self.context.memory.control_state_room())?;
+            groups.admit_commit(membership, now, self.shard.control_state_room())?;
             let catalogue = self.context.catalogue.current();
             commits(&catalogue, &membership.group_id, offsets, now)
         })
@@ -157,7 +155,7 @@ impl Term {
             let catalogue = self.context.catalogue.current();
             let known = catalogue.restore(&restore.name, &restore.incarnation);
             known.map_err(|_| ErrorCode::UnknownTopicOrPartition)?;
-            groups.admit_restore(group_id, now, self.context.memory.control_state_room())?;
+            groups.admit_restore(group_id, now, self.shard.control_state_room())?;
             commits(&catalogue, group_id, offsets, now)
         })
         .await
@@ -273,7 +271,7 @@ impl Term {
     ) -> Result<(), ErrorCode> {
         let mut refusal = Ok(());
         let synced = self.sync_after(|groups, now| match decide(groups, now) {
-            Ok(changes) => self.append(&changes, self.context.memory.control_state_room()),
+            Ok(changes) => self.append(&changes, self.shard.control_state_room()),
             Err(error) => {
                 refusal = Err(error);
                 Ok(true)
@@ -299,10 +297,7 @@ impl Term {
     fn store(&self, groups: &mut Groups) -> Result<bool, ControlStateError> {
         groups.store(|group_id, value| {
             let key = Key::of_group(group_id);
-            match self.append(
-                &[(key.clone(), value.to_vec())],
-                self.context.memory.control_state_room(),
-            ) {
+            match self.append(&[(key.clone(), value.to_vec())], self.shard.control_state_room()) {
                 // The group goes on without its entry, and rebalances under the next coordinator.
                 Err(ControlStateError::NoMemory) => self.append(&[(key, Vec::new())], 0),
                 outcome => outcome,
@@ -357,10 +352,7 @@ fn now(context: &ClientContext) -> Now {
 
 /// Members count as control state, like those of Felix's groups.
 fn count(memory: &MemoryAccount, before: u64, after: u64) {
-    if before != after {
-        memory.change(before, after);
-        memory.change_control_state(before, after);
-    }
+    memory.change_state(StateBytes::of_control(before), StateBytes::of_control(after));
 }
 
 fn commits(

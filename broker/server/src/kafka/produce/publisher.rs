@@ -7,13 +7,14 @@ use std::{
 };
 
 use felix_core::{Publish, PublisherId};
-use felix_kafka::{ErrorCode, Producer, Refusal, widen_sequence};
+use felix_kafka::{ErrorCode, Producer, RecordBatch, Refusal, widen_sequence};
 use felix_wire::{
     AckEntry, Incarnation, IncomingBatch, OpenPublish, Origin, ProducerEpoch, ProducerId, Sequence, ShardId,
 };
 use ring::digest;
 use tokio::time::{self, Instant};
 
+use super::refusals::{IN_FLIGHT, behind_refused_batch};
 use crate::{
     base::{
         limiter::Permit,
@@ -30,7 +31,11 @@ const RATE_RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A publisher stays open for as long as its connection, so that the shard does not forget an idle producer.
 #[derive(Default)]
-pub(in crate::kafka) struct Publishers(Mutex<HashMap<(Incarnation, ShardId), Arc<Publisher>>>);
+pub(in crate::kafka) struct Publishers {
+    open: Mutex<HashMap<(Incarnation, ShardId), Arc<Publisher>>>,
+    /// When a batch was last refused before its shard had seen it.
+    refused_at: Mutex<Option<Instant>>,
+}
 
 impl Publishers {
     /// The publisher for a batch of this producer. It replaces one of another producer, epoch or term.
@@ -60,8 +65,45 @@ impl Publishers {
         Ok(publisher)
     }
 
+    /// A batch was refused before its shard had seen it.
+    pub(super) fn record_refusal(&self) {
+        *self.refused_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    /// Lets a producer that its shard has forgotten go on with this batch, as Kafka does, because several clients cannot begin again.
+    /// A shard with a log does so only if it cannot have stored the batch already. A memory shard does not promise that.
+    pub(super) fn adopt_if_forgotten(
+        &self,
+        publisher: &Publisher,
+        batch: &RecordBatch<'_>,
+    ) -> Result<(), Refusal> {
+        let Some(producer) = batch.producer() else {
+            return Ok(());
+        };
+        if publisher.next_sequence().is_some() {
+            return Ok(());
+        }
+        // The producer could no longer store the refused batch once it went on with a later one.
+        let refused_at = *self.refused_at.lock().unwrap_or_else(PoisonError::into_inner);
+        if refused_at.is_some_and(|at| at.elapsed() < IN_FLIGHT) {
+            return Err(behind_refused_batch());
+        }
+        let (shard, now) = (publisher.shard(), publisher.context.clock.now());
+        let is_new = shard
+            .forgotten_until()
+            .is_some_and(|until| batch.is_newer_than(until, now));
+        if is_new || publisher.partition.is_in_memory() {
+            shard.adopt_producer(Origin {
+                producer: publisher.producer,
+                epoch: publisher.epoch,
+                sequence: Sequence(producer.sequence.into()),
+            });
+        }
+        Ok(())
+    }
+
     fn lock(&self) -> MutexGuard<'_, HashMap<(Incarnation, ShardId), Arc<Publisher>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -124,14 +166,6 @@ impl Publisher {
         };
         let id = next_publisher_id();
         let mailbox = partition.shard.open_publisher(id, &open);
-        // A memory shard forgets its producers with its records, and librdkafka gives up when it hears of that in a retry.
-        if let Some(producer) = producer.filter(|_| partition.is_in_memory()) {
-            partition.shard.adopt_producer(Origin {
-                producer: open.producer,
-                epoch: open.epoch,
-                sequence: Sequence(producer.sequence.into()),
-            });
-        }
         Ok(Self {
             mailbox,
             counters: partition.stream.counters().of_lane(client.peer.lane),
@@ -287,6 +321,7 @@ impl Sent {
             partition,
             context,
             counters,
+            producer,
             ..
         } = &*self.publisher;
         let entry = time::timeout_at(deadline, self.publisher.ack(self.number)).await;
@@ -306,7 +341,9 @@ impl Sent {
                 }
                 let code = ErrorCode::from(refusal.code);
                 // Clients take this error for an ack, but a batch from before its producer's adoption may never have been stored.
-                if code == ErrorCode::DuplicateSequenceNumber && partition.is_in_memory() {
+                if code == ErrorCode::DuplicateSequenceNumber
+                    && partition.shard.remembers_all_batches(*producer)
+                {
                     let message = "the shard has taken later batches of the producer";
                     return Err(Refusal::new(ErrorCode::OutOfOrderSequenceNumber, message));
                 }

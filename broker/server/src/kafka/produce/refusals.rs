@@ -9,7 +9,7 @@ use felix_kafka::{ErrorCode, Refusal};
 use tokio::time::Instant;
 
 /// A request that is read within this time after a refusal may have been sent before the client knew of that.
-const IN_FLIGHT: Duration = Duration::from_secs(5);
+pub(super) const IN_FLIGHT: Duration = Duration::from_secs(5);
 
 /// When a connection last had a refusal that clients retry.
 #[derive(Default)]
@@ -30,13 +30,18 @@ impl Refusals {
         let is_gap =
             [ErrorCode::OutOfOrderSequenceNumber, ErrorCode::UnknownProducerId].contains(&refusal.code);
         if is_gap && self.0.is_some_and(|refused_at| read_at < refused_at + IN_FLIGHT) {
-            return Refusal::new(
-                ErrorCode::NotLeaderOrFollower,
-                "an earlier batch was refused; send that first",
-            );
+            return behind_refused_batch();
         }
         refusal
     }
+}
+
+/// The refusal of a batch that may only be stored after one that was refused.
+pub(super) fn behind_refused_batch() -> Refusal {
+    Refusal::new(
+        ErrorCode::NotLeaderOrFollower,
+        "an earlier batch was refused; send that first",
+    )
 }
 
 #[cfg(test)]

@@ -21,8 +21,9 @@ const ALL_CLAIMS: u8 = 3;
 pub(crate) enum Frame {
     /// A message from one replica of a shard to another.
     Message(Bytes),
-    /// Each write begins with one, so no acknowledgement arrives before the sync counter that covers it.
-    Heartbeat { syncs: u64 },
+    /// Each write begins with one, so no acknowledgement arrives before the sync counter that covers it. `shortages` has a bit for each
+    /// limit of its memory that the sender has reached. It is left out if it is 0, and releases before 0.5.0 ignore it.
+    Heartbeat { syncs: u64, shortages: u8 },
     /// The sender leads a shard in this term, or no longer.
     Claim(ShardKey, Option<Term>),
     /// The sender leads these shards and no others.
@@ -43,8 +44,11 @@ impl Frame {
                 out.put_slice(message);
                 MESSAGE
             }
-            Self::Heartbeat { syncs } => {
+            Self::Heartbeat { syncs, shortages } => {
                 out.put_u64_le(*syncs);
+                if *shortages != 0 {
+                    out.put_u8(*shortages);
+                }
                 HEARTBEAT
             }
             Self::Claim(shard, term) => {
@@ -67,6 +71,7 @@ impl Frame {
             MESSAGE => Self::Message(body),
             HEARTBEAT => Self::Heartbeat {
                 syncs: body.try_get_u64_le()?,
+                shortages: body.try_get_u8().unwrap_or(0),
             },
             CLAIM => {
                 let (shard, term) = get_claim(&mut body)?;
@@ -144,7 +149,10 @@ mod tests {
             shard: ShardId(3),
         };
         let frames = [
-            Frame::Heartbeat { syncs: 9 },
+            Frame::Heartbeat {
+                syncs: 9,
+                shortages: 0,
+            },
             Frame::AllClaims([(shard, Term(1))].into()),
             Frame::Message("a message".into()),
             Frame::Claim(shard, Some(Term(2))),
@@ -162,6 +170,19 @@ mod tests {
                 .for_each(|chunk| splitter.take(chunk, &mut read).unwrap());
             assert_eq!(read, frames);
         }
+    }
+
+    #[test]
+    fn shortages_follow_all_that_older_releases_read_of_a_heartbeat() {
+        let heartbeat = Frame::Heartbeat {
+            syncs: 9,
+            shortages: 5,
+        };
+        let (mut bytes, mut read) = (Vec::new(), Vec::new());
+        heartbeat.encode(&mut bytes);
+        assert_eq!(bytes, [9, 0, 0, 0, HEARTBEAT, 9, 0, 0, 0, 0, 0, 0, 0, 5]);
+        Splitter::default().take(&bytes, &mut read).unwrap();
+        assert_eq!(read, [heartbeat]);
     }
 
     #[test]

@@ -84,7 +84,10 @@ impl Outbox {
 mod tests {
     use super::{frames::Splitter, *};
 
-    const HEARTBEAT: Frame = Frame::Heartbeat { syncs: 1 };
+    const HEARTBEAT: Frame = Frame::Heartbeat {
+        syncs: 1,
+        shortages: 0,
+    };
 
     #[test]
     fn small_messages_share_a_chunk_and_large_batches_are_not_copied() {

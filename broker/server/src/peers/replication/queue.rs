@@ -56,6 +56,7 @@ impl Queue {
             let mut chunks = self.change(|outbox| {
                 outbox.take(&Frame::Heartbeat {
                     syncs: peers.own_syncs(),
+                    shortages: peers.own_shortages.load(Relaxed),
                 })
             });
             let mut rest = &mut chunks[..];
@@ -86,7 +87,12 @@ mod tests {
     fn bytes_count_until_they_are_written() {
         let queue = Queue::default();
         queue.add(|outbox| outbox.push_message(|_| [vec![0; 2000].into()]));
-        let taken = queue.change(|outbox| outbox.take(&Frame::Heartbeat { syncs: 0 }));
+        let taken = queue.change(|outbox| {
+            outbox.take(&Frame::Heartbeat {
+                syncs: 0,
+                shortages: 0,
+            })
+        });
         assert_eq!(queue.bytes(), taken.concat().len());
         queue.change(|outbox| outbox.note_written(taken.concat().len()));
         assert_eq!(queue.bytes(), 0);

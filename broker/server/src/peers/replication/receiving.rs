@@ -131,7 +131,13 @@ impl LinkReader {
         for frame in frames.drain(..) {
             match frame {
                 Frame::Message(message) => messages.push(message),
-                Frame::Heartbeat { syncs } => self.record_syncs(syncs)?,
+                Frame::Heartbeat { syncs, shortages } => {
+                    self.record_syncs(syncs)?;
+                    // A heartbeat between data may have waited for long.
+                    if self.kind == Kind::Urgent {
+                        replication.liveness().record_shortages(peer, shortages);
+                    }
+                }
                 Frame::Claim(shard, term) => {
                     replication.leaders.set(peer, shard, term);
                 }

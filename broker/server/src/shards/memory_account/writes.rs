@@ -26,6 +26,15 @@ pub(crate) struct HeldByWrite<'a> {
     shared: Option<(&'a dyn Holder, Batches)>,
 }
 
+/// The bytes of [`Written`] by the address of their shard's slot.
+pub(crate) struct WrittenByShards(HashMap<usize, u64>);
+
+impl WrittenByShards {
+    pub(crate) fn of(&self, shard: &dyn Holder) -> u64 {
+        self.0.get(&ptr::from_ref(shard).addr()).copied().unwrap_or(0)
+    }
+}
+
 impl MemoryAccount {
     /// Counts bytes that a write has to itself while it waits.
     pub(crate) fn hold(&self, own: u64) -> HeldByWrite<'_> {
@@ -40,6 +49,15 @@ impl MemoryAccount {
     /// Bytes that waiting writes hold.
     pub(crate) fn held_by_writes(&self) -> u64 {
         self.0.in_writes.load(Relaxed)
+    }
+
+    /// The batches that waiting writes hold, by their shards.
+    pub(crate) fn written_by_shards(&self) -> WrittenByShards {
+        let mut sums = HashMap::new();
+        for (&(shard, _), &(length, _)) in &*self.written() {
+            *sums.entry(shard).or_default() += length;
+        }
+        WrittenByShards(sums)
     }
 
     fn hold_more(&self, bytes: u64) {
@@ -110,6 +128,7 @@ mod tests {
         let mut other = memory.hold(5);
         other.share(shard.holder(), vec![(Offset(2), 50)]);
         assert_eq!((memory.used(), memory.held_by_writes()), (98, 98));
+        assert_eq!(memory.written_by_shards().of(shard.holder()), 90);
         drop(one);
         assert_eq!(memory.used(), 55);
         drop(other);

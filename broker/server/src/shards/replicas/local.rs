@@ -1,6 +1,6 @@
 //! One replica of a quorum shard on this broker, whether it leads or follows: its slot, and the names by which it is found.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use felix_catalogue::{ReplicaStatus, ShardRef, StreamSpec};
 use felix_core::ShardConfig;
@@ -14,6 +14,7 @@ use crate::shards::{
         Backend,
         quorum::{Assignment, BrokerHost, QuorumBackend},
     },
+    memory_account::{Holder, Shortages},
     shard::ShardHandle,
     slot::{ShardSlot, limits},
 };
@@ -92,6 +93,22 @@ impl LocalReplica {
         self.slot
             .with_replica(|quorum| quorum.other_brokers())
             .unwrap_or_default()
+    }
+
+    /// The replica as the memory account knows it.
+    pub(crate) fn holder(&self) -> &dyn Holder {
+        &*self.slot
+    }
+
+    /// Limits the shard's state by what its other replicas lack. `short_peers` has the brokers that lack anything.
+    pub(super) fn follow_shortages(&self, short_peers: &BTreeMap<u64, u8>) {
+        let mut shortages = Shortages::default();
+        if !short_peers.is_empty() {
+            for broker in self.other_brokers() {
+                shortages.0 |= short_peers.get(&broker).copied().unwrap_or(0);
+            }
+        }
+        self.slot.memory.set_shortages_of_followers(shortages);
     }
 
     /// `None` while its log is being opened, and once it is closed.

@@ -15,6 +15,11 @@ impl ShardHandle {
         Ok(read(self.lock()?.core().table()))
     }
 
+    /// How many more bytes of memory the table and the groups in it may take.
+    pub(crate) fn control_state_room(&self) -> u64 {
+        self.slot.memory.control_state_room()
+    }
+
     /// Appends changes that may take `room` more bytes of memory. Returns false if the log has to reserve space first.
     pub(crate) fn try_change_table(
         &self,

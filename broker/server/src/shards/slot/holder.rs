@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use felix_wire::Nanos;
 
 use super::{ShardSlot, State};
-use crate::shards::memory_account::Holder;
+use crate::{base::metrics::MemoryKind, shards::memory_account::Holder};
 
 impl ShardSlot {
     /// The account is locked meanwhile, so this must not reclaim memory as `Locked::update` may. Freeing memory releases no ack.
@@ -26,8 +26,24 @@ impl Holder for ShardSlot {
         });
     }
 
-    fn forget_producers(&self, gone_before: Nanos, bytes: u64) {
-        self.free(|state| state.backend.forget_producers(gone_before, bytes));
+    fn bytes_by_kind(&self) -> [u64; MemoryKind::ALL.len()] {
+        let counted = self.lock().state.counted;
+        MemoryKind::ALL.map(|kind| match kind {
+            MemoryKind::Records => counted.records,
+            MemoryKind::Groups => counted.state.control,
+            MemoryKind::Postponed => counted.state.postponed,
+            MemoryKind::Ids => counted.state.ids,
+        })
+    }
+
+    fn producer_bytes(&self) -> [u64; 2] {
+        let locked = self.lock();
+        let replicated = locked.backend().replicated_size().unwrap_or_default();
+        [locked.core().state_size().producers, replicated.producers]
+    }
+
+    fn forget_producers(&self, gone_before: Nanos, bytes: u64, keep: u64) {
+        self.free(|state| state.backend.forget_producers(gone_before, bytes, keep));
     }
 
     fn release_memory(&self, bytes: u64) {

@@ -6,13 +6,16 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use felix_core::{ConsumerId, Effect, FilterId, PublisherId};
+use felix_core::{ConsumerId, Effect, FilterId, ID_BYTES, PublisherId};
 use felix_wire::SubscriptionName;
 use tokio::sync::Notify;
 
 use super::{Caller, Credit, Ended, Leadership};
 use crate::shards::{
-    backend::Backend, disk_reads::ReadState, mailbox::Mailbox, memory_account::MemoryAccount,
+    backend::Backend,
+    disk_reads::ReadState,
+    mailbox::Mailbox,
+    memory_account::{MemoryAccount, StateBytes},
     token_bucket::TokenBucket,
 };
 
@@ -35,19 +38,16 @@ pub(super) struct State {
     pub(super) bucket: Option<TokenBucket>,
     /// `None` unless this broker compacts the shard, and can do so now.
     pub(super) credit: Option<Credit>,
-    counted: Counted,
+    pub(super) counted: Counted,
 }
 
 /// The bytes that the memory account has for this shard.
 #[derive(Clone, Copy, Debug, Default)]
-struct Counted {
-    total: u64,
-    /// The part that named subscriptions and groups take, without postponed records.
-    control: u64,
-    postponed: u64,
-    /// The part that the ids of records take.
-    ids: u64,
-    /// The part that waits for a sync, or for a Raft commit.
+pub(super) struct Counted {
+    /// Batches and producers, which can be freed sooner or later.
+    pub(super) records: u64,
+    pub(super) state: StateBytes,
+    /// The part of `records` that waits for a sync, or for a Raft commit.
     unsynced: u64,
 }
 
@@ -150,12 +150,14 @@ impl State {
     /// Tells the memory account what the shard holds now. Returns whether fewer bytes wait for a sync than before.
     pub(super) fn count(&mut self, memory: &MemoryAccount) -> bool {
         let core = self.backend.core();
-        let postponed = core.groups().postponed_bytes();
+        let window = core.config().limits.id_window.ids() as u64 * ID_BYTES;
+        let state = match self.backend.replicated_size() {
+            Some(replicated) => StateBytes::of_replica(core.state_size(), replicated, window),
+            None => StateBytes::of_shard(core.state_size(), window),
+        };
         let now = Counted {
-            total: self.backend.held_bytes(),
-            control: core.control_bytes() - postponed,
-            postponed,
-            ids: self.backend.id_bytes(),
+            records: self.backend.held_bytes() - state.held,
+            state,
             unsynced: core.unsynced_bytes(),
         };
         self.set_counted(now, memory).unsynced > now.unsynced
@@ -169,17 +171,11 @@ impl State {
     /// Returns what was counted before. All shards share the account's counters, so only those that change are touched.
     fn set_counted(&mut self, now: Counted, memory: &MemoryAccount) -> Counted {
         let before = mem::replace(&mut self.counted, now);
-        if before.total != now.total {
-            memory.change(before.total, now.total);
+        if before.records != now.records {
+            memory.change(before.records, now.records);
         }
-        if before.control != now.control {
-            memory.change_control_state(before.control, now.control);
-        }
-        if before.postponed != now.postponed {
-            memory.change_postponed(before.postponed, now.postponed);
-        }
-        if before.ids != now.ids {
-            memory.change_ids(before.ids, now.ids);
+        if before.state != now.state {
+            memory.change_state(before.state, now.state);
         }
         if before.unsynced != now.unsynced {
             memory.change_unsynced(before.unsynced, now.unsynced);

@@ -17,7 +17,7 @@ use crate::{
     base::{fatal, metrics::StreamCounters},
     shards::{
         backend::{Backend, durable::DurableBackend},
-        memory_account::MemoryAccount,
+        memory_account::{Holder, MemoryAccount},
         replicas::{LocalReplica, LocalReplicas},
         shard::ShardHandle,
         slot::{ShardSlot, limits},
@@ -192,6 +192,15 @@ impl Stream {
         };
         stored.retain(|(_, status)| !status.is_closed());
         stored
+    }
+
+    /// Visits each shard that holds memory on this broker, as a leader or as a follower.
+    pub(crate) fn for_each_holder(&self, mut visit: impl FnMut(&dyn Holder)) {
+        if self.replicas.is_some() {
+            self.replicas().for_each(|replica| visit(replica.holder()));
+        } else {
+            self.shards().iter().for_each(|(_, shard)| visit(shard.holder()));
+        }
     }
 
     fn replicas(&self) -> impl Iterator<Item = Arc<LocalReplica>> {
