@@ -81,6 +81,8 @@ async fn serve_stream(mut send: SendStream, mut recv: RecvStream, hub: Hub) -> a
                 max_record_bytes: MAX_BATCH_BYTES as u32 / 2,
                 owner: None,
                 knows_ids: false,
+                deduplication_window: 0,
+                retention_seconds: 0,
             });
             send.write_chunk(encode(&opened)).await?;
             publisher(send, recv, buffer, hub).await

@@ -164,7 +164,7 @@ pub(crate) struct Tail {
     /// End after the last record that is stored now
     #[arg(long, short)]
     pub(crate) exit: bool,
-    /// Print time, shard, offset, key and headers before each value
+    /// Print time, shard, offset, due time, key and headers before each value
     #[arg(long, short, group = "format")]
     pub(crate) verbose: bool,
     /// Print the key and DELIMITER before each value; \t is a tab

@@ -1,6 +1,8 @@
 //! How a command ends: the exit codes, and the failures that lead to them.
 
-use felix_client::{ConnectError, ErrorKind, MetadataError, PublishError, SubscribeError};
+use felix_client::{ConnectError, ErrorCode, ErrorKind, MetadataError, PublishError, SubscribeError};
+
+use crate::command::values::exact_age;
 
 /// The end of the help text.
 pub(crate) const HELP: &str = "Exit codes:
@@ -104,12 +106,26 @@ macro_rules! from_client_errors {
         }
     )+};
 }
-from_client_errors!(ConnectError, MetadataError, PublishError, SubscribeError);
+from_client_errors!(ConnectError, MetadataError, SubscribeError);
+
+impl From<PublishError> for Failure {
+    fn from(error: PublishError) -> Self {
+        if let PublishError::Refused {
+            code: ErrorCode::BeyondRetention,
+            detail,
+        } = error
+        {
+            return Self::permanent(format!(
+                "the time of --deliver-at or deliverAt is not within the stream's retention of {}; give an earlier time, or raise the stream's --retention-age",
+                exact_age(detail)
+            ));
+        }
+        Self::new(error.kind().into(), error.to_string())
+    }
+}
 
 #[cfg(test)]
 mod tests {
-    use felix_client::ErrorCode;
-
     use super::*;
 
     #[test]

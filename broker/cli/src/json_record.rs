@@ -2,7 +2,7 @@
 //! name ends in `Base64`.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use felix_client::{Nanos, Received, Record};
+use felix_client::{DELIVER_AT_HEADER, Header, Nanos, Received, Record};
 use felix_text::BYTE_ORDER_MARK;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize, de::IgnoredAny};
@@ -23,6 +23,9 @@ pub(crate) struct JsonRecord {
     shard: u32,
     offset: u64,
     timestamp: Option<Timestamp>,
+    /// The time in the header `felix.deliver-at`, in a form that people can read and write.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deliver_at: Option<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -70,6 +73,7 @@ impl JsonRecord {
             shard: record.shard,
             offset: record.offset,
             timestamp: Timestamp::from_nanosecond(record.timestamp.0.into()).ok(),
+            deliver_at: deliver_at(record),
             key,
             key_base64,
             headers: headers.collect(),
@@ -108,9 +112,26 @@ impl JsonRecord {
             (_, None, false) => return Err(format!("give value or valueBase64; {OTHER_JSON}")),
             (_, _, true) => return Err("with deletes, give a key and no value".to_owned()),
         };
+        let mut time_in_headers = None;
         for header in &self.headers {
-            let value = decode("headers.value", &header.value, &header.value_base64)?;
-            record = record.header(&header.name, value.unwrap_or_default());
+            let value = decode("headers.value", &header.value, &header.value_base64)?.unwrap_or_default();
+            if header.name == DELIVER_AT_HEADER {
+                let header = Header {
+                    name: DELIVER_AT_HEADER,
+                    value: &value,
+                };
+                time_in_headers = felix_wire::deliver_at([header].into_iter());
+            }
+            record = record.header(&header.name, value);
+        }
+        match (self.deliver_at, time_in_headers) {
+            (Some(time), None) => record = record.deliver_at(time.into()),
+            (Some(time), Some(other)) if time.as_nanosecond() != i128::from(other.0) => {
+                return Err(format!(
+                    "deliverAt differs from the header {DELIVER_AT_HEADER}; leave one of them out"
+                ));
+            }
+            (Some(_), Some(_)) | (None, _) => {}
         }
         if let Some(timestamp) = self.timestamp {
             let nanos =
@@ -119,6 +140,11 @@ impl JsonRecord {
         }
         Ok(record)
     }
+}
+
+/// The time for which a record is scheduled.
+pub(crate) fn deliver_at(record: &Received) -> Option<Timestamp> {
+    record.deliver_at()?.try_into().ok()
 }
 
 /// A reply, which has only a value.

@@ -379,6 +379,14 @@ fn refusal(code: ErrorCode, detail: u64) -> String {
 }
 
 impl PublishError {
+    /// The refusal that the broker would give a record that is not due within a retention of so many seconds.
+    pub(crate) const fn beyond_retention(seconds: u64) -> Self {
+        Self::Refused {
+            code: ErrorCode::BeyondRetention,
+            detail: seconds,
+        }
+    }
+
     /// Whether to retry, or whether the outcome is unknown.
     pub fn kind(&self) -> ErrorKind {
         match self {

@@ -21,7 +21,7 @@ use crate::liveness::Waiting;
 use crate::outbox::{Limits, NotAccepted};
 use crate::record::{self, Record};
 use crate::route::Route;
-use crate::shard_publisher::{Destination, PendingReply, ShardPublisher};
+use crate::shard_publisher::{Destination, PendingReply, RecordLimits, ShardPublisher};
 
 /// The open batch is sent at once while fewer bytes of its shard are unacknowledged. On loopback, all values from 64 to 256 KiB
 /// perform alike. At 16 KiB, 64 senders of single records wait for acks; at 1 MiB, the batches of one busy sender shrink.
@@ -187,8 +187,7 @@ pub struct Batch {
     shard: ShardId,
     shards: u32,
     partitioner: Partitioner,
-    /// Maximum size of a record that the broker accepts, in bytes of key, headers and value.
-    record_bytes: usize,
+    limits: RecordLimits,
 }
 
 /// Why a record could not be sent without waiting.
@@ -253,7 +252,7 @@ impl Publisher {
 
     fn batch_for(&self, shard: Option<&ShardPublisher>) -> Batch {
         let shards = u32::try_from(self.inner.shards.len()).unwrap_or(u32::MAX);
-        let (builder, record_bytes) = shard.map(ShardPublisher::builder).unzip();
+        let (builder, limits) = shard.map(ShardPublisher::builder).unzip();
         Batch {
             producer: self.inner.producer,
             builder,
@@ -261,7 +260,7 @@ impl Publisher {
             shard: shard.map_or(ShardId(0), ShardPublisher::shard),
             shards,
             partitioner: self.inner.partitioner,
-            record_bytes: record_bytes.unwrap_or_default(),
+            limits: limits.unwrap_or_default(),
         }
     }
 
@@ -284,7 +283,10 @@ impl Publisher {
             Err(NotAccepted::Never(error)) => return Err(error),
             Ok(ack) => ack,
         };
-        (batch.builder, batch.begun) = (Some(shard.builder().0), None);
+        let (builder, limits) = shard.builder();
+        batch.builder = Some(builder);
+        batch.begun = None;
+        batch.limits = limits;
         batch.push(record)?;
         Ok(Some(ack))
     }
@@ -403,10 +405,12 @@ impl Batch {
     /// Appends a record. After an error the batch is unchanged.
     #[inline]
     pub fn push(&mut self, record: &Record<'_>) -> Result<(), PushBatchError> {
-        let (bytes, limit) = (record.size(), self.record_bytes);
+        let (bytes, limit) = (record.size(), self.limits.bytes);
         if !record.fits(bytes, limit) {
             return Err(PushBatchError::RecordTooLarge { bytes, limit });
         }
+        let kept = record.check_retention(self.limits.retention);
+        kept.map_err(|seconds| PushBatchError::BeyondRetention { seconds })?;
         if let Some(key) = record.key_bytes() {
             let key_shard = self.partitioner.shard_of_key(key, self.shards);
             if self.is_empty() {
@@ -470,6 +474,14 @@ pub enum PushBatchError {
         /// The shard of the batch.
         batch_shard: u32,
     },
+    /// The record is scheduled for a time at which the stream may no longer have it.
+    #[error(
+        "deliver_at is not within the stream's retention of {seconds} s; give an earlier time, or raise retention.age"
+    )]
+    BeyondRetention {
+        /// The age of the retention.
+        seconds: u64,
+    },
 }
 
 debug_is_display!(TrySendError, PushBatchError);
@@ -487,6 +499,7 @@ impl From<PushBatchError> for PublishError {
     fn from(error: PushBatchError) -> Self {
         match error {
             PushBatchError::RecordTooLarge { bytes, limit } => Self::RecordTooLarge { bytes, limit },
+            PushBatchError::BeyondRetention { seconds } => Self::beyond_retention(seconds),
             PushBatchError::Full | PushBatchError::Record(_) | PushBatchError::OtherShard { .. } => {
                 Self::Record {
                     reason: error.to_string(),
@@ -497,13 +510,13 @@ impl From<PushBatchError> for PublishError {
 }
 
 impl Inner {
-    /// Waits until one shard is open. The shards whose leaders are unavailable adopt its size limits.
+    /// Waits until one shard is open. The shards whose leaders are unavailable adopt its limits.
     async fn any_open(&self, until: tokio::time::Instant, waited: Duration) -> Result<(), PublishError> {
         let mut pauses = Backoff::default();
         loop {
-            if let Some(sizes) = self.shards.iter().find_map(|shard| shard.sizes()) {
+            if let Some(limits) = self.shards.iter().find_map(|shard| shard.limits()) {
                 for shard in &self.shards {
-                    shard.assume_sizes(sizes);
+                    shard.assume_limits(limits);
                 }
                 return Ok(());
             }
@@ -550,7 +563,10 @@ mod tests {
             shard: ShardId(0),
             shards,
             partitioner: Partitioner::Felix,
-            record_bytes: 100,
+            limits: RecordLimits {
+                bytes: 100,
+                retention: None,
+            },
         }
     }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use felix_wire::{
     BatchBuilder, DELIVER_AT_HEADER, GapReason, Header, Headers, ID_HEADER, Lost, Nanos, PushError, Reached,
-    ShardId, record_fits,
+    ShardId, is_within_retention, needed_until, record_fits,
 };
 
 /// Bytes of a record to send, borrowed or owned. Created with `into()` from slices, arrays, strings, `Vec<u8>` and [`Bytes`].
@@ -92,6 +92,8 @@ pub struct Record<'a> {
     /// The headers that were added one by one. They come after those in `listed`.
     headers: Vec<(&'a str, Payload<'a>)>,
     listed: &'a [Header<'a>],
+    /// The value of the last header, [`DELIVER_AT_HEADER`]. It replaces all others of that name.
+    deliver_at: Option<Box<str>>,
     timestamp: Option<Nanos>,
 }
 
@@ -104,6 +106,7 @@ impl<'a> Record<'a> {
             key: None,
             headers: Vec::new(),
             listed: &[],
+            deliver_at: None,
             timestamp: None,
         }
     }
@@ -147,13 +150,29 @@ impl<'a> Record<'a> {
     }
 
     /// Sets the time before which no [`Member`](crate::Member) of a shared group gets the record, in the header
-    /// [`DELIVER_AT_HEADER`]. Subscriptions, ordered groups, responders and members of 0.3.0 get it at once. Retention does not wait
-    /// for it.
+    /// [`DELIVER_AT_HEADER`]. It replaces any other header of that name, as in a record that was received. Subscriptions, ordered
+    /// groups, responders and members of 0.3.0 get the record at once.
+    ///
+    /// A time that is not within the age of the stream's retention is refused with
+    /// [`BeyondRetention`](crate::ErrorCode::BeyondRetention).
     #[must_use]
-    pub fn deliver_at(self, time: SystemTime) -> Self {
+    pub fn deliver_at(mut self, time: SystemTime) -> Self {
         let since_1970 = time.duration_since(UNIX_EPOCH).unwrap_or_default();
         let millis = u64::try_from(since_1970.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
-        self.header(DELIVER_AT_HEADER, millis.to_string())
+        self.deliver_at = Some(millis.to_string().into());
+        self
+    }
+
+    /// Fails with the seconds of `retention` if the record is scheduled for a time at which the stream may no longer have it.
+    #[inline]
+    pub(crate) fn check_retention(&self, retention: Option<Duration>) -> Result<(), u64> {
+        if let Some(age) = retention
+            && let Some(time) = needed_until(self.wire_headers())
+            && !is_within_retention(time, now(), age)
+        {
+            return Err(age.as_secs());
+        }
+        Ok(())
     }
 
     #[inline]
@@ -175,6 +194,7 @@ impl<'a> Record<'a> {
             key: self.key_bytes().map(Payload::Borrowed),
             headers: Vec::new(),
             listed: &Vec::from_iter([id].into_iter().chain(others)),
+            deliver_at: None,
             timestamp: self.timestamp,
         })
     }
@@ -198,6 +218,7 @@ impl<'a> Record<'a> {
         WireHeaders {
             listed: self.listed.iter(),
             others: self.headers.iter(),
+            deliver_at: self.deliver_at.as_deref(),
         }
     }
 
@@ -223,6 +244,7 @@ impl<'a> Record<'a> {
 struct WireHeaders<'a> {
     listed: std::slice::Iter<'a, Header<'a>>,
     others: std::slice::Iter<'a, (&'a str, Payload<'a>)>,
+    deliver_at: Option<&'a str>,
 }
 
 impl<'a> Iterator for WireHeaders<'a> {
@@ -230,13 +252,28 @@ impl<'a> Iterator for WireHeaders<'a> {
 
     #[inline]
     fn next(&mut self) -> Option<Header<'a>> {
-        let listed = self.listed.next().copied();
-        listed.or_else(|| self.others.next().map(|(name, value)| Header { name, value }))
+        let others = self.others.by_ref().map(|(name, value)| Header { name, value });
+        let mut given = self.listed.by_ref().copied().chain(others);
+        let Some(time) = self.deliver_at else {
+            return given.next();
+        };
+        let kept = given.find(|header| header.name != DELIVER_AT_HEADER);
+        if kept.is_some() {
+            return kept;
+        }
+        self.deliver_at = None;
+        Some(Header {
+            name: DELIVER_AT_HEADER,
+            value: time.as_bytes(),
+        })
     }
 
     #[inline]
     fn size_hint(&self) -> (usize, Option<usize>) {
-        let left = self.listed.len() + self.others.len();
+        let left = match self.deliver_at {
+            None => self.listed.len() + self.others.len(),
+            Some(_) => self.clone().count(),
+        };
         (left, Some(left))
     }
 }
@@ -321,6 +358,14 @@ pub struct Received {
     pub deletes: bool,
     /// Its headers, in order.
     pub headers: ReceivedHeaders,
+}
+
+impl Received {
+    /// The time for which its publisher has [scheduled](Record::deliver_at) it, if any.
+    pub fn deliver_at(&self) -> Option<SystemTime> {
+        let time = felix_wire::deliver_at(self.headers.iter())?;
+        Some(UNIX_EPOCH + Duration::from_nanos(time.0))
+    }
 }
 
 /// The headers of a delivered record. Like its key and value, they are a slice of its batch.
@@ -411,6 +456,33 @@ impl Gap {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_time_and_a_new_id_replace_those_among_the_headers() {
+        let header = |name, value: &'static str| Header {
+            name,
+            value: value.as_bytes(),
+        };
+        let received = [
+            header(ID_HEADER, "old"),
+            header(DELIVER_AT_HEADER, "1"),
+            header("trace", "7"),
+        ];
+        let record = Record::new("x")
+            .deliver_at(UNIX_EPOCH + Duration::from_millis(2))
+            .deliver_at(UNIX_EPOCH + Duration::from_millis(5))
+            .headers(&received)
+            .header(DELIVER_AT_HEADER, "3");
+        assert_eq!(record.wire_headers().len(), 3);
+        record.with_id(b"new", |record| {
+            let expected = [
+                header(ID_HEADER, "new"),
+                header("trace", "7"),
+                header(DELIVER_AT_HEADER, "5"),
+            ];
+            assert_eq!(Vec::from_iter(record.wire_headers()), expected);
+        });
+    }
 
     #[test]
     fn a_gap_says_what_is_lost_or_that_nobody_knows() {

@@ -15,7 +15,9 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use felix_quic::{SendStream, WriteError};
-use felix_wire::{BatchBuilder, ErrorCode, Incarnation, Partitioner, ProducerId, ShardId, StreamName};
+use felix_wire::{
+    BatchBuilder, ErrorCode, Incarnation, Partitioner, ProducerId, PublishOpened, ShardId, StreamName,
+};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use crate::ack::{Ack, UnreportedFailures};
@@ -42,6 +44,37 @@ pub(crate) struct Destination {
     pub(crate) producer: ProducerId,
     /// For a requester, how long each request waits for its reply.
     pub(crate) request_timeout: Option<Duration>,
+}
+
+/// What the broker has said of the stream when the publisher was opened.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StreamLimits {
+    batch_bytes: u32,
+    record_bytes: u32,
+    /// The age within which a record has to be due.
+    retention: Option<Duration>,
+    pub(crate) deduplication_window: Option<u32>,
+}
+
+impl From<&PublishOpened> for StreamLimits {
+    fn from(opened: &PublishOpened) -> Self {
+        let (seconds, ids) = (opened.retention_seconds, opened.deduplication_window);
+        Self {
+            batch_bytes: opened.max_batch_bytes,
+            record_bytes: opened.max_record_bytes,
+            retention: (seconds > 0).then(|| Duration::from_secs(seconds)),
+            deduplication_window: (ids > 0).then_some(ids),
+        }
+    }
+}
+
+/// What the broker accepts of a record.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RecordLimits {
+    /// The maximum size of key, headers and value.
+    pub(crate) bytes: usize,
+    /// The age within which it has to be due.
+    pub(crate) retention: Option<Duration>,
 }
 
 /// The publisher of one shard.
@@ -75,8 +108,8 @@ struct State {
     /// The broker's message about the shard's leader, while that is unavailable.
     unavailable: Option<String>,
     throttling: Throttling,
-    /// The broker's maximum sizes of a batch and a record, in bytes; `None` until the publisher has been open.
-    sizes: Option<(u32, u32)>,
+    /// `None` until a shard of the publisher has been open.
+    limits: Option<StreamLimits>,
     /// Whether the stream has a new incarnation whose number of shards is not yet checked.
     is_recreated: bool,
     /// Wakes the task, if it sleeps.
@@ -130,7 +163,7 @@ impl ShardPublisher {
                 moves_when_idle: false,
                 unavailable: None,
                 throttling: Throttling::default(),
-                sizes: None,
+                limits: None,
                 is_recreated: false,
                 task: None,
                 has_waiting_senders: false,
@@ -164,16 +197,16 @@ impl ShardPublisher {
         self.lock().unavailable = reason;
     }
 
-    /// The broker's maximum sizes of a batch and a record, once the publisher has been open.
-    pub(crate) fn sizes(&self) -> Option<(u32, u32)> {
-        self.lock().sizes
+    /// The stream's limits, once the publisher has been open.
+    pub(crate) fn limits(&self) -> Option<StreamLimits> {
+        self.lock().limits
     }
 
-    /// Adopts the size limits of another shard, unless this one knows its own.
-    pub(crate) fn assume_sizes(&self, (batch_bytes, record_bytes): (u32, u32)) {
+    /// Adopts the limits of another shard, unless this one knows its own.
+    pub(crate) fn assume_limits(&self, limits: StreamLimits) {
         let mut state = self.lock();
-        if state.sizes.is_none() {
-            state.outbox.adopt_limits(batch_bytes, record_bytes);
+        if state.limits.is_none() {
+            state.adopt_limits(limits);
         }
     }
 
@@ -216,10 +249,14 @@ impl ShardPublisher {
         Ok(ack)
     }
 
-    /// An empty batch for [`try_send_batch`](Self::try_send_batch), and the broker's maximum size of a record in bytes.
-    pub(crate) fn builder(&self) -> (BatchBuilder, usize) {
+    /// An empty batch for [`try_send_batch`](Self::try_send_batch), and the limits for its records.
+    pub(crate) fn builder(&self) -> (BatchBuilder, RecordLimits) {
         let state = self.lock();
-        (state.outbox.builder(), state.outbox.record_bytes())
+        let limits = RecordLimits {
+            bytes: state.outbox.record_bytes(),
+            retention: state.retention(),
+        };
+        (state.outbox.builder(), limits)
     }
 
     /// Repeats `attempt` until the outbox has space for what it sends. Senders are served in the order of their arrival.
@@ -329,6 +366,7 @@ impl ShardPublisher {
     fn give_up_all(&self, error: PublishError) {
         let mut state = self.lock();
         state.outbox.fail_all(&error);
+        state.forget_retention();
         state.refused = Some(error);
         self.unlock_and_wake(state);
     }
@@ -357,9 +395,29 @@ impl Drop for Task<'_> {
 }
 
 impl State {
+    fn adopt_limits(&mut self, limits: StreamLimits) {
+        self.outbox.adopt_limits(limits.batch_bytes, limits.record_bytes);
+        self.limits = Some(limits);
+    }
+
+    #[inline]
+    fn retention(&self) -> Option<Duration> {
+        self.limits?.retention
+    }
+
+    /// Leaves the check of scheduled records to the broker until the publisher is open again, because the retention may be longer now.
+    fn forget_retention(&mut self) {
+        if let Some(limits) = &mut self.limits {
+            limits.retention = None;
+        }
+    }
+
     #[inline]
     fn send(&mut self, record: &Record<'_>, has_permit: bool) -> Result<Ack, NotAccepted> {
         self.check(has_permit)?;
+        // The broker's own refusal would also fail the other records of the batch, and the batches behind it.
+        let kept = record.check_retention(self.retention());
+        kept.map_err(|seconds| NotAccepted::Never(PublishError::beyond_retention(seconds)))?;
         let ack = self
             .outbox
             .push(record, Instant::now)

@@ -57,3 +57,25 @@ def test_a_refusal_leaves_the_job_unsettled(client: felix.Client) -> None:
         with pytest.raises(TypeError, match="deliver_at must be a datetime or a timedelta"):
             publisher.publish("x", deliver_at=60)  # type: ignore[arg-type]
         job.ack()
+
+
+def test_a_new_time_replaces_the_old_one_and_is_shown(client: felix.Client) -> None:
+    subscription, publisher = client.subscribe("orders"), client.publisher("orders")
+    past = datetime(2001, 1, 1, tzinfo=timezone.utc)
+    with client.member("orders", "billing", session_timeout=60) as member:
+        publisher.publish("remind", headers={"trace": "7"}, deliver_at=past)
+        with member.receive() as job:
+            assert job.deliver_at == past
+            publisher.publish("again", headers=job.record.headers, deliver_at=DAY)
+        publisher.publish("marker")
+        with member.receive() as job:
+            assert (job.record.value, job.deliver_at) == (b"marker", None)
+    subscription.receive()
+    assert [name for name, _ in subscription.receive().headers] == ["trace", "felix.deliver-at"]
+
+
+def test_a_time_beyond_the_retention_is_refused(broker: Broker, client: felix.Client) -> None:
+    broker.put_stream("jobs", {"class": "durable"})
+    with pytest.raises(felix.FinalError, match=r"deliver_at .* retention\.age") as raised:
+        client.publisher("jobs").publish("renew", deliver_at=7 * DAY)
+    assert raised.value.code == "BeyondRetention"

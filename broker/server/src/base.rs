@@ -14,3 +14,4 @@ pub(crate) mod session_clock;
 pub mod settings;
 pub(crate) mod shutdown;
 pub(crate) mod tls;
+pub(crate) mod warnings;

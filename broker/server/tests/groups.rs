@@ -1,5 +1,6 @@
 //! Consumer groups with the real client and one broker. `several_brokers/groups.rs` has the same for clusters.
 
+mod beyond_retention;
 mod dead_letters;
 mod postponing;
 pub(crate) mod scenarios;

@@ -4,6 +4,7 @@
 use bytes::{Bytes, BytesMut};
 
 use crate::builder::BatchBuilder;
+use crate::deliver_at::needed_until;
 use crate::error::ErrorCode;
 use crate::header::{
     BATCH_VERSION, BatchHeader, HEADER_LEN, Origin, Stamp, append_time, attributes, base_offset,
@@ -12,7 +13,7 @@ use crate::header::{
 };
 use crate::ids::{Nanos, Offset};
 use crate::limits::{MAX_BATCH_BYTES, MAX_ID_BYTES};
-use crate::record::{RecordCursor, RecordError, Records, record_fits};
+use crate::record::{Record, RecordCursor, RecordError, Records, record_fits};
 use crate::record_id::{ID_HEADER, IdHash, IdWindow, find_id};
 
 /// The key of the record of an [`IncomingBatch::skip`].
@@ -23,6 +24,8 @@ const SKIP_KEY: &[u8] = b"skip";
 pub struct IncomingBatch {
     bytes: BytesMut,
     header: BatchHeader,
+    /// False if the check has found no record with headers.
+    may_have_headers: bool,
 }
 
 impl IncomingBatch {
@@ -44,17 +47,29 @@ impl IncomingBatch {
             return Err(BatchError::Attributes(attributes(&bytes)));
         }
         check_payload(&bytes)?;
-        check_records(&bytes, &header, max_record_bytes)?;
+        let may_have_headers = check_records(&bytes, &header, max_record_bytes)?;
         if header.has_id && find_id(&header, &bytes[HEADER_LEN..]).is_none() {
             return Err(BatchError::Id);
         }
-        Ok(Self { bytes, header })
+        Ok(Self {
+            bytes,
+            header,
+            may_have_headers,
+        })
+    }
+
+    fn unchecked(bytes: BytesMut, header: BatchHeader) -> Self {
+        Self {
+            bytes,
+            header,
+            may_have_headers: true,
+        }
     }
 
     /// Accepts a batch whose records and payload checksum were validated elsewhere: only the header is checked.
     pub fn trust(bytes: BytesMut) -> Result<Self, BatchError> {
         let header = read_header(&bytes)?;
-        Ok(Self { bytes, header })
+        Ok(Self::unchecked(bytes, header))
     }
 
     /// A control batch of one record, which no producer has sent. `None` if the record fits no batch.
@@ -77,7 +92,7 @@ impl IncomingBatch {
             ..decode_header(&bytes)
         };
         write_header(&mut bytes, &header);
-        Some(Self { bytes, header })
+        Some(Self::unchecked(bytes, header))
     }
 
     /// A control batch that takes as many offsets as a batch can. It stands for records that may have had them and are lost.
@@ -109,7 +124,7 @@ impl IncomingBatch {
         };
         (bytes.len() <= MAX_BATCH_BYTES).then(|| {
             write_header(&mut bytes, &header);
-            Self { bytes, header }
+            Self::unchecked(bytes, header)
         })
     }
 
@@ -135,17 +150,27 @@ impl IncomingBatch {
 
     /// Whether any record has a key. This walks over the records.
     pub fn has_keys(&self) -> bool {
-        self.keys().any(|key| key.is_some())
+        self.records().any(|record| record.key.is_some())
     }
 
     /// Whether any record has no key. This walks over the records.
     pub fn lacks_a_key(&self) -> bool {
-        self.keys().any(|key| key.is_none())
+        self.records().any(|record| record.key.is_none())
     }
 
-    fn keys(&self) -> impl Iterator<Item = Option<&[u8]>> {
+    /// The latest [`needed_until`] of its records. This walks over them, unless [`Self::check`] has found no headers.
+    #[inline]
+    pub fn needed_until(&self) -> Option<Nanos> {
+        if !self.may_have_headers {
+            return None;
+        }
+        let times = self.records().filter_map(|record| needed_until(record.headers));
+        times.max()
+    }
+
+    fn records(&self) -> impl Iterator<Item = Record<'_>> {
         let mut cursor = RecordCursor::new(&self.header);
-        core::iter::from_fn(move || cursor.read(&self.bytes[HEADER_LEN..])?.ok()).map(|record| record.key)
+        core::iter::from_fn(move || cursor.read(&self.bytes[HEADER_LEN..])?.ok())
     }
 
     /// The key of the first record, if it is a control batch.
@@ -288,7 +313,9 @@ fn hash_id(bytes: &[u8]) -> Option<IdHash> {
     find_id(&decode_header(bytes), &bytes[HEADER_LEN..]).map(IdHash::of)
 }
 
-fn check_records(bytes: &[u8], header: &BatchHeader, max_record_bytes: usize) -> Result<(), BatchError> {
+/// Returns whether any record has headers.
+fn check_records(bytes: &[u8], header: &BatchHeader, max_record_bytes: usize) -> Result<bool, BatchError> {
+    let mut has_headers = false;
     let payload = &bytes[HEADER_LEN..];
     let mut cursor = RecordCursor::new(header);
     loop {
@@ -304,9 +331,10 @@ fn check_records(bytes: &[u8], header: &BatchHeader, max_record_bytes: usize) ->
         if record.timestamp > header.max_timestamp {
             return Err(BatchError::Count);
         }
+        has_headers |= record.headers.len() > 0;
     }
     if cursor.is_at_end_of(payload) {
-        Ok(())
+        Ok(has_headers)
     } else {
         Err(BatchError::Length)
     }

@@ -99,7 +99,7 @@ errors! {
     SequenceGap = 0x0107;
     /// The subscription was ended because it read too slowly for a policy that makes publishers wait.
     TooSlow = 0x0108;
-    /// The stream was deleted, has a new incarnation, or takes batches of another size now; open it again.
+    /// The stream was deleted, has a new incarnation, or has other limits now; open it again.
     StreamEnded = 0x0109;
     /// The start lies beyond the shard's end, which is the detail.
     StartBeyondEnd = 0x010a;
@@ -152,6 +152,8 @@ errors! {
     TooManyIds = 0x0228;
     /// The stream is compacted, and a record of the batch has no key; give every record a key.
     KeyRequired = 0x0229;
+    /// The time of deliver_at is not within the stream's retention, which is the detail in seconds; give an earlier time, or raise retention.age.
+    BeyondRetention = 0x022a;
     /// The stream does not permit this policy for slow subscriptions.
     PolicyNotAllowed = 0x0230;
     /// A newer subscription of the same name has taken over.

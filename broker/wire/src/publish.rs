@@ -74,6 +74,10 @@ pub struct PublishOpened {
     pub owner: Option<Owner>,
     /// Whether the leader knows records with an id. An older one would store them without looking at the id.
     pub knows_ids: bool,
+    /// How many ids the shard remembers; 0 if it takes none, or the leader does not tell.
+    pub deduplication_window: u32,
+    /// The age in seconds at which the stream removes records; 0 if it has none that binds `deliver_at`, or the leader does not tell.
+    pub retention_seconds: u64,
 }
 
 impl PublishOpened {
@@ -85,6 +89,16 @@ impl PublishOpened {
             max_record_bytes: fields.u32("max record bytes")?,
             owner: Owner::decode_optional(&mut fields)?,
             knows_ids: !fields.is_at_end() && fields.flag("knows ids")?,
+            deduplication_window: if fields.is_at_end() {
+                0
+            } else {
+                fields.u32("deduplication window")?
+            },
+            retention_seconds: if fields.is_at_end() {
+                0
+            } else {
+                fields.u64("retention")?
+            },
         })
     }
 
@@ -92,13 +106,18 @@ impl PublishOpened {
         out.put_u128_le(self.incarnation.0);
         out.put_u32_le(self.max_batch_bytes);
         out.put_u32_le(self.max_record_bytes);
+        let has_limits = self.deduplication_window > 0 || self.retention_seconds > 0;
         match &self.owner {
             Some(owner) => owner.encode(out),
-            None if self.knows_ids => Owner::encode_none(out),
+            None if self.knows_ids || has_limits => Owner::encode_none(out),
             None => {}
         }
-        if self.knows_ids {
-            out.put_u8(1);
+        if self.knows_ids || has_limits {
+            out.put_u8(self.knows_ids.into());
+        }
+        if has_limits {
+            out.put_u32_le(self.deduplication_window);
+            out.put_u64_le(self.retention_seconds);
         }
     }
 }

@@ -147,17 +147,24 @@ fn publishing() -> impl Strategy<Value = Frame> {
             any::<u128>(),
             any::<[u32; 2]>(),
             option::of(owner()),
-            any::<bool>()
+            any::<bool>(),
+            option::of(any::<(u32, u64)>())
         )
-            .prop_map(|(life, [max_batch_bytes, max_record_bytes], owner, knows_ids)| {
-                Frame::PublishOpened(PublishOpened {
-                    incarnation: Incarnation(life),
-                    max_batch_bytes,
-                    max_record_bytes,
-                    knows_ids: knows_ids && owner.is_some(),
-                    owner,
-                })
-            }),
+            .prop_map(
+                |(life, [max_batch_bytes, max_record_bytes], owner, knows_ids, limits)| {
+                    let (deduplication_window, retention_seconds) =
+                        owner.as_ref().and(limits).unwrap_or_default();
+                    Frame::PublishOpened(PublishOpened {
+                        incarnation: Incarnation(life),
+                        max_batch_bytes,
+                        max_record_bytes,
+                        knows_ids: knows_ids && owner.is_some(),
+                        deduplication_window,
+                        retention_seconds,
+                        owner,
+                    })
+                }
+            ),
         payload().prop_map(Frame::Publish),
         (name(), owner(), vec(any::<u32>().prop_map(ShardId), 0..20)).prop_map(|(stream, owner, shards)| {
             Frame::Routes(Routes {

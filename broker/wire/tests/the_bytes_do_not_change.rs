@@ -97,6 +97,7 @@ const FROZEN: &[(&str, u32)] = &[
     ("kafka-metadata", 0x57358b2f),
     ("open-publish-answered", 0xa554d19b),
     ("publish-opened-ids", 0x7717fb30),
+    ("publish-opened-limits", 0x11461042),
     ("publish-id", 0x7ececde5),
     ("deliver-id", 0x27805ee4),
     ("acks-duplicate", 0xb31cd723),

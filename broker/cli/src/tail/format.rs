@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::{
     command::{Origin, Tail},
     escape,
-    json_record::JsonRecord,
+    json_record::{self, JsonRecord},
 };
 
 /// How a record is printed.
@@ -66,6 +66,9 @@ pub(crate) fn record(record: &Received, style: Style) -> Vec<u8> {
 fn details(record: &Received) -> String {
     let time = Timestamp::from_nanosecond(record.timestamp.0.into()).unwrap_or_default();
     let mut line = format!("{time:.3}  shard {}  offset {}  ", record.shard, record.offset);
+    if let Some(time) = json_record::deliver_at(record) {
+        line += &format!("due {time:.3}  ");
+    }
     if let Some(key) = &record.key {
         line += &format!("key {}  ", escape::text(key));
     }

@@ -211,3 +211,26 @@ async fn a_record_for_later_is_passed_and_shown() {
     assert!(rows[0].ends_with("POSTPONED"), "{rows:?}");
     assert_eq!(rows[1], "billing shared 0 0 0 0 2");
 }
+
+#[tokio::test]
+async fn a_due_time_is_shown_replaced_and_kept_within_the_retention() {
+    let broker = Broker::start().await;
+    let publish = broker.felix("publish orders --from-json");
+    let line = r#"{"value":"a","deliverAt":"2001-01-01T00:00Z"}"#;
+    publish.fed(line).await.ends(0).await;
+    let shown = broker.felix("tail orders -e -v").ends(0).await.text;
+    assert!(shown.contains("  due 2001-01-01T00:00:00.000Z  "), "{shown}");
+
+    let copied = broker.felix("tail orders -e --json").ends(0).await.text;
+    let publish = broker.felix("publish payments --from-json --deliver-at 2002-02-02T00:00Z");
+    publish.fed(&copied).await.ends(0).await;
+    let copy = &broker.felix("tail payments -e --json").ends(0).await.json()[0];
+    assert_eq!(copy["deliverAt"], "2002-02-02T00:00:00Z");
+    assert_eq!(copy["headers"].as_array().unwrap().len(), 1);
+
+    let edited = copied.replace("2001-01-01", "2003-01-01");
+    let publish = broker.felix("publish payments --from-json").fed(edited).await;
+    publish.ends(1).await.noted("deliverAt differs");
+    let refused = broker.felix("publish payments a --deliver-at 8d").ends(1).await;
+    refused.noted("--deliver-at").noted("retention of 7d");
+}

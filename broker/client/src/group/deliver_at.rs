@@ -1,8 +1,6 @@
 //! Finds the records that arrive before the time that their publisher has named. The member postpones them unseen.
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-
-use felix_wire::DELIVER_AT_HEADER;
+use std::time::{Duration, Instant, SystemTime};
 
 use crate::record::Received;
 
@@ -16,11 +14,6 @@ pub(super) fn time_until(time: SystemTime) -> Duration {
 
 /// Until when a record has to be postponed; `None` if it is due. A distant time takes several postponements.
 pub(super) fn postponement(record: &Received) -> Option<Instant> {
-    let left = time_until(parse(record.headers.get(DELIVER_AT_HEADER)?)?);
+    let left = time_until(record.deliver_at()?);
     (!left.is_zero()).then(|| Instant::now() + left.min(MAX_POSTPONEMENT))
-}
-
-fn parse(value: &[u8]) -> Option<SystemTime> {
-    let millis = str::from_utf8(value).ok()?.parse().ok()?;
-    UNIX_EPOCH.checked_add(Duration::from_millis(millis))
 }

@@ -72,6 +72,11 @@ impl Job {
         self.attempt
     }
 
+    /// The time for which the publisher has [scheduled](crate::Record::deliver_at) the job, if any. A postponement does not change it.
+    pub fn deliver_at(&self) -> Option<SystemTime> {
+        self.record.deliver_at()
+    }
+
     /// Whether a requester waits for a [reply](Self::reply).
     pub fn is_request(&self) -> bool {
         self.request.is_some()

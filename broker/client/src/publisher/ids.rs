@@ -29,6 +29,13 @@ impl Publisher {
         Ok(shard.try_send_batch(&mut batch.builder, false)?.into())
     }
 
+    /// How many ids each shard remembered when the publisher was last opened. `None` if the stream takes no ids, or its broker is
+    /// too old to tell.
+    pub fn deduplication_window(&self) -> Option<u32> {
+        let mut shards = self.inner.shards.iter();
+        shards.find_map(|shard| shard.limits()?.deduplication_window)
+    }
+
     fn batch_with_id(&self, id: &[u8], record: &Record<'_>) -> Result<Batch, PublishError> {
         if !(1..=MAX_ID_BYTES).contains(&id.len()) {
             let reason = format!("its id has {} bytes; give 1 to {MAX_ID_BYTES}", id.len());

@@ -137,10 +137,7 @@ impl ShardPublisher {
         self.change_rate_limit(stream.rate_limit);
         let mut state = self.lock();
         state.outbox.restart_pacing(stream.rate_limit.is_some());
-        state
-            .outbox
-            .adopt_limits(opened.max_batch_bytes, opened.max_record_bytes);
-        state.sizes = Some((opened.max_batch_bytes, opened.max_record_bytes));
+        state.adopt_limits((&opened).into());
         state.knows_ids = opened.knows_ids;
         if !opened.knows_ids && state.outbox.has_ids() {
             return Err(StreamEnd::Stopped(PublishError::IdsUnsupported));
@@ -456,7 +453,11 @@ impl ShardPublisher {
             Ok(Frame::Error(error)) => match ended_by(error.code, error.detail) {
                 StreamEnd::Stopped(error) => Next::Stop(error),
                 StreamEnd::Reopen | StreamEnd::Later(_) | StreamEnd::Done => {
-                    self.lock().outbox.record_refusal(error.code);
+                    let mut state = self.lock();
+                    state.outbox.record_refusal(error.code);
+                    if error.code == ErrorCode::StreamEnded {
+                        state.forget_retention();
+                    }
                     Next::Reopen
                 }
             },

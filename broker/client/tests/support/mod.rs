@@ -568,6 +568,8 @@ async fn publisher(
             max_record_bytes: MAX_RECORD_BYTES,
             owner: world.cluster.owner(open.shard),
             knows_ids: false,
+            deduplication_window: 0,
+            retention_seconds: 0,
         });
         match world.closed_to_publishers {
             Some(code) => error(code),

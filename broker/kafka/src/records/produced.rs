@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use felix_wire::{
     BatchBuilder, FRAME_HEAD_LEN, HEADER_LEN, Header, IncomingBatch, MAX_BATCH_RECORDS, MAX_RECORD_HEADERS,
-    Nanos, Origin, PushError, record_fits,
+    Nanos, Origin, PushError, needed_until, record_fits,
 };
 
 use super::{MAGIC, NANOS_PER_MILLI, at, checksum, compression::decompress, varint};
@@ -50,6 +50,8 @@ pub struct Converted {
     pub batch: IncomingBatch,
     /// Whether any record has a key.
     pub has_keys: bool,
+    /// The latest [`needed_until`] of its records.
+    pub needed_until: Option<Nanos>,
 }
 
 struct Record<'a> {
@@ -131,6 +133,7 @@ impl<'a> RecordBatch<'a> {
         let buffer = BytesMut::with_capacity(FRAME_HEAD_LEN + HEADER_LEN + records.len());
         let mut builder = BatchBuilder::new(buffer, limits.batch_bytes);
         let (mut rest, mut headers, mut has_keys) = (&records[..], Vec::new(), false);
+        let mut latest = None;
         for index in 0..self.record_count() {
             let record = take_record(&mut rest, &mut headers)
                 .filter(|record| record.offset_delta == i64::from(index))
@@ -138,13 +141,18 @@ impl<'a> RecordBatch<'a> {
             let timestamp = timestamp(base_timestamp.saturating_add(record.timestamp_delta), now)?;
             push(&mut builder, &record, (&headers, timestamp), limits)?;
             has_keys |= record.key.is_some();
+            latest = latest.max(needed_until(headers.iter().copied()));
         }
         let sealed = builder.seal(origin).filter(|_| rest.is_empty());
         let bytes = sealed
             .ok_or_else(|| invalid("bytes follow the batch's last record"))?
             .batch();
         let batch = IncomingBatch::trust(without_slack(bytes)).map_err(|error| invalid(error.to_string()))?;
-        Ok(Converted { batch, has_keys })
+        Ok(Converted {
+            batch,
+            has_keys,
+            needed_until: latest,
+        })
     }
 
     fn attributes(&self) -> u16 {

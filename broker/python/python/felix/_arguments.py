@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
 from typing import TypeAlias
 
-from ._records import EPOCH
+from ._records import DELIVER_AT_HEADER, EPOCH
 
 Data: TypeAlias = bytes | bytearray | memoryview | str
 Headers: TypeAlias = Mapping[str, Data] | Iterable[tuple[str, Data]]
@@ -127,7 +127,9 @@ def with_deliver_at(headers: Headers, deliver_at: datetime | timedelta | None) -
     if deliver_at is None:
         return headers
     milliseconds = -(-later("deliver_at", deliver_at) // 1_000_000)
-    return [*header_pairs(headers or ()), ("felix.deliver-at", str(milliseconds))]
+    # The headers may be those of a record that was scheduled before.
+    others = [(name, value) for name, value in header_pairs(headers or ()) if name != DELIVER_AT_HEADER]
+    return [*others, (DELIVER_AT_HEADER, str(milliseconds))]
 
 
 def start(value: object) -> tuple[str, int | None]:

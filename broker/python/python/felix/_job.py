@@ -32,6 +32,11 @@ class Job:
         self.deadline = None if time_left is None else monotonic() + time_left
         """When the requester stops waiting, as a value of `time.monotonic()`. It is `None` unless the record is a request."""
 
+    @property
+    def deliver_at(self) -> datetime | None:
+        """The time for which the publisher has scheduled the job, in UTC, if any. A postponement does not change it."""
+        return self.record.deliver_at
+
     def ack(self) -> None:
         """Acknowledges the record, so that it is not delivered again. Closing the member waits until that is stored."""
         _require_first(self._native.ack())

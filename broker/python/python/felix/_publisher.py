@@ -76,7 +76,8 @@ class Publisher(BasePublisher, ClosesOnExit):
             id: The shard stores one record of each id that it remembers, from whichever publisher. The stream needs a
                 `deduplicationWindow`. Without a key, the id chooses the shard.
             timestamp: When the record was made, if not now. An int counts nanoseconds since 1970.
-            deliver_at: The time, or the delay, before which no member of a shared group gets the record.
+            deliver_at: The time, or the delay, before which no member of a shared group gets the record. It has to lie
+                within the stream's `retention_age`, and replaces a time among the headers.
             timeout: How long to wait while 8 MiB of the shard, or 64 records with an id, are unacknowledged. After it, the
                 record is not sent.
         """

@@ -5,6 +5,7 @@ from datetime import datetime, timedelta, timezone
 from typing import Literal
 
 EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+DELIVER_AT_HEADER = "felix.deliver-at"
 
 
 @dataclass(slots=True)
@@ -26,6 +27,15 @@ class Record:
     def timestamp(self) -> datetime:
         """When it was made, in UTC."""
         return EPOCH + timedelta(microseconds=self.timestamp_ns // 1000)
+
+    @property
+    def deliver_at(self) -> datetime | None:
+        """The time for which its publisher has scheduled it, in UTC, if any."""
+        digits = dict(self.headers).get(DELIVER_AT_HEADER, b"").removeprefix(b"+")
+        # As in the Rust client, the number has 64 bits, and the time ends where its nanoseconds have 64 bits.
+        if not digits.isdigit() or len(digits) > 20 or int(digits) >= 2**64:
+            return None
+        return EPOCH + timedelta(milliseconds=min(int(digits), 2**64 // 1_000_000))
 
 
 @dataclass(frozen=True, slots=True)

@@ -30,6 +30,7 @@ use crate::{
         settings::Settings,
         shutdown::Stopping,
         tls::Certificates,
+        warnings::Warnings,
     },
     clients::{
         connections::Connections,
@@ -370,6 +371,7 @@ fn client_context(
         sessions: Arc::clone(sessions),
         metrics: Arc::clone(&shared.metrics),
         clock: shared.clock,
+        warnings: Warnings::default(),
         stopping: shared.stopping.clone(),
         limits: Arc::new(Limits::new(Arc::clone(&shared.metrics), shared.clock)),
         subscription_context: shared,

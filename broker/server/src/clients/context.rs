@@ -6,7 +6,7 @@ use crate::{
     auth::sessions::Sessions,
     base::{
         clock::Clock, data_dir::Identity, limiter::Limiter, limits::Limits, memory::Budget, metrics::Metrics,
-        shutdown::Stopping,
+        shutdown::Stopping, warnings::Warnings,
     },
     cluster::{Cluster, as_owner},
     shards::{catalogue::CatalogueService, memory_account::MemoryAccount},
@@ -28,6 +28,7 @@ pub(crate) struct ClientContext {
     pub(crate) subscription_context: Arc<SubscriptionContext>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) clock: Clock,
+    pub(crate) warnings: Warnings,
     pub(crate) stopping: Stopping,
     pub(crate) limits: Arc<Limits>,
     pub(crate) budget: Budget,

@@ -107,6 +107,8 @@ pub(crate) async fn serve(
         max_record_bytes: u32::try_from(publisher.max_record_bytes).unwrap_or(u32::MAX),
         owner: context.as_owner(),
         knows_ids: true,
+        deduplication_window: publisher.stream.spec().deduplication_window.unwrap_or(0),
+        retention_seconds: publisher.retention.map_or(0, |age| age.as_secs()),
     });
     // The limit comes first, so that the client knows it before it takes a record.
     if let Some(limit) = publisher.take_changed_limit()
@@ -187,6 +189,8 @@ struct Publisher {
     misplaces_keys: bool,
     /// The stream is compacted.
     requires_keys: bool,
+    /// The [`Stream::job_retention`] that the client was told.
+    retention: Option<Duration>,
     /// Whether a part of a batch has been read. The batch holds memory, or waits for some.
     begun: AtomicBool,
     rate_waits: RateWaits,
@@ -224,6 +228,7 @@ impl Publisher {
             max_record_bytes: context.max_record_bytes.min(max_batch_bytes - HEADER_LEN),
             misplaces_keys: stream.has_kafka_partitioner() && features & FEATURE_PARTITIONER == 0,
             requires_keys: stream.is_compacted(),
+            retention: stream.job_retention(),
             stream,
             begun: AtomicBool::new(false),
             rate_waits: RateWaits::default(),
@@ -336,8 +341,14 @@ impl Publisher {
         {
             return Some(ended.into());
         }
-        let is_other = max_batch_bytes(&self.context, &self.stream) != self.max_batch_bytes;
-        is_other.then(|| RequestError::new(ErrorCode::StreamEnded, "the largest batch has changed"))
+        let is_other = max_batch_bytes(&self.context, &self.stream) != self.max_batch_bytes
+            || self.stream.job_retention() != self.retention;
+        is_other.then(|| {
+            RequestError::new(
+                ErrorCode::StreamEnded,
+                "the largest batch or the retention has changed",
+            )
+        })
     }
 
     /// Gives a batch to the shard, which acknowledges or refuses it, now or later.
@@ -383,8 +394,7 @@ impl Publisher {
                 return (0, 0);
             }
         };
-        if self.refuses_requests() {
-            let refusal = ErrorCode::ShuttingDown.into();
+        if let Err(refusal) = self.check_takes_now(&batch) {
             self.shard
                 .refuse_unread(&self.mailbox, batch.header(), refusal, out);
             return (0, 0);
@@ -427,6 +437,31 @@ impl Publisher {
             return Err(ErrorCode::KeyRequired.into());
         }
         Ok(batch)
+    }
+
+    /// Refuses a valid batch for a reason that may not have held when an earlier attempt stored it.
+    fn check_takes_now(&self, batch: &IncomingBatch) -> Result<(), Refusal> {
+        if self.refuses_requests() {
+            return Err(ErrorCode::ShuttingDown.into());
+        }
+        let Some(time) = batch.needed_until() else {
+            return Ok(());
+        };
+        let kept = self.stream.check_kept_until(time, self.context.clock.now());
+        kept.map_err(|error| {
+            // A refusal has no message, and older clients do not know this code.
+            let code = ErrorCode::BeyondRetention;
+            let stream = self.stream.name();
+            let message = format_args!(
+                "a batch for stream {stream} is refused with {:#06x}: {error}",
+                code.to_wire()
+            );
+            self.context.warnings.warn(code.name(), message);
+            Refusal {
+                code,
+                detail: error.seconds,
+            }
+        })
     }
 
     fn is_own(&self, origin: &Origin) -> bool {

@@ -1,11 +1,6 @@
 //! What all connections of Kafka's clients share.
 
-use std::{
-    collections::HashMap,
-    fmt::Display,
-    sync::{Arc, Mutex, PoisonError},
-    time::{Duration, Instant},
-};
+use std::{fmt::Display, sync::Arc};
 
 use felix_kafka::{ApiKey, ErrorCode};
 use tokio_rustls::TlsAcceptor;
@@ -16,9 +11,6 @@ use crate::{
     base::{limiter::Limiter, memory::InFlight, metrics::KafkaMetrics},
     clients::context::ClientContext,
 };
-
-/// Minimum time between two warnings of one kind. Kafka's clients retry without end.
-const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(crate) struct KafkaContext {
     pub(super) clients: Arc<ClientContext>,
@@ -32,8 +24,6 @@ pub(crate) struct KafkaContext {
     pub(super) coordinator: Arc<Coordinator>,
     /// Whether clients of an open cluster may create and delete topics.
     pub(super) manages_topics: bool,
-    /// When each kind of warning was last logged.
-    warned: Mutex<HashMap<&'static str, Instant>>,
 }
 
 impl KafkaContext {
@@ -53,7 +43,6 @@ impl KafkaContext {
             advertised,
             coordinator,
             manages_topics,
-            warned: Mutex::default(),
         }
     }
 
@@ -69,14 +58,6 @@ impl KafkaContext {
 
     /// Logs what Kafka's protocol cannot tell a client, or what clients do not show.
     pub(super) fn warn(&self, kind: &'static str, message: impl Display) {
-        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
-        if warned
-            .get(kind)
-            .is_some_and(|last| last.elapsed() < WARNING_INTERVAL)
-        {
-            return tracing::debug!(kind, "{message}");
-        }
-        warned.insert(kind, Instant::now());
-        tracing::warn!(kind, "{message}");
+        self.clients.warnings.warn(kind, message);
     }
 }

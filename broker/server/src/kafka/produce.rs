@@ -155,6 +155,10 @@ impl Offer<'_> {
                 "the topic is compacted, and a record of the batch has no key; give every record a key";
             return Err(Refusal::new(ErrorCode::InvalidRecord, message));
         }
+        if let Some(time) = converted.needed_until {
+            let kept = stream.check_kept_until(time, context.clock.now());
+            kept.map_err(|error| Refusal::new(ErrorCode::InvalidRecord, error.to_string()))?;
+        }
         let bytes = converted.batch.len() as u64;
         self.wait_for(publisher.publish(converted.batch), Some(bytes))
             .await

@@ -178,7 +178,8 @@ impl ShardSlot {
         }
     }
 
-    /// Applies a changed retention, rate limit, window of ids and size of the ring. Publishers are woken, because their largest batch depends on that size.
+    /// Applies a changed retention, rate limit, window of ids and size of the ring. Publishers are woken, because they are told the retention
+    /// and the largest batch, which depends on that size.
     pub(super) fn change_spec(&self, spec: &StreamSpec) {
         if let Some(log) = &self.log {
             log.set_retention(retention(spec));

@@ -44,7 +44,7 @@ async fn a_refusal_names_its_remedy_and_gives_the_job_back() {
 
 #[tokio::test]
 async fn only_a_shared_group_waits_for_the_time_of_a_record() {
-    let (broker, client) = start(StreamClass::Durable, 1).await;
+    let (broker, client) = start(StreamClass::Memory, 1).await;
     let shared = open(member_of(&client, "shared")).await;
     let ordered = open(member_of(&client, "ordered").ordered()).await;
     let mut subscription = within(client.subscribe(STREAM).open()).await.unwrap();

@@ -107,7 +107,9 @@ def _publish_opened(body: Fields) -> Values:
         "largest batch in bytes": body.u32(),
         "largest record in bytes": body.u32(),
     } | _owner_or_nothing(body)
-    return values | nonzero("knows ids", 0 if body.is_at_end() else bounded(body.u8(), 0, 1, "knows ids"))
+    values |= nonzero("knows ids", 0 if body.is_at_end() else bounded(body.u8(), 0, 1, "knows ids"))
+    values |= nonzero("deduplication window", 0 if body.is_at_end() else body.u32())
+    return values | nonzero("retention in seconds", 0 if body.is_at_end() else body.u64())
 
 
 def _publish(body: Fields) -> Values:

@@ -213,6 +213,8 @@ fn publishing() -> Vec<(&'static str, Frame)> {
                 max_record_bytes: 1 << 19,
                 owner: None,
                 knows_ids: false,
+                deduplication_window: 0,
+                retention_seconds: 0,
             }),
         ),
         ("publish", Frame::Publish(sealed(false).slice(FRAME_HEAD_LEN..))),
@@ -369,6 +371,8 @@ fn routes() -> Vec<(&'static str, Frame)> {
         max_record_bytes: 1 << 20,
         owner: Some(owner.clone()),
         knows_ids: false,
+        deduplication_window: 0,
+        retention_seconds: 0,
     };
     let subscribed = Subscribed {
         incarnation: LIFE,

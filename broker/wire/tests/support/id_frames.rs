@@ -44,6 +44,13 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         max_record_bytes: 1 << 19,
         owner: None,
         knows_ids: true,
+        deduplication_window: 0,
+        retention_seconds: 0,
+    };
+    let with_limits = PublishOpened {
+        deduplication_window: 50_000,
+        retention_seconds: 604_800,
+        ..opened.clone()
     };
     let ack = Ack {
         base_offset: Offset(1000),
@@ -53,6 +60,7 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
     vec![
         ("open-publish-answered", Frame::OpenPublish(open)),
         ("publish-opened-ids", Frame::PublishOpened(opened)),
+        ("publish-opened-limits", Frame::PublishOpened(with_limits)),
         ("publish-id", Frame::Publish(sent)),
         ("deliver-id", deliver(stored.into_bytes(), Selection::All)),
         ("acks-duplicate", Frame::Acks(Acks::take_from(&mut vec![Ok(ack)]))),

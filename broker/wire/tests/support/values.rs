@@ -164,16 +164,17 @@ fn publishing(frame: &Frame) -> Value {
                 "sent before": u8::from(open.sent_before),
             }),
         ),
-        Frame::PublishOpened(opened) => with_nonzero(
-            "knows ids",
-            opened.knows_ids.into(),
-            json!({
+        Frame::PublishOpened(opened) => {
+            let values = json!({
                 "frame": "publish opened",
                 "incarnation": id(opened.incarnation.0),
                 "largest batch in bytes": opened.max_batch_bytes,
                 "largest record in bytes": opened.max_record_bytes,
-            }),
-        ),
+            });
+            let values = with_nonzero("knows ids", opened.knows_ids.into(), values);
+            let values = with_nonzero("deduplication window", opened.deduplication_window.into(), values);
+            with_nonzero("retention in seconds", opened.retention_seconds, values)
+        }
         Frame::Publish(bytes) => {
             // A stamp is needed to read the records; it is not a part of what was sent.
             let sent = IncomingBatch::check(bytes[..].into(), 1 << 20).unwrap();

@@ -1,8 +1,11 @@
 //! One live stream: its spec, the locations of its shards, and handles for those that this broker serves.
 
-use std::sync::{
-    Arc, Mutex, RwLock,
-    atomic::{AtomicU64, Ordering::Relaxed},
+use std::{
+    sync::{
+        Arc, Mutex, RwLock,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
 };
 
 use arc_swap::ArcSwap;
@@ -11,7 +14,9 @@ use felix_catalogue::{
 };
 use felix_core::{Dropped, ShardConfig};
 use felix_log::{ShardKey, Status, Volume};
-use felix_wire::{Incarnation, Reached, ShardId, SlowPolicy, StreamClass, StreamName, Term};
+use felix_wire::{
+    Incarnation, Nanos, Reached, ShardId, SlowPolicy, StreamClass, StreamName, Term, is_within_retention,
+};
 
 use crate::{
     base::{fatal, metrics::StreamCounters},
@@ -39,6 +44,15 @@ pub(crate) struct Stream {
     /// Batches that the rate limit has delayed or refused here.
     throttled: AtomicU64,
     counters: StreamCounters,
+}
+
+/// A record is scheduled for a time at which the stream may no longer have it.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the time in the header felix.deliver-at is not within the stream's retention of {seconds} s; give an earlier deliver_at, or raise retention.age"
+)]
+pub(crate) struct BeyondRetention {
+    pub(crate) seconds: u64,
 }
 
 /// Where a shard is, and in which incarnation.
@@ -134,6 +148,23 @@ impl Stream {
     /// Whether it keeps the latest record of each key, and takes no record without one.
     pub(crate) fn is_compacted(&self) -> bool {
         self.spec.load().compaction.is_some()
+    }
+
+    /// The age at which retention removes a record, even if a job still waits for it. A memory stream has no such age, and a compacted
+    /// one keeps the latest record of each key at any age.
+    pub(crate) fn job_retention(&self) -> Option<Duration> {
+        let spec = self.spec.load();
+        (spec.class.has_logs() && spec.compaction.is_none()).then(|| spec.retention_age())
+    }
+
+    /// Fails with the stream's retention if that may remove a record that is stored `now` before it is `needed_until`.
+    pub(crate) fn check_kept_until(&self, needed_until: Nanos, now: Nanos) -> Result<(), BeyondRetention> {
+        match self.job_retention() {
+            Some(age) if !is_within_retention(needed_until, now, age) => Err(BeyondRetention {
+                seconds: age.as_secs(),
+            }),
+            Some(_) | None => Ok(()),
+        }
     }
 
     /// Whether Kafka's clients choose among several shards, so that a key may be in any of them.
