@@ -18,7 +18,7 @@ use felix_client::{Nanos, Start};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::exit::Failure;
+use crate::{exit::Failure, publish::LineSet};
 pub(crate) use limits::{ClusterLimits, LimitStream, NewLimit};
 pub(crate) use line::{CommandLine, Line};
 pub(crate) use requests::{Reply, SendRequest};
@@ -100,14 +100,18 @@ pub(crate) struct Publish {
     #[arg(long)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) id: Option<String>,
-    /// Give each record an id of PREFIX and its line number, so that the same input can be published again
+    /// Give each record an id of PREFIX and its position in the input, so that the whole input can be published again
     #[arg(long, value_name = "PREFIX", conflicts_with = "id")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) id_prefix: Option<String>,
+    /// Publish only these lines of the input, such as 2,7-9,31-, as a failed command has listed them; they keep their ids
+    #[arg(long, value_name = "LIST", allow_hyphen_values = true)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) lines: Option<LineSet>,
     /// Publish all of standard input as one record, byte for byte
     #[arg(long)]
     pub(crate) raw: bool,
-    /// Read records as tail --json prints them
+    /// Read records as tail --json prints them; each may also have an id
     #[arg(long, conflicts_with_all = ["raw", "key_delimiter"])]
     pub(crate) from_json: bool,
 }

@@ -38,6 +38,9 @@ pub(crate) struct JsonRecord {
     value_base64: Option<String>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     deletes: bool,
+    /// Only for `publish`. A stored record has its id among the headers, so that it can be copied to a stream that takes no ids.
+    #[serde(skip_serializing)]
+    pub(crate) id: Option<String>,
     /// The line stands for a gap, and not for a record.
     #[serde(skip_serializing)]
     pub(crate) gap: Option<IgnoredAny>,
@@ -80,17 +83,17 @@ impl JsonRecord {
             value,
             value_base64,
             deletes: record.deletes,
+            id: None,
             gap: None,
         }
     }
 
-    /// `None` for a blank line. Any line may begin with a byte order mark, as in concatenated files.
-    pub(crate) fn parse(line: &[u8]) -> Result<Option<Self>, String> {
-        let line = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line);
-        if line.trim_ascii().is_empty() {
-            return Ok(None);
-        }
-        serde_json::from_slice(line).map(Some).map_err(|error| {
+    pub(crate) fn is_blank(line: &[u8]) -> bool {
+        without_mark(line).trim_ascii().is_empty()
+    }
+
+    pub(crate) fn parse(line: &[u8]) -> Result<Self, String> {
+        serde_json::from_slice(without_mark(line)).map_err(|error| {
             // The parser sees one line at a time, so its own count of lines would mislead.
             let reason = error.to_string().replace(" at line 1 column ", " at column ");
             if error.is_data() {
@@ -109,7 +112,11 @@ impl JsonRecord {
             (Some(key), Some(value), false) => Record::new(value).key(key),
             (None, Some(value), false) => Record::new(value),
             (Some(key), None, true) => Record::deletion(key),
-            (_, None, false) => return Err(format!("give value or valueBase64; {OTHER_JSON}")),
+            (_, None, false) => {
+                return Err(format!(
+                    r#"give value or valueBase64, or "deletes":true to delete the key; {OTHER_JSON}"#
+                ));
+            }
             (_, _, true) => return Err("with deletes, give a key and no value".to_owned()),
         };
         let mut time_in_headers = None;
@@ -140,6 +147,11 @@ impl JsonRecord {
         }
         Ok(record)
     }
+}
+
+/// Any line may begin with a byte order mark, as in concatenated files.
+fn without_mark(line: &[u8]) -> &[u8] {
+    line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line)
 }
 
 /// The time for which a record is scheduled.

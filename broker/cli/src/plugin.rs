@@ -176,8 +176,8 @@ async fn run_in_pod(
 
 /// Ends a command that has not reached a pod.
 async fn not_started(request: &Request, failure: Failure) -> Result<Exit, Failure> {
-    if matches!(request.command, Command::Publish(_)) {
-        let reported = publish::report_nothing_sent(failure, request.options).await;
+    if let Command::Publish(flags) = &request.command {
+        let reported = publish::report_nothing_sent(flags, failure, request.options).await;
         return reported.map(|()| Exit::Done);
     }
     Err(failure)

@@ -1,5 +1,6 @@
 //! `felix publish`: sends records without waiting for each, stops at the first failure, and always reports what was acknowledged.
 
+mod ids;
 mod line_set;
 pub(crate) mod lines;
 mod summary;
@@ -18,6 +19,8 @@ use crate::{
     output,
     stop::Stop,
 };
+use ids::IdCounts;
+pub(crate) use line_set::LineSet;
 use lines::{Format, Lines};
 use summary::Summary;
 
@@ -64,24 +67,30 @@ pub(crate) async fn run(
         ended.map_err(|failure| failure.in_stream(&flags.stream))
     }
     .await;
-    report(summary, lines_done, ended, options).await
+    if ended.is_err() {
+        summary.unsent_from(lines_done + 1, flags.lines.as_ref());
+    }
+    report(summary, flags, ended, options).await
 }
 
 /// Ends a command that has failed before it could send anything. Scripts rely on the summary then, too.
-pub(crate) async fn report_nothing_sent(failure: Failure, options: Options) -> Result<(), Failure> {
-    report(Summary::default(), 0, Err(failure), options).await
+pub(crate) async fn report_nothing_sent(
+    flags: &Publish,
+    failure: Failure,
+    options: Options,
+) -> Result<(), Failure> {
+    let mut summary = Summary::default();
+    summary.unsent_from(1, flags.lines.as_ref());
+    report(summary, flags, Err(failure), options).await
 }
 
 /// Prints the summary, and returns the failure that decides the exit code.
 async fn report(
-    mut summary: Summary,
-    lines_done: u64,
+    summary: Summary,
+    flags: &Publish,
     ended: Result<(), Failure>,
     options: Options,
 ) -> Result<(), Failure> {
-    if ended.is_err() {
-        summary.unsent_from(lines_done + 1);
-    }
     let printed = if options.json {
         escape::json_line(&summary)
     } else {
@@ -94,6 +103,11 @@ async fn report(
     if !options.json {
         summary.notes().for_each(|note| output::note(&note));
     }
+    if flags.id_prefix.is_some()
+        && let Some(advice) = summary.advice_for_ids()
+    {
+        output::note(&advice);
+    }
     summary.outcome(ended)
 }
 
@@ -105,6 +119,9 @@ struct Sender<'a> {
     in_flight_bytes: usize,
     /// Number of lines or arguments that were sent or skipped.
     lines_done: u64,
+    /// How many of them were blank lines between JSON records.
+    blank_lines: u64,
+    ids: IdCounts,
     summary: &'a mut Summary,
 }
 
@@ -112,6 +129,7 @@ struct Sent {
     ack: IdAck,
     line: u64,
     bytes: usize,
+    has_id: bool,
 }
 
 impl<'a> Sender<'a> {
@@ -122,6 +140,8 @@ impl<'a> Sender<'a> {
             in_flight: VecDeque::new(),
             in_flight_bytes: 0,
             lines_done: 0,
+            blank_lines: 0,
+            ids: IdCounts::default(),
             summary,
         }
     }
@@ -148,6 +168,11 @@ impl<'a> Sender<'a> {
                 &ack.try_take()
                     .unwrap_or(Err(PublishError::OutcomeUnknown { reason })),
             );
+        }
+        if let Some(window) = self.publisher.deduplication_window()
+            && let Some(warning) = self.ids.warning(window)
+        {
+            output::note(&warning);
         }
         ended
     }
@@ -189,8 +214,13 @@ impl<'a> Sender<'a> {
         while self.in_flight.len() >= MAX_IN_FLIGHT_RECORDS || self.in_flight_bytes >= MAX_IN_FLIGHT_BYTES {
             self.take_ack().await?;
         }
-        let sent = self.parse_and_send(item).await;
-        sent.map_err(|failure| self.not_sent(failure))?;
+        let chosen = self.flags.lines.as_ref();
+        if self.flags.from_json && JsonRecord::is_blank(item) {
+            self.blank_lines += 1;
+        } else if chosen.is_none_or(|lines| lines.contains(self.lines_done + 1)) {
+            let sent = self.parse_and_send(item).await;
+            sent.map_err(|failure| self.not_sent(failure))?;
+        }
         self.lines_done += 1;
         Ok(())
     }
@@ -203,11 +233,10 @@ impl<'a> Sender<'a> {
         let line = self.lines_done + 1;
         let key = self.flags.key.as_deref().map(OsStrExt::as_bytes);
         let json: JsonRecord;
+        let mut own_id = None;
         let mut record = if self.flags.from_json {
-            let Some(parsed) = JsonRecord::parse(item).map_err(Failure::permanent)? else {
-                return Ok(());
-            };
-            json = parsed;
+            json = JsonRecord::parse(item).map_err(Failure::permanent)?;
+            own_id = json.id.as_ref();
             if json.gap.is_some() {
                 output::note(&format!("the input has a gap at line {line}"));
                 return Ok(());
@@ -232,16 +261,24 @@ impl<'a> Sender<'a> {
         if let Some(time) = self.flags.deliver_at {
             record = record.deliver_at(time.into());
         }
+        // A blank line is no record, so an editor that adds or removes one must change no id.
+        let number = line - self.blank_lines;
         let numbered = self
             .flags
             .id_prefix
             .as_ref()
-            .map(|prefix| format!("{prefix}{line}"));
-        let ack = match self.flags.id.as_ref().or(numbered.as_ref()) {
+            .map(|prefix| format!("{prefix}{number}"));
+        let id = own_id.or(self.flags.id.as_ref()).or(numbered.as_ref());
+        let ack = match id {
             Some(id) => self.publisher.send_with_id(id, record).await?,
             None => self.publisher.send(record).await?.into(),
         };
-        self.in_flight.push_back(Sent { ack, line, bytes });
+        self.in_flight.push_back(Sent {
+            ack,
+            line,
+            bytes,
+            has_id: id.is_some(),
+        });
         self.in_flight_bytes += bytes;
         Ok(())
     }
@@ -262,6 +299,11 @@ impl<'a> Sender<'a> {
         let outcome = (&mut sent.ack).await;
         self.in_flight_bytes -= sent.bytes;
         self.summary.count(sent.line, &outcome);
+        if sent.has_id
+            && let Ok(receipt) = &outcome
+        {
+            self.ids.count(receipt.shard);
+        }
         self.in_flight.pop_front();
         outcome.map(drop)
     }

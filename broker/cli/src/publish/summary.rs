@@ -59,9 +59,19 @@ impl Summary {
         }
     }
 
-    /// Records, after the last ack, that nothing was sent from this line on.
-    pub(super) fn unsent_from(&mut self, line: u64) {
-        self.lines_not_stored.push_rest(line);
+    /// Records, after the last ack, that nothing was sent from this line on. With `--lines`, only the `chosen` ones count.
+    pub(super) fn unsent_from(&mut self, line: u64, chosen: Option<&LineSet>) {
+        self.lines_not_stored.push_rest(line, chosen);
+    }
+
+    /// How to send the unacknowledged lines again if their ids are numbered. `None` if that concerns no line, or all.
+    pub(super) fn advice_for_ids(&self) -> Option<String> {
+        let lines = self.lines_not_stored.union(&self.lines_unknown);
+        (!lines.is_empty() && !lines.is_all()).then(|| {
+            format!(
+                "--id-prefix numbers records by their position, so never send a part of the input; give the whole input again, with --lines {lines}"
+            )
+        })
     }
 
     /// The lines that were not acknowledged, for standard error.
@@ -193,7 +203,8 @@ mod tests {
             summary.to_string(),
             "2 records acknowledged (on disk), the last at offset 7 of shard 1; 4 not stored and 1 unknown, beginning with record 2"
         );
-        summary.unsent_from(8);
+        summary.unsent_from(8, None);
+        assert!(summary.advice_for_ids().unwrap().ends_with("--lines 2-6,8-"));
         assert_eq!(
             Vec::from_iter(summary.notes()),
             ["lines not stored: 2-4,6,8-", "lines unknown: 5"]

@@ -291,3 +291,57 @@ async fn a_partial_failure_names_the_lines_to_send_again() {
         .await;
     ended.noted("lines not stored: 3-\n").noted("leave the flag out");
 }
+
+#[tokio::test]
+async fn lines_that_are_sent_again_keep_their_ids() {
+    for run in BOTH {
+        let broker = Broker::start().await;
+        broker.stream("once", json!({ "deduplicationWindow": 10 })).await;
+        let line = "publish once --from-json --id-prefix row-";
+        let [a, b, c] = ["a", "b", "c"].map(|value| json!({ "value": value }));
+        let failed = run(&broker, line).fed(format!("{a}\n\n{{\n{c}\n")).await;
+        failed
+            .ends(1)
+            .await
+            .noted("the whole input again, with --lines 3-\n");
+        let rest = run(&broker, &format!("{line} --lines 3-"))
+            .fed(format!("{a}\n\n{b}\n{c}\n"))
+            .await;
+        assert_eq!(
+            rest.ends(0).await.text,
+            "2 records acknowledged (in memory), the last at offset 2 of shard 0\n"
+        );
+
+        let own = json!({ "value": "other", "id": "row-2" });
+        let again = run(&broker, line)
+            .fed(format!("\n{a}\n{b}\n \n{c}\n{own}\n"))
+            .await;
+        assert!(
+            again
+                .ends(0)
+                .await
+                .without("warning")
+                .text
+                .ends_with("4 were duplicates\n")
+        );
+        assert_eq!(broker.felix("tail once -e").ends(0).await.text, "a\nb\nc\n");
+    }
+}
+
+#[tokio::test]
+async fn more_ids_than_the_stream_remembers_are_warned_of() {
+    let broker = Broker::start().await;
+    broker.stream("once", json!({ "deduplicationWindow": 16 })).await;
+    let publish = broker.felix("publish once --id-prefix row-");
+    let ended = publish.fed("x\n".repeat(17)).await.ends(0).await;
+    ended
+        .noted("17 ids and remembers only 16")
+        .noted("--deduplication-window");
+}
+
+#[tokio::test]
+async fn a_null_value_is_told_how_to_delete_a_key() {
+    let broker = Broker::start().await;
+    let publish = broker.felix(r#"publish orders --from-json {"key":"beer","value":null}"#);
+    publish.ends(1).await.noted(r#""deletes":true"#);
+}
