@@ -101,10 +101,21 @@ pub(super) fn rate(text: &str) -> Result<u64, &'static str> {
     bytes(size).map_err(|_| "write the bytes of one second, such as 10Mi or 5MB/s")
 }
 
+/// A duration for a flag that also takes a time. There, `14:30:00` would be meant as a time of day, and not as 14.5 hours.
+fn duration_unlike_a_time(text: &str) -> Option<Duration> {
+    if text.contains(':') {
+        return None;
+    }
+    duration(text).ok()
+}
+
 pub(super) fn origin(text: &str) -> Result<Origin, &'static str> {
     let text = text.trim();
-    let age = text.strip_suffix(" ago").unwrap_or(text);
-    let ago = || Timestamp::now().checked_sub(duration(age).ok()?).ok();
+    let age = match text.strip_suffix(" ago") {
+        Some(age) => duration(age).ok(),
+        None => duration_unlike_a_time(text),
+    };
+    let ago = || Timestamp::now().checked_sub(age?).ok();
     let time = || text.parse().ok().or_else(ago).map(Origin::Time);
     match text.to_lowercase().as_str() {
         "latest" | "end" | "now" => Ok(Origin::Latest),
@@ -117,7 +128,7 @@ pub(super) fn origin(text: &str) -> Result<Origin, &'static str> {
 
 /// A time, or a delay from now.
 pub(super) fn later(text: &str) -> Result<Timestamp, &'static str> {
-    let delayed = || Timestamp::now().checked_add(duration(text).ok()?).ok();
+    let delayed = || Timestamp::now().checked_add(duration_unlike_a_time(text)?).ok();
     let time = text.trim().parse().ok().or_else(delayed);
     time.ok_or("write a delay such as 10m, or a time with its zone such as 2026-05-04T12:00Z")
 }
@@ -180,6 +191,22 @@ mod tests {
         ] {
             assert!(origin(wrong).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_time_of_day_is_no_duration_where_a_time_may_stand() {
+        for text in [
+            "14:30",
+            "14:30:00",
+            " 02:00:00.5",
+            "1d 14:30:00",
+            "14:30:00Z",
+            "14:30:00+02:00",
+        ] {
+            assert!(origin(text).is_err() && later(text).is_err(), "{text}");
+        }
+        assert!(origin("14:30:00 ago").is_ok() && later("14h30m").is_ok());
+        assert_eq!(seconds("01:30:00"), Ok(5400));
     }
 
     #[test]
