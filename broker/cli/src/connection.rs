@@ -15,6 +15,7 @@ use felix_client::{Builder, Client, ConnectError, ErrorCode, Transport};
 use crate::{
     command::{Options, values},
     exit::Failure,
+    output,
 };
 
 /// Somebody is waiting at a terminal, so this is shorter than the client's own default.
@@ -76,6 +77,8 @@ pub(crate) struct Connection {
     /// The admin API that was chosen, so that a command goes where its confirmation has said.
     #[arg(skip)]
     chosen_admin_api: OnceLock<String>,
+    #[arg(skip)]
+    guess_is_noted: OnceLock<()>,
 }
 
 impl Connection {
@@ -148,6 +151,10 @@ impl Connection {
                 "no admin API accepts a connection at {tried}; check --admin-api (FELIX_ADMIN_API)"
             ))
         })?;
+        if self.guesses_admin_api() {
+            self.guess_is_noted
+                .get_or_init(|| output::note(&self.doubt_about_admin_api()));
+        }
         let host = host(address).trim_matches(['[', ']']);
         Ok(felix_admin::Client::new(felix_admin::Config {
             address,
@@ -163,16 +170,25 @@ impl Connection {
         })?)
     }
 
-    /// For commands that change something. The default admin API may belong to another broker than the one at an unusual port.
+    /// For commands that change something. The others only note the doubt.
     pub(crate) fn check_admin_is_known(&self) -> Result<(), Failure> {
-        if self.admin_api.is_none() && !self.address.split(',').all(|address| address.ends_with(":5000")) {
-            return Err(Failure::usage(format!(
-                "the admin API at {} may belong to another broker than {}; name the right one with --admin-api (FELIX_ADMIN_API)",
-                self.admin_address(),
-                self.address
-            )));
+        if self.guesses_admin_api() {
+            return Err(Failure::usage(self.doubt_about_admin_api()));
         }
         Ok(())
+    }
+
+    /// The default admin API may belong to another broker than the one at an unusual port.
+    fn guesses_admin_api(&self) -> bool {
+        self.admin_api.is_none() && !self.address.split(',').all(|address| address.ends_with(":5000"))
+    }
+
+    fn doubt_about_admin_api(&self) -> String {
+        format!(
+            "the admin API at {} may belong to another broker than {}; name the right one with --admin-api (FELIX_ADMIN_API)",
+            self.admin_address(),
+            self.address
+        )
     }
 
     /// Whether the files exist that [`Self::admin`] reads.

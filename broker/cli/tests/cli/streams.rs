@@ -215,3 +215,17 @@ async fn a_stream_of_the_operator_is_not_deleted_behind_its_back() {
         .noted("the operator would undo");
     broker.felix("streams audit").ends(0).await;
 }
+
+#[tokio::test]
+async fn a_listing_names_the_admin_api_that_it_has_guessed() {
+    let broker = Broker::start().await;
+    broker.felix("streams").ends(0).await.without("admin API");
+    // Without a CA, the command ends before it connects.
+    let empty = tempfile::tempdir().unwrap();
+    let mut command = broker.command("felix", "streams");
+    command
+        .env_remove("FELIX_ADMIN_API")
+        .env("FELIX_DATA_DIR", empty.path());
+    let ended = Running(command.spawn().unwrap()).ends(1).await;
+    ended.noted("127.0.0.1:8443 may belong to another broker");
+}
