@@ -6,6 +6,7 @@
 pub(crate) mod backup;
 mod limits;
 mod line;
+mod policies;
 mod requests;
 mod settings;
 mod update;

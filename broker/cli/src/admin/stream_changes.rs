@@ -76,7 +76,11 @@ pub(super) fn to_usage_error(error: Error) -> Failure {
     if let Error::Rejected { body, .. } = &error
         && let Some(flag) = body.field.as_deref().and_then(Settings::flag_of)
     {
-        return Failure::usage(format!("{flag}: {}", body.message));
+        return Failure::usage(format!(
+            "{flag}: {}",
+            body.message
+                .replace("slowSubscriber.allowBlock: true", "--allow-block")
+        ));
     }
     if error.is_unknown_field("publishBytesPerSecond") {
         return Failure::permanent("this broker has no rate limits; upgrade it");

@@ -1,6 +1,8 @@
 //! `felix streams update` and `felix streams limit`: they change some settings of a stream, and keep all others.
 
-use felix_admin::{Client, PutStream, Stream, StreamClass, StreamResponse, StreamSpec};
+use felix_admin::{
+    Client, Overload, PutStream, SlowSubscriberPolicy, Stream, StreamClass, StreamResponse, StreamSpec,
+};
 use serde_json::json;
 
 use super::{
@@ -14,6 +16,7 @@ use crate::{
     confirm,
     connection::Connection,
     exit::Failure,
+    json::text,
     output,
     stop::Stop,
 };
@@ -111,6 +114,12 @@ fn describe(stream: &Stream) -> String {
             .map(|bytes| format!("rate limit {}/s", exact_bytes(bytes))),
         spec.deduplication_window
             .map(|ids| format!("deduplication window {ids}")),
+        (spec.slow_subscriber.policy != SlowSubscriberPolicy::default())
+            .then(|| format!("policy {}", text(&json!(spec.slow_subscriber.policy)))),
+        spec.slow_subscriber
+            .allow_block
+            .then(|| "block allowed".to_owned()),
+        (spec.overload == Overload::Shed).then(|| "overload shed".to_owned()),
     ];
     Vec::from_iter(settings.into_iter().flatten()).join(", ")
 }

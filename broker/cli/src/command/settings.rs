@@ -1,14 +1,14 @@
 //! The flags of `streams create` that configure the stream.
 
-use clap::{
-    Args,
-    builder::{PossibleValuesParser, TypedValueParser},
-};
+use clap::{Args, builder::TypedValueParser};
 use felix_admin::{Compaction, Partitioner, Retention, SlowSubscriber, StreamClass, StreamSpec};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::values;
+use super::{
+    policies::{Policies, one_of},
+    values,
+};
 use crate::{exit::Failure, json::text};
 
 /// The default of `slowSubscriber.windowBytes`. A window may not exceed the ring.
@@ -52,6 +52,9 @@ pub(crate) struct Settings {
     #[arg(long, value_name = "NUMBER")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deduplication_window: Option<u32>,
+    #[command(flatten)]
+    #[serde(default, skip_serializing_if = "Policies::is_empty")]
+    policies: Policies,
 }
 
 impl Settings {
@@ -70,7 +73,7 @@ impl Settings {
     }
 
     pub(crate) fn spec(&self) -> StreamSpec {
-        StreamSpec {
+        let mut spec = StreamSpec {
             class: self.class.clone(),
             shards: self.shards,
             partitioner: self.partitioner.clone().unwrap_or_default(),
@@ -89,7 +92,9 @@ impl Settings {
             publish_bytes_per_second: self.publish_bytes_per_second,
             deduplication_window: self.deduplication_window,
             ..StreamSpec::default()
-        }
+        };
+        self.policies.apply(&mut spec);
+        spec
     }
 
     /// Fails if the stream that exists already differs in what cannot change.
@@ -167,7 +172,13 @@ impl Settings {
                 |ids| ids.to_string(),
             ),
         ];
-        let flags = Vec::from_iter(flags.into_iter().flatten()).join(" ");
+        let flags = Vec::from_iter(
+            flags
+                .into_iter()
+                .flatten()
+                .chain(self.policies.differing(existing)),
+        )
+        .join(" ");
         if flags.is_empty() {
             return Ok(());
         }
@@ -190,6 +201,9 @@ impl Settings {
             "spec.ringBytes" => Some("--ring-bytes"),
             "spec.publishBytesPerSecond" => Some("--publish-bytes-per-second"),
             "spec.deduplicationWindow" => Some("--deduplication-window"),
+            "spec.slowSubscriber.allowBlock" => Some("--allow-block"),
+            "spec.slowSubscriber.policy" => Some("--policy"),
+            "spec.slowSubscriber.windowBytes" => Some("--window-bytes"),
             "spec.defaultRetentionBytes" => Some("--default-retention-bytes"),
             "spec.connectionsPerIdentity" => Some("--connections-per-identity"),
             _ => None,
@@ -198,11 +212,9 @@ impl Settings {
 }
 
 pub(super) fn class() -> impl TypedValueParser<Value = StreamClass> {
-    PossibleValuesParser::new(["memory", "durable", "quorum"])
-        .try_map(|name| serde_json::from_value(name.to_lowercase().into()))
+    one_of(&["memory", "durable", "quorum"])
 }
 
 fn partitioner() -> impl TypedValueParser<Value = Partitioner> {
-    PossibleValuesParser::new(["felix", "kafka"])
-        .try_map(|name| serde_json::from_value(name.to_lowercase().into()))
+    one_of(&["felix", "kafka"])
 }

@@ -4,12 +4,12 @@ use clap::{ArgGroup, Args};
 use felix_admin::{Stream, StreamClass, StreamSpec};
 use serde::{Deserialize, Serialize};
 
-use super::{LimitStream, NewLimit, limits, settings, values};
+use super::{LimitStream, NewLimit, limits, policies::Policies, settings, values};
 use crate::exit::Failure;
 
 #[derive(Args, Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-#[command(group = ArgGroup::new("settings").required(true).multiple(true))]
+#[command(group = ArgGroup::new("settings").required(true).multiple(true).args(Policies::FLAGS))]
 pub(crate) struct UpdateStream {
     /// Name of the stream
     #[arg(value_parser = values::stream)]
@@ -34,6 +34,9 @@ pub(crate) struct UpdateStream {
     #[arg(long, group = "settings", value_name = "NUMBER", value_parser = limits::count)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deduplication_window: Option<NewLimit<u32>>,
+    #[command(flatten)]
+    #[serde(default, skip_serializing_if = "Policies::is_empty")]
+    policies: Policies,
     // Class and shards cannot change. They are accepted, so that the flags of `create` can be reused.
     #[arg(long, group = "settings", hide = true, ignore_case = true, value_parser = settings::class())]
     class: Option<StreamClass>,
@@ -98,6 +101,7 @@ impl UpdateStream {
             let window = &mut spec.slow_subscriber.window_bytes;
             *window = window.map(|window| window.min(ring));
         }
+        self.policies.apply(&mut spec);
         Ok(spec)
     }
 

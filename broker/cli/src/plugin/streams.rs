@@ -280,6 +280,15 @@ fn manifest(cluster: &Cluster, stream: &str, wanted: &StreamSpec, others: &[Valu
     if let Some(bytes) = wanted.slow_subscriber.window_bytes {
         spec["slowSubscriber"]["windowBytes"] = json!(bytes);
     }
+    if wanted.slow_subscriber.allow_block {
+        spec["slowSubscriber"]["allowBlock"] = json!(true);
+    }
+    if wanted.slow_subscriber.policy != felix_admin::SlowSubscriberPolicy::default() {
+        spec["slowSubscriber"]["policy"] = json!(wanted.slow_subscriber.policy);
+    }
+    if wanted.overload != felix_admin::Overload::default() {
+        spec["overload"] = json!(wanted.overload);
+    }
     json!({ "apiVersion": "felix.dev/v1alpha1", "kind": "FelixStream", "metadata": metadata, "spec": spec })
 }
 
@@ -295,6 +304,12 @@ fn spec_of(object: &Value) -> StreamSpec {
             deletion_retention_seconds: values::seconds(text(&spec["deletionRetention"])).ok(),
         }),
         ring_bytes: bytes(&spec["ringBytes"]),
+        overload: serde_json::from_value(spec["overload"].clone()).unwrap_or_default(),
+        slow_subscriber: felix_admin::SlowSubscriber {
+            policy: serde_json::from_value(spec["slowSubscriber"]["policy"].clone()).unwrap_or_default(),
+            window_bytes: bytes(&spec["slowSubscriber"]["windowBytes"]),
+            allow_block: spec["slowSubscriber"]["allowBlock"] == true,
+        },
         publish_bytes_per_second: bytes(&spec["publishBytesPerSecond"]),
         deduplication_window: serde_json::from_value(spec["deduplicationWindow"].clone()).ok(),
         retention: Retention {
@@ -329,6 +344,12 @@ mod tests {
                 deletion_retention_seconds: Some(3600),
             }),
             ring_bytes: Some(1 << 30),
+            overload: felix_admin::Overload::Shed,
+            slow_subscriber: felix_admin::SlowSubscriber {
+                policy: felix_admin::SlowSubscriberPolicy::Block,
+                window_bytes: Some(1 << 20),
+                allow_block: true,
+            },
             publish_bytes_per_second: Some(1 << 20),
             deduplication_window: Some(5000),
             retention: Retention {

@@ -19,7 +19,7 @@ async fn only_the_given_settings_change_and_the_records_stay() {
     let line = "streams update audit --class durable --retention-age 30d --ring-bytes 1Mi";
     assert_eq!(
         broker.felix(line).ends(0).await.text,
-        "stream audit updated (retention 30d or 1Gi, ring 1Mi)\n"
+        "stream audit updated (retention 30d or 1Gi, ring 1Mi, overload shed)\n"
     );
     expected["spec"]["retention"]["ageSeconds"] = json!(30 * 86_400);
     expected["spec"]["ringBytes"] = json!(1 << 20);
@@ -148,4 +148,25 @@ async fn a_compacted_stream_is_shown_and_only_its_times_change() {
             .text,
         "stream prices updated (retention 1h, deletions stay for ever, ring 64Mi)\n"
     );
+}
+
+#[tokio::test]
+async fn the_policies_for_slow_subscribers_and_overload_have_flags() {
+    let broker = Broker::start().await;
+    let refused = broker.felix("streams create ticks --policy block").ends(2).await;
+    refused.noted("--policy: is block, which needs --allow-block");
+    let line = "streams create --allow-block ticks --policy block --window-bytes 1Mi --overload shed";
+    for _ in 0..2 {
+        broker.felix(line).ends(0).await;
+    }
+    drop(broker.block_publishers("ticks").await);
+    let update = broker.felix("streams update ticks --allow-block=false --policy drop_old -J");
+    let spec = &update.ends(0).await.json()[0]["spec"];
+    let slow = json!({ "policy": "drop_old", "windowBytes": 1 << 20, "allowBlock": false });
+    assert_eq!(
+        (&spec["slowSubscriber"], &spec["overload"]),
+        (&slow, &json!("shed"))
+    );
+    let refused = broker.felix(line).ends(1).await;
+    refused.noted("`felix streams update ticks --allow-block=true --policy block`");
 }

@@ -1,0 +1,85 @@
+//! The flags of `streams create` and `streams update` that say what happens when publishers or subscribers are too fast or too slow.
+
+use clap::{
+    Args,
+    builder::{PossibleValuesParser, TypedValueParser},
+};
+use felix_admin::{Overload, SlowSubscriberPolicy, StreamSpec};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::json;
+
+use super::values;
+use crate::json::text;
+
+#[derive(Args, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Policies {
+    /// Let subscriptions of a memory stream use the policy block, with which publishers wait for them [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    allow_block: Option<bool>,
+    /// What happens to a slow subscription of a memory stream that names no policy [default: drop_new]
+    #[arg(long, ignore_case = true, value_parser = one_of::<SlowSubscriberPolicy>(&["drop_new", "drop_old", "block"]))]
+    policy: Option<SlowSubscriberPolicy>,
+    /// How far a subscription of a memory stream may lag before its policy applies [default: 8Mi]
+    #[arg(long, value_name = "SIZE", value_parser = values::bytes)]
+    window_bytes: Option<u64>,
+    /// Whether publishers wait or are refused, at the rate limit or when the broker's memory is full [default: pace]
+    #[arg(long, ignore_case = true, value_parser = one_of::<Overload>(&["pace", "shed"]))]
+    overload: Option<Overload>,
+}
+
+impl Policies {
+    /// The ids of the flags.
+    pub(super) const FLAGS: [&str; 4] = ["allow_block", "policy", "window_bytes", "overload"];
+
+    pub(super) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Sets what was given, and keeps all else.
+    pub(super) fn apply(&self, spec: &mut StreamSpec) {
+        let slow = &mut spec.slow_subscriber;
+        slow.allow_block = self.allow_block.unwrap_or(slow.allow_block);
+        slow.window_bytes = self.window_bytes.or(slow.window_bytes);
+        if let Some(policy) = &self.policy {
+            slow.policy = policy.clone();
+        }
+        if let Some(overload) = &self.overload {
+            spec.overload = overload.clone();
+        }
+    }
+
+    /// The given flags whose values the stream does not have.
+    pub(super) fn differing(&self, existing: &StreamSpec) -> Vec<String> {
+        let (slow, mut flags) = (&existing.slow_subscriber, Vec::new());
+        if let Some(allows) = self.allow_block.filter(|allows| *allows != slow.allow_block) {
+            flags.push(format!("--allow-block={allows}"));
+        }
+        if let Some(policy) = self.policy.as_ref().filter(|policy| **policy != slow.policy) {
+            flags.push(format!("--policy {}", text(&json!(policy))));
+        }
+        if let Some(bytes) = self
+            .window_bytes
+            .filter(|bytes| Some(*bytes) != slow.window_bytes)
+        {
+            flags.push(format!("--window-bytes {}", values::exact_bytes(bytes)));
+        }
+        if let Some(overload) = self
+            .overload
+            .as_ref()
+            .filter(|overload| **overload != existing.overload)
+        {
+            flags.push(format!("--overload {}", text(&json!(overload))));
+        }
+        flags
+    }
+}
+
+/// Parses one of the names that the admin API has for the values of an enum.
+pub(super) fn one_of<T>(names: &'static [&'static str]) -> impl TypedValueParser<Value = T>
+where
+    T: Clone + DeserializeOwned + Send + Sync + 'static,
+{
+    PossibleValuesParser::new(names.iter().copied())
+        .try_map(|name| serde_json::from_value(name.to_lowercase().into()))
+}
