@@ -43,7 +43,8 @@ pub use self::{
     restore::{BeginRestore, Piece, Restore, ShardEnd, Upload},
     shard::{OffsetRange, Placement, Shard, ShardList, ShardOffset, Subscription, SubscriptionList},
     stream::{
-        CatalogueVersion, Compaction, Overload, Partitioner, PutStream, Retention, SlowSubscriber,
-        SlowSubscriberPolicy, Stream, StreamClass, StreamList, StreamResponse, StreamSpec, state_allowance,
+        CatalogueVersion, Compaction, NO_REVISION, Overload, Partitioner, PutStream, Retention,
+        SlowSubscriber, SlowSubscriberPolicy, Stream, StreamClass, StreamList, StreamResponse, StreamSpec,
+        state_allowance,
     },
 };

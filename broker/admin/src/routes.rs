@@ -42,6 +42,20 @@ impl Client {
         self.call_with(Method::PUT, &paths::stream(name), request).await
     }
 
+    /// Like [`Self::put_stream`], but changes of other streams cause no `VersionConflict` while this one has `revision`. That is the
+    /// field of this name in the response that showed the stream, or [`NO_REVISION`](crate::NO_REVISION). The request needs its
+    /// `catalogue_version` too, because brokers before 0.5.0 neither show nor check revisions.
+    pub async fn put_stream_at(
+        &self,
+        name: &str,
+        revision: Option<&str>,
+        request: &PutStream<impl Serialize>,
+    ) -> Result<StreamResponse, Error> {
+        let query = revision.map(|revision| format!("?revision={}", encode(revision)));
+        let path = paths::stream(name) + &query.unwrap_or_default();
+        self.call_with(Method::PUT, &path, request).await
+    }
+
     /// Deletes a stream with all its records. With a `version`, only if the catalogue is still at that version.
     pub async fn delete_stream(
         &self,

@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Rule, Storage};
 
+/// The revision of a stream that does not exist. See [`Client::put_stream_at`](crate::Client::put_stream_at).
+pub const NO_REVISION: &str = "none";
+
 /// The response of `GET /api/v1/streams`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -22,12 +22,40 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     command::Options,
-    connection::CONNECT_TIMEOUT,
+    connection::{CONNECT_TIMEOUT, RESPONSE_TIMEOUT},
     exit::{Exit, Failure},
 };
 
 /// Pause between requests to a broker that is not ready yet.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// The upper limit of the random pause after a conflict doubles from the first to the second.
+const CONFLICT_PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
+
+/// Repeats a change that another change of the catalogue has got in the way of, until the timeout.
+struct Conflicts {
+    deadline: Instant,
+    longest_pause: Duration,
+}
+
+impl Conflicts {
+    fn new(options: Options) -> Self {
+        Self {
+            deadline: Instant::now() + options.timeout.unwrap_or(RESPONSE_TIMEOUT),
+            longest_pause: CONFLICT_PAUSES.0,
+        }
+    }
+
+    /// Returns whether to read and try again, after a random pause that lets concurrent commands take turns.
+    async fn pause_after(&mut self, error: &Error) -> bool {
+        if error.code() != Some("VersionConflict") || Instant::now() >= self.deadline {
+            return false;
+        }
+        sleep(self.longest_pause.mul_f64(rand::random())).await;
+        self.longest_pause = CONFLICT_PAUSES.1.min(2 * self.longest_pause);
+        true
+    }
+}
 
 /// `None` if the broker has nothing at this path.
 async fn get(api: &Client, path: &str) -> Result<Option<Value>, Failure> {

@@ -48,6 +48,10 @@ impl Admin {
         Ok(Self(Local::new(client, &Engine::start(Dispatch::none())?)))
     }
 
+    fn broker(&self) -> PyResult<Operation> {
+        self.get(paths::BROKER.to_owned())
+    }
+
     fn streams(&self) -> PyResult<Operation> {
         self.get(paths::STREAMS.to_owned())
     }
@@ -60,7 +64,14 @@ impl Admin {
         self.get(paths::groups(stream))
     }
 
-    fn put_stream(&self, name: String, owner: String, version: u64, spec: &str) -> PyResult<Operation> {
+    fn put_stream(
+        &self,
+        name: String,
+        owner: String,
+        version: u64,
+        revision: Option<String>,
+        spec: &str,
+    ) -> PyResult<Operation> {
         let spec: Value =
             serde_json::from_str(spec).map_err(|error| PyValueError::new_err(error.to_string()))?;
         let request = PutStream {
@@ -69,14 +80,14 @@ impl Admin {
             spec,
         };
         self.call(Access::Write, |client| async move {
-            let response = client.put_stream(&name, &request).await?;
+            let response = client.put_stream_at(&name, revision.as_deref(), &request).await?;
             Ok(serde_json::json!(response).to_string())
         })
     }
 
-    fn delete_stream(&self, name: String, owner: String, version: u64) -> PyResult<Operation> {
+    fn delete_stream(&self, name: String, owner: String) -> PyResult<Operation> {
         self.call(Access::Write, |client| async move {
-            let response = client.delete_stream(&name, &owner, Some(version)).await?;
+            let response = client.delete_stream(&name, &owner, None).await?;
             Ok(serde_json::json!(response).to_string())
         })
     }

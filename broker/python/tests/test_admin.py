@@ -3,12 +3,14 @@
 import asyncio
 import json
 import socket
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
 import felix
+import felix.aio
 import pytest
 
 from real_broker import Broker, until
@@ -165,3 +167,33 @@ async def test_tasks_manage_streams_at_the_same_time(broker: Broker) -> None:
         assert [(group.name, group.lag) for group in await admin.groups("orders")] == [("billing", 0)]
     await asyncio.gather(*map(admin.delete_stream, names))
     assert [(stream.name, stream.allow_block) for stream in await admin.streams()] == [("orders", True)]
+
+
+async def test_more_changes_at_once_than_the_api_has_connections_all_succeed(broker: Broker) -> None:
+    names = [f"table-{number}" for number in range(150)]
+    await asyncio.gather(*(broker.aio_admin().create_stream(name) for name in names))
+    await asyncio.gather(*(broker.aio_admin().update_stream(name, overload="shed") for name in names[:20]))
+    await asyncio.gather(*(broker.aio_admin().delete_stream(name) for name in names[10:30]))
+    assert Counter(stream.overload for stream in broker.admin().streams()) == {"shed": 10, "pace": 121}
+
+
+async def test_changes_that_wait_for_their_turn_share_one_timeout_if_the_broker_is_silent(broker: Broker) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        admin = felix.aio.Admin(f"127.0.0.1:{silent.getsockname()[1]}", ca_file=broker.ca_file, token="any", timeout=0.5)
+        # One after the other, they would outlast the deadline of the test.
+        errors = await asyncio.gather(*(admin.create_stream(f"table-{number}") for number in range(1000)), return_exceptions=True)
+    assert {type(error) for error in errors} == {felix.RetryError}
+
+
+def test_a_stream_with_a_default_exists_with_that_value(broker: Broker) -> None:
+    broker.put("limits", {"spec": {"defaultRetentionBytes": 1 << 30}})
+    admin = broker.admin()
+    payments = admin.create_stream("payments", stream_class="durable")
+    assert (
+        admin.create_stream("payments", stream_class="durable", retention_age=timedelta(days=7), retention_bytes=1 << 30)
+        == payments
+    )
+    board = admin.create_stream("board", stream_class="durable", compacted=True)
+    assert admin.create_stream("board", stream_class="durable", compacted=True, retention_age=3600) == board
+    with pytest.raises(felix.FinalError, match="exists with retention_age=3600"):
+        admin.create_stream("board", stream_class="durable", compacted=True, retention_age=timedelta(days=7))

@@ -108,6 +108,27 @@ async fn a_stream_is_created_changed_listed_and_deleted_by_its_owner() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn with_a_revision_only_a_change_of_the_same_stream_conflicts() {
+    let (broker, api) = broker_and_api().await;
+    let (_, other) = put(&api, "other", json!({"owner": "a"})).await;
+    put(&api, "third", json!({"owner": "a"})).await;
+    let stale = |overload| json!({"owner": "a", "catalogueVersion": other["catalogueVersion"], "spec": {"overload": overload}});
+    let (status, created) = put(&api, "orders?revision=none", stale("pace")).await;
+    assert_eq!(status, 201, "{created}");
+    let as_created = format!("orders?revision={}", created["revision"].as_str().unwrap());
+    for (path, body, expected) in [
+        ("orders?revision=none", stale("shed"), 409),
+        (&as_created, json!({"owner": "a"}), 422),
+        (&as_created, stale("shed"), 200),
+        (&as_created, stale("pace"), 409),
+    ] {
+        let (status, response) = put(&api, path, body).await;
+        assert_eq!(status, expected, "{path}: {response}");
+    }
+    broker.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_owner_and_an_old_version_are_refused() {
     let (broker, api) = broker_and_api().await;
     let (_, created) = put(&api, "orders", json!({"owner": "FelixStream/a/orders"})).await;

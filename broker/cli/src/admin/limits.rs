@@ -3,16 +3,13 @@
 use felix_admin::{Client, Error, Limits, LimitsResponse, PutLimits};
 use serde_json::json;
 
-use super::stream_changes::to_usage_error;
+use super::{Conflicts, stream_changes::to_usage_error};
 use crate::{
     command::{ClusterLimits, NewLimit, Options},
     connection::Connection,
     exit::Failure,
     output,
 };
-
-/// Maximum number of retries because the catalogue has changed since it was read. The first limit of a cluster always needs one.
-pub(super) const MAX_CONFLICTS: usize = 16;
 
 /// Changes the limits of the cluster that the flags name, and prints all.
 pub(crate) async fn of_cluster(
@@ -21,8 +18,15 @@ pub(crate) async fn of_cluster(
     options: Options,
 ) -> Result<(), Failure> {
     let api = connection.admin(options)?;
-    let changed = retry_conflicts(async || change_cluster(&api, flags).await).await;
-    let limits = changed.map_err(to_failure)?.spec;
+    // The first limit of a cluster always meets a conflict.
+    let mut conflicts = Conflicts::new(options);
+    let limits = loop {
+        match change_cluster(&api, flags).await {
+            Ok(response) => break response.spec,
+            Err(error) if conflicts.pause_after(&error).await => {}
+            Err(error) => return Err(to_failure(error)),
+        }
+    };
     let text = format!(
         "default retention bytes: {}; connections per identity: {}",
         or_none(limits.default_retention_bytes),
@@ -50,16 +54,6 @@ async fn change_cluster(api: &Client, flags: &ClusterLimits) -> Result<LimitsRes
         spec,
     })
     .await
-}
-
-async fn retry_conflicts<T>(attempt: impl AsyncFn() -> Result<T, Error>) -> Result<T, Error> {
-    for _ in 0..MAX_CONFLICTS {
-        match attempt().await {
-            Err(error) if error.code() == Some("VersionConflict") => {}
-            outcome => return outcome,
-        }
-    }
-    attempt().await
 }
 
 fn to_failure(error: Error) -> Failure {

@@ -1,10 +1,10 @@
 //! `felix streams create` and `felix streams delete`.
 
-use felix_admin::{Client, Error, PutStream};
+use felix_admin::{Client, Error, NO_REVISION, PutStream, StreamResponse};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::{RETRY_PAUSE, no_such_stream};
+use super::{Conflicts, RETRY_PAUSE, no_such_stream};
 use crate::{
     command::{CreateStream, Options, Settings},
     connection::{CONNECT_TIMEOUT, Connection},
@@ -19,7 +19,7 @@ pub(super) const OWNER: &str = "felix-cli";
 pub(super) const OPERATOR_OWNER: &str = "FelixStream/";
 
 /// Creates the stream unless it exists. Retries until the timeout while the broker is starting, as after `felix-broker &` in a
-/// script, and when another change of the catalogue conflicts with this one.
+/// script.
 pub(crate) async fn create(
     flags: &CreateStream,
     connection: &Connection,
@@ -30,7 +30,7 @@ pub(crate) async fn create(
     loop {
         // A new broker writes its CA and admin token when it starts, so missing files are a reason to retry.
         let has_files = connection.has_admin_files();
-        let attempt = async { create_once(&connection.admin(options)?, flags).await };
+        let attempt = async { create_unless_it_exists(&connection.admin(options)?, flags, options).await };
         match attempt.await {
             Ok(is_new) => return report_created(flags, is_new, options).await,
             Err(failure) if (failure.exit == Exit::Retry || !has_files) && Instant::now() < deadline => {
@@ -45,30 +45,37 @@ pub(crate) async fn create(
 }
 
 /// Returns whether the stream is new.
-async fn create_once(api: &Client, flags: &CreateStream) -> Result<bool, Failure> {
-    let list = api.streams().await?;
-    if list.restoring.contains(&flags.name) {
-        return Err(Failure::permanent(
-            "the stream is being restored; wait for that, or cancel it with `streams delete`",
-        ));
+async fn create_unless_it_exists(
+    api: &Client,
+    flags: &CreateStream,
+    options: Options,
+) -> Result<bool, Failure> {
+    let (name, mut conflicts) = (&flags.name, Conflicts::new(options));
+    loop {
+        // The version is read first, so that a stream which is created after the look at it causes a conflict, and is not changed.
+        let catalogue_version = Some(api.broker().await?.catalogue_version);
+        if let Some(StreamResponse { mut stream, .. }) = api.stream(name).await? {
+            stream.spec.retention.bytes = stream.retention_bytes();
+            let update = |changes: &str| format!("felix streams update {name} {changes}");
+            flags.settings.check_existing(name, &stream.spec, update)?;
+            return Ok(false);
+        }
+        let request = PutStream {
+            owner: OWNER.to_owned(),
+            catalogue_version,
+            spec: flags.settings.spec(),
+        };
+        match api.put_stream_at(name, Some(NO_REVISION), &request).await {
+            Ok(_) => return Ok(true),
+            Err(error) if conflicts.pause_after(&error).await => {}
+            Err(error) if error.code() == Some("Restoring") => {
+                return Err(Failure::permanent(
+                    "the stream is being restored; wait for that, or cancel it with `streams delete`",
+                ));
+            }
+            Err(error) => return Err(to_usage_error(error)),
+        }
     }
-    if let Some(existing) = list.streams.iter().find(|stream| stream.name == flags.name) {
-        let update = |changes: &str| format!("felix streams update {} {changes}", flags.name);
-        flags
-            .settings
-            .check_existing(&flags.name, &existing.spec, update)?;
-        return Ok(false);
-    }
-    let request = PutStream {
-        owner: OWNER.to_owned(),
-        // Without this version check, the request would change a stream that somebody has created since the listing.
-        catalogue_version: Some(list.catalogue_version),
-        spec: flags.settings.spec(),
-    };
-    api.put_stream(&flags.name, &request)
-        .await
-        .map_err(to_usage_error)?;
-    Ok(true)
 }
 
 /// If the broker has rejected a field, returns a usage error that names the flag for that field.

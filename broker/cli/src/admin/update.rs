@@ -1,15 +1,17 @@
 //! `felix streams update` and `felix streams limit`: they change some settings of a stream, and keep all others.
 
 use felix_admin::{
-    Client, Overload, PutStream, SlowSubscriberPolicy, Stream, StreamClass, StreamResponse, StreamSpec,
+    Client, Overload, PutStream, SlowSubscriberPolicy, Stream, StreamClass, StreamResponse, StreamSpec, paths,
 };
 use serde_json::json;
 
 use super::{
-    limits::{MAX_CONFLICTS, or_none},
+    Conflicts, get,
+    limits::or_none,
     no_such_stream,
     stream_changes::{OPERATOR_OWNER, OWNER, to_usage_error},
     streams::{deletions, retention},
+    typed,
 };
 use crate::{
     command::{LimitStream, Options, UpdateStream, values::exact_bytes},
@@ -29,7 +31,7 @@ pub(crate) async fn run(
     stop: &Stop,
 ) -> Result<(), Failure> {
     let (api, name) = (connection.admin(options)?, &flags.name);
-    let found = fetch(&api, name).await?.stream;
+    let found = fetch(&api, name).await?.0.stream;
     flags.apply(&found.spec)?;
     if flags.keeps_less(&found) && !flags.yes {
         let action = format!("make the stream {name} keep less, which may delete its oldest records");
@@ -37,14 +39,14 @@ pub(crate) async fn run(
     }
     if flags.lifts_retention_bytes() && found.default_retention_bytes.is_some() {
         // The cluster's default applies until the stream has had a size of its own.
-        change(&api, name, |stream| {
+        change(&api, name, options, |stream| {
             let mut spec = stream.spec.clone();
             spec.retention.bytes = stream.retention_bytes();
             Ok(spec)
         })
         .await?;
     }
-    let stream = change(&api, name, |stream| flags.apply(&stream.spec)).await?;
+    let stream = change(&api, name, options, |stream| flags.apply(&stream.spec)).await?;
     let is_updated = stream.spec != found.spec || stream.retention_bytes() != found.retention_bytes();
     let json = json!({ "stream": name, "updated": is_updated, "spec": stream.spec });
     let outcome = if is_updated { "updated" } else { "unchanged" };
@@ -59,7 +61,7 @@ pub(crate) async fn limit(
 ) -> Result<(), Failure> {
     let (name, limit) = (&flags.name, flags.publish_bytes_per_second.value());
     let update = UpdateStream::from(flags);
-    change(&connection.admin(options)?, name, |stream| {
+    change(&connection.admin(options)?, name, options, |stream| {
         update.apply(&stream.spec)
     })
     .await?;
@@ -68,38 +70,40 @@ pub(crate) async fn limit(
     output::result(&text, &json, options.json).await
 }
 
-/// Replaces the stream's spec, under the name of its owner. Starts over if the catalogue has changed since it was read.
+/// Replaces the stream's spec, under the name of its owner. Starts over if the stream has changed since it was read.
 async fn change(
     api: &Client,
     name: &str,
+    options: Options,
     new_spec: impl Fn(&Stream) -> Result<StreamSpec, Failure>,
 ) -> Result<Stream, Failure> {
-    let mut conflicts = 0;
+    let mut conflicts = Conflicts::new(options);
     loop {
-        let found = fetch(api, name).await?;
+        let (found, revision) = fetch(api, name).await?;
         let request = PutStream {
             spec: new_spec(&found.stream)?,
             owner: found.stream.owner.unwrap_or_else(|| OWNER.to_owned()),
             catalogue_version: Some(found.catalogue_version),
         };
-        match api.put_stream(name, &request).await {
+        match api.put_stream_at(name, revision.as_deref(), &request).await {
             Ok(response) => return Ok(response.stream),
-            Err(error) if error.code() == Some("VersionConflict") && conflicts < MAX_CONFLICTS => {
-                conflicts += 1
-            }
+            Err(error) if conflicts.pause_after(&error).await => {}
             Err(error) => return Err(to_usage_error(error)),
         }
     }
 }
 
-/// Refuses a stream that the operator manages.
-async fn fetch(api: &Client, name: &str) -> Result<StreamResponse, Failure> {
-    let found = api.stream(name).await?.ok_or_else(|| no_such_stream(name))?;
+/// A stream, and its revision if the broker has revisions. Refuses a stream that the operator manages.
+async fn fetch(api: &Client, name: &str) -> Result<(StreamResponse, Option<String>), Failure> {
+    let response = get(api, &paths::stream(name))
+        .await?
+        .ok_or_else(|| no_such_stream(name))?;
+    let found: StreamResponse = typed(&response)?;
     match &found.stream.owner {
         Some(owner) if owner.starts_with(OPERATOR_OWNER) => Err(Failure::permanent(format!(
             "the stream {name} belongs to {owner}, so the operator would undo the change; change the spec of that FelixStream"
         ))),
-        Some(_) | None => Ok(found),
+        Some(_) | None => Ok((found, typed(&response["revision"])?)),
     }
 }
 

@@ -229,3 +229,14 @@ async fn a_listing_names_the_admin_api_that_it_has_guessed() {
     let ended = Running(command.spawn().unwrap()).ends(1).await;
     ended.noted("127.0.0.1:8443 may belong to another broker");
 }
+
+#[tokio::test]
+async fn concurrent_commands_create_each_stream_once() {
+    let broker = Broker::start().await;
+    let create = |number| broker.felix(&format!("streams create table-{} --class durable -J", number % 6));
+    let mut created = 0;
+    for running in Vec::from_iter((0..12).map(create)) {
+        created += usize::from(running.ends(0).await.json()[0]["created"] == true);
+    }
+    assert_eq!(created, 6);
+}

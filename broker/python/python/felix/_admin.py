@@ -23,7 +23,7 @@ class Admin(BaseAdmin):
 
     def delete_stream(self, name: str, *, missing_ok: bool = False) -> None:
         """Deletes a stream with all its records, named subscriptions and groups."""
-        run(self._call_on(blocking, name, lambda attempt: attempt.delete(name, missing_ok)))
+        run(self._change(blocking, name, lambda attempt: attempt.delete(name, missing_ok)))
 
     def stream(self, name: str) -> Stream:
         """One stream with its settings."""

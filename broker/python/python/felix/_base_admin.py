@@ -1,19 +1,20 @@
 """The options of an `Admin`, and the requests behind its calls, which are the same in both interfaces."""
 
-import itertools
 import json
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from os import PathLike
 from pathlib import Path
 from random import SystemRandom
+from time import monotonic
 from typing import TypeVar
 
 from . import _arguments as check
-from . import _native, _streams
+from . import _native, _streams, _turns
 from ._arguments import Seconds
 from ._errors import FelixError, FinalError, RetryError, UnknownOutcomeError
 from ._streams import Group, Json, Stream
-from ._waiting import Deadline, Wait
+from ._turns import Turns
+from ._waiting import Wait, blocking
 
 T = TypeVar("T")
 
@@ -23,6 +24,9 @@ OWNER = "felix-python"
 OPERATOR_OWNER = "FelixStream/"
 """The prefix of the owner of every stream that the operator manages."""
 
+NO_REVISION = "none"
+"""The revision of a stream that does not exist."""
+
 CONNECT_TIMEOUT = 5.0
 """After this many seconds without a connection, the next address is tried."""
 
@@ -31,7 +35,7 @@ FIRST_PAUSE, LONGEST_PAUSE = 0.05, 1.0
 
 
 class Attempt:
-    """The requests of one attempt of a call, to one broker. Each change holds only if the catalogue is still as it was read."""
+    """The requests of one attempt of a call, to one broker. A spec is written only if its stream is still as it was read."""
 
     def __init__(self, native: _native.Admin, wait: Wait, may_be_done: bool) -> None:
         self._native = native
@@ -48,41 +52,49 @@ class Attempt:
         return [_streams.group(found) for found in (await self._json(self._native.groups(stream)))["groups"]]
 
     async def create(self, name: str, settings: Json) -> Stream:
-        listed = await self._json(self._native.streams())
-        for found in listed["streams"]:
-            if found["name"] == name:
-                _streams.check_existing(found["spec"], settings)
-                return _streams.stream(found)
-        return await self._put(name, OWNER, listed["catalogueVersion"], _streams.changed({}, settings))
+        # The version is read first, so that a stream which is created after the look at it causes a conflict, and is not changed.
+        version = (await self._json(self._native.broker()))["catalogueVersion"]
+        try:
+            found = (await self._json(self._native.stream(name)))["stream"]
+        except FinalError as error:
+            if error.code != "NotFound":
+                raise
+        else:
+            _streams.check_existing(found, settings)
+            return _streams.stream(found)
+        return await self._put(
+            name, OWNER, {"catalogueVersion": version, "revision": NO_REVISION}, _streams.changed({}, settings)
+        )
 
     async def update(self, name: str, settings: Json) -> Stream:
-        found, owner, version = await self._unmanaged(name)
-        if settings.get("retention_bytes", 0) is None and "defaultRetentionBytes" in found:
+        read, owner = await self._unmanaged(name)
+        if settings.get("retention_bytes", 0) is None and "defaultRetentionBytes" in read["stream"]:
             # The cluster's default applies until the stream has had a size of its own.
-            own_size = _streams.changed(found["spec"], {"retention_bytes": found["defaultRetentionBytes"]})
-            await self._put(name, owner, version, own_size)
-            found, owner, version = await self._unmanaged(name)
-        return await self._put(name, owner, version, _streams.changed(found["spec"], settings))
+            own_size = _streams.changed(read["stream"]["spec"], {"retention_bytes": read["stream"]["defaultRetentionBytes"]})
+            await self._put(name, owner, read, own_size)
+            read, owner = await self._unmanaged(name)
+        return await self._put(name, owner, read, _streams.changed(read["stream"]["spec"], settings))
 
     async def delete(self, name: str, missing_ok: bool) -> None:
         try:
-            _, owner, version = await self._unmanaged(name)
-            await self._json(self._native.delete_stream(name, owner, version))
+            # The broker checks the owner, and nothing else that was read matters.
+            _, owner = await self._unmanaged(name)
+            await self._json(self._native.delete_stream(name, owner))
         except FinalError as error:
             if error.code != "NotFound" or not (missing_ok or self._may_be_done):
                 raise
 
-    async def _unmanaged(self, name: str) -> tuple[Json, str, int]:
-        """A stream, its owner, and the catalogue's version. Refuses a stream that the operator manages."""
+    async def _unmanaged(self, name: str) -> tuple[Json, str]:
+        """The response that shows a stream, and its owner. Refuses a stream that the operator manages."""
         response = await self._json(self._native.stream(name))
         owner = response["stream"]["owner"] or OWNER
         if owner.startswith(OPERATOR_OWNER):
             raise FinalError(f"it belongs to {owner}, so the operator would undo this; change that resource", "OwnedByAnother")
-        return response["stream"], owner, response["catalogueVersion"]
+        return response, owner
 
-    async def _put(self, name: str, owner: str, version: int, spec: Json) -> Stream:
-        response = await self._json(self._native.put_stream(name, owner, version, json.dumps(spec)))
-        return _streams.stream(response["stream"])
+    async def _put(self, name: str, owner: str, read: Json, spec: Json) -> Stream:
+        request = self._native.put_stream(name, owner, read["catalogueVersion"], read.get("revision"), json.dumps(spec))
+        return _streams.stream((await self._json(request))["stream"])
 
     async def _json(self, operation: _native.Operation[str]) -> Json:
         response: Json = json.loads(await self._wait(operation, None))
@@ -125,37 +137,54 @@ class BaseAdmin:
 
     async def _create(self, wait: Wait, name: str, settings: Mapping[str, object]) -> Stream:
         encoded = _streams.encode(settings, is_new=True)
-        return await self._call_on(wait, name, lambda attempt: attempt.create(name, encoded))
+        return await self._change(wait, name, lambda attempt: attempt.create(name, encoded))
 
     async def _update(self, wait: Wait, name: str, changes: Mapping[str, object]) -> Stream:
         encoded = _streams.encode(changes, is_new=False)
-        return await self._call_on(wait, name, lambda attempt: attempt.update(name, encoded))
+        return await self._change(wait, name, lambda attempt: attempt.update(name, encoded))
 
-    async def _call_on(self, wait: Wait, stream: str, call: Callable[[Attempt], Awaitable[T]]) -> T:
+    async def _change(self, wait: Wait, stream: str, call: Callable[[Attempt], Awaitable[T]]) -> T:
+        """A call that takes turns with the other changes that this process makes."""
+        shared_turns = _turns.of_threads if wait is blocking else _turns.of_tasks
+        return await self._call_on(wait, stream, call, shared_turns(self.address, self._timeout))
+
+    async def _call_on(self, wait: Wait, stream: str, call: Callable[[Attempt], Awaitable[T]], turns: Turns | None = None) -> T:
         """A call whose errors name its stream."""
         if not check.text("the stream's name", stream):
             raise ValueError("the stream's name is empty")
         try:
-            return await self._call(wait, call)
+            return await self._call(wait, call, turns)
         except FelixError as error:
             explained = _streams.explain(error) if isinstance(error, FinalError) else error
             raise type(explained)(f'stream "{stream}": {explained}', *explained.args[1:]) from None
 
-    async def _call(self, wait: Wait, call: Callable[[Attempt], Awaitable[T]]) -> T:
+    async def _call(self, wait: Wait, call: Callable[[Attempt], Awaitable[T]], turns: Turns | None = None) -> T:
         """Retries with one address after the other. Every call may be repeated, because it first reads what it would change."""
-        deadline, longest = Deadline(self._timeout), FIRST_PAUSE
-        addresses = itertools.cycle(self.address.split(","))
+        turns = turns or Turns(self.address)
+        deadline, longest = monotonic() + self._timeout, FIRST_PAUSE
         worst: FelixError | None = None
         while True:
-            native = self._native(next(addresses).strip(), deadline.left() or self._timeout)
-            try:
-                return await call(Attempt(native, wait, isinstance(worst, UnknownOutcomeError)))
-            except (RetryError, UnknownOutcomeError) as error:
-                worst = max(error, worst or error, key=_weight)
-                left = deadline.left()
-                # An attempt that has no time left would only hide the reason behind a timeout.
-                if left is not None and left < 2 * longest:
-                    raise worst from None
+            queued_at = monotonic()
+            async with turns:
+                # Waiting behind calls that get through does not count, however many they are.
+                deadline += max(0, turns.last_end - queued_at)
+                if monotonic() >= deadline:
+                    raise worst or RetryError(f"the timeout passed while earlier calls were tried: {turns.last_error}")
+                native = self._native(turns.address, max(0, deadline - monotonic()))
+                try:
+                    result = await call(Attempt(native, wait, isinstance(worst, UnknownOutcomeError)))
+                except (RetryError, UnknownOutcomeError) as error:
+                    turns.record_failure(error)
+                    worst = max(error, worst or error, key=_weight)
+                except FinalError:
+                    turns.record_end()
+                    raise
+                else:
+                    turns.record_end()
+                    return result
+            # An attempt that has no time left would only hide the reason behind a timeout.
+            if deadline - monotonic() < 2 * longest:
+                raise worst
             await wait(native.pause(SystemRandom().uniform(0, longest)), None)
             longest = min(2 * longest, LONGEST_PAUSE)
 

@@ -18,6 +18,7 @@ Partitioner: TypeAlias = Literal["felix", "kafka"]
 Overload: TypeAlias = Literal["pace", "shed"]
 
 DEFAULT_WINDOW_BYTES = 8 << 20
+DEFAULT_AGE_SECONDS, DEFAULT_COMPACTED_AGE_SECONDS = 7 * 86_400, 3600
 
 
 class StreamChanges(TypedDict, total=False):
@@ -189,10 +190,20 @@ def changed(spec: Json, settings: Json) -> Json:
     return spec
 
 
-def check_existing(spec: Json, settings: Json) -> None:
+def _in_force(found: Json) -> Json:
+    """The encoded settings of a stream, with the defaults of its retention written out."""
+    settings = {name: field.read(found["spec"]) for name, field in _FIELDS.items()}
+    settings["retention_bytes"] = found.get("defaultRetentionBytes", settings["retention_bytes"])
+    if settings["stream_class"] != "memory" and settings["retention_age"] is None:
+        settings["retention_age"] = DEFAULT_COMPACTED_AGE_SECONDS if settings["compacted"] else DEFAULT_AGE_SECONDS
+    return settings
+
+
+def check_existing(existing: Json, settings: Json) -> None:
     """Raises unless a stream that was to be created has the given settings. Class and shards always count."""
     wanted = {"stream_class": "memory", "shards": 1} | {name: value for name, value in settings.items() if value is not None}
-    other = {name: found for name, value in wanted.items() if (found := _FIELDS[name].read(spec)) != value}
+    in_force = _in_force(existing)
+    other = {name: in_force[name] for name, value in wanted.items() if in_force[name] != value}
     if other:
         can_change = other.keys() <= StreamChanges.__annotations__.keys()
         remedy = "change it with update_stream" if can_change else "use it as it is, or choose another name"

@@ -180,6 +180,7 @@ impl EmbeddedBroker {
             name: &name,
             owner: OWNER,
             expected_version: None,
+            expected_revision: None,
             spec,
             away: Vec::new(),
         };

@@ -2,7 +2,13 @@
 
 mod follower;
 
-use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    hash::{DefaultHasher, Hasher},
+    io,
+    sync::Arc,
+    time::Duration,
+};
 
 use felix_catalogue::{Catalogue, ChangeError, PutOutcome, PutStream, Store, StreamSpec, SwapError};
 use felix_wire::StreamName;
@@ -40,6 +46,8 @@ pub(crate) struct NewStream<'a> {
     pub(crate) name: &'a StreamName,
     pub(crate) owner: &'a str,
     pub(crate) expected_version: Option<u64>,
+    /// While the stream has this [`revision`], the catalogue may have another version than the expected one.
+    pub(crate) expected_revision: Option<&'a str>,
     pub(crate) spec: StreamSpec,
     /// The brokers that should get none of its shards.
     pub(crate) away: Vec<u64>,
@@ -165,10 +173,13 @@ impl CatalogueService {
         let incarnation = new_incarnation();
         let now_ms = self.clock.now().0 / 1_000_000;
         self.change(|next| {
+            let is_unchanged = new
+                .expected_revision
+                .is_some_and(|expected| expected == revision(next, new.name.as_str()));
             let put = PutStream {
                 name: new.name.as_str(),
                 owner: new.owner,
-                expected_version: new.expected_version,
+                expected_version: if is_unchanged { None } else { new.expected_version },
                 spec: new.spec.clone(),
                 incarnation: &incarnation,
                 now_ms,
@@ -328,6 +339,23 @@ async fn swap(
     Err(refused)
 }
 
+/// A text that changes when the stream is created, deleted, or gets another owner or spec. It is not stored, so another release may
+/// compute it differently.
+pub(crate) fn revision(catalogue: &Catalogue, name: &str) -> String {
+    let Some(entry) = catalogue.streams().get(name) else {
+        return felix_admin::NO_REVISION.to_owned();
+    };
+    let state = serde_json::json!([
+        entry.incarnation,
+        entry.owner,
+        entry.spec,
+        entry.default_retention_bytes
+    ]);
+    let mut hasher = DefaultHasher::new();
+    hasher.write(state.to_string().as_bytes());
+    format!("{:016x}", hasher.finish())
+}
+
 fn new_incarnation() -> String {
     felix_wire::Incarnation(rand::random()).to_string()
 }
@@ -389,6 +417,7 @@ mod tests {
             name: &StreamName::new("orders").unwrap(),
             owner: "test",
             expected_version: None,
+            expected_revision: None,
             spec: StreamSpec::default(),
             away: Vec::new(),
         };

@@ -23,7 +23,7 @@ class Admin(BaseAdmin):
 
     async def delete_stream(self, name: str, *, missing_ok: bool = False) -> None:
         """Deletes a stream with all its records, named subscriptions and groups."""
-        await self._call_on(wait, name, lambda attempt: attempt.delete(name, missing_ok))
+        await self._change(wait, name, lambda attempt: attempt.delete(name, missing_ok))
 
     async def stream(self, name: str) -> Stream:
         """One stream with its settings."""

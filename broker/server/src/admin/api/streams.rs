@@ -8,11 +8,13 @@ use axum::{
 use felix_admin::{CatalogueVersion, Stream, StreamList, StreamResponse};
 use felix_catalogue::{Catalogue, PutOutcome, StreamEntry, StreamSpec};
 use felix_wire::StreamName;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::{Api, body::JsonBody, error::ApiError, id_memory, log_health::LogHealth};
 use crate::{
-    admin::context::AdminContext, cluster::placement::brokers_to_avoid, shards::catalogue::NewStream,
+    admin::context::AdminContext,
+    cluster::placement::brokers_to_avoid,
+    shards::catalogue::{NewStream, revision},
 };
 
 pub(super) async fn list(State(api): State<Api>) -> Json<StreamList<StreamSpec>> {
@@ -30,10 +32,18 @@ pub(super) async fn list(State(api): State<Api>) -> Json<StreamList<StreamSpec>>
     })
 }
 
+/// The response of the routes that show or change one stream.
+#[derive(Serialize)]
+pub(super) struct OneStream {
+    #[serde(flatten)]
+    response: StreamResponse<StreamSpec>,
+    revision: String,
+}
+
 pub(super) async fn show(
     State(api): State<Api>,
     Path(name): Path<String>,
-) -> Result<Json<StreamResponse<StreamSpec>>, ApiError> {
+) -> Result<Json<OneStream>, ApiError> {
     let catalogue = api.broker.catalogue.current();
     response(&api.broker, &catalogue, &name)
         .await
@@ -51,17 +61,30 @@ pub(super) struct PutBody {
     spec: StreamSpec,
 }
 
+/// The query of a `PUT`. The revision is no field of the body, because older brokers would reject it there.
+#[derive(Deserialize)]
+pub(super) struct PutQuery {
+    revision: Option<String>,
+}
+
 pub(super) async fn put(
     State(api): State<Api>,
     Path(name): Path<String>,
+    query: Result<Query<PutQuery>, QueryRejection>,
     JsonBody(body): JsonBody<PutBody>,
-) -> Result<(StatusCode, Json<StreamResponse<StreamSpec>>), ApiError> {
+) -> Result<(StatusCode, Json<OneStream>), ApiError> {
     let name = StreamName::new(&name).map_err(|error| ApiError::invalid("name", error.to_string()))?;
+    let Query(query) = query.map_err(|rejection| ApiError::invalid("query", rejection.body_text()))?;
+    if query.revision.is_some() && body.catalogue_version.is_none() {
+        let message = "is needed beside revision, because older brokers ignore that; give the version that you have read";
+        return Err(ApiError::invalid("catalogueVersion", message.to_owned()));
+    }
     id_memory::check(&api.broker, name.as_str(), &body.spec)?;
     let request = NewStream {
         name: &name,
         owner: &body.owner,
         expected_version: body.catalogue_version,
+        expected_revision: query.revision.as_deref(),
         spec: body.spec,
         away: brokers_to_avoid(api.broker.cluster.as_deref(), name.as_str()).await,
     };
@@ -107,7 +130,7 @@ pub(super) async fn release_owner(
     State(api): State<Api>,
     Path(name): Path<String>,
     query: Result<Query<DeleteQuery>, QueryRejection>,
-) -> Result<Json<StreamResponse<StreamSpec>>, ApiError> {
+) -> Result<Json<OneStream>, ApiError> {
     let Query(query) = query.map_err(|rejection| ApiError::invalid("query", rejection.body_text()))?;
     let catalogue = api
         .broker
@@ -121,16 +144,16 @@ pub(super) async fn release_owner(
 }
 
 /// `None` if the catalogue has no such stream.
-async fn response(
-    broker: &AdminContext,
-    catalogue: &Catalogue,
-    name: &str,
-) -> Option<StreamResponse<StreamSpec>> {
+async fn response(broker: &AdminContext, catalogue: &Catalogue, name: &str) -> Option<OneStream> {
     let entry = catalogue.streams().get(name)?;
     let mut health = LogHealth::collect(broker, Some(name)).await;
-    Some(StreamResponse {
+    let response = StreamResponse {
         catalogue_version: catalogue.version(),
         stream: describe(broker, name, entry, &mut health),
+    };
+    Some(OneStream {
+        response,
+        revision: revision(catalogue, name),
     })
 }
 
