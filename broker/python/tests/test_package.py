@@ -2,6 +2,7 @@
 
 import os
 import re
+import socket
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -104,6 +105,29 @@ def test_its_broker_is_gone():
 """
     ended = run_pytest(tmp_path, "import felix, pytest\n" + TESTING + more, Path(os.environ["BROKER_PROGRAM"]).resolve().parent)
     assert re.search("assert \\[\\].*the broker serves.*1 failed, 2 passed", ended.stdout, re.DOTALL), ended.stdout
+
+
+def test_the_broker_ends_with_a_process_that_is_killed_and_leaves_a_child(tmp_path: Path) -> None:
+    program = """
+import os, signal, sys, felix.testing
+broker = felix.testing.Broker(sys.argv[1], program=sys.argv[2])
+broker.start()
+if os.fork() == 0:
+    print(broker.admin_address, flush=True)
+    sys.stdin.read()
+    os._exit(0)
+os.kill(os.getpid(), signal.SIGKILL)
+"""
+    command = [sys.executable, "-c", program, tmp_path, os.environ["BROKER_PROGRAM"]]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as killed:
+        assert killed.stdout is not None
+        host, port = killed.stdout.readline().split(":")
+
+        def is_refused() -> bool:
+            with socket.socket() as probe:
+                return probe.connect_ex((host, int(port))) != 0
+
+        until(is_refused)
 
 
 def test_a_broker_that_cannot_start_is_explained(tmp_path: Path) -> None:

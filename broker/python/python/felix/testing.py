@@ -21,8 +21,51 @@ _START_TIMEOUT = 60.0
 _POLL_INTERVAL = 0.01
 
 
+class _Watchdog:
+    """A shell that kills a process once this one has ended, however it ends. It waits for the end of a pipe from this process."""
+
+    def __init__(self, process_id: int) -> None:
+        command = ["/bin/sh", "-c", f"read line; kill -9 {process_id}"]
+        # In a session of its own, it outlives a signal to the whole process group.
+        self._shell = subprocess.Popen(
+            command,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            bufsize=0,
+            start_new_session=True,
+        )
+        _watchdogs.add(self)
+
+    def cancel(self) -> None:
+        _watchdogs.discard(self)
+        self._shell.kill()
+        self._shell.wait()
+        self.close_pipe()
+
+    def close_pipe(self) -> None:
+        if self._shell.stdin is not None:
+            self._shell.stdin.close()
+
+
+_watchdogs: set[_Watchdog] = set()
+
+
+def _close_inherited_pipes() -> None:
+    """The child of a fork must not keep its parent's brokers alive."""
+    for watchdog in _watchdogs:
+        watchdog.close_pipe()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_close_inherited_pipes)
+
+
 class Broker:
-    """A broker on loopback, with ports that the system chooses. `with` starts it, and kills it at the end."""
+    """A broker on loopback, with ports that the system chooses. `with` starts it, and kills it at the end.
+
+    It is also killed when this process ends, even by a signal.
+    """
 
     def __init__(self, folder: str | PathLike[str], *, program: str | PathLike[str] = "felix-broker", flags: Iterable[str] = ()):
         """Takes a folder for its data and its log, the program or its name on the `PATH`, and further flags for it."""
@@ -33,6 +76,7 @@ class Broker:
         self.address = self.admin_address = "127.0.0.1:0"
         self._program, self._flags = os.fspath(program), list(flags)
         self._process: subprocess.Popen[bytes] | None = None
+        self._watchdog: _Watchdog | None = None
 
     def start(self) -> None:
         """Starts it, and waits until it serves. After `kill`, it has the same addresses and data as before."""
@@ -49,6 +93,7 @@ class Broker:
         with self.log_file.open("wb") as log:
             self._process = subprocess.Popen(command, cwd=self.folder, env=environment, stdout=log, stderr=log)
         try:
+            self._watchdog = _Watchdog(self._process.pid)
             self.address, self.admin_address = self._wait_for_addresses(self._process)
         except BaseException:
             self.kill()
@@ -58,6 +103,10 @@ class Broker:
         """Ends the process at once, as a crash would."""
         if self._process is not None:
             self._process.kill()
+            # The wait frees the broker's process id, which the watchdog must then no longer use.
+            if self._watchdog is not None:
+                self._watchdog.cancel()
+                self._watchdog = None
             self._process.wait()
             self._process = None
 
