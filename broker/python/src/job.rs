@@ -57,6 +57,10 @@ impl Job {
         })
     }
 
+    fn nack_with_reason(&self, reason: &str) -> PyResult<bool> {
+        self.settle(|job| job.nack_with_reason(reason))
+    }
+
     fn release(&self) -> PyResult<bool> {
         self.settle(felix_client::Job::release)
     }

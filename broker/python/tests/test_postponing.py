@@ -1,5 +1,6 @@
 """Jobs for later, and jobs that are rejected."""
 
+import asyncio
 import json
 import time
 from datetime import datetime, timedelta, timezone
@@ -79,3 +80,39 @@ def test_a_time_beyond_the_retention_is_refused(broker: Broker, client: felix.Cl
     with pytest.raises(felix.FinalError, match=r"deliver_at .* retention\.age") as raised:
         client.publisher("jobs").publish("renew", deliver_at=7 * DAY)
     assert raised.value.code == "BeyondRetention"
+
+
+@pytest.mark.parametrize("ordered", [False, True])
+def test_the_exception_of_the_last_attempt_is_the_reason_of_the_dead_letter(
+    broker: Broker, client: felix.Client, ordered: bool
+) -> None:
+    broker.put_stream("dead", {})
+    with client.member("orders", "billing", ordered=ordered, session_timeout=60, dead_letters="dead", max_attempts=2) as member:
+        client.publisher("orders").publish("x")
+        for _ in range(2):
+            with pytest.raises(ValueError, match="attempt"), member.receive() as job:
+                raise ValueError(f"attempt {job.attempt} \udc80")
+    (letter,) = client.subscribe("dead", start="earliest", until_end=True)
+    origin = json.loads(dict(letter.headers)["felix.dead-letter"])
+    assert (origin["reason"], origin["attempts"]) == ("ValueError: attempt 2 \\udc80", 2)
+
+
+async def test_asyncio_gives_the_reason_too_but_no_second_letter_after_a_timeout(broker: Broker) -> None:
+    broker.put_stream("dead", {})
+    async with broker.aio_client() as client:
+        dead, publisher = await client.subscribe("dead"), await client.publisher("orders")
+        member = await client.member(
+            "orders", "billing", session_timeout=60, ack_timeout=0.5, dead_letters="dead", max_attempts=1
+        )
+        await publisher.publish("slow")
+        late = await member.receive()
+        # This call gets the record back after its timeout, and publishes its letter.
+        receiving = asyncio.create_task(member.receive())
+        assert (await dead.receive()).value == b"slow"
+        with pytest.raises(KeyError), late:
+            raise KeyError("late")
+        await publisher.publish("bad")
+        with pytest.raises(KeyError):
+            async with await receiving:
+                raise KeyError("account")
+        assert json.loads(dict((await dead.receive()).headers)["felix.dead-letter"])["reason"] == "KeyError: 'account'"

@@ -98,6 +98,19 @@ impl Job {
         self.settle(Verdict::Nack(None));
     }
 
+    /// Reports a failure like [`nack`](Self::nack). If this was the record's last attempt, its
+    /// [dead letter](crate::GroupBuilder::dead_letters) gets up to 400 bytes of `reason`.
+    pub fn nack_with_reason(self, reason: &str) {
+        let is_last = |key| self.shared.update(|state| state.is_last_attempt(key));
+        match self.shared.dead_letters.clone() {
+            // After a nack, any member may publish the letter, and no other knows the reason.
+            Some(dead_letters) if self.key.as_ref().is_some_and(is_last) => {
+                self.become_dead_letter(dead_letters, Some(shortened(reason)));
+            }
+            Some(_) | None => self.nack(),
+        }
+    }
+
     /// Reports a failure. The record is redelivered after `delay`, which may be zero.
     pub fn nack_after(mut self, delay: Duration) {
         self.settle(Verdict::Nack(Some(delay)));

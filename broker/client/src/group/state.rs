@@ -261,6 +261,12 @@ impl State {
         self.in_progress.extend(key, now.checked_add(time));
     }
 
+    /// Whether a failure of this job makes its record a dead letter. That of a job which has timed out was counted already.
+    pub(super) fn is_last_attempt(&self, key: &JobKey) -> bool {
+        self.in_progress.is_running(key)
+            && self.settings.max_attempts == Some(self.in_progress.lease(key).attempt)
+    }
+
     /// The incarnation of a job's shard to which its offset belongs; 0 if the shard has a later one.
     pub(super) fn incarnation_of(&self, key: &JobKey) -> Incarnation {
         let lease = self.in_progress.lease(key);

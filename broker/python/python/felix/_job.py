@@ -3,6 +3,7 @@
 from contextlib import suppress
 from datetime import datetime, timedelta
 from time import monotonic
+from traceback import format_exception_only
 
 from . import _arguments as check
 from . import _native
@@ -16,7 +17,8 @@ class Job:
     """A record that this member has to process. Any thread or task may settle it, once.
 
     `with job:` acks it at the end of the block, or nacks it if the block raises, unless the block has settled it. A job is also
-    nacked when it exceeds its ack timeout, or when nothing refers to it any more.
+    nacked when it exceeds its ack timeout, or when nothing refers to it any more. If the last attempt raises, the exception's
+    type and message become the reason in the dead letter.
     """
 
     __slots__ = ("_lease", "_native", "attempt", "deadline", "is_request", "record")
@@ -60,7 +62,7 @@ class Job:
         """Makes the record a dead letter at once, with up to 400 bytes of `reason`. If this raises, the job is not settled."""
         if not isinstance(reason, str):
             raise TypeError(f"reason must be str, not {type(reason).__name__}")
-        _require_first(self._native.reject(reason.encode(errors="backslashreplace").decode()))
+        _require_first(self._native.reject(_encodable(reason)))
 
     def reply(self, value: Data) -> None:
         """Sends `value` to the requester, and acknowledges the request. If this raises, the job is not settled."""
@@ -73,19 +75,21 @@ class Job:
     def __enter__(self) -> "Job":
         return self
 
-    def __exit__(self, raised: object, *_: object) -> None:
+    def __exit__(self, kind: object, error: BaseException | None = None, *_: object) -> None:
         # The child of a fork leaves the job to its parent.
         with suppress(ForkError):
-            if raised is None:
+            if kind is None:
                 self._native.ack()
-            else:
+            elif error is None:
                 self._native.nack(None)
+            else:
+                self._native.nack_with_reason(_encodable("".join(format_exception_only(error)).strip()))
 
     async def __aenter__(self) -> "Job":
         return self
 
-    async def __aexit__(self, raised: object, *_: object) -> None:
-        self.__exit__(raised)
+    async def __aexit__(self, kind: object, error: BaseException | None = None, *_: object) -> None:
+        self.__exit__(kind, error)
 
     def __del__(self) -> None:
         # This runs before the lease is dropped, which may close the client and would wait for this job.
@@ -95,6 +99,11 @@ class Job:
 
     def __repr__(self) -> str:
         return f"<felix.Job of shard {self.record.shard}, offset {self.record.offset}, attempt {self.attempt}>"
+
+
+def _encodable(text: str) -> str:
+    """Escapes lone surrogates, which UTF-8 does not have."""
+    return text.encode(errors="backslashreplace").decode()
 
 
 def _require_first(has_settled: bool) -> None:

@@ -63,6 +63,10 @@ impl InProgress {
         self.slots[key.0].lease
     }
 
+    pub(super) fn is_running(&self, key: &JobKey) -> bool {
+        self.slots[key.0].is_running
+    }
+
     /// Moves a job's deadline, unless that would shorten its time.
     pub(super) fn extend(&mut self, key: &JobKey, deadline: Option<Instant>) {
         let slot = &mut self.slots[key.0];
