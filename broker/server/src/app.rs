@@ -12,6 +12,7 @@ pub(crate) mod embedded;
 pub(crate) mod fuzz;
 mod kafka_listener;
 pub(crate) mod maintenance;
+mod open_access;
 pub(crate) mod peer_listener;
 #[cfg(any(test, feature = "fuzzer"))]
 pub(crate) mod peer_messages;

@@ -24,7 +24,7 @@ use crate::{
         client_port::QuicPort,
         cluster_tasks,
         kafka_listener::KafkaPort,
-        maintenance,
+        maintenance, open_access,
         prepare::{Prepared, prepare},
         start_error::StartError,
     },
@@ -143,7 +143,10 @@ impl Server {
         let keep_table = reset_table::keep(table, table_file, reset_sender, stop_serving.clone());
         let serve_metrics = metrics_port.serve(None, plain, stop_serving.clone());
         let serve_admin = admin_port.serve(acceptor, admin, stop_serving.clone());
+        let client_ports = Vec::from_iter([addresses.quic].into_iter().chain(kafka_address));
+        let warn_if_open = open_access::warn(Arc::clone(&broker), client_ports, stop_serving.clone());
         tasks.extend([
+            background.spawn(warn_if_open),
             background.spawn(essential("stateless-reset table", keep_table)),
             background.spawn(essential("metrics port", serve_metrics)),
             background.spawn(essential("admin port", serve_admin)),
