@@ -80,6 +80,12 @@ def test_a_time_beyond_the_retention_is_refused(broker: Broker, client: felix.Cl
     with pytest.raises(felix.FinalError, match=r"deliver_at .* retention\.age") as raised:
         client.publisher("jobs").publish("renew", deliver_at=7 * DAY)
     assert raised.value.code == "BeyondRetention"
+    with client.member("jobs", "billing", session_timeout=60) as member:
+        client.publisher("jobs").publish("renew")
+        with member.receive() as job:
+            with pytest.raises(felix.FinalError, match=r"until .* retention of 604800 s"):
+                job.postpone(7 * DAY)
+            job.postpone(6 * DAY)
 
 
 @pytest.mark.parametrize("ordered", [False, True])

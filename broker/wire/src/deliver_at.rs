@@ -2,11 +2,33 @@
 
 use core::time::Duration;
 
+use bytes::{BufMut, Bytes, BytesMut};
+
+use crate::codec::Fields;
+use crate::frame::DecodeError;
 use crate::ids::Nanos;
 use crate::record::{DEAD_LETTER_HEADER, DELIVER_AT_HEADER, Header};
 
 /// A job has to be due this long before retention may remove its record, so that a member can still take it.
 const RETENTION_MARGIN: Duration = Duration::from_secs(1);
+
+/// Tells a member of a shared group for how long it may postpone a job. It comes before the first jobs, and after each change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    /// The age at which the stream removes records, counted from the append time of their batch.
+    pub seconds: u64,
+}
+
+impl Retention {
+    pub(crate) fn decode(body: Bytes) -> Result<Self, DecodeError> {
+        let seconds = Fields::new(body).u64("seconds")?;
+        Ok(Self { seconds })
+    }
+
+    pub(crate) fn encode(self, out: &mut BytesMut) {
+        out.put_u64_le(self.seconds);
+    }
+}
 
 /// The time in a record's [`DELIVER_AT_HEADER`]. Of several the last one counts, because a publisher may have appended it to the
 /// headers of an earlier record. `None` if there is none, or its value is no number.

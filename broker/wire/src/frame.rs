@@ -4,6 +4,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::batch::BatchError;
+use crate::deliver_at::Retention;
 use crate::error::ErrorCode;
 use crate::filter::FilterError;
 use crate::group::{Assignment, GroupJoined, JoinGroup};
@@ -146,6 +147,8 @@ frame_kinds! {
     Throttled = 0x8016,
     /// [`Snapshot`], broker to subscriber. Older clients skip it.
     Snapshot = 0x8029,
+    /// [`Retention`], broker to member. Older clients skip it.
+    Retention = 0x804c,
 }
 
 /// The head of a frame, which precedes its body.
@@ -276,6 +279,8 @@ pub enum Frame {
     FetchIsolated(FetchIsolated),
     /// What the shard has stored for a member, and what work it has.
     GroupStatus(GroupStatus),
+    /// For how long the stream keeps the records of a member's jobs.
+    Retention(Retention),
     /// The shards of a member of an ordered group.
     Assignment(Assignment),
     /// The member leaves, and releases all records that it holds on this shard.
@@ -340,6 +345,7 @@ impl Frame {
             FrameKind::Settle => Self::Settle(Settle::decode(body)?),
             FrameKind::MemberCredit => Self::MemberCredit(MemberCredit::decode(body)?),
             FrameKind::FetchIsolated => Self::FetchIsolated(FetchIsolated::decode(body)?),
+            FrameKind::Retention => Self::Retention(Retention::decode(body)?),
             FrameKind::GroupStatus => Self::GroupStatus(GroupStatus::decode(body)?),
             FrameKind::Assignment => Self::Assignment(Assignment::decode(body)?),
             FrameKind::LeaveGroup => Self::LeaveGroup,
@@ -391,6 +397,7 @@ impl Frame {
             Self::Settle(_) => FrameKind::Settle,
             Self::MemberCredit(_) => FrameKind::MemberCredit,
             Self::FetchIsolated(_) => FrameKind::FetchIsolated,
+            Self::Retention(_) => FrameKind::Retention,
             Self::GroupStatus(_) => FrameKind::GroupStatus,
             Self::Assignment(_) => FrameKind::Assignment,
             Self::LeaveGroup => FrameKind::LeaveGroup,
@@ -442,6 +449,7 @@ impl Frame {
             Self::Settle(frame) => frame.encode(out),
             Self::MemberCredit(frame) => frame.encode(out),
             Self::FetchIsolated(frame) => frame.encode(out),
+            Self::Retention(frame) => frame.encode(out),
             Self::GroupStatus(frame) => frame.encode(out),
             Self::Assignment(frame) => frame.encode(out),
             Self::Throttled(frame) => frame.encode(out),

@@ -64,7 +64,7 @@ mod token;
 pub use batch::{Batch, BatchError, IncomingBatch};
 pub use builder::{BatchBuilder, PushError, SealedBatch};
 pub use cut::{Cut, Cutter};
-pub use deliver_at::{deliver_at, is_within_retention, needed_until};
+pub use deliver_at::{Retention, deliver_at, is_within_retention, needed_until};
 pub use error::{ErrorCode, ErrorKind};
 pub use filter::{FEATURE_FILTERS, FilterError, KeyFilter, KeyPattern};
 pub use frame::{DecodeError, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, take_frame};

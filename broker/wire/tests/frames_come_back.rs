@@ -6,9 +6,9 @@ use felix_wire::{
     FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, Gap, GapReason, Generation, GoAway, Hello, Incarnation,
     KeyFilter, Leaders, Lost, MAX_ACKS_PER_FRAME, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_FRAME_BYTES,
     MAX_SHARDS, Metadata, MetadataRequest, Nanos, Offset, OpenPublish, Owner, ProducerEpoch, ProducerId,
-    PublishOpened, RateLimit, Reached, Refusal, RenewToken, Reserve, Routes, Selection, ShardId, Skipped,
-    SlowPolicy, Start, StreamClass, StreamName, Subscribe, SubscribeNamed, Subscribed, SubscribedNamed,
-    SubscriptionName, Term, Throttled, Welcome, take_frame,
+    PublishOpened, RateLimit, Reached, Refusal, RenewToken, Reserve, Retention, Routes, Selection, ShardId,
+    Skipped, SlowPolicy, Start, StreamClass, StreamName, Subscribe, SubscribeNamed, Subscribed,
+    SubscribedNamed, SubscriptionName, Term, Throttled, Welcome, take_frame,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -44,6 +44,7 @@ pub(crate) fn owner() -> impl Strategy<Value = Owner> {
 
 fn pacing_frame() -> impl Strategy<Value = Frame> {
     prop_oneof![
+        any::<u64>().prop_map(|seconds| Frame::Retention(Retention { seconds })),
         any::<u64>().prop_map(|bytes_per_second| Frame::Throttled(Throttled { bytes_per_second })),
         option::of(1..=u64::MAX)
             .prop_map(|bytes_per_second| Frame::RateLimit(RateLimit { bytes_per_second })),

@@ -101,6 +101,7 @@ const FROZEN: &[(&str, u32)] = &[
     ("publish-id", 0x7ececde5),
     ("deliver-id", 0x27805ee4),
     ("acks-duplicate", 0xb31cd723),
+    ("retention", 0x9e31180d),
     ("throttled", 0x3c7b1804),
     ("rate-limit", 0x6442ebd2),
     ("skipped", 0xa0d83bfe),

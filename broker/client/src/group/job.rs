@@ -1,10 +1,10 @@
 //! [`Job`]: a record that a member of a consumer group has to process, and the ways to settle it.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use felix_wire::{ErrorCode, ErrorKind, GroupKind};
+use felix_wire::{ErrorCode, ErrorKind, GroupKind, Nanos, is_within_retention};
 
 use super::dead_letter::{Cause, DeadLetters, shortened};
 use super::deliver_at::{MAX_POSTPONEMENT, time_until};
@@ -12,7 +12,7 @@ use super::settle_error::{self, SettleError};
 use super::shared::Shared;
 use super::state::{JobKey, Request, Started, Verdict};
 use crate::error::debug_is_display;
-use crate::record::{Payload, Received};
+use crate::record::{self, Payload, Received};
 
 /// A record that this member has to process. No method waits: the member's tasks send the outcome, and send it again after a lost
 /// connection. [`Member::close`](crate::Member::close) waits until it is stored.
@@ -37,6 +37,8 @@ pub struct Job {
     /// `None` once the job is settled.
     key: Option<JobKey>,
     record: Received,
+    /// When the broker stored the record.
+    stored_at: Nanos,
     attempt: u32,
     request: Option<Request>,
 }
@@ -47,6 +49,7 @@ impl Job {
             shared,
             key: Some(started.key),
             record: started.record,
+            stored_at: started.stored_at,
             attempt: started.attempt,
             request: started.request,
         }
@@ -122,7 +125,7 @@ impl Job {
     }
 
     /// Returns the record to the group until a time, at most 49 days from now. That does not count as a failure, and the record holds
-    /// up no other. Retention does not wait for it.
+    /// up no other. The time has to come before the record reaches the age of the stream's retention.
     ///
     /// Ordered groups and responders cannot postpone. After an error the job is not settled: get it back with
     /// [`SettleError::into_job`].
@@ -131,6 +134,8 @@ impl Job {
         let may_postpone = |key| self.shared.update(|state| state.may_postpone(key));
         let reason = if self.shared.kind != GroupKind::Shared {
             settle_error::Reason::NotShared
+        } else if let Err(reason) = self.check_kept_until(until) {
+            reason
         } else if delay > MAX_POSTPONEMENT {
             settle_error::Reason::TooDistant
         } else if !self.key.as_ref().is_some_and(may_postpone) {
@@ -140,6 +145,23 @@ impl Job {
             return Ok(());
         };
         Err(SettleError::new(self, reason))
+    }
+
+    /// Fails if retention may remove the record before `until`.
+    fn check_kept_until(&self, until: SystemTime) -> Result<(), settle_error::Reason> {
+        let retention = |key| self.shared.update(|state| state.retention_of(key));
+        let Some(age) = self.key.as_ref().and_then(retention) else {
+            return Ok(());
+        };
+        let nanos = until.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
+        if is_within_retention(Nanos(nanos.try_into().unwrap_or(u64::MAX)), self.stored_at, age) {
+            return Ok(());
+        }
+        let record_age = Duration::from_nanos(record::now().0.saturating_sub(self.stored_at.0));
+        Err(settle_error::Reason::BeyondRetention {
+            retention_seconds: age.as_secs(),
+            seconds_left: age.saturating_sub(record_age).as_secs(),
+        })
     }
 
     /// Makes the record a [dead letter](crate::GroupBuilder::dead_letters) at once. Its header gets up to 400 bytes of `reason`. If the

@@ -357,6 +357,7 @@ impl Session {
             Frame::GroupStatus(status) => shared.update(|state| state.status(shard, status)),
             Frame::MayPostpone => shared.update(|state| state.allow_postponing(shard)),
             Frame::Assignment(assignment) => shared.update(|state| state.assign(&assignment.shards)),
+            Frame::Retention(retention) => shared.update(|state| state.set_retention(shard, retention)),
             Frame::Gap(gap) => shared.update(|state| state.gap(Gap::new(self.shard, &gap))),
             other => return Err(failure_of(other)),
         }
@@ -370,6 +371,7 @@ fn decode(shard: ShardId, jobs: Jobs, kind: GroupKind) -> Result<Arrival, Subscr
     for entry in jobs.batches {
         bytes += entry.batch.len() as u64;
         let batch = Batch::check(entry.batch).map_err(SubscribeError::damaged)?;
+        let stored_at = batch.append_time();
         records.reserve(batch.record_count() as usize);
         for record in ReceivedBatch::whole(shard, batch).records() {
             let record = record?.to_received();
@@ -382,6 +384,7 @@ fn decode(shard: ShardId, jobs: Jobs, kind: GroupKind) -> Result<Arrival, Subscr
             }
             records.push(Prefetched {
                 record,
+                stored_at,
                 attempt: entry.attempt,
                 expires_in_ms: entry.expires_in_ms,
             });

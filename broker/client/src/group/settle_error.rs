@@ -29,6 +29,13 @@ pub(super) enum Reason {
     TooDistant,
     #[error("the member has no dead-letter stream to reject a job to; open it with dead_letters")]
     NoDeadLetters,
+    #[error(
+        "until is not within the stream's retention of {retention_seconds} s, which removes this record in {seconds_left} s; give an earlier time, raise retention.age, or publish the record again with deliver_at"
+    )]
+    BeyondRetention {
+        retention_seconds: u64,
+        seconds_left: u64,
+    },
 }
 
 impl SettleError {
@@ -45,6 +52,7 @@ impl SettleError {
     /// The code with which the broker would have refused it, if the broker has a say.
     pub fn code(&self) -> Option<ErrorCode> {
         match self.reason {
+            Reason::BeyondRetention { .. } => Some(ErrorCode::BeyondRetention),
             Reason::NotShared => Some(ErrorCode::GroupKindMismatch),
             Reason::NotUpgraded => Some(ErrorCode::UpgradeInProgress),
             Reason::TooDistant | Reason::NoDeadLetters => None,

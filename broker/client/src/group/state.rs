@@ -17,7 +17,7 @@ mod tests;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use felix_wire::{Incarnation, Outcome};
+use felix_wire::{Incarnation, Nanos, Outcome};
 
 use crate::error::{ConnectError, GroupError, SubscribeError};
 use crate::record::{Gap, Received};
@@ -80,6 +80,7 @@ pub(super) enum Next {
 pub(super) struct Started {
     pub(super) key: JobKey,
     pub(super) record: Received,
+    pub(super) stored_at: Nanos,
     pub(super) attempt: u32,
     pub(super) request: Option<Request>,
 }
@@ -222,6 +223,7 @@ impl State {
     ) -> Option<Next> {
         let Prefetched {
             record,
+            stored_at,
             attempt,
             expires_in_ms,
         } = prefetched;
@@ -248,6 +250,7 @@ impl State {
                 .in_progress
                 .insert(lease, now.checked_add(self.settings.ack_timeout)),
             record,
+            stored_at,
             attempt,
             request,
         };
@@ -259,6 +262,11 @@ impl State {
 
     pub(super) fn extend(&mut self, key: &JobKey, time: Duration, now: Instant) {
         self.in_progress.extend(key, now.checked_add(time));
+    }
+
+    /// The age at which a job's shard removes records; `None` if it has none, or has not told it.
+    pub(super) fn retention_of(&self, key: &JobKey) -> Option<Duration> {
+        self.shards[self.in_progress.lease(key).shard].retention
     }
 
     /// Whether a failure of this job makes its record a dead letter. That of a job which has timed out was counted already.

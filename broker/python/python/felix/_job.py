@@ -54,6 +54,8 @@ class Job:
     def postpone(self, until: datetime | timedelta) -> None:
         """Returns the record to the group until a time, or for a delay, of at most 49 days. That does not count as a failure.
 
+        The time has to come before the record reaches the stream's `retention_age`.
+
         Ordered groups and responders cannot postpone. If this raises, the job is not settled.
         """
         _require_first(self._native.postpone(check.later("until", until)))

@@ -69,6 +69,7 @@ async fn join_and_serve(
     };
     let counters = stream.counters().of_lane(caller.connection.lane.index);
     // A member keeps only its own shard in memory, not all shards of a deleted stream.
+    let weak_stream = Arc::downgrade(&stream);
     drop(stream);
     // Replies need a receive window, as batches do.
     let _publishes = (request.kind == GroupKind::Responders).then(|| caller.connection.begin(Role::Publish));
@@ -88,7 +89,7 @@ async fn join_and_serve(
         membership: &membership,
         max_reply_bytes,
     };
-    let mut writing = MemberWriter::new(context, &caller.connection, &membership, &counters);
+    let mut writing = MemberWriter::new(context, &caller.connection, &membership, &counters, weak_stream);
     let served = tokio::select! {
         refused = grant.revoked() => Err(refused),
         served = reading.run(reader) => served,

@@ -127,3 +127,32 @@ async fn memory_streams_compacted_streams_and_dead_letters_have_no_such_limit() 
     };
     assert_eq!(letter.deliver_at(), Some(time));
 }
+
+#[tokio::test]
+async fn a_postponement_counts_the_age_of_its_record_and_follows_the_retention() {
+    let (broker, client) = start(StreamClass::Durable, 1).await;
+    let member = open(member_of(&client, "billing")).await;
+    let publisher = within(client.publisher(STREAM).open()).await.unwrap();
+    let before = SystemTime::now();
+    // The publisher's timestamp says nothing of how long the record is kept.
+    let record = Record::new("job").timestamp(Nanos(1));
+    within(publisher.send(record).await.unwrap()).await.unwrap();
+    // This is a moment beyond the margin of a second for the record, and within it for one that is published later.
+    let until = SystemTime::now() + 7 * DAY - Duration::from_millis(999);
+    next_job(&member).await.nack_after(Duration::from_millis(50));
+    let error = next_job(&member).await.postpone(until).unwrap_err();
+    assert_eq!(error.code(), Some(ErrorCode::BeyondRetention));
+    assert!(error.to_string().starts_with("until is not within"), "{error}");
+    let ack = publisher.send(Record::new("later").deliver_at(until)).await;
+    within(ack.unwrap()).await.unwrap();
+
+    put(&broker, STREAM, keeping(9)).await;
+    let mut job = error.into_job();
+    within(async {
+        while let Err(error) = job.postpone(before + 8 * DAY) {
+            job = error.into_job();
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    })
+    .await;
+}

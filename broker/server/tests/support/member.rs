@@ -104,7 +104,7 @@ impl RawMember {
             loop {
                 match read_frame(&mut self.recv).await {
                     Frame::GroupStatus(status) if status.stored == self.settles => return,
-                    Frame::GroupStatus(_) | Frame::MayPostpone => {}
+                    Frame::GroupStatus(_) | Frame::MayPostpone | Frame::Retention(_) => {}
                     other => panic!("{other:?}"),
                 }
             }
@@ -117,7 +117,10 @@ impl RawMember {
         within(async {
             loop {
                 let frame = read_frame(&mut self.recv).await;
-                if !matches!(frame, Frame::GroupStatus(_) | Frame::MayPostpone) {
+                if !matches!(
+                    frame,
+                    Frame::GroupStatus(_) | Frame::MayPostpone | Frame::Retention(_)
+                ) {
                     return frame;
                 }
             }

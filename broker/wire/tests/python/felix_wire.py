@@ -120,6 +120,10 @@ def _rate(body: Fields) -> Values:
     return {"bytes per second": body.u64()}
 
 
+def _retention(body: Fields) -> Values:
+    return {"seconds": body.u64()}
+
+
 def _skipped(body: Fields) -> Values:
     return {"bytes per second": body.u64(), "unanswered": body.u32()}
 
@@ -395,4 +399,5 @@ _FRAMES = {
     0x8029: ("snapshot", _snapshot),
     0x8049: ("shed", _shed),
     0x804B: ("may postpone", _no_fields),
+    0x804C: ("retention", _retention),
 }

@@ -5,9 +5,9 @@ use felix_wire::{
     Ack, Acks, AuthMethod, Batch, BatchBuilder, Brokers, Commit, Credit, Deliver, ErrorCode, ErrorFrame,
     FRAME_HEAD_LEN, Frame, Gap, GapReason, Generation, GoAway, HEADER_LEN, Header, Hello, Incarnation,
     IncomingBatch, Leaders, Lost, Metadata, MetadataRequest, Nanos, Offset, OpenPublish, Origin, Owner,
-    ProducerEpoch, ProducerId, PublishOpened, RateLimit, Reached, Refusal, RenewToken, Reserve, Routes,
-    Selection, Sequence, ShardId, Skipped, SlowPolicy, Stamp, Start, StreamClass, StreamName, Subscribe,
-    SubscribeNamed, Subscribed, SubscribedNamed, SubscriptionName, Term, Throttled, Welcome,
+    ProducerEpoch, ProducerId, PublishOpened, RateLimit, Reached, Refusal, RenewToken, Reserve, Retention,
+    Routes, Selection, Sequence, ShardId, Skipped, SlowPolicy, Stamp, Start, StreamClass, StreamName,
+    Subscribe, SubscribeNamed, Subscribed, SubscribedNamed, SubscriptionName, Term, Throttled, Welcome,
 };
 
 pub(crate) const LIFE: Incarnation = Incarnation(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10);
@@ -228,6 +228,7 @@ fn publishing() -> Vec<(&'static str, Frame)> {
                 shards: 12,
             }),
         ),
+        ("retention", Frame::Retention(Retention { seconds: 604_800 })),
         (
             "throttled",
             Frame::Throttled(Throttled {

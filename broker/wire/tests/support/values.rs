@@ -19,6 +19,7 @@ pub(crate) fn of(frame: &Frame) -> Value {
         | Frame::Optional { .. } => session(frame),
         Frame::RenewToken(renewal) => json!({ "frame": "renew token", "token": hex(&renewal.token) }),
         Frame::TokenRenewed => json!({ "frame": "token renewed" }),
+        Frame::Retention(retention) => json!({ "frame": "retention", "seconds": retention.seconds }),
         Frame::Throttled(throttled) => {
             json!({ "frame": "throttled", "bytes per second": throttled.bytes_per_second })
         }

@@ -3,12 +3,16 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
+use felix_wire::Nanos;
+
 use crate::record::Received;
 
 /// A record that the program has not begun.
 #[derive(Debug)]
 pub(in crate::group) struct Prefetched {
     pub(in crate::group) record: Received,
+    /// The append time of its batch, from which retention counts.
+    pub(in crate::group) stored_at: Nanos,
     pub(in crate::group) attempt: u32,
     /// For a request, how long its requester still waited when it was dispatched. Otherwise 0.
     pub(in crate::group) expires_in_ms: u32,

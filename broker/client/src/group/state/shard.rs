@@ -1,9 +1,10 @@
 //! A member's state for one shard: what the frames of that shard change, and which frames the member sends there.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use felix_wire::{
-    FetchIsolated, Frame, GroupJoined, GroupStatus, Incarnation, MemberCredit, Outcome, ShardId, ShardSet,
+    FetchIsolated, Frame, GroupJoined, GroupStatus, Incarnation, MemberCredit, Outcome, Retention, ShardId,
+    ShardSet,
 };
 
 use super::State;
@@ -33,6 +34,8 @@ pub(super) struct Shard {
     /// Counts the shard's incarnations.
     pub(super) epoch: u32,
     pub(super) max_reply_bytes: u32,
+    /// What the last `retention` frame has said. It stays while the shard is away.
+    pub(super) retention: Option<Duration>,
     /// The number of its records in the buffer.
     pub(super) prefetched: usize,
     /// The number of its jobs in progress.
@@ -106,6 +109,7 @@ impl State {
         }
         shard.settlements.resume(now);
         shard.max_reply_bytes = answer.max_reply_bytes;
+        shard.retention = None;
         shard.stream.phase = Phase::Claiming;
         self.send_credit(index);
         self.grant_credit();
@@ -157,6 +161,10 @@ impl State {
         self.release_excess();
         self.check_byte_credit(index);
         self.grant_credit();
+    }
+
+    pub(in crate::group) fn set_retention(&mut self, index: usize, retention: Retention) {
+        self.shards[index].retention = Some(Duration::from_secs(retention.seconds));
     }
 
     pub(in crate::group) fn status(&mut self, index: usize, status: GroupStatus) {

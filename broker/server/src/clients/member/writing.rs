@@ -1,14 +1,17 @@
 //! Polls a member's group and writes the resulting frames: jobs, gaps, statuses and assignments.
 
 use std::{
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    sync::{
+        Weak,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
 use bytes::{Bytes, BytesMut};
 use felix_core::MemberOutput;
 use felix_quic::SendStream;
-use felix_wire::{BatchHeader, ErrorCode, Frame, GroupKind};
+use felix_wire::{BatchHeader, ErrorCode, Frame, GroupKind, Retention};
 use tokio::time::{self, Instant};
 
 use super::postponing::Announcement;
@@ -26,7 +29,7 @@ use crate::{
         subscribe::{COPIED_BELOW, MIN_BLOCKING_THROUGHPUT},
         write_slots::WriteQueue,
     },
-    shards::shard::Membership,
+    shards::{shard::Membership, streams::Stream},
     subscriptions::groups,
 };
 
@@ -38,6 +41,9 @@ pub(super) struct MemberWriter<'a> {
     connection: &'a ConnectionState,
     membership: &'a Membership<'a>,
     counters: &'a LaneCounters,
+    stream: Weak<Stream>,
+    /// The [`Stream::job_retention`] that the member was last told.
+    retention: Option<Duration>,
     /// Bytes of batches that have used up credit.
     sent_bytes: u64,
     /// A write is under way, so the QUIC stream may be in the middle of a frame.
@@ -50,12 +56,15 @@ impl<'a> MemberWriter<'a> {
         connection: &'a ConnectionState,
         membership: &'a Membership<'a>,
         counters: &'a LaneCounters,
+        stream: Weak<Stream>,
     ) -> Self {
         Self {
             context,
             connection,
             membership,
             counters,
+            stream,
+            retention: None,
             sent_bytes: 0,
             is_mid_frame: false,
         }
@@ -78,6 +87,11 @@ impl<'a> MemberWriter<'a> {
         let (mut drains, mut timer_at) = (false, None);
         let mut postponing = Announcement::new(kind);
         loop {
+            if kind == GroupKind::Shared
+                && let Some(frame) = self.take_changed_retention()
+            {
+                self.write(send, &mut [encode(&frame)]).await?;
+            }
             if postponing.take_if_due(&context.subscription_context, membership) {
                 self.write(send, &mut [encode(&Frame::MayPostpone)]).await?;
             }
@@ -119,6 +133,15 @@ impl<'a> MemberWriter<'a> {
                 () = &mut draining, if !drains => drains = true,
             }
         }
+    }
+
+    /// The frame that tells the member the stream's retention, if it knows another one. The caller has to write it.
+    fn take_changed_retention(&mut self) -> Option<Frame> {
+        let age = self.stream.upgrade()?.job_retention()?;
+        let has_changed = self.retention.replace(age) != Some(age);
+        has_changed.then_some(Frame::Retention(Retention {
+            seconds: age.as_secs(),
+        }))
     }
 
     /// Cuts the records and writes all frames. Small batches are copied into one chunk, as for a subscription.
