@@ -118,7 +118,7 @@ if os.fork() == 0:
     os._exit(0)
 os.kill(os.getpid(), signal.SIGKILL)
 """
-    command = [sys.executable, "-c", program, tmp_path, os.environ["BROKER_PROGRAM"]]
+    command = [sys.executable, "-c", program, str(tmp_path), os.environ["BROKER_PROGRAM"]]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as killed:
         assert killed.stdout is not None
         host, port = killed.stdout.readline().split(":")

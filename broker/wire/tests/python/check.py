@@ -63,7 +63,8 @@ def each_cut_is_refused() -> str:
     cuts = 0
     for name, data, values in goldens():
         # A body may end before its owner, or another field that came later.
-        later = ("owner", "end", "filter", "first horizon", "horizon", "more", "answered", "knows ids")
+        later: tuple[str, ...] = ("owner", "end", "filter", "first horizon", "horizon", "more", "answered", "knows ids")
+        later += ("deduplication window", "retention in seconds")
         older = [{key: values[key] for key in values if key not in later[kept:]} for kept in range(len(later))]
         allowed = [None, *(fields for fields in older if fields != values)]
         for length in range(len(data)):

@@ -283,7 +283,7 @@ impl World {
             shard.log[offset].phase = Phase::Held;
             shard.log[offset].fetch = is_isolated.then_some(self.fetches);
             Prefetched {
-                stored_at: felix_wire::Nanos(0),
+                stored_at: Nanos(0),
                 record: record(index, offset),
                 attempt: 1 + shard.log[offset].failures,
                 expires_in_ms: self.expires_in_ms,
