@@ -16,7 +16,7 @@ mod times;
 
 pub use backlog::{Backlog, PublishCredit};
 pub use cursor::{Plan, SnapshotCursor};
-pub use round::{Round, RoundFailure, RoundSettings};
+pub use round::{PartialSnapshot, Round, RoundFailure, RoundSettings, UnfinishedSnapshot};
 pub use runs::{cut_history, empty as empty_delivery, split_into_runs};
 pub use snapshot::Snapshot;
 pub(crate) use stored::Snapshots;

@@ -75,8 +75,9 @@ mod table;
 
 pub use attach::{Attach, AttachError};
 pub use compaction::{
-    Backlog, PART_KEY, PART_OVERHEAD_BYTES, Plan, PublishCredit, Round, RoundFailure, RoundSettings,
-    Snapshot, SnapshotCursor, cut_history, empty_delivery, split_into_runs,
+    Backlog, PART_KEY, PART_OVERHEAD_BYTES, PartialSnapshot, Plan, PublishCredit, Round, RoundFailure,
+    RoundSettings, Snapshot, SnapshotCursor, UnfinishedSnapshot, cut_history, empty_delivery,
+    split_into_runs,
 };
 pub use cursor::{CursorId, Delivery};
 pub use cursors::Dropped;

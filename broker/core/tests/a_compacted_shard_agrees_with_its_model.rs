@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 use bytes::BytesMut;
 use felix_core::{
     Delivery, Effect, Plan, PublisherId, Round, RoundFailure, RoundSettings, Shard, Snapshot, SnapshotCursor,
-    cut_history, split_into_runs,
+    UnfinishedSnapshot, cut_history, split_into_runs,
 };
 use felix_wire::{
     Batch, BatchBuilder, Gap, GapReason, Header, IncomingBatch, Lost, Nanos, Offset, ProducerEpoch,
@@ -51,6 +51,10 @@ enum Step {
     Sync,
     /// This many steps of a round.
     Compact(u8),
+    /// The round fails, and the next one continues its parts.
+    FailRound,
+    /// The disk has this much space for a snapshot.
+    Space(Option<u64>),
     /// Removes up to this many batches.
     Retain(usize),
     SaveState,
@@ -66,6 +70,8 @@ fn step() -> impl Strategy<Value = Step> {
         6 => records.prop_map(Step::Publish),
         3 => Just(Step::Sync),
         6 => (1..30_u8).prop_map(Step::Compact),
+        3 => Just(Step::FailRound),
+        1 => prop::option::of(0..1500_u64).prop_map(Step::Space),
         3 => (1..40_usize).prop_map(Step::Retain),
         1 => Just(Step::SaveState),
         1 => Just(Step::Crash),
@@ -103,6 +109,8 @@ struct World {
     damaged: Option<Offset>,
     state_file: (Offset, Vec<u8>),
     round: Option<(Round, SnapshotCursor)>,
+    unfinished: Option<UnfinishedSnapshot>,
+    space: Option<u64>,
     settings: RoundSettings,
     producers: u128,
 }
@@ -116,6 +124,8 @@ impl World {
             damaged: None,
             state_file: (Offset::ZERO, Vec::new()),
             round: None,
+            unfinished: None,
+            space: None,
             settings: RoundSettings {
                 table_bytes,
                 // Twelve keys always fit, and a long backlog does not.
@@ -177,6 +187,7 @@ impl World {
         let (tail, (saved_to, summary)) = (self.shard.tail(), &self.state_file);
         self.history.retain(|batch| batch.next_offset() <= tail);
         (self.shard, self.round) = (shard(1 << 20), None);
+        self.unfinished = None;
         self.shard.restore_summary(summary);
         for batch in &self.history {
             if batch.base_offset() >= self.first.max(*saved_to) {
@@ -222,14 +233,7 @@ impl World {
             }
             Plan::History(end) => cut_history(next..end, self.read_log(next), &mut out),
         }
-        (
-            out,
-            if is_snapshot {
-                snapshot.horizon()
-            } else {
-                Offset::ZERO
-            },
-        )
+        (out, if is_snapshot { snapshot.end() } else { Offset::ZERO })
     }
 
     fn compact(&mut self) {
@@ -239,14 +243,22 @@ impl World {
         }
         let Some((mut round, mut cursor)) = self.round.take() else {
             let old = self.snapshot();
-            let begin = || {
-                let round = Round::new(&old, tail, &self.settings);
+            if tail > old.horizon() {
+                let mut round = Round::new(&old, tail, &self.settings);
+                if let Some(unfinished) = self.unfinished.take() {
+                    round.resume(unfinished);
+                }
                 let cursor = round.cursor();
-                (round, cursor)
-            };
-            self.round = (tail > old.horizon()).then(begin);
+                self.round = Some((round, cursor));
+            }
             return;
         };
+        if let Some((space, bytes)) = self.space.zip(round.bytes_to_write()) {
+            round.allow_partial(space);
+            if !round.measure() && bytes > space {
+                round.shorten();
+            }
+        }
         if let Some(batch) = round.due_batch(now).unwrap() {
             round.appended(self.shard.end(), batch.len());
             self.history.push(self.shard.append_control(batch, now));
@@ -263,6 +275,12 @@ impl World {
             return;
         }
         self.round = Some((round, cursor));
+    }
+
+    fn fail_round(&mut self) {
+        if let Some((round, _)) = self.round.take() {
+            self.unfinished = round.into_unfinished();
+        }
     }
 
     fn run_round(&mut self) {
@@ -329,6 +347,8 @@ impl World {
             Step::Publish(ref records) => self.publish(records),
             Step::Sync => self.sync(),
             Step::Compact(steps) => (0..steps).for_each(|_| self.compact()),
+            Step::FailRound => self.fail_round(),
+            Step::Space(bytes) => self.space = bytes,
             Step::Retain(batches) => self.retain(batches),
             Step::SaveState => self.state_file = (self.shard.tail(), self.shard.summary()),
             Step::Crash => self.crash(),
@@ -506,22 +526,94 @@ fn measuring_finds_that_deletions_make_a_snapshot_smaller() {
 }
 
 #[test]
+fn a_round_never_writes_more_than_it_has_estimated_although_values_grow() {
+    let log = [one_record(0, 7, Nanos(1), 1), one_record(1, 7, Nanos(1), 900)];
+    let mut round = Round::new(
+        &Snapshot::default(),
+        Offset(2),
+        &World::new(1000, 1000, false).settings,
+    );
+    round.take(&log);
+    let estimate = round.bytes_to_write().unwrap();
+    round.take(&log);
+    assert!(round.due_batch(Nanos(1)).unwrap().unwrap().len() as u64 <= estimate);
+}
+
+#[test]
+fn records_whose_timestamps_are_far_apart_share_a_part() {
+    let time = |number: u64| Nanos([0, u64::MAX, 1 << 63, 5][number as usize % 4]);
+    let log = Vec::from_iter((0..100).map(|number| one_record(number, number, time(number), 1)));
+    let settings = World::new(4000, 4000, false).settings;
+    let mut round = Round::new(&Snapshot::default(), Offset(100), &settings);
+    round.take(&log);
+    round.take(&log);
+    let stored = round
+        .due_batch(Nanos(1))
+        .unwrap()
+        .unwrap()
+        .stamp(&Stamp::default());
+    let value = stored.records().next().unwrap().unwrap().value;
+    IncomingBatch::check_compacted(BytesMut::from(value)).unwrap();
+    let part = Batch::check(stored.bytes().slice_ref(value)).unwrap();
+    let times = part.records().map(|record| record.unwrap().timestamp);
+    assert_eq!(Vec::from_iter(times), Vec::from_iter((0..100).map(time)));
+}
+
+#[test]
+fn rounds_that_fail_again_and_again_write_each_part_once() {
+    let mut world = World::new(1000, 140, false);
+    world.publish(&Vec::from_iter((0..12).map(|key| (key, false))));
+    world.sync();
+    while world.shard.snapshot().is_none() {
+        let batches = world.history.len();
+        while world.history.len() == batches {
+            world.compact();
+        }
+        world.fail_round();
+        world.sync();
+        assert!(
+            world.history.len() <= 14,
+            "the log has more than a batch, twelve parts and their list"
+        );
+    }
+    assert_eq!(records_of_snapshot(&world), 12);
+    world.retain(usize::MAX);
+    assert_eq!(world.catch_up(Reader::late_joiner()).table.len(), 12);
+}
+
+#[test]
+fn a_disk_without_space_gets_an_empty_snapshot_of_the_records_that_were_replaced() {
+    let mut world = World::new(1000, 1000, false);
+    (0..60).for_each(|number| world.publish(&[(number % 12, false)]));
+    world.space = Some(0);
+    world.run_round();
+    let snapshot = world.snapshot();
+    assert_eq!(
+        (snapshot.bytes(), world.first, snapshot.end()),
+        (0, Offset(48), Offset(60))
+    );
+    assert_eq!(world.catch_up(Reader::late_joiner()).table.len(), 12);
+}
+
+fn one_record(offset: u64, key: u64, timestamp: Nanos, value_bytes: usize) -> Delivery {
+    let mut builder = BatchBuilder::new(BytesMut::new(), 1 << 11);
+    let value = vec![0; value_bytes];
+    builder
+        .push(timestamp, Some(&key.to_le_bytes()), std::iter::empty(), &value)
+        .unwrap();
+    let sealed = builder.seal(origin(1, 0, 0)).unwrap();
+    let batch = IncomingBatch::check(BytesMut::from(&sealed.batch()[..]), 1 << 11).unwrap();
+    let stamp = Stamp {
+        base_offset: Offset(offset),
+        ..Stamp::default()
+    };
+    Delivery::from_offset(Offset(offset), batch.stamp(&stamp))
+}
+
+#[test]
 fn a_shard_with_too_many_parts_is_refused_before_any_is_written() {
     let outcome = |keys: u64| {
-        let one_key = |key: u64| {
-            let mut builder = BatchBuilder::new(BytesMut::new(), 1 << 10);
-            builder
-                .push(Nanos(1), Some(&key.to_le_bytes()), std::iter::empty(), &[])
-                .unwrap();
-            let sealed = builder.seal(origin(1, 0, 0)).unwrap();
-            let batch = IncomingBatch::check(BytesMut::from(&sealed.batch()[..]), 1 << 10).unwrap();
-            let stamp = Stamp {
-                base_offset: Offset(key),
-                ..Stamp::default()
-            };
-            Delivery::from_offset(Offset(key), batch.stamp(&stamp))
-        };
-        let log = Vec::from_iter((0..keys).map(one_key));
+        let log = Vec::from_iter((0..keys).map(|key| one_record(key, key, Nanos(1), 0)));
         // Each record becomes a part.
         let settings = World::new(2 << 20, 1, false).settings;
         let mut round = Round::new(&Snapshot::default(), Offset(keys), &settings);

@@ -3,6 +3,7 @@
 pub(crate) mod audit;
 pub(crate) mod disk;
 pub(crate) mod journal_file;
+pub(crate) mod kept_space;
 pub(crate) mod replay;
 pub(crate) mod state_file;
 pub(crate) mod trails;

@@ -12,7 +12,7 @@ mod transfer;
 use std::sync::Arc;
 
 use felix_log::{HardState, ShardKey};
-use felix_wire::{Nanos, Offset, Term};
+use felix_wire::{Batch, Nanos, Offset, Term};
 use raft::{
     Config, INVALID_ID, RawNode, StateRole,
     eraftpb::{self, MessageType},
@@ -213,12 +213,15 @@ impl Group {
             .is_some_and(|end| end.term.0 == head.log_term && end.offset != first.base_offset());
         // A leader that refuses records for lack of space has to commit those that it has appended, because its refusals wait behind
         // their acks.
+        // A compacted log takes them even if the others have committed them, because the snapshot that frees it will follow them.
+        let is_compacted = !local.health.can_write() && local.writes.log.is_compacted();
+        let last_index = head.index + batches.len() as u64;
         let are_the_last = (*health, local.health) == (Health::Full, Health::Full)
-            && head.commit < head.index + batches.len() as u64;
+            && (head.commit < last_index || (is_compacted && head.commit == last_index));
         let has_capacity = (local.health.can_write() || are_the_last) && self.share.has_capacity();
-        // A new leader cannot even serve readers before its first batch is committed.
-        !is_misplaced
-            && (has_capacity || (local.writes.all_synced() && batches.iter().all(|batch| batch.is_control())))
+        // A new leader cannot even serve readers before its first batch is committed, and deletions free a compacted log.
+        let is_essential = |batch: &Batch| batch.is_control() || (is_compacted && batch.only_deletes());
+        !is_misplaced && (has_capacity || (local.writes.all_synced() && batches.iter().all(is_essential)))
     }
 
     /// A message that the library has not made.

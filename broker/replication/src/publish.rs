@@ -1,7 +1,7 @@
 //! The step that durable and quorum shards share: a batch reaches the core only once the log has space for it.
 
 use felix_core::{Effect, Publish, PublisherId, Shard, UnreadBatch};
-use felix_log::ReserveError;
+use felix_log::{BatchKind, ReserveError, ShardLog};
 use felix_wire::{Batch, ErrorCode, IncomingBatch, Nanos};
 
 /// A batch as it arrives from a publisher.
@@ -53,10 +53,20 @@ pub fn reserve_and_publish<R>(
 }
 
 /// How much of a volume's margin a batch with this [control key](felix_wire::Batch::control_key) may use. The parts of a snapshot
-/// would leave nothing for the batches that let retention go on.
-pub fn batch_kind(control_key: Option<&[u8]>) -> felix_log::BatchKind {
+/// must leave something for the batches that let retention go on.
+pub fn batch_kind(control_key: Option<&[u8]>) -> BatchKind {
     match control_key {
-        None | Some(felix_core::PART_KEY) => felix_log::BatchKind::Records,
-        Some(_) => felix_log::BatchKind::Control,
+        None => BatchKind::Records,
+        Some(felix_core::PART_KEY) => BatchKind::Snapshot,
+        Some(_) => BatchKind::Control,
+    }
+}
+
+/// The same for a publisher's batch. Deletions free space only in a compacted log.
+pub fn published_kind(log: &ShardLog, batch: &IncomingBatch) -> BatchKind {
+    if batch.only_deletes() && log.is_compacted() {
+        BatchKind::Deletions
+    } else {
+        BatchKind::Records
     }
 }

@@ -150,6 +150,9 @@ impl Writes {
                         .reserve_for(batch, crate::batch_kind(batch.control_key()))
                     {
                         // The batch can no longer be refused, and all later acks wait for it.
+                        Err(ReserveError::Full) if batch.only_deletes() && self.log.is_compacted() => {
+                            self.log.reserve_for(batch, BatchKind::Snapshot)
+                        }
                         Err(ReserveError::Full) => self.log.reserve_for(batch, BatchKind::Replicated),
                         reserved => reserved,
                     };

@@ -3,6 +3,7 @@
 
 mod backlog;
 mod round;
+mod schedule;
 
 use std::{
     collections::HashMap,
@@ -11,7 +12,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use felix_core::Backlog;
+use felix_core::{Backlog, UnfinishedSnapshot};
+use felix_log::ShardState;
 use felix_wire::Incarnation;
 use tokio::{sync::Notify, time::timeout};
 
@@ -24,13 +26,11 @@ use crate::{
     subscriptions::context::SubscriptionContext,
 };
 use backlog::BacklogMeter;
-use round::{RoundError, RunningRound};
+use round::{RoundError, RoundRequest, RunningRound};
+use schedule::{Observed, Schedule};
 
 /// The longest time between two measurements of all backlogs.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The pause of a shard after a round has failed. It doubles with each further failure, because each may leave parts in the log.
-const FIRST_BACKOFF: Duration = Duration::from_secs(2);
-const MAX_BACKOFF: Duration = Duration::from_secs(600);
 
 /// A shard by its stream's incarnation and its number.
 type CompactedShardId = (Incarnation, usize);
@@ -42,8 +42,8 @@ struct CompactedShard {
     meter: BacklogMeter,
     /// `None` while the log cannot be read.
     backlog: Option<Backlog>,
-    backoff: Duration,
-    retry_at: Instant,
+    schedule: Schedule,
+    unfinished: Option<UnfinishedSnapshot>,
 }
 
 struct Compactor<'a> {
@@ -52,6 +52,9 @@ struct Compactor<'a> {
     signals: Arc<CreditSignals>,
     shards: HashMap<CompactedShardId, CompactedShard>,
     measured_at: Instant,
+    /// The free bytes of the volume at that time, and whether records have hardly any left.
+    free_bytes: u64,
+    is_nearly_full: bool,
 }
 
 /// Never completes.
@@ -66,10 +69,15 @@ pub(crate) async fn run(context: &SubscriptionContext, memory: &MemoryAccount) {
         signals: Arc::new(signals),
         shards: HashMap::new(),
         measured_at: Instant::now(),
+        free_bytes: 0,
+        is_nearly_full: false,
     };
     loop {
         compactor.measure_all(None).await;
-        let due = compactor.shards.iter().filter(|(_, one)| one.needs_round());
+        let due = compactor
+            .shards
+            .iter()
+            .filter(|(_, one)| compactor.needs_round(one));
         let due = Vec::from_iter(due.map(|(id, _)| *id));
         if due.is_empty() {
             timeout(POLL_INTERVAL, compactor.signals.low.notified())
@@ -100,6 +108,9 @@ impl Compactor<'_> {
                 self.shards.insert(id, one);
             }
         }
+        if !self.shards.is_empty() {
+            self.measure_volume();
+        }
         let sum = |bytes: fn(Backlog) -> u64| {
             let backlogs = self.shards.values().filter_map(|one| one.backlog);
             backlogs.map(bytes).sum::<u64>() as i64
@@ -110,52 +121,98 @@ impl Compactor<'_> {
         self.measured_at = Instant::now();
     }
 
+    fn measure_volume(&mut self) {
+        let storage = self.context.catalogue.streams().storage();
+        let space = storage.space();
+        self.free_bytes = space.free;
+        self.is_nearly_full = storage.is_nearly_full(space);
+    }
+
+    fn observe(&self, shard: &ShardHandle) -> Observed {
+        let log = shard.disk_log();
+        let is_log_full = log.is_some_and(|log| log.state() == ShardState::Full);
+        Observed {
+            now: Instant::now(),
+            free_bytes: self.free_bytes,
+            lacks_space: self.is_nearly_full || is_log_full || shard.followers_lack_space(),
+            has_damaged_snapshot: shard.has_damaged_snapshot(),
+            records_end: shard.records_end(),
+            closed_bytes: log.map_or(0, |log| log.bytes_below(shard.tail())),
+        }
+    }
+
+    fn needs_round(&self, one: &CompactedShard) -> bool {
+        one.backlog
+            .is_some_and(|backlog| one.schedule.needs_round(&backlog, &self.observe(&one.shard)))
+    }
+
     /// Runs one round for a shard.
     async fn compact(&mut self, id: CompactedShardId) {
-        let Some(one) = self.shards.get(&id).filter(|one| one.needs_round()) else {
+        if !self.shards.get(&id).is_some_and(|one| self.needs_round(one)) {
+            return;
+        }
+        let Some(one) = self.shards.get_mut(&id) else {
             return;
         };
         let (stream, shard) = (Arc::clone(&one.stream), Arc::clone(&one.shard));
-        let outcome = self.run_round(id, &stream, &shard).await;
+        let mut request = one.take_request();
+        let began = self.observe(&shard);
+        let outcome = self.run_round(id, &shard, &mut request).await;
+        // The next leader begins again.
+        if outcome.is_err() && shard.has_ended() {
+            return;
+        }
+        self.measure_volume();
+        let ended = self.observe(&shard);
+        let Some(one) = self.shards.get_mut(&id) else {
+            return;
+        };
         let metrics = &self.context.metrics.log.compaction;
         match &outcome {
             Ok(()) => {
                 metrics.rounds.inc();
             }
-            // The next leader begins again.
-            Err(_) if shard.has_ended() => return,
-            Err(RoundError::Stopping) => {}
+            Err(RoundError::Stopping | RoundError::NothingToFree) => {}
             Err(error) => {
                 metrics.failures.inc();
-                tracing::warn!(
-                    stream = %stream.name(), shard = id.1, %error,
-                    "a shard cannot be compacted; it loses no key, but its log keeps growing"
-                );
+                if one.schedule.take_warning(ended.now) {
+                    tracing::warn!(
+                        stream = %stream.name(), shard = id.1, %error,
+                        "a shard cannot be compacted; it loses no key, but its log does not shrink"
+                    );
+                }
             }
         }
-        if let Some(one) = self.shards.get_mut(&id) {
-            one.back_off_if(outcome.is_err());
-            one.backlog = one.meter.measure(self.context, &one.shard).await;
-            one.set_credit(&self.signals);
+        // The shard may have had another term meanwhile.
+        if Arc::ptr_eq(&one.shard, &shard) {
+            one.unfinished = request.unfinished;
+            one.schedule.round_ended(&outcome, &began, &ended);
         }
+        one.backlog = one.meter.measure(self.context, &one.shard).await;
+        one.set_credit(&self.signals);
     }
 
+    /// If the round fails, `request` gets what it has written.
     async fn run_round(
         &mut self,
         id: CompactedShardId,
-        stream: &Stream,
         shard: &ShardHandle,
+        request: &mut RoundRequest,
     ) -> Result<(), RoundError> {
-        let compaction = stream.spec().compaction.unwrap_or_default();
-        let deletion_retention = compaction.deletion_retention.map(Duration::from_secs);
-        let mut round = RunningRound::begin(self.context, self.memory, shard, deletion_retention).await?;
-        while let Some(progress) = round.step().await? {
-            self.grant_credit(progress);
+        let mut round = RunningRound::begin(self.context, self.memory, shard, request).await?;
+        loop {
+            match round.step().await {
+                Ok(Some(progress)) => self.grant_credit(progress),
+                Ok(None) => return Ok(()),
+                Err(error) => {
+                    request.unfinished = round.into_unfinished();
+                    return Err(error);
+                }
+            }
             if self.measured_at.elapsed() >= POLL_INTERVAL {
                 self.measure_all(Some(id)).await;
             }
         }
-        Ok(())
     }
 
     /// Shards that wait for their turn get credit too, so their publishers are slowed down and never stopped.
@@ -181,32 +238,28 @@ impl CompactedShard {
             shard,
             meter: BacklogMeter::default(),
             backlog: None,
-            backoff: FIRST_BACKOFF,
-            retry_at: Instant::now(),
+            schedule: Schedule::default(),
+            unfinished: None,
         }
     }
 
-    /// The backlog, unless the shard cannot be compacted now.
-    fn backlog_to_compact(&self) -> Option<&Backlog> {
-        self.backlog.as_ref().filter(|_| Instant::now() >= self.retry_at)
+    fn take_request(&mut self) -> RoundRequest {
+        let compaction = self.stream.spec().compaction.unwrap_or_default();
+        RoundRequest {
+            deletion_retention: compaction.deletion_retention.map(Duration::from_secs),
+            is_due: self.schedule.has_failed()
+                || self.shard.has_damaged_snapshot()
+                || self.backlog.is_some_and(|backlog| backlog.needs_round()),
+            must_measure: self.schedule.has_failed(),
+            unfinished: self.unfinished.take(),
+        }
     }
 
-    fn needs_round(&self) -> bool {
-        self.backlog_to_compact()
-            .is_some_and(|backlog| backlog.needs_round() || self.shard.has_damaged_snapshot())
-    }
-
-    /// Publishers do not wait for rounds that fail, because the remedy may be to delete keys.
     fn set_credit(&self, signals: &Arc<CreditSignals>) {
-        self.shard.follow_backlog(self.backlog_to_compact(), signals);
-    }
-
-    fn back_off_if(&mut self, has_failed: bool) {
-        if has_failed {
-            self.retry_at = Instant::now() + self.backoff;
-            self.backoff = MAX_BACKOFF.min(2 * self.backoff);
+        if self.schedule.limits_publishers() {
+            self.shard.follow_backlog(self.backlog.as_ref(), signals);
         } else {
-            self.backoff = FIRST_BACKOFF;
+            self.shard.follow_backlog(None, signals);
         }
     }
 }

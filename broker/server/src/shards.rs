@@ -14,6 +14,7 @@ pub(crate) mod replicas;
 mod replies;
 pub(crate) mod shard;
 mod slot;
+pub(crate) mod space_warning;
 pub(crate) mod storage;
 pub(crate) mod storage_report;
 pub(crate) mod streams;

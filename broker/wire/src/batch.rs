@@ -158,6 +158,11 @@ impl IncomingBatch {
         self.records().any(|record| record.key.is_none())
     }
 
+    /// Whether each record deletes its key. This stops at the first one that does not.
+    pub fn only_deletes(&self) -> bool {
+        self.records().all(|record| record.deletes)
+    }
+
     /// The latest [`needed_until`] of its records. This walks over them, unless [`Self::check`] has found no headers.
     #[inline]
     pub fn needed_until(&self) -> Option<Nanos> {
@@ -296,6 +301,12 @@ impl Batch {
     /// The records, borrowed from the batch. Nothing is allocated.
     pub fn records(&self) -> Records<'_> {
         Records::new(self)
+    }
+
+    /// Whether each record deletes its key. This stops at the first one that does not.
+    pub fn only_deletes(&self) -> bool {
+        self.records()
+            .all(|record| record.is_ok_and(|record| record.deletes))
     }
 
     /// The bytes of the records.

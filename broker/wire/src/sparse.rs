@@ -9,14 +9,18 @@ use crate::ids::{Nanos, Offset};
 use crate::limits::{MAX_BATCH_BYTES, MAX_BATCH_RECORDS};
 use crate::record::{DELETES, HAS_HEADERS, HAS_KEY, LENGTH_SHIFT, Record};
 
+/// Every timestamp is within a signed 64-bit difference of this one.
+const MIDDLE_TIMESTAMP: Nanos = Nanos(1 << 63);
+
 /// An open batch in which not every offset has a record. It has no producer.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct SparseBuilder {
     bytes: BytesMut,
     base: Offset,
     end: Offset,
     records: u32,
-    first_timestamp: Nanos,
+    /// The records' timestamps are stored as differences from this one.
+    first_timestamp: Option<Nanos>,
     max_timestamp: Nanos,
 }
 
@@ -28,7 +32,7 @@ impl SparseBuilder {
             base,
             end: base,
             records: 0,
-            first_timestamp: Nanos(0),
+            first_timestamp: None,
             max_timestamp: Nanos(0),
         }
     }
@@ -37,11 +41,7 @@ impl SparseBuilder {
     /// is full, or the record's offset or time is too far from those of the first.
     #[must_use]
     pub fn push(&mut self, offset: Offset, record: &Record<'_>) -> bool {
-        let first = if self.records == 0 {
-            record.timestamp
-        } else {
-            self.first_timestamp
-        };
+        let first = self.first_timestamp.unwrap_or(record.timestamp);
         let (key, headers) = (record.key.unwrap_or_default(), record.headers.encoded());
         let most = 5 * MAX_VARINT_BYTES + key.len() + headers.len() + record.value.len();
         let (Ok(delta), Some(difference)) = (
@@ -72,9 +72,22 @@ impl SparseBuilder {
             out.put_slice(headers);
         }
         out.put_slice(record.value);
-        (self.first_timestamp, self.max_timestamp) = (first, self.max_timestamp.max(record.timestamp));
+        self.first_timestamp = Some(first);
+        self.max_timestamp = self.max_timestamp.max(record.timestamp);
         (self.end, self.records) = (offset.plus(1), self.records + 1);
         true
+    }
+
+    /// A copy of this batch with a record that [`Self::push`] has refused because of its time. The copy takes records of any time, but
+    /// each is up to nine bytes longer. `None` if it cannot take this record either.
+    pub fn with_distant_record(&self, offset: Offset, record: &Record<'_>) -> Option<Self> {
+        let sealed = self.clone().seal(self.end, &Stamp::default())?;
+        let mut copy = Self::new(self.base);
+        copy.first_timestamp = Some(MIDDLE_TIMESTAMP);
+        copy.max_timestamp = MIDDLE_TIMESTAMP;
+        let mut records = sealed.records().flatten();
+        let has_former = records.all(|former| copy.push(former.offset(self.base), &former));
+        (has_former && copy.push(offset, record)).then_some(copy)
     }
 
     /// The offset after the last record.
@@ -101,7 +114,7 @@ impl SparseBuilder {
             record_count: self.records,
             last_offset_delta: u32::try_from(self.base.distance_to(end) - 1).ok()?,
             uncompressed_len: (self.bytes.len() - HEADER_LEN) as u32,
-            first_timestamp: self.first_timestamp,
+            first_timestamp: self.first_timestamp.unwrap_or_default(),
             max_timestamp: self.max_timestamp,
             ..BatchHeader::default()
         };

@@ -2,6 +2,9 @@
 //!
 //! At the end of a round the log has two snapshots, the backlog with which the round began, and what was published meanwhile. With
 //! the numbers here that is 2 + 3/4 + 1/3 snapshots, and [`RESERVE_BYTES`].
+//!
+//! While retention keeps the full history, it keeps every snapshot in there too. Rounds then come less often, so that those snapshots
+//! add only a tenth to the history.
 
 use core::time::Duration;
 
@@ -9,7 +12,9 @@ use super::snapshot::Snapshot;
 
 /// A smaller backlog is not worth a round.
 const MIN_BACKLOG_BYTES: u64 = 1 << 20;
-/// Replaced and deleted values leave the snapshot within this time.
+/// In a long history, a backlog may grow to this many times its snapshot. A late joiner reads it all.
+const HISTORY_PER_SNAPSHOT: u64 = 10;
+/// Replaced and deleted values leave the snapshot within this time, or within half of the retention's age if that is longer.
 const MAX_DELAY: Duration = Duration::from_secs(24 * 3600);
 /// The credit of a shard when its round becomes due. Publishers that are slower than compaction never use it up.
 const RESERVE_BYTES: i64 = 8 << 20;
@@ -25,6 +30,12 @@ pub struct Backlog {
     pub snapshot_bytes: u64,
     /// The age of its first batch, if it may have records.
     pub age: Option<Duration>,
+    /// The bytes of full history that retention keeps below the horizon.
+    pub history_bytes: u64,
+    /// The most bytes that retention keeps, if it has such a limit.
+    pub retention_bytes: Option<u64>,
+    /// How long retention keeps the history, and the snapshots in it.
+    pub retention_age: Duration,
 }
 
 impl Backlog {
@@ -34,16 +45,28 @@ impl Backlog {
             bytes: log_bytes.saturating_sub(snapshot.bytes),
             snapshot_bytes: snapshot.bytes,
             age,
+            history_bytes: 0,
+            retention_bytes: None,
+            retention_age: Duration::ZERO,
         }
     }
 
     /// Whether a round is due. A limit that grows with the snapshot keeps both the writes and a late joiner's reads in proportion.
     pub fn needs_round(&self) -> bool {
-        self.bytes > self.limit() || self.age >= Some(MAX_DELAY)
+        self.bytes > self.limit() || self.age >= Some(MAX_DELAY.max(self.retention_age / 2))
     }
 
+    /// Whether a round may free a volume that is full: there are new records, and retention waits for the horizon.
+    pub const fn may_free_space(&self) -> bool {
+        self.age.is_some() && self.history_bytes == 0
+    }
+
+    /// While retention keeps older history, it would keep the backlog too, so a later round costs no space.
     fn limit(&self) -> u64 {
-        MIN_BACKLOG_BYTES.max(self.snapshot_bytes / 4 * 3)
+        let in_history = (2 * self.history_bytes)
+            .min(self.retention_bytes.unwrap_or(u64::MAX))
+            .min(self.snapshot_bytes.saturating_mul(HISTORY_PER_SNAPSHOT));
+        MIN_BACKLOG_BYTES.max(self.snapshot_bytes / 4 * 3).max(in_history)
     }
 }
 
@@ -134,7 +157,7 @@ mod tests {
         Backlog {
             bytes,
             snapshot_bytes,
-            age: None,
+            ..Backlog::default()
         }
     }
 
@@ -157,6 +180,42 @@ mod tests {
             ..backlog(1000, 0)
         };
         assert!(!aged(23).needs_round() && aged(24).needs_round());
+        let kept_for_ten_days = |hours| Backlog {
+            retention_age: Duration::from_secs(240 * 3600),
+            ..aged(hours)
+        };
+        assert!(!kept_for_ten_days(119).needs_round() && kept_for_ten_days(120).needs_round());
+    }
+
+    #[test]
+    fn the_snapshots_in_a_history_take_a_tenth_of_it_and_three_times_the_live_data() {
+        for live in [MIB, 4 * MIB, 100 * MIB] {
+            let (mut now, mut snapshots) = (Backlog::default(), 0);
+            for history in (1..=2000).map(|step| step * live / 16) {
+                now.bytes += live / 16;
+                if now.needs_round() {
+                    now.history_bytes += now.bytes + now.snapshot_bytes;
+                    now.bytes = 0;
+                    now.snapshot_bytes = live.min(history);
+                    snapshots += now.snapshot_bytes;
+                }
+                assert!(
+                    snapshots <= history / 10 + 3 * live,
+                    "{snapshots} beside {history}"
+                );
+                assert!(now.bytes <= 10 * live, "a late joiner reads {}", now.bytes);
+            }
+        }
+    }
+
+    #[test]
+    fn history_that_retention_is_about_to_remove_puts_off_no_round() {
+        let after_a_round = Backlog {
+            history_bytes: 200 * MIB,
+            retention_bytes: Some(MIB),
+            ..backlog(76 * MIB, 100 * MIB)
+        };
+        assert!(after_a_round.needs_round());
     }
 
     #[test]

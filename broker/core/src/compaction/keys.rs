@@ -60,15 +60,15 @@ impl KeyTable {
         black_box(hashes.fold(0, |sum, hash| sum ^ self.slots[self.home(hash)] as u64));
     }
 
-    /// Notes a record. Offsets have to rise. `None` if the table cannot take it; otherwise whether the key is new.
-    pub(super) fn insert(&mut self, hash: KeyHash, offset: Offset) -> Option<bool> {
+    /// Notes a record. Offsets have to rise. `None` if the table cannot take it.
+    pub(super) fn insert(&mut self, hash: KeyHash, offset: Offset) -> Option<()> {
         let first = *self.first.get_or_insert(offset);
         let number = u32::try_from(first.distance_to(offset) + 1).ok()?;
         let index = self.find(hash);
         let is_new = self.slots[index] == 0;
         self.free = self.free.checked_sub(is_new.into())?;
         self.slots[index] = hash.0 << OFFSET_BITS | u128::from(number);
-        Some(is_new)
+        Some(())
     }
 
     /// Whether the key has a record after `offset`.

@@ -9,7 +9,7 @@ use felix_wire::Offset;
 
 /// The records that a pass has met.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct PassDigest {
+pub(super) struct PassDigest {
     count: usize,
     sum_of_offsets: u64,
 }
@@ -48,6 +48,16 @@ impl Marks {
     /// The number of records that this pass has met.
     pub(super) const fn count(&self) -> usize {
         self.now.count
+    }
+
+    /// The records that this pass has met.
+    pub(super) const fn digest(&self) -> PassDigest {
+        self.now
+    }
+
+    /// The next pass ends early, after these records of the last one.
+    pub(super) const fn expect_only(&mut self, records: PassDigest) {
+        self.before = records;
     }
 
     /// Ends a pass. Returns false if it has not begun with the records of the pass before.

@@ -9,9 +9,10 @@
 //! If a part of the old snapshot is damaged, its records come from the log, together with those that were replaced or deleted. So the
 //! round [begins again](Round::repairing), and notes the log from there on.
 
+mod partial;
+
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
-use core::mem;
 use core::ops::Range;
 use core::time::Duration;
 
@@ -25,9 +26,12 @@ use super::snapshot::{MAX_ENTRIES, Part, Snapshot};
 use super::stored::{self, KEY, PART_KEY, PART_OVERHEAD_BYTES};
 use super::times::{MAX_TIMES, Times};
 use crate::cursor::Delivery;
+pub use partial::{PartialSnapshot, UnfinishedSnapshot};
 
 /// The keys of this many records are looked up together, so that their cache misses overlap.
 const LOOKUPS: usize = 32;
+/// A record takes at most this much more in a part than in its batch: for its offset, and for a longer difference of timestamps.
+const RECORD_GROWTH_BYTES: u64 = 14;
 
 /// How a round works.
 #[derive(Clone, Copy, Debug)]
@@ -83,7 +87,7 @@ enum Phase {
 /// 2. It reads at [`Self::wanted`], and calls [`Self::take`] unless [`Self::repairing`] replaces the round. Each pass has its own
 ///    [`Self::cursor`].
 ///
-/// A round that is given up leaves parts in the log that nothing refers to.
+/// The next round can [continue](Self::into_unfinished) the parts of a round that is given up.
 #[derive(Debug)]
 pub struct Round {
     phase: Phase,
@@ -93,16 +97,24 @@ pub struct Round {
     settings: RoundSettings,
     keys: KeyTable,
     marks: Marks,
+    /// Whether the table of keys has filled.
+    has_marked: bool,
     /// The deletions below this offset expire.
     expires_below: Offset,
     /// Where noting has begun: at the backlog, or below it after damage.
     noted_from: Offset,
     /// The times of the old snapshot, and those that noting has met. The new snapshot gets those of its records.
     times: Times,
-    /// The old snapshot and the records whose keys were new to the table, or what was measured.
+    /// The old snapshot and all records of the backlog, or what was measured.
     expected_bytes: u64,
     /// The number of parts that measuring has found, from its beginning on.
     measured_parts: Option<usize>,
+    max_partial_bytes: Option<u64>,
+    partial: Option<PartialSnapshot>,
+    /// What a failed round has left, until noting is over.
+    unfinished: Option<UnfinishedSnapshot>,
+    /// A failed round has written the parts below this offset.
+    packs_from: Offset,
     progress: ProgressMeter,
     /// Until noting is over, its horizon is the end of the pass.
     snapshot: Snapshot,
@@ -124,11 +136,16 @@ impl Round {
             settings: *settings,
             keys: key_table(old.horizon..tail, settings),
             marks: Marks::default(),
-            expires_below: expires_below.unwrap_or_default(),
+            has_marked: false,
+            expires_below: expires_below.unwrap_or_default().min(old.horizon),
             noted_from: old.horizon,
             times: old.times.clone(),
             expected_bytes: old.bytes,
             measured_parts: None,
+            max_partial_bytes: None,
+            partial: None,
+            unfinished: None,
+            packs_from: Offset::ZERO,
             progress: ProgressMeter::new(old),
             snapshot: Snapshot {
                 horizon: tail,
@@ -146,6 +163,7 @@ impl Round {
         let mut round = Self::new(old, self.backlog.end, &self.settings);
         round.next = from;
         round.noted_from = from;
+        round.max_partial_bytes = self.max_partial_bytes;
         round.keys = key_table(from..self.backlog.end, &self.settings);
         // The backlog may have no record, and the last record never expires.
         round.expires_below = Offset::ZERO;
@@ -180,7 +198,12 @@ impl Round {
         .then_some(self.next)
     }
 
-    /// About the most bytes that the snapshot takes, if the round is about to begin writing it.
+    /// The horizon of its snapshot, once it is [about to write](Self::bytes_to_write) that.
+    pub const fn horizon(&self) -> Offset {
+        self.snapshot.horizon
+    }
+
+    /// The most bytes that the round writes, if it is about to begin with that.
     pub fn bytes_to_write(&self) -> Option<u64> {
         (self.phase == Phase::Packing && self.next == Offset::ZERO).then_some(self.expected_bytes)
     }
@@ -273,11 +296,11 @@ impl Round {
     }
 
     fn note_keys(&mut self, batch: &Batch) {
-        let record_bytes = (batch.len() as u64).div_ceil(batch.record_count().into());
+        // Any record may be the latest of its key, and the table does not know the size of the one that it replaces.
+        self.expected_bytes += batch.len() as u64 + u64::from(batch.record_count()) * RECORD_GROWTH_BYTES;
         self.visit(batch, |round, offset, _, hash| {
-            match round.keys.insert(hash, offset) {
-                Some(is_new) => round.expected_bytes += if is_new { record_bytes } else { 0 },
-                None => round.snapshot.horizon = offset,
+            if round.keys.insert(hash, offset).is_none() {
+                round.snapshot.horizon = offset;
             }
         });
         self.times.add(
@@ -309,11 +332,17 @@ impl Round {
     fn pack_survivors(&mut self, batch: &Batch) {
         let stamp = batch.stamp();
         self.visit(batch, |round, offset, record, hash| {
+            if round.phase == Phase::Measuring {
+                round.consider_horizon(offset);
+            }
             if round.is_replaced(offset, record, hash) {
                 return;
             }
             if !round.snapshot.times.covers(offset) {
                 round.snapshot.times.copy_entry(&round.times, offset);
+            }
+            if offset < round.packs_from {
+                return;
             }
             if record.deletes && offset < round.expires_below {
                 round.snapshot.expired_below = round.snapshot.expired_below.max(offset.plus(1));
@@ -326,10 +355,18 @@ impl Round {
     fn pack(&mut self, offset: Offset, record: &Record<'_>, stamp: &Stamp) {
         if let Some((part, last)) = &mut self.open
             && part.len() + record.size() <= self.settings.part_bytes
-            && part.push(offset, record)
         {
-            *last = *stamp;
-            return;
+            if part.push(offset, record) {
+                *last = *stamp;
+                return;
+            }
+            // Timestamps that are far apart would otherwise make a part of each record, and more parts than a snapshot can list.
+            if let Some(copy) = part.with_distant_record(offset, record)
+                && copy.len() <= self.settings.part_bytes
+            {
+                self.open = Some((copy, *stamp));
+                return;
+            }
         }
         self.seal();
         let mut part = SparseBuilder::new(offset);
@@ -355,6 +392,10 @@ impl Round {
     }
 
     fn add_gap(&mut self, offsets: Range<Offset>) {
+        let offsets = offsets.start.max(self.packs_from)..offsets.end;
+        if offsets.is_empty() {
+            return;
+        }
         self.seal();
         let gaps: &mut Vec<_> = &mut self.snapshot.gaps;
         match gaps.last_mut().filter(|last| last.end == offsets.start) {
@@ -372,6 +413,7 @@ impl Round {
         match self.phase {
             Phase::Noting if self.snapshot.horizon < self.backlog.end => {
                 self.progress.table_has_filled();
+                self.has_marked = true;
                 (self.phase, self.next) = (Phase::Marking, Offset::ZERO);
             }
             // Retention may have removed the log up to the old horizon, so the new one must not lie below.
@@ -386,7 +428,9 @@ impl Round {
             }
             Phase::Noting => self.begin_packing(),
             Phase::Measuring => {
-                let entries = self.measured_parts.unwrap_or(0) + mem::take(&mut self.snapshot.gaps).len();
+                let parts = self.snapshot.parts.len() + self.measured_parts.unwrap_or(0);
+                let entries = parts + self.snapshot.gaps.len();
+                self.snapshot.gaps.retain(|gap| gap.end <= self.packs_from);
                 (self.phase, self.next) = (Phase::Packing, Offset::ZERO);
                 if entries > MAX_ENTRIES {
                     self.phase = Phase::Failed(RoundFailure::TooLarge);
@@ -403,6 +447,7 @@ impl Round {
     /// A reader that starts at a later time needs no gap for expired deletions or damage, so their times are kept too.
     fn finish_times(&mut self) {
         let Snapshot {
+            horizon,
             expired_below,
             gaps,
             times,
@@ -413,6 +458,11 @@ impl Round {
                 times.copy_entry(&self.times, Offset(last));
             }
         }
+        // The last time is the end of a partial snapshot.
+        let noted_to = self.times.end();
+        if noted_to > *horizon {
+            times.copy_entry(&self.times, Offset(noted_to.0 - 1));
+        }
         times.thin(MAX_TIMES);
     }
 
@@ -421,9 +471,10 @@ impl Round {
         if self.keys.is_empty() {
             self.expires_below = Offset::ZERO;
         }
+        self.adopt_unfinished();
         (self.phase, self.next) = (Phase::Packing, Offset::ZERO);
-        // Two consecutive parts have more than `part_bytes`. A round that fails later would leave its parts in the log.
-        if self.expected_bytes / self.settings.part_bytes as u64 > MAX_ENTRIES as u64 / 4 {
+        // Two consecutive parts have more than a quarter of `part_bytes`. A round that fails later would leave its parts in the log.
+        if self.expected_bytes / self.settings.part_bytes as u64 > MAX_ENTRIES as u64 / 8 {
             self.measure();
         }
     }

@@ -40,6 +40,12 @@ impl Snapshot {
         self.horizon
     }
 
+    /// A record that the snapshot leaves out was replaced by one below this offset. That is the horizon, unless the snapshot is
+    /// [partial](super::PartialSnapshot).
+    pub fn end(&self) -> Offset {
+        self.times.end().max(self.horizon)
+    }
+
     /// The bytes that its parts take in the log.
     pub const fn bytes(&self) -> u64 {
         self.bytes

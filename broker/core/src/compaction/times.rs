@@ -38,6 +38,11 @@ impl Times {
         }
     }
 
+    /// The offset of the last entry.
+    pub(super) fn end(&self) -> Offset {
+        self.0.last().map_or(Offset::ZERO, |(end, _)| *end)
+    }
+
     /// Whether an entry lies above `offset`.
     pub(super) fn covers(&self, offset: Offset) -> bool {
         self.0.last().is_some_and(|(end, _)| *end > offset)

@@ -157,6 +157,12 @@ impl ReplicatedState {
         snapshot.map_or(Offset::ZERO, |snapshot| snapshot.horizon())
     }
 
+    /// The bytes of that snapshot.
+    pub fn snapshot_bytes(&self, synced: Offset) -> u64 {
+        let snapshot = self.control.snapshots.at(synced);
+        snapshot.map_or(0, |snapshot| snapshot.bytes())
+    }
+
     /// The shard of a new leader. Its log ends at `end`, with a batch of its own term and this time, and all of it has been
     /// applied.
     pub fn leader_shard(&self, config: ShardConfig, end: Offset, time: Nanos) -> Shard {

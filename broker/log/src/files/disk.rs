@@ -25,7 +25,7 @@ use crate::{
         machine::{Access, File, Instrumented, Machine, is_out_of_files},
         sizes::Sizes,
     },
-    files::trails::Trails,
+    files::{kept_space::KeptSpace, trails::Trails},
     formats::{
         frame::{FramedBatch, SegmentKey},
         paths::ShardKey,
@@ -80,6 +80,9 @@ pub(crate) struct Disk {
     pub(crate) erasure_due: Mutex<Option<Duration>>,
     /// Counts the syncs of group commits and of folders.
     pub(crate) progress: AtomicU64,
+    pub(crate) kept: KeptSpace,
+    /// Counts the times that a log has found no space for a batch.
+    pub(crate) refusals: AtomicU64,
     observer: Observer,
     /// A bounded cache of open files: the last segment of each of some shards.
     open: Mutex<BTreeMap<ShardKey, Arc<dyn File>>>,
@@ -99,6 +102,8 @@ impl Disk {
             trails: Trails::default(),
             erasure_due: Mutex::default(),
             progress: AtomicU64::new(1),
+            kept: KeptSpace::default(),
+            refusals: AtomicU64::new(0),
             observer,
             open: Mutex::default(),
             exhaustion_logged_at: Mutex::default(),
@@ -195,9 +200,10 @@ impl Disk {
         self.progress.fetch_add(1, Relaxed);
     }
 
-    /// Whether `bytes` more can be used while the margin of free space is kept.
+    /// Whether `bytes` more can be used while the margin and the space for compaction stay free.
     pub(crate) fn has_space_for(&self, bytes: u64) -> io::Result<bool> {
-        Ok(self.machine.space(&self.root)?.free >= bytes + self.sizes.margin)
+        let space = self.machine.space(&self.root)?;
+        Ok(space.free >= bytes + self.sizes.margin + self.kept.bytes(space.size))
     }
 
     /// Creates or replaces a file atomically (write, sync, rename, sync of the folder), and then creates its marker.

@@ -26,6 +26,15 @@ pub trait LogListener: Send + Sync {
     fn removal_limit(&self) -> Offset {
         Offset(u64::MAX)
     }
+    /// Whether the log is compacted. Its [`Self::removal_limit`] is then the horizon of its last snapshot. This is called under the
+    /// shard's lock too.
+    fn is_compacted(&self) -> bool {
+        false
+    }
+    /// The size of a compacted log's last snapshot. The volume keeps as much free for the next one.
+    fn snapshot_bytes(&self) -> u64 {
+        0
+    }
     /// How many bytes of the log from `from` on are no records, and do not count for [`Retention::bytes`].
     fn bytes_beside_records(&self, _from: Offset, _retention: Retention) -> u64 {
         0

@@ -132,6 +132,13 @@ impl Segments {
         self.bytes
     }
 
+    /// The bytes of the segments before the one that has `offset`.
+    pub(crate) fn bytes_below(&self, offset: Offset) -> u64 {
+        let begun = self.list.partition_point(|segment| segment.base <= offset);
+        let later = self.list.range(begun.saturating_sub(1)..);
+        self.bytes - later.map(|segment| segment.bytes).sum::<u64>()
+    }
+
     pub(crate) fn damaged(&self) -> &[Range<Offset>] {
         &self.damaged
     }

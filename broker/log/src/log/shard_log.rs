@@ -7,6 +7,7 @@ mod inbox;
 mod maintenance;
 mod queues;
 mod seal;
+mod space;
 mod spares;
 mod stall;
 mod truncate;
@@ -40,6 +41,8 @@ pub(crate) use commit::SegmentCommit;
 pub use inbox::{BatchKind, ReserveError};
 use inbox::{Inbox, Tasks};
 pub(crate) use queues::{HardStateQueue, Job, Queues, Waiting};
+use space::NextSnapshot;
+pub use space::{SnapshotSpace, SpaceHold};
 use spares::Spares;
 use stall::Stall;
 use truncate::PendingTruncation;
@@ -78,6 +81,7 @@ struct Shared {
     retention: Retention,
     is_sealed: bool,
     is_learner: bool,
+    next_snapshot: NextSnapshot,
     /// When the log was queued for its write slot. `None` if it is not queued, and no thread works on that request.
     write_slot_requested_at: Option<Duration>,
     is_maintenance_queued: bool,
@@ -187,6 +191,7 @@ impl ShardLog {
             retention,
             is_sealed: false,
             is_learner: false,
+            next_snapshot: NextSnapshot::default(),
             write_slot_requested_at: None,
             is_maintenance_queued: false,
             unsaved_for: None,
@@ -324,11 +329,6 @@ impl ShardLog {
     pub fn add_control_before(&self, base: Offset, summary: &mut Vec<u8>) {
         let run = self.start_of_control_before(base)..base;
         put_control_runs(summary, &ControlRuns::new(Some(run), base));
-    }
-
-    /// Whether the volume has space for this many bytes of records. Blocks.
-    pub fn has_space_for(&self, bytes: u64) -> io::Result<bool> {
-        self.disk.has_space_for(bytes)
     }
 
     /// The current status of the log.

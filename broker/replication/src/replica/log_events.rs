@@ -120,6 +120,11 @@ impl Replica {
         self.log_state().state.horizon(self.local.writes.synced)
     }
 
+    /// The bytes of that snapshot.
+    pub fn snapshot_bytes(&self) -> u64 {
+        self.log_state().state.snapshot_bytes(self.local.writes.synced)
+    }
+
     /// Whether retention may remove the batches below `offset`. The log itself waits until its state file has the named subscriptions
     /// and the members.
     pub(crate) fn may_remove_below(&mut self, offset: Offset) -> bool {

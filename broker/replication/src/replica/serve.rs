@@ -5,7 +5,10 @@ use felix_log::{BatchKind, ReserveError};
 use felix_wire::{Batch, IncomingBatch, Nanos, Term};
 
 use super::{Replica, Stage};
-use crate::{Event, IncomingPublish, Output, ReplicaId, batch_kind, group::Group, reserve_and_publish};
+use crate::{
+    Event, IncomingPublish, Output, ReplicaId, batch_kind, group::Group, published_kind, reserve_and_publish,
+    status::Health,
+};
 
 impl Replica {
     /// The term in which it takes clients, if it does.
@@ -30,7 +33,8 @@ impl Replica {
         now: Nanos,
         out: &mut Output,
     ) -> Publish {
-        let capacity = self.check_capacity(batch.len(), BatchKind::Records);
+        let kind = published_kind(&self.local.writes.log, &batch);
+        let capacity = self.check_capacity(batch.len(), kind);
         let (published, write) = reserve_and_publish(
             &mut self.core,
             IncomingPublish {
@@ -77,13 +81,25 @@ impl Replica {
         self.group().is_some_and(Group::is_transferring)
     }
 
+    /// Whether it leads, and cannot commit records because the disks of followers are full.
+    pub fn followers_lack_space(&self) -> bool {
+        self.group().is_some_and(Group::lacks_space)
+    }
+
     fn begin_transfer(&mut self, to: Option<ReplicaId>, out: &mut Output) -> bool {
         let Stage::Member(group) = &mut self.stage else {
             return false;
         };
         // Publishers wait during a transfer. One to a chosen replica is never urgent, so it starts only when it will be quick.
         let would_be_slow = to.is_some_and(|to| !group.is_close_behind(to));
-        if group.is_transferring() || would_be_slow || !group.can_transfer(to, &self.local) {
+        // The parts of an unfinished snapshot would keep the space that the successor needs for its own.
+        let waits_for_snapshot = matches!(self.local.health, Health::Healthy | Health::Full)
+            && self.local.writes.log.writes_urgent_snapshot();
+        if group.is_transferring()
+            || would_be_slow
+            || waits_for_snapshot
+            || !group.can_transfer(to, &self.local)
+        {
             return group.is_transferring();
         }
         group.begin_transfer(to);

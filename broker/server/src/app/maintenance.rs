@@ -24,7 +24,7 @@ use crate::{
     clients::{connections::POLLS_PER_ROUND, subscribe::MIN_BLOCKING_THROUGHPUT},
     compaction,
     net::udp::BufferHandle,
-    shards::memory_report,
+    shards::{memory_report, space_warning::SpaceWarning},
     subscriptions::{committed_offsets, groups},
 };
 
@@ -106,11 +106,13 @@ const DELETION_PAUSE: Duration = Duration::from_secs(30);
 /// segments and the deltas of groups. It also runs compaction, the coordinator of Kafka's groups, and the reports of short memory.
 pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
     let ticks = async {
+        let mut space_warning = SpaceWarning::default();
         loop {
             time::sleep(TICK).await;
             if let Some(volume) = broker.catalogue.streams().storage().volume() {
                 volume.tick();
             }
+            space_warning.check(broker.catalogue.streams());
         }
     };
     let positions = async {

@@ -43,7 +43,13 @@ impl BacklogMeter {
         let first = self.first.as_ref()?;
         let age = Duration::from_nanos(context.clock.now().0.saturating_sub(first.time.0));
         let age = (shard.records_end() > horizon).then_some(age);
-        Some(Backlog::new(&snapshot, first.log_bytes()?, age))
+        let log = shard.disk_log()?;
+        Some(Backlog {
+            history_bytes: log.bytes_below(horizon),
+            retention_bytes: log.retention().bytes,
+            retention_age: log.retention().age,
+            ..Backlog::new(&snapshot, first.log_bytes()?, age)
+        })
     }
 }
 

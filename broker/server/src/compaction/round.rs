@@ -2,10 +2,10 @@
 
 use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
-use felix_core::{Delivery, Round, RoundFailure, RoundSettings, Snapshot};
-use felix_log::ShardLog;
+use felix_core::{Delivery, Round, RoundFailure, RoundSettings, Snapshot, UnfinishedSnapshot};
+use felix_log::{ShardLog, SnapshotSpace, SpaceHold};
 use felix_wire::{ErrorCode, Offset};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::{
     base::request_error::RequestError,
@@ -26,15 +26,24 @@ const MAX_TABLE_BYTES: u64 = 128 << 20;
 const BUFFER_BYTES: u64 = 3 << 20;
 /// The rounds of other shards wait meanwhile.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+/// A round waits this long for followers whose volumes are full.
+const FULL_FOLLOWERS_TIMEOUT: Duration = Duration::from_secs(5);
+/// A round that is not due has to free this part of what it writes, and more.
+const MIN_GAIN_PART: u64 = 8;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RoundError {
     #[error("the broker stops")]
     Stopping,
     #[error(
-        "the volume has no space for a snapshot of about {0} bytes; enlarge it, delete keys, or shorten the retention of other streams"
+        "the volume lacks {missing} bytes for a snapshot of {bytes}; enlarge it, lower the retention of its largest streams, or delete keys of this one"
     )]
-    NoSpace(u64),
+    NoSpace { bytes: u64, missing: u64 },
+    #[error("the volumes of the other replicas are full; the logs of their brokers say how to free them")]
+    FollowersLackSpace,
+    /// This is no failure.
+    #[error("a round would free no space")]
+    NothingToFree,
     #[error("the log has damage that waits for its repair")]
     Unreadable,
     #[error("a read or a sync has taken more than {STEP_TIMEOUT:?}; check the disk and the other replicas")]
@@ -59,6 +68,16 @@ impl From<RequestError> for RoundError {
     }
 }
 
+/// What a shard asks of its next round.
+pub(super) struct RoundRequest {
+    pub(super) deletion_retention: Option<Duration>,
+    /// False if the round comes early, because the volume is full.
+    pub(super) is_due: bool,
+    /// The last round has failed, so this one writes nothing before it has measured its snapshot.
+    pub(super) must_measure: bool,
+    pub(super) unfinished: Option<UnfinishedSnapshot>,
+}
+
 /// A round that has begun.
 pub(super) struct RunningRound<'a> {
     context: &'a SubscriptionContext,
@@ -71,7 +90,11 @@ pub(super) struct RunningRound<'a> {
     cursor: LogCursor<'a>,
     /// Whether the cursor is that of a pass which notes keys.
     is_noting: bool,
-    /// The offsets after the last parts.
+    is_due: bool,
+    must_measure: bool,
+    /// `None` until the round begins to write.
+    space: Option<SpaceHold>,
+    /// The offsets after the last parts, which may be those of a failed round.
     in_flight: VecDeque<Offset>,
     memory: &'a MemoryAccount,
     held: HeldByWrite<'a>,
@@ -82,7 +105,7 @@ impl<'a> RunningRound<'a> {
         context: &'a SubscriptionContext,
         memory: &'a MemoryAccount,
         shard: &'a ShardHandle,
-        deletion_retention: Option<Duration>,
+        request: &mut RoundRequest,
     ) -> Result<Self, RoundError> {
         let log = shard.disk_log().ok_or(ControlStateError::NotDurable)?;
         let table_bytes = (memory.budget() / TABLE_PART).min(MAX_TABLE_BYTES) as usize;
@@ -91,11 +114,15 @@ impl<'a> RunningRound<'a> {
             max_marks: table_bytes / 2 * 8,
             part_bytes: PART_BYTES,
             seed: rand::random(),
-            deletion_retention,
+            deletion_retention: request.deletion_retention,
             now: context.clock.now(),
         };
-        let old = in_time(shard.last_snapshot()).await?;
-        let round = Round::new(&old, shard.tail(), &settings);
+        let old = until_synced(shard, shard.last_snapshot()).await?;
+        let mut round = Round::new(&old, shard.tail(), &settings);
+        round.allow_partial(snapshot_space(context, log).await?.partial);
+        if let Some(unfinished) = request.unfinished.take() {
+            round.resume(unfinished);
+        }
         Ok(Self {
             context,
             shard,
@@ -106,31 +133,38 @@ impl<'a> RunningRound<'a> {
             is_noting: true,
             round: Some(round),
             old,
-            in_flight: VecDeque::from([Offset::ZERO; PARTS_IN_FLIGHT]),
+            is_due: request.is_due,
+            must_measure: request.must_measure,
+            space: None,
+            in_flight: VecDeque::from([shard.appended_to(); PARTS_IN_FLIGHT]),
         })
     }
 
     /// Reads once, and appends what that yields. Returns its [progress](Round::take), or `None` when the new snapshot is synced.
     pub(super) async fn step(&mut self) -> Result<Option<u64>, RoundError> {
-        let Some((from, mut round)) = self.round.take().and_then(|round| Some((round.wanted()?, round)))
-        else {
-            return in_time(self.shard.last_snapshot()).await.map(|_| None);
+        let Some(from) = self.round.as_ref().and_then(Round::wanted) else {
+            until_synced(self.shard, self.shard.last_snapshot()).await?;
+            return Ok(None);
         };
-        if let Some(bytes) = round.bytes_to_write()
-            && !has_space(self.context, self.log, bytes).await?
-            && !round.measure()
-        {
-            return Err(RoundError::NoSpace(bytes));
+        if let Some(bytes) = self.round.as_ref().and_then(Round::bytes_to_write) {
+            let space = snapshot_space(self.context, self.log).await?;
+            self.prepare_writing(bytes, space)?;
         }
         // The next pass begins.
-        if from != self.cursor.next() || round.is_noting() != self.is_noting {
+        if let Some(round) = &self.round
+            && (from != self.cursor.next() || round.is_noting() != self.is_noting)
+        {
             self.cursor = LogCursor::internal(self.context, self.shard, self.log, round.cursor(), from);
             self.is_noting = round.is_noting();
         }
         let deliveries = self.read().await?;
+        let Some(mut round) = self.round.take() else {
+            return Ok(None);
+        };
         if let Some(repairing) = round.repairing(&self.old, self.cursor.snapshots()) {
             self.held = hold_for(&repairing, self.memory);
             self.round = Some(repairing);
+            self.space = None;
             return Ok(Some(0));
         }
         let held_bytes = round.memory_bytes();
@@ -139,9 +173,48 @@ impl<'a> RunningRound<'a> {
         if round.memory_bytes() != held_bytes {
             self.held = hold_for(&round, self.memory);
         }
-        self.append_due(&mut round).await?;
+        let appended = self.append_due(&mut round).await;
         self.round = Some(round);
-        Ok(Some(progress))
+        appended.map(|()| Some(progress))
+    }
+
+    /// Gives the round up, and returns what the next one can continue.
+    pub(super) fn into_unfinished(self) -> Option<UnfinishedSnapshot> {
+        self.round?.into_unfinished()
+    }
+
+    /// The round is about to write at most `bytes`. Lets it measure first, or holds the space for a snapshot that fits.
+    fn prepare_writing(&mut self, mut bytes: u64, space: SnapshotSpace) -> Result<(), RoundError> {
+        let (Some(round), log) = (&mut self.round, self.log) else {
+            return Ok(());
+        };
+        // The estimate may be many times too high, and holding it must not make the volume refuse records.
+        let has_ample_space = bytes <= space.spare / 2;
+        if (self.must_measure || !self.is_due || !has_ample_space) && round.measure() {
+            return Ok(());
+        }
+        let history_bytes = log.bytes_below(self.old.horizon());
+        let frees_space = |horizon, bytes: u64| {
+            log.bytes_below(horizon).saturating_sub(history_bytes) > bytes + bytes / MIN_GAIN_PART
+        };
+        if !self.is_due && !frees_space(round.horizon(), bytes) {
+            return Err(RoundError::NothingToFree);
+        }
+        if bytes > space.whole {
+            log.postpone_snapshot(round.horizon(), bytes);
+            let missing = bytes - space.whole;
+            // While retention keeps older history, a higher horizon frees nothing.
+            let partial = round.partial().filter(|partial| {
+                history_bytes == 0
+                    && partial.bytes <= space.partial
+                    && frees_space(partial.horizon, partial.bytes)
+            });
+            bytes = partial.ok_or(RoundError::NoSpace { bytes, missing })?.bytes;
+            round.shorten();
+        }
+        self.space = None;
+        self.space = Some(log.hold_space(bytes, bytes > space.spare));
+        Ok(())
     }
 
     async fn read(&mut self) -> Result<Vec<Delivery>, RoundError> {
@@ -162,7 +235,26 @@ impl<'a> RunningRound<'a> {
         let (clock, metrics) = (&self.context.clock, &self.context.metrics.log.compaction);
         while let Some(batch) = round.due_batch(clock.now())? {
             let synced = self.in_flight.pop_front().unwrap_or_default();
-            let at = in_time(self.shard.append_to_snapshot(&batch, synced, clock.now())).await?;
+            let appending = self.shard.append_to_snapshot(&batch, synced, clock.now());
+            let at = match until_synced(self.shard, appending).await {
+                // Something else has taken the space that was held.
+                Err(RoundError::Write(ControlStateError::Full)) => {
+                    let bytes = self
+                        .space
+                        .as_ref()
+                        .map_or(0, SpaceHold::bytes)
+                        .max(batch.len() as u64);
+                    self.log.postpone_snapshot(round.horizon(), bytes);
+                    return Err(RoundError::NoSpace {
+                        bytes,
+                        missing: bytes,
+                    });
+                }
+                appended => appended?,
+            };
+            if let Some(space) = &mut self.space {
+                space.release(batch.len() as u64);
+            }
             self.in_flight.push_back(at.plus(1));
             round.appended(at, batch.len());
             metrics.written_bytes.inc_by(batch.len() as u64);
@@ -175,10 +267,27 @@ fn hold_for<'a>(round: &Round, memory: &'a MemoryAccount) -> HeldByWrite<'a> {
     memory.hold(round.memory_bytes() as u64 + BUFFER_BYTES)
 }
 
-/// The parts of a round that runs out of space would stay until a later one succeeds.
-async fn has_space(context: &SubscriptionContext, log: &Arc<ShardLog>, bytes: u64) -> io::Result<bool> {
+async fn snapshot_space(context: &SubscriptionContext, log: &Arc<ShardLog>) -> io::Result<SnapshotSpace> {
     let log = Arc::clone(log);
-    context.disk_reads.search(move || log.has_space_for(bytes)).await
+    context.disk_reads.search(move || log.snapshot_space()).await
+}
+
+/// Like [`in_time`], for a step that waits for a sync. Followers without space may never sync, and other shards wait for their rounds.
+async fn until_synced<T>(
+    shard: &ShardHandle,
+    step: impl Future<Output = Result<T, ControlStateError>>,
+) -> Result<T, RoundError> {
+    let lack_of_space = async {
+        sleep(FULL_FOLLOWERS_TIMEOUT).await;
+        while !shard.followers_lack_space() {
+            sleep(FULL_FOLLOWERS_TIMEOUT).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        done = in_time(step) => done,
+        () = lack_of_space => Err(RoundError::FollowersLackSpace),
+    }
 }
 
 async fn in_time<T, E: Into<RoundError>>(step: impl Future<Output = Result<T, E>>) -> Result<T, RoundError> {

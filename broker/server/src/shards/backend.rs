@@ -152,6 +152,21 @@ impl Backend {
         }
     }
 
+    /// The bytes of that snapshot.
+    pub(super) fn snapshot_bytes(&self) -> u64 {
+        match self {
+            Self::Memory(_) | Self::Durable(_) => {
+                self.core().snapshot().map_or(0, |snapshot| snapshot.bytes())
+            }
+            Self::Quorum(quorum) => quorum.driver.replica().snapshot_bytes(),
+        }
+    }
+
+    /// See [`felix_replication::Replica::followers_lack_space`].
+    pub(super) fn followers_lack_space(&self) -> bool {
+        matches!(self, Self::Quorum(quorum) if quorum.driver.replica().followers_lack_space())
+    }
+
     /// See [`Shard::bytes_beside_records`].
     pub(super) fn bytes_beside_records(&self, from: Offset, allowance: u64) -> u64 {
         match self {

@@ -68,11 +68,22 @@ impl Storage {
         RealMachine.space(&self.data_dir).unwrap_or_default()
     }
 
-    /// Whether logs can reserve no more space.
+    /// See [`Volume::kept_bytes`].
+    pub(crate) fn kept_bytes(&self, space: Space) -> u64 {
+        self.volume().map_or(0, |volume| volume.kept_bytes(space.size))
+    }
+
+    /// Whether logs can reserve no more space for records.
     pub(crate) fn is_full(&self) -> bool {
+        let space = self.space();
+        space.free < self.kept_bytes(space)
+    }
+
+    /// Whether records have less space left than the margin, so that a large batch may be refused.
+    pub(crate) fn is_nearly_full(&self, space: Space) -> bool {
         self.volume
             .get()
-            .is_some_and(|(_, sizes)| self.space().free < sizes.margin)
+            .is_some_and(|(_, sizes)| space.free < self.kept_bytes(space) + sizes.margin)
     }
 
     /// Takes over the logs of a former process, if there are any.

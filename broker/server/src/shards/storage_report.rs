@@ -9,6 +9,8 @@ use crate::shards::streams::{LiveStreams, MAX_SERIES, OTHERS};
 #[derive(Debug, Default)]
 pub(crate) struct StorageReport {
     pub(crate) space: Space,
+    /// See [`Volume::kept_bytes`].
+    pub(crate) kept_bytes: u64,
     /// Whether some shard refuses records for lack of space, or would do so.
     pub(crate) is_full: bool,
     pub(crate) damaged_shards: u64,
@@ -24,8 +26,10 @@ pub(crate) struct StorageReport {
 impl StorageReport {
     pub(crate) fn of(streams: &LiveStreams) -> Self {
         let volume = streams.storage().volume();
+        let space = streams.storage().space();
         let mut report = Self {
-            space: streams.storage().space(),
+            space,
+            kept_bytes: streams.storage().kept_bytes(space),
             direct_segments_begun: volume.map_or((0, 0), Volume::direct_segments_begun),
             is_direct_io_refused: volume.is_some_and(Volume::is_direct_io_refused),
             ..Self::default()

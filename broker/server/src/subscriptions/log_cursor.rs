@@ -268,7 +268,7 @@ impl<'a> LogCursor<'a> {
             (Plan::Part(_) | Plan::Log, Read::Gap(_)) => snapshots.unpack(snapshot, self.next, &[], out),
         }
         let frame = felix_wire::Snapshot {
-            horizon: snapshot.horizon(),
+            horizon: snapshot.end(),
             first_horizon: snapshots.first_horizon(),
         };
         if self.next < snapshot.horizon() && self.snapshot_frame != frame {

@@ -1,9 +1,9 @@
-//! A compacted stream on a volume that has no space for its next snapshot loses no key, and deleting keys frees the volume.
+//! A compacted stream loses no key on volumes that something else has filled. Deleting keys frees them, and so does the end of the trouble.
 
-use std::{collections::BTreeMap, fs::File, time::Duration};
+use std::{collections::BTreeMap, fs::File, slice, time::Duration};
 
 use felix_client::{Client, Delivery, Publisher, Record, Start};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use crate::{
@@ -11,85 +11,166 @@ use crate::{
     bulk::counter,
     full::{FOREIGN, fill_with_foreign_file},
     image::Image,
+    machines::Machines,
     site::until,
-    support::{STREAM, number_of, numbered, process, within},
+    support::{
+        STREAM, number_of, numbered,
+        process::{self, Process},
+        within,
+    },
 };
 
-const KEYS: u64 = 120;
+const VOLUME_BYTES: u64 = 64 << 20;
+const KEYS: u64 = 60;
 const VALUE_BYTES: usize = 100_000;
-const FAILURES: &str = "felix_compaction_failures_total";
+const LIVE_BYTES: u64 = KEYS * VALUE_BYTES as u64;
 
 /// The number of each key's latest update.
 type Table = BTreeMap<u64, u64>;
 
-/// Sends a record, and shortens the foreign file only as far as that needs.
-async fn send(publisher: &Publisher, record: Record<'_>, foreign: Option<&File>) {
-    let mut receipt = within(publisher.send(record)).await.unwrap();
-    within(async {
-        loop {
-            if let Ok(stored) = timeout(Duration::from_millis(200), &mut receipt).await {
-                return stored.unwrap();
-            }
-            if let Some(file) = foreign {
-                file.set_len(file.metadata().unwrap().len() - (512 << 10))
-                    .unwrap();
-                file.sync_all().unwrap();
-            }
-        }
-    })
-    .await;
+fn spec(class: &str) -> Value {
+    json!({"class": class, "ringBytes": 1 << 20, "retention": {"bytes": 1 << 20}, "compaction": {}})
 }
 
-async fn read_table(client: &Client) -> Table {
-    let late_joiner = client.subscribe(STREAM).start(Start::Earliest).until_end();
-    let (mut subscription, mut table) = (within(late_joiner.open()).await.unwrap(), Table::new());
-    while let Some(delivery) = within(subscription.next()).await.unwrap() {
-        let Delivery::Record(record) = delivery else {
-            panic!("a late joiner gets a gap")
-        };
-        let key = number_of(record.key.as_ref().unwrap());
-        table.remove(&key);
-        table.extend((!record.deletes).then(|| (key, number_of(&record.value))));
+/// The brokers of the stream, and what was published to it.
+struct Scene<'a> {
+    brokers: Vec<&'a Process>,
+    disks: &'a [Image],
+    client: Client,
+    publisher: Publisher,
+    table: Table,
+    updates: u64,
+}
+
+impl<'a> Scene<'a> {
+    async fn new(brokers: Vec<&'a Process>, disks: &'a [Image]) -> Self {
+        let client = brokers[0].client().await;
+        Self {
+            publisher: within(client.publisher(STREAM).open()).await.unwrap(),
+            brokers,
+            disks,
+            client,
+            table: Table::new(),
+            updates: 0,
+        }
     }
-    table
+
+    /// Updates the next key. While that waits, `make_space` is called again and again.
+    async fn update(&mut self, make_space: impl Fn()) {
+        let (number, key) = (self.updates, self.updates % KEYS);
+        let record = Record::new(numbered(number, VALUE_BYTES)).key(numbered(key, 8));
+        let mut receipt = within(self.publisher.send(record)).await.unwrap();
+        within(async {
+            loop {
+                if let Ok(stored) = timeout(Duration::from_millis(300), &mut receipt).await {
+                    return stored.unwrap();
+                }
+                make_space();
+            }
+        })
+        .await;
+        self.table.insert(key, number);
+        self.updates += 1;
+    }
+
+    async fn update_all(&mut self) {
+        for _ in 0..KEYS {
+            self.update(|| {}).await;
+        }
+    }
+
+    async fn until_each_broker(&self, series: &str, holds: impl Fn(&u64) -> bool) {
+        for broker in &self.brokers {
+            until(async || counter(broker, series).await, &holds).await;
+        }
+    }
+
+    async fn until_logs_are_below(&self, most: u64) {
+        let series = format!(r#"felix_log_bytes{{stream="{STREAM}"}}"#);
+        self.until_each_broker(&series, |bytes| *bytes < most).await;
+    }
+
+    async fn check_table(&self) {
+        let late_joiner = self.client.subscribe(STREAM).start(Start::Earliest).until_end();
+        let (mut subscription, mut table) = (within(late_joiner.open()).await.unwrap(), Table::new());
+        while let Some(delivery) = within(subscription.next()).await.unwrap() {
+            let Delivery::Record(record) = delivery else {
+                panic!("a late joiner gets a gap")
+            };
+            let key = number_of(record.key.as_ref().unwrap());
+            table.remove(&key);
+            table.extend((!record.deletes).then(|| (key, number_of(&record.value))));
+        }
+        assert_eq!(table, self.table);
+    }
+
+    /// The foreign files leave less than the margin, and stay. The next snapshot fits only after the deletions.
+    async fn delete_keys_on_full_volumes(&mut self) {
+        self.update_all().await;
+        self.update_all().await;
+        self.until_each_broker("felix_volume_kept_bytes", |bytes| *bytes > LIVE_BYTES)
+            .await;
+        self.until_logs_are_below(5 * LIVE_BYTES / 2).await;
+        self.disks.iter().for_each(fill_with_foreign_file);
+        shorten_foreign_files(self.disks, self.disks[0].bytes() / 40);
+        self.until_each_broker("felix_volume_full", |is_full| *is_full == 1)
+            .await;
+        self.check_table().await;
+
+        for key in self.table.split_off(&1).into_keys() {
+            let receipt = within(self.publisher.send(Record::deletion(numbered(key, 8)))).await;
+            within(receipt.unwrap()).await.unwrap();
+        }
+        self.until_logs_are_below(LIVE_BYTES / 2).await;
+        self.update(|| {}).await;
+        self.check_table().await;
+    }
+
+    /// A publisher takes all the space that it is offered.
+    async fn give_space_back_in_steps(&mut self) {
+        let disks = self.disks;
+        for _ in 0..6 * KEYS {
+            self.update(|| shorten_foreign_files(disks, 1 << 20)).await;
+        }
+        shorten_foreign_files(disks, u64::MAX);
+        self.update_all().await;
+        self.until_logs_are_below(3 * LIVE_BYTES).await;
+        self.check_table().await;
+    }
+
+    async fn play(mut self) {
+        self.delete_keys_on_full_volumes().await;
+        self.give_space_back_in_steps().await;
+    }
+}
+
+fn shorten_foreign_files(disks: &[Image], bytes: u64) {
+    for disk in disks {
+        let file = File::options()
+            .write(true)
+            .open(disk.top().join(FOREIGN))
+            .unwrap();
+        file.set_len(file.metadata().unwrap().len().saturating_sub(bytes))
+            .unwrap();
+        file.sync_all().unwrap();
+    }
 }
 
 #[tokio::test]
-async fn a_full_volume_loses_no_key_and_is_freed_by_deletions() {
-    let image = Image::new(128 << 20);
-    let broker = process::start(&image.data_dir(), None).await;
-    let spec = json!({"ringBytes": 1 << 20, "retention": {"bytes": 1 << 20}, "compaction": {}});
-    admin::put(&broker, STREAM, spec).await;
-    let client = broker.client().await;
-    let (publisher, mut table) = (
-        within(client.publisher(STREAM).open()).await.unwrap(),
-        Table::new(),
-    );
-    let mut foreign = None;
-    for number in 0.. {
-        if counter(&broker, FAILURES).await > 0 {
-            break;
-        }
-        assert!(number < 10 * KEYS, "every round has had space");
-        if number == 2 * KEYS {
-            fill_with_foreign_file(&image);
-            foreign = File::options().write(true).open(image.top().join(FOREIGN)).ok();
-        }
-        let record = Record::new(numbered(number, VALUE_BYTES)).key(numbered(number % KEYS, 8));
-        send(&publisher, record, foreign.as_ref()).await;
-        table.insert(number % KEYS, number);
-    }
-    assert_eq!(read_table(&client).await, table);
+async fn a_full_volume_of_a_durable_stream_loses_no_key_and_recovers() {
+    let disk = Image::new(VOLUME_BYTES);
+    let broker = process::start(&disk.data_dir(), None).await;
+    admin::put(&broker, STREAM, spec("durable")).await;
+    let scene = Scene::new(vec![&broker], slice::from_ref(&disk)).await;
+    scene.play().await;
+}
 
-    for key in table.split_off(&1).into_keys() {
-        send(&publisher, Record::deletion(numbered(key, 8)), foreign.as_ref()).await;
-    }
-    // The estimate of the next snapshot is larger than the last one. Only measuring it shows that it fits.
-    let log_bytes = async || {
-        admin::shards_after(&broker, STREAM, "opening").await[0]["bytes"]
-            .as_u64()
-            .unwrap()
-    };
-    until(log_bytes, |bytes| *bytes < KEYS * VALUE_BYTES as u64 / 2).await;
-    assert_eq!(read_table(&client).await, table);
+#[tokio::test]
+async fn full_volumes_of_a_quorum_stream_lose_no_key_and_recover() {
+    let machines = Machines::start(VOLUME_BYTES).await;
+    let site = &machines.site;
+    site.put_stream(0, STREAM, spec("quorum")).await;
+    site.until_balanced(STREAM).await;
+    let scene = Scene::new(vec![&site[0], &site[1], &site[2]], &machines.disks).await;
+    scene.play().await;
 }

@@ -10,12 +10,26 @@ use crate::formats::{
 /// The kind of batch that space is reserved for. It decides how much of the margin of free space may be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BatchKind {
-    /// A publisher's batch. It may not use the margin.
+    /// A publisher's batch. It may use neither the margin nor the space that is kept for compaction.
     Records,
     /// A control batch, which the broker writes itself. It may use the whole margin.
     Control,
     /// A publisher's batch that the leader has already accepted. It may use half of the margin.
     Replicated,
+    /// A publisher's batch that only deletes keys of a compacted log. It may use half of the margin.
+    Deletions,
+    /// A part of a snapshot, or deletions that the leader has already accepted. It may use most of the margin.
+    Snapshot,
+}
+
+impl BatchKind {
+    pub(super) const ALL: [Self; 5] = [
+        Self::Records,
+        Self::Control,
+        Self::Replicated,
+        Self::Deletions,
+        Self::Snapshot,
+    ];
 }
 
 /// Why a log does not accept a batch now.
@@ -63,7 +77,7 @@ pub(super) struct Inbox {
     pub(super) first_time: Option<Nanos>,
     /// The number of commits that have taken batches from the inbox, and are not yet confirmed.
     pub(super) commits_in_flight: usize,
-    requests: [Request; 3],
+    requests: [Request; BatchKind::ALL.len()],
     pub(super) tasks: Tasks,
 }
 

@@ -21,6 +21,9 @@ impl ShardLog {
     /// Requests the work that has become due with time. Returns for how many whole ticks the log has been idle with an outdated
     /// state file.
     pub(crate) fn tick(self: &Arc<Self>) -> u32 {
+        if self.shared().state == ShardState::Open {
+            self.follow_snapshot();
+        }
         let now = self.disk.machine.monotonic_time();
         let mut shared = self.shared();
         if shared.state != ShardState::Open {
@@ -108,6 +111,7 @@ impl ShardLog {
         // Clear the stall first: the listener may save a hard state at once, which may stall the log again.
         self.shared().stall = None;
         listener.opened(segments.end());
+        self.follow_snapshot();
         let mut shared = self.shared();
         (shared.state, shared.segments) = (ShardState::Open, segments);
         (shared.saved_to, shared.removing, shared.spares) = (saved_to, None, Spares::default());
@@ -146,6 +150,7 @@ impl ShardLog {
         }
         write_slot.end_writing();
         self.queues.hard_states.remove(self.key);
+        self.disk.kept.set_snapshot(self.key, 0);
         // The files may be removed from now on. Forget the segments, so that no reader mistakes that for damage.
         let mut shared = self.shared();
         shared.segments = Segments::new(Vec::new(), shared.segments.end());

@@ -3,7 +3,7 @@
 
 use std::{
     io, mem,
-    sync::{Arc, MutexGuard},
+    sync::{Arc, MutexGuard, atomic::Ordering::Relaxed},
 };
 
 use super::{BatchKind, PendingCommit, ShardLog, ShardState};
@@ -194,8 +194,7 @@ impl WriteSlot<'_> {
     }
 
     fn serve_requests(&mut self) -> io::Result<()> {
-        let was_full = self.log.shared().inbox.is_full();
-        for kind in [BatchKind::Records, BatchKind::Control, BatchKind::Replicated] {
+        for kind in BatchKind::ALL {
             let bytes = self.log.shared().inbox.requested(kind);
             if bytes > 0 {
                 let is_granted = self.ensure_capacity(bytes, kind)?;
@@ -203,15 +202,10 @@ impl WriteSlot<'_> {
             }
         }
         let is_full = self.log.shared().inbox.is_full();
-        if !is_full {
+        if is_full {
+            self.log.disk.refusals.fetch_add(1, Relaxed);
+        } else {
             self.reserve_ahead()?;
-        }
-        match (was_full, is_full) {
-            (false, true) => {
-                tracing::warn!(shard = %self.log.key, "the disk is full, so the shard refuses records")
-            }
-            (true, false) => tracing::info!(shard = %self.log.key, "the disk has space again"),
-            (false, false) | (true, true) => {}
         }
         self.log.notify(|listener| listener.capacity_changed());
         Ok(())
@@ -222,7 +216,9 @@ impl WriteSlot<'_> {
     fn ensure_capacity(&mut self, bytes: u64, kind: BatchKind) -> io::Result<bool> {
         let mut capacity = self.log.shared().inbox.capacity;
         if capacity >= bytes {
-            return Ok(true);
+            // This space may have been reserved for another kind, which has not come back for it.
+            let was_refused = self.log.shared().inbox.is_refused(kind);
+            return Ok(!was_refused || self.log.has_space_for(0, kind)?);
         }
         let used = self.writer()?.reserved() - capacity;
         if self.writer()?.needs_segment() || (used > 0 && used + bytes > self.segment_bytes()) {
@@ -250,18 +246,7 @@ impl WriteSlot<'_> {
 
     fn reserve(&mut self, bytes: u64, kind: BatchKind) -> io::Result<bool> {
         let log = self.log;
-        let is_learner = log.shared().is_learner;
-        let is_allowed = match kind {
-            BatchKind::Records | BatchKind::Replicated if is_learner => {
-                log.disk.has_space_for(bytes + log.disk.sizes.margin)?
-            }
-            BatchKind::Records => log.disk.has_space_for(bytes)?,
-            BatchKind::Replicated => {
-                log.disk.machine.space(&log.disk.root)?.free >= bytes + log.disk.sizes.margin / 2
-            }
-            BatchKind::Control => true,
-        };
-        let is_reserved = is_allowed && self.writer()?.reserve(&log.disk, bytes)?;
+        let is_reserved = log.has_space_for(bytes, kind)? && self.writer()?.reserve(&log.disk, bytes)?;
         if is_reserved {
             log.shared().inbox.capacity += bytes;
         }

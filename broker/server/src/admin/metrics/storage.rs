@@ -47,6 +47,7 @@ pub(super) fn register_storage(registry: &mut Registry, counted: &LogMetrics, re
     register_compaction(registry, counted);
     register_direct_segments(registry, counted, report);
     register(registry, &VOLUME_FREE, gauge(report.space.free));
+    register(registry, &VOLUME_KEPT, gauge(report.kept_bytes));
     register(registry, &VOLUME_SIZE, gauge(report.space.size));
     register(registry, &VOLUME_FULL, gauge(u64::from(report.is_full)));
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use felix_core::{Backlog, PublishCredit, Snapshot};
+use felix_core::{Backlog, PublishCredit, Shard, Snapshot};
 use felix_wire::{IncomingBatch, Nanos, Offset, Subscribe};
 
 use super::{
@@ -32,7 +32,7 @@ impl ShardHandle {
     pub(crate) async fn check_snapshot(&self, horizon: Offset) -> Result<(), Ended> {
         // No deletion matters below this horizon. A subscriber sends it only to ask for the snapshot.
         let is_behind =
-            horizon > Subscribe::ANY_HORIZON && self.snapshot()?.is_none_or(|own| own.horizon() < horizon);
+            horizon > Subscribe::ANY_HORIZON && self.snapshot()?.is_none_or(|own| own.end() < horizon);
         if is_behind && Box::pin(self.turns_out_replaced()).await {
             return Err(Ended::Term);
         }
@@ -58,6 +58,17 @@ impl ShardHandle {
         self.lock()?
             .update(|backend| backend.client_access().lower_first_horizons(offset));
         Ok(())
+    }
+
+    /// The offset after the last batch that was appended, synced or not; 0 once the term is over.
+    pub(crate) fn appended_to(&self) -> Offset {
+        self.read_core(Shard::end)
+    }
+
+    /// Whether the shard refuses records because the volumes of its followers are full.
+    pub(crate) fn followers_lack_space(&self) -> bool {
+        self.lock()
+            .is_ok_and(|locked| locked.backend().followers_lack_space())
     }
 
     /// Appends a batch of a snapshot once the log is synced up to `synced`, and returns its offset.

@@ -57,6 +57,14 @@ impl LogListener for ShardSlot {
         }
     }
 
+    fn is_compacted(&self) -> bool {
+        self.is_compacted
+    }
+
+    fn snapshot_bytes(&self) -> u64 {
+        self.lock().backend().snapshot_bytes()
+    }
+
     fn bytes_beside_records(&self, from: Offset, retention: Retention) -> u64 {
         let allowance = state_allowance(retention.bytes);
         self.lock().backend().bytes_beside_records(from, allowance)

@@ -1,0 +1,140 @@
+//! How much of a volume's free space each kind of batch has to leave. What frees space may go further than what fills it.
+//!
+//! | batch | leaves free |
+//! |---|---|
+//! | records | the margin, and the [space for compaction](crate::files::kept_space) |
+//! | deletions, and records that a leader has accepted | half of the margin |
+//! | parts of a snapshot | an eighth of the margin. A round plans to leave a quarter, because its followers may have less space |
+//! | other control batches | nothing |
+
+use std::{io, sync::Arc};
+
+use felix_wire::Offset;
+
+use super::{BatchKind, ShardLog};
+
+/// What a compacted log knows of its next snapshot.
+#[derive(Debug, Default)]
+pub(super) struct NextSnapshot {
+    /// The horizon and the size of a snapshot for which a round has found no space.
+    postponed: Option<(Offset, u64)>,
+    /// Whether a round is writing into the space that records may not use.
+    is_urgent: bool,
+}
+
+/// The bytes that a round may write now.
+#[derive(Clone, Copy, Debug)]
+pub struct SnapshotSpace {
+    /// The space that records may use too.
+    pub spare: u64,
+    /// The most for a whole snapshot.
+    pub whole: u64,
+    /// The most for a partial snapshot, which takes all that it is offered.
+    pub partial: u64,
+}
+
+/// Keeps records out of the space that a round is about to write, until it is dropped.
+#[derive(Debug)]
+pub struct SpaceHold {
+    log: Arc<ShardLog>,
+    bytes: u64,
+}
+
+impl SpaceHold {
+    /// The bytes that are still held.
+    pub const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// The round has written this many bytes.
+    pub fn release(&mut self, bytes: u64) {
+        let released = bytes.min(self.bytes);
+        self.bytes -= released;
+        self.log.disk.kept.release(released);
+    }
+}
+
+impl Drop for SpaceHold {
+    fn drop(&mut self) {
+        self.release(self.bytes);
+        self.log.shared().next_snapshot.is_urgent = false;
+    }
+}
+
+impl ShardLog {
+    /// See [`LogListener::is_compacted`](crate::LogListener::is_compacted).
+    pub fn is_compacted(&self) -> bool {
+        self.listener
+            .upgrade()
+            .is_some_and(|listener| listener.is_compacted())
+    }
+
+    /// The bytes of the segments that end at or before `offset`. Retention can remove them once the horizon is there.
+    pub fn bytes_below(&self, offset: Offset) -> u64 {
+        self.segments(|segments| segments.bytes_below(offset))
+    }
+
+    /// How much a round may write. Blocks.
+    pub fn snapshot_space(&self) -> io::Result<SnapshotSpace> {
+        let (space, margin) = (self.disk.machine.space(&self.disk.root)?, self.disk.sizes.margin);
+        Ok(SnapshotSpace {
+            spare: space
+                .free
+                .saturating_sub(margin + self.disk.kept.bytes(space.size)),
+            whole: space.free.saturating_sub(margin / 4),
+            partial: space.free.saturating_sub(margin / 2),
+        })
+    }
+
+    /// Holds space for the snapshot that a round begins to write. It `is_urgent` if it needs more than the
+    /// [spare](SnapshotSpace::spare) space.
+    pub fn hold_space(self: &Arc<Self>, bytes: u64, is_urgent: bool) -> SpaceHold {
+        self.disk.kept.hold(bytes);
+        self.shared().next_snapshot.is_urgent = is_urgent;
+        SpaceHold {
+            log: Arc::clone(self),
+            bytes,
+        }
+    }
+
+    /// Whether an [urgent](Self::hold_space) snapshot is being written. A new leader might find no space to begin it again.
+    pub fn writes_urgent_snapshot(&self) -> bool {
+        self.shared().next_snapshot.is_urgent
+    }
+
+    /// A round has found no space for a snapshot of `bytes`. Until the log has one with this `horizon`, its own records leave that
+    /// much free. Other logs do not, because the space may never come.
+    pub fn postpone_snapshot(&self, horizon: Offset, bytes: u64) {
+        self.shared().next_snapshot.postponed = Some((horizon, bytes));
+    }
+
+    /// Makes the volume keep space for a snapshot like the log's last one.
+    pub(super) fn follow_snapshot(&self) {
+        let Some(listener) = self.listener.upgrade().filter(|listener| listener.is_compacted()) else {
+            return;
+        };
+        self.disk.kept.set_snapshot(self.key, listener.snapshot_bytes());
+        let horizon = listener.removal_limit();
+        let postponed = &mut self.shared().next_snapshot.postponed;
+        postponed.take_if(|(wanted, _)| *wanted <= horizon);
+    }
+
+    /// Whether the volume has space for `bytes` of this kind. Blocks.
+    pub(super) fn has_space_for(&self, bytes: u64, kind: BatchKind) -> io::Result<bool> {
+        if kind == BatchKind::Control {
+            return Ok(true);
+        }
+        let (space, margin) = (self.disk.machine.space(&self.disk.root)?, self.disk.sizes.margin);
+        let kept = self.disk.kept.bytes(space.size);
+        let shared = self.shared();
+        let postponed = shared.next_snapshot.postponed.map_or(0, |(_, bytes)| bytes);
+        let left_free = match kind {
+            _ if shared.is_learner => 2 * margin + kept,
+            BatchKind::Records => margin + kept.max(postponed),
+            BatchKind::Deletions | BatchKind::Replicated => margin / 2,
+            BatchKind::Snapshot => margin / 8,
+            BatchKind::Control => 0,
+        };
+        Ok(space.free >= bytes + left_free)
+    }
+}
