@@ -110,14 +110,15 @@ groups:
           summary: Group {{ $labels.group }} of stream {{ $labels.stream }} in {{ $labels.namespace }} lags by {{ $value }} records and has no member
           description: Start its workers before the stream stops keeping these records, or delete the group if nobody needs it.
       # Only with durable streams: the volume of another broker does not fill up, and may be a disk that its node shares.
+      # Brokers before 0.5.0 do not say how much of the free space they keep from records.
       - alert: FelixVolumeNearlyFull
-        expr: felix_volume_free_bytes / felix_volume_size_bytes < 0.15 and on (namespace, pod) felix_log_bytes
+        expr: (clamp_min(felix_volume_free_bytes - felix_volume_kept_bytes, 0) or felix_volume_free_bytes) / felix_volume_size_bytes < 0.15 and on (namespace, pod) felix_log_bytes
         for: 5m
         labels:
           severity: warning
         annotations:
           runbook_url: docs/src/alerts.md#felixvolumenearlyfull
-          summary: The volume of {{ $labels.pod }} in {{ $labels.namespace }} has only {{ $value | humanizePercentage }} free
+          summary: The volume of {{ $labels.pod }} in {{ $labels.namespace }} has only {{ $value | humanizePercentage }} free for records
           description: Raise storage.size of the FelixCluster, lower the retention of a FelixStream, or delete a stream with its records.
       # Retention frees a little now and then, which must not end the alert each time.
       - alert: FelixVolumeFull
@@ -128,6 +129,15 @@ groups:
           runbook_url: docs/src/alerts.md#felixvolumefull
           summary: The volume of {{ $labels.pod }} in {{ $labels.namespace }} is full, and durable streams refuse records
           description: Raise storage.size of the FelixCluster, lower the retention of a FelixStream, or delete a stream with its records.
+      - alert: FelixStreamFillsVolume
+        expr: topk by (namespace, pod) (1, felix_log_bytes{stream!="_others"}) / on (namespace, pod) group_left max by (namespace, pod) (felix_volume_size_bytes) and on (namespace, pod) ((felix_volume_free_bytes - felix_volume_kept_bytes) / felix_volume_size_bytes < 0.15 or max_over_time(felix_volume_full[5m]) == 1)
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: docs/src/alerts.md#felixstreamfillsvolume
+          summary: The volume of {{ $labels.pod }} in {{ $labels.namespace }} is short of space, and its largest stream {{ $labels.stream }} takes {{ $value | humanizePercentage }} of it
+          description: Lower the retention of that stream, or raise storage.size of the FelixCluster. If the share is small, look for other streams and files.
       - alert: FelixShardsStopped
         expr: felix_log_shards{state=~"failed|unreadable"} > 0
         labels:
@@ -161,7 +171,7 @@ groups:
         annotations:
           runbook_url: docs/src/alerts.md#felixcompactionfails
           summary: Broker {{ $labels.pod }} in {{ $labels.namespace }} cannot compact a shard
-          description: No key is lost, but the shard's log keeps growing. The broker's log names the shard and the reason.
+          description: No key is lost, but the shard's log does not shrink. The broker's log names the shard and the reason.
       - alert: FelixKafkaConsumersSkip
         expr: sum by (namespace, pod, reason) (increase(felix_kafka_gaps_total[10m])) > 0
         labels:

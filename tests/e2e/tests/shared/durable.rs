@@ -6,8 +6,8 @@ use std::{cell::Cell, ops::Range};
 use anyhow::{Context, Result, bail, ensure};
 use felix_client::{Client, Delivery, Gap, GapReason, Record, Start};
 use felix_e2e::{
-    BrokerNode, Kind, Prometheus, QUICK, SLOW, Space, USUAL, await_alert, cluster, poll, resync_often,
-    scenario, stream,
+    BrokerNode, Kind, Prometheus, QUICK, SLOW, Space, USUAL, alert_expression, await_alert, cluster, poll,
+    resync_often, scenario, stream,
 };
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use serde_json::json;
@@ -16,6 +16,8 @@ const CLUSTER: (Kind, &str) = (Kind::Cluster, "demo");
 const ORDERS: (Kind, &str) = (Kind::Stream, "orders");
 /// The stream that runs into the full volume, and whose log is later unreadable.
 const BULK: (Kind, &str) = (Kind::Stream, "bulk");
+/// A compacted stream for whose first snapshot the full volume has no space.
+const PRICES: (Kind, &str) = (Kind::Stream, "prices");
 /// The number of records in `orders`.
 const RECORDS: u64 = 200;
 /// The record of `orders` that is damaged.
@@ -72,6 +74,8 @@ async fn no_alert(prometheus: &Prometheus<'_>) -> Result<()> {
     for alert in [
         "FelixVolumeNearlyFull",
         "FelixVolumeFull",
+        "FelixStreamFillsVolume",
+        "FelixCompactionFails",
         "FelixShardsStopped",
         "FelixLogsDamaged",
         "FelixStreamsLost",
@@ -82,11 +86,20 @@ async fn no_alert(prometheus: &Prometheus<'_>) -> Result<()> {
 }
 
 async fn full(space: &Space, node: &BrokerNode<'_>, prometheus: &Prometheus<'_>) -> Result<()> {
+    publish_prices(space).await?;
     node.fill_volume(120 << 20).await?;
     await_alert(prometheus, "FelixVolumeNearlyFull", true).await?;
+    let largest = format!(
+        r#"({}) and on (stream) felix_log_bytes{{stream="prices"}}"#,
+        alert_expression("FelixStreamFillsVolume")?
+    );
+    poll("an alert names the largest stream", QUICK, async || {
+        Ok(prometheus.query(&largest).await?.pop())
+    })
+    .await?;
     await_alert(prometheus, "FelixVolumeFull", false).await?;
 
-    node.fill_volume(8 << 20).await?;
+    node.fill_volume(4 << 20).await?;
     let client = Client::builder(&space.client_address("demo").await?)
         .ca_pem(space.ca_bundle("demo").await?)
         .server_name("demo")
@@ -108,6 +121,7 @@ async fn full(space: &Space, node: &BrokerNode<'_>, prometheus: &Prometheus<'_>)
             await_reason(space, object, "StorageWritable", ("False", "DiskFull")).await?;
         }
         await_alert(prometheus, "FelixVolumeFull", true).await?;
+        await_alert(prometheus, "FelixCompactionFails", true).await?;
         ensure!(read(space).await?.1.is_empty(), "a reader got a gap");
         was_full.set(true);
         node.free_volume().await
@@ -120,6 +134,26 @@ async fn full(space: &Space, node: &BrokerNode<'_>, prometheus: &Prometheus<'_>)
     eprintln!("durable: published again, at offset {}", receipt.offset);
     client.close().await;
     await_alert(prometheus, "FelixVolumeNearlyFull", false).await
+}
+
+/// Publishes too little for a round to be due. A full volume gets one earlier, as soon as the short retention has closed the segment.
+async fn publish_prices(space: &Space) -> Result<()> {
+    let spec = json!({ "class": "durable", "compacted": true, "retention": { "age": "1m" } });
+    space
+        .apply(Kind::Stream, &stream(PRICES.1, "demo", &spec))
+        .await?;
+    space.await_ready(Kind::Stream, PRICES.1).await?;
+    let client = space.connect("demo").await?;
+    let publisher = client.publisher(PRICES.1).open().await?;
+    let value = vec![7; 100_000];
+    for key in ["tea", "beer", "beer", "beer", "beer", "beer"] {
+        publisher
+            .send(Record::new(value.as_slice()).key(key))
+            .await?
+            .await?;
+    }
+    client.close().await;
+    Ok(())
 }
 
 async fn damaged(space: &Space, node: &BrokerNode<'_>, prometheus: &Prometheus<'_>) -> Result<()> {
@@ -162,7 +196,7 @@ async fn lost(space: &Space, prometheus: &Prometheus<'_>) -> Result<()> {
     })
     .await?;
     await_alert(prometheus, "FelixStreamsLost", true).await?;
-    for (kind, name) in [ORDERS, BULK] {
+    for (kind, name) in [ORDERS, BULK, PRICES] {
         await_reason(space, (kind, name), "RecordsKept", ("False", "RecordsLost")).await?;
         let stream = space.felix(kind).get(name).await?;
         let accept = json!({ "felix.dev/accept-loss": stream.data["status"]["lostIncarnation"] });
