@@ -5,7 +5,8 @@
 //! operations. All times named `now` come from a monotonic clock.
 //!
 //! # What always holds
-//! - Each offset below a group's `next` is acknowledged or in exactly one run (`runs.rs`), which one member holds or which waits.
+//! - Each offset below a group's `next` is acknowledged, waits in the schedule (`schedule.rs`), or is in exactly one run (`runs.rs`),
+//!   which one member holds or which waits.
 //! - A gap is dispatched like a record, and counts as acknowledged once it was written to a member. It is sent again if that
 //!   member does not confirm it.
 //! - What is stored never calls a record acknowledged that is not. A crash can therefore repeat records, but not skip them.
@@ -15,6 +16,7 @@ mod assignment;
 mod changes;
 mod clocks;
 mod compacted;
+mod deliver_at;
 mod dispatch;
 mod group;
 mod load;
@@ -29,6 +31,7 @@ mod records;
 mod redrive;
 mod requests;
 mod runs;
+mod schedule;
 mod settle;
 mod stall;
 mod stored;
@@ -46,6 +49,7 @@ use felix_wire::{
 use crate::shard::ShardConfig;
 pub use allowance::GroupLogLimits;
 use clocks::{Clocks, since_1970};
+pub use deliver_at::Scheduling;
 pub(crate) use group::{Context, Group};
 pub use member::{Consumer, ConsumerId};
 pub use output::{MemberOutput, MemberProgress};
@@ -61,7 +65,7 @@ pub const MAX_GROUPS: usize = 100;
 pub const MAX_MEMBERS: usize = 1000;
 /// At this number of unacknowledged records, a group gets no new ones from the shard. Redeliveries go on.
 pub const MAX_UNACKNOWLEDGED: u64 = 10_000;
-/// The same for postponed and redriven records, which count only here until they are dispatched.
+/// At this number of postponed records, members may postpone no more. They count only here until they are dispatched, as do redriven ones.
 pub const MAX_POSTPONED: u64 = 100_000;
 /// Maximum number of batches of requests that wait for replies in a shard.
 pub const MAX_PENDING_REQUESTS: usize = 10_000;
@@ -136,7 +140,7 @@ pub struct GroupReport {
     /// The offsets that are not acknowledged, dispatched or not, without [`Self::postponed`]. It is an upper limit, because control
     /// batches take offsets too.
     pub lag: u64,
-    /// The records that wait for the time to which they were postponed.
+    /// The records that wait for the time to which they were postponed or scheduled.
     pub postponed: u64,
     /// The other records that were dispatched and are not acknowledged.
     pub unacknowledged: u64,
@@ -228,6 +232,7 @@ pub struct Groups {
     is_live: bool,
     /// The format that is written.
     format: Format,
+    scheduling: Scheduling,
     clocks: Clocks,
     /// The first offset of the log, as the caller has last told it.
     pub(crate) log_start: Offset,
@@ -284,6 +289,11 @@ impl Groups {
         };
     }
 
+    /// See [`GroupAccess::set_scheduling`](crate::GroupAccess::set_scheduling).
+    pub(crate) const fn set_scheduling(&mut self, scheduling: Scheduling) {
+        self.scheduling = scheduling;
+    }
+
     /// A group, after its timers have run up to `now`.
     pub(crate) fn advanced(
         &mut self,
@@ -293,6 +303,7 @@ impl Groups {
     ) -> Result<&mut Group, GroupRefusal> {
         self.is_live = true;
         let group = self.groups.get_mut(name).ok_or(GroupRefusal::Unknown)?;
+        group.set_scheduling(self.scheduling, self.format);
         group.advance(now, self.clocks, context);
         Ok(group)
     }
@@ -370,10 +381,12 @@ impl Groups {
     pub(crate) fn tick(&mut self, now: Duration, context: &mut Context<'_>) {
         self.is_live |= !self.is_empty();
         self.groups.retain(|_, group| {
+            group.set_scheduling(self.scheduling, self.format);
             group.advance(now, self.clocks, context);
             group.dispatch(context);
+            group.tidy_schedule();
             group.drop_postponed_batches();
-            group.records.compact(&group.runs, group.next);
+            group.records.compact(&group.runs, &group.schedule, group.next);
             group.has_log() || !group.members.is_empty() || now < group.idle_since + MAX_IDLE
         });
     }
@@ -404,7 +417,7 @@ impl Groups {
         }
     }
 
-    /// The part of [`Shard::control_bytes`](crate::Shard::control_bytes) that postponed and redriven records take.
+    /// The part of [`Shard::control_bytes`](crate::Shard::control_bytes) that postponed, scheduled and redriven records take.
     pub fn postponed_bytes(&self) -> u64 {
         self.groups.values().map(Group::postponed_bytes).sum()
     }

@@ -143,6 +143,8 @@ frame_kinds! {
     Shed = 0x8049,
     /// The member may postpone jobs, broker to client. It has no fields. Older clients skip it.
     MayPostpone = 0x804b,
+    /// The member must not postpone jobs for now, broker to client. It has no fields. Older clients skip it.
+    PostponedLimit = 0x804f,
     /// [`Throttled`], broker to client. Older clients skip it.
     Throttled = 0x8016,
     /// [`Snapshot`], broker to subscriber. Older clients skip it.
@@ -287,6 +289,8 @@ pub enum Frame {
     LeaveGroup,
     /// The shard takes [`Outcome::Postpone`](crate::Outcome::Postpone) from now on, until it has another incarnation.
     MayPostpone,
+    /// The group has as many postponed records in the shard as it may, until the next [`Self::MayPostpone`].
+    PostponedLimit,
     /// The stream's rate limit delays the publisher.
     Throttled(Throttled),
     /// The rate limit that paces the publisher.
@@ -350,6 +354,7 @@ impl Frame {
             FrameKind::Assignment => Self::Assignment(Assignment::decode(body)?),
             FrameKind::LeaveGroup => Self::LeaveGroup,
             FrameKind::MayPostpone => Self::MayPostpone,
+            FrameKind::PostponedLimit => Self::PostponedLimit,
             FrameKind::Throttled => Self::Throttled(Throttled::decode(body)?),
             FrameKind::RateLimit => Self::RateLimit(RateLimit::decode(body)?),
             FrameKind::Skipped => Self::Skipped(Skipped::decode(body)?),
@@ -402,6 +407,7 @@ impl Frame {
             Self::Assignment(_) => FrameKind::Assignment,
             Self::LeaveGroup => FrameKind::LeaveGroup,
             Self::MayPostpone => FrameKind::MayPostpone,
+            Self::PostponedLimit => FrameKind::PostponedLimit,
             Self::Throttled(_) => FrameKind::Throttled,
             Self::RateLimit(_) => FrameKind::RateLimit,
             Self::Skipped(_) => FrameKind::Skipped,
@@ -440,7 +446,12 @@ impl Frame {
             Self::SubscribeNamed(frame) => frame.encode(out),
             Self::SubscribedNamed(frame) => frame.encode(out),
             Self::Commit(frame) => frame.encode(out),
-            Self::TokenRenewed | Self::Reserved | Self::Committed | Self::LeaveGroup | Self::MayPostpone => {}
+            Self::TokenRenewed
+            | Self::Reserved
+            | Self::Committed
+            | Self::LeaveGroup
+            | Self::MayPostpone
+            | Self::PostponedLimit => {}
             Self::Error(frame) => frame.encode(out),
             Self::GoAway(frame) => frame.encode(out),
             Self::JoinGroup(frame) => frame.encode(out),

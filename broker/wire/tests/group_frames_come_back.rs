@@ -58,7 +58,8 @@ fn membership() -> impl Strategy<Value = Frame> {
         joined,
         assignment,
         Just(Frame::LeaveGroup),
-        Just(Frame::MayPostpone)
+        Just(Frame::MayPostpone),
+        Just(Frame::PostponedLimit)
     ]
 }
 

@@ -93,6 +93,7 @@ const FROZEN: &[(&str, u32)] = &[
     ("snapshot", 0xbbf841f0),
     ("deliver-part", 0x2958f617),
     ("may-postpone", 0x7593ffee),
+    ("postponed-limit", 0xb054af2e),
     ("settle-postpone", 0xbc06349c),
     ("kafka-metadata", 0x57358b2f),
     ("open-publish-answered", 0xa554d19b),

@@ -10,7 +10,7 @@ use super::dead_letter::{Cause, DeadLetters, shortened};
 use super::deliver_at::{MAX_POSTPONEMENT, time_until};
 use super::settle_error::{self, SettleError};
 use super::shared::Shared;
-use super::state::{JobKey, Request, Started, Verdict};
+use super::state::{JobKey, Postponing, Request, Started, Verdict};
 use crate::error::debug_is_display;
 use crate::record::{self, Payload, Received};
 
@@ -127,19 +127,23 @@ impl Job {
     /// Returns the record to the group until a time, at most 49 days from now. That does not count as a failure, and the record holds
     /// up no other. The time has to come before the record reaches the age of the stream's retention.
     ///
-    /// Ordered groups and responders cannot postpone. After an error the job is not settled: get it back with
+    /// Ordered groups and responders cannot postpone. Neither can a group that has 100,000 postponed jobs in the job's shard, or
+    /// fewer if the broker's memory for them is used up. After an error the job is not settled: get it back with
     /// [`SettleError::into_job`].
     pub fn postpone(mut self, until: SystemTime) -> Result<(), SettleError> {
         let delay = time_until(until);
-        let may_postpone = |key| self.shared.update(|state| state.may_postpone(key));
+        let of_shard = |key| self.shared.update(|state| state.postponing(key));
+        let postponing = self.key.as_ref().map(of_shard).unwrap_or_default();
         let reason = if self.shared.kind != GroupKind::Shared {
             settle_error::Reason::NotShared
         } else if let Err(reason) = self.check_kept_until(until) {
             reason
         } else if delay > MAX_POSTPONEMENT {
             settle_error::Reason::TooDistant
-        } else if !self.key.as_ref().is_some_and(may_postpone) {
+        } else if postponing == Postponing::NotUpgraded {
             settle_error::Reason::NotUpgraded
+        } else if postponing == Postponing::AtLimit {
+            settle_error::Reason::TooManyPostponed
         } else {
             self.settle(Verdict::Postpone(Instant::now() + delay));
             return Ok(());

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use super::deliver_at::postponement;
 use super::shared::Shared;
-use super::state::{Arrival, Prefetched, Settings};
+use super::state::{Arrival, Postponing, Prefetched, Settings};
 use crate::backoff::Backoff;
 use crate::error::{GroupError, SubscribeError, is_missing};
 use crate::frames::{FrameReader, ReadEnd};
@@ -346,16 +346,12 @@ impl Session {
         match frame {
             Frame::Jobs(jobs) => {
                 let arrival = decode(self.shard, jobs, self.params.kind).map_err(OpenFailure::Final)?;
-                if !arrival.early.is_empty() && shared.update(|state| state.take_nack_warning(shard)) {
-                    tracing::warn!(
-                        "the brokers cannot postpone yet, so a record that comes before its deliver-at time gets a failure; upgrade them all to 0.4.0, and remove hold_formats_at"
-                    );
-                }
                 let now = Instant::now();
                 shared.update(|state| state.receive(shard, arrival, now));
             }
             Frame::GroupStatus(status) => shared.update(|state| state.status(shard, status)),
-            Frame::MayPostpone => shared.update(|state| state.allow_postponing(shard)),
+            Frame::MayPostpone => shared.update(|state| state.set_postponing(shard, Postponing::Allowed)),
+            Frame::PostponedLimit => shared.update(|state| state.set_postponing(shard, Postponing::AtLimit)),
             Frame::Assignment(assignment) => shared.update(|state| state.assign(&assignment.shards)),
             Frame::Retention(retention) => shared.update(|state| state.set_retention(shard, retention)),
             Frame::Gap(gap) => shared.update(|state| state.gap(Gap::new(self.shard, &gap))),

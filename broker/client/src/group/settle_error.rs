@@ -25,6 +25,10 @@ pub(super) enum Reason {
         "the brokers cannot postpone jobs yet; upgrade them all to 0.4.0, and remove hold_formats_at (spec.holdFormatsAt in Kubernetes)"
     )]
     NotUpgraded,
+    #[error(
+        "the group has as many postponed jobs in this shard as fit the broker's memory; publish the record again with deliver_at, which waits on disk, and ack this job"
+    )]
+    TooManyPostponed,
     #[error("until is more than 49 days away; give an earlier time, and postpone the job again then")]
     TooDistant,
     #[error("the member has no dead-letter stream to reject a job to; open it with dead_letters")]
@@ -55,12 +59,16 @@ impl SettleError {
             Reason::BeyondRetention { .. } => Some(ErrorCode::BeyondRetention),
             Reason::NotShared => Some(ErrorCode::GroupKindMismatch),
             Reason::NotUpgraded => Some(ErrorCode::UpgradeInProgress),
+            Reason::TooManyPostponed => Some(ErrorCode::Overloaded),
             Reason::TooDistant | Reason::NoDeadLetters => None,
         }
     }
 
     /// Whether to retry.
     pub fn kind(&self) -> ErrorKind {
+        if matches!(self.reason, Reason::TooManyPostponed) {
+            return ErrorKind::Retry;
+        }
         ErrorKind::DoNotRetry
     }
 }

@@ -27,6 +27,7 @@ use credit::Prefetch;
 use gaps::Gaps;
 pub(super) use in_progress::JobKey;
 use in_progress::{InProgress, Lease};
+pub(super) use postponing::Postponing;
 pub(super) use shard::Arrival;
 use shard::Shard;
 
@@ -123,7 +124,6 @@ pub(super) struct State {
     /// The number of jobs that were settled since all shards last sent their settlements.
     unflushed: usize,
     last_heartbeat: Option<Instant>,
-    has_warned_of_nacks: bool,
     is_closing: bool,
     /// Since when the closing member has had no job in progress.
     drained_since: Option<Instant>,
@@ -146,7 +146,6 @@ impl State {
             fetching: None,
             unflushed: 0,
             last_heartbeat: None,
-            has_warned_of_nacks: false,
             is_closing: false,
             drained_since: None,
             outcome: None,
@@ -391,6 +390,7 @@ impl State {
             self.end_lease(lease, Verdict::Nack(None));
         }
         self.release_stale(now);
+        self.release_due_records(now);
         self.age_credit();
         for shard in self.shards.iter_mut().filter(|shard| !shard.stream.is_open()) {
             shard.settlements.age_unsent(self.settings.tick_interval());

@@ -1,8 +1,9 @@
 //! Keeps a shard's groups within their allowance: the bytes that control batches may take in the log beside the records.
 //!
-//! Each record is acknowledged once, but may fail for ever. So only failures are paced. Once half of the allowance is used, they may
-//! take another quarter in the time for which the log keeps a batch. The last quarter is left to acks and members.
+//! Each record is acknowledged once, but may fail for ever. So only failures and short delays are paced. Once half of the allowance is
+//! used, they may take another quarter in the time for which the log keeps a batch. The last quarter is left to acks, long delays and members.
 
+use core::ops::Range;
 use core::time::Duration;
 
 use felix_wire::{HEADER_LEN, Offset};
@@ -17,6 +18,9 @@ use crate::control::bytes_in_log;
 const FEW_RUNS: usize = 32;
 /// An upper limit of the bytes of a control batch apart from the state in its one entry.
 const ENTRY_OVERHEAD: usize = HEADER_LEN + 128;
+
+/// A longer delay is stored like an ack. The backoff of failures is never longer.
+const MAX_PACED_DELAY: Duration = Duration::from_secs(60);
 
 /// What a shard's log allows its groups.
 #[derive(Clone, Copy, Debug)]
@@ -46,20 +50,37 @@ impl Group {
     /// Records have failed. If that is deferred, their member is told that it is stored: a crash then only makes them come earlier,
     /// with fewer failures.
     pub(super) const fn store_failures(&mut self) {
-        let pacing = &mut self.storage.pacing;
-        if pacing.next_turn.is_none() || pacing.has_turn {
-            self.storage.is_due = true;
+        if self.is_paced() {
+            self.storage.pacing.has_deferred = true;
         } else {
-            pacing.has_deferred = true;
+            self.storage.is_due = true;
         }
+    }
+
+    /// The records in `range` wait for `delay`, because they were postponed or have failed.
+    pub(super) fn store_delay(&mut self, range: Range<Offset>, delay: Duration) {
+        if self.defers(delay) {
+            self.store_failures();
+        } else {
+            self.runs.changes.require(range);
+            self.storage.is_due = true;
+        }
+    }
+
+    /// Whether a delay of this length waits for the group's turn to be stored.
+    pub(super) fn defers(&self, delay: Duration) -> bool {
+        self.is_paced() && delay <= MAX_PACED_DELAY
+    }
+
+    const fn is_paced(&self) -> bool {
+        self.storage.pacing.next_turn.is_some() && !self.storage.pacing.has_turn
     }
 
     /// Whether the next entry has all failures.
     pub(super) fn writes_failures(&self) -> bool {
-        let pacing = self.storage.pacing;
         let failed = self.runs.changes.failed.iter();
         let mut runs = failed.flat_map(|range| self.runs.within(range));
-        pacing.next_turn.is_none() || pacing.has_turn || runs.nth(FEW_RUNS).is_none()
+        !self.is_paced() || runs.nth(FEW_RUNS).is_none()
     }
 
     /// An entry was written. The changes of the runs have only the failures that it lacks.
@@ -69,7 +90,7 @@ impl Group {
     }
 
     /// Makes the deferred failures due. Returns false if there are none.
-    fn begin_turn(&mut self) -> bool {
+    pub(super) fn begin_turn(&mut self) -> bool {
         let had_deferred = core::mem::take(&mut self.storage.pacing.has_deferred);
         self.storage.pacing.has_turn |= had_deferred;
         self.storage.is_due |= had_deferred;

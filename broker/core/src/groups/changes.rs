@@ -44,17 +44,24 @@ pub(super) struct Changes {
     /// All offsets from here on count as changed. Most records are dispatched and acknowledged between two entries, and are never
     /// tracked. Neither are those of a memory stream.
     pub(super) tracked_below: Offset,
-    pub(super) acknowledged: OffsetSet,
-    /// The offsets whose failures, losses or delays have changed.
+    /// The offsets that the next entry has to have, such as the acknowledged ones.
+    pub(super) required: OffsetSet,
+    /// The offsets whose failures, losses or delays have changed. They may be deferred.
     pub(super) failed: OffsetSet,
 }
 
 impl Changes {
+    /// Makes the next entry have the runs in `range`, also if failures are deferred.
+    pub(super) fn require(&mut self, range: Range<Offset>) {
+        self.required
+            .insert(range.start..range.end.min(self.tracked_below));
+    }
+
     /// Records that `run` became `changed` in `range`. The log does not say who holds a run, and a delay ends there by itself.
     pub(super) fn record(&mut self, range: &Range<Offset>, run: Run, changed: Option<Run>) {
         let tracked = range.start..range.end.min(self.tracked_below);
         let Some(changed) = changed else {
-            return self.acknowledged.insert(tracked);
+            return self.required.insert(tracked);
         };
         let is_delayed_anew = match changed.state {
             State::Delayed(_) | State::Postponed(_) => changed.state != run.state,

@@ -2,6 +2,7 @@
 //! wakes only those members. Their tasks cut the records out of the batches, outside of the shard's lock.
 
 use core::ops::Range;
+use core::time::Duration;
 
 use felix_wire::{Batch, Gap, GroupStatus, Lost, MemberId, Offset};
 
@@ -22,9 +23,24 @@ impl Group {
         if self.members.is_empty() {
             return;
         }
+        let timer = self.timer;
         self.records.wanted = None;
+        self.search.begin_dispatch();
+        self.check_postponed_limit();
+        self.load_due_records(context);
         if self.candidate(Offset::ZERO, context.tail()).is_some() && self.may_dispatch() {
             self.dispatch_candidates(context);
+        }
+        self.sort_postponed_runs(context);
+        self.check_postponed_limit();
+        self.set_timer_for_schedule();
+        if self.search.has_to_pause() {
+            self.timer = Duration::ZERO;
+        }
+        if self.timer < timer {
+            for member in self.members.values_mut() {
+                member.wake_by(self.timer, context);
+            }
         }
         let status = self.status(context.tail());
         self.requests.load.is_overloaded &= status.backlog > 0;
@@ -89,14 +105,18 @@ impl Group {
                 return;
             };
             let Some(found) = self.fetch(range.start, context) else {
-                return self.request_read(range.start, context);
+                if self.records.wanted.is_none() || !self.search.has_next_read {
+                    self.request_read(range.start, context);
+                }
+                return;
             };
             let given = match found {
                 Delivery::Batch { to, batch, .. } => {
-                    let end = range
-                        .end
-                        .min(to)
-                        .min(range.start.plus(share.min(self.capacity())));
+                    let end = match self.check_times(range.start..range.end.min(to), run, &batch) {
+                        Some(end) => end.min(range.start.plus(share.min(self.capacity()))),
+                        None if self.search.has_to_pause() => return,
+                        None => continue,
+                    };
                     self.give_records(id, range.start..end, run, batch)
                 }
                 Delivery::Gap(gap) => self.give_gap(id, range, gap),
@@ -109,11 +129,14 @@ impl Group {
                 }
             }
             owner = self.is_ordered().then_some(id);
+            if run.state == State::Due {
+                self.load_due_records(context);
+            }
         }
     }
 
-    const fn takes_no_new_records(&self) -> bool {
-        self.takes_no_due_records() || self.has_too_many_postponed(self.is_postponing_short)
+    fn takes_no_new_records(&self) -> bool {
+        self.takes_no_due_records() || self.exceeds_postponed_limit() || self.is_held_up_by_early_record()
     }
 
     const fn takes_no_due_records(&self) -> bool {
@@ -164,7 +187,7 @@ impl Group {
     }
 
     /// Only the log has this offset. All members that could get it are woken, because the task of one may be blocked in a write.
-    fn request_read(&mut self, from: Offset, context: &mut Context<'_>) {
+    pub(super) fn request_read(&mut self, from: Offset, context: &mut Context<'_>) {
         self.records.wanted = Some(from);
         if !self.records.is_being_read() {
             let able = self.members.values_mut().filter(|member| member.has_capacity());
@@ -267,7 +290,11 @@ impl Group {
         let due = if self.takes_no_due_records() {
             0
         } else {
-            self.runs.due_records()
+            let is_schedule_due = self
+                .schedule
+                .first_time()
+                .is_some_and(|time| time <= self.wall_millis());
+            self.runs.due_records() + u64::from(is_schedule_due)
         };
         let ready = self.runs.ready_records() + due;
         let failed = self.runs.records_in_progress() - self.runs.held_records();

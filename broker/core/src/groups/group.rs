@@ -8,10 +8,13 @@ use core::time::Duration;
 use felix_wire::{GroupKind, MemberId, Nanos, Offset, SlowPolicy, Start, SubscriptionName};
 
 use super::clocks::{Clocks, to_nanos};
+use super::deliver_at::{Scheduling, Search};
 use super::member::Member;
+use super::postponed::AtLimit;
 use super::records::Records;
 use super::requests::Requests;
 use super::runs::{ALL_OFFSETS, Run, Runs, State};
+use super::schedule::Schedule;
 use super::stored::Storage;
 use super::unconfirmed_gap::{FormerIncarnationGap, UnconfirmedGap};
 use super::{GROUP_ENTRY_BYTES, GroupConfig, GroupRefusal, GroupReport, MAX_UNACKNOWLEDGED};
@@ -23,7 +26,7 @@ use crate::history::History;
 /// Bytes of memory for a run or a batch of requests: its entries in trees whose nodes may be half empty.
 pub(super) const RANGE_BYTES: u64 = 192;
 /// The timers of a group run at most once in this time, because each time they visit all its members and requests.
-const TIMER_RESOLUTION: Duration = Duration::from_millis(10);
+pub(super) const TIMER_RESOLUTION: Duration = Duration::from_millis(10);
 /// After a restart or failover, members get this long to find the leader before their session timeouts count.
 const RECONNECT_GRACE: Duration = Duration::from_secs(30);
 
@@ -49,8 +52,13 @@ pub(crate) struct Group {
     pub(super) config: GroupConfig,
     /// The first offset that was never dispatched. It may lie after control batches that are not synced yet.
     pub(super) next: Offset,
-    /// The offsets below `next` that are not acknowledged.
+    /// The offsets below `next` that are not acknowledged, apart from those in the schedule.
     pub(super) runs: Runs,
+    pub(super) schedule: Schedule,
+    pub(super) scheduling: Scheduling,
+    pub(super) search: Search,
+    /// Set while members may not postpone.
+    pub(super) at_limit: Option<AtLimit>,
     pub(super) members: BTreeMap<MemberId, Member>,
     pub(super) records: Records,
     pub(super) requests: Requests,
@@ -113,6 +121,10 @@ impl Group {
             config,
             next,
             runs: Runs::default(),
+            schedule: Schedule::default(),
+            scheduling: Scheduling::default(),
+            search: Search::new(),
+            at_limit: None,
             members: BTreeMap::new(),
             records: Records::default(),
             requests: Requests::default(),
@@ -167,7 +179,8 @@ impl Group {
     /// The offset below which all records are acknowledged.
     pub(super) fn position(&self) -> Offset {
         let first = self.runs.first_from(Offset::ZERO);
-        first.map_or(self.next, |(range, _)| range.start)
+        let first = first.map_or(self.next, |(range, _)| range.start);
+        first.min(self.schedule.first_offset().unwrap_or(first))
     }
 
     /// Runs the timers up to `now`. The caller dispatches afterwards.
@@ -188,6 +201,7 @@ impl Group {
         let others = self.runs.end_delays(now).min(self.requests.next_expiry());
         let earliest = sessions.fold(others.min(now.saturating_add(until_due)), Duration::min);
         self.timer = earliest.max(now + TIMER_RESOLUTION);
+        self.set_timer_for_schedule();
     }
 
     /// The sessions that were read from the log begin `now`, and the delays go on.
@@ -213,9 +227,14 @@ impl Group {
         self.drop_acknowledged_batches(range);
     }
 
-    /// Drops the batches that overlap `range` and have only acknowledged records.
+    /// Drops the batches that overlap `range` and have only acknowledged records, or scheduled ones that the log has.
     pub(super) fn drop_acknowledged_batches(&mut self, range: Range<Offset>) {
-        let is_done = |part: Range<Offset>| part.end <= self.next && self.runs.within(part).next().is_none();
+        let has_log = self.has_log();
+        let is_done = |part: Range<Offset>| {
+            part.end <= self.next
+                && self.runs.within(part.clone()).next().is_none()
+                && (has_log || !self.schedule.overlaps(part))
+        };
         self.records.prune(range.clone(), is_done);
         self.requests.prune(range, is_done);
     }
@@ -235,6 +254,8 @@ impl Group {
         (self.next, self.began_at, self.former_gap) = (offset, None, None);
         (self.config.start, self.begins_at, self.last_holder) = (None, time_of(start, wall), None);
         self.runs = Runs::default();
+        self.schedule = Schedule::default();
+        self.search = Search::new();
         self.requests = Requests::default();
         self.orphaned_gap = UnconfirmedGap::default();
         self.members.clear();
@@ -300,16 +321,17 @@ impl Group {
         let present = self.members.iter().filter(|(_, member)| member.is_present());
         let runs = self.runs.within(ALL_OFFSETS).map(|(_, run)| run);
         let open = runs.filter(|run| !matches!(run.state, State::Postponed(_)));
-        let postponed = self.runs.later_records();
-        let unacknowledged = self.runs.records() - postponed;
+        let unacknowledged = self.runs.records() - self.runs.later_records();
+        let due = self.schedule.due_records(self.wall_millis());
+        let scheduled = self.schedule.records().saturating_sub(due);
         GroupReport {
             name: name.clone(),
             kind: self.config.kind,
             generation: self.config.generation,
             members: present.map(|(id, _)| *id).collect(),
             position: self.position().min(tail),
-            lag: unacknowledged + self.next.distance_to(tail),
-            postponed,
+            lag: unacknowledged + due + self.next.distance_to(tail),
+            postponed: self.runs.later_records() + scheduled,
             unacknowledged,
             highest_attempt: open.map(Run::attempt).max().unwrap_or(0),
             redeliveries: self.redeliveries,

@@ -1,5 +1,6 @@
 //! What a shard knows about one member of a group: its session, and the state of its current QUIC stream.
 
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
@@ -139,6 +140,8 @@ pub(super) struct Connection {
     pub(super) stored: u64,
     /// The end of a control batch that is not synced yet, and the number of its changes in that batch.
     pub(super) in_write: Option<(Offset, u64)>,
+    /// Its postponements whose storing is deferred: the number of frames before each, and when it ends. Both rise.
+    deferred: VecDeque<(u64, Duration)>,
     /// The status as the member knows it, and when the last status frame was sent.
     pub(super) told: GroupStatus,
     pub(super) told_at: Option<Duration>,
@@ -163,6 +166,7 @@ impl Connection {
             settles: 0,
             stored: 0,
             in_write: None,
+            deferred: VecDeque::new(),
             told: GroupStatus::default(),
             told_at: None,
             polls_at: Duration::ZERO,
@@ -176,10 +180,36 @@ impl Connection {
         }
     }
 
+    /// The current settle frame has a postponement that a crash may undo. It does not count as stored until that has ended, so
+    /// that the member would send it again.
+    pub(super) fn withhold_confirmation(&mut self, until: Duration) {
+        // Whole seconds keep the list short.
+        let until = Duration::from_secs(until.as_secs() + 1);
+        if self.deferred.back().is_none_or(|(_, last)| *last < until) {
+            self.deferred.push_back((self.settles, until));
+        }
+    }
+
+    pub(super) fn forget_ended_postponements(&mut self, now: Duration) {
+        while self.deferred.pop_front_if(|(_, until)| *until <= now).is_some() {}
+    }
+
+    /// Lets the deferred postponements count as stored with the next entry, which has to have them. Returns whether there are any.
+    pub(super) fn await_deferred_postponements(&mut self) -> bool {
+        let Some(&(frames, _)) = self.deferred.front() else {
+            return false;
+        };
+        self.deferred.clear();
+        self.stored = self.stored.min(frames);
+        self.in_write = None;
+        true
+    }
+
     /// The member's own status, from that of its group.
     pub(super) fn status(&self, of_group: GroupStatus) -> GroupStatus {
+        let frames = self.deferred.front().map_or(self.settles, |(frames, _)| *frames);
         GroupStatus {
-            stored: self.stored.min(self.settles),
+            stored: self.stored.min(frames),
             ..of_group
         }
     }

@@ -181,7 +181,11 @@ impl Group {
         consumer: &Consumer,
         context: &mut Context<'_>,
     ) -> Result<(), GroupRefusal> {
-        self.connection(consumer)?.credit = MemberCredit::default();
+        let connection = self.connection(consumer)?;
+        connection.credit = MemberCredit::default();
+        if connection.await_deferred_postponements() {
+            self.begin_turn();
+        }
         self.recall_unsent(consumer.member);
         self.release(consumer.member, ALL_OFFSETS, |_| true);
         if let Some(member) = self.members.get_mut(&consumer.member) {

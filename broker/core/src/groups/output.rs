@@ -34,7 +34,7 @@ pub struct MemberProgress {
     pub sent_bytes: u64,
     /// Whether the broker is short of memory for control state. The group then takes few new records at a time.
     pub is_memory_short: bool,
-    /// Whether it is short of memory for postponed records. The group then takes new records only while it has few of those.
+    /// Whether it is short of memory for postponed records. The group may then have only few of those.
     pub is_postponing_short: bool,
 }
 
@@ -50,6 +50,8 @@ pub struct MemberOutput {
     pub has_left: bool,
     /// The group has acknowledged all records that are not postponed, and the member was told that its settlements are stored.
     pub is_drained: bool,
+    /// The group has as many postponed records as it may. The member has to learn of a change before it gets the frames.
+    pub is_at_postponed_limit: bool,
     pub(super) backlog: u32,
     pub(super) now: Duration,
     pub(super) assignment: Option<Assignment>,

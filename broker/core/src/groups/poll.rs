@@ -37,6 +37,7 @@ impl Group {
             }
         }
         self.dispatch(context);
+        output.is_at_postponed_limit = self.at_limit.is_some();
         self.take_outbox(consumer, &mut output)?;
         self.add_status(consumer, &mut output, context.tail());
         output.read_from = if output.is_empty() {
@@ -49,7 +50,9 @@ impl Group {
 
     /// The frames of the last poll are written, or its read has ended.
     fn begin_poll(&mut self, consumer: &Consumer, progress: MemberProgress) -> Result<(), GroupRefusal> {
+        let now = self.now();
         let connection = self.connection(consumer)?;
+        connection.forget_ended_postponements(now);
         // The task is awake.
         connection.polls_at = Duration::ZERO;
         let unsent = connection.outbox.jobs.iter();
@@ -182,12 +185,17 @@ impl Group {
         self.drop_read_ahead(context);
         let is_needed = |range: Range<Offset>| {
             range.end > self.next
+                || self.is_searched_soon(range.clone())
                 || self
                     .runs
                     .within(range)
                     .any(|(_, run)| run.is_needed_soon(self.wall))
         };
-        self.records.supply(deliveries, is_needed);
+        let needed = self.records.select(deliveries, is_needed);
+        needed
+            .into_iter()
+            .for_each(|delivery| self.records.keep(delivery));
+        self.search.has_next_read = !self.search.has_next_read;
         Ok(())
     }
 }

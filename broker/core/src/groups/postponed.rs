@@ -2,7 +2,7 @@
 //! records.
 //!
 //! Until they are dispatched, they count neither as in progress nor as control state, but have a limit of their own. So they hold up
-//! no other record, and no other group.
+//! no other record, and no other group. At that limit, members are told to postpone no more.
 
 use core::ops::Range;
 use core::time::Duration;
@@ -15,6 +15,18 @@ use super::{MAX_POSTPONED, MAX_UNACKNOWLEDGED, THROTTLED_LIMIT};
 
 /// The batch of a postponed record is kept only this long before its time, if the log has it. Otherwise it would displace the rings.
 const KEPT_FOR: Duration = Duration::from_secs(60);
+/// The limit, and the records that were in progress when it was reached, under this leader and the former one.
+const MAX_ACCEPTED: u64 = MAX_POSTPONED + 2 * MAX_UNACKNOWLEDGED;
+
+/// The state of a group that has reached its limit. A member does not wait for the shard when it postpones, so the shard still
+/// accepts that for the records which were in progress then.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct AtLimit {
+    /// Only members of 0.4.0, which do not know of the limit, postpone more records than this. The group then takes no new ones.
+    expected: u64,
+    /// The records that resuming members have postponed since.
+    claimed: u64,
+}
 
 impl Run {
     /// Whether the records may be dispatched soon after the wall time `wall`.
@@ -24,45 +36,73 @@ impl Run {
 }
 
 impl Group {
-    /// Postpones the records in `range` that the member holds.
-    pub(super) fn postpone(&mut self, member: MemberId, range: Range<Offset>, delay: Duration) {
+    /// Postpones the records in `range` that the member holds. With `claims`, it also postpones those that wait for a member.
+    pub(super) fn postpone(&mut self, member: MemberId, range: Range<Offset>, delay: Duration, claims: bool) {
         let state = if delay.is_zero() {
             State::Due
         } else {
             State::Postponed(self.wall + delay)
         };
-        // The member has survived the records, so they need no isolation.
-        let postponed = |run: Run| Run { losses: 0, ..run }.with(state);
-        let has_changed = self.runs.update(range, |run| {
-            Some(run.hold_of(member).map_or(run, |_| postponed(run)))
+        let before = self.runs.later_records();
+        let has_changed = self.runs.update(range.clone(), |run| {
+            let is_own = run.hold_of(member).is_some() || (claims && run.is_available());
+            // The member has survived the records, so they need no isolation.
+            Some(if is_own {
+                Run { losses: 0, ..run }.with(state)
+            } else {
+                run
+            })
         });
-        if has_changed {
-            self.timer = self.timer.min(self.now() + delay);
-            // A record can be postponed for ever, as it can fail for ever.
-            self.store_failures();
+        if !has_changed {
+            return;
+        }
+        if claims && let Some(at_limit) = &mut self.at_limit {
+            let records = self.runs.later_records() - before;
+            at_limit.claimed += records;
+            at_limit.expected += records;
+        }
+        self.timer = self.timer.min(self.now() + delay);
+        self.store_delay(range, delay);
+    }
+
+    /// How many records the group may have postponed.
+    pub(super) const fn postponed_limit(&self) -> u64 {
+        limit(self.is_postponing_short)
+    }
+
+    /// Whether the group has as many postponed and redriven records as it may.
+    pub(super) const fn has_too_many_postponed(&self, is_memory_short: bool) -> bool {
+        self.runs.postponed_records() >= limit(is_memory_short)
+    }
+
+    /// Decides whether members may postpone.
+    pub(super) fn check_postponed_limit(&mut self) {
+        let later = self.runs.later_records();
+        if later < self.postponed_limit() {
+            self.at_limit = None;
+        } else if self.at_limit.is_none() {
+            self.at_limit = Some(AtLimit {
+                expected: later + self.runs.held_records(),
+                claimed: 0,
+            });
         }
     }
 
-    /// Whether the group has as many postponed records as it may. It then takes no new ones.
-    pub(super) const fn has_too_many_postponed(&self, is_memory_short: bool) -> bool {
-        let limit = if is_memory_short {
-            THROTTLED_LIMIT as u64
-        } else {
-            MAX_POSTPONED
-        };
-        self.runs.postponed_records() >= limit
+    /// Whether members have gone on postponing at the limit.
+    pub(super) fn exceeds_postponed_limit(&self) -> bool {
+        self.at_limit
+            .is_some_and(|at_limit| self.runs.later_records() > at_limit.expected.min(MAX_ACCEPTED))
     }
 
-    /// Whether a member that resumes may postpone so many records that it does not hold. The former leader has allowed the limit,
-    /// and the records that were in progress then.
-    pub(super) const fn may_postpone_claims(&self, records: u64) -> bool {
-        let is_refused = self.is_postponing_short && self.has_too_many_postponed(true);
-        !is_refused && self.runs.postponed_records() + records <= MAX_POSTPONED + MAX_UNACKNOWLEDGED
+    /// Whether a member that resumes may postpone so many records that it does not hold. The former leader has accepted them.
+    pub(super) fn may_postpone_claims(&self, records: u64) -> bool {
+        let fits = |at_limit: AtLimit| at_limit.claimed + records <= MAX_UNACKNOWLEDGED;
+        self.at_limit.is_none_or(fits) && self.runs.postponed_records() + records <= MAX_ACCEPTED
     }
 
-    /// Bytes of memory for the postponed records. Each counts as a run, as in [`Self::bytes`].
-    pub(super) const fn postponed_bytes(&self) -> u64 {
-        self.runs.postponed_records() * RANGE_BYTES
+    /// Bytes of memory for the postponed and scheduled records. Each postponed one counts as a run, as in [`Self::bytes`].
+    pub(super) fn postponed_bytes(&self) -> u64 {
+        self.runs.postponed_records() * RANGE_BYTES + self.schedule.bytes()
     }
 
     /// Drops the batches that have only records for much later. They are read from the log again.
@@ -73,5 +113,13 @@ impl Group {
                 range.end > self.next || self.runs.within(range).any(is_needed)
             });
         }
+    }
+}
+
+const fn limit(is_memory_short: bool) -> u64 {
+    if is_memory_short {
+        THROTTLED_LIMIT as u64
+    } else {
+        MAX_POSTPONED
     }
 }

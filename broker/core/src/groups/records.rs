@@ -13,6 +13,7 @@ use felix_wire::{Cutter, Offset};
 use super::group::Context;
 use super::member::ConsumerId;
 use super::runs::Runs;
+use super::schedule::Schedule;
 use super::stall::{Stall, StallLimit};
 use crate::attach::not_kept;
 use crate::cursor::{CursorId, Delivery};
@@ -145,15 +146,29 @@ impl Records {
         self.reader.take_if(|own| *own == reader);
     }
 
-    /// Keeps those deliveries of the log whose offsets are needed.
-    pub(super) fn supply(&mut self, deliveries: Vec<Delivery>, is_needed: impl Fn(Range<Offset>) -> bool) {
-        for delivery in deliveries {
+    /// Those deliveries of the log whose offsets are needed.
+    pub(super) fn select(
+        &self,
+        mut deliveries: Vec<Delivery>,
+        is_needed: impl Fn(Range<Offset>) -> bool,
+    ) -> Vec<Delivery> {
+        deliveries.retain(|delivery| {
             // The end of a batch may be kept already. Then only its beginning counts.
-            let Range { start, end } = offsets(&delivery);
-            if is_needed(start..end.min(self.next_kept(start))) {
-                self.keep(delivery);
-            }
+            let Range { start, end } = offsets(delivery);
+            is_needed(start..end.min(self.next_kept(start)))
+        });
+        deliveries
+    }
+
+    /// Whether batches are kept for all of these offsets.
+    pub(super) fn covers(&self, mut range: Range<Offset>) -> bool {
+        while !range.is_empty() {
+            let Some(Delivery::Batch { to, .. }) = self.find(range.start) else {
+                return false;
+            };
+            range.start = *to;
         }
+        true
     }
 
     /// Drops what overlaps `range` and is done.
@@ -181,7 +196,7 @@ impl Records {
     }
 
     /// Copies failed records out of their batches, so that a few of them do not keep large batches in memory.
-    pub(super) fn compact(&mut self, runs: &Runs, next: Offset) {
+    pub(super) fn compact(&mut self, runs: &Runs, schedule: &Schedule, next: Offset) {
         if runs.records() == runs.held_records() {
             return;
         }
@@ -195,6 +210,7 @@ impl Records {
             if *to > next
                 || 2 * records > batch.record_count().into()
                 || parts().any(|(_, run)| run.is_held())
+                || schedule.overlaps(from..*to)
             {
                 continue;
             }
@@ -238,7 +254,7 @@ impl Records {
     }
 
     /// Keeps a delivery for those of its first offsets that nothing covers yet.
-    fn keep(&mut self, mut delivery: Delivery) {
+    pub(super) fn keep(&mut self, mut delivery: Delivery) {
         let Range { start, end } = offsets(&delivery);
         let end = end.min(self.next_kept(start));
         if start >= end || self.find(start).is_some() {

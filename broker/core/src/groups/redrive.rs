@@ -83,6 +83,7 @@ impl Group {
         // The batch that is kept for its neighbours may have been cut.
         self.records.forget(offset);
         self.runs.insert(range, REDRIVEN);
+        self.search.forget_checks();
         self.drop_acknowledged_batches(Offset(offset.0.saturating_sub(1))..offset.plus(2));
         true
     }

@@ -56,6 +56,11 @@ impl Group {
                 self.confirm_gaps(consumer, settlement.range().end.0)?;
             } else if claims != Some(Claims::Stale) {
                 self.settle_one(consumer.member, settlement, claimable)?;
+                let delay = delay(settlement).unwrap_or_default();
+                if settlement.outcome == Outcome::Postpone && self.defers(delay) {
+                    let until = self.now() + delay;
+                    self.connection(consumer)?.withhold_confirmation(until);
+                }
             }
         }
         self.connection(consumer)?.settles += 1;
@@ -96,12 +101,23 @@ impl Group {
         } else {
             MAX_RUNS
         };
-        if self.runs.active_runs() >= max_runs && !self.runs.within(range.clone()).any(is_own) {
+        // Postponed records have a limit of their own.
+        let postpones_claims = settlement.outcome == Outcome::Postpone
+            && claimable.is_some()
+            && self.may_postpone_claims(settlement.count.into());
+        if self.runs.active_runs() >= max_runs
+            && !postpones_claims
+            && !self.runs.within(range.clone()).any(is_own)
+        {
             return Ok(());
+        }
+        if claimable.is_some() && self.schedule.len() < max_runs {
+            self.unschedule_claims(range.clone());
         }
         if range.end > self.next {
             self.runs.insert(self.next..range.end, Run::NEW);
             self.next = range.end;
+            self.search.forget_checks();
         }
         match settlement.outcome {
             Outcome::Ack if self.is_superseded(member) => {
@@ -126,10 +142,8 @@ impl Group {
             }
             Outcome::Postpone => {
                 self.check_shared()?;
-                if claimable.is_some() && self.may_postpone_claims(settlement.count.into()) {
-                    self.claim(member, range.clone(), |_| true);
-                }
-                self.postpone(member, range, delay(settlement).unwrap_or_default());
+                let delay = delay(settlement).unwrap_or_default();
+                self.postpone(member, range, delay, postpones_claims);
             }
         }
         Ok(())
@@ -150,7 +164,7 @@ impl Group {
 
     fn nack(&mut self, member: MemberId, range: Range<Offset>, delay: Option<Duration>) {
         let now = self.now();
-        let has_failed = self.runs.update(range, |run| {
+        let has_failed = self.runs.update(range.clone(), |run| {
             if run.hold_of(member).is_none() {
                 return Some(run);
             }
@@ -162,7 +176,7 @@ impl Group {
             Some(failed)
         });
         if has_failed {
-            self.store_failures();
+            self.store_delay(range, delay.unwrap_or_default());
         }
     }
 }

@@ -83,6 +83,8 @@ pub(super) struct Storage {
     pub(super) time: Duration,
     /// The offset after the last control batch that contains the group; 0 if there is none.
     written_to: Offset,
+    /// Like `written_to`, but a summary has it only together with a schedule.
+    last_entry_to: Offset,
     /// The same for its last whole entry, which retention has to keep.
     whole_to: Offset,
     /// The same for the whole entry that recovery would use while that one is not synced.
@@ -153,6 +155,7 @@ impl Group {
             failed,
             ..Changes::default()
         };
+        self.schedule.begin_changes(self.next);
         self.end_turn();
         self.storage.members = self.members_to_store().collect();
         self.storage.has_base = true;
@@ -165,6 +168,7 @@ impl Group {
             (storage.fallback, storage.whole_to) = (storage.relies_on(tail), end);
         }
         (storage.is_due, storage.written_to, storage.is_awaited) = (false, end, true);
+        storage.last_entry_to = end;
         for member in self.members.values_mut() {
             if let Some(connection) = &mut member.connection {
                 // An earlier batch is synced first. If it were replaced, a slow disk would never confirm anything.
@@ -231,6 +235,9 @@ impl Groups {
             } else if state.is_empty() {
                 self.groups.remove(&name);
             } else if let Some(entry) = format.decode(state, since_1970(batch.append_time())) {
+                if self.groups.get(&name).is_some_and(|group| group.includes(&entry)) {
+                    continue;
+                }
                 let is_whole = entry.is_whole;
                 let mut group = Group::with_entry(self.groups.remove(&name), entry);
                 group.mark_written(is_whole, end, tail);
@@ -355,6 +362,8 @@ impl ControlState for Groups {
             // New records will take the offsets from `end` on.
             group.next = group.next.min(end);
             group.runs.update(end..ALL_OFFSETS.end, |_| None);
+            group.schedule.cut(end..ALL_OFFSETS.end);
+            group.search.forget_checks();
             group.storage.truncate(end);
             for connection in group
                 .members
@@ -411,6 +420,7 @@ pub(crate) fn restored<'a>(
             first_horizon: Offset::ZERO,
             gap: None,
             members: Vec::new(),
+            schedule: None,
             replacements: Vec::new(),
         };
         put_entry(&mut value, name, &Format::Two.encode(&entry));

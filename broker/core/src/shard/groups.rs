@@ -15,7 +15,7 @@ use crate::cursor::Delivery;
 use crate::effect::{Effect, PublisherId};
 use crate::groups::{
     Consumer, ConsumerId, Context, Group, GroupConfig, GroupLogLimits, GroupRefusal, Groups, MemberOutput,
-    MemberProgress, NewGroup, NotRedriven, Redrive, StallLimit, StreamShard,
+    MemberProgress, NewGroup, NotRedriven, Redrive, Scheduling, StallLimit, StreamShard,
 };
 
 /// The publisher of requests.
@@ -55,6 +55,11 @@ impl GroupAccess<'_> {
         control
             .groups
             .pace(limits, control.sizes.bytes_from(limits.first_offset));
+    }
+
+    /// Tells the groups how they may keep the records that wait for their time.
+    pub const fn set_scheduling(&mut self, scheduling: Scheduling) {
+        self.shard.control.groups.set_scheduling(scheduling);
     }
 
     /// Creates a group that begins at `start`, which is not beyond the tail. Does nothing if the shard has it with this generation or

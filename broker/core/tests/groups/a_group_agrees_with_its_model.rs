@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use felix_core::leader_batch;
+use felix_core::{Scheduling, leader_batch};
 use felix_wire::{Batch, GroupKind, Offset, Outcome, SlowPolicy};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -22,6 +22,8 @@ enum Step {
         records: u32,
         requester: u64,
     },
+    /// Publishes records for so many milliseconds from now.
+    Schedule(Vec<Option<u64>>),
     CloseRequester(u64),
     Redrive {
         index: usize,
@@ -67,6 +69,7 @@ enum LogStep {
     WriteGroups,
     WriteOtherControlBatch,
     AllowDeltas,
+    AllowRanges,
     Sync(usize),
     Summarize,
     Retain(usize),
@@ -105,6 +108,7 @@ fn log_step() -> impl Strategy<Value = LogStep> {
         5 => Just(LogStep::WriteGroups),
         1 => Just(LogStep::WriteOtherControlBatch),
         2 => Just(LogStep::AllowDeltas),
+        1 => Just(LogStep::AllowRanges),
         7 => (0..3_usize).prop_map(LogStep::Sync),
         1 => Just(LogStep::Summarize),
         2 => (0..6_usize).prop_map(LogStep::Retain),
@@ -127,6 +131,18 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         1 => prop_oneof![(1..4_u64).prop_map(Step::CloseRequester), select(vec![1000, u64::MAX]).prop_map(Step::ReleaseMemory)],
     ];
     vec(step, 0..200)
+}
+
+/// The same steps, among which records are scheduled.
+fn steps_with_schedules() -> impl Strategy<Value = Vec<Step>> {
+    let delay = proptest::option::weighted(0.8, select(vec![0, 10, 500, 1000, 1500, 3000, 9000, 70_000]));
+    let batch = prop_oneof![4 => vec(delay.clone(), 1..6), 1 => vec(delay, 30..50)];
+    (steps(), vec((0..200_usize, batch), 1..12)).prop_map(|(mut steps, batches)| {
+        for (index, delays) in batches {
+            steps.insert(index % (steps.len() + 1), Step::Schedule(delays));
+        }
+        steps
+    })
 }
 
 fn act(world: &mut World, member: usize, action: Action) {
@@ -166,6 +182,10 @@ fn change_log(world: &mut World, step: LogStep) {
             world.model.stores_losses = true;
             world.pass(Duration::ZERO);
         }
+        LogStep::AllowRanges => {
+            world.leader.scheduling = Scheduling::Ranges;
+            change_log(world, LogStep::AllowDeltas);
+        }
         LogStep::Sync(left) => world.leader.sync_to(all_but(left / 2)),
         LogStep::Summarize => world.summarize(),
         LogStep::Retain(kept) => {
@@ -190,6 +210,7 @@ fn take(world: &mut World, step: Step) {
         Step::Log(_) if is_memory => {}
         Step::Log(step) => change_log(world, step),
         Step::Publish { records, requester } => world.publish(records, requester),
+        Step::Schedule(delays) => world.schedule(&delays),
         Step::CloseRequester(number) => world.close_requester(number),
         Step::Redrive { index, count } => world.redrive(index, count),
         Step::RunAll => world.run_all(),
@@ -230,7 +251,10 @@ fn drain(world: &mut World) {
             }
         }
         world.store();
-        if world.model.sessions.len() == 1 && world.model.unacknowledged().next().is_none() {
+        let is_done = world.model.unacknowledged().next().is_none();
+        // The model may have counted a scheduled record into a gap that only spanned it.
+        let has_scheduled = world.model.has_scheduled() && world.leader.report(0).unwrap().postponed > 0;
+        if world.model.sessions.len() == 1 && is_done && !has_scheduled {
             return;
         }
         world.pass(Duration::from_secs(2));
@@ -294,6 +318,13 @@ proptest! {
     #[test]
     fn on_a_stream_with_a_log(kind in kind(), ring in ring(), steps in steps()) {
         check(World::new(kind, None, ring), steps);
+    }
+
+    #[test]
+    fn with_scheduled_records(ring in ring(), begins_with_ranges: bool, steps in steps_with_schedules()) {
+        let mut world = World::new(GroupKind::Shared, None, ring);
+        change_log(&mut world, if begins_with_ranges { LogStep::AllowRanges } else { LogStep::AllowDeltas });
+        check(world, steps);
     }
 
     #[test]

@@ -13,6 +13,8 @@ use super::leader::{Leader, Task, jobs_in, join_frame, name, settlement};
 #[derive(Clone, Debug)]
 enum Step {
     Publish(u32),
+    /// Publishes so many records, most of which are for one of the next two seconds.
+    Schedule(u64),
     /// Settles every job whose index has this remainder, of this divisor.
     Settle(Outcome, (usize, usize)),
     Write,
@@ -28,6 +30,7 @@ fn step() -> impl Strategy<Value = Step> {
     let outcome = select(vec![Outcome::Ack, Outcome::Ack, Outcome::Nack, Outcome::Postpone]);
     prop_oneof![
         4 => select(vec![1, 7, 150]).prop_map(Step::Publish),
+        4 => select(vec![1, 7, 150]).prop_map(Step::Schedule),
         8 => (outcome, (0..3_usize, 1..9_usize)).prop_map(|(outcome, which)| Step::Settle(outcome, which)),
         6 => Just(Step::Write),
         7 => select(vec![Step::Sync, Step::Sync, Step::Pass, Step::Pass, Step::Summarize]),
@@ -57,6 +60,13 @@ impl Worker {
         match *step {
             Step::Publish(records) => {
                 let offsets = leader.store_records(records);
+                self.published.extend(offsets.clone());
+                self.unacknowledged.extend(offsets);
+            }
+            Step::Schedule(records) => {
+                let offsets = leader
+                    .schedule((0..records).map(|index| (index % 5 < 4).then_some(2000 - index % 5 * 500)));
+                leader.sync_to(leader.shard.end());
                 self.published.extend(offsets.clone());
                 self.unacknowledged.extend(offsets);
             }

@@ -52,6 +52,10 @@ impl Gaps {
             "nothing has removed the records of {gap:?}"
         );
         if !self.starts.insert(gap.from) {
+            // The gap of a range of scheduled records may begin where an earlier one did, and still have new records.
+            if model.has_scheduled() {
+                model.unclear_gap(offsets);
+            }
             return;
         }
         let records = model.records.range(offsets.clone()).count() as u64;

@@ -4,15 +4,17 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
+use bytes::BytesMut;
 use felix_core::{
     Admission, Answer, ClientAccess, Consumer, ConsumerId, Delivery, Effect, GroupAccess, GroupConfig,
     GroupLogLimits, GroupRefusal, GroupReport, MemberProgress, NotRedriven, Publish, PublisherId, Redrive,
-    RequestTime, Requester, Shard, ShardConfig, sync_at_once,
+    RequestTime, Requester, Scheduling, Shard, ShardConfig, sync_at_once,
 };
 use felix_wire::{
-    Batch, ErrorCode, FetchIsolated, Frame, Gap, GapReason, Generation, GroupKind, IncomingBatch, JoinGroup,
-    Lost, MemberCredit, MemberId, Nanos, Offset, Outcome, ProducerEpoch, ProducerId, Reached, Reply,
-    Settlement, ShardId, ShardSet, SlowPolicy, Start, StreamName, Subscribe, SubscriptionName, Term,
+    Batch, BatchBuilder, DELIVER_AT_HEADER, ErrorCode, FetchIsolated, Frame, Gap, GapReason, Generation,
+    GroupKind, Header, IncomingBatch, JoinGroup, Lost, MemberCredit, MemberId, Nanos, Offset, Outcome,
+    ProducerEpoch, ProducerId, Reached, Reply, Settlement, ShardId, ShardSet, SlowPolicy, Start, StreamName,
+    Subscribe, SubscriptionName, Term,
 };
 
 use crate::support::{INCARNATION, batch, config, origin};
@@ -94,6 +96,9 @@ pub(super) struct Leader {
     /// What is added to `now` to get the wall time.
     pub(super) wall_offset: Duration,
     pub(super) limits: GroupLogLimits,
+    pub(super) scheduling: Scheduling,
+    /// The records of all batches that groups have read from the log.
+    pub(super) records_read: u64,
     /// The stream's number of shards.
     pub(super) shards: u32,
     /// What requesters have been sent.
@@ -129,6 +134,8 @@ impl Leader {
                 retention_age: Duration::from_hours(7 * 24),
                 first_offset: Offset::ZERO,
             },
+            scheduling: Scheduling::Ranges,
+            records_read: 0,
             shards: 1,
             answers: Vec::new(),
             policy,
@@ -156,9 +163,10 @@ impl Leader {
     fn prepare(&mut self) {
         let (wall, has_log) = (self.wall_time(), self.has_log());
         self.limits.first_offset = self.first;
-        let limits = self.limits;
+        let (limits, scheduling) = (self.limits, self.scheduling);
         self.groups(|groups| {
             groups.set_wall_time(wall);
+            groups.set_scheduling(scheduling);
             if has_log {
                 groups.set_log_limits(&limits);
             }
@@ -219,9 +227,35 @@ impl Leader {
         records: u32,
         requester: Option<&Requester>,
     ) -> Result<Range<u64>, ErrorCode> {
+        self.publish_batch(
+            batch(origin(1, self.epoch, self.sequence), records, 20),
+            requester,
+        )
+    }
+
+    /// Publishes one batch, whose records are for so many milliseconds from now. With `None` a record has no time.
+    pub(super) fn schedule(&mut self, delays_ms: impl IntoIterator<Item = Option<u64>>) -> Range<u64> {
+        let mut builder = BatchBuilder::new(BytesMut::new(), 1 << 20);
+        for delay in delays_ms {
+            let time = delay.map(|delay| (self.wall_time().0 / 1_000_000 + delay).to_string());
+            let headers = time.iter().map(|time| Header {
+                name: DELIVER_AT_HEADER,
+                value: time.as_bytes(),
+            });
+            builder.push(WALL_TIME, None, headers, b"job").unwrap();
+        }
+        let sealed = builder.seal(origin(1, self.epoch, self.sequence)).unwrap();
+        let batch = IncomingBatch::check(BytesMut::from(&sealed.batch()[..]), 1 << 20).unwrap();
+        self.publish_batch(batch, None).unwrap()
+    }
+
+    fn publish_batch(
+        &mut self,
+        batch: IncomingBatch,
+        requester: Option<&Requester>,
+    ) -> Result<Range<u64>, ErrorCode> {
         let (from, mut effects) = (self.shard.end().0, Vec::new());
         if self.shard.admit() == Admission::Open {
-            let batch = batch(origin(1, self.epoch, self.sequence), records, 20);
             let _: Publish = match requester {
                 None => self.shard.publish(PublisherId(0), batch, WALL_TIME, &mut effects),
                 Some(requester) => self.shard.publish_requests(
@@ -415,6 +449,11 @@ impl Leader {
         task.has_left = output.has_left;
         if let Some(from) = output.read_from {
             let deliveries = self.read(from);
+            for delivery in &deliveries {
+                if let Delivery::Batch { batch, .. } = delivery {
+                    self.records_read += u64::from(batch.record_count());
+                }
+            }
             self.groups(|groups| groups.supply(&task.consumer, deliveries))?;
         }
         let frames = Vec::from_iter(output.into_frames());

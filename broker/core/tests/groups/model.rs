@@ -34,6 +34,10 @@ pub(super) struct Record {
     /// Its requester, and when that stops waiting.
     pub(super) request: Option<(PublisherId, Duration)>,
     failures: u32,
+    /// It counts as acknowledged because of a gap that may only have repeated others, so it may still come.
+    is_in_unclear_gap: bool,
+    /// The time in its header.
+    pub(super) deliver_at: Duration,
     /// It was postponed, and not dispatched since.
     is_postponed: bool,
     pub(super) is_redriven: bool,
@@ -47,6 +51,8 @@ impl Record {
         losses: 0,
         request: None,
         failures: 0,
+        is_in_unclear_gap: false,
+        deliver_at: Duration::ZERO,
         is_postponed: false,
         is_redriven: false,
         is_in_repeated_gap: false,
@@ -64,7 +70,7 @@ impl Record {
     }
 
     pub(super) fn is_ready(&self, now: Duration) -> bool {
-        matches!(self.state, State::Waiting(until) if until <= now)
+        matches!(self.state, State::Waiting(until) if until <= now) && self.deliver_at <= now
     }
 
     fn fail(&mut self, delay: Option<Duration>, now: Duration) {
@@ -107,6 +113,14 @@ impl Model {
                 },
             )
         }));
+    }
+
+    pub(super) fn schedule(&mut self, offset: u64, deliver_at: Duration) {
+        self.records.get_mut(&offset).unwrap().deliver_at = deliver_at;
+    }
+
+    pub(super) fn has_scheduled(&self) -> bool {
+        self.records.values().any(|record| !record.deliver_at.is_zero())
     }
 
     pub(super) fn unacknowledged(&self) -> impl Iterator<Item = (u64, &Record)> {
@@ -253,6 +267,12 @@ impl Model {
     /// Checks one `jobs` frame, given as offsets and attempts.
     pub(super) fn dispatch(&mut self, member: MemberId, jobs: &[(u64, u32)], is_isolated: bool) {
         let Some((first, _)) = jobs.first() else { return };
+        for (offset, _) in jobs {
+            let record = self.records.get_mut(offset).unwrap();
+            if std::mem::take(&mut record.is_in_unclear_gap) {
+                record.state = READY;
+            }
+        }
         self.may_undo_acks = false;
         let is_available = self.available().iter().any(|(offset, _)| offset == first);
         assert!(
@@ -295,6 +315,16 @@ impl Model {
         }
     }
 
+    /// Takes a gap that is new, or repeats earlier ones and spans records that are not lost.
+    pub(super) fn unclear_gap(&mut self, offsets: Range<u64>) {
+        for (_, record) in self.records.range_mut(offsets) {
+            if matches!(record.state, State::Waiting(until) if until <= self.now) {
+                record.state = State::Acknowledged;
+                record.is_in_unclear_gap = true;
+            }
+        }
+    }
+
     /// Checks the records of a new gap. One that may repeat a former leader's can span records in any state.
     pub(super) fn gap(&mut self, offsets: Range<u64>, may_repeat: bool) {
         if self.may_undo_acks && !self.records.contains_key(&offsets.start) {
@@ -304,7 +334,16 @@ impl Model {
         }
         // A repeated gap is no dispatch.
         self.may_undo_acks &= may_repeat;
+        // A range of scheduled records does not know which of its offsets still wait.
+        let may_be_range = self.has_scheduled();
         for (offset, record) in self.records.range_mut(offsets) {
+            if !record.deliver_at.is_zero() && record.state == READY {
+                record.state = State::Acknowledged;
+                continue;
+            }
+            if may_be_range && record.state == State::Acknowledged {
+                continue;
+            }
             if may_repeat && !record.is_ready(self.now) {
                 continue;
             }
@@ -372,7 +411,10 @@ impl Model {
         self.may_undo_acks = self.is_ordered;
         self.undone_acks.clone_from(&stored.undone_acks);
         for (offset, record) in &mut self.records {
-            *record = stored.records.get(offset).copied().unwrap_or(Record::NEW);
+            *record = Record {
+                deliver_at: record.deliver_at,
+                ..stored.records.get(offset).copied().unwrap_or(Record::NEW)
+            };
             if !stored.stores_losses {
                 record.losses = if record.is_isolated() { 2 } else { 0 };
             }

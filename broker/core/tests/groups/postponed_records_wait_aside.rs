@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use felix_core::{GROUP_ENTRY_BYTES, GroupRefusal, MAX_POSTPONED, MAX_UNACKNOWLEDGED};
-use felix_wire::{GroupKind, JoinGroup, Outcome, Settlement, SlowPolicy};
+use felix_wire::{Frame, GroupKind, JoinGroup, Outcome, Settlement, SlowPolicy};
 
 use super::leader::{Leader, Task, jobs_in, join_frame, settlement};
 
@@ -96,35 +96,83 @@ fn ninety_thousand_hold_up_no_record_and_each_comes_at_its_time_under_the_next_l
     );
 }
 
+fn is_at_limit(leader: &mut Leader, task: &Task) -> bool {
+    let output = leader.groups(|groups| groups.poll(&task.consumer, task.progress));
+    output.unwrap().is_at_postponed_limit
+}
+
 #[test]
-fn at_the_limit_new_records_wait_until_postponed_ones_are_done() {
+fn at_the_limit_members_are_told_and_new_records_go_on() {
     let (mut leader, mut task) = one_member();
-    (0..12).for_each(|_| _ = leader.store_records(MAX_UNACKNOWLEDGED as u32));
+    assert!(!is_at_limit(&mut leader, &task));
+    (0..10).for_each(|_| _ = leader.store_records(MAX_UNACKNOWLEDGED as u32));
     let delays = postpone_all(&mut leader, &mut task, |_| 1000);
     assert_eq!(delays.len() as u64, MAX_POSTPONED);
+    assert!(is_at_limit(&mut leader, &task));
+    let due = leader.store_records(1).start;
+    assert_eq!(jobs_in(&leader.run(&mut task)), [(due, 1)]);
     leader.pass(SECOND);
-    assert_eq!(leader.report(0).unwrap().lag, 12 * MAX_UNACKNOWLEDGED);
-    for _ in 0..12 {
-        let jobs = jobs_in(&leader.run(&mut task));
-        assert_eq!(jobs.len() as u64, MAX_UNACKNOWLEDGED);
-        let ack = settlement(Outcome::Ack, jobs[0].0, MAX_UNACKNOWLEDGED as u32);
-        leader.settle(&task, &[ack]).unwrap();
+    assert!(!is_at_limit(&mut leader, &task));
+}
+
+#[test]
+fn near_the_allowance_a_postponement_that_was_confirmed_survives_a_crash() {
+    for (delay_ms, leaves) in [(HOUR_MS, false), (30_000, false), (30_000, true)] {
+        let (mut leader, mut task) = one_member();
+        leader.limits.allowance = 1;
+        let offsets = leader.store_records(200);
+        leader.run(&mut task);
+        // The jobs are in progress during a write, and the group uses up its turn.
+        leader.pass(SECOND);
+        let nack = settlement(Outcome::Nack, offsets.start, 1);
+        leader.settle(&task, &[nack]).unwrap();
+        leader.pass(SECOND);
+        leader.store_groups();
+
+        let postponements = offsets.skip(1).map(|at| postponement(at, delay_ms + at as u32));
+        leader.settle(&task, &Vec::from_iter(postponements)).unwrap();
+        if leaves {
+            leader.groups(|groups| groups.leave(&task.consumer)).unwrap();
+        }
+        leader.store_groups();
+        leader.pass(SECOND);
+        let is_confirmation =
+            |frame: &Frame| matches!(frame, Frame::GroupStatus(status) if status.stored == 2);
+        let is_confirmed = leader.run(&mut task).iter().any(is_confirmation);
+        assert_eq!(is_confirmed, delay_ms == HOUR_MS || leaves);
+        leader.crash(leader.shard.end(), false);
+        assert_eq!(leader.report(0).unwrap().postponed == 199, is_confirmed);
     }
 }
 
 #[test]
-fn short_memory_stops_new_records_only_in_a_group_with_many_postponed_ones() {
+fn a_new_leader_takes_all_postponements_that_a_member_sends_again() {
+    let (mut leader, _) = one_member();
+    let offsets = leader.store_records(3 * MAX_UNACKNOWLEDGED as u32);
+    leader.crash(leader.shard.end(), false);
+    let task = resume(&mut leader);
+    let all = Settlement {
+        count: 3 * MAX_UNACKNOWLEDGED as u32,
+        ..postponement(offsets.start, HOUR_MS)
+    };
+    leader.settle(&task, &[all]).unwrap();
+    assert_eq!(leader.report(0).unwrap().postponed, 3 * MAX_UNACKNOWLEDGED);
+}
+
+#[test]
+fn short_memory_stops_new_records_only_if_members_postpone_beyond_the_limit() {
     let (mut leader, mut task) = one_member();
     task.progress.is_postponing_short = true;
     leader.run(&mut task);
-    for expected in [200, 200, 0] {
+    for expected in [200, 200, 200, 0] {
         leader.store_records(200);
         assert_eq!(postpone_all(&mut leader, &mut task, |_| HOUR_MS).len(), expected);
     }
     let mut task = resume(&mut leader);
+    task.progress.is_postponing_short = true;
     let unseen = leader.shard.tail().0 - 1;
     leader.settle(&task, &[postponement(unseen, HOUR_MS)]).unwrap();
-    assert_eq!(leader.report(0).unwrap().postponed, 400);
+    assert_eq!(leader.report(0).unwrap().postponed, 601);
 
     // Once they are due, they enter the memory for control state no faster than new records.
     task.progress.is_memory_short = true;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
-use felix_core::{GroupRefusal, PublisherId, Requester};
+use felix_core::{GroupRefusal, PublisherId, Requester, Scheduling};
 use felix_wire::{
     ErrorCode, Frame, GroupKind, JoinGroup, MemberCredit, MemberId, Offset, Outcome, Settlement, SlowPolicy,
 };
@@ -62,6 +62,7 @@ impl World {
     pub(super) fn new(kind: GroupKind, policy: Option<SlowPolicy>, ring_bytes: u64) -> Self {
         let mut leader = Leader::new(policy, ring_bytes);
         leader.limits.allows_deltas = false;
+        leader.scheduling = Scheduling::Runs;
         leader.create(0, kind).unwrap();
         let model = Model {
             is_ordered: kind == GroupKind::Ordered,
@@ -109,6 +110,21 @@ impl World {
         }
     }
 
+    /// Publishes a batch whose records are for so many milliseconds from now.
+    pub(super) fn schedule(&mut self, delays_ms: &[Option<u64>]) {
+        if !self.may_postpone() {
+            return;
+        }
+        let offsets = self.leader.schedule(delays_ms.iter().copied());
+        self.model.publish(offsets.clone(), None);
+        for (offset, delay) in offsets.zip(delays_ms) {
+            if let Some(delay) = delay {
+                self.model
+                    .schedule(offset, self.leader.now + Duration::from_millis(*delay));
+            }
+        }
+    }
+
     pub(super) fn close_requester(&mut self, number: u64) {
         self.leader
             .groups(|groups| groups.close_requester(&requester(number)));
@@ -129,7 +145,12 @@ impl World {
         self.run_all();
         let records = self.model.records.keys().copied();
         let index = index.checked_rem(records.len()).unwrap_or(0);
-        let offsets = Vec::from_iter(records.skip(index).take(count));
+        let mut offsets = Vec::from_iter(records.skip(index).take(count));
+        // A scheduled record that still waits has had no ack, so the shard does not keep it marked against one.
+        offsets.retain(|offset| {
+            let record = self.model.records[offset];
+            record.deliver_at.is_zero() || record.state == State::Acknowledged
+        });
         let left = self.leader.redrive(&offsets).unwrap();
         for offset in offsets {
             if left.gone.contains(&Offset(offset)) {
@@ -420,6 +441,11 @@ impl World {
             || (settlement.outcome == Outcome::Postpone && !self.may_postpone())
         {
             settlement.outcome = Outcome::Release;
+        }
+        // In a range of scheduled records that is due, the shard cannot tell that another member has acknowledged a record.
+        let is_done = |offset| self.model.records[&offset].state == State::Acknowledged;
+        if settlement.outcome != Outcome::Ack && self.model.has_scheduled() && offsets.clone().any(is_done) {
+            settlement.outcome = Outcome::Ack;
         }
         let record = self.model.records[&offsets.start];
         let request = record

@@ -1,5 +1,5 @@
 //! A simulated consumer group of a shard. Its members resume at any replica that serves, even a deposed one. No record is skipped, and
-//! none is dispatched by a later leader once its ack was reported as stored.
+//! none is dispatched by a later leader once its ack was reported as stored. No scheduled record comes early.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -10,11 +10,13 @@ use std::{
 
 use felix_core::{
     Consumer, ConsumerId, Delivery, GroupAccess, GroupConfig, GroupLogLimits, GroupRefusal, MemberProgress,
+    Scheduling,
 };
 use felix_log::{Read, Reader};
 use felix_wire::{
-    Batch, Frame, GapReason, Generation, GroupKind, Jobs, JoinGroup, MemberCredit, MemberId, Nanos, Offset,
-    Outcome, Settlement, ShardId, ShardSet, Start, StreamName, Subscribe, SubscriptionName, Term,
+    Batch, DELIVER_AT_HEADER, Frame, GapReason, Generation, GroupKind, Jobs, JoinGroup, MemberCredit,
+    MemberId, Nanos, Offset, Outcome, Settlement, ShardId, ShardSet, Start, StreamName, Subscribe,
+    SubscriptionName, Term,
 };
 
 use crate::{cluster::STEP, dice::Dice, model::Shard, replica::SimReplica};
@@ -94,6 +96,9 @@ struct History {
     stored: BTreeMap<Offset, Term>,
     /// The acks that an ordered group may ignore or undo, because an earlier record was unacknowledged or another member's.
     out_of_turn: BTreeSet<Offset>,
+    /// The scheduled records that were dispatched, and the jobs that members have claimed.
+    scheduled: BTreeSet<Offset>,
+    claimed: BTreeSet<Offset>,
     /// The first term in which a join was committed.
     created_in: Option<Term>,
 }
@@ -155,6 +160,8 @@ pub(crate) struct Group {
     dice: Dice,
     /// The step at which the upgrade to deltas is finalized.
     deltas_from: u64,
+    /// The same for ranges of scheduled records.
+    ranges_from: u64,
     /// The smaller one makes the group defer its failures.
     allowance: u64,
     /// Whether members die and jobs fail.
@@ -169,6 +176,7 @@ impl Group {
             history: History::default(),
             deltas_from: dice.pick(&[0, 0, 300, u64::MAX]),
             allowance: dice.pick(&[2000, 16 << 20]),
+            ranges_from: dice.pick(&[0, 0, 500]),
             dice,
             has_faults: true,
         }
@@ -183,6 +191,11 @@ impl Group {
         };
         leader.groups(|groups| {
             groups.set_wall_time(leader.wall_time());
+            groups.set_scheduling(if step >= self.ranges_from {
+                Scheduling::Ranges
+            } else {
+                Scheduling::Runs
+            });
             groups.set_log_limits(&GroupLogLimits {
                 allows_deltas: step >= self.deltas_from,
                 allowance: self.allowance,
@@ -255,6 +268,8 @@ impl Group {
             Phase::Written(end) if end <= leader.tail() => {
                 stream.phase = Phase::Open;
                 self.history.created_in.get_or_insert(leader.term);
+                // In a range of scheduled records that is due, a claim takes a record back that another member has acknowledged.
+                self.history.claimed.extend(member.jobs.front());
                 member.resume(leader)?;
                 member.note_acks_out_of_turn(leader, self.kind, &mut self.history);
             }
@@ -264,16 +279,16 @@ impl Group {
                 member.work(leader, &mut self.history, fails)?;
                 member.note_acks_out_of_turn(leader, self.kind, &mut self.history);
                 for frame in member.poll(leader)? {
-                    self.receive(number, frame, leader.term, shard);
+                    self.receive(number, frame, leader, shard);
                 }
             }
         }
         Ok(())
     }
 
-    fn receive(&mut self, number: usize, frame: Frame, term: Term, shard: &Shard) {
+    fn receive(&mut self, number: usize, frame: Frame, leader: &Leader<'_>, shard: &Shard) {
         if let Frame::Jobs(jobs) = frame {
-            self.receive_jobs(number, jobs, term, shard);
+            self.receive_jobs(number, jobs, leader, shard);
         } else if let Frame::Gap(gap) = frame {
             assert!(shard.may_have_gaps, "a group has lost records: {gap:?}");
             self.history.gaps.push(gap.from..gap.to.unwrap());
@@ -281,13 +296,13 @@ impl Group {
             let unstored = &mut self.members[number].unstored;
             while let Some((_, offset)) = unstored.pop_front_if(|(frame, _)| *frame <= status.stored) {
                 if !self.history.out_of_turn.contains(&offset) {
-                    self.history.stored.entry(offset).or_insert(term);
+                    self.history.stored.entry(offset).or_insert(leader.term);
                 }
             }
         }
     }
 
-    fn receive_jobs(&mut self, number: usize, jobs: Jobs, term: Term, shard: &Shard) {
+    fn receive_jobs(&mut self, number: usize, jobs: Jobs, leader: &Leader<'_>, shard: &Shard) {
         let member = &mut self.members[number];
         for (index, entry) in jobs.batches.into_iter().enumerate() {
             let batch = Batch::check(entry.batch).unwrap();
@@ -298,14 +313,25 @@ impl Group {
                     .first_open(shard, records[0].offset(batch.base_offset()));
                 assert_eq!(overtaken, None, "an ordered group dispatches out of order");
             }
-            for record in records {
+            for mut record in records {
                 let offset = record.offset(batch.base_offset());
+                if self.kind == GroupKind::Shared
+                    && let Some(header) = record.headers.find(|header| header.name == DELIVER_AT_HEADER)
+                {
+                    let time: u128 = str::from_utf8(header.value).unwrap().parse().unwrap();
+                    assert!(time <= leader.now.as_millis(), "a scheduled record comes early");
+                    self.history.scheduled.insert(offset);
+                }
                 let is_stored = self
                     .history
                     .stored
                     .get(&offset)
-                    .is_some_and(|stored_in| *stored_in < term);
-                assert!(!is_stored, "a record comes again after its ack was stored");
+                    .is_some_and(|stored_in| *stored_in < leader.term);
+                let may_repeat = self.history.claimed.contains(&offset) && !self.history.scheduled.is_empty();
+                assert!(
+                    !is_stored || may_repeat,
+                    "a record comes again after its ack was stored"
+                );
                 self.history.dispatched.insert(offset, record.value.to_vec());
                 member.jobs.push_back(offset);
                 member.stream.as_mut().unwrap().received += u64::from(!jobs.isolated);

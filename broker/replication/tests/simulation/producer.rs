@@ -9,8 +9,8 @@ use std::{
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use felix_core::{Publish, PublisherId, UnreadBatch};
 use felix_wire::{
-    AckEntry, Batch, ErrorCode, ErrorKind, FRAME_HEAD_LEN, Header, ID_HEADER, IdWindow, Incarnation,
-    IncomingBatch, Nanos, Offset, Origin, ProducerId, Reached, ShardId, Term,
+    AckEntry, Batch, DELIVER_AT_HEADER, ErrorCode, ErrorKind, FRAME_HEAD_LEN, Header, ID_HEADER, IdWindow,
+    Incarnation, IncomingBatch, Nanos, Offset, Origin, ProducerId, Reached, ShardId, Term,
 };
 
 use crate::{
@@ -72,6 +72,8 @@ pub(crate) struct Producer {
     pub(crate) refusals: usize,
     /// Whether its records have keys, and some are deletions.
     pub(crate) has_keys: bool,
+    /// Whether most of its records are for one of the next five seconds.
+    pub(crate) schedules: bool,
     /// Unless this is 0, most batches have an id. Only leaders learn it, as if followers lagged behind the catalogue.
     pub(crate) id_window: IdWindow,
 }
@@ -103,6 +105,7 @@ impl Producer {
             overload: None,
             refusals: 0,
             has_keys: false,
+            schedules: false,
             id_window: IdWindow(0),
         }
     }
@@ -126,10 +129,19 @@ impl Producer {
         for index in 0..records {
             let mut value = self.batches.to_le_bytes().to_vec();
             value.put_bytes(dice.any() as u8, dice.pick(&[0, 0, 0, 292]));
-            let headers = id_bytes.iter().map(|value| Header {
+            let mut headers = Vec::from_iter(id_bytes.iter().map(|value| Header {
                 name: ID_HEADER,
                 value,
-            });
+            }));
+            let delay_ms = (self.batches * 3 + index) * 7919 % 6000;
+            let deliver_at = (now * STEP.as_millis() as u64 + delay_ms).to_string();
+            if self.schedules && delay_ms < 5000 {
+                headers.push(Header {
+                    name: DELIVER_AT_HEADER,
+                    value: deliver_at.as_bytes(),
+                });
+            }
+            let headers = headers.into_iter();
             let key = self.has_keys.then(|| [dice.pick(&[4, 40]), dice.any() as u8]);
             let key = key.map(|[keys, any]| [any % keys]);
             // The first record has the label.

@@ -196,6 +196,9 @@ fn add_consumers(cluster: &mut Cluster, seed: u64, streams: Streams) {
         let mut dice = Dice::new(!seed);
         let groups = cluster.shards.iter().map(|_| Group::new(Dice::new(dice.any())));
         cluster.groups = groups.collect();
+        for shard in &mut cluster.shards {
+            shard.producers[0].schedules = true;
+        }
     }
 }
 

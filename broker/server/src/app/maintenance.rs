@@ -148,7 +148,7 @@ pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
         () = compaction::run(&broker.clients.subscription_context, &broker.clients.memory) => {}
         () = memory_report::watch(broker.catalogue.streams(), &broker.metrics) => {}
         () = direct_segments::manage(&broker.clients) => {}
-        () = groups::storage::switch_to_deltas(&broker.clients.subscription_context) => {}
+        () = groups::storage::switch_formats(&broker.clients.subscription_context) => {}
     }
 }
 

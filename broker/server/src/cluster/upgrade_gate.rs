@@ -25,6 +25,7 @@ pub(crate) enum Feature {
     Postponing,
     Requests,
     Restores,
+    ScheduledRanges,
     Zones,
 }
 
@@ -151,6 +152,7 @@ impl Feature {
             | Self::Kafka
             | Self::Postponing
             | Self::Restores => Release::V0_4,
+            Self::ScheduledRanges => Release::V0_5,
         }
     }
 
@@ -167,6 +169,7 @@ impl Feature {
             Self::Postponing => "postponed and redriven jobs",
             Self::Requests => "requests",
             Self::Restores => "restores",
+            Self::ScheduledRanges => "scheduled jobs that wait on disk",
             Self::Zones => "zones",
         }
     }

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use felix_broker::{StreamClass, settings::Bytes};
-use felix_client::{DELIVER_AT_HEADER, ErrorCode, GroupEvent, Job, Record};
+use felix_client::{DELIVER_AT_HEADER, ErrorCode, Job, Record};
 use felix_wire::Outcome;
 use hyper::Method;
 use serde_json::json;
@@ -70,7 +70,7 @@ async fn only_a_shared_group_waits_for_the_time_of_a_record() {
 }
 
 #[tokio::test]
-async fn a_group_that_fills_the_memory_for_postponed_jobs_holds_up_no_other() {
+async fn a_postponement_that_does_not_fit_is_refused_and_holds_up_no_job() {
     const RECORDS: u64 = 20_000;
     let broker = broker_of(
         |settings| settings.memory_budget = Some(Bytes(32 << 20)),
@@ -81,16 +81,20 @@ async fn a_group_that_fills_the_memory_for_postponed_jobs_holds_up_no_other() {
     let lazy = open(member_of(&client, "lazy")).await;
     let eager = open(member_of(&client, "eager")).await;
     publish(&client, 0..RECORDS, 8).await;
-    let postponer = lazy.clone();
-    tokio::spawn(async move {
-        while let Ok(Some(GroupEvent::Job(job))) = postponer.next().await {
-            job.postpone(SystemTime::now() + DAY).unwrap();
+    let mut postponed = 0;
+    let error = loop {
+        match next_job(&lazy).await.postpone(SystemTime::now() + DAY) {
+            Ok(()) => postponed += 1,
+            Err(error) => break error,
         }
-    });
-    // A quarter of the rings' 10 MiB, at 192 bytes each.
-    let fitting = (10 << 20) / 4 / 192;
-    let series = format!(r#"felix_group_postponed_records{{stream="{STREAM}",group="lazy"}}"#);
-    until_metric(&broker, &series, |records| records >= fitting).await;
+    };
+    assert_eq!(error.code(), Some(ErrorCode::Overloaded));
+    assert!(error.to_string().contains("with deliver_at"), "{error}");
+    // The group still gets new records.
+    error.into_job().ack();
+    for _ in postponed + 1..RECORDS {
+        next_job(&lazy).await.ack();
+    }
 
     // While control state is short, a group could hold only 256.
     let mut held = Vec::new();
@@ -101,7 +105,38 @@ async fn a_group_that_fills_the_memory_for_postponed_jobs_holds_up_no_other() {
         }
     }
     within(lazy.close()).await.unwrap();
-    until_metric(&broker, &series, |records| records <= fitting + 2000).await;
+    let series = format!(r#"felix_group_postponed_records{{stream="{STREAM}",group="lazy"}}"#);
+    until_metric(&broker, &series, |records| records == postponed).await;
+}
+
+#[tokio::test]
+async fn a_job_for_now_passes_more_scheduled_jobs_than_fit_into_memory() {
+    const RECORDS: u64 = 20_000;
+    let broker = broker_of(
+        |settings| settings.memory_budget = Some(Bytes(32 << 20)),
+        |spec| (spec.class, spec.shards) = (StreamClass::Durable, 1),
+    )
+    .await;
+    let client = client_of(&broker).await;
+    let member = open(member_of(&client, "billing")).await;
+    let publisher = within(client.publisher(STREAM).open()).await.unwrap();
+    for number in 0..RECORDS {
+        let delay = if number == 7777 {
+            Duration::from_secs(2)
+        } else {
+            DAY
+        };
+        let record = Record::new(numbered(number, 8)).deliver_at(SystemTime::now() + delay);
+        drop(within(publisher.send(record)).await.unwrap());
+    }
+    within(publisher.close()).await.unwrap();
+    publish(&client, RECORDS..RECORDS + 1, 8).await;
+    let jobs = [next_job(&member).await, next_job(&member).await];
+    let mut numbers = jobs.each_ref().map(number_and_attempt);
+    numbers.sort_unstable();
+    assert_eq!(numbers, [(7777, 1), (RECORDS, 1)]);
+    let series = format!(r#"felix_group_postponed_records{{stream="{STREAM}",group="billing"}}"#);
+    until_metric(&broker, &series, |records| records == RECORDS - 1).await;
 }
 
 #[tokio::test]
@@ -121,7 +156,7 @@ async fn postponing_waits_for_the_upgrade_and_then_survives_a_crash() {
         within(publisher.send(record).await.unwrap()).await.unwrap();
     }
     let job = next_job(&member).await;
-    assert_eq!(number_and_attempt(&job).0, 1);
+    assert_eq!(number_and_attempt(&job), (1, 1));
     let error = job.postpone(SystemTime::now()).unwrap_err();
     assert!(error.to_string().contains("remove hold_formats_at"), "{error}");
     let mut job = error.into_job();
@@ -157,5 +192,5 @@ async fn postponing_waits_for_the_upgrade_and_then_survives_a_crash() {
         .api()
         .call(Method::GET, &format!("{path}/groups"), None)
         .await;
-    assert_eq!(list["groups"][0]["postponed"], 1, "{list}");
+    assert_eq!(list["groups"][0]["postponed"], 2, "{list}");
 }

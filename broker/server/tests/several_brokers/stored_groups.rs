@@ -2,7 +2,8 @@
 //! brokers, quorum).
 //!
 //! Their stream has the records 0 to 4 in one shard. The group `billing` has acked 0, 1 and 3, and has nacked 2 once. In
-//! `groups-2-postponed`, it has postponed 2 instead, to a time that has passed, and 0 was redriven.
+//! `groups-2-postponed`, it has postponed 2 instead, to a time that has passed, and 0 was redriven. In `groups-2-scheduled`, the
+//! five records were scheduled for times that have passed, and a range of the schedule still has 2 and 4.
 
 use std::{fs, path::Path};
 
@@ -73,6 +74,14 @@ async fn postponed_and_redriven_records_open_from_the_state_file_and_from_the_lo
     for has_state_file in [true, false] {
         let (_directory, broker) = start_on("groups-2-postponed", has_state_file).await;
         group_resumes(&broker.client().await, &[(0, 1), (2, 1), (4, 1)]).await;
+    }
+}
+
+#[tokio::test]
+async fn scheduled_records_open_from_the_state_file_and_from_the_log() {
+    for has_state_file in [true, false] {
+        let (_directory, broker) = start_on("groups-2-scheduled", has_state_file).await;
+        group_resumes(&broker.client().await, &[(2, 1), (4, 1)]).await;
     }
 }
 

@@ -104,7 +104,10 @@ impl RawMember {
             loop {
                 match read_frame(&mut self.recv).await {
                     Frame::GroupStatus(status) if status.stored == self.settles => return,
-                    Frame::GroupStatus(_) | Frame::MayPostpone | Frame::Retention(_) => {}
+                    Frame::GroupStatus(_)
+                    | Frame::MayPostpone
+                    | Frame::PostponedLimit
+                    | Frame::Retention(_) => {}
                     other => panic!("{other:?}"),
                 }
             }
@@ -119,7 +122,7 @@ impl RawMember {
                 let frame = read_frame(&mut self.recv).await;
                 if !matches!(
                     frame,
-                    Frame::GroupStatus(_) | Frame::MayPostpone | Frame::Retention(_)
+                    Frame::GroupStatus(_) | Frame::MayPostpone | Frame::PostponedLimit | Frame::Retention(_)
                 ) {
                     return frame;
                 }

@@ -400,4 +400,5 @@ _FRAMES = {
     0x8049: ("shed", _shed),
     0x804B: ("may postpone", _no_fields),
     0x804C: ("retention", _retention),
+    0x804F: ("postponed limit", _no_fields),
 }

@@ -133,6 +133,7 @@ fn postponing() -> Vec<(&'static str, Frame)> {
     }];
     vec![
         ("may-postpone", Frame::MayPostpone),
+        ("postponed-limit", Frame::PostponedLimit),
         ("settle-postpone", Frame::Settle(Settle { settlements })),
     ]
 }

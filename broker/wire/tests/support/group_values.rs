@@ -45,6 +45,7 @@ pub(crate) fn of(frame: &Frame) -> Value {
         }),
         Frame::LeaveGroup => json!({ "frame": "leave group" }),
         Frame::MayPostpone => json!({ "frame": "may postpone" }),
+        Frame::PostponedLimit => json!({ "frame": "postponed limit" }),
         Frame::OpenRequest(open) => json!({
             "frame": "open request",
             "timeout": open.timeout_ms,

@@ -1,44 +1,121 @@
-//! How a member postpones records: those of its program's jobs, and those that arrive before their publisher's time.
+//! How a member postpones records: those of its program's jobs, and those that arrive before their publisher's time. Such records
+//! come from brokers before 0.5.0, and from brokers whose clock is ahead.
 
+use std::cmp::Reverse;
 use std::time::Instant;
 
 use felix_wire::Outcome;
 
 use super::{JobKey, State};
 
+/// Whether a shard takes postponements.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::group) enum Postponing {
+    /// This incarnation has not sent `may postpone`.
+    #[default]
+    NotUpgraded,
+    Allowed,
+    /// The group has as many postponed records there as it may.
+    AtLimit,
+}
+
 impl State {
     /// Whether a job's shard takes a postponement. That of a former incarnation is not sent anyway.
-    pub(in crate::group) fn may_postpone(&self, key: &JobKey) -> bool {
+    pub(in crate::group) fn postponing(&self, key: &JobKey) -> Postponing {
         let lease = self.in_progress.lease(key);
         let shard = &self.shards[lease.shard];
-        shard.may_postpone || shard.epoch != lease.epoch
+        if shard.epoch == lease.epoch {
+            shard.postponing
+        } else {
+            Postponing::Allowed
+        }
     }
 
-    pub(in crate::group) fn allow_postponing(&mut self, index: usize) {
-        self.shards[index].may_postpone = true;
+    pub(in crate::group) fn set_postponing(&mut self, index: usize, postponing: Postponing) {
+        self.shards[index].postponing = postponing;
+        let held = std::mem::take(&mut self.shards[index].stream.early);
+        let held = Vec::from_iter(held.into_iter().map(|Reverse((until, offset))| (offset, until)));
+        self.postpone_unseen(index, &held);
     }
 
-    /// Returns records to their shard until the given times. An older broker gets nacks, because those do not come early either.
+    /// Returns records to their shard until the given times. If it cannot postpone, the member holds them until then, because a nack
+    /// would count as a failure.
     pub(super) fn postpone_unseen(&mut self, index: usize, early: &[(u64, Instant)]) {
         if early.is_empty() {
             return;
         }
         let shard = &mut self.shards[index];
-        let outcome = if shard.may_postpone {
-            Outcome::Postpone
-        } else {
-            Outcome::Nack
-        };
-        for (offset, until) in early {
-            shard.settlements.push_until(outcome, *offset, *until);
+        for &(offset, until) in early {
+            if shard.postponing == Postponing::NotUpgraded {
+                shard.stream.early.push(Reverse((until, offset)));
+            } else {
+                shard.settlements.push_until(Outcome::Postpone, offset, until);
+            }
             // Otherwise each would take a round trip, and a record behind them would wait for all.
             self.prefetch.job_done();
         }
         self.wake(index);
     }
 
-    /// Returns true the first time that [`Self::postpone_unseen`] has to nack.
-    pub(in crate::group) fn take_nack_warning(&mut self, index: usize) -> bool {
-        !self.shards[index].may_postpone && !std::mem::replace(&mut self.has_warned_of_nacks, true)
+    /// Releases the early records that the member holds, once their time has come.
+    pub(super) fn release_due_records(&mut self, now: Instant) {
+        for shard in &mut self.shards {
+            while let Some(&Reverse((until, offset))) = shard.stream.early.peek()
+                && until <= now
+            {
+                shard.stream.early.pop();
+                shard.settlements.push(Outcome::Release, offset, None);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use felix_wire::{Frame, Generation, GroupJoined, Incarnation};
+
+    use super::*;
+    use crate::group::state::Settings;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn sent(state: &mut State, now: Instant) -> Vec<(Outcome, u64)> {
+        let mut frames = Vec::new();
+        state.tick(now);
+        state.take_frames(0, &mut frames, now);
+        let mut sent = Vec::new();
+        for frame in frames {
+            if let Frame::Settle(settle) = frame {
+                sent.extend(settle.settlements.iter().map(|one| (one.outcome, one.from.0)));
+            }
+        }
+        sent
+    }
+
+    #[test]
+    fn an_early_record_never_fails_although_its_shard_cannot_postpone() {
+        let settings = Settings {
+            is_ordered: false,
+            max_in_flight: 10,
+            max_attempts: Some(1),
+            ack_timeout: SECOND,
+            session_timeout: SECOND,
+            close_timeout: SECOND,
+        };
+        let joined = GroupJoined {
+            generation: Generation(1),
+            incarnation: Incarnation(1),
+            max_reply_bytes: 0,
+            owner: None,
+        };
+        let (mut state, start) = (State::new(settings, 1), Instant::now());
+        state.joined(0, &joined, start);
+        state.postpone_unseen(0, &[(7, start + 9 * SECOND), (9, start + 5 * SECOND)]);
+        assert_eq!(sent(&mut state, start + 4 * SECOND), []);
+        assert_eq!(sent(&mut state, start + 5 * SECOND), [(Outcome::Release, 9)]);
+        state.set_postponing(0, Postponing::Allowed);
+        assert_eq!(sent(&mut state, start + 6 * SECOND), [(Outcome::Postpone, 7)]);
     }
 }

@@ -1,5 +1,7 @@
 //! A member's state for one shard: what the frames of that shard change, and which frames the member sends there.
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 use std::time::{Duration, Instant};
 
 use felix_wire::{
@@ -9,6 +11,7 @@ use felix_wire::{
 
 use super::State;
 use super::buffer::{Delivery, Prefetched};
+use super::postponing::Postponing;
 use super::settlements::Settlements;
 
 /// The contents of a `jobs` frame.
@@ -29,8 +32,7 @@ pub(super) struct Shard {
     /// Whether the member may take records from it. That is always so, except in an ordered group.
     pub(super) is_assigned: bool,
     pub(super) incarnation: Option<Incarnation>,
-    /// Whether this incarnation has sent `may postpone`.
-    pub(super) may_postpone: bool,
+    pub(super) postponing: Postponing,
     /// Counts the shard's incarnations.
     pub(super) epoch: u32,
     pub(super) max_reply_bytes: u32,
@@ -61,6 +63,8 @@ pub(super) struct StreamState {
     pub(super) has_status: bool,
     /// For how many ticks the member has expected records in vain.
     pub(super) silent_ticks: u8,
+    /// The records that have come early and cannot be postponed, by their time. The shard limits them, since the member holds them.
+    pub(super) early: BinaryHeap<Reverse<(Instant, u64)>>,
     sends_credit: bool,
     /// The fetch that has to be sent.
     pub(super) fetch: Option<FetchIsolated>,
@@ -105,7 +109,8 @@ impl State {
         let shard = &mut self.shards[index];
         if shard.incarnation.replace(answer.incarnation) != Some(answer.incarnation) {
             shard.epoch = shard.epoch.wrapping_add(1);
-            (shard.settlements, shard.may_postpone) = (Settlements::default(), false);
+            shard.settlements = Settlements::default();
+            shard.postponing = Postponing::NotUpgraded;
         }
         shard.settlements.resume(now);
         shard.max_reply_bytes = answer.max_reply_bytes;

@@ -3,6 +3,9 @@
 //! A *delta* replaces the ranges that have changed. It names each ack, and an offset that no entry names stays unacknowledged. So if
 //! entries are missing, recovery only knows fewer acks. A reset or a redrive takes acks back; a delta therefore builds only on entries with the
 //! same number of resets.
+//!
+//! Records move between the schedule and the runs, and a missing entry would lose those. So while a group has a schedule, a delta
+//! builds only on the entry right before it.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -16,6 +19,7 @@ use crate::groups::clocks::Clocks;
 use crate::groups::group::Group;
 use crate::groups::member::Member;
 use crate::groups::runs::{ALL_OFFSETS, Run, State};
+use crate::groups::schedule::ScheduledRange;
 use crate::groups::unconfirmed_gap::UnconfirmedGap;
 
 /// The session timeout with which a delta removes a member. No member may have it.
@@ -40,8 +44,20 @@ pub(super) struct Entry {
     pub(super) gap: Option<(Range<Offset>, GapReason)>,
     /// With their session timeouts in milliseconds. A delta has those that have changed.
     pub(super) members: Vec<(MemberId, u32)>,
+    /// `None` if the group has no schedule, and has had none since its last entry.
+    pub(super) schedule: Option<ScheduleChanges>,
     /// In rising order, within `open`.
     pub(super) replacements: Vec<Replacement>,
+}
+
+/// What an entry says about the schedule. Both lists are in rising order, and within the entry's `open`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct ScheduleChanges {
+    /// The offset after the batch with the group's entry before this one.
+    pub(super) follows: Offset,
+    /// The offsets that no longer belong to their former ranges.
+    pub(super) replaced: Vec<Range<Offset>>,
+    pub(super) ranges: Vec<ScheduledRange>,
 }
 
 /// All runs in a range. Its other offsets are acknowledged.
@@ -58,6 +74,9 @@ impl Group {
         (entry.is_whole, entry.begins_at) = (true, self.begins_at);
         entry.first_horizon = self.first_horizon;
         entry.members = self.members_to_store().collect();
+        if !self.schedule.is_empty() {
+            entry.schedule = Some(self.schedule_changes(Vec::from([entry.open.clone()])));
+        }
         entry.replacements = Vec::from([self.replacement(entry.open.clone(), clocks, time)]);
         entry
     }
@@ -83,13 +102,46 @@ impl Group {
         let (changes, mut ranges) = (&self.runs.changes, OffsetSet::default());
         let failed = self.writes_failures().then(|| changes.failed.iter());
         let untracked = changes.tracked_below..entry.open.end;
-        let tracked = changes.acknowledged.iter().chain(failed.into_iter().flatten());
+        let tracked = changes.required.iter().chain(failed.into_iter().flatten());
         for range in tracked.chain([untracked]) {
             ranges.insert(range.start.max(entry.open.start)..range.end.min(entry.open.end));
         }
         let replacements = ranges.iter().map(|range| self.replacement(range, clocks, time));
         entry.replacements = replacements.collect();
+        if self.schedule.is_in_use() {
+            entry.schedule = Some(self.schedule_changes(self.schedule.changes(&entry.open)));
+        }
         entry
+    }
+
+    fn schedule_changes(&self, replaced: Vec<Range<Offset>>) -> ScheduleChanges {
+        let ranges = replaced.iter().flat_map(|offsets| {
+            self.schedule.within(offsets.clone()).map(|range| ScheduledRange {
+                offsets: range.offsets.start.max(offsets.start)..range.offsets.end.min(offsets.end),
+                ..*range
+            })
+        });
+        ScheduleChanges {
+            follows: self.storage.last_entry_to,
+            ranges: ranges.collect(),
+            replaced,
+        }
+    }
+
+    /// Whether a summary has given the group a later state than this delta has.
+    pub(super) fn includes(&self, entry: &Entry) -> bool {
+        let is_same = (self.config.generation, self.storage.resets) == (entry.generation, entry.resets);
+        let is_older = |changes: &ScheduleChanges| changes.follows < self.storage.last_entry_to;
+        !entry.is_whole
+            && is_same
+            && !self.schedule.is_empty()
+            && entry.schedule.as_ref().is_some_and(is_older)
+    }
+
+    /// Whether an entry that has changed the schedule may be missing before this one.
+    fn lacks_entry_before(&self, entry: &Entry) -> bool {
+        let is_later = |changes: &ScheduleChanges| changes.follows > self.storage.last_entry_to;
+        !self.schedule.is_empty() && entry.schedule.as_ref().is_some_and(is_later)
     }
 
     /// Sorted by id.
@@ -115,6 +167,7 @@ impl Group {
             first_horizon: Offset::ZERO,
             gap: gap.take().and_then(|gap| Some((gap.from..gap.to?, gap.reason))),
             members: Vec::new(),
+            schedule: None,
             replacements: Vec::new(),
         }
     }
@@ -151,7 +204,7 @@ impl Group {
         };
         let is_base = |group: &Self| (group.config, group.storage.resets) == (config, entry.resets);
         let mut group = former
-            .filter(|group| !entry.is_whole && is_base(group))
+            .filter(|group| !entry.is_whole && is_base(group) && !group.lacks_entry_before(&entry))
             .unwrap_or_else(|| Self::recovered(config, Offset::ZERO));
         (group.storage.resets, group.storage.time) = (entry.resets, entry.time);
         group.begins_at = entry.begins_at.or(group.begins_at);
@@ -173,6 +226,18 @@ impl Group {
         group.next = entry.open.end;
         group.runs.update(Offset::ZERO..entry.open.start, |_| None);
         group.runs.update(entry.open.end..ALL_OFFSETS.end, |_| None);
+        group.schedule.cut(Offset::ZERO..entry.open.start);
+        group.schedule.cut(entry.open.end..ALL_OFFSETS.end);
+        if let Some(changes) = entry.schedule {
+            group.storage.last_entry_to = changes.follows;
+            for offsets in changes.replaced {
+                group.schedule.cut(offsets);
+            }
+            for range in changes.ranges {
+                group.schedule.cut(range.offsets.clone());
+                group.schedule.insert(range);
+            }
+        }
         for Replacement { range, runs } in entry.replacements {
             group.runs.update(range, |_| None);
             for (range, run) in runs {

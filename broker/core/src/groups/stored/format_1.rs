@@ -89,6 +89,7 @@ pub(super) fn decode(mut bytes: &[u8], time: Duration) -> Option<Entry> {
         first_horizon: Offset::ZERO,
         gap,
         members,
+        schedule: None,
         replacements: Vec::from([Replacement {
             range: open.clone(),
             runs,

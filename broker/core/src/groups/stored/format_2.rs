@@ -7,14 +7,16 @@ use core::time::Duration;
 use bytes::{Buf, BufMut};
 use felix_wire::{GapReason, Generation, GroupKind, MemberId, Nanos, Offset};
 
-use super::entry::{Entry, REMOVED, Replacement, delay_ms, delayed_until, postponed_until};
+use super::entry::{Entry, REMOVED, Replacement, ScheduleChanges, delay_ms, delayed_until, postponed_until};
 use crate::groups::clocks::{since_1970, to_nanos};
 use crate::groups::runs::{Run, State};
+use crate::groups::schedule::{Scheduled, ScheduledRange};
 
 // The flags of an entry.
 const IS_WHOLE: u8 = 1;
 const HAS_BEGINNING: u8 = 2;
 const HAS_GAP: u8 = 4;
+const HAS_SCHEDULE: u8 = 8;
 
 // The last byte of a run.
 const LOSSES: u8 = 63;
@@ -30,7 +32,8 @@ pub(super) fn encode(entry: &Entry) -> Vec<u8> {
     out.put_u8(
         flag(entry.is_whole, IS_WHOLE)
             | flag(entry.begins_at.is_some(), HAS_BEGINNING)
-            | flag(entry.gap.is_some(), HAS_GAP),
+            | flag(entry.gap.is_some(), HAS_GAP)
+            | flag(entry.schedule.is_some(), HAS_SCHEDULE),
     );
     out.put_u8(entry.kind.to_wire());
     out.put_u64_le(to_nanos(entry.time).0);
@@ -54,6 +57,9 @@ pub(super) fn encode(entry: &Entry) -> Vec<u8> {
     for (id, session_timeout_ms) in &members {
         out.put_u128_le(id.0);
         put_varint(&mut out, (*session_timeout_ms).into());
+    }
+    if let Some(changes) = &entry.schedule {
+        put_schedule(&mut out, entry.open.start, changes);
     }
     let mut end = entry.open.start;
     for Replacement { range, runs } in &entry.replacements {
@@ -91,6 +97,7 @@ pub(super) fn decode(mut bytes: &[u8]) -> Option<Entry> {
         first_horizon: Offset::ZERO,
         gap: None,
         members: Vec::new(),
+        schedule: None,
         replacements: Vec::new(),
     };
     if flags & HAS_BEGINNING != 0 {
@@ -107,6 +114,9 @@ pub(super) fn decode(mut bytes: &[u8]) -> Option<Entry> {
             session_timeout_ms => entry.members.push((id, session_timeout_ms)),
         }
     }
+    if flags & HAS_SCHEDULE != 0 {
+        entry.schedule = Some(take_schedule(bytes, &entry.open)?);
+    }
     let mut end = entry.open.start;
     while !bytes.is_empty() {
         let range = take_range(bytes, end).filter(|range| range.end <= entry.open.end)?;
@@ -121,6 +131,57 @@ pub(super) fn decode(mut bytes: &[u8]) -> Option<Entry> {
         entry.replacements.push(Replacement { range, runs });
     }
     Some(entry)
+}
+
+fn put_schedule(out: &mut Vec<u8>, position: Offset, changes: &ScheduleChanges) {
+    put_varint(out, changes.follows.0);
+    put_varint(out, changes.replaced.len() as u64);
+    let mut end = position;
+    for offsets in &changes.replaced {
+        put_range(out, end, offsets);
+        end = offsets.end;
+    }
+    put_varint(out, changes.ranges.len() as u64);
+    end = position;
+    for range in &changes.ranges {
+        put_range(out, end, &range.offsets);
+        put_varint(out, range.first.time);
+        put_varint(out, range.first.offset.0);
+        put_varint(out, range.last_time.saturating_sub(range.first.time));
+        put_varint(out, range.records);
+        end = range.offsets.end;
+    }
+}
+
+fn take_schedule(bytes: &mut &[u8], open: &Range<Offset>) -> Option<ScheduleChanges> {
+    let mut changes = ScheduleChanges {
+        follows: Offset(take_varint(bytes)?),
+        replaced: Vec::new(),
+        ranges: Vec::new(),
+    };
+    let is_valid = |offsets: &Range<Offset>| !offsets.is_empty() && offsets.end <= open.end;
+    let mut end = open.start;
+    for _ in 0..take_varint(bytes)? {
+        let offsets = take_range(bytes, end).filter(is_valid)?;
+        end = offsets.end;
+        changes.replaced.push(offsets);
+    }
+    end = open.start;
+    for _ in 0..take_varint(bytes)? {
+        let offsets = take_range(bytes, end).filter(is_valid)?;
+        end = offsets.end;
+        let first = Scheduled {
+            time: take_varint(bytes)?,
+            offset: Offset(take_varint(bytes)?),
+        };
+        changes.ranges.push(ScheduledRange {
+            first,
+            last_time: first.time.checked_add(take_varint(bytes)?)?,
+            records: take_varint(bytes)?.min(offsets.start.distance_to(offsets.end)),
+            offsets,
+        });
+    }
+    Some(changes)
 }
 
 fn take_run(bytes: &mut &[u8], time: Duration) -> Option<Run> {
@@ -212,6 +273,7 @@ mod tests {
             first_horizon: Offset::ZERO,
             gap: Some((range(5, 9), GapReason::from_wire(1))),
             members: Vec::from([(MemberId(9), 3000)]),
+            schedule: None,
             replacements: replacements
                 .map(|(range, runs)| Replacement { range, runs })
                 .into(),
@@ -247,15 +309,48 @@ mod tests {
         }
     }
 
+    /// The sample with a schedule before its replacements, which are its last 12 bytes.
+    fn with_schedule() -> Vec<u8> {
+        let (head, replacements) = SAMPLE.split_at(SAMPLE.len() - 12);
+        let schedule = [
+            0xa2, 2, 1, 3, 16, // follows 290, and replaces one range
+            1, 4, 15, 0xd0, 15, 0xb2, 2, 100, 6, // one range of six records
+        ];
+        [&[6 | 8], &head[1..], &schedule, replacements].concat()
+    }
+
+    #[test]
+    fn a_schedule_is_as_specified() {
+        let entry = decode(&with_schedule()).unwrap();
+        let changes = ScheduleChanges {
+            follows: Offset(290),
+            replaced: Vec::from([Offset(303)..Offset(319)]),
+            ranges: Vec::from([ScheduledRange {
+                offsets: Offset(304)..Offset(319),
+                first: Scheduled {
+                    time: 2000,
+                    offset: Offset(306),
+                },
+                last_time: 2100,
+                records: 6,
+            }]),
+        };
+        assert_eq!(entry.schedule, Some(changes));
+        assert_eq!(entry.replacements, decode(SAMPLE).unwrap().replacements);
+        assert_eq!(encode(&entry), with_schedule());
+    }
+
     #[test]
     fn no_bytes_give_runs_outside_of_their_group() {
-        for (at, byte) in (0..SAMPLE.len()).flat_map(|at| [0, 1, 0x7f, 0xff].map(|byte| (at, byte))) {
-            let mut bytes = SAMPLE.to_vec();
+        let sample = with_schedule();
+        for (at, byte) in (0..sample.len()).flat_map(|at| [0, 1, 0x7f, 0xff].map(|byte| (at, byte))) {
+            let mut bytes = sample.clone();
             bytes[at] = byte;
             for entry in [&bytes[..], &bytes[..at]].into_iter().filter_map(decode) {
                 let former = decode(SAMPLE).map(|sample| Group::with_entry(None, sample));
                 let group = Group::with_entry(former, entry);
                 assert_eq!(group.runs.first_from(group.next), None);
+                assert!(!group.schedule.overlaps(group.next..Offset(u64::MAX)));
             }
         }
     }

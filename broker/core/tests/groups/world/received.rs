@@ -159,13 +159,17 @@ impl World {
         );
         assert!(
             report.position.0 <= open.first().copied().unwrap_or(tail),
-            "a record is skipped: {report:?}"
+            "a record is skipped: {report:?}, {:?}",
+            self.model.unacknowledged().next()
         );
         assert!(
             report.lag + report.postponed >= open.len() as u64,
             "the lag is too low: {report:?}"
         );
-        assert_eq!(report.postponed, self.model.postponed());
+        // A scheduled record counts only once a member has had credit for it.
+        if !self.model.has_scheduled() {
+            assert_eq!(report.postponed, self.model.postponed());
+        }
         let is_connected = |id: MemberId| {
             self.members
                 .iter()

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use felix_wire::{GroupKind, Outcome, Settlement};
+use felix_wire::{Frame, GroupKind, Outcome, Settlement};
 
 use crate::{
     base::request_error::RequestError,
@@ -14,20 +14,23 @@ use crate::{
 /// While an upgrade is unfinished, the gate is asked at this interval.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The frame `may postpone` of one QUIC stream.
+/// The frames `may postpone` and `postponed limit` of one QUIC stream.
 pub(super) struct Announcement {
-    /// `None` once it was sent, and in a group that cannot postpone.
+    /// `None` once the first `may postpone` was sent, and in a group that cannot postpone.
     next_check: Option<Duration>,
+    /// Whether the member was last told of the limit. `None` until it may postpone at all.
+    is_at_limit: Option<bool>,
 }
 
 impl Announcement {
     pub(super) fn new(kind: GroupKind) -> Self {
         Self {
             next_check: (kind == GroupKind::Shared).then_some(Duration::ZERO),
+            is_at_limit: None,
         }
     }
 
-    /// Returns true once, when the frame has to be sent.
+    /// Returns true once, when the first `may postpone` has to be sent.
     pub(super) fn take_if_due(&mut self, context: &SubscriptionContext, membership: &Membership<'_>) -> bool {
         if self.next_check.is_none_or(|time| membership.clock.now() < time) {
             return false;
@@ -42,7 +45,19 @@ impl Announcement {
             None => gate.check(Feature::Postponing).is_ok(),
         };
         self.next_check = (!is_allowed).then(|| membership.clock.now() + CHECK_INTERVAL);
+        self.is_at_limit = is_allowed.then_some(false);
         is_allowed
+    }
+
+    /// The frame that tells the member that its group has reached the limit of postponed records, or is below it again.
+    pub(super) fn take_change(&mut self, is_at_limit: bool) -> Option<Frame> {
+        let told = self.is_at_limit.as_mut().filter(|told| **told != is_at_limit)?;
+        *told = is_at_limit;
+        Some(if is_at_limit {
+            Frame::PostponedLimit
+        } else {
+            Frame::MayPostpone
+        })
     }
 }
 

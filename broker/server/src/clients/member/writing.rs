@@ -100,6 +100,9 @@ impl<'a> MemberWriter<'a> {
                 return Err(RequestError::stopping());
             }
             let output = membership.poll(self.sent_bytes)?;
+            if let Some(frame) = postponing.take_change(output.is_at_postponed_limit) {
+                self.write(send, &mut [encode(&frame)]).await?;
+            }
             if !output.is_empty() {
                 let has_left = output.has_left;
                 self.write_output(send, output).await?;

@@ -11,7 +11,8 @@ use std::{
 use felix_admin::state_allowance;
 use felix_core::{
     Consumer, ConsumerId, GROUP_ENTRY_BYTES, GroupAccess, GroupConfig, GroupLogLimits, GroupLookup,
-    GroupRefusal, GroupReport, MemberOutput, MemberProgress, NotRedriven, Redrive, Requester, StallLimit,
+    GroupRefusal, GroupReport, MemberOutput, MemberProgress, NotRedriven, Redrive, Requester, Scheduling,
+    StallLimit,
 };
 use felix_wire::{ErrorCode, Generation, JoinGroup, Nanos, Offset, Start, SubscriptionName};
 use tokio::sync::Notify;
@@ -77,6 +78,11 @@ impl ShardHandle {
         self.read_core(|core| core.groups().defers_failures())
     }
 
+    /// See [`felix_core::Groups::wants_ranges`].
+    pub(crate) fn wants_scheduled_ranges(&self) -> bool {
+        self.read_core(|core| core.groups().wants_ranges())
+    }
+
     /// See [`felix_core::Shard::flush_failures`].
     pub(crate) fn flush_failures(&self) {
         if let Ok(locked) = self.lock_served() {
@@ -84,11 +90,13 @@ impl ShardHandle {
         }
     }
 
-    /// See [`GroupAccess::set_wall_time`] and [`GroupAccess::set_log_limits`]. The times are the wall time and the monotonic one.
+    /// See [`GroupAccess::set_wall_time`], [`GroupAccess::set_scheduling`] and [`GroupAccess::set_log_limits`]. The times are the
+    /// wall time and the monotonic one.
     pub(crate) fn prepare_groups(
         &self,
         (wall, now): (Nanos, Duration),
         allows_deltas: bool,
+        scheduling: Scheduling,
     ) -> Result<(), GroupError> {
         // Groups must not be touched while recovery still replays them.
         self.check_group_log()?;
@@ -104,6 +112,7 @@ impl ShardHandle {
         self.lock_served()?.update(|backend| {
             let mut groups = backend.client_access().groups(now);
             groups.set_wall_time(wall);
+            groups.set_scheduling(scheduling);
             if let Some(limits) = &limits {
                 groups.set_log_limits(limits);
             }

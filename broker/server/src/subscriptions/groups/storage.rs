@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use felix_core::Scheduling;
 use tokio::time::sleep;
 
 use crate::{
@@ -14,30 +15,40 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Has to precede the creation, a join or a reset of a group, and each tick.
 pub(crate) fn prepare(context: &SubscriptionContext, shard: &ShardHandle) -> Result<(), GroupError> {
-    let allows_deltas = context.upgrade_gate.is_finalized(Feature::GroupDeltas);
-    shard.prepare_groups((context.clock.now(), context.session_clock.now()), allows_deltas)
+    let gate = &context.upgrade_gate;
+    let scheduling = if gate.is_finalized(Feature::ScheduledRanges) {
+        Scheduling::Ranges
+    } else if gate.check(Feature::Postponing).is_ok() {
+        Scheduling::Runs
+    } else {
+        Scheduling::Delays
+    };
+    let times = (context.clock.now(), context.session_clock.now());
+    shard.prepare_groups(times, gate.is_finalized(Feature::GroupDeltas), scheduling)
 }
 
-/// Finalizes the upgrade to deltas once that is possible and a log has a group. Never completes.
-pub(crate) async fn switch_to_deltas(context: &SubscriptionContext) {
+/// Finalizes the upgrade to each newer format of groups once that is possible and a log has a use for it. Never completes.
+pub(crate) async fn switch_formats(context: &SubscriptionContext) {
     let gate = &context.upgrade_gate;
-    while !gate.is_finalized(Feature::GroupDeltas) {
+    let is_wanted = |feature, has_use: fn(&ShardHandle) -> bool| {
+        if gate.is_finalized(feature) || !gate.is_finalized(Feature::Groups) || gate.check(feature).is_err() {
+            return false;
+        }
+        let streams = context.catalogue.streams().durable();
+        let mut shards = streams.iter().flat_map(|stream| stream.shards());
+        shards.any(|(_, shard)| has_use(&shard))
+    };
+    while !gate.is_finalized(Feature::ScheduledRanges) {
         sleep(POLL_INTERVAL).await;
-        if gate.is_finalized(Feature::Groups)
-            && gate.check(Feature::GroupDeltas).is_ok()
-            && has_groups(context)
-        {
-            // A refusal is no fault: the groups go on in the older format.
+        // A refusal is no fault: the groups go on in the older format.
+        if is_wanted(Feature::GroupDeltas, ShardHandle::has_groups) {
             gate.finalize_upgrade(Feature::GroupDeltas).await.ok();
+        }
+        if is_wanted(Feature::ScheduledRanges, ShardHandle::wants_scheduled_ranges) {
+            gate.finalize_upgrade(Feature::ScheduledRanges).await.ok();
         }
     }
     std::future::pending().await
-}
-
-fn has_groups(context: &SubscriptionContext) -> bool {
-    let streams = context.catalogue.streams().durable();
-    let mut shards = streams.iter().flat_map(|stream| stream.shards());
-    shards.any(|(_, shard)| shard.has_groups())
 }
 
 /// Makes the failures due that groups have deferred, because the broker stops.

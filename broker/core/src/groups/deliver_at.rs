@@ -1,0 +1,412 @@
+//! Keeps the records of a shared group from its members until the time in their header `felix.deliver-at`.
+//!
+//! Dispatch reads the headers, and sets early records aside: into the [schedule](super::schedule), or as postponed runs while the log
+//! may not store that. Due records of the schedule become runs, a limited number at a time.
+
+use alloc::vec::Vec;
+use core::ops::Range;
+use core::time::Duration;
+
+use felix_wire::{Batch, GroupKind, Offset, deliver_at};
+
+use super::group::{Context, Group, TIMER_RESOLUTION};
+use super::runs::{ALL_OFFSETS, Run, State};
+use super::schedule::{Scheduled, Step};
+use super::stored::Format;
+use super::{Groups, MAX_UNACKNOWLEDGED, THROTTLED_LIMIT};
+use crate::cursor::Delivery;
+
+/// Beyond this number of ranges, neighbours are joined.
+const MAX_RANGES: usize = 1024;
+/// The same while memory for postponed records is short.
+const FEW_RANGES: usize = 128;
+/// Records leave the schedule only while fewer than this are due. It also limits the postponed runs that one dispatch makes.
+const MAX_DUE: usize = 1024;
+/// One dispatch searches batches of about this many bytes, because the shard is locked meanwhile.
+const SEARCHED_BYTES: usize = 1 << 20;
+/// A member that may not postpone counts a failure for a record that is early by its own clock. So it gets records this much later.
+const CLOCK_MARGIN: Duration = Duration::from_millis(500);
+
+/// What the releases of the cluster's brokers allow for scheduled records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Scheduling {
+    /// Members may not postpone, and the log has each waiting record in each entry, as in 0.3.0.
+    Delays,
+    /// Each waiting record is a postponed one, as in 0.4.0.
+    #[default]
+    Runs,
+    /// The log may have ranges of scheduled records.
+    Ranges,
+}
+
+/// How far a group has read the headers of its records.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Search {
+    /// The records at these offsets that wait for a member are not early.
+    pub(super) checked: Range<Offset>,
+    /// The next new record is early, and there was no room for it.
+    is_held_up: bool,
+    /// The postponed runs from this offset on may be scheduled records, which belong into the schedule. `None` if none is.
+    unsorted_from: Option<Offset>,
+    /// The schedule gets the next read of the log. It takes turns with dispatch, so that neither starves.
+    pub(super) has_next_read: bool,
+    /// What is left of [`SEARCHED_BYTES`] in this dispatch.
+    bytes_left: usize,
+}
+
+impl Search {
+    pub(super) fn new() -> Self {
+        Self {
+            unsorted_from: Some(Offset::ZERO),
+            ..Self::default()
+        }
+    }
+
+    pub(super) const fn begin_dispatch(&mut self) {
+        self.bytes_left = SEARCHED_BYTES;
+    }
+
+    /// Whether the rest of the work is left to the next dispatch.
+    pub(super) const fn has_to_pause(&self) -> bool {
+        self.bytes_left == 0
+    }
+
+    fn count(&mut self, batch: &Batch) {
+        self.bytes_left = self.bytes_left.saturating_sub(batch.len());
+    }
+
+    pub(super) fn forget_checks(&mut self) {
+        self.checked = Range::default();
+        self.is_held_up = false;
+    }
+}
+
+/// The records at these offsets of a batch that have a time.
+fn scheduled_in(batch: &Batch, offsets: Range<Offset>) -> impl Iterator<Item = Scheduled> {
+    let base = batch.base_offset();
+    let records = batch.records().map_while(Result::ok);
+    let records = records.take_while(move |record| !batch.is_control() && record.offset(base) < offsets.end);
+    records.filter_map(move |record| {
+        let offset = record.offset(base);
+        if offset < offsets.start {
+            return None;
+        }
+        let time = deliver_at(record.headers)?.0 / 1_000_000;
+        Some(Scheduled { time, offset })
+    })
+}
+
+/// Whether a run may be one of scheduled records that were postponed unseen.
+const fn may_be_scheduled(run: Run) -> bool {
+    matches!(run.state, State::Postponed(_)) && run.failures == 0
+}
+
+impl Groups {
+    /// Whether a group has so many postponed records that [`Scheduling::Ranges`] is worth the end of a rollback.
+    pub fn wants_ranges(&self) -> bool {
+        let mut groups = self.groups.values();
+        groups.any(|group| group.runs.later_records() >= THROTTLED_LIMIT as u64 / 2)
+    }
+}
+
+impl Group {
+    pub(super) fn set_scheduling(&mut self, scheduling: Scheduling, format: Format) {
+        self.scheduling = if self.has_log() && format == Format::One {
+            Scheduling::Delays
+        } else {
+            scheduling
+        };
+    }
+
+    /// The wall time in milliseconds.
+    pub(super) fn wall_millis(&self) -> u64 {
+        u64::try_from(self.wall.as_millis()).unwrap_or(u64::MAX)
+    }
+
+    fn margin(&self) -> Duration {
+        match self.scheduling {
+            Scheduling::Delays => CLOCK_MARGIN,
+            Scheduling::Runs | Scheduling::Ranges => Duration::ZERO,
+        }
+    }
+
+    /// Whether early records go into the schedule. Ranges that are due cannot be joined, so there may be more than the limit.
+    fn uses_ranges(&self) -> bool {
+        let is_wanted = if self.has_log() {
+            self.scheduling == Scheduling::Ranges
+        } else {
+            // A range of a memory stream keeps whole batches, and all of its offsets become a gap if they are lost.
+            self.runs.postponed_records() >= MAX_UNACKNOWLEDGED.min(self.postponed_limit())
+        };
+        is_wanted && self.schedule.len() < 2 * MAX_RANGES
+    }
+
+    /// How many new records may be set aside now.
+    fn room_for_early_records(&self) -> usize {
+        if self.uses_ranges() {
+            return usize::MAX;
+        }
+        let mut room = self
+            .postponed_limit()
+            .saturating_sub(self.runs.postponed_records());
+        if self.has_log() && self.scheduling == Scheduling::Delays {
+            room = room.min(MAX_UNACKNOWLEDGED.saturating_sub(self.runs.records()));
+        }
+        MAX_DUE.min(room as usize)
+    }
+
+    /// Whether new records wait, because the next one is early and cannot be set aside.
+    pub(super) fn is_held_up_by_early_record(&self) -> bool {
+        self.search.is_held_up && self.room_for_early_records() == 0
+    }
+
+    /// Checks the times of offsets that are about to be dispatched, new ones or those of one run. Returns the end of those that may
+    /// go, or `None` if the caller has to choose again.
+    pub(super) fn check_times(&mut self, offsets: Range<Offset>, run: Run, batch: &Batch) -> Option<Offset> {
+        if self.config.kind != GroupKind::Shared || run.failures > 0 {
+            return Some(offsets.end);
+        }
+        if self.search.checked.contains(&offsets.start) {
+            return Some(offsets.end.min(self.search.checked.end));
+        }
+        let is_new = offsets.start >= self.next;
+        let room = if is_new {
+            self.room_for_early_records()
+        } else {
+            usize::MAX
+        };
+        let now = self
+            .wall_millis()
+            .saturating_sub(self.margin().as_millis() as u64);
+        let (mut early, mut end) = (Vec::new(), offsets.end);
+        for record in scheduled_in(batch, offsets.clone()) {
+            // A due record that the schedule has comes from there, or it would come twice.
+            if record.time <= now && !self.schedule.has(record) {
+                continue;
+            }
+            // Each record between the early ones may become a run.
+            let passed = offsets.start.distance_to(record.offset) - early.len() as u64;
+            if passed >= THROTTLED_LIMIT as u64 || early.len() >= room {
+                end = record.offset;
+                break;
+            }
+            early.push(record);
+        }
+        self.search.checked = offsets.start..end;
+        if is_new {
+            self.search.is_held_up = end == offsets.start;
+        }
+        let Some(last) = early.last() else {
+            return (end > offsets.start).then_some(end);
+        };
+        if is_new {
+            self.runs.insert(self.next..last.offset.plus(1), Run::NEW);
+            self.next = last.offset.plus(1);
+        }
+        self.search.count(batch);
+        if self.uses_ranges() {
+            self.move_to_schedule(&early);
+        } else {
+            self.postpone_early(&early);
+        }
+        None
+    }
+
+    fn postpone_early(&mut self, early: &[Scheduled]) {
+        for record in early {
+            let until = Duration::from_millis(record.time).saturating_add(self.margin());
+            self.runs.update(record.offset..record.offset.plus(1), |run| {
+                Some(Run { losses: 0, ..run }.with(State::Postponed(until)))
+            });
+            self.set_timer_for(until);
+            let unsorted_from = self.search.unsorted_from.get_or_insert(record.offset);
+            *unsorted_from = record.offset.min(*unsorted_from);
+        }
+        // The next poll says whether these runs have made memory short.
+        let share = early.len() * SEARCHED_BYTES / MAX_DUE;
+        self.search.bytes_left = self.search.bytes_left.saturating_sub(share);
+        // A crash may undo this, because the headers are then read again.
+        self.store_failures();
+    }
+
+    /// Replaces the runs of records by ranges of the schedule.
+    fn move_to_schedule(&mut self, records: &[Scheduled]) {
+        let (Some(first), Some(last)) = (records.first(), records.last()) else {
+            return;
+        };
+        for adjacent in records.chunk_by(|one, next| one.offset.plus(1) == next.offset) {
+            let from = adjacent[0].offset;
+            self.runs.update(from..from.plus(adjacent.len() as u64), |_| None);
+        }
+        let (now, has_log) = (self.wall_millis(), self.has_log());
+        // Only what a memory stream has kept can be read again.
+        let may_span = |offsets| has_log || self.records.covers(offsets);
+        self.schedule.add(records, now, may_span);
+        self.shrink_schedule(if self.is_postponing_short {
+            FEW_RANGES
+        } else {
+            MAX_RANGES
+        });
+        self.storage.is_due = true;
+        self.drop_acknowledged_batches(first.offset..last.offset.plus(1));
+    }
+
+    fn shrink_schedule(&mut self, limit: usize) {
+        let (now, has_log) = (self.wall_millis(), self.has_log());
+        let may_span = |offsets| has_log || self.records.covers(offsets);
+        self.schedule.shrink_to(limit, now, may_span);
+    }
+
+    /// Joins the ranges that were cut or due when the limit was reached, and drops the batches that were only read for their headers.
+    pub(super) fn tidy_schedule(&mut self) {
+        self.shrink_schedule(MAX_RANGES);
+        if self.has_log() {
+            self.drop_acknowledged_batches(ALL_OFFSETS);
+        }
+    }
+
+    /// Makes runs of the schedule's due records, and asks for the read of the log that this needs.
+    pub(super) fn load_due_records(&mut self, context: &mut Context<'_>) {
+        if self.schedule.is_empty() {
+            return;
+        }
+        let now = self.wall_millis();
+        let most = if self.is_postponing_short {
+            THROTTLED_LIMIT
+        } else {
+            MAX_DUE
+        };
+        while self.runs.due_records() < most as u64 && !self.search.has_to_pause() {
+            match self.schedule.step(now, most) {
+                None => return,
+                Some(Step::Due(records, former_range)) => {
+                    for offset in records {
+                        self.add_runs(offset..offset.plus(1), State::Due);
+                    }
+                    if !self.has_log() {
+                        self.drop_acknowledged_batches(former_range);
+                    }
+                }
+                Some(Step::Read(unread)) => {
+                    if !self.search_range(unread.clone(), context) {
+                        return self.request_read(unread.start, context);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Reads the headers of the next batch of a due range. Returns false if only the log has it.
+    fn search_range(&mut self, unread: Range<Offset>, context: &mut Context<'_>) -> bool {
+        let now = self.wall_millis();
+        if let Some(end) = self.end_of_empty_offsets(unread.start, context) {
+            self.schedule.read(core::iter::empty(), end.min(unread.end), now);
+            return true;
+        }
+        match self.fetch(unread.start, context) {
+            None => return false,
+            Some(Delivery::Batch { to, batch, .. }) => {
+                let read = unread.start..to.min(unread.end);
+                let records = scheduled_in(&batch, read.clone());
+                let has_due = self.schedule.read(records, read.end, now);
+                self.search.count(&batch);
+                if !has_due && to <= unread.end {
+                    self.drop_acknowledged_batches(read);
+                }
+            }
+            // Nothing says any more which of these records were waiting, so the gap has them all.
+            Some(Delivery::Gap(gap)) => {
+                let end = gap.to.map_or(unread.end, |to| to.min(unread.end));
+                self.unschedule(unread.start..end);
+            }
+        }
+        true
+    }
+
+    /// Takes the offsets that a resuming member names out of the due ranges. The former leader may have dispatched them since its last
+    /// entry.
+    pub(super) fn unschedule_claims(&mut self, offsets: Range<Offset>) {
+        for due in Vec::from_iter(self.schedule.due_within(offsets, self.wall_millis())) {
+            self.unschedule(due);
+        }
+    }
+
+    fn unschedule(&mut self, offsets: Range<Offset>) {
+        self.schedule.cut(offsets.clone());
+        self.add_runs(offsets, State::Ready);
+        self.search.forget_checks();
+    }
+
+    /// Gives those of the offsets a run that have none.
+    fn add_runs(&mut self, offsets: Range<Offset>, state: State) {
+        let known = Vec::from_iter(self.runs.within(offsets.clone()).map(|(known, _)| known));
+        let mut from = offsets.start;
+        let end = offsets.end..offsets.end;
+        for known in known.into_iter().chain([end]) {
+            self.runs.insert(from..known.start, Run::NEW.with(state));
+            self.runs.changes.require(from..known.start);
+            from = known.end;
+        }
+    }
+
+    /// Moves scheduled records from postponed runs into the schedule, which frees their memory. Release 0.4.0 leaves such runs, and so
+    /// does this one until the upgrade is finalized. It reads the log only when nothing else has to.
+    pub(super) fn sort_postponed_runs(&mut self, context: &mut Context<'_>) {
+        while let Some(from) = self.search.unsorted_from
+            && self.has_log()
+            && self.uses_ranges()
+            && !self.search.has_to_pause()
+        {
+            let mut runs = self.runs.within(from..ALL_OFFSETS.end);
+            let start = runs.find_map(|(offsets, run)| may_be_scheduled(run).then_some(offsets.start));
+            drop(runs);
+            self.search.unsorted_from = start;
+            let Some(start) = start else {
+                return;
+            };
+            if let Some(end) = self.end_of_empty_offsets(start, context) {
+                self.search.unsorted_from = Some(end);
+                continue;
+            }
+            self.search.unsorted_from = match self.fetch(start, context) {
+                None if self.records.wanted.is_some() => return,
+                None => return self.request_read(start, context),
+                Some(Delivery::Gap(gap)) => gap.to,
+                Some(Delivery::Batch { to, batch, .. }) => {
+                    let is_waiting = |record: &Scheduled| {
+                        let mut own = self.runs.within(record.offset..record.offset.plus(1));
+                        record.time > self.wall_millis() && own.any(|(_, run)| may_be_scheduled(run))
+                    };
+                    let waiting = Vec::from_iter(scheduled_in(&batch, start..to).filter(is_waiting));
+                    self.move_to_schedule(&waiting);
+                    self.search.count(&batch);
+                    Some(to)
+                }
+            };
+        }
+    }
+
+    /// Whether the headers of these offsets are about to be read.
+    pub(super) fn is_searched_soon(&self, offsets: Range<Offset>) -> bool {
+        let is_unsorted = |from: Offset| {
+            let mut runs = self.runs.within(offsets.start.max(from)..offsets.end);
+            self.uses_ranges() && runs.any(|(_, run)| may_be_scheduled(run))
+        };
+        let mut due = self.schedule.due_within(offsets.clone(), self.wall_millis());
+        due.next().is_some() || self.search.unsorted_from.is_some_and(is_unsorted)
+    }
+
+    /// Makes the timer end when the schedule's first record comes due. One that is due already waits for something else.
+    pub(super) fn set_timer_for_schedule(&mut self) {
+        if let Some(time) = self.schedule.first_time()
+            && time > self.wall_millis()
+        {
+            self.set_timer_for(Duration::from_millis(time));
+        }
+    }
+
+    fn set_timer_for(&mut self, wall: Duration) {
+        let wait = wall.saturating_sub(self.wall).max(TIMER_RESOLUTION);
+        self.timer = self.timer.min(self.now().saturating_add(wait));
+    }
+}

@@ -1,0 +1,251 @@
+//! Records with a time wait in the log. They take little memory, hold up no other record, and come once, at their time.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use felix_core::{MAX_POSTPONED, Scheduling};
+use felix_wire::{Frame, GroupKind, JoinGroup, Offset, Outcome, SlowPolicy};
+
+use super::leader::{Leader, Task, jobs_in, join_frame, settlement};
+
+const SECOND: Duration = Duration::from_secs(1);
+const DAY_MS: u64 = 86_400_000;
+
+/// A member that acknowledges each job at once, and checks its time.
+struct Worker {
+    leader: Leader,
+    task: Task,
+    /// The records that have not come yet, with their time.
+    waiting: BTreeMap<u64, Duration>,
+}
+
+fn resume(leader: &mut Leader) -> Task {
+    let join = JoinGroup {
+        resumes: true,
+        session_timeout_ms: u32::MAX,
+        ..join_frame(1, GroupKind::Shared)
+    };
+    let task = leader.join(&join).unwrap();
+    leader.store_groups();
+    task
+}
+
+impl Worker {
+    fn new(policy: Option<SlowPolicy>, scheduling: Scheduling) -> Self {
+        let mut leader = Leader::new(policy, 4096);
+        leader.scheduling = scheduling;
+        leader.limits.allows_deltas = scheduling != Scheduling::Delays;
+        leader.create(0, GroupKind::Shared).unwrap();
+        let task = resume(&mut leader);
+        leader.credit(&task, u64::MAX).unwrap();
+        Self {
+            leader,
+            task,
+            waiting: BTreeMap::new(),
+        }
+    }
+
+    /// Publishes so many records in batches of 100. `delay_ms` gets their numbers.
+    fn publish(&mut self, records: u64, delay_ms: impl Fn(u64) -> Option<u64>) {
+        for first in (0..records).step_by(100) {
+            let numbers = first..records.min(first + 100);
+            let offsets = self.leader.schedule(numbers.clone().map(&delay_ms));
+            let time = |number| self.leader.now + Duration::from_millis(delay_ms(number).unwrap_or(0));
+            assert_eq!(offsets.clone().count(), numbers.clone().count());
+            self.waiting.extend(offsets.zip(numbers.map(time)));
+            self.leader.sync_to(self.leader.shard.end());
+        }
+    }
+
+    /// Handles all jobs that come now, and returns their offsets.
+    fn work(&mut self) -> Vec<u64> {
+        let mut done = Vec::new();
+        while self.leader.is_due(&self.task) {
+            let jobs = jobs_in(&self.leader.poll(&mut self.task).unwrap());
+            for (offset, attempt) in &jobs {
+                let time = self.waiting.remove(offset).expect("a record comes twice");
+                assert!(time <= self.leader.now, "record {offset} is early");
+                assert_eq!(*attempt, 1);
+                done.push(*offset);
+            }
+            if !jobs.is_empty() {
+                let acks = jobs.iter().map(|(at, _)| settlement(Outcome::Ack, *at, 1));
+                self.leader.settle(&self.task, &Vec::from_iter(acks)).unwrap();
+            }
+        }
+        done
+    }
+
+    /// Lets time pass, and checks that each job comes which is due by then.
+    fn work_after(&mut self, time: Duration) -> Vec<u64> {
+        self.leader.pass(time);
+        let done = self.work();
+        let late = self.waiting.iter().find(|(_, time)| **time <= self.leader.now);
+        assert_eq!(late, None, "a record is late");
+        done
+    }
+
+    /// The next leader gets these acks again.
+    fn fail_over(&mut self, unstored: &[u64], uses_summary: bool) {
+        self.leader.crash(self.leader.shard.end(), uses_summary);
+        let progress = self.task.progress;
+        self.task = resume(&mut self.leader);
+        self.task.progress.is_postponing_short = progress.is_postponing_short;
+        let acks = unstored.iter().map(|at| settlement(Outcome::Ack, *at, 1));
+        self.leader.settle(&self.task, &Vec::from_iter(acks)).unwrap();
+        self.leader.credit(&self.task, u64::MAX).unwrap();
+    }
+
+    fn bytes(&self) -> u64 {
+        self.leader.shard.groups().postponed_bytes()
+    }
+}
+
+#[test]
+fn a_record_for_now_passes_more_later_ones_than_a_group_may_postpone() {
+    for policy in [None, Some(SlowPolicy::Block)] {
+        let mut worker = Worker::new(policy, Scheduling::Ranges);
+        worker.publish(MAX_POSTPONED + 5000, |number| {
+            Some(DAY_MS + number * 7919 % DAY_MS)
+        });
+        worker.publish(1, |_| None);
+        assert_eq!(worker.work_after(Duration::ZERO).len(), 1);
+        let report = worker.leader.report(0).unwrap();
+        assert_eq!((report.postponed, report.lag), (MAX_POSTPONED + 5000, 0));
+        let most = if policy.is_none() { 400 << 10 } else { 2400 << 10 };
+        assert!(worker.bytes() < most, "{} bytes", worker.bytes());
+        assert!(
+            worker
+                .work_after(Duration::from_millis(DAY_MS) + 600 * SECOND)
+                .len()
+                > 500
+        );
+    }
+}
+
+#[test]
+fn records_in_random_order_come_once_and_at_their_time_through_failovers() {
+    const RECORDS: u64 = 20_000;
+    let mut worker = Worker::new(None, Scheduling::Ranges);
+    worker.task.progress.is_postponing_short = true;
+    worker.publish(RECORDS, |number| {
+        (number % 10 > 0).then_some(1000 + number * 7919 % 39_000)
+    });
+    worker.work_after(Duration::ZERO);
+    for second in 0..40 {
+        worker.leader.store_groups();
+        let unstored = worker.work_after(SECOND);
+        match second {
+            10 | 30 => worker.fail_over(&unstored, false),
+            19 => worker.leader.summarize(),
+            20 => worker.fail_over(&unstored, true),
+            _ => assert!(worker.bytes() < 600 << 10, "{} bytes", worker.bytes()),
+        }
+    }
+    worker.leader.store_groups();
+    worker.leader.pass(SECOND);
+    assert_eq!((worker.waiting.len(), worker.bytes()), (0, 0));
+    assert_eq!(worker.leader.kept_bytes(), 0);
+    assert_eq!(
+        worker.leader.report(0).unwrap().position,
+        worker.leader.shard.tail()
+    );
+}
+
+#[test]
+fn one_read_of_a_range_finds_many_records() {
+    let mut worker = Worker::new(None, Scheduling::Ranges);
+    worker.publish(1000, |number| Some(1000 + number * 7919 % 1000 * 1000));
+    worker.work();
+    worker.leader.records_read = 0;
+    for _ in 0..1000 {
+        assert_eq!(worker.work_after(SECOND).len(), 1);
+    }
+    // Each job needs its own batch, and the leader of these tests reads two at a time.
+    assert!(
+        worker.leader.records_read < 1000 * 220,
+        "{}",
+        worker.leader.records_read
+    );
+}
+
+#[test]
+fn records_of_one_time_count_as_lag_without_a_member_and_leave_the_log_a_few_at_a_time() {
+    let mut worker = Worker::new(None, Scheduling::Ranges);
+    worker.publish(20_000, |_| Some(5000));
+    worker.work();
+    worker.leader.credit(&worker.task, 0).unwrap();
+    worker.leader.pass(5 * SECOND);
+    assert_eq!(worker.work(), []);
+    let report = worker.leader.report(0).unwrap();
+    assert_eq!((report.postponed, report.lag), (0, 20_000));
+    assert!(worker.bytes() < 400 << 10, "{} bytes", worker.bytes());
+    worker.leader.credit(&worker.task, u64::MAX).unwrap();
+    assert_eq!(worker.work_after(Duration::ZERO).len(), 20_000);
+}
+
+#[test]
+fn the_runs_of_0_4_0_move_into_the_log_and_keep_their_time() {
+    let mut worker = Worker::new(None, Scheduling::Runs);
+    worker.publish(10_000, |number| Some(100_000 + number * 7919 % 5000));
+    worker.work();
+    worker.leader.store_groups();
+    let as_runs = worker.bytes();
+    assert!(worker.leader.shard.groups().wants_ranges());
+
+    worker.leader.scheduling = Scheduling::Ranges;
+    worker.fail_over(&[], false);
+    worker.work_after(SECOND);
+    assert!(
+        worker.bytes() < as_runs / 20,
+        "{} of {as_runs} bytes",
+        worker.bytes()
+    );
+    assert_eq!(worker.leader.report(0).unwrap().postponed, 10_000);
+    worker.leader.store_groups();
+    worker.fail_over(&[], false);
+    worker.work_after(100 * SECOND);
+    worker.work_after(5 * SECOND);
+    assert!(worker.waiting.is_empty());
+}
+
+#[test]
+fn in_the_format_of_0_3_0_waiting_is_no_failure() {
+    let mut worker = Worker::new(None, Scheduling::Delays);
+    worker.publish(3, |number| Some(10_000 + number));
+    worker.work();
+    worker.leader.store_groups();
+    worker.fail_over(&[], false);
+    // A member of 0.4.0 whose clock is a little behind would nack them.
+    worker.leader.pass(10 * SECOND + SECOND / 10);
+    assert_eq!(worker.work(), []);
+    assert_eq!(worker.work_after(SECOND).len(), 3);
+}
+
+#[test]
+fn retention_makes_a_gap_only_if_it_removes_a_record_that_waits() {
+    let mut worker = Worker::new(None, Scheduling::Ranges);
+    let ends = [1000, 5000, 9000].map(|delay| {
+        worker.publish(10, |_| Some(delay));
+        worker.leader.shard.end()
+    });
+    worker.work();
+    assert_eq!(worker.work_after(SECOND).len(), 10);
+    let remove_below = |leader: &mut Leader, end: Offset| {
+        while !leader.remove_below(end) {
+            leader.store_groups();
+        }
+    };
+    remove_below(&mut worker.leader, ends[0]);
+    assert_eq!(worker.work_after(4 * SECOND).len(), 10);
+
+    remove_below(&mut worker.leader, ends[2]);
+    worker.leader.pass(4 * SECOND);
+    let frames = worker.leader.run(&mut worker.task);
+    let gaps = Vec::from_iter(frames.iter().filter_map(|frame| {
+        let Frame::Gap(gap) = frame else { return None };
+        Some((gap.from, gap.to))
+    }));
+    assert_eq!(gaps, [(ends[1], Some(ends[2]))]);
+    assert_eq!(worker.leader.report(0).unwrap().postponed, 0);
+}
