@@ -10,6 +10,7 @@ use crate::peers::replication::TICK;
 
 /// How long a new stream waits for a broker that has just joined or restarted, or that stalls. Memory shards never move, so a stream
 /// that avoids such a broker stays unbalanced. The operator creates streams as soon as the last broker has joined.
+/// Its requests time out after 5 s.
 const WAIT_FOR_BROKERS: Duration = Duration::from_secs(3);
 
 /// The members without heartbeats. If `stream` is new, this first gives them a moment to be heard.
