@@ -357,9 +357,10 @@ impl Group {
             && self.uses_ranges()
             && !self.search.has_to_pause()
         {
-            let mut runs = self.runs.within(from..ALL_OFFSETS.end);
-            let start = runs.find_map(|(offsets, run)| may_be_scheduled(run).then_some(offsets.start));
-            drop(runs);
+            let start = self
+                .runs
+                .within(from..ALL_OFFSETS.end)
+                .find_map(|(offsets, run)| may_be_scheduled(run).then_some(offsets.start));
             self.search.unsorted_from = start;
             let Some(start) = start else {
                 return;
