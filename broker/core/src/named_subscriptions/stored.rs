@@ -165,3 +165,18 @@ fn take_name(rest: &mut &[u8]) -> Option<(SubscriptionName, SubscriptionState)> 
 fn take_u64(rest: &mut &[u8]) -> Option<u64> {
     rest.split_off(..8)?.try_into().ok().map(u64::from_le_bytes)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_first_horizon_has_an_entry_before_that_of_its_name() {
+        let entry = |numbers: [u64; 3]| [&[1, b'a'][..], &numbers.map(u64::to_le_bytes).concat()].concat();
+        let bytes = [entry([0, 0, 300]), entry([5, 6, 7])].concat();
+        let (name, state, ()) = take_state(&mut &bytes[..], |_| Some(())).unwrap();
+        assert_eq!(state.first_horizon, Offset(300));
+        assert_eq!(state.committed, Offset(7));
+        assert_eq!(encode_changes([(&name, Some(state))].into_iter()), bytes);
+    }
+}
