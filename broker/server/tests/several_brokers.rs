@@ -41,7 +41,7 @@ mod replacement;
 mod replicas;
 mod restores;
 mod scaling;
-mod site;
+pub(crate) mod site;
 mod stored_groups;
 mod stored_replicas;
 mod stream_metrics;

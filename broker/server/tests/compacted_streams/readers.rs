@@ -11,7 +11,8 @@ use super::{
     broker, count, put, until,
 };
 use crate::{
-    groups::workers::open,
+    groups::workers::{next_job, open},
+    several_brokers::site::copy_volume,
     support::{
         STREAM, TIMEOUT, numbered,
         process::{self, Process},
@@ -158,5 +159,30 @@ async fn only_names_and_groups_that_began_before_a_deletion_get_its_gap_also_aft
             reasons.dedup();
             assert_eq!(reasons, expected, "{name}");
         }
+    }
+}
+
+/// The sample has the keys 0 to 99, which were stored one by one, and `other`. The deletion of key 3 has expired, and retention has
+/// removed the history. The name and the group `mirror` have begun afterwards, and are still at offset 0.
+#[tokio::test]
+async fn stored_first_horizons_and_times_are_read() {
+    let directory = tempfile::tempdir().unwrap();
+    let volume = directory.path().join("volume");
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/first-horizon-1");
+    copy_volume(&sample, &volume);
+    let broker = process::start(&volume, None).await;
+    let client = broker.client().await;
+    let named = Reading::of(late_joiner(&client).name("mirror")).await;
+    assert_eq!((named.records, named.gaps), (100, Vec::new()));
+    let (member, mut timestamps) = (open(earliest_member(&client, "mirror")).await, Vec::new());
+    for _ in 0..100 {
+        let job = next_job(&member).await;
+        timestamps.push(job.record().timestamp);
+        job.ack();
+    }
+    // The publisher has waited for each ack, so a record's timestamp lies between two append times.
+    for skipped in 10..14 {
+        let since = late_joiner(&client).start(Start::Time(timestamps[skipped]));
+        assert_eq!(Reading::of(since).await.records, 100 - skipped as u64);
     }
 }
