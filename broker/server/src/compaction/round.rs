@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
-use felix_core::{Delivery, Round, RoundFailure, RoundSettings, Snapshot, UnfinishedSnapshot};
+use felix_core::{Delivery, PART_KEY, Round, RoundFailure, RoundSettings, Snapshot, UnfinishedSnapshot};
 use felix_log::{ShardLog, SnapshotSpace, SpaceHold};
 use felix_wire::{ErrorCode, Offset};
 use tokio::time::{sleep, timeout};
@@ -217,6 +217,15 @@ impl<'a> RunningRound<'a> {
         Ok(())
     }
 
+    /// Gives up a round that has yet to write `bytes`, and has only `space` for them.
+    fn postpone(&self, round: &Round, bytes: u64, space: u64) -> RoundError {
+        self.log.postpone_snapshot(round.horizon(), bytes);
+        RoundError::NoSpace {
+            bytes,
+            missing: bytes - space,
+        }
+    }
+
     async fn read(&mut self) -> Result<Vec<Delivery>, RoundError> {
         let credit = ReadCredit {
             ring: 1 << 20,
@@ -234,21 +243,20 @@ impl<'a> RunningRound<'a> {
     async fn append_due(&mut self, round: &mut Round) -> Result<(), RoundError> {
         let (clock, metrics) = (&self.context.clock, &self.context.metrics.log.compaction);
         while let Some(batch) = round.due_batch(clock.now())? {
+            // If other files have taken the held space, further parts would take what is left for deletions.
+            if batch.control_key() == Some(PART_KEY) {
+                let bytes = self.space.as_ref().map_or(0, SpaceHold::bytes);
+                let space = snapshot_space(self.context, self.log).await?.whole;
+                if bytes > space {
+                    return Err(self.postpone(round, bytes, space));
+                }
+            }
             let synced = self.in_flight.pop_front().unwrap_or_default();
             let appending = self.shard.append_to_snapshot(&batch, synced, clock.now());
             let at = match until_synced(self.shard, appending).await {
-                // Something else has taken the space that was held.
                 Err(RoundError::Write(ControlStateError::Full)) => {
-                    let bytes = self
-                        .space
-                        .as_ref()
-                        .map_or(0, SpaceHold::bytes)
-                        .max(batch.len() as u64);
-                    self.log.postpone_snapshot(round.horizon(), bytes);
-                    return Err(RoundError::NoSpace {
-                        bytes,
-                        missing: bytes,
-                    });
+                    let bytes = self.space.as_ref().map_or(0, SpaceHold::bytes);
+                    return Err(self.postpone(round, bytes.max(batch.len() as u64), 0));
                 }
                 appended => appended?,
             };

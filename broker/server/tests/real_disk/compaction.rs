@@ -110,6 +110,11 @@ impl<'a> Scene<'a> {
         self.update_all().await;
         self.until_each_broker("felix_volume_kept_bytes", |bytes| *bytes > LIVE_BYTES)
             .await;
+        // The followers of a running round would write its parts into the space that is meant for the deletions.
+        self.until_each_broker("felix_compaction_backlog_bytes", |bytes| {
+            *bytes <= LIVE_BYTES / 4 * 3
+        })
+        .await;
         self.until_logs_are_below(5 * LIVE_BYTES / 2).await;
         self.disks.iter().for_each(fill_with_foreign_file);
         shorten_foreign_files(self.disks, self.disks[0].bytes() / 40);
@@ -129,8 +134,8 @@ impl<'a> Scene<'a> {
     /// A publisher takes all the space that it is offered.
     async fn give_space_back_in_steps(&mut self) {
         let disks = self.disks;
-        for _ in 0..6 * KEYS {
-            self.update(|| shorten_foreign_files(disks, 1 << 20)).await;
+        for _ in 0..3 * KEYS {
+            self.update(|| shorten_foreign_files(disks, 2 << 20)).await;
         }
         shorten_foreign_files(disks, u64::MAX);
         self.update_all().await;
