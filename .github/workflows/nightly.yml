@@ -38,3 +38,12 @@ jobs:
       - run: make test-long PART="$PART_NAME"
         env:
           PART_NAME: ${{ matrix.part }}
+      - name: Keep the logs of failed seeds
+        if: failure() && matrix.part == 'mixed'
+        uses: actions/upload-artifact@v6
+        with:
+          name: mixed
+          path: |
+            /tmp/felix-mixed-*/*.log
+            /tmp/felix-mixed-*/*.metrics
+            /tmp/felix-mixed-*/*.files

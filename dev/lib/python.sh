@@ -20,6 +20,13 @@ counted() {
   "$@" | sed 's/^\([0-9]* passed\)\(, [0-9]* \(deselected\|warnings\?\)\)* in .*/\1, 0 failed/'
 }
 
+# install_wheel FOLDER: makes debug builds of the broker and the package felix, and installs the package in FOLDER/installed.
+install_wheel() {
+  CARGO=$root/dev/check/python.d/cargo "$python_tools/maturin" build --quiet --manifest-path "$root/broker/python/Cargo.toml" \
+    --interpreter "$python_tools/python" --compression-method stored --out "$1"
+  pip_install "$python_tools" --no-index --target "$1/installed" "$1"/felix_pubsub-*-abi3-*.whl
+}
+
 install_python_tools() { # folder
   python3 -m venv "$1"
   pip_install "$1/bin" --only-binary :all: --requirement "$root/dev/check/python.d/requirements.txt"

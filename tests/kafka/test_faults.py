@@ -49,11 +49,6 @@ def wait_for_progress(load: Load) -> None:
         raise RunError(f"{error}; only these went on: {sorted(load.history.steps() - before)}") from None
 
 
-def leader_of(brokers: Brokers, stream: str, shard: int) -> int:
-    name = wait_for(f"a leader of {stream}", lambda: brokers.shards(stream)[shard].get("leaderName"))
-    return int(name.removeprefix("b"))
-
-
 def inject(brokers: Brokers, fault: str, number: int, seconds: float) -> None:
     process = brokers.processes[number]
     if fault == "pause":
@@ -78,7 +73,7 @@ def inject_all(brokers: Brokers, load: Load, count: int, chance: random.Random) 
     wait_for_progress(load)
     for index, (fault, role) in enumerate(itertools.islice(shuffled_rounds(chance), count)):
         stream, shard = (TOPIC, chance.choice(PARTITIONS)) if role == "leader" else (GROUPS_STREAM, 0)
-        number, seconds = leader_of(brokers, stream, shard), chance.uniform(0, MAX_FAULT_SECONDS)
+        number, seconds = brokers.leader(stream, shard), chance.uniform(0, MAX_FAULT_SECONDS)
         print(f"{time.strftime('%T')} fault {index + 1}: {fault} the {role} b{number} for {seconds:.1f} s", flush=True)
         inject(brokers, fault, number, seconds)
         faults[fault] += 1

@@ -80,7 +80,7 @@ class Brokers:
         self._running[number].close()
 
     def call(self, method: str, path: str, body: object = None, number: int = 1) -> Any:
-        """A request to the admin API, which is repeated while the broker is starting or unavailable."""
+        """A request to the admin API, which is repeated while the broker is starting or unavailable, or its outcome is unknown."""
         context = ssl.create_default_context(cafile=self.ca)
         headers = {"authorization": f"Bearer {self._token}", "content-type": "application/json"}
 
@@ -91,7 +91,7 @@ class Brokers:
                 with closing(HTTPSConnection(self.address(number, "admin"), context=context, timeout=30)) as connection:
                     connection.request(method, f"/api/v1/{path}", None if body is None else json.dumps(body), headers)
                     response = connection.getresponse()
-                    return None if response.status == 503 else (response.status, response.read())
+                    return None if response.status in (500, 503) else (response.status, response.read())
             except (OSError, HTTPException):
                 return None
 
@@ -131,9 +131,12 @@ class Brokers:
     def shards(self, stream: str) -> list[dict[str, Any]]:
         return list(self.call("GET", f"streams/{stream}/shards")["shards"])
 
-    def leader(self, stream: str) -> int:
-        """The number of the broker that leads the first shard."""
-        return 1 if len(self.numbers) == 1 else int(self.shards(stream)[0]["leaderName"].removeprefix("b"))
+    def leader(self, stream: str, shard: int = 0) -> int:
+        """The number of the broker that leads the shard, once there is one."""
+        if len(self.numbers) == 1:
+            return 1
+        name = wait_for(f"a leader of {stream}", lambda: self.shards(stream)[shard].get("leaderName"))
+        return int(name.removeprefix("b"))
 
 
 @contextmanager

@@ -1,0 +1,1 @@
+"""The faults. seeds.py lists them, and parts.py has their interface."""

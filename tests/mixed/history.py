@@ -1,0 +1,163 @@
+"""What was sent to a stream, what its readers got, and the checks of one against the other. The callers give all times."""
+
+import itertools
+import math
+import threading
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from promises import BrokenPromiseError, Promise
+from streams import Retention, Stream
+
+# An upper limit of what a record takes in a log beside its value: its key, its headers, and a batch of its own.
+OVERHEAD_BYTES = 300
+
+
+class Place(NamedTuple):
+    shard: int
+    offset: int
+
+
+@dataclass
+class Sent:
+    """A record that has neither a place nor a refusal may be stored or not."""
+
+    number: int
+    key: bytes
+    size: int
+    at: float
+    deletes: bool = False
+    deliver_at: float | None = None
+    place: Place | None = None
+    is_refused: bool = False
+
+    def value(self) -> bytes:
+        return (b"%d " % self.number).ljust(self.size, b".")
+
+
+def number_of(value: bytes) -> int:
+    return int(value[: value.index(b" ")])
+
+
+class Seen(NamedTuple):
+    place: Place
+    number: int
+
+
+class Gap(NamedTuple):
+    shard: int
+    start: int
+    end: float
+    reason: str
+    at: float
+
+    def covers(self, place: Place) -> bool:
+        return place.shard == self.shard and self.start <= place.offset < self.end
+
+
+@dataclass
+class Reading:
+    """What one reader got, in its order."""
+
+    reader: str
+    records: list[Seen] = field(default_factory=list)
+    gaps: list[Gap] = field(default_factory=list)
+
+
+class History:
+    """Any thread may add records and check them."""
+
+    def __init__(self, stream: Stream) -> None:
+        self.stream = stream
+        self.sent: list[Sent] = []
+        self._retentions = [(-math.inf, stream.retention)]
+        self._lock = threading.Lock()
+
+    def add(self, key: bytes, size: int, at: float, deletes: bool = False, deliver_at: float | None = None) -> Sent:
+        with self._lock:
+            self.sent.append(Sent(len(self.sent), key, size, at, deletes, deliver_at))
+            return self.sent[-1]
+
+    def note_retention(self, retention: Retention, at: float) -> None:
+        self._retentions.append((at, retention))
+
+    def shortest_age_seconds(self) -> int:
+        return min(retention.age_seconds for _, retention in self._retentions)
+
+    def written_bytes(self) -> int:
+        return stored_bytes(self.sent)
+
+    def missing(self, reading: Reading, first: int = 0) -> list[Sent]:
+        """The acknowledged records from number `first` on that the reader has got neither at their place nor as a gap."""
+        seen = set(reading.records)
+        return [
+            sent
+            for sent in self.sent[first:]
+            if sent.place is not None
+            and Seen(sent.place, sent.number) not in seen
+            and not any(gap.covers(sent.place) for gap in reading.gaps)
+        ]
+
+    def check_delivery_order(self, reading: Reading) -> None:
+        """A subscription that stays open repeats nothing."""
+        latest: dict[int, int] = {}
+        for seen in reading.records:
+            if seen.place.offset <= latest.get(seen.place.shard, -1):
+                raise self._broken(Promise.RECORDS, reading, f"got {seen} after offset {latest[seen.place.shard]}")
+            latest[seen.place.shard] = seen.place.offset
+
+    def check_stored_order(self, reading: Reading) -> None:
+        """The offsets of each shard follow the order in which the records were sent."""
+        for former, later in itertools.pairwise(sorted(set(reading.records))):
+            if former.place.shard == later.place.shard and former.number >= later.number:
+                raise self._broken(Promise.RECORDS, reading, f"got {former} and {later}")
+
+    def check(self, reading: Reading, first: int = 0) -> None:
+        """What holds for every reader that has read to the end, also if it gets records again or in any order."""
+        places: dict[int, Place] = {}
+        for seen in reading.records:
+            sent = self.sent[seen.number]
+            if sent.is_refused:
+                raise self._broken(Promise.REFUSALS, reading, f"got {seen}")
+            place = places.setdefault(seen.number, sent.place or seen.place)
+            if place != seen.place:
+                promise = Promise.RECORDS if self.stream.deduplication_window is None else Promise.IDS
+                raise self._broken(promise, reading, f"got {seen}, which is at {place} too")
+        if missing := self.missing(reading, first):
+            raise self._broken(Promise.RECORDS, reading, f"lacks {len(missing)} records, first {missing[0]}")
+        for gap in reading.gaps:
+            if gap.reason != "not_kept" or not self._explains(gap):
+                raise self._broken(Promise.GAPS, reading, f"got {gap}")
+
+    def may_have_record_in(self, gap: Gap) -> bool:
+        return any(not sent.is_refused and (sent.place is None or gap.covers(sent.place)) for sent in self.sent)
+
+    def wrong_keys(self, table: dict[bytes, int]) -> list[bytes]:
+        """The keys for which `table` has neither the last acknowledged record, nor an uncertain later one, by their numbers."""
+        possible: dict[bytes, set[int | None]] = {key: {None} for key in table}
+        for sent in self.sent:
+            state = None if sent.deletes else sent.number
+            if sent.place is not None:
+                possible[sent.key] = {state}
+            elif not sent.is_refused:
+                possible.setdefault(sent.key, {None}).add(state)
+        return [key for key, states in possible.items() if table.get(key) not in states]
+
+    def _explains(self, gap: Gap) -> bool:
+        """Whether a retention that the stream has had may remove the newest record of the gap."""
+        newest = next((sent for sent in reversed(self.sent) if sent.place is not None and gap.covers(sent.place)), None)
+        if newest is None:
+            return True
+        newer = [sent for sent in self.sent[newest.number + 1 :] if sent.at <= gap.at]
+        newer_bytes = stored_bytes(sent for sent in newer if sent.place is None or sent.place.shard == gap.shard)
+        retentions = [retention for since, retention in self._retentions if since <= gap.at]
+        return any(newer_bytes >= retention.bytes or gap.at - newest.at >= retention.age_seconds for retention in retentions)
+
+    def _broken(self, promise: Promise, reading: Reading, evidence: str) -> BrokenPromiseError:
+        return BrokenPromiseError(promise, f"{reading.reader} of {self.stream.name} {evidence}")
+
+
+def stored_bytes(records: Iterable[Sent]) -> int:
+    """An upper limit of their size in the log."""
+    return sum(sent.size + OVERHEAD_BYTES for sent in records if not sent.is_refused)

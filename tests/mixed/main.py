@@ -1,0 +1,75 @@
+"""Runs seeds of the mixed test, each in a process of its own, and counts them. dev/check/mixed describes the arguments."""
+
+import argparse
+import itertools
+import os
+import random
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from seeds import FAULTS, NAMED
+
+OWN_MOUNTS = ["unshare", "--mount"]
+# Each makes the mounts private to a run, so that none is left behind if it is cut short.
+WAYS_TO_MOUNT = [OWN_MOUNTS, [*OWN_MOUNTS, "--map-root-user"], ["sudo", "--non-interactive", *OWN_MOUNTS]]
+
+
+def way_to_mount() -> list[str] | None:
+    with tempfile.TemporaryDirectory() as folder:
+        for way in WAYS_TO_MOUNT:
+            trial = [*way, "mount", "-t", "tmpfs", "volume", folder]
+            if shutil.which(way[0]) and subprocess.run(trial, capture_output=True).returncode == 0:
+                return way
+    return None
+
+
+def seeds_for(minutes: float) -> Iterator[str]:
+    """The named seeds, and then others in each run. The last one begins within the time."""
+    end = time.monotonic() + 60 * minutes
+    yield from NAMED
+    for number in itertools.count(random.randrange(1_000_000)):
+        if time.monotonic() >= end:
+            return
+        yield str(number)
+
+
+def has_passed(seed: str, program: Path, mounting: list[str] | None) -> bool:
+    folder = tempfile.mkdtemp(prefix=f"felix-mixed-{seed}-")
+    # sudo would drop the path, and root would leave files of its own in the cache of bytecode.
+    python = ["env", f"PYTHONPATH={os.environ['PYTHONPATH']}", sys.executable, "-B"]
+    command = [*python, str(Path(__file__).with_name("run.py")), seed, str(program.resolve()), folder]
+    if mounting is not None:
+        command = [*mounting, *command, "--small-volumes"]
+    if subprocess.run(command).returncode != 0:
+        print(f"Error: seed {seed} has failed. The logs are in {folder}, and `dev/check/mixed {seed}` repeats it.", flush=True)
+        return False
+    shutil.rmtree(folder)
+    return True
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="dev/check/mixed")
+    parser.add_argument("--broker", type=Path, required=True)
+    parser.add_argument("--minutes", type=float, default=0)
+    parser.add_argument("seeds", nargs="*")
+    arguments = parser.parse_args()
+    for seed in arguments.seeds:
+        if seed not in NAMED and not seed.isdecimal():
+            parser.error(f"there is no seed '{seed}'; give a number, or one of: {', '.join(NAMED)}")
+    mounting = way_to_mount()
+    if mounting is None:
+        skipped = ", ".join(kind.__name__ for kind in FAULTS if kind.needs_small_volumes)
+        print(f"SKIPPED: small volumes and the faults {skipped}, which need root or user namespaces", flush=True)
+    seeds: Iterable[str] = arguments.seeds or seeds_for(arguments.minutes)
+    outcomes = [has_passed(seed, arguments.broker, mounting) for seed in seeds]
+    print(f"{outcomes.count(True)} passed, {outcomes.count(False)} failed")
+    return 0 if all(outcomes) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

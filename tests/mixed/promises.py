@@ -1,0 +1,26 @@
+"""The promises that a run can find broken."""
+
+from enum import Enum
+
+
+class Promise(Enum):
+    RECORDS = "an acknowledged record is there once and in order, or is told as a gap"
+    REFUSALS = "a record that was refused is not stored"
+    GAPS = "the retention explains each gap"
+    TABLES = "a reader of a compacted stream gets the table of the full history, or a gap"
+    IDS = "each id is stored once"
+    JOBS_COME = "each job comes"
+    JOBS_WAIT = "no job comes early"
+    KAFKA = "a Kafka consumer that has missed nothing is never out of range"
+    CLIENTS = "no client has to give up"
+    SERVICE = "a small stream is served unless a fault hits its own brokers"
+    BROKERS = "no broker crashes"
+    RECOVERY = "everything recovers by itself when the faults have ended"
+    MEMORY = "a broker needs no more memory than the manual plans"
+    DISK = "a broker needs no more disk than the manual plans"
+
+
+class BrokenPromiseError(Exception):
+    def __init__(self, promise: Promise, evidence: str) -> None:
+        super().__init__(f"{promise.value}: {evidence}")
+        self.promise = promise

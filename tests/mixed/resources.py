@@ -1,0 +1,104 @@
+"""Checks of the brokers' processes, memory and disk against the sizing in docs/src/operations.md."""
+
+import re
+import time
+from contextlib import closing, suppress
+from http.client import HTTPConnection
+from pathlib import Path
+
+import volumes
+from brokers import DEADLINE_SECONDS, Brokers
+from promises import BrokenPromiseError, Promise
+from scene import POLL_SECONDS, Scene
+from streams import MIB
+
+# The smallest that several brokers may have.
+BUDGET_BYTES = 64 * MIB
+# The budget is half of the limit at which the kernel would kill a broker.
+MEMORY_LIMIT_BYTES = 2 * BUDGET_BYTES
+# What may stay in the rings' memory when only the stream of Kafka's groups is left.
+IDLE_RINGS_BYTES = MIB
+LARGEST_JOURNAL_BYTES = 32 * MIB
+
+
+def watch_processes(scene: Scene) -> None:
+    """Runs until the end of the run."""
+    while True:
+        for number, process in list(scene.brokers.processes.items()):
+            # In this order, since a fault notes a broker as stopped before it ends it, and until another process has its place.
+            if process.poll() is not None and number not in scene.stopped and scene.brokers.processes[number] is process:
+                raise BrokenPromiseError(Promise.BROKERS, f"b{number} has ended with status {process.returncode}")
+            if (used := anonymous_memory(process.pid)) > MEMORY_LIMIT_BYTES:
+                raise BrokenPromiseError(Promise.MEMORY, f"b{number} has {mib(used)}, with a budget of {mib(BUDGET_BYTES)}")
+        time.sleep(POLL_SECONDS)
+
+
+def check_logs(brokers: Brokers) -> None:
+    """A task that panics may leave its broker running."""
+    for number in brokers.numbers:
+        if panic := re.search(r".*panicked.*", (brokers.folder / f"{number}.log").read_text()):
+            raise BrokenPromiseError(Promise.BROKERS, f"b{number} has logged: {panic[0]}")
+
+
+def memory_complaint(scene: Scene) -> str | None:
+    for number in scene.brokers.numbers:
+        text = metrics(scene.brokers, number)
+        used = series(text, "felix_memory_used_bytes")
+        for share, budget in series(text, "felix_memory_budget_bytes").items():
+            if used.get(share, 0) > budget:
+                return f"b{number} uses {mib(used[share])} for {share}, whose share is {mib(budget)}"
+    return None
+
+
+def disk_complaint(scene: Scene) -> str | None:
+    logs = [series(metrics(scene.brokers, number), "felix_log_bytes") for number in scene.brokers.numbers]
+    for name, history in scene.histories.items():
+        stream = history.stream
+        planned = stream.replicas() * (stream.record_bytes(history.written_bytes()) + stream.allowance_bytes())
+        used = sum(of_broker.get(name, 0) for of_broker in logs)
+        if used > planned:
+            return f"the logs of {name} have {mib(used)} on all brokers together, and the manual plans {mib(planned)}"
+    return None
+
+
+def leftover_memory_complaint(scene: Scene) -> str | None:
+    """For brokers whose streams are deleted."""
+    for number in scene.brokers.numbers:
+        used = series(metrics(scene.brokers, number), "felix_memory_used_bytes")["rings"]
+        if used > IDLE_RINGS_BYTES:
+            return f"b{number} uses {mib(used)} for rings although its streams are deleted"
+    return None
+
+
+def leftover_disk_complaint(scene: Scene) -> str | None:
+    """For brokers whose streams are deleted."""
+    for number in scene.brokers.numbers:
+        volume = series(metrics(scene.brokers, number), "felix_volume_size_bytes")[""]
+        used = sum(volumes.files(scene.brokers.folder / str(number)).values())
+        if used > min(LARGEST_JOURNAL_BYTES, volume // 16) + volumes.OTHER_FILES_BYTES:
+            return f"the files of b{number} take {mib(used)} although its streams are deleted"
+    return None
+
+
+def metrics(brokers: Brokers, number: int, timeout: float = DEADLINE_SECONDS) -> str:
+    with closing(HTTPConnection(brokers.address(number, "metrics"), timeout=timeout)) as connection:
+        connection.request("GET", "/metrics")
+        return connection.getresponse().read().decode()
+
+
+def series(text: str, metric: str) -> dict[str, int]:
+    """The values of a metric by its only label, or by "" if it has none."""
+    lines = re.findall(rf'^{metric}(?:{{\w+="([^"]*)"}})? (\S+)$', text, re.MULTILINE)
+    return {label: int(float(value)) for label, value in lines}
+
+
+def anonymous_memory(pid: int) -> int:
+    """The bytes that the kernel cannot take back from a process, or 0 if it has ended."""
+    with suppress(FileNotFoundError, ProcessLookupError):
+        if found := re.search(r"RssAnon:\s+(\d+) kB", Path(f"/proc/{pid}/status").read_text()):
+            return int(found[1]) << 10
+    return 0
+
+
+def mib(size: int) -> str:
+    return f"{size / MIB:.1f} MiB"

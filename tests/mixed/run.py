@@ -1,0 +1,139 @@
+"""Runs one seed: `run.py SEED BROKER_PROGRAM FOLDER [--small-volumes]`. main.py starts it, in a mount namespace for that flag."""
+
+import logging
+import os
+import sys
+import threading
+import time
+import traceback
+from contextlib import ExitStack, suppress
+from functools import partial
+from pathlib import Path
+
+import resources
+import volumes
+from brokers import DEADLINE_SECONDS, Brokers, running
+from canary import Canary
+from parts import BROKERS
+from processes import RunError
+from promises import BrokenPromiseError, Promise
+from scene import Scene
+from seeds import Plan, Step, plan_of
+
+# A workload has several waits with a deadline each. This one only ends a call of a client that never returns.
+WORKLOAD_DEADLINE_SECONDS = 3 * DEADLINE_SECONDS
+
+
+def play(scene: Scene, plan: Plan) -> None:
+    creations = [scene.spawn(f"the creation of {stream.name}", partial(scene.create, stream)) for stream in plan.streams()]
+    for creation in creations:
+        creation.join()
+    canary = Canary(scene)
+    threads = start_workloads(scene, plan)
+    canary.wait_until_served()
+    for number, step in enumerate(plan.steps, 1):
+        scene.say(f"step {number}: {step.faults}")
+        take_step(scene, canary, step)
+
+    scene.say("the faults have ended")
+    scene.calm.set()
+    for thread in threads:
+        thread.join(WORKLOAD_DEADLINE_SECONDS)
+        if thread.is_alive():
+            raise stuck(thread)
+    canary.wait_until_served()
+    canary.close()
+    scene.say("the workloads have checked their promises")
+    check_resources(scene)
+
+
+def start_workloads(scene: Scene, plan: Plan) -> list[threading.Thread]:
+    events = [threading.Event() for _ in plan.workloads]
+    threads = [
+        scene.spawn(type(workload).__name__, partial(workload.run, scene, ready))
+        for workload, ready in zip(plan.workloads, events, strict=True)
+    ]
+    for thread, ready in zip(threads, events, strict=True):
+        if not ready.wait(WORKLOAD_DEADLINE_SECONDS):
+            raise stuck(thread)
+    return threads
+
+
+def stuck(thread: threading.Thread) -> BrokenPromiseError:
+    frame = sys._current_frames().get(thread.ident or 0)
+    calls = "".join(traceback.format_stack(frame)) if frame else ""
+    return BrokenPromiseError(Promise.RECOVERY, f"{thread.name} is stuck after {WORKLOAD_DEADLINE_SECONDS} s, in\n{calls}")
+
+
+def take_step(scene: Scene, canary: Canary, step: Step) -> None:
+    canary.find_leaders()
+    try:
+        with ExitStack() as in_force:
+            for fault in step.faults:
+                in_force.enter_context(fault.applied(scene))
+            time.sleep(step.seconds)
+            canary.wait_until_served()
+        scene.full = frozenset()
+        scene.brokers.wait_until_serving()
+    except RunError as error:
+        raise BrokenPromiseError(Promise.RECOVERY, str(error)) from error
+    scene.stopped = frozenset()
+    canary.wait_until_served()
+
+
+def cluster_complaint(brokers: Brokers) -> str | None:
+    for number in brokers.numbers:
+        cluster = brokers.call("GET", "cluster", number=number)
+        for count in ("shardsWithoutLeader", "shardsShortOfCopies", "shardsMoving"):
+            if cluster[count]:
+                return f"b{number} reports {count}: {cluster[count]}"
+    return None
+
+
+def check_resources(scene: Scene) -> None:
+    scene.expect(Promise.RECOVERY, partial(cluster_complaint, scene.brokers))
+    scene.expect(Promise.MEMORY, partial(resources.memory_complaint, scene))
+    scene.expect(Promise.DISK, partial(resources.disk_complaint, scene))
+    for name in scene.histories:
+        scene.brokers.call("DELETE", f"streams/{name}?owner=test")
+    scene.expect(Promise.MEMORY, partial(resources.leftover_memory_complaint, scene))
+    scene.expect(Promise.DISK, partial(resources.leftover_disk_complaint, scene))
+    resources.check_logs(scene.brokers)
+
+
+def keep_evidence(brokers: Brokers) -> None:
+    """Writes each broker's metrics and the sizes of its files beside its log. A paused or ended one has no metrics."""
+    for number in brokers.numbers:
+        files = volumes.files(brokers.folder / str(number))
+        (brokers.folder / f"{number}.files").write_text("".join(f"{size:>10} {path}\n" for path, size in files.items()))
+        with suppress(OSError):
+            (brokers.folder / f"{number}.metrics").write_text(resources.metrics(brokers, number, timeout=10))
+
+
+def run(seed: str, program: Path, folder: Path, has_small_volumes: bool) -> bool:
+    plan = plan_of(seed) if has_small_volumes else plan_of(seed).without_small_volumes()
+    size = f"volumes of {resources.mib(plan.volume_bytes())}" if has_small_volumes else "no small volumes"
+    print(f"seed {seed}, with {size}:\n{plan}", flush=True)
+    logging.basicConfig(filename=folder / "clients.log", format="%(asctime)s %(name)s %(message)s")
+    if has_small_volumes:
+        for number in BROKERS:
+            volumes.mount(folder / str(number), plan.volume_bytes())
+    with running(program, folder, len(BROKERS), [f"--memory-budget={resources.BUDGET_BYTES}", "--lanes=2"]) as brokers:
+        scene = Scene(seed, brokers)
+        scene.spawn("the watch over the brokers", partial(resources.watch_processes, scene))
+        error = scene.outcome_of(partial(play, scene, plan))
+        if error is None:
+            scene.say(f"seed {seed} has passed, with {sum(len(history.sent) for history in scene.histories.values())} records")
+            return True
+        if isinstance(error, BrokenPromiseError):
+            scene.say(f"seed {seed} has BROKEN A PROMISE: {error}")
+        else:
+            scene.say(f"seed {seed} has FAILED: {''.join(traceback.format_exception(error))}")
+        keep_evidence(brokers)
+        return False
+
+
+if __name__ == "__main__":
+    has_passed = run(sys.argv[1], Path(sys.argv[2]), Path(sys.argv[3]), "--small-volumes" in sys.argv[4:])
+    # After a failure, clients still wait for the brokers that are gone, and would delay an ordinary exit.
+    os._exit(0 if has_passed else 1)

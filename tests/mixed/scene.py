@@ -1,0 +1,89 @@
+"""What all parts of a run share: the brokers, the streams' histories, the faults in force, and the threads."""
+
+import threading
+import time
+import traceback
+from collections.abc import Callable
+from queue import SimpleQueue
+from typing import Literal
+
+import felix
+
+from brokers import DEADLINE_SECONDS, Brokers
+from history import History
+from promises import BrokenPromiseError, Promise
+from streams import Stream
+
+POLL_SECONDS = 0.2
+# Shorter than some faults, so that records fail with each kind of error.
+DELIVERY_TIMEOUT_SECONDS = 10
+# After these errors a program tries again.
+PASSING_ERRORS = (felix.RetryError, felix.UnknownOutcomeError, felix.WaitTimeoutError)
+
+
+class Scene:
+    def __init__(self, seed: str, brokers: Brokers) -> None:
+        self.seed = seed
+        self.brokers = brokers
+        self.histories: dict[str, History] = {}
+        self.stopped: frozenset[int] = frozenset()
+        """The brokers that a fault has ended or paused, until they serve again."""
+        self.full: frozenset[int] = frozenset()
+        """The brokers whose volumes a fault fills."""
+        self.calm = threading.Event()
+        """Is set when the last fault has ended."""
+        self._outcomes: SimpleQueue[Exception | None] = SimpleQueue()
+        self._began = time.monotonic()
+
+    def say(self, text: str) -> None:
+        """The brokers' logs have the time of day in UTC too."""
+        print(f"{time.strftime('%T', time.gmtime())} {time.monotonic() - self._began:5.1f} s  {text}\n", end="", flush=True)
+
+    def create(self, stream: Stream) -> None:
+        self.brokers.create_stream(stream.name, stream.spec())
+        self.histories[stream.name] = History(stream)
+
+    def client(self, transport: Literal["udp", "tcp"] = "udp") -> felix.Client:
+        return felix.Client(
+            [self.brokers.address(number, "quic") for number in self.brokers.numbers],
+            ca_file=self.brokers.ca,
+            connect_timeout=DEADLINE_SECONDS,
+            delivery_timeout=DELIVERY_TIMEOUT_SECONDS,
+            transport=transport,
+        )
+
+    def spawn(self, name: str, work: Callable[[], object]) -> threading.Thread:
+        """Runs `work` in a thread. If it raises, the run fails."""
+        thread = threading.Thread(target=self._succeeds, args=(name, work), name=name, daemon=True)
+        thread.start()
+        return thread
+
+    def outcome_of(self, play: Callable[[], None]) -> Exception | None:
+        """Waits until `play` has returned, or until any thread has raised."""
+
+        def run() -> None:
+            if self._succeeds("the plan", play):
+                self._outcomes.put(None)
+            # The kernel kills a broker when the thread that has started it ends.
+            threading.Event().wait()
+
+        self.spawn("the plan", run)
+        return self._outcomes.get()
+
+    def expect(self, promise: Promise, complaint: Callable[[], str | None]) -> None:
+        """Waits until `complaint` returns nothing. The promise is broken if that never happens."""
+        deadline = time.monotonic() + DEADLINE_SECONDS
+        while text := complaint():
+            if time.monotonic() > deadline:
+                raise BrokenPromiseError(promise, f"after {DEADLINE_SECONDS} s, {text}")
+            time.sleep(POLL_SECONDS)
+
+    def _succeeds(self, name: str, work: Callable[[], object]) -> bool:
+        try:
+            work()
+            return True
+        except felix.FelixError:
+            self._outcomes.put(BrokenPromiseError(Promise.CLIENTS, f"{name} has raised\n{traceback.format_exc()}"))
+        except Exception as error:
+            self._outcomes.put(error)
+        return False

@@ -1,0 +1,88 @@
+"""Turns a seed into a plan: its workloads, and the faults that they meet one step after the other."""
+
+from dataclasses import dataclass, replace
+from random import Random
+
+import canary
+import volumes
+from faults.full_volume import FullVolume
+from faults.pause import Pause
+from faults.restart import Restart
+from faults.short_retention import ShortRetention
+from parts import BROKERS, Fault, Workload
+from streams import KIB, MIB, Retention, Stream
+from workloads.flood import Flood
+from workloads.idle_clients import IdleClients
+from workloads.ids import Ids
+from workloads.job_backlog import JobBacklog
+from workloads.jobs import Jobs
+from workloads.kafka_clients import KafkaClients
+from workloads.memory_flood import MemoryFlood
+from workloads.records import Records
+from workloads.table import Table
+
+WORKLOADS: list[type[Workload]] = [Records, Table, Ids, Jobs, JobBacklog, KafkaClients, IdleClients, Flood, MemoryFlood]
+# Faults of one step begin in this order. So a retention changes while all brokers run, and no paused one is asked to stop.
+FAULTS: list[type[Fault]] = [FullVolume, ShortRetention, Restart, Pause]
+
+
+@dataclass(frozen=True)
+class Step:
+    faults: list[Fault]
+    seconds: float
+    """They last this long, and until the small streams that they do not hit have been served."""
+
+
+@dataclass(frozen=True)
+class Plan:
+    workloads: list[Workload]
+    steps: list[Step]
+
+    def streams(self) -> list[Stream]:
+        return canary.STREAMS + [stream for workload in self.workloads for stream in workload.streams()]
+
+    def volume_bytes(self) -> int:
+        return volumes.size_for(self.streams())
+
+    def without_small_volumes(self) -> "Plan":
+        steps = [replace(step, faults=[fault for fault in step.faults if not fault.needs_small_volumes]) for step in self.steps]
+        return replace(self, steps=steps)
+
+    def __str__(self) -> str:
+        lines = [f"  workload {workload}" for workload in self.workloads]
+        lines += [f"  step {number}, {step.seconds} s: {step.faults}" for number, step in enumerate(self.steps, 1)]
+        return "\n".join(lines)
+
+
+# The short form runs these. They are written out, so that they stay the same when workloads and faults are added.
+NAMED = {
+    # More postponed jobs than the brokers' memory can hold.
+    "job-backlog": Plan(
+        [JobBacklog("quorum", backlog=90_000), Ids("quorum", 1), KafkaClients("quorum", 1)],
+        [Step([Restart((2,), "SIGKILL")], 1)],
+    ),
+    # The publisher of a compacted stream is there to take each byte that a neighbour frees.
+    "full-volume": Plan(
+        [Table("durable", keys=120, value_bytes=50 * KIB, records_per_burst=40), Records("quorum", 1, Retention(MIB))],
+        [Step([FullVolume(BROKERS, bit_bytes=4 * MIB)], 1), Step([ShortRetention(), Pause((1,))], 1)],
+    ),
+}
+
+
+def plan_of(seed: str) -> Plan:
+    return NAMED.get(seed) or Plan(draw_workloads(seed), draw_steps(Random(f"{seed} steps")))
+
+
+def draw_workloads(seed: str) -> list[Workload]:
+    """Each kind has its own random numbers, so that a new kind leaves the others of a seed as they were."""
+    chances = {kind: Random(f"{seed} {kind.__name__}") for kind in WORKLOADS}
+    return [kind.draw(chance) for kind, chance in chances.items() if chance.random() < kind.frequency]
+
+
+def draw_steps(chance: Random) -> list[Step]:
+    steps = []
+    for _ in range(chance.randint(3, 6)):
+        kinds = sorted(chance.sample(FAULTS, chance.choice([1, 1, 2])), key=FAULTS.index)
+        # Some faults end before a failover, and some last until memory shards move and records fail.
+        steps.append(Step([kind.draw(chance) for kind in kinds], chance.choice([0, 1, 4, 15])))
+    return steps

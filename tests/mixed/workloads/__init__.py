@@ -1,0 +1,1 @@
+"""The workloads. seeds.py lists them, and parts.py has their interface."""
