@@ -63,6 +63,10 @@ class Reading:
     reader: str
     records: list[Seen] = field(default_factory=list)
     gaps: list[Gap] = field(default_factory=list)
+    postponements: int = 0
+
+    def progress(self) -> int:
+        return len(self.records) + self.postponements
 
 
 class History:

@@ -70,10 +70,14 @@ class Scene:
         self.spawn("the plan", run)
         return self._outcomes.get()
 
-    def expect(self, promise: Promise, complaint: Callable[[], str | None]) -> None:
-        """Waits until `complaint` returns nothing. The promise is broken if that never happens."""
+    def expect(self, promise: Promise, complaint: Callable[[], str | None], progress: Callable[[], int] = lambda: 0) -> None:
+        """Waits until `complaint` returns nothing. The promise is broken if that takes too long without any `progress`."""
         deadline = time.monotonic() + DEADLINE_SECONDS
+        reached = progress()
         while text := complaint():
+            if progress() > reached:
+                deadline = time.monotonic() + DEADLINE_SECONDS
+                reached = progress()
             if time.monotonic() > deadline:
                 raise BrokenPromiseError(promise, f"after {DEADLINE_SECONDS} s, {text}")
             time.sleep(POLL_SECONDS)

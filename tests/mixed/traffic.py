@@ -97,7 +97,7 @@ def expect_all(scene: Scene, promise: Promise, history: History, reading: Readin
             return None
         return f"{reading.reader} of {history.stream.name} lacks {len(missing)} records, first {missing[0]}"
 
-    scene.expect(promise, complaint)
+    scene.expect(promise, complaint, reading.progress)
 
 
 def read_log(client: felix.Client, history: History) -> Reading:

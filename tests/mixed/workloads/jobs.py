@@ -160,6 +160,7 @@ class Group:
                 return False
             raise
         self._postponed_until[number] = until
+        self.finished.postponements += 1
         return True
 
     def _check_time(self, job: felix.Job, number: int, now: float) -> None:
