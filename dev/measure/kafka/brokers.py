@@ -80,7 +80,7 @@ class Brokers:
         self._running[number].close()
 
     def call(self, method: str, path: str, body: object = None, number: int = 1) -> Any:
-        """A request to the admin API, which is repeated while the broker is starting or unavailable, or its outcome is unknown."""
+        """A request to the admin API. It is repeated while the broker is unavailable, or its outcome is unknown."""
         context = ssl.create_default_context(cafile=self.ca)
         headers = {"authorization": f"Bearer {self._token}", "content-type": "application/json"}
 
