@@ -129,6 +129,11 @@ async fn a_forgotten_producer_goes_on_with_a_batch_that_cannot_be_a_retry() {
         Err(ResponseError::NotLeaderOrFollower),
         "it must not overtake a refused batch"
     );
+    assert_eq!(
+        kafka.produce(&new).await,
+        Err(ResponseError::NotLeaderOrFollower),
+        "it may have been in flight behind the batch that was too old"
+    );
     for _ in 0..2 {
         assert_eq!(kafka.produce(&new).await, Ok(1));
     }

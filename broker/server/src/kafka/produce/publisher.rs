@@ -2,7 +2,10 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -83,9 +86,10 @@ impl Publishers {
         if publisher.next_sequence().is_some() {
             return Ok(());
         }
-        // The producer could no longer store the refused batch once it went on with a later one.
+        // The producer could no longer store a refused batch once it went on with a later one.
         let refused_at = *self.refused_at.lock().unwrap_or_else(PoisonError::into_inner);
-        if refused_at.is_some_and(|at| at.elapsed() < IN_FLIGHT) {
+        let previous = publisher.unadopted_sequence.swap(producer.sequence, Relaxed);
+        if previous < producer.sequence || refused_at.is_some_and(|at| at.elapsed() < IN_FLIGHT) {
             return Err(behind_refused_batch());
         }
         let (shard, now) = (publisher.shard(), publisher.context.clock.now());
@@ -115,6 +119,9 @@ pub(super) struct Publisher {
     named: Option<(u64, u16)>,
     producer: ProducerId,
     epoch: ProducerEpoch,
+    /// The sequence of the last batch that came while the shard did not know the producer. A client that sends its batches again begins
+    /// with the earliest, so only a batch with a higher sequence can overtake a refused one.
+    unadopted_sequence: AtomicU32,
     mailbox: Arc<Mailbox>,
     acks: Mutex<Acks>,
     counters: Arc<LaneCounters>,
@@ -175,6 +182,7 @@ impl Publisher {
             named: producer.map(|producer| (producer.id, producer.epoch)),
             producer: open.producer,
             epoch: open.epoch,
+            unadopted_sequence: AtomicU32::new(u32::MAX),
             acks: Mutex::default(),
             _permits: (memory, permit),
         })

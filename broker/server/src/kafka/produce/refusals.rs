@@ -24,7 +24,8 @@ impl Refusals {
             ErrorCode::RequestTimedOut,
             ErrorCode::UnknownTopicOrPartition,
         ];
-        if retried.contains(&refusal.code) {
+        // A batch that only waits behind another one must not put off the error of that one.
+        if retried.contains(&refusal.code) && refusal != behind_refused_batch() {
             self.0 = Some(now);
         }
         let is_gap =
@@ -61,5 +62,8 @@ mod tests {
             [explain(gap, 4), explain(gap, 6)],
             [ErrorCode::NotLeaderOrFollower, gap]
         );
+        let later = start + Duration::from_secs(7);
+        refusals.explain(behind_refused_batch(), later, later);
+        assert_eq!(refusals.explain(Refusal::new(gap, ""), later, later).code, gap);
     }
 }
