@@ -23,6 +23,10 @@ pub(crate) const MIN_CREDIT: u64 = 64 << 10;
 /// a QUIC stream.
 pub(crate) const MAX_CREDIT: u64 = 8 << 20;
 
+/// A subscription that replays a log has credit for what it has read divided by this. The broker reads all that has credit, and a reader
+/// that seeks often would throw most of a full grant away.
+const REPLAY_DIVISOR: u64 = 4;
+
 /// The budget that the subscriptions of one client share.
 #[derive(Debug)]
 pub(crate) struct Credits {
@@ -40,9 +44,19 @@ impl Credits {
 
     /// Grants credit to a new subscription. Dropping the grant returns it to the budget.
     pub(crate) fn grant(self: &Arc<Self>) -> Grant {
-        let granted = self.exchange(0, 0);
+        self.new_grant(false)
+    }
+
+    /// Like [`Self::grant`], but the credit begins at the minimum, and grows with what is read.
+    pub(crate) fn grant_for_replay(self: &Arc<Self>) -> Grant {
+        self.new_grant(true)
+    }
+
+    fn new_grant(self: &Arc<Self>, is_replay: bool) -> Grant {
+        let granted = self.exchange(0, 0, maximum_credit(is_replay, 0));
         Grant {
             credits: self.clone(),
+            is_replay,
             limit: granted,
             consumed: 0,
             granted,
@@ -50,13 +64,13 @@ impl Credits {
         }
     }
 
-    /// Replaces a grant of `old` bytes with a new one of at least `minimum`, and returns the new size.
-    fn exchange(&self, old: u64, minimum: u64) -> u64 {
+    /// Replaces a grant of `old` bytes with a new one, and returns the new size. `minimum` takes precedence over `maximum`.
+    fn exchange(&self, old: u64, minimum: u64, maximum: u64) -> u64 {
         let mut new = minimum;
         let update = |all: u64| {
             let others = all.saturating_sub(old);
             let free = self.budget.saturating_sub(others);
-            new = minimum.max((free / SHARE_DIVISOR).clamp(MIN_CREDIT, MAX_CREDIT));
+            new = minimum.max((free / SHARE_DIVISOR).clamp(MIN_CREDIT, maximum));
             Some(others + new)
         };
         // The update cannot fail, because the closure never returns `None`. The counter guards no other data.
@@ -67,10 +81,19 @@ impl Credits {
     }
 }
 
+fn maximum_credit(is_replay: bool, consumed: u64) -> u64 {
+    if is_replay {
+        (consumed / REPLAY_DIVISOR).clamp(MIN_CREDIT, MAX_CREDIT)
+    } else {
+        MAX_CREDIT
+    }
+}
+
 /// The credit of one subscription. It is pure, except for the shared sum of all grants.
 #[derive(Debug)]
 pub(crate) struct Grant {
     credits: Arc<Credits>,
+    is_replay: bool,
     /// The total bytes of deliver frames that the broker may send.
     limit: u64,
     /// The total bytes that were read.
@@ -95,7 +118,8 @@ impl Grant {
             return None;
         }
         let unread = self.limit.saturating_sub(self.consumed);
-        self.granted = self.credits.exchange(self.granted, unread);
+        let maximum = maximum_credit(self.is_replay, self.consumed);
+        self.granted = self.credits.exchange(self.granted, unread, maximum);
         let before = self.limit;
         self.limit = before.max(self.consumed + self.granted);
         self.renew_at = self.limit - self.granted / 2;
@@ -214,6 +238,18 @@ mod tests {
             grant.consume(3 * MAX_CREDIT),
             Some(MAX_CREDIT / 2 + 4 * MAX_CREDIT)
         );
+    }
+
+    #[test]
+    fn a_replay_is_sent_little_more_than_it_has_read_until_it_has_the_full_credit() {
+        let credits = Arc::new(Credits::new(DEFAULT_BUDGET));
+        let mut grant = credits.grant_for_replay();
+        while grant.consumed < 6 * MAX_CREDIT {
+            let unread = grant.limit() - grant.consumed;
+            assert!((1..=MIN_CREDIT.max(grant.consumed / 4)).contains(&unread));
+            grant.consume(10_000);
+        }
+        assert_eq!(granted(&credits), MAX_CREDIT);
     }
 
     #[test]

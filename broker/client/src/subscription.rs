@@ -12,7 +12,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use felix_wire::{
-    ErrorCode, ErrorKind, KeyPattern, Nanos, Offset, ShardId, SlowPolicy, StreamName, SubscriptionName,
+    ErrorCode, ErrorKind, KeyPattern, Nanos, Offset, ShardId, SlowPolicy, StreamClass, StreamName,
+    SubscriptionName,
 };
 
 use crate::client::Client;
@@ -183,6 +184,7 @@ impl SubscribeBuilder {
             incarnation: metadata.incarnation,
             shards: metadata.shards,
             partitioner,
+            has_log: metadata.class != StreamClass::Memory,
             named: name.map(|name| Named::new(name, metadata.shards)),
             filter,
             policy: self.policy,

@@ -134,3 +134,28 @@ async fn they_are_ended_for_another_reader_of_the_past() {
     drop(stalled);
     broker.shutdown().await;
 }
+
+#[tokio::test]
+async fn a_reader_that_stops_early_makes_the_broker_read_little_more_than_it_took() {
+    const SMALL: usize = 50 << 10;
+    const TAKEN: u64 = 20;
+    let broker = broker_of(
+        |_| {},
+        |spec| (spec.class, spec.ring_bytes) = (StreamClass::Durable, 1 << 20),
+    )
+    .await;
+    let client = client_of(&broker).await;
+    let publisher = within(client.publisher(STREAM).open()).await.unwrap();
+    for number in 0..4 * TAKEN {
+        publish_with(&publisher, number..number + 1, SMALL).await;
+    }
+    let mut reader = within(client.subscribe(STREAM).start(Start::Offset(0)).open())
+        .await
+        .unwrap();
+    for number in 0..TAKEN {
+        assert_eq!(next_number(&mut reader).await, number);
+    }
+    let read = metric(&broker.metrics_text(), READ).unwrap();
+    assert!(read < TAKEN * SMALL as u64 * 3 / 2, "{read}");
+    broker.shutdown().await;
+}

@@ -11,7 +11,7 @@ use felix_wire::{
 use super::filter;
 use super::named::Named;
 use crate::backoff::Backoff;
-use crate::credit::CreditLine;
+use crate::credit::{CreditLine, Grant};
 use crate::cursor::Cursor;
 use crate::error::{SubscribeError, is_missing};
 use crate::frames::FrameReader;
@@ -27,6 +27,7 @@ pub(super) struct SubscribeParams {
     pub(super) incarnation: Incarnation,
     pub(super) shards: u32,
     pub(super) partitioner: Partitioner,
+    pub(super) has_log: bool,
     pub(super) named: Option<Named>,
     pub(super) filter: Option<KeyFilter>,
     pub(super) policy: Option<SlowPolicy>,
@@ -47,6 +48,16 @@ impl SubscribeParams {
 
     pub(super) fn route(&self, shard: ShardId) -> &Route {
         &self.routes[shard.0 as usize]
+    }
+
+    /// The first credit at a cursor. A memory stream gets all of it at once, because a subscription that lags there loses records.
+    fn grant(&self, cursor: Cursor) -> Grant {
+        let may_lag = self.named.is_some() || cursor.request().0 != Start::Latest;
+        if self.has_log && may_lag {
+            self.links.credits().grant_for_replay()
+        } else {
+            self.links.credits().grant()
+        }
     }
 
     /// The frame that opens a shard at a cursor.
@@ -203,7 +214,7 @@ async fn open_at(
     shard: ShardId,
     cursor: Cursor,
 ) -> Result<(Opened, Option<Owner>), OpenFailure> {
-    let grant = params.links.credits().grant();
+    let grant = params.grant(cursor);
     let first = params
         .first_frame(&link, shard, cursor, grant.limit())
         .map_err(OpenFailure::Final)?;
