@@ -2,6 +2,7 @@
 
 mod damaged_parts;
 mod groups_and_names;
+mod interrupted_rounds;
 mod starts_by_time;
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
@@ -74,7 +75,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => prop::option::of(0..1500_u64).prop_map(Step::Space),
         3 => (1..40_usize).prop_map(Step::Retain),
         1 => Just(Step::SaveState),
-        1 => Just(Step::Crash),
+        2 => Just(Step::Crash),
         9 => (0..3_usize).prop_map(Step::Read),
         2 => (0..3_usize).prop_map(Step::Reconnect),
         1 => (0..3_usize).prop_map(Step::Join),
@@ -144,18 +145,23 @@ impl World {
     }
 
     fn publish(&mut self, records: &[(u8, bool)]) {
+        self.publish_with(records, None);
+    }
+
+    /// Each record also gets `header`.
+    fn publish_with(&mut self, records: &[(u8, bool)], header: Option<Header<'_>>) {
         self.producers += 1;
         self.settings.now.0 += 1;
         let mut builder = BatchBuilder::new(BytesMut::new(), 1 << 20);
         for &(key, deletes) in records {
             let (time, value) = (Nanos(u64::from(key) * 1000 + 7), self.producers.to_le_bytes());
-            let headers = std::iter::repeat_n(
-                Header {
-                    name: "h",
-                    value: &value,
-                },
-                usize::from(key % 3),
-            );
+            let own = Header {
+                name: "h",
+                value: &value,
+            };
+            let mut headers = vec![own; usize::from(key % 3)];
+            headers.extend(header);
+            let headers = headers.into_iter();
             if deletes {
                 builder.push_deletion(time, &[key], headers).unwrap();
             } else {

@@ -156,7 +156,7 @@ impl Compactor<'_> {
         };
         let (stream, shard) = (Arc::clone(&one.stream), Arc::clone(&one.shard));
         let mut request = one.take_request();
-        let began = self.observe(&shard);
+        let mut began = self.observe(&shard);
         let outcome = self.run_round(id, &shard, &mut request).await;
         // The next leader begins again.
         if outcome.is_err() && shard.has_ended() {
@@ -171,6 +171,10 @@ impl Compactor<'_> {
         match &outcome {
             Ok(()) => {
                 metrics.rounds.inc();
+                // The records above the horizon of a partial snapshot still count as new, since the next round may free more.
+                if let Ok(Some(snapshot)) = shard.snapshot() {
+                    began.records_end = began.records_end.min(snapshot.horizon());
+                }
             }
             Err(RoundError::Stopping | RoundError::NothingToFree) => {}
             Err(error) => {

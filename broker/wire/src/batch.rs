@@ -13,7 +13,7 @@ use crate::header::{
 };
 use crate::ids::{Nanos, Offset};
 use crate::limits::{MAX_BATCH_BYTES, MAX_ID_BYTES};
-use crate::record::{Record, RecordCursor, RecordError, Records, record_fits};
+use crate::record::{Header, Record, RecordCursor, RecordError, Records, record_fits};
 use crate::record_id::{ID_HEADER, IdHash, IdWindow, find_id};
 
 /// The key of the record of an [`IncomingBatch::skip`].
@@ -86,6 +86,24 @@ impl IncomingBatch {
         for (key, value) in records {
             builder.push(now, Some(key), core::iter::empty(), value).ok()?;
         }
+        Self::seal_control(builder)
+    }
+
+    /// Like [`Self::control`], for a record with headers. Releases that do not know a header ignore it.
+    pub fn control_with_headers(
+        now: Nanos,
+        key: &[u8],
+        headers: &[Header<'_>],
+        value: &[u8],
+    ) -> Option<Self> {
+        let mut builder = BatchBuilder::new(BytesMut::new(), MAX_BATCH_BYTES);
+        builder
+            .push(now, Some(key), headers.iter().copied(), value)
+            .ok()?;
+        Self::seal_control(builder)
+    }
+
+    fn seal_control(builder: BatchBuilder) -> Option<Self> {
         let mut bytes = BytesMut::from(&builder.seal(Origin::default())?.batch()[..]);
         let header = BatchHeader {
             control: true,

@@ -9,6 +9,7 @@
 //! If a part of the old snapshot is damaged, its records come from the log, together with those that were replaced or deleted. So the
 //! round [begins again](Round::repairing), and notes the log from there on.
 
+mod linked_parts;
 mod partial;
 
 use alloc::collections::VecDeque;
@@ -23,7 +24,7 @@ use super::cursor::SnapshotCursor;
 use super::keys::{KEY_BYTES, KeyHash, KeyTable};
 use super::marks::Marks;
 use super::snapshot::{MAX_ENTRIES, Part, Snapshot};
-use super::stored::{self, KEY, PART_KEY, PART_OVERHEAD_BYTES};
+use super::stored::{self, KEY, PART_OVERHEAD_BYTES};
 use super::times::{MAX_TIMES, Times};
 use crate::cursor::Delivery;
 pub use partial::{PartialSnapshot, UnfinishedSnapshot};
@@ -87,7 +88,7 @@ enum Phase {
 /// 2. It reads at [`Self::wanted`], and calls [`Self::take`] unless [`Self::repairing`] replaces the round. Each pass has its own
 ///    [`Self::cursor`].
 ///
-/// The next round can [continue](Self::into_unfinished) the parts of a round that is given up.
+/// The next round continues the parts of a round that is given up. It is [handed them](Self::into_unfinished), or finds them in the log.
 #[derive(Debug)]
 pub struct Round {
     phase: Phase,
@@ -113,6 +114,8 @@ pub struct Round {
     partial: Option<PartialSnapshot>,
     /// What a failed round has left, until noting is over.
     unfinished: Option<UnfinishedSnapshot>,
+    /// The parts of an interrupted round that noting has met so far.
+    found: Option<Snapshot>,
     /// A failed round has written the parts below this offset.
     packs_from: Offset,
     progress: ProgressMeter,
@@ -145,11 +148,13 @@ impl Round {
             max_partial_bytes: None,
             partial: None,
             unfinished: None,
+            found: None,
             packs_from: Offset::ZERO,
             progress: ProgressMeter::new(old),
             snapshot: Snapshot {
                 horizon: tail,
                 expired_below: old.expired_below,
+                scheduled_expired_below: old.scheduled_expired_below,
                 ..Snapshot::default()
             },
             open: None,
@@ -223,6 +228,7 @@ impl Round {
         let mut bytes = 0;
         for delivery in deliveries {
             match (delivery, self.phase) {
+                (Delivery::Batch { batch, .. }, Phase::Noting) if batch.is_control() => self.note_part(batch),
                 (Delivery::Batch { batch, .. }, _) if batch.is_control() => {}
                 (Delivery::Batch { batch, .. }, Phase::Noting) => self.note_keys(batch),
                 (Delivery::Batch { batch, .. }, Phase::Marking) => self.mark_replaced(batch),
@@ -256,7 +262,7 @@ impl Round {
         }
         let batch = match (self.phase, self.sealed.front()) {
             (Phase::Failed(failure), _) => return Err(failure),
-            (_, Some(part)) => IncomingBatch::control(now, PART_KEY, part.bytes()),
+            (_, Some(part)) => self.batch_of_part(part, now),
             (Phase::Finishing, None) => IncomingBatch::control(now, KEY, &stored::encode(&self.snapshot)),
             (_, None) => return Ok(None),
         };
@@ -345,7 +351,7 @@ impl Round {
                 return;
             }
             if record.deletes && offset < round.expires_below {
-                round.snapshot.expired_below = round.snapshot.expired_below.max(offset.plus(1));
+                round.snapshot.expire(offset, record);
             } else {
                 round.pack(offset, record, &stamp);
             }
@@ -473,8 +479,11 @@ impl Round {
         }
         self.adopt_unfinished();
         (self.phase, self.next) = (Phase::Packing, Offset::ZERO);
-        // Two consecutive parts have more than a quarter of `part_bytes`. A round that fails later would leave its parts in the log.
-        if self.expected_bytes / self.settings.part_bytes as u64 > MAX_ENTRIES as u64 / 8 {
+        // Two consecutive parts have more than a quarter of `part_bytes`.
+        let most_parts = 8 * (self.expected_bytes / self.settings.part_bytes as u64) + 1;
+        self.expected_bytes += most_parts * PART_OVERHEAD_BYTES as u64;
+        // A round that fails later would leave its parts in the log.
+        if most_parts > MAX_ENTRIES as u64 {
             self.measure();
         }
     }

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 
-use felix_wire::{Nanos, Offset};
+use felix_wire::{Nanos, Offset, Record, deliver_at};
 
 use super::times::Times;
 
@@ -17,6 +17,8 @@ pub struct Snapshot {
     pub(super) horizon: Offset,
     /// The offset after the last deletion that has expired; 0 if none has.
     pub(super) expired_below: Offset,
+    /// The same for the deletions that had a `deliver_at`.
+    pub(super) scheduled_expired_below: Offset,
     /// The bytes of the parts.
     pub(super) bytes: u64,
     /// In rising order, as the next two are. Offsets that are neither in a part nor in a gap have no record.
@@ -24,6 +26,8 @@ pub struct Snapshot {
     /// The offsets whose records were lost by damage.
     pub(super) gaps: Vec<Range<Offset>>,
     pub(super) times: Times,
+    /// The offset of the control batch that has completed it.
+    pub(super) completed_at: Option<Offset>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,6 +60,11 @@ impl Snapshot {
         self.expired_below
     }
 
+    /// The offset after the last deletion with a `deliver_at` that has expired; 0 if none has.
+    pub(crate) const fn scheduled_expired_below(&self) -> Offset {
+        self.scheduled_expired_below
+    }
+
     /// Where a reader of the records from `time` on begins. It skips none of them.
     pub fn find_time(&self, time: Nanos) -> Offset {
         self.times.before(time).min(self.horizon)
@@ -78,14 +87,26 @@ impl Snapshot {
         self.gaps.get(self.gaps.partition_point(|gap| gap.end <= offset))
     }
 
-    /// The end of the consecutive control batches from `at` on that are parts, if there is one at `at`.
+    /// The end of the consecutive control batches from `at` on that store this snapshot, if there is one at `at`. They have no
+    /// record, so damage there is no gap.
     pub(super) fn end_of_parts_at(&self, at: Offset) -> Option<Offset> {
+        if self.completed_at == Some(at) {
+            return Some(at.plus(1));
+        }
         let first = self.parts.binary_search_by_key(&at, |part| part.at).ok()?;
         let later = (0..).zip(&self.parts[first..]);
         let count = later
             .take_while(|(index, part)| part.at == at.plus(*index))
             .count();
         Some(at.plus(count as u64))
+    }
+
+    /// Notes that the snapshot leaves out a deletion because of its age.
+    pub(super) fn expire(&mut self, offset: Offset, deletion: &Record<'_>) {
+        self.expired_below = self.expired_below.max(offset.plus(1));
+        if deliver_at(deletion.headers).is_some() {
+            self.scheduled_expired_below = self.scheduled_expired_below.max(offset.plus(1));
+        }
     }
 
     /// An offset below which all records are at least this old.

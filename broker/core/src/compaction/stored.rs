@@ -29,6 +29,16 @@ struct StoredSnapshot {
     at: Offset,
 }
 
+impl StoredSnapshot {
+    fn new(mut snapshot: Snapshot, at: Offset) -> Self {
+        snapshot.completed_at = Some(at);
+        Self {
+            snapshot: Arc::new(snapshot),
+            at,
+        }
+    }
+}
+
 /// The last snapshot of a shard, and the one that counts until the last is synced.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Snapshots {
@@ -56,10 +66,7 @@ impl ControlState for Snapshots {
     fn apply(&mut self, batch: &Batch, tail: Offset) {
         if let Some(snapshot) = control_value(batch, KEY).and_then(decode) {
             self.former = self.written_below(tail).cloned();
-            self.last = Some(StoredSnapshot {
-                snapshot: Arc::new(snapshot),
-                at: batch.base_offset(),
-            });
+            self.last = Some(StoredSnapshot::new(snapshot, batch.base_offset()));
         }
     }
 
@@ -79,8 +86,8 @@ impl ControlState for Snapshots {
 
     fn restore(&mut self, tag: u32, mut section: &[u8]) {
         if tag == SNAPSHOT {
-            let written = offset(&mut section).zip(decode(section).map(Arc::new));
-            self.last = written.map(|(at, snapshot)| StoredSnapshot { snapshot, at });
+            let written = offset(&mut section).zip(decode(section));
+            self.last = written.map(|(at, snapshot)| StoredSnapshot::new(snapshot, at));
             self.former = None;
         }
     }
@@ -124,10 +131,12 @@ pub(super) fn encode(snapshot: &Snapshot) -> Vec<u8> {
     let Snapshot {
         horizon,
         expired_below,
+        scheduled_expired_below,
         bytes,
         parts,
         gaps,
         times,
+        completed_at: _,
     } = snapshot;
     let mut first_times = times.clone();
     first_times.thin(MAX_FIRST_TIMES);
@@ -143,9 +152,12 @@ pub(super) fn encode(snapshot: &Snapshot) -> Vec<u8> {
         .chain(gaps.iter().flat_map(|gap| [gap.start.0, gap.end.0]))
         .chain(numbers_of(&first_times))
         .collect();
-    if first_times != *times {
+    if first_times != *times || *scheduled_expired_below > Offset::ZERO {
         numbers.push(times.0.len() as u64);
         numbers.extend(numbers_of(times));
+    }
+    if *scheduled_expired_below > Offset::ZERO {
+        numbers.push(scheduled_expired_below.0);
     }
     numbers.into_iter().flat_map(u64::to_le_bytes).collect()
 }
@@ -173,9 +185,11 @@ fn decode(mut rest: &[u8]) -> Option<Snapshot> {
             .map(|_| Some(offset(rest)?..offset(rest)?))
             .collect::<Option<_>>()?,
         times: take_times(rest, times.end)?,
+        ..Snapshot::default()
     };
     if let Some(count) = offset(rest).filter(|count| count.0 <= MAX_TIMES as u64) {
         snapshot.times = take_times(rest, count.0)?;
+        snapshot.scheduled_expired_below = offset(rest).unwrap_or_default();
     }
     let is_valid = are_in_order(snapshot.parts.iter().map(|part| &part.offsets), horizon)
         && are_in_order(snapshot.gaps.iter(), horizon)
@@ -221,5 +235,15 @@ mod tests {
         assert!((20..=MAX_FIRST_TIMES).contains(&coarse.len()));
         assert!(coarse.iter().all(|entry| snapshot.times.0.contains(entry)));
         assert_eq!(decode(&bytes), Some(snapshot));
+    }
+
+    #[test]
+    fn the_last_expired_deletion_with_a_time_follows_the_second_list() {
+        let bytes = [9, 8, 0, 0, 0, 1, 9, 70, 1, 9, 70, 5]
+            .map(u64::to_le_bytes)
+            .concat();
+        let snapshot = decode(&bytes).unwrap();
+        assert_eq!(snapshot.scheduled_expired_below, Offset(5));
+        assert_eq!(encode(&snapshot), bytes);
     }
 }

@@ -3,6 +3,8 @@
 //! A [`SnapshotCursor`](crate::SnapshotCursor) puts one gap at the last expired deletion, which is enough for a reader that goes
 //! through the offsets in their order. But a group may have acknowledged that offset while it has postponed an earlier one. So if it
 //! has dispatched an offset, and the snapshot lacks its record and has lost a deletion there or later, that offset is a gap too.
+//!
+//! A range of [scheduled](super::schedule) records also spans offsets that are acknowledged. There only a deletion with a time counts.
 
 use core::ops::Range;
 
@@ -17,6 +19,14 @@ impl Context<'_> {
     fn expired_below(&self) -> Offset {
         self.snapshot
             .map_or(Offset::ZERO, |snapshot| snapshot.expired_below())
+    }
+
+    /// Whether a gap that a scheduled range has at `offset` stands for expired deletions of which none was scheduled.
+    pub(super) fn spares_scheduled_records(&self, gap: &Gap, offset: Offset) -> bool {
+        gap.reason == GapReason::NotKept
+            && self.snapshot.is_some_and(|snapshot| {
+                (snapshot.scheduled_expired_below()..snapshot.expired_below()).contains(&offset)
+            })
     }
 
     /// The first horizon of a group that begins at `start`. A group takes the full history if it can, like a subscription at an offset.

@@ -314,10 +314,14 @@ impl Group {
                     self.drop_acknowledged_batches(read);
                 }
             }
-            // Nothing says any more which of these records were waiting, so the gap has them all.
             Some(Delivery::Gap(gap)) => {
                 let end = gap.to.map_or(unread.end, |to| to.min(unread.end));
-                self.unschedule(unread.start..end);
+                if context.spares_scheduled_records(&gap, unread.start) {
+                    self.schedule.read(core::iter::empty(), end, now);
+                } else {
+                    // Nothing says any more which of these records were waiting, so the gap has them all.
+                    self.unschedule(unread.start..end);
+                }
             }
         }
         true

@@ -87,3 +87,20 @@ fn a_reader_that_has_passed_an_expired_deletion_still_gets_its_gap() {
     let gaps = world.catch_up(early).gaps;
     assert_eq!(Vec::from_iter(gaps.iter().map(|gap| gap.from)), [Offset(14)]);
 }
+
+#[test]
+fn a_damaged_list_of_parts_is_no_gap_while_the_state_file_has_it() {
+    let mut world = with_deletions();
+    world.damaged = world.history.last().map(Batch::base_offset);
+    let mut cursor = SnapshotCursor::LATE_JOINER;
+    assert_eq!(
+        world.read(&mut cursor, world.damaged.unwrap()).0.len(),
+        1,
+        "it is read"
+    );
+    for _ in 0..2 {
+        assert_eq!(world.catch_up(Reader::late_joiner()).gaps, []);
+        world.publish(&[(7, false)]);
+        world.run_round();
+    }
+}

@@ -6,11 +6,11 @@ use std::{collections::BTreeMap, time::Duration};
 
 use felix_core::{
     ClientAccess, Consumer, ConsumerId, GroupAccess, GroupConfig, GroupLogLimits, MemberProgress, NameStart,
-    SnapshotCursor, split_into_runs,
+    Scheduling, SnapshotCursor, split_into_runs,
 };
 use felix_wire::{
-    Batch, Frame, Gap, Generation, GroupKind, JoinGroup, MemberCredit, MemberId, Nanos, Offset, Outcome,
-    Settlement, ShardId, ShardSet, Start, StreamName, Subscribe, SubscriptionName,
+    Batch, DELIVER_AT_HEADER, Frame, Gap, Generation, GroupKind, Header, JoinGroup, MemberCredit, MemberId,
+    Nanos, Offset, Outcome, Settlement, ShardId, ShardSet, Start, StreamName, Subscribe, SubscriptionName,
 };
 use proptest::prelude::*;
 
@@ -76,6 +76,7 @@ impl Mirror {
         let mut effects = Vec::new();
         let mut groups = ClientAccess::new(&mut self.world.shard, &mut effects).groups(self.now);
         groups.set_wall_time(Nanos(self.now.as_nanos() as u64));
+        groups.set_scheduling(Scheduling::Ranges);
         groups.set_log_limits(&limits);
         operation(&mut groups, &self.consumer)
     }
@@ -298,6 +299,36 @@ fn a_postponed_deletion_that_expires_is_a_gap_although_a_later_one_is_acknowledg
     mirror.finish();
     let gaps = Vec::from_iter(mirror.gaps.iter().map(|gap| (gap.from, gap.to)));
     assert_eq!(gaps, [(postponed, Some(postponed.plus(1)))]);
+}
+
+/// The gaps of a group whose scheduled jobs wait while deletions between them expire, which it has acknowledged.
+fn gaps_among_scheduled_jobs(schedules_deletion: bool) -> Vec<Gap> {
+    let mut mirror = Mirror::new(World::new(1000, 200, true), GroupKind::Shared);
+    let millis = DELAY.as_millis().to_string();
+    let later = Some(Header {
+        name: DELIVER_AT_HEADER,
+        value: millis.as_bytes(),
+    });
+    mirror.world.publish_with(&[(0, false)], later);
+    mirror.world.publish(&[(1, false), (1, true), (2, false)]);
+    mirror.world.publish_with(&[(2, schedules_deletion)], later);
+    mirror.world.publish(&[(3, true)]);
+    mirror.world.publish_with(&[(4, false)], later);
+    mirror.world.sync();
+    mirror.receive(10);
+    assert_eq!(mirror.jobs.len(), 4);
+    (0..4).for_each(|_| mirror.settle(0, Outcome::Ack));
+    mirror.store();
+    mirror.let_deletions_expire();
+    mirror.fail_over();
+    mirror.finish();
+    mirror.gaps
+}
+
+#[test]
+fn expired_deletions_among_scheduled_jobs_are_a_gap_only_if_one_was_scheduled() {
+    assert_eq!(gaps_among_scheduled_jobs(false), []);
+    assert!(!gaps_among_scheduled_jobs(true).is_empty());
 }
 
 #[test]

@@ -12,10 +12,23 @@ pub(crate) struct KeptSpace(Mutex<Claims>);
 struct Claims {
     /// The size of each compacted log's last snapshot. The next one is expected to be as large.
     snapshots: BTreeMap<ShardKey, u64>,
+    /// What each running round has yet to write. That is the next snapshot of its log, so the last one does not count meanwhile.
+    held: BTreeMap<ShardKey, u64>,
+    /// Of the snapshots that count.
     sum: u64,
     largest: u64,
-    /// What running rounds have yet to write.
-    held: u64,
+}
+
+impl Claims {
+    fn count_snapshots(&mut self) {
+        let waiting = self
+            .snapshots
+            .iter()
+            .filter(|(shard, _)| !self.held.contains_key(shard));
+        let sizes = waiting.map(|(_, bytes)| *bytes);
+        self.sum = sizes.clone().sum();
+        self.largest = sizes.max().unwrap_or(0);
+    }
 }
 
 impl KeptSpace {
@@ -25,7 +38,7 @@ impl KeptSpace {
     /// data. A volume that has more keeps only a quarter free, or enough for its largest snapshot.
     pub(crate) fn bytes(&self, volume: u64) -> u64 {
         let claims = lock(&self.0);
-        claims.largest.max(claims.sum.min(volume / 4)) + claims.held
+        claims.largest.max(claims.sum.min(volume / 4)) + claims.held.values().sum::<u64>()
     }
 
     pub(crate) fn set_snapshot(&self, shard: ShardKey, bytes: u64) {
@@ -36,17 +49,23 @@ impl KeptSpace {
             claims.snapshots.insert(shard, bytes)
         };
         if former.unwrap_or(0) != bytes {
-            claims.sum = claims.snapshots.values().sum();
-            claims.largest = claims.snapshots.values().copied().max().unwrap_or(0);
+            claims.count_snapshots();
         }
     }
 
-    pub(crate) fn hold(&self, bytes: u64) {
-        lock(&self.0).held += bytes;
+    /// The log's round has yet to write this many bytes.
+    pub(crate) fn hold(&self, shard: ShardKey, bytes: u64) {
+        let mut claims = lock(&self.0);
+        if claims.held.insert(shard, bytes).is_none() {
+            claims.count_snapshots();
+        }
     }
 
-    pub(crate) fn release(&self, bytes: u64) {
-        lock(&self.0).held -= bytes;
+    /// The log's round has ended.
+    pub(crate) fn release(&self, shard: ShardKey) {
+        let mut claims = lock(&self.0);
+        claims.held.remove(&shard);
+        claims.count_snapshots();
     }
 }
 
@@ -71,5 +90,22 @@ mod tests {
             [set(0, 10), set(1, 10), set(2, 10), set(0, 40), set(0, 0)],
             [10, 20, 25, 40, 20]
         );
+    }
+
+    #[test]
+    fn what_a_round_has_yet_to_write_counts_in_place_of_its_last_snapshot() {
+        let kept = KeptSpace::default();
+        let [own, other] = [0, 1].map(|shard| ShardKey {
+            incarnation: Incarnation(1),
+            shard: ShardId(shard),
+        });
+        kept.set_snapshot(own, 20);
+        kept.set_snapshot(other, 3);
+        for left in [22, 5, 0] {
+            kept.hold(own, left);
+            assert_eq!(kept.bytes(100), left + 3);
+        }
+        kept.release(own);
+        assert_eq!(kept.bytes(100), 23);
     }
 }

@@ -24,7 +24,7 @@ pub struct PartialSnapshot {
     records: PassDigest,
 }
 
-/// The parts that a failed round has written. They are of use until the leader's term ends.
+/// The parts that a failed round has written in the leader's present term.
 #[derive(Clone, Debug)]
 pub struct UnfinishedSnapshot {
     old_horizon: Offset,
@@ -81,7 +81,9 @@ impl Round {
 
     /// Called when noting is over.
     pub(super) fn adopt_unfinished(&mut self) {
-        let Some(UnfinishedSnapshot { snapshot, .. }) = self.unfinished.take() else {
+        // The round before also knows the parts that were not synced when this one began.
+        let handed = self.unfinished.take().map(|unfinished| unfinished.snapshot);
+        let Some(snapshot) = handed.or(self.found.take()) else {
             return;
         };
         if self.has_marked {

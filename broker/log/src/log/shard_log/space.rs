@@ -48,15 +48,14 @@ impl SpaceHold {
 
     /// The round has written this many bytes.
     pub fn release(&mut self, bytes: u64) {
-        let released = bytes.min(self.bytes);
-        self.bytes -= released;
-        self.log.disk.kept.release(released);
+        self.bytes = self.bytes.saturating_sub(bytes);
+        self.log.disk.kept.hold(self.log.key, self.bytes);
     }
 }
 
 impl Drop for SpaceHold {
     fn drop(&mut self) {
-        self.release(self.bytes);
+        self.log.disk.kept.release(self.log.key);
         self.log.shared().next_snapshot.is_urgent = false;
     }
 }
@@ -89,7 +88,7 @@ impl ShardLog {
     /// Holds space for the snapshot that a round begins to write. It `is_urgent` if it needs more than the
     /// [spare](SnapshotSpace::spare) space.
     pub fn hold_space(self: &Arc<Self>, bytes: u64, is_urgent: bool) -> SpaceHold {
-        self.disk.kept.hold(bytes);
+        self.disk.kept.hold(self.key, bytes);
         self.shared().next_snapshot.is_urgent = is_urgent;
         SpaceHold {
             log: Arc::clone(self),
