@@ -88,7 +88,7 @@ async fn find_time(
         // A part of a snapshot may begin with older records.
         let mut records = batch.records().flatten();
         let first = records.find(|record| record.offset(batch.base_offset()) >= offsets.start);
-        let timestamp = first.map_or(batch.header().first_timestamp, |record| record.timestamp);
+        let timestamp = first.map_or_else(|| batch.header().first_timestamp, |record| record.timestamp);
         let millis = timestamp.0 / NANOS_PER_MILLI;
         (partition.to_kafka(offsets.start), millis.cast_signed())
     }))

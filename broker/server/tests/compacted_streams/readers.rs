@@ -181,8 +181,8 @@ async fn stored_first_horizons_and_times_are_read() {
         job.ack();
     }
     // The publisher has waited for each ack, so a record's timestamp lies between two append times.
-    for skipped in 10..14 {
-        let since = late_joiner(&client).start(Start::Time(timestamps[skipped]));
+    for (skipped, &timestamp) in timestamps.iter().enumerate().take(14).skip(10) {
+        let since = late_joiner(&client).start(Start::Time(timestamp));
         assert_eq!(Reading::of(since).await.records, 100 - skipped as u64);
     }
 }
