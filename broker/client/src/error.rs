@@ -363,6 +363,11 @@ fn explanation(code: ErrorCode, message: &str) -> &str {
 
 /// The text for a refusal: its meaning, and its detail if there is one.
 fn refusal(code: ErrorCode, detail: u64) -> String {
+    if code == ErrorCode::BeyondRetention {
+        return format!(
+            "{code}: deliver_at is not within the stream's retention of {detail} s; give an earlier time, or raise retention.age."
+        );
+    }
     let meaning = if code == ErrorCode::UnknownStream {
         "there is no stream of this name; create it, or let the client wait for it with ready_timeout."
     } else if code == ErrorCode::NotLeader {

@@ -52,7 +52,7 @@ use clocks::{Clocks, since_1970};
 pub use deliver_at::Scheduling;
 pub(crate) use group::{Context, Group};
 pub use member::{Consumer, ConsumerId};
-pub use output::{MemberOutput, MemberProgress};
+pub use output::{MemberOutput, MemberProgress, MemoryPressure};
 pub use redrive::{NotRedriven, Redrive};
 pub use stall::StallLimit;
 use stored::Format;
@@ -74,6 +74,8 @@ pub const GROUP_ENTRY_BYTES: u64 = 1024;
 
 /// While memory is short, this replaces a group's limits for unacknowledged and postponed records, for runs and for batches of requests.
 const THROTTLED_LIMIT: usize = 256;
+/// The same for records under [`MemoryPressure::Critical`]. They take about as much memory as the group and one member.
+const CRITICAL_LIMIT: u64 = 8;
 /// A group of a memory stream is deleted after this time without members.
 const MAX_IDLE: Duration = Duration::from_secs(24 * 3600);
 

@@ -86,7 +86,8 @@ pub use filters::{FilterId, FilterStatus};
 pub use groups::{
     Consumer, ConsumerId, GROUP_ENTRY_BYTES, GROUPS_SPLIT_BYTES, GroupConfig, GroupLogLimits, GroupLookup,
     GroupRefusal, GroupReport, Groups, MAX_GROUPS, MAX_MEMBERS, MAX_PENDING_REQUESTS, MAX_POSTPONED,
-    MAX_UNACKNOWLEDGED, MemberOutput, MemberProgress, NotRedriven, Redrive, Scheduling, StallLimit,
+    MAX_UNACKNOWLEDGED, MemberOutput, MemberProgress, MemoryPressure, NotRedriven, Redrive, Scheduling,
+    StallLimit,
 };
 pub use id_table::ID_BYTES;
 pub use limits::{BATCH_OVERHEAD, Limits, MAX_BATCHES_PER_POLL, filter_bytes};

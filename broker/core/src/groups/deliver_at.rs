@@ -13,13 +13,17 @@ use super::group::{Context, Group, TIMER_RESOLUTION};
 use super::runs::{ALL_OFFSETS, Run, State};
 use super::schedule::{Scheduled, Step};
 use super::stored::Format;
-use super::{Groups, MAX_UNACKNOWLEDGED, THROTTLED_LIMIT};
+use super::{Groups, MAX_UNACKNOWLEDGED, MemoryPressure, THROTTLED_LIMIT};
 use crate::cursor::Delivery;
 
 /// Beyond this number of ranges, neighbours are joined.
-const MAX_RANGES: usize = 1024;
+pub(super) const MAX_RANGES: usize = 1024;
 /// The same while memory for postponed records is short.
 const FEW_RANGES: usize = 128;
+/// Under critical pressure a schedule may have this many ranges, or one for each [`LARGE_RANGE`] of its records.
+const FEWEST_RANGES: usize = 8;
+/// Ranges are never split again, and those with more records than this would take too long to read.
+const LARGE_RANGE: u64 = 8192;
 /// Records leave the schedule only while fewer than this are due. It also limits the postponed runs that one dispatch makes.
 const MAX_DUE: usize = 1024;
 /// One dispatch searches batches of about this many bytes, because the shard is locked meanwhile.
@@ -102,10 +106,13 @@ const fn may_be_scheduled(run: Run) -> bool {
 }
 
 impl Groups {
-    /// Whether a group has so many postponed records that [`Scheduling::Ranges`] is worth the end of a rollback.
+    /// Whether a group has so many postponed records, or so little room for them, that [`Scheduling::Ranges`] is worth the end of a
+    /// rollback.
     pub fn wants_ranges(&self) -> bool {
         let mut groups = self.groups.values();
-        groups.any(|group| group.runs.later_records() >= THROTTLED_LIMIT as u64 / 2)
+        groups.any(|group| {
+            group.runs.later_records() >= THROTTLED_LIMIT as u64 / 2 || group.is_held_up_by_early_record()
+        })
     }
 }
 
@@ -242,13 +249,19 @@ impl Group {
         // Only what a memory stream has kept can be read again.
         let may_span = |offsets| has_log || self.records.covers(offsets);
         self.schedule.add(records, now, may_span);
-        self.shrink_schedule(if self.is_postponing_short {
-            FEW_RANGES
-        } else {
-            MAX_RANGES
-        });
+        self.shrink_schedule(self.most_ranges());
         self.storage.is_due = true;
         self.drop_acknowledged_batches(first.offset..last.offset.plus(1));
+    }
+
+    fn most_ranges(&self) -> usize {
+        match self.postponed_pressure {
+            MemoryPressure::Low => MAX_RANGES,
+            MemoryPressure::High => FEW_RANGES,
+            MemoryPressure::Critical => {
+                ((self.schedule.records() / LARGE_RANGE) as usize).clamp(FEWEST_RANGES, FEW_RANGES)
+            }
+        }
     }
 
     fn shrink_schedule(&mut self, limit: usize) {
@@ -271,10 +284,9 @@ impl Group {
             return;
         }
         let now = self.wall_millis();
-        let most = if self.is_postponing_short {
-            THROTTLED_LIMIT
-        } else {
-            MAX_DUE
+        let most = match self.postponed_pressure {
+            MemoryPressure::Low => MAX_DUE,
+            MemoryPressure::High | MemoryPressure::Critical => THROTTLED_LIMIT,
         };
         while self.runs.due_records() < most as u64 && !self.search.has_to_pause() {
             match self.schedule.step(now, most) {

@@ -9,7 +9,7 @@ use felix_wire::{Batch, Gap, GroupStatus, Lost, MemberId, Offset};
 use super::group::{Context, Group};
 use super::output::Dispatched;
 use super::runs::{Run, State};
-use super::{MAX_UNACKNOWLEDGED, THROTTLED_LIMIT};
+use super::{CRITICAL_LIMIT, MAX_UNACKNOWLEDGED, MemoryPressure, THROTTLED_LIMIT};
 use crate::cursor::Delivery;
 
 /// Records are not split into smaller shares than this for evenness alone, because each share costs a wake-up and a frame.
@@ -140,13 +140,19 @@ impl Group {
     }
 
     const fn takes_no_due_records(&self) -> bool {
-        self.is_throttled && self.runs.active_records() >= THROTTLED_LIMIT as u64
+        match self.control_pressure {
+            MemoryPressure::Low => false,
+            MemoryPressure::High => self.runs.active_records() >= THROTTLED_LIMIT as u64,
+            MemoryPressure::Critical => self.runs.active_records() >= CRITICAL_LIMIT,
+        }
     }
 
     /// The most records that a member gets in one turn.
     fn share(&self, tail: Offset) -> u64 {
-        if self.is_throttled {
-            return MIN_SHARE;
+        match self.control_pressure {
+            MemoryPressure::Low => {}
+            MemoryPressure::High => return MIN_SHARE,
+            MemoryPressure::Critical => return CRITICAL_LIMIT,
         }
         if self.is_ordered() {
             return MAX_UNACKNOWLEDGED;

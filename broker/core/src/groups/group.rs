@@ -17,7 +17,7 @@ use super::runs::{ALL_OFFSETS, Run, Runs, State};
 use super::schedule::Schedule;
 use super::stored::Storage;
 use super::unconfirmed_gap::{FormerIncarnationGap, UnconfirmedGap};
-use super::{GROUP_ENTRY_BYTES, GroupConfig, GroupRefusal, GroupReport, MAX_UNACKNOWLEDGED};
+use super::{GROUP_ENTRY_BYTES, GroupConfig, GroupRefusal, GroupReport, MAX_UNACKNOWLEDGED, MemoryPressure};
 use crate::compaction::Snapshot;
 use crate::cursors::Cursors;
 use crate::effect::Effect;
@@ -85,10 +85,9 @@ pub(crate) struct Group {
     /// Ordered groups on shard 0: the number of shards of the stream. Otherwise 0.
     pub(super) shards_to_assign: u32,
     pub(super) assignment_generation: u64,
-    /// The broker's memory for control state is short, so the group has lower limits.
-    pub(super) is_throttled: bool,
-    /// The same for the memory of postponed records.
-    pub(super) is_postponing_short: bool,
+    /// What the last poll has said about the broker's memory. Under pressure the group has lower limits.
+    pub(super) control_pressure: MemoryPressure,
+    pub(super) postponed_pressure: MemoryPressure,
     pub(super) redeliveries: u64,
     /// The time of the latest operation. `None` for a group that was read from the log and not used since: its delays end at
     /// wall times.
@@ -140,8 +139,8 @@ impl Group {
             announced: (false, false),
             shards_to_assign: 0,
             assignment_generation: 0,
-            is_throttled: false,
-            is_postponing_short: false,
+            control_pressure: MemoryPressure::Low,
+            postponed_pressure: MemoryPressure::Low,
             redeliveries: 0,
             now: None,
             wall: Duration::ZERO,
@@ -158,6 +157,11 @@ impl Group {
     /// Whether the group was read from the log and not used since.
     pub(super) const fn is_recovered(&self) -> bool {
         self.now.is_none()
+    }
+
+    /// Whether the broker is short of memory for control state.
+    pub(super) fn is_throttled(&self) -> bool {
+        self.control_pressure != MemoryPressure::Low
     }
 
     pub(super) const fn has_log(&self) -> bool {

@@ -27,15 +27,27 @@ impl Dispatched {
     }
 }
 
+/// How close a kind of state is to its limit in the broker's memory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum MemoryPressure {
+    /// Only the limits of each group apply.
+    #[default]
+    Low,
+    /// Each group keeps a small number of records, so that a large one cannot stop the others.
+    High,
+    /// Many groups have taken that number, and the memory is nearly used up.
+    Critical,
+}
+
 /// What a member's task reports with each poll.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MemberProgress {
     /// The bytes of the batches in all `jobs` frames that it has written, without isolated records.
     pub sent_bytes: u64,
-    /// Whether the broker is short of memory for control state. The group then takes few new records at a time.
-    pub is_memory_short: bool,
-    /// Whether it is short of memory for postponed records. The group may then have only few of those.
-    pub is_postponing_short: bool,
+    /// The pressure on the memory for control state. It limits the records that the group takes at a time.
+    pub control_pressure: MemoryPressure,
+    /// The pressure on the memory for postponed records. It limits how many of those the group may have.
+    pub postponed_pressure: MemoryPressure,
 }
 
 /// The result of a poll. The task writes [`Self::into_frames`], and polls again at once unless there were none.

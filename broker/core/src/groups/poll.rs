@@ -66,8 +66,8 @@ impl Group {
             self.renew_session(consumer.member);
         }
         self.records.end_read(consumer.id);
-        self.is_throttled = progress.is_memory_short;
-        self.is_postponing_short = progress.is_postponing_short;
+        self.control_pressure = progress.control_pressure;
+        self.postponed_pressure = progress.postponed_pressure;
         Ok(())
     }
 

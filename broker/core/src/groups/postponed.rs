@@ -11,7 +11,7 @@ use felix_wire::{MemberId, Offset};
 
 use super::group::{Group, RANGE_BYTES};
 use super::runs::{Run, State};
-use super::{MAX_POSTPONED, MAX_UNACKNOWLEDGED, THROTTLED_LIMIT};
+use super::{CRITICAL_LIMIT, MAX_POSTPONED, MAX_UNACKNOWLEDGED, MemoryPressure, THROTTLED_LIMIT};
 
 /// The batch of a postponed record is kept only this long before its time, if the log has it. Otherwise it would displace the rings.
 const KEPT_FOR: Duration = Duration::from_secs(60);
@@ -67,18 +67,18 @@ impl Group {
 
     /// How many records the group may have postponed.
     pub(super) const fn postponed_limit(&self) -> u64 {
-        limit(self.is_postponing_short)
+        limit(self.postponed_pressure)
     }
 
     /// Whether the group has as many postponed and redriven records as it may.
-    pub(super) const fn has_too_many_postponed(&self, is_memory_short: bool) -> bool {
-        self.runs.postponed_records() >= limit(is_memory_short)
+    pub(super) const fn has_too_many_postponed(&self, pressure: MemoryPressure) -> bool {
+        self.runs.postponed_records() >= limit(pressure)
     }
 
-    /// Decides whether members may postpone.
+    /// Decides whether members may postpone. One that may can postpone all jobs that it holds, so none may under critical pressure.
     pub(super) fn check_postponed_limit(&mut self) {
         let later = self.runs.later_records();
-        if later < self.postponed_limit() {
+        if later < self.postponed_limit() && self.postponed_pressure != MemoryPressure::Critical {
             self.at_limit = None;
         } else if self.at_limit.is_none() {
             self.at_limit = Some(AtLimit {
@@ -90,8 +90,9 @@ impl Group {
 
     /// Whether members have gone on postponing at the limit.
     pub(super) fn exceeds_postponed_limit(&self) -> bool {
+        let most = |at_limit: AtLimit| at_limit.expected.clamp(THROTTLED_LIMIT as u64, MAX_ACCEPTED);
         self.at_limit
-            .is_some_and(|at_limit| self.runs.later_records() > at_limit.expected.min(MAX_ACCEPTED))
+            .is_some_and(|at_limit| self.runs.later_records() > most(at_limit))
     }
 
     /// Whether a member that resumes may postpone so many records that it does not hold. The former leader has accepted them.
@@ -116,10 +117,10 @@ impl Group {
     }
 }
 
-const fn limit(is_memory_short: bool) -> u64 {
-    if is_memory_short {
-        THROTTLED_LIMIT as u64
-    } else {
-        MAX_POSTPONED
+const fn limit(pressure: MemoryPressure) -> u64 {
+    match pressure {
+        MemoryPressure::Low => MAX_POSTPONED,
+        MemoryPressure::High => THROTTLED_LIMIT as u64,
+        MemoryPressure::Critical => CRITICAL_LIMIT,
     }
 }

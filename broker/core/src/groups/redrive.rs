@@ -8,9 +8,9 @@ use core::ops::Range;
 
 use felix_wire::{MemberId, Offset};
 
-use super::GroupRefusal;
 use super::group::{Context, Group};
 use super::runs::{Run, State};
+use super::{GroupRefusal, MemoryPressure};
 
 /// Records that a group is to get again.
 #[derive(Clone, Copy, Debug)]
@@ -19,8 +19,8 @@ pub struct Redrive<'a> {
     pub offsets: &'a [Offset],
     /// The first offset that the shard's log can deliver. A memory stream ignores it.
     pub first_in_log: Offset,
-    /// See [`MemberProgress::is_postponing_short`](super::MemberProgress::is_postponing_short).
-    pub is_postponing_short: bool,
+    /// See [`MemberProgress::postponed_pressure`](super::MemberProgress::postponed_pressure).
+    pub postponed_pressure: MemoryPressure,
 }
 
 /// The offsets of a [`Redrive`] that the group has not taken.
@@ -55,7 +55,7 @@ impl Group {
         for &offset in redrive.offsets {
             if !(first..context.tail()).contains(&offset) {
                 left.gone.push(offset);
-            } else if self.take_back(offset, redrive.is_postponing_short) {
+            } else if self.take_back(offset, redrive.postponed_pressure) {
                 self.storage.reset();
             } else {
                 left.busy.push(offset);
@@ -66,14 +66,14 @@ impl Group {
     }
 
     /// Makes a record due, without failures. Returns false if that is not possible now.
-    fn take_back(&mut self, offset: Offset, is_memory_short: bool) -> bool {
+    fn take_back(&mut self, offset: Offset, pressure: MemoryPressure) -> bool {
         let range = offset..offset.plus(1);
         let known = self.runs.within(range.clone()).next().map(|(_, run)| run.state);
         let state = match known {
             Some(state @ (State::Postponed(_) | State::Due)) => state,
             Some(State::Held(_)) => return false,
             // A new leader may lack the ack, and would take it for a record that it has not dispatched.
-            _ if offset >= self.next || self.has_too_many_postponed(is_memory_short) => return false,
+            _ if offset >= self.next || self.has_too_many_postponed(pressure) => return false,
             Some(State::Ready | State::Delayed(_)) | None => State::Due,
         };
         if known.is_some() {

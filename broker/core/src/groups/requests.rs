@@ -106,7 +106,7 @@ impl Group {
         if self.config.kind != GroupKind::Responders || !self.members.values().any(Member::is_present) {
             return Err(ErrorCode::NoResponders);
         }
-        let limit = if self.is_throttled {
+        let limit = if self.is_throttled() {
             THROTTLED_LIMIT
         } else {
             MAX_PENDING_REQUESTS

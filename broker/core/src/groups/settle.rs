@@ -6,6 +6,7 @@ use core::time::Duration;
 
 use felix_wire::{MemberId, Offset, Outcome, Settlement};
 
+use super::deliver_at::MAX_RANGES;
 use super::group::Group;
 use super::member::{Claims, Consumer};
 use super::runs::{Run, State};
@@ -96,7 +97,7 @@ impl Group {
             return Ok(());
         }
         let is_own = |(_, run): (Range<Offset>, Run)| run.hold_of(member).is_some();
-        let max_runs = if self.is_throttled {
+        let max_runs = if self.is_throttled() {
             THROTTLED_LIMIT
         } else {
             MAX_RUNS
@@ -111,7 +112,8 @@ impl Group {
         {
             return Ok(());
         }
-        if claimable.is_some() && self.schedule.len() < max_runs {
+        // Each claim may split a range, beyond the usual number of those.
+        if postpones_claims || (claimable.is_some() && self.schedule.len() < MAX_RANGES + max_runs) {
             self.unschedule_claims(range.clone());
         }
         if range.end > self.next {

@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::BytesMut;
 use felix_core::{
     Admission, Answer, ClientAccess, Consumer, ConsumerId, Delivery, Effect, GroupAccess, GroupConfig,
-    GroupLogLimits, GroupRefusal, GroupReport, MemberProgress, NotRedriven, Publish, PublisherId, Redrive,
-    RequestTime, Requester, Scheduling, Shard, ShardConfig, sync_at_once,
+    GroupLogLimits, GroupRefusal, GroupReport, MemberProgress, MemoryPressure, NotRedriven, Publish,
+    PublisherId, Redrive, RequestTime, Requester, Scheduling, Shard, ShardConfig, sync_at_once,
 };
 use felix_wire::{
     Batch, BatchBuilder, DELIVER_AT_HEADER, ErrorCode, FetchIsolated, Frame, Gap, GapReason, Generation,
@@ -403,7 +403,7 @@ impl Leader {
         let redrive = Redrive {
             offsets: &Vec::from_iter(offsets.iter().copied().map(Offset)),
             first_in_log: self.first,
-            is_postponing_short: false,
+            postponed_pressure: MemoryPressure::Low,
         };
         self.groups(|groups| groups.redrive(&name(0), redrive))
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use felix_core::{GROUP_ENTRY_BYTES, GroupRefusal, MAX_POSTPONED, MAX_UNACKNOWLEDGED};
+use felix_core::{GROUP_ENTRY_BYTES, GroupRefusal, MAX_POSTPONED, MAX_UNACKNOWLEDGED, MemoryPressure};
 use felix_wire::{Frame, GroupKind, JoinGroup, Outcome, Settlement, SlowPolicy};
 
 use super::leader::{Leader, Task, jobs_in, join_frame, settlement};
@@ -162,24 +162,44 @@ fn a_new_leader_takes_all_postponements_that_a_member_sends_again() {
 #[test]
 fn short_memory_stops_new_records_only_if_members_postpone_beyond_the_limit() {
     let (mut leader, mut task) = one_member();
-    task.progress.is_postponing_short = true;
+    task.progress.postponed_pressure = MemoryPressure::High;
     leader.run(&mut task);
     for expected in [200, 200, 200, 0] {
         leader.store_records(200);
         assert_eq!(postpone_all(&mut leader, &mut task, |_| HOUR_MS).len(), expected);
     }
     let mut task = resume(&mut leader);
-    task.progress.is_postponing_short = true;
+    task.progress.postponed_pressure = MemoryPressure::High;
     let unseen = leader.shard.tail().0 - 1;
     leader.settle(&task, &[postponement(unseen, HOUR_MS)]).unwrap();
     assert_eq!(leader.report(0).unwrap().postponed, 601);
 
     // Once they are due, they enter the memory for control state no faster than new records.
-    task.progress.is_memory_short = true;
+    task.progress.control_pressure = MemoryPressure::High;
     leader.run(&mut task);
     leader.pass(3600 * SECOND);
     leader.credit(&task, u64::MAX).unwrap();
     assert!((256..300).contains(&jobs_in(&leader.run(&mut task)).len()));
+}
+
+#[test]
+fn under_critical_pressure_no_member_may_postpone_and_records_go_on_a_few_at_a_time() {
+    let (mut leader, mut task) = one_member();
+    task.progress.postponed_pressure = MemoryPressure::Critical;
+    task.progress.control_pressure = MemoryPressure::Critical;
+    leader.run(&mut task);
+    let first = leader.store_records(100).start;
+    assert_eq!(jobs_in(&leader.run(&mut task)).len(), 8);
+    // A member of 0.4.0 postpones all the same, and does not stop its group with that.
+    let settlements = [
+        postponement(first, HOUR_MS),
+        settlement(Outcome::Ack, first + 1, 7),
+    ];
+    leader.settle(&task, &settlements).unwrap();
+    assert_eq!(jobs_in(&leader.run(&mut task)).len(), 8);
+    assert!(is_at_limit(&mut leader, &task));
+    task.progress.postponed_pressure = MemoryPressure::High;
+    assert!(!is_at_limit(&mut leader, &task));
 }
 
 #[test]

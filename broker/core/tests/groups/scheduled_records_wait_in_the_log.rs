@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use felix_core::{MAX_POSTPONED, Scheduling};
-use felix_wire::{Frame, GroupKind, JoinGroup, Offset, Outcome, SlowPolicy};
+use felix_core::{MAX_POSTPONED, MemoryPressure, Scheduling};
+use felix_wire::{Frame, GroupKind, JoinGroup, Offset, Outcome, Settlement, SlowPolicy};
 
 use super::leader::{Leader, Task, jobs_in, join_frame, settlement};
 
@@ -90,7 +90,7 @@ impl Worker {
         self.leader.crash(self.leader.shard.end(), uses_summary);
         let progress = self.task.progress;
         self.task = resume(&mut self.leader);
-        self.task.progress.is_postponing_short = progress.is_postponing_short;
+        self.task.progress.postponed_pressure = progress.postponed_pressure;
         let acks = unstored.iter().map(|at| settlement(Outcome::Ack, *at, 1));
         self.leader.settle(&self.task, &Vec::from_iter(acks)).unwrap();
         self.leader.credit(&self.task, u64::MAX).unwrap();
@@ -127,7 +127,7 @@ fn a_record_for_now_passes_more_later_ones_than_a_group_may_postpone() {
 fn records_in_random_order_come_once_and_at_their_time_through_failovers() {
     const RECORDS: u64 = 20_000;
     let mut worker = Worker::new(None, Scheduling::Ranges);
-    worker.task.progress.is_postponing_short = true;
+    worker.task.progress.postponed_pressure = MemoryPressure::High;
     worker.publish(RECORDS, |number| {
         (number % 10 > 0).then_some(1000 + number * 7919 % 39_000)
     });
@@ -150,6 +150,44 @@ fn records_in_random_order_come_once_and_at_their_time_through_failovers() {
         worker.leader.report(0).unwrap().position,
         worker.leader.shard.tail()
     );
+}
+
+#[test]
+fn under_critical_pressure_records_move_into_few_ranges_and_come_at_their_time() {
+    let mut worker = Worker::new(None, Scheduling::Runs);
+    worker.task.progress.postponed_pressure = MemoryPressure::Critical;
+    worker.work();
+    worker.publish(5000, |number| Some(2000 + number * 7919 % 3000));
+    worker.work();
+    assert!(worker.bytes() < 2 << 10 && worker.leader.shard.groups().wants_ranges());
+    worker.leader.scheduling = Scheduling::Ranges;
+    worker.work_after(SECOND);
+    assert!(worker.bytes() < 4 << 10, "{} bytes", worker.bytes());
+    let done = (0..4).flat_map(|_| worker.work_after(SECOND));
+    assert_eq!(done.count(), 5000);
+}
+
+#[test]
+fn a_new_leader_that_is_short_of_memory_takes_the_settlements_of_scheduled_records() {
+    let mut worker = Worker::new(None, Scheduling::Ranges);
+    let first = worker.leader.shard.tail().0;
+    worker.publish(20_000, |number| Some(if number < 2 { 1000 } else { DAY_MS }));
+    worker.work();
+    worker.leader.store_groups();
+    assert_eq!(worker.work_after(SECOND), [first, first + 1]);
+
+    worker.leader.crash(worker.leader.shard.end(), false);
+    worker.task = resume(&mut worker.leader);
+    worker.task.progress.control_pressure = MemoryPressure::High;
+    worker.leader.run(&mut worker.task);
+    let postponement = Settlement {
+        delay_ms: Some(3_600_000),
+        ..settlement(Outcome::Postpone, first + 1, 1)
+    };
+    let settlements = [settlement(Outcome::Ack, first, 1), postponement];
+    worker.leader.settle(&worker.task, &settlements).unwrap();
+    worker.leader.credit(&worker.task, u64::MAX).unwrap();
+    assert_eq!(worker.work_after(SECOND), []);
 }
 
 #[test]

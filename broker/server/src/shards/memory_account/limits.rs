@@ -3,7 +3,7 @@
 //! Each replica of a quorum shard has the shard's state, and the leader has it twice. So the limits count it twice in every replica,
 //! and no failover can exceed them. "Memory" in `docs/src/operations.md` has the table.
 
-use felix_core::StateSize;
+use felix_core::{MemoryPressure, StateSize};
 
 /// What the shards have of each kind of state, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -90,7 +90,9 @@ pub(crate) struct Shortages(pub(crate) u8);
 impl Shortages {
     const CONTROL_IS_SHORT: u8 = 1;
     const CONTROL_IS_FULL: u8 = 2;
-    const POSTPONED_IS_FULL: u8 = 4;
+    const POSTPONED_IS_SHORT: u8 = 4;
+    const POSTPONED_IS_FULL: u8 = 8;
+    const CONTROL_IS_NEARLY_FULL: u8 = 16;
 
     const fn has(self, bit: u8) -> bool {
         self.0 & bit != 0
@@ -149,7 +151,31 @@ impl StateLimits {
 
     /// Whether postponed jobs have used up their part.
     pub(crate) fn is_short_for_postponing(&self) -> bool {
-        self.lacks(Shortages::POSTPONED_IS_FULL)
+        self.lacks(Shortages::POSTPONED_IS_SHORT)
+    }
+
+    /// Decides how many records a group takes at a time. The last of the memory is left for new members and names.
+    pub(crate) fn control_pressure(&self) -> MemoryPressure {
+        if self.state.led_control > self.led_control_limit() / 4 * 3
+            || self.lacks(Shortages::CONTROL_IS_NEARLY_FULL)
+        {
+            MemoryPressure::Critical
+        } else if self.is_short_for_groups() {
+            MemoryPressure::High
+        } else {
+            MemoryPressure::Low
+        }
+    }
+
+    /// Decides how many jobs a group may postpone.
+    pub(crate) fn postponed_pressure(&self) -> MemoryPressure {
+        if self.lacks(Shortages::POSTPONED_IS_FULL) {
+            MemoryPressure::Critical
+        } else if self.is_short_for_postponing() {
+            MemoryPressure::High
+        } else {
+            MemoryPressure::Low
+        }
     }
 
     /// Whether a shard that this broker leads may remember one more id. It may take twice the average of
@@ -178,10 +204,18 @@ impl StateLimits {
         if self.state.control > self.control_limit() / 4 * 3 {
             bits |= Shortages::CONTROL_IS_SHORT;
         }
+        if self.state.control > self.control_limit() / 8 * 7 {
+            bits |= Shortages::CONTROL_IS_NEARLY_FULL;
+        }
         if self.state.control >= self.control_limit() {
             bits |= Shortages::CONTROL_IS_FULL;
         }
-        if self.state.postponed >= self.beside_ids() / 3 {
+        if self.state.postponed >= self.postponed_part() {
+            bits |= Shortages::POSTPONED_IS_SHORT;
+        }
+        if self.state.postponed
+            >= self.most_for_postponed(self.beside_ids().saturating_sub(self.state.control))
+        {
             bits |= Shortages::POSTPONED_IS_FULL;
         }
         Shortages(bits)
@@ -196,7 +230,17 @@ impl StateLimits {
     }
 
     fn control_limit(&self) -> u64 {
-        self.beside_ids() / 3 * 2
+        self.beside_ids() - self.most_for_postponed(self.state.postponed)
+    }
+
+    /// Beyond this part, each group may have only few postponed jobs.
+    fn postponed_part(&self) -> u64 {
+        self.beside_ids() / 3
+    }
+
+    /// Those few jobs may take some of what control state does not use, but never all of it.
+    fn most_for_postponed(&self, bytes: u64) -> u64 {
+        bytes.clamp(self.postponed_part(), self.beside_ids() / 2)
     }
 
     /// Ids come first, because a window that was accepted is a promise.

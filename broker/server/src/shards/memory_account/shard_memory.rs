@@ -5,6 +5,8 @@ use std::{
     sync::atomic::{AtomicU8, Ordering::Relaxed},
 };
 
+use felix_core::MemoryPressure;
+
 use super::{MemoryAccount, Shortages, StateLimits};
 
 #[derive(Debug)]
@@ -36,14 +38,14 @@ impl ShardMemory {
         bytes <= self.control_state_room()
     }
 
-    /// See [`StateLimits::is_short_for_groups`].
-    pub(crate) fn is_short_for_groups(&self) -> bool {
-        self.limits().is_short_for_groups()
+    /// See [`StateLimits::control_pressure`].
+    pub(crate) fn control_pressure(&self) -> MemoryPressure {
+        self.limits().control_pressure()
     }
 
-    /// See [`StateLimits::is_short_for_postponing`].
-    pub(crate) fn is_short_for_postponing(&self) -> bool {
-        self.limits().is_short_for_postponing()
+    /// See [`StateLimits::postponed_pressure`].
+    pub(crate) fn postponed_pressure(&self) -> MemoryPressure {
+        self.limits().postponed_pressure()
     }
 
     /// See [`StateLimits::has_room_for_ids`].

@@ -179,7 +179,7 @@ impl ShardHandle {
         let redrive = Redrive {
             offsets,
             first_in_log: self.status().offsets.start,
-            is_postponing_short: self.slot.memory.is_short_for_postponing(),
+            postponed_pressure: self.slot.memory.postponed_pressure(),
         };
         self.with_groups(now, |groups| groups.redrive(name, redrive))
     }
@@ -299,8 +299,8 @@ impl Membership<'_> {
     pub(crate) fn poll(&self, sent_bytes: u64) -> Result<MemberOutput, GroupError> {
         let progress = MemberProgress {
             sent_bytes,
-            is_memory_short: self.shard.slot.memory.is_short_for_groups(),
-            is_postponing_short: self.shard.slot.memory.is_short_for_postponing(),
+            control_pressure: self.shard.slot.memory.control_pressure(),
+            postponed_pressure: self.shard.slot.memory.postponed_pressure(),
         };
         self.apply(|groups, consumer| groups.poll(consumer, progress))
     }

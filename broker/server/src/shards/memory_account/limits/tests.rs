@@ -67,6 +67,8 @@ impl Cluster {
             0 if limits.control_room() >= STEP => shard.core.control += STEP,
             1 if !limits.is_short_for_postponing() => shard.core.postponed += STEP,
             2 if limits.has_room_for_ids() => shard.core.ids = shard.window.min(shard.core.ids + STEP),
+            // Many groups postpone the few jobs that each may have.
+            3 if limits.postponed_pressure() != MemoryPressure::Critical => shard.core.postponed += STEP,
             _ => {}
         }
         // Postponed jobs wait for `replicate`.
@@ -115,7 +117,7 @@ fn all_state_stays_within_its_limit_when_one_broker_takes_over_all_shards() {
         let random = &mut StdRng::seed_from_u64(seed);
         let mut cluster = Cluster::with_windows(random);
         for _ in 0..30 {
-            let kind = random.random_range(0..3);
+            let kind = random.random_range(0..4);
             let is_quorum = random.random();
             // One broker fills alone, or all three do at once.
             let brokers = if random.random_range(0..4) == 0 {
@@ -183,6 +185,18 @@ fn postponed_jobs_beyond_their_limit_take_nothing_from_groups_or_ids() {
     assert!(limits.is_short_for_postponing());
     assert!(limits.has_room_for_ids() && !limits.is_short_for_groups());
     assert_eq!(limits.control_room(), BUDGET / 8);
+}
+
+#[test]
+fn the_few_records_of_many_groups_leave_memory_for_new_members() {
+    for is_quorum in [false, true] {
+        let mut cluster = Cluster::default();
+        let limits = |cluster: &Cluster| cluster.limits(0, Shortages::default());
+        while limits(&cluster).control_pressure() != MemoryPressure::Critical {
+            (0..3).for_each(|broker| cluster.grow(broker, is_quorum, 0));
+        }
+        assert!(limits(&cluster).control_room() > BUDGET / 50);
+    }
 }
 
 #[test]
