@@ -186,3 +186,19 @@ async fn stored_first_horizons_and_times_are_read() {
         assert_eq!(Reading::of(since).await.records, 100 - skipped as u64);
     }
 }
+
+/// The sample has the keys 0 to 100, each with its number, in parts with the header `round`. The deletion of key 3 had a `deliver_at`,
+/// and has expired. Retention has removed the history.
+#[tokio::test]
+async fn stored_linked_parts_are_read() {
+    let directory = tempfile::tempdir().unwrap();
+    let volume = directory.path().join("volume");
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/linked-parts-1");
+    copy_volume(&sample, &volume);
+    let broker = process::start(&volume, None).await;
+    let reading = Reading::of(late_joiner(&broker.client().await)).await;
+    assert_eq!(reading.gaps, Vec::new());
+    let mut values = Vec::from_iter(reading.table.into_values());
+    values.sort_unstable();
+    assert_eq!(values, Vec::from_iter((0..=100).filter(|key| *key != 3)));
+}
