@@ -275,7 +275,7 @@ proptest! {
                 Action::Settle(index, outcome) => mirror.settle(index, outcome),
                 Action::Expire => mirror.let_deletions_expire(),
                 Action::Wait => mirror.now += DELAY,
-                Action::ReleaseMemory(bytes) => _ = mirror.world.shard.release_memory(bytes),
+                Action::ReleaseMemory(bytes) => mirror.world.shard.release_memory(bytes),
             }
         }
         mirror.finish();
