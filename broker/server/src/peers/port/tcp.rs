@@ -9,6 +9,7 @@ use std::{
     num::NonZero,
     sync::Arc,
     thread,
+    time::Duration,
 };
 
 use anyhow::Context;
@@ -21,6 +22,7 @@ use tokio::{
     net::{TcpSocket, TcpStream},
     runtime::Handle,
     sync::watch,
+    time,
 };
 
 use super::{KEEP_ALIVE, WITHDRAWN, between_peers, client_config};
@@ -42,6 +44,8 @@ const MEMORY_PER_THREAD: u64 = 8 << 20;
 pub(crate) const RECORDS_WINDOW: u32 = 8 * STREAM_WINDOW;
 /// Bytes that a connection may buffer before it is accepted.
 const INCOMING_BYTES: u64 = 4 << 10;
+/// The longest time that a socket stays open after its handshake has failed.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(crate) struct TcpPort {
     tls: Arc<PeerTls>,
@@ -131,7 +135,14 @@ impl TcpPort {
             Endpoint::tcp_server(greeting, Arc::clone(&self.server))
         })?;
         let incoming = socket.endpoint.accept().await.context("it begins no handshake")?;
-        let connection = incoming.accept(None)?.established().await?;
+        let established = incoming.accept(None)?.established().await;
+        if established.is_err() {
+            // Another thread sends the reason to the peer, and may not have done so yet.
+            time::timeout(CLOSE_TIMEOUT, socket.endpoint.wait_idle())
+                .await
+                .ok();
+        }
+        let connection = established?;
         socket.keep(self.runtime(thread), withdrawals);
         Ok(connection)
     }
