@@ -1,4 +1,4 @@
-//! Compaction of a simulated shard, and readers that keep a table of its keys. Whenever a reader has passed the horizons of its
+//! Compaction of a simulated shard, and readers that keep a table of its keys. Whenever a reader has passed the ends of its
 //! snapshots, its table has to equal that of the full history.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -38,7 +38,7 @@ fn read(replica: &SimReplica, cursor: &mut SnapshotCursor, next: Offset, shard: 
     }
     let plan = cursor.plan(&snapshot, next, log.first_offset());
     if plan != Plan::Log && next < snapshot.horizon() {
-        polled.horizon = snapshot.horizon();
+        polled.horizon = snapshot.end();
     }
     let out = &mut polled.deliveries;
     let from = match plan {
@@ -98,12 +98,7 @@ impl TableReader {
 
     fn poll(&mut self, replica: &SimReplica, shard: &mut Shard, counts: &mut Counts) {
         // A leader that was replaced refuses a reader that is in a later snapshot.
-        let own = replica
-            .state()
-            .replica()
-            .core()
-            .snapshot()
-            .map(|own| own.horizon());
+        let own = replica.state().replica().core().snapshot().map(|own| own.end());
         if self.next.max(own.unwrap_or_default()) < self.horizon {
             return;
         }
