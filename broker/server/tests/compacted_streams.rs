@@ -99,7 +99,14 @@ async fn the_full_history_stays_for_readers_at_an_offset_but_late_joiners_skip_i
     put(&broker, STREAM, json!({"class": "durable", "compaction": {}})).await;
     let client = broker.client().await;
     board.update(&client, 10 * KEYS).await;
-    until(async || Reading::of(late_joiner(&client).name("board")).await.records < 10 * KEYS).await;
+    // A name that has begun before the first snapshot is no late joiner any more, so each try takes a new one.
+    let mut tries = 0;
+    until(async || {
+        tries += 1;
+        let named = late_joiner(&client).name(&format!("board-{tries}"));
+        Reading::of(named).await.records < 10 * KEYS
+    })
+    .await;
     let all = Reading::of(late_joiner(&client).start(Start::Offset(0))).await;
     all.assert_has(&board.table);
     assert_eq!(all.records, 10 * KEYS);

@@ -386,7 +386,12 @@ proptest! {
         match Frame::decode(frame.kind(), cut.clone()) {
             Err(error) => prop_assert_eq!(error.code(), ErrorCode::ProtocolViolation),
             // Some bodies may end anywhere, or at certain places: batches, lists.
-            Ok(shorter) => prop_assert_eq!(encode(&shorter).split_off(FRAME_HEAD_LEN), cut),
+            Ok(shorter) => {
+                // The encoder leaves out optional fields at the end if they are 0.
+                let mut again = encode(&shorter).split_off(FRAME_HEAD_LEN).to_vec();
+                again.resize(again.len().max(cut.len()), 0);
+                prop_assert_eq!(again, cut.to_vec());
+            }
         }
     }
 
