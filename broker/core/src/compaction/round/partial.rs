@@ -83,7 +83,8 @@ impl Round {
     pub(super) fn adopt_unfinished(&mut self) {
         // The round before also knows the parts that were not synced when this one began.
         let handed = self.unfinished.take().map(|unfinished| unfinished.snapshot);
-        let Some(snapshot) = handed.or(self.found.take()) else {
+        let found = self.found.take();
+        let Some(snapshot) = handed.or(found) else {
             return;
         };
         if self.has_marked {
