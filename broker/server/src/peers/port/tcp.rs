@@ -237,7 +237,7 @@ mod tests {
             let dial = ports[0].connect(listener.local_addr().unwrap(), 7);
             let connections: [_; 2] = tokio::try_join!(dial, accept).unwrap().into();
             ports[side].close_connections();
-            let reason = tokio::time::timeout(10 * KEEP_ALIVE, connections[1 - side].closed()).await;
+            let reason = time::timeout(10 * KEEP_ALIVE, connections[1 - side].closed()).await;
             assert!(reason.unwrap().to_string().contains(WITHDRAWN));
         }
     }
