@@ -1,36 +1,26 @@
-//! The HTTP client of the admin API: bearer token, connection pool, timeouts and a limit on responses.
+//! The client of the admin API, which encodes requests and decodes responses.
 
 mod body;
 mod connector;
+mod endpoint;
+mod failover;
 
-use std::{error::Error as StdError, fmt, iter, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
-use hyper::{
-    Method, Request,
-    body::Bytes,
-    header::{self, HeaderValue},
-    http::uri::Authority,
-};
-use hyper_util::{
-    client::legacy,
-    rt::{TokioExecutor, TokioTimer},
-};
+use http_body_util::Full;
+use hyper::{Method, body::Bytes};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::mpsc;
 
 use self::{
     body::{Body, Chunks},
-    connector::{ConnectError, Connector},
+    endpoint::Endpoint,
+    failover::Brokers,
 };
-use crate::{Error, ErrorBody, Setting};
+use crate::{Error, Setting};
 
 /// Maximum size of a response: 10,000 streams of some hundred bytes fit.
 pub(crate) const MAX_RESPONSE_BYTES: usize = 16 << 20;
-/// Timeout for an idle connection: less than the 30 s after which the broker closes it.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Maximum number of idle connections: the operator's number of concurrent reconciles.
-const MAX_IDLE_CONNECTIONS: usize = 8;
 
 /// Where a broker's admin API is, and how both ends authenticate.
 #[derive(Clone, Copy)]
@@ -49,17 +39,9 @@ pub struct Config<'a> {
     pub request_timeout: Duration,
 }
 
-/// A client of one broker's admin API. Clones share their connections, which close with the last clone.
-#[derive(Clone)]
-pub struct Client(Arc<Shared>);
-
-struct Shared {
-    address: Authority,
-    host: String,
-    authorization: HeaderValue,
-    request_timeout: Duration,
-    http: legacy::Client<Connector, Body>,
-}
+/// A client of the admin API of one broker, or of any of several. Clones share their connections, which close with the last clone.
+#[derive(Clone, Debug)]
+pub struct Client(Arc<Brokers>);
 
 impl Client {
     /// Checks the configuration. The first request connects.
@@ -67,27 +49,23 @@ impl Client {
     /// # Errors
     /// [`Error::Config`].
     pub fn new(config: Config<'_>) -> Result<Self, Error> {
-        let invalid = |setting| Error::Config {
-            host: config.server_name.to_owned(),
-            setting,
-        };
-        let connector = Connector::new(&config).map_err(invalid)?;
-        let address = config.address.parse::<Authority>().ok();
-        let address = address.filter(|address| address.port().is_some());
-        let mut authorization = HeaderValue::try_from(format!("Bearer {}", config.token.trim()))
-            .map_err(|_| invalid(Setting::Token))?;
-        authorization.set_sensitive(true);
-        Ok(Self(Arc::new(Shared {
-            address: address.ok_or_else(|| invalid(Setting::Address))?,
-            host: config.server_name.to_owned(),
-            authorization,
-            request_timeout: config.request_timeout,
-            http: legacy::Client::builder(TokioExecutor::new())
-                .pool_timer(TokioTimer::new())
-                .pool_idle_timeout(IDLE_TIMEOUT)
-                .pool_max_idle_per_host(MAX_IDLE_CONNECTIONS)
-                .build(connector),
-        })))
+        Self::any_of(&[config])
+    }
+
+    /// A client of several brokers of one cluster. It uses the first one for as long as that serves, and otherwise changes to one that does.
+    /// It repeats no request: one that was sent to a broker that has ended or hangs fails with an error that [may pass](Error::is_retryable).
+    ///
+    /// # Errors
+    /// [`Error::Config`], also if `configs` is empty.
+    pub fn any_of(configs: &[Config<'_>]) -> Result<Self, Error> {
+        if configs.is_empty() {
+            return Err(Error::Config {
+                host: "no broker".to_owned(),
+                setting: Setting::Address,
+            });
+        }
+        let endpoints = configs.iter().copied().map(Endpoint::new);
+        Ok(Self(Arc::new(Brokers::new(endpoints.collect::<Result<_, _>>()?))))
     }
 
     /// Reads any of the [`paths`](crate::paths) as any type, such as [`serde_json::Value`].
@@ -97,46 +75,17 @@ impl Client {
 
     /// Sends any body, and returns status and body of the response. An error status is not an [`Error`] here.
     pub async fn send(&self, method: Method, path: &str, body: Vec<u8>) -> Result<(u16, Bytes), Error> {
-        let exchange = self.exchange(method, path, Body::Left(Full::from(body)));
-        let timeout = self.0.request_timeout;
-        let response = tokio::time::timeout(timeout, exchange).await;
-        response.map_err(|_| Error::Timeout {
-            host: self.host_and_address(),
-            timeout,
-        })?
+        let (_, response) = self.0.send(method, path, Body::Left(Full::from(body))).await?;
+        Ok(response)
     }
 
     /// Sends the chunks until their channel is closed. This has no timeout.
     pub(crate) async fn put_chunks(&self, path: &str, chunks: mpsc::Receiver<Bytes>) -> Result<(), Error> {
-        self.decode(
-            self.exchange(Method::PUT, path, Body::Right(Chunks(chunks)))
-                .await?,
-        )
-    }
-
-    async fn exchange(&self, method: Method, path: &str, body: Body) -> Result<(u16, Bytes), Error> {
-        let content_type = match body {
-            Body::Left(_) => "application/json",
-            Body::Right(_) => "application/octet-stream",
-        };
-        let request = Request::builder()
-            .method(method)
-            .uri(format!("https://{}{path}", self.0.address))
-            .header(header::HOST, &self.0.host)
-            .header(header::AUTHORIZATION, &self.0.authorization)
-            .header(header::CONTENT_TYPE, content_type)
-            .body(body)
-            .map_err(|error| self.bad_request(&error))?;
-        let exchange = async {
-            let (head, body) = self.0.http.request(request).await?.into_parts();
-            let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await?;
-            Ok::<_, tower::BoxError>((head.status.as_u16(), body.to_bytes()))
-        };
-        exchange.await.map_err(|error| self.classify(&*error))
+        self.request(Method::PUT, path, Body::Right(Chunks(chunks))).await
     }
 
     pub(crate) async fn call<T: DeserializeOwned>(&self, method: Method, path: &str) -> Result<T, Error> {
-        self.decode(self.send(method, path, Vec::new()).await?)
+        self.request(method, path, Body::Left(Full::default())).await
     }
 
     pub(crate) async fn call_with<T: DeserializeOwned>(
@@ -145,79 +94,12 @@ impl Client {
         path: &str,
         body: &impl Serialize,
     ) -> Result<T, Error> {
-        let body = serde_json::to_vec(body).map_err(|error| self.bad_request(&error))?;
-        self.decode(self.send(method, path, body).await?)
+        let body = serde_json::to_vec(body).map_err(|error| self.0.current().bad_request(&error))?;
+        self.request(method, path, Body::Left(Full::from(body))).await
     }
 
-    fn decode<T: DeserializeOwned>(&self, (status, body): (u16, Bytes)) -> Result<T, Error> {
-        if !(200..300).contains(&status) {
-            let body = serde_json::from_slice(&body).unwrap_or_else(|_| ErrorBody {
-                message: "the answer is no error of the admin API; check that this is the admin port"
-                    .to_owned(),
-                ..ErrorBody::default()
-            });
-            return Err(Error::Rejected {
-                host: self.host(),
-                status,
-                body: Box::new(body),
-            });
-        }
-        let json: &[u8] = if status == 204 { b"null" } else { &body };
-        serde_json::from_slice(json).map_err(|error| Error::BadResponse {
-            host: self.host(),
-            message: error.to_string(),
-        })
-    }
-
-    /// hyper's own error says only which step failed. The reason is among its sources.
-    fn classify(&self, error: &(dyn StdError + 'static)) -> Error {
-        let host = self.host_and_address();
-        if error.is::<LengthLimitError>() {
-            let message = format!("it has more than {MAX_RESPONSE_BYTES} bytes");
-            return Error::BadResponse { host, message };
-        }
-        let chain = || iter::successors(Some(error), |&error| error.source());
-        match chain().find_map(|error| error.downcast_ref()) {
-            Some(&ConnectError::Timeout(timeout)) => Error::Timeout { host, timeout },
-            Some(ConnectError::Tls(message)) => Error::Tls {
-                host,
-                message: message.clone(),
-            },
-            None => {
-                let message = chain().map(ToString::to_string).collect::<Vec<_>>().join(": ");
-                Error::Unreachable { host, message }
-            }
-        }
-    }
-
-    fn bad_request(&self, error: &dyn StdError) -> Error {
-        Error::BadRequest {
-            host: self.host(),
-            message: error.to_string(),
-        }
-    }
-
-    fn host(&self) -> String {
-        self.0.host.clone()
-    }
-
-    /// For failures of the connection, whose cause may be a wrong address or port.
-    fn host_and_address(&self) -> String {
-        let Shared { address, host, .. } = &*self.0;
-        if address.host() == host {
-            address.to_string()
-        } else {
-            format!("{host} at {address}")
-        }
-    }
-}
-
-/// Leaves out the token.
-impl fmt::Debug for Client {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Client")
-            .field("address", &self.0.address)
-            .field("host", &self.0.host)
-            .finish_non_exhaustive()
+    async fn request<T: DeserializeOwned>(&self, method: Method, path: &str, body: Body) -> Result<T, Error> {
+        let (endpoint, response) = self.0.send(method, path, body).await?;
+        endpoint.decode(response)
     }
 }

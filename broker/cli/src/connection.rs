@@ -3,7 +3,6 @@
 use std::{
     convert::Infallible,
     future::ready,
-    net::{TcpStream, ToSocketAddrs},
     path::{Path, PathBuf},
     sync::OnceLock,
     time::Duration,
@@ -21,9 +20,6 @@ use crate::{
 /// Somebody is waiting at a terminal, so this is shorter than the client's own default.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// How long each of several admin APIs may take to accept a connection.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Bytes that `tail` may have received and not printed. Several commands share the 128 MiB of the plugin's pod.
 const UNREAD_BYTES: u64 = 4 << 20;
@@ -74,9 +70,6 @@ pub(crate) struct Connection {
         default_value = "felix-data"
     )]
     data_dir: PathBuf,
-    /// The admin API that was chosen, so that a command goes where its confirmation has said.
-    #[arg(skip)]
-    chosen_admin_api: OnceLock<String>,
     #[arg(skip)]
     guess_is_noted: OnceLock<()>,
 }
@@ -143,31 +136,31 @@ impl Connection {
         }
     }
 
-    /// A client of the admin API. Its first request connects.
+    /// A client of the admin API, which uses any of its addresses that serves. Its first request connects.
     pub(crate) fn admin(&self, options: Options) -> Result<felix_admin::Client, Failure> {
-        let address = self.choose_admin_api().ok_or_else(|| {
-            let tried = self.admin_apis().join(", ");
-            Failure::retry(format!(
-                "no admin API accepts a connection at {tried}; check --admin-api (FELIX_ADMIN_API)"
-            ))
-        })?;
         if self.guesses_admin_api() {
             self.guess_is_noted
                 .get_or_init(|| output::note(&self.doubt_about_admin_api()));
         }
-        let host = host(address).trim_matches(['[', ']']);
-        Ok(felix_admin::Client::new(felix_admin::Config {
-            address,
-            server_name: self.server_name.as_deref().unwrap_or(host),
-            ca_pem: self.admin_ca_pem()?.as_bytes(),
-            token: &read(
-                &self.admin_token_file(),
-                "the admin token",
-                "--admin-api-token-file",
-            )?,
-            connect_timeout: options.timeout.unwrap_or(CONNECT_TIMEOUT),
-            request_timeout: options.timeout.unwrap_or(RESPONSE_TIMEOUT),
-        })?)
+        let ca_pem = self.admin_ca_pem()?;
+        let token = read(
+            &self.admin_token_file(),
+            "the admin token",
+            "--admin-api-token-file",
+        )?;
+        let addresses = self.admin_apis();
+        let configs = addresses.iter().map(|address| {
+            let host = host(address).trim_matches(['[', ']']);
+            felix_admin::Config {
+                address,
+                server_name: self.server_name.as_deref().unwrap_or(host),
+                ca_pem: ca_pem.as_bytes(),
+                token: &token,
+                connect_timeout: options.timeout.unwrap_or(CONNECT_TIMEOUT),
+                request_timeout: options.timeout.unwrap_or(RESPONSE_TIMEOUT),
+            }
+        });
+        Ok(felix_admin::Client::any_of(&Vec::from_iter(configs))?)
     }
 
     /// For commands that change something. The others only note the doubt.
@@ -197,8 +190,7 @@ impl Connection {
     }
 
     pub(crate) fn admin_address(&self) -> String {
-        self.choose_admin_api()
-            .map_or_else(|| self.admin_apis().join(", "), str::to_owned)
+        self.admin_apis().join(", ")
     }
 
     fn admin_apis(&self) -> Vec<String> {
@@ -209,19 +201,6 @@ impl Connection {
         };
         addresses.dedup();
         addresses
-    }
-
-    /// The only admin API, or the first of several that accepts a connection.
-    fn choose_admin_api(&self) -> Option<&str> {
-        if let Some(chosen) = self.chosen_admin_api.get() {
-            return Some(chosen);
-        }
-        let addresses = self.admin_apis();
-        let is_single = addresses.len() == 1;
-        let chosen = addresses
-            .into_iter()
-            .find(|address| is_single || accepts(address))?;
-        Some(self.chosen_admin_api.get_or_init(|| chosen))
     }
 
     fn admin_token_file(&self) -> PathBuf {
@@ -251,11 +230,6 @@ impl Connection {
 /// An address without its port.
 fn host(address: &str) -> &str {
     address.rsplit_once(':').map_or(address, |(host, _)| host)
-}
-
-fn accepts(address: &str) -> bool {
-    let mut found = address.to_socket_addrs().into_iter().flatten();
-    found.any(|address| TcpStream::connect_timeout(&address, PROBE_TIMEOUT).is_ok())
 }
 
 /// Checks addresses with commas between them, and removes the spaces around each.

@@ -262,3 +262,38 @@ async fn an_invalid_setting_is_named_and_the_token_is_never_shown() {
     }
     assert!(!format!("{:?}", Client::new(good)).contains("secret"));
 }
+
+/// A broker in this state, which responds to all other requests with its `name`.
+fn member(request: &str, state: &str, leader: Option<&str>, name: &str) -> (u16, String) {
+    let body = match request {
+        "GET /api/v1/cluster" => json!({ "state": state, "leader": leader }),
+        _ => json!(name),
+    };
+    (200, body.to_string())
+}
+
+#[tokio::test]
+async fn of_several_brokers_one_that_serves_is_used() {
+    let refused = FakeBroker::start(|request| member(request, "refused", Some("1"), "refused")).await;
+    let cut_off = FakeBroker::start(|request| member(request, "serving", None, "cut off")).await;
+    let serving = FakeBroker::start(|request| member(request, "serving", Some("1"), "serving")).await;
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let address = socket.local_addr().unwrap().to_string();
+    let dead = Config {
+        address: &address,
+        ..serving.config()
+    };
+    for (configs, expected) in [
+        (
+            vec![refused.config(), cut_off.config(), dead, serving.config()],
+            "serving",
+        ),
+        (vec![cut_off.config(), serving.config()], "serving"),
+        (vec![dead, refused.config()], "refused"),
+    ] {
+        let client = Client::any_of(&configs).unwrap();
+        assert_eq!(client.get::<Value>(paths::BROKER).await.unwrap(), expected);
+    }
+    assert!(matches!(Client::any_of(&[]), Err(Error::Config { .. })));
+}
