@@ -4,6 +4,7 @@ import json
 import os
 import secrets
 import socket
+import ssl
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -17,6 +18,15 @@ from clients import felix_program, run
 from processes import Command, started
 
 BUCKET = "backups"
+# Without an endpoint and credentials, `felix` would ask a cloud's public hosts or its metadata address. One set must be complete.
+NEEDED_VARIABLES: dict[str, list[set[str]]] = {
+    "file": [set()],
+    "s3": [{"AWS_ENDPOINT_URL", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"}],
+    "az": [
+        {"AZURE_STORAGE_ENDPOINT", "AZURE_STORAGE_ACCOUNT_KEY"},
+        {"AZURE_STORAGE_ENDPOINT", "AZURE_AUTHORITY_HOST", "AZURE_CLIENT_ID", "AZURE_TENANT_ID", "AZURE_FEDERATED_TOKEN_FILE"},
+    ],
+}
 
 
 @dataclass(frozen=True)
@@ -25,8 +35,12 @@ class Store:
     variables: dict[str, str] = field(default_factory=dict)
     server: "subprocess.Popen[str] | None" = None
 
+    def __post_init__(self) -> None:
+        choices = NEEDED_VARIABLES[self.url.partition("://")[0]]
+        assert any(needed <= self.variables.keys() for needed in choices), f"{self.url} needs one of {choices}"
+
     def start(self, brokers: Brokers, *arguments: str) -> "subprocess.Popen[str]":
-        """Starts `felix` with the store's address in place of URL."""
+        """Starts `felix` with the store's address in place of URL. It inherits no variable, such as a developer's credentials."""
         addresses = {
             variable: ",".join(brokers.address(number, listener) for number in brokers.numbers)
             for variable, listener in (("FELIX_ADDRESS", "quic"), ("FELIX_ADMIN_API", "admin"))
@@ -67,6 +81,13 @@ def seaweedfs(folder: Path, host: str = "127.0.0.1") -> Iterator[Store]:
         run(shell, f"s3.bucket.create -name {BUCKET}\n")
         variables = {"AWS_ACCESS_KEY_ID": key, "AWS_SECRET_ACCESS_KEY": secret, "AWS_ALLOW_HTTP": "true"}
         yield Store(f"s3://{BUCKET}/felix", variables | {"AWS_ENDPOINT_URL": f"http://{host}:{ports['s3.port']}"}, server)
+
+
+def tls_in(folder: Path) -> ssl.SSLContext:
+    """For a server with the keys that `make_keys` has written there."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(folder / "broker.crt", folder / "broker.key")
+    return context
 
 
 def accepts(host: str, port: int) -> bool:

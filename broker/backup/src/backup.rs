@@ -17,6 +17,7 @@ use tokio::sync::Semaphore;
 use crate::{
     Cluster, Error, Store,
     format::manifest::{Entry, Group, Manifest, Shard},
+    plan::listing,
 };
 use shard::ShardCopy;
 
@@ -40,9 +41,11 @@ struct Run<'a> {
     store: &'a Store,
     time: Timestamp,
     copies: Semaphore,
+    heals: bool,
 }
 
-/// Backs up all durable and quorum streams, and deletes the backups that are older than `keep`.
+/// Backs up all durable and quorum streams, and deletes the backups that are older than `keep`. If it `heals`, it copies again
+/// what is missing from earlier backups, as the first run of each day does anyway.
 ///
 /// # Errors
 /// The streams cannot be listed, or the store fails. No manifest is written then, and the next run goes on with what was copied.
@@ -51,6 +54,7 @@ pub async fn back_up(
     client: &Client,
     store: &Store,
     keep: Duration,
+    heals: bool,
 ) -> Result<BackedUp, Error> {
     let (names, mut failures) = (store.manifests().await?, Vec::new());
     let previous = newest_manifest(store, &names, &mut failures).await?;
@@ -60,6 +64,7 @@ pub async fn back_up(
         store,
         time: Timestamp::now(),
         copies: Semaphore::new(AT_ONCE),
+        heals,
     };
     let cluster_id = cluster
         .retry(async || cluster.admin.broker().await)
@@ -127,6 +132,7 @@ impl Run<'_> {
         previous: Option<&Entry>,
     ) -> Result<(Entry, Option<Error>), Error> {
         let mut entry = self.describe(stream, previous).await?;
+        let heals = self.heals || previous.is_some_and(|previous| listing::is_due(previous.time, self.time));
         let copy = async |number: usize| {
             let _turn = self.copies.acquire().await;
             let previous = previous.and_then(|previous| previous.shards.get(number));
@@ -136,6 +142,7 @@ impl Run<'_> {
                 entry: &entry,
                 number,
                 timeout: self.cluster.timeout,
+                heals,
             };
             if entry.is_compacted() {
                 return copy.run_compacted(previous).await;

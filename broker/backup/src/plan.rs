@@ -3,4 +3,5 @@
 pub(crate) mod coverage;
 pub(crate) mod full_copy;
 pub(crate) mod history;
+pub(crate) mod listing;
 pub(crate) mod pruning;

@@ -1,9 +1,16 @@
 //! Reads backups: their manifests, and the batches of a shard in the order of their offsets.
 
-use std::{ops::Range, pin::pin};
+use std::{
+    ops::Range,
+    pin::pin,
+    task::{Poll, ready},
+};
 
 use felix_wire::Batch;
-use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use futures::{
+    Stream, StreamExt as _, TryStreamExt as _,
+    stream::{self, FuturesOrdered},
+};
 use jiff::Timestamp;
 
 use crate::{
@@ -13,7 +20,10 @@ use crate::{
 };
 
 const MANIFESTS_AT_ONCE: usize = 8;
-const OBJECTS_AT_ONCE: usize = 2;
+/// Each run adds an object to a shard, so most are small, and the store's latency limits a restore.
+const OBJECTS_AT_ONCE: usize = 32;
+/// The size of the objects that are fetched at once: two full ones fit. A larger one is fetched alone.
+const BYTES_AT_ONCE: u64 = 20 << 20;
 
 /// What a backup has for consecutive offsets.
 pub(crate) enum Content {
@@ -111,7 +121,62 @@ pub(crate) fn contents<'a>(
         };
         Ok((offsets, content))
     };
-    stream::iter(cover(objects, range))
-        .map(read)
-        .buffered(OBJECTS_AT_ONCE)
+    let size = |(_, object): &Part<'_>| object.map_or(0, |object| object.bytes);
+    let parts = cover(objects, range).into_iter();
+    fetch_ahead(parts.map(move |part| (size(&part), read(part))))
+}
+
+/// The results of `fetches` in their order. Each has its size, and counts towards the limits until its result is taken.
+fn fetch_ahead<F: Future>(fetches: impl Iterator<Item = (u64, F)>) -> impl Stream<Item = F::Output> {
+    let mut waiting = fetches.peekable();
+    let mut running = FuturesOrdered::new();
+    let mut bytes = 0;
+    stream::poll_fn(move |cx| {
+        while running.len() < OBJECTS_AT_ONCE
+            && let Some((size, fetch)) =
+                waiting.next_if(|(size, _)| running.is_empty() || bytes + size <= BYTES_AT_ONCE)
+        {
+            bytes += size;
+            running.push_back(async move { (size, fetch.await) });
+        }
+        let Some((size, result)) = ready!(running.poll_next_unpin(cx)) else {
+            return Poll::Ready(None);
+        };
+        bytes -= size;
+        Poll::Ready(Some(result))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    /// The most fetches that had begun and were not taken yet.
+    async fn most_at_once(size: u64) -> usize {
+        let begun = &Cell::new(0);
+        let fetch = |number: usize| async move {
+            begun.set(begun.get() + 1);
+            if number == 0 {
+                tokio::task::yield_now().await;
+            }
+            number
+        };
+        let mut results = pin!(fetch_ahead((0..100).map(|number| (size, fetch(number)))));
+        let mut most = 0;
+        for taken in 0..100 {
+            assert_eq!(results.next().await, Some(taken));
+            most = most.max(begun.get() - taken);
+        }
+        assert_eq!(results.next().await, None);
+        most
+    }
+
+    #[tokio::test]
+    async fn many_small_objects_are_fetched_at_once_and_few_large_ones() {
+        assert_eq!(most_at_once(1000).await, OBJECTS_AT_ONCE);
+        assert_eq!(most_at_once(9 << 20).await, 2);
+        assert_eq!(most_at_once(2 * BYTES_AT_ONCE).await, 1);
+    }
 }

@@ -144,7 +144,7 @@ async fn fill(
             number,
             options,
         };
-        cluster.retry(async || upload.run(restore).await).await
+        upload.run(restore).await
     };
     let uploads = stream::iter(0..entry.shards.len()).map(upload).buffered(AT_ONCE);
     let uploaded: Vec<_> = uploads.try_collect().await?;

@@ -1,28 +1,20 @@
-//! The object store: its address, its credentials, and the four calls that backups need. Each has a timeout.
+//! The calls to the object store that backups need. Each is repeated while the store fails, up to a timeout.
+
+mod connection;
+mod failure;
+mod http;
+mod location;
 
 use std::{
     collections::BTreeSet,
-    fmt,
-    path::PathBuf,
-    str::FromStr,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use object_store::{
-    ClientConfigKey, ObjectStore, ObjectStoreExt as _, RetryConfig,
-    aws::{AmazonS3Builder, AmazonS3ConfigKey},
-    azure::{AzureConfigKey, MicrosoftAzureBuilder},
-    gcp::{GoogleCloudStorageBuilder, GoogleConfigKey},
-    local::LocalFileSystem,
-    path::Path,
-};
-use tokio::time::timeout;
+use object_store::{ObjectStore, ObjectStoreExt as _, path::Path};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     Error,
@@ -31,114 +23,32 @@ use crate::{
         object::Object,
     },
 };
+use connection::Connection;
+use failure::{Failure, Kind};
+pub use location::Location;
+use location::Service;
 
 /// A larger object is not read. One of records has less than 25 MiB, and a manifest takes about 1 KiB for each stream.
 const MAX_OBJECT_BYTES: u64 = 256 << 20;
-
-/// Where backups are, such as `s3://bucket/felix`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Location {
-    service: Service,
-    bucket: String,
-    prefix: String,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Service {
-    S3,
-    Gcs,
-    Azure,
-    File,
-}
-
-impl Service {
-    const ALL: [Self; 4] = [Self::S3, Self::Gcs, Self::Azure, Self::File];
-
-    const fn scheme(self) -> &'static str {
-        match self {
-            Self::S3 => "s3",
-            Self::Gcs => "gs",
-            Self::Azure => "az",
-            Self::File => "file",
-        }
-    }
-
-    /// What to check if a call fails.
-    const fn remedy(self) -> &'static str {
-        match self {
-            Self::S3 => {
-                "check that the bucket exists, and AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL and AWS_ALLOW_HTTP"
-            }
-            Self::Gcs => "check that the bucket exists, and GOOGLE_SERVICE_ACCOUNT_KEY",
-            Self::Azure => {
-                "check that the container exists, and AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY"
-            }
-            Self::File => "check that the folder exists, can be written, and has space",
-        }
-    }
-}
-
-impl FromStr for Location {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, &'static str> {
-        let expected =
-            "write s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER";
-        let (scheme, rest) = text.trim().split_once("://").ok_or(expected)?;
-        let service = Service::ALL
-            .into_iter()
-            .find(|service| service.scheme().eq_ignore_ascii_case(scheme));
-        let (service, (bucket, prefix)) = (
-            service.ok_or(expected)?,
-            rest.split_once('/').unwrap_or((rest, "")),
-        );
-        let is_bucket = bucket
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
-        if !is_bucket
-            || bucket.is_empty() != (service == Service::File)
-            || rest.is_empty()
-            || Path::parse(prefix).is_err()
-        {
-            return Err(expected);
-        }
-        Ok(Self {
-            service,
-            bucket: bucket.to_owned(),
-            prefix: prefix.trim_matches('/').to_owned(),
-        })
-    }
-}
-
-impl fmt::Display for Location {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{}://{}/{}", self.service.scheme(), self.bucket, self.prefix)
-    }
-}
+/// The pause before a call is repeated. Within a call, the library repeats a request with growing pauses for some seconds.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// An open [`Location`].
 pub struct Store {
     location: Location,
-    objects: Arc<dyn ObjectStore>,
+    connection: Connection,
     prefix: Path,
     timeout: Duration,
     transferred: AtomicU64,
 }
 
 impl Store {
-    /// Takes the credentials from the environment. A call that fails is repeated for up to `timeout`.
+    /// Takes the credentials from the environment. A call that fails is repeated for `timeout`.
     ///
     /// # Errors
     /// A variable is wrong, or the folder is missing.
     pub fn open(location: Location, timeout: Duration) -> Result<Self, Error> {
-        // It fails only if there is one already.
-        Arc::unwrap_or_clone(felix_tls::provider()).install_default().ok();
-        let objects = connect(&location, timeout).map_err(|error| {
-            Error::Permanent(format!(
-                "{location} cannot be used: {error}; {}",
-                location.service.remedy()
-            ))
-        })?;
+        let connection = Connection::open(&location, timeout)?;
         let prefix = if location.service == Service::File {
             ""
         } else {
@@ -147,7 +57,7 @@ impl Store {
         Ok(Self {
             prefix: Path::parse(prefix).unwrap_or_default(),
             location,
-            objects,
+            connection,
             timeout,
             transferred: AtomicU64::new(0),
         })
@@ -166,7 +76,7 @@ impl Store {
     /// The names of all manifests, from the oldest on.
     pub(crate) async fn manifests(&self) -> Result<Vec<String>, Error> {
         let parse = |name: &str, _| manifest::time_of(name).map(|_| name.to_owned());
-        let mut names = self.list(manifest::FOLDER, parse).await?;
+        let mut names = self.list(manifest::FOLDER, None, parse).await?;
         names.sort_unstable();
         Ok(names)
     }
@@ -184,31 +94,35 @@ impl Store {
 
     /// The objects of a shard, sorted by their first offsets.
     pub(crate) async fn objects(&self, folder: &str) -> Result<Vec<Object>, Error> {
-        let mut objects = self.list(folder, Object::parse).await?;
+        self.objects_from(folder, 0).await
+    }
+
+    /// Those that begin at `offset` or later. The store does not list the others.
+    pub(crate) async fn objects_from(&self, folder: &str, offset: u64) -> Result<Vec<Object>, Error> {
+        let after = (offset > 0).then(|| Object::name_before(offset));
+        let mut objects = self.list(folder, after.as_deref(), Object::parse).await?;
+        objects.retain(|object| object.offsets.start >= offset);
         objects.sort_unstable_by_key(|object| object.offsets.start);
         Ok(objects)
     }
 
     /// The ids of the full copies in the folder of a compacted shard.
     pub(crate) async fn full_copies(&self, folder: &str) -> Result<BTreeSet<u64>, Error> {
-        let (folder, mut found) = (self.path(folder), BTreeSet::new());
-        let mut listed = self.objects.list(Some(&folder));
-        while let Some(meta) = self.call(listed.try_next()).await? {
-            let parent = meta.location.parent();
-            let is_object = meta
-                .location
-                .filename()
-                .and_then(|name| Object::parse(name, 0))
-                .is_some();
-            found.extend(parent.filter(|_| is_object).and_then(|parent| {
-                parent
-                    .filename()?
-                    .parse::<u64>()
-                    .ok()
-                    .filter(|_| parent != folder)
-            }));
-        }
-        Ok(found)
+        let folder = self.path(folder);
+        let id_of = |path: &Path| {
+            Object::parse(path.filename()?, 0)?;
+            let parent = path.parent().filter(|parent| *parent != folder)?;
+            parent.filename()?.parse::<u64>().ok()
+        };
+        let found = self.call(async |objects| {
+            let mut found = BTreeSet::new();
+            let mut listed = objects.list(Some(&folder));
+            while let Some(meta) = self.in_time(listed.try_next()).await? {
+                found.extend(id_of(&meta.location));
+            }
+            Ok(found)
+        });
+        found.await
     }
 
     /// Deletes all objects of a shard, or of a full copy.
@@ -219,15 +133,16 @@ impl Store {
 
     /// `None` if there is no such object.
     pub(crate) async fn get(&self, folder: &str, name: &str) -> Result<Option<Bytes>, Error> {
-        let found = self.call(async {
-            match self.objects.get(&self.path(folder).join(name)).await {
-                Ok(found) if found.meta.size > MAX_OBJECT_BYTES => Ok(Some(Bytes::new())),
-                Ok(found) => found.bytes().await.map(Some),
-                Err(object_store::Error::NotFound { .. }) => Ok(None),
-                Err(error) => Err(error),
-            }
-        });
-        let found = found.await?;
+        let path = self.path(folder).join(name);
+        let get = async |objects: &dyn ObjectStore| match objects.get(&path).await {
+            Ok(found) if found.meta.size > MAX_OBJECT_BYTES => Ok(Some(Bytes::new())),
+            Ok(found) => found.bytes().await.map(Some),
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            Err(error) => Err(error),
+        };
+        let found = self
+            .call(async |objects| self.in_time(get(objects)).await)
+            .await?;
         self.transferred
             .fetch_add(found.as_ref().map_or(0, Bytes::len) as u64, Relaxed);
         Ok(found)
@@ -235,135 +150,95 @@ impl Store {
 
     /// An object appears whole or not at all.
     pub(crate) async fn put(&self, folder: &str, name: &str, bytes: Bytes) -> Result<(), Error> {
-        let length = bytes.len() as u64;
-        self.call(self.objects.put(&self.path(folder).join(name), bytes.into()))
-            .await?;
-        self.transferred.fetch_add(length, Relaxed);
+        let path = self.path(folder).join(name);
+        let put = self.call(async |objects| {
+            let Err(failure) = self.in_time(objects.put(&path, bytes.clone().into())).await else {
+                return Ok(());
+            };
+            match failure.kind {
+                // It is there already, and its name says what it has.
+                Kind::Locked => return Ok(()),
+                Kind::BadRequest => self.connection.send_checksums(),
+                Kind::Passing | Kind::Refused | Kind::Untrusted => {}
+            }
+            Err(failure)
+        });
+        put.await?;
+        self.transferred.fetch_add(bytes.len() as u64, Relaxed);
         Ok(())
     }
 
     pub(crate) async fn delete(&self, folder: &str, names: Vec<String>) -> Result<(), Error> {
-        let paths = Vec::from_iter(names.iter().map(|name| Ok(self.path(folder).join(name.as_str()))));
-        let mut deleted = self
-            .objects
-            .delete_stream(stream::iter(paths).boxed())
-            .filter(|deleted| {
+        let paths = Vec::from_iter(names.iter().map(|name| self.path(folder).join(name.as_str())));
+        let deleted = self.call(async |objects| {
+            let paths = stream::iter(paths.clone()).map(Ok).boxed();
+            let mut deleted = objects.delete_stream(paths).filter(|deleted| {
                 // Another run may have been first.
                 std::future::ready(!matches!(deleted, Err(object_store::Error::NotFound { .. })))
             });
-        while self.call(deleted.try_next()).await?.is_some() {}
-        Ok(())
+            while self.in_time(deleted.try_next()).await?.is_some() {}
+            Ok(())
+        });
+        deleted.await
     }
 
-    /// Names that `parse` does not know are left alone.
-    async fn list<T>(&self, folder: &str, parse: impl Fn(&str, u64) -> Option<T>) -> Result<Vec<T>, Error> {
-        let (folder, mut found) = (self.path(folder), Vec::new());
-        let mut listed = self.objects.list(Some(&folder));
-        while let Some(meta) = self.call(listed.try_next()).await? {
-            let name = meta
-                .location
-                .filename()
-                .filter(|_| meta.location.parent().as_ref() == Some(&folder));
-            found.extend(name.and_then(|name| parse(name, meta.size)));
-        }
-        Ok(found)
+    /// Names that `parse` does not know are left alone. Some stores also list the names up to `after`.
+    async fn list<T>(
+        &self,
+        folder: &str,
+        after: Option<&str>,
+        parse: impl Fn(&str, u64) -> Option<T>,
+    ) -> Result<Vec<T>, Error> {
+        let folder = self.path(folder);
+        let found = self.call(async |objects| {
+            let mut found = Vec::new();
+            let mut listed = match after {
+                Some(name) => objects.list_with_offset(Some(&folder), &folder.clone().join(name)),
+                None => objects.list(Some(&folder)),
+            };
+            while let Some(meta) = self.in_time(listed.try_next()).await? {
+                if meta.location.parent().as_ref() == Some(&folder) {
+                    found.extend(meta.location.filename().and_then(|name| parse(name, meta.size)));
+                }
+            }
+            Ok(found)
+        });
+        found.await
     }
 
     fn path(&self, folder: &str) -> Path {
         folder.split('/').fold(self.prefix.clone(), Path::join)
     }
 
-    /// The library's last attempt may begin just before its timeout, and take as long again.
-    async fn call<T>(&self, call: impl Future<Output = object_store::Result<T>>) -> Result<T, Error> {
-        let (location, remedy) = (&self.location, self.location.service.remedy());
-        let limit = self.timeout.saturating_mul(3);
-        let error = match timeout(limit, call).await {
-            Ok(Ok(done)) => return Ok(done),
-            Ok(Err(error)) => error,
-            Err(_) => {
-                return Err(Error::Transient(format!(
-                    "{location} has not responded for {limit:?}; {remedy}"
-                )));
+    /// Repeats `attempt` until the timeout has passed since its first failure. The library gives up after a few seconds, and repeats
+    /// neither a request that has timed out, nor a listing or a deletion whose connection broke.
+    async fn call<T>(
+        &self,
+        attempt: impl AsyncFn(&dyn ObjectStore) -> Result<T, Failure>,
+    ) -> Result<T, Error> {
+        let mut first_failure = None;
+        loop {
+            let (needs, objects) = self.connection.current()?;
+            let failure = match attempt(&*objects).await {
+                Ok(done) => return Ok(done),
+                Err(failure) => failure,
+            };
+            if self.connection.needs() != needs {
+                continue;
             }
-        };
-        let text = error.to_string();
-        // The library tells the status of a failed listing only in its text.
-        let is_refusal = [
-            "401 Unauthorized",
-            "403 Forbidden",
-            "404 Not Found",
-            "400 Bad Request",
-        ];
-        let message = format!("{location}: {:.600}; {remedy}", text.replace('\n', " "));
-        if is_refusal.iter().any(|status| text.contains(status)) {
-            Err(Error::Permanent(message))
-        } else {
-            Err(Error::Transient(message))
+            // A folder that is full or cannot be written stays so.
+            let may_pass = failure.kind == Kind::Passing && self.location.service != Service::File;
+            if !may_pass || first_failure.get_or_insert_with(Instant::now).elapsed() >= self.timeout {
+                return Err(failure.explain(&self.location));
+            }
+            sleep(RETRY_PAUSE).await;
         }
     }
-}
 
-fn connect(location: &Location, timeout: Duration) -> object_store::Result<Arc<dyn ObjectStore>> {
-    let retry = RetryConfig {
-        retry_timeout: timeout,
-        ..RetryConfig::default()
-    };
-    let (bucket, key, limit) = (
-        &location.bucket,
-        ClientConfigKey::Timeout,
-        format!("{}ms", timeout.as_millis()),
-    );
-    Ok(match location.service {
-        Service::S3 => {
-            let builder = AmazonS3Builder::from_env().with_config(AmazonS3ConfigKey::Client(key), limit);
-            Arc::new(builder.with_bucket_name(bucket).with_retry(retry).build()?)
-        }
-        Service::Gcs => {
-            let builder =
-                GoogleCloudStorageBuilder::from_env().with_config(GoogleConfigKey::Client(key), limit);
-            Arc::new(builder.with_bucket_name(bucket).with_retry(retry).build()?)
-        }
-        Service::Azure => {
-            let builder = MicrosoftAzureBuilder::from_env().with_config(AzureConfigKey::Client(key), limit);
-            Arc::new(builder.with_container_name(bucket).with_retry(retry).build()?)
-        }
-        // The folder has to exist, so that a disk that is not mounted is noticed.
-        Service::File => {
-            let folder = PathBuf::from("/").join(&location.prefix);
-            let files = LocalFileSystem::new_with_prefix(folder)?.with_fsync(true);
-            // Each full copy would leave an empty folder.
-            Arc::new(files.with_automatic_cleanup(true))
-        }
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_location_is_read_as_people_write_it() {
-        for (text, read) in [
-            (" S3://my.bucket/a/b/\r\n", "s3://my.bucket/a/b"),
-            ("gs://bucket", "gs://bucket/"),
-            ("az://container/", "az://container/"),
-            ("file:///mnt/my backups", "file:///mnt/my backups"),
-        ] {
-            assert_eq!(text.parse::<Location>().unwrap().to_string(), read);
-        }
-        for wrong in [
-            "",
-            "bucket/felix",
-            "/mnt",
-            "s3://",
-            "s3:///a",
-            "s3://key:secret@b/a",
-            "s3://b/../a",
-            "file://mnt/a",
-            "file://",
-            "https://b/a",
-        ] {
-            assert!(wrong.parse::<Location>().is_err(), "{wrong}");
-        }
+    /// The library's last request may begin just before its timeout, and take as long again.
+    async fn in_time<T>(&self, step: impl Future<Output = object_store::Result<T>>) -> Result<T, Failure> {
+        let limit = self.timeout.saturating_mul(3);
+        let done = timeout(limit, step).await.map_err(|_| Failure::silent(limit))?;
+        done.map_err(|error| Failure::of(&error))
     }
 }

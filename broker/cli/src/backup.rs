@@ -35,7 +35,7 @@ const HEADINGS: [&str; 8] = [
 
 pub(crate) async fn run(flags: Backup, connection: &Connection, options: Options) -> Result<(), Failure> {
     match (flags.url, flags.action) {
-        (Some(url), None) => back_up(&open(url, options)?, flags.keep, connection, options).await,
+        (Some(url), None) => back_up(&open(url, options)?, flags.keep, flags.heal, connection, options).await,
         (None, Some(Action::List { url })) => list(&open(url, options)?, options).await,
         (None, Some(Action::Verify { url })) => verify(&open(url, options)?, options).await,
         (
@@ -55,6 +55,7 @@ pub(crate) async fn run(flags: Backup, connection: &Connection, options: Options
 async fn back_up(
     store: &Store,
     keep: Duration,
+    heals: bool,
     connection: &Connection,
     options: Options,
 ) -> Result<(), Failure> {
@@ -62,7 +63,7 @@ async fn back_up(
     let done = with_progress(
         store,
         "backup",
-        felix_backup::back_up(&cluster, &client, store, keep),
+        felix_backup::back_up(&cluster, &client, store, keep, heals),
     )
     .await?;
     let (time, streams, bytes) = (done.time, done.streams, store.transferred());
@@ -234,7 +235,7 @@ impl From<Error> for Failure {
             Error::Transient(message) => Self::retry(message),
             Error::Permanent(message) => Self::permanent(message),
             Error::Damaged(what) => Self::permanent(format!(
-                "{what}; put an intact version back, or remove a damaged one, and the next backup copies what the stream still has"
+                "{what}; put an intact version back, or remove a damaged one, and `backup --heal` copies what the stream still has"
             )),
         }
     }

@@ -34,7 +34,7 @@ impl ShardCopy<'_> {
         let folder = self
             .entry
             .folder_of(self.number, previous.full_copy.map(|copy| copy.id));
-        let objects = self.store.objects(&folder).await?;
+        let objects = self.stored(&folder, Some(previous)).await?;
         let ranges = coverage::lacking(&objects, 0..end);
         if ranges.iter().any(|offsets| offsets.start < previous.horizon()) {
             return Ok(None);

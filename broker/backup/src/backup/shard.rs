@@ -14,7 +14,7 @@ use crate::{
         manifest::{BatchId, Entry, Shard},
         object::{Filling, Object},
     },
-    plan::coverage,
+    plan::{coverage, listing},
 };
 
 /// An object ends with the batch that makes it this large.
@@ -27,6 +27,8 @@ pub(super) struct ShardCopy<'a> {
     pub(super) number: usize,
     /// How long the shard may be unavailable.
     pub(super) timeout: Duration,
+    /// Whether it lists the objects of earlier runs too, and copies again what is missing among them.
+    pub(super) heals: bool,
 }
 
 pub(super) struct Copied {
@@ -52,7 +54,7 @@ impl ShardCopy<'_> {
             self.check_continues(previous).await?;
             copied.shard.last_batch = previous.last_batch;
         }
-        let objects = self.store.objects(&folder).await?;
+        let objects = self.stored(&folder, previous).await?;
         let wanted = previous.map_or(shard.first, |previous| previous.end.min(shard.first))..shard.end;
         let reads = Reads {
             folder: &folder,
@@ -65,6 +67,20 @@ impl ShardCopy<'_> {
             .missed
             .take_if(|missed| previous.is_none() && missed.start == shard.first);
         Ok(copied)
+    }
+
+    /// The objects in the folder. A usual run takes those of `previous` as one, so that its requests do not grow with the backup's age.
+    pub(super) async fn stored(&self, folder: &str, previous: Option<&Shard>) -> Result<Vec<Object>, Error> {
+        let shard = &self.entry.shards[self.number];
+        let previous = match previous {
+            Some(previous) if !self.heals => previous,
+            Some(_) | None => return self.store.objects(folder).await,
+        };
+        let mut objects = vec![listing::as_one_object(previous, shard.first)];
+        if shard.end > previous.end {
+            objects.extend(self.store.objects_from(folder, previous.end).await?);
+        }
+        Ok(objects)
     }
 
     /// Adds to the `objects` that the folder has.

@@ -34,6 +34,11 @@ impl Object {
         format!("{:020}-{:020}.{kind}", self.offsets.start, self.offsets.end)
     }
 
+    /// A name that sorts after those of all objects that begin before `offset`, and before all others.
+    pub(crate) fn name_before(offset: u64) -> String {
+        format!("{offset:020}")
+    }
+
     /// `None` for a name that no object has.
     pub(crate) fn parse(name: &str, size: u64) -> Option<Self> {
         let (range, kind) = name.split_once('.')?;

@@ -1,14 +1,18 @@
 //! Uploads one shard of a backup to the cluster.
 
-use std::{mem, pin::pin};
+use std::{cell::Cell, mem, pin::pin};
 
 use bytes::Bytes;
 use felix_admin::{GroupKind, Piece, Restore, ShardEnd, Upload};
 use futures::TryStreamExt as _;
-use tokio::{sync::mpsc, time::timeout};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, sleep, timeout},
+};
 
 use crate::{
     Cluster, Error, RestoreOptions, Store,
+    cluster::RETRY_PAUSE,
     format::{manifest::Entry, object::Object},
     plan::coverage,
     read::{Content, contents},
@@ -16,6 +20,8 @@ use crate::{
 
 /// Pieces are sent in chunks of about this size.
 const CHUNK_BYTES: usize = 256 << 10;
+/// Sockets take this much although no broker reads it, so it is no sign of progress.
+const BUFFERED_BYTES: usize = 16 << 20;
 
 pub(super) struct ShardUpload<'a> {
     pub(super) cluster: &'a Cluster,
@@ -34,12 +40,38 @@ pub(super) struct Uploaded {
 }
 
 impl ShardUpload<'_> {
+    /// An upload that fails at a broker begins again. It may take hours, so the timeout counts anew when one has got further than all before.
     pub(super) async fn run(&self, restore: &Restore) -> Result<Uploaded, Error> {
-        let shard = self.entry.shards[self.number];
         let objects = self.store.objects(&self.entry.folder(self.number)).await?;
+        let mut furthest = 0;
+        let mut failing_since = None;
+        loop {
+            let sent_bytes = Cell::new(0);
+            let error = match self.attempt(restore, &objects, &sent_bytes).await {
+                Err(Error::Admin(error)) if error.is_retryable() => error,
+                outcome => return outcome,
+            };
+            if sent_bytes.get() > furthest + BUFFERED_BYTES {
+                furthest = sent_bytes.get();
+                failing_since = None;
+            }
+            if failing_since.get_or_insert_with(Instant::now).elapsed() >= self.cluster.timeout {
+                return Err(error.into());
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn attempt(
+        &self,
+        restore: &Restore,
+        objects: &[Object],
+        sent_bytes: &Cell<usize>,
+    ) -> Result<Uploaded, Error> {
+        let shard = self.entry.shards[self.number];
         let upload = Upload {
             first: shard.first,
-            bytes: coverage::bytes(&objects, shard.first..shard.end),
+            bytes: coverage::bytes(objects, shard.first..shard.end),
         };
         let (sender, receiver) = mpsc::channel(2);
         let mut response = pin!(self.cluster.admin.upload_shard(
@@ -47,7 +79,7 @@ impl ShardUpload<'_> {
             (self.number as u32, upload),
             receiver
         ));
-        let mut sending = pin!(self.send(&objects, sender));
+        let mut sending = pin!(self.send(objects, sender, sent_bytes));
         tokio::select! {
             biased;
             sent = &mut sending => {
@@ -63,13 +95,19 @@ impl ShardUpload<'_> {
     }
 
     /// It ends early if the request has. Its response then has the error.
-    async fn send(&self, objects: &[Object], sender: mpsc::Sender<Bytes>) -> Result<Uploaded, Error> {
+    async fn send(
+        &self,
+        objects: &[Object],
+        sender: mpsc::Sender<Bytes>,
+        sent_bytes: &Cell<usize>,
+    ) -> Result<Uploaded, Error> {
         let (shard, mut chunk) = (self.entry.shards[self.number], Vec::new());
         let mut uploaded = Uploaded {
             end: shard.first,
             ..Uploaded::default()
         };
         let flush = async |chunk: &mut Vec<u8>| {
+            sent_bytes.set(sent_bytes.get() + chunk.len());
             let sent = timeout(self.cluster.timeout, sender.send(mem::take(chunk).into())).await;
             sent.map(|sent| sent.is_ok()).map_err(|_| self.stalled())
         };

@@ -21,6 +21,9 @@ pub(crate) struct Backup {
     /// Delete older backups, but never the newest of a stream
     #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = values::duration)]
     pub(crate) keep: Duration,
+    /// Copy again what is missing from earlier backups. The first run of each day does that anyway
+    #[arg(long)]
+    pub(crate) heal: bool,
     #[command(subcommand)]
     pub(crate) action: Option<Action>,
 }

@@ -253,7 +253,7 @@ async fn damage_is_found_refused_skipped_or_healed() {
             .text,
         "one\nthree\n"
     );
-    backups.run(&broker, "backup URL", 0).await;
+    backups.run(&broker, "backup URL --heal", 0).await;
     assert!(
         backups
             .run(&broker, "backup verify URL", 0)
