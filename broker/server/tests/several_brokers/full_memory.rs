@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use felix_client::{Client, Member, Record};
 use serde_json::json;
+use tokio::time::sleep;
 
 use super::site::{Site, until};
 use crate::{
@@ -15,11 +16,16 @@ const SHORT: &str = "felix_memory_short_seconds_total{kind=\"postponed\"}";
 /// More than fit the memory of one broker in a durable stream.
 const JOBS: u64 = 26_000;
 
-/// Postpones all jobs by a day, until the group refuses.
+/// Postpones all jobs by a day. A refusal may pass, because a job counts several times until its postponement is replicated.
 async fn postpone_all(member: Member) {
     let tomorrow = SystemTime::now() + Duration::from_secs(86_400);
-    while next_job(&member).await.postpone(tomorrow).is_ok() {}
-    std::future::pending().await
+    loop {
+        let mut job = next_job(&member).await;
+        while let Err(refusal) = job.postpone(tomorrow) {
+            job = refusal.into_job();
+            sleep(Duration::from_millis(100)).await;
+        }
+    }
 }
 
 /// Returns once these brokers lack memory for postponed jobs.
