@@ -225,12 +225,13 @@ async fn a_group_goes_on_while_one_broker_grows_to_three_and_its_coordinators_fa
     let mut site = Site::new();
     start_alone(&mut site, &["--cluster-id=test"]).await;
     site.put_stream(0, STREAM, json!({"class": "durable"})).await;
-    let (mut member, mut idle) = (member_at(&site, 0).await, member_at(&site, 0).await);
+    let mut member = member_at(&site, 0).await;
     resume(&site, 0, &mut member).await;
     member.enter().await.unwrap();
     member.commit(0).await.unwrap();
     member.kafka.produce(&batch(0..10, 8)).await.unwrap();
     // These take more than one page of the copy.
+    let mut idle = member_at(&site, 0).await;
     idle.metadata = "m".repeat(4096).into();
     for number in 0..100 {
         idle.group.0 = format!("idle-{number}").into();
