@@ -3,7 +3,8 @@
 import itertools
 import math
 import threading
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Iterable, Set
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -56,6 +57,14 @@ class Gap(NamedTuple):
         return place.shard == self.shard and self.start <= place.offset < self.end
 
 
+class Coverage(NamedTuple):
+    """What a successful backup answers for."""
+
+    acknowledged: Set[int]
+    """The numbers of the records that were acknowledged before it began."""
+    ended_at: float
+
+
 @dataclass
 class Reading:
     """What one reader got, in its order."""
@@ -103,6 +112,26 @@ class History:
             and not any(gap.covers(sent.place) for gap in reading.gaps)
         ]
 
+    def acknowledged(self) -> set[int]:
+        return {sent.number for sent in self.sent.copy() if sent.place is not None}
+
+    def lacking(self, restored: Reading, coverage: Coverage) -> list[Sent]:
+        """The records that a restore lacks, although its backup covers them and no retention of the stream could remove them."""
+        seen = set(restored.records)
+        kept_bytes = min(retention.bytes for _, retention in self._retentions)
+        oldest_kept = coverage.ended_at - self.shortest_age_seconds()
+        # By shard, and under None for the records whose shard is unknown.
+        newer_bytes: Counter[int | None] = Counter()
+        lacking = []
+        for sent in reversed(self.sent.copy()):
+            place = sent.place
+            if place is not None and sent.number in coverage.acknowledged and Seen(place, sent.number) not in seen:
+                is_kept = sent.at > oldest_kept and newer_bytes[place.shard] + newer_bytes[None] < kept_bytes
+                if is_kept:
+                    lacking.append(sent)
+            newer_bytes[None if place is None else place.shard] += stored_bytes([sent])
+        return lacking[::-1]
+
     def check_delivery_order(self, reading: Reading) -> None:
         """A subscription that stays open repeats nothing."""
         latest: dict[int, int] = {}
@@ -117,8 +146,8 @@ class History:
             if former.place.shard == later.place.shard and former.number >= later.number:
                 raise self._broken(Promise.RECORDS, reading, f"got {former} and {later}")
 
-    def check(self, reading: Reading, first: int = 0) -> None:
-        """What holds for every reader that has read to the end, also if it gets records again or in any order."""
+    def check_places(self, reading: Reading) -> None:
+        """Each record has one place, which is that of its receipt, and none was refused."""
         places: dict[int, Place] = {}
         for seen in reading.records:
             sent = self.sent[seen.number]
@@ -128,6 +157,10 @@ class History:
             if place != seen.place:
                 promise = Promise.RECORDS if self.stream.deduplication_window is None else Promise.IDS
                 raise self._broken(promise, reading, f"got {seen}, which is at {place} too")
+
+    def check(self, reading: Reading, first: int = 0) -> None:
+        """What holds for every reader that has read to the end, also if it gets records again or in any order."""
+        self.check_places(reading)
         if missing := self.missing(reading, first):
             raise self._broken(Promise.RECORDS, reading, f"lacks {len(missing)} records, first {missing[0]}")
         for gap in reading.gaps:
@@ -137,12 +170,15 @@ class History:
     def may_have_record_in(self, gap: Gap) -> bool:
         return any(not sent.is_refused and (sent.place is None or gap.covers(sent.place)) for sent in self.sent)
 
-    def wrong_keys(self, table: dict[bytes, int]) -> list[bytes]:
-        """The keys for which `table` has neither the last acknowledged record, nor an uncertain later one, by their numbers."""
+    def wrong_keys(self, table: dict[bytes, int], certain: Set[int] | None = None) -> list[bytes]:
+        """The keys for which `table` has neither the last certain record, nor an uncertain later one, by their numbers.
+
+        By default, all acknowledged records are certain.
+        """
         possible: dict[bytes, set[int | None]] = {key: {None} for key in table}
         for sent in self.sent:
             state = None if sent.deletes else sent.number
-            if sent.place is not None:
+            if sent.place is not None and (certain is None or sent.number in certain):
                 possible[sent.key] = {state}
             elif not sent.is_refused:
                 possible.setdefault(sent.key, {None}).add(state)

@@ -12,6 +12,7 @@ import time
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from scene import Programs
 from seeds import FAULTS, NAMED
 
 OWN_MOUNTS = ["unshare", "--mount"]
@@ -38,11 +39,11 @@ def seeds_for(minutes: float) -> Iterator[str]:
         yield str(number)
 
 
-def has_passed(seed: str, program: Path, mounting: list[str] | None) -> bool:
+def has_passed(seed: str, programs: Programs, mounting: list[str] | None) -> bool:
     folder = tempfile.mkdtemp(prefix=f"felix-mixed-{seed}-")
     # sudo would drop the path, and root would leave files of its own in the cache of bytecode.
     python = ["env", f"PYTHONPATH={os.environ['PYTHONPATH']}", sys.executable, "-B"]
-    command = [*python, str(Path(__file__).with_name("run.py")), seed, str(program.resolve()), folder]
+    command = [*python, str(Path(__file__).with_name("run.py")), seed, *(str(program.resolve()) for program in programs), folder]
     if mounting is not None:
         command = [*mounting, *command, "--small-volumes"]
     if subprocess.run(command).returncode != 0:
@@ -55,6 +56,7 @@ def has_passed(seed: str, program: Path, mounting: list[str] | None) -> bool:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="dev/check/mixed")
     parser.add_argument("--broker", type=Path, required=True)
+    parser.add_argument("--cli", type=Path, required=True)
     parser.add_argument("--minutes", type=float, default=0)
     parser.add_argument("seeds", nargs="*")
     arguments = parser.parse_args()
@@ -66,7 +68,7 @@ def main() -> int:
         skipped = ", ".join(kind.__name__ for kind in FAULTS if kind.needs_small_volumes)
         print(f"SKIPPED: small volumes and the faults {skipped}, which need root or user namespaces", flush=True)
     seeds: Iterable[str] = arguments.seeds or seeds_for(arguments.minutes)
-    outcomes = [has_passed(seed, arguments.broker, mounting) for seed in seeds]
+    outcomes = [has_passed(seed, Programs(arguments.broker, arguments.cli), mounting) for seed in seeds]
     print(f"{outcomes.count(True)} passed, {outcomes.count(False)} failed")
     return 0 if all(outcomes) else 1
 

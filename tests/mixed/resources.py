@@ -14,6 +14,7 @@ from streams import MIB
 
 # The smallest that several brokers may have.
 BUDGET_BYTES = 64 * MIB
+BROKER_FLAGS = [f"--memory-budget={BUDGET_BYTES}", "--lanes=2"]
 # The budget is half of the limit at which the kernel would kill a broker.
 MEMORY_LIMIT_BYTES = 2 * BUDGET_BYTES
 # What may stay in the rings' memory when only the stream of Kafka's groups is left.

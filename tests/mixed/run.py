@@ -1,4 +1,4 @@
-"""Runs one seed: `run.py SEED BROKER_PROGRAM FOLDER [--small-volumes]`. main.py starts it, in a mount namespace for that flag."""
+"""Runs one seed: `run.py SEED BROKER CLI FOLDER [--small-volumes]`. main.py starts it, in a mount namespace for that flag."""
 
 import logging
 import os
@@ -17,7 +17,7 @@ from canary import Canary
 from parts import BROKERS
 from processes import RunError
 from promises import BrokenPromiseError, Promise
-from scene import Scene
+from scene import Programs, Scene
 from seeds import Plan, Step, plan_of
 
 # A workload has several waits with a deadline each. This one only ends a call of a client that never returns.
@@ -110,7 +110,7 @@ def keep_evidence(brokers: Brokers) -> None:
             (brokers.folder / f"{number}.metrics").write_text(resources.metrics(brokers, number, timeout=10))
 
 
-def run(seed: str, program: Path, folder: Path, has_small_volumes: bool) -> bool:
+def run(seed: str, programs: Programs, folder: Path, has_small_volumes: bool) -> bool:
     plan = plan_of(seed) if has_small_volumes else plan_of(seed).without_small_volumes()
     size = f"volumes of {resources.mib(plan.volume_bytes())}" if has_small_volumes else "no small volumes"
     print(f"seed {seed}, with {size}:\n{plan}", flush=True)
@@ -118,8 +118,8 @@ def run(seed: str, program: Path, folder: Path, has_small_volumes: bool) -> bool
     if has_small_volumes:
         for number in BROKERS:
             volumes.mount(folder / str(number), plan.volume_bytes())
-    with running(program, folder, len(BROKERS), [f"--memory-budget={resources.BUDGET_BYTES}", "--lanes=2"]) as brokers:
-        scene = Scene(seed, brokers)
+    with running(programs.broker, folder, len(BROKERS), resources.BROKER_FLAGS) as brokers:
+        scene = Scene(seed, brokers, programs)
         scene.spawn("the watch over the brokers", partial(resources.watch_processes, scene))
         error = scene.outcome_of(partial(play, scene, plan))
         if error is None:
@@ -134,6 +134,8 @@ def run(seed: str, program: Path, folder: Path, has_small_volumes: bool) -> bool
 
 
 if __name__ == "__main__":
-    has_passed = run(sys.argv[1], Path(sys.argv[2]), Path(sys.argv[3]), "--small-volumes" in sys.argv[4:])
+    has_passed = run(
+        sys.argv[1], Programs(Path(sys.argv[2]), Path(sys.argv[3])), Path(sys.argv[4]), "--small-volumes" in sys.argv[5:]
+    )
     # After a failure, clients still wait for the brokers that are gone, and would delay an ordinary exit.
     os._exit(0 if has_passed else 1)

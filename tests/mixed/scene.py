@@ -4,8 +4,9 @@ import threading
 import time
 import traceback
 from collections.abc import Callable
+from pathlib import Path
 from queue import SimpleQueue
-from typing import Literal
+from typing import Literal, NamedTuple
 
 import felix
 
@@ -21,10 +22,16 @@ DELIVERY_TIMEOUT_SECONDS = 10
 PASSING_ERRORS = (felix.RetryError, felix.UnknownOutcomeError, felix.WaitTimeoutError)
 
 
+class Programs(NamedTuple):
+    broker: Path
+    cli: Path
+
+
 class Scene:
-    def __init__(self, seed: str, brokers: Brokers) -> None:
+    def __init__(self, seed: str, brokers: Brokers, programs: Programs) -> None:
         self.seed = seed
         self.brokers = brokers
+        self.programs = programs
         self.histories: dict[str, History] = {}
         self.stopped: frozenset[int] = frozenset()
         """The brokers that a fault has ended or paused, until they serve again."""

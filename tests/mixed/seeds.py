@@ -11,6 +11,7 @@ from faults.restart import Restart
 from faults.short_retention import ShortRetention
 from parts import BROKERS, Fault, Workload
 from streams import KIB, MIB, Retention, Stream
+from workloads.backups import Backups
 from workloads.flood import Flood
 from workloads.idle_clients import IdleClients
 from workloads.ids import Ids
@@ -21,7 +22,7 @@ from workloads.memory_flood import MemoryFlood
 from workloads.records import Records
 from workloads.table import Table
 
-WORKLOADS: list[type[Workload]] = [Records, Table, Ids, Jobs, JobBacklog, KafkaClients, IdleClients, Flood, MemoryFlood]
+WORKLOADS: list[type[Workload]] = [Records, Table, Ids, Jobs, JobBacklog, KafkaClients, IdleClients, Flood, MemoryFlood, Backups]
 # Faults of one step begin in this order. So a retention changes while all brokers run, and no paused one is asked to stop.
 FAULTS: list[type[Fault]] = [FullVolume, ShortRetention, Restart, Pause]
 
@@ -56,9 +57,14 @@ class Plan:
 
 # The short form runs these. They are written out, so that they stay the same when workloads and faults are added.
 NAMED = {
-    # More postponed jobs than the brokers' memory can hold.
+    # More postponed jobs than the brokers' memory can hold. They are backed up and restored too.
     "job-backlog": Plan(
-        [JobBacklog("quorum", backlog=90_000), Ids("quorum", 1), KafkaClients("quorum", 1)],
+        [
+            JobBacklog("quorum", backlog=90_000),
+            Ids("quorum", 1),
+            KafkaClients("quorum", 1),
+            Backups("quorum", "durable", keep="5s", timeout="5s", new_brokers=1),
+        ],
         [Step([Restart((2,), "SIGKILL")], 1)],
     ),
     # The publisher of a compacted stream is there to take each byte that a neighbour frees.

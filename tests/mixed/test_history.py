@@ -2,7 +2,7 @@
 
 import pytest
 
-from history import Gap, History, Place, Reading, Seen
+from history import Coverage, Gap, History, Place, Reading, Seen
 from promises import BrokenPromiseError, Promise
 from streams import MIB, Retention, Stream
 
@@ -105,3 +105,17 @@ def test_a_table_that_has_missed_a_deletion_is_found() -> None:
     history.add(b"key", 0, at=1, deletes=True).place = Place(0, 1)
     assert history.wrong_keys({}) == []
     assert history.wrong_keys({b"key": 0}) == [b"key"]
+
+
+def test_a_restore_may_lack_only_later_records_and_those_beyond_the_retention() -> None:
+    def lacking(history: History, covered: int, ended_at: float) -> list[int]:
+        return [sent.number for sent in history.lacking(reading_of(2, first_offset=2), Coverage(set(range(covered)), ended_at))]
+
+    assert lacking(acknowledged(5), 4, ended_at=10) == [0, 1, 3]
+    assert lacking(acknowledged(5), 3, ended_at=100.5) == [1]
+    assert lacking(acknowledged(5, size=MIB), 3, ended_at=10) == [1]
+
+
+def test_a_restored_table_may_have_later_records_than_its_backup_covers_but_no_earlier_ones() -> None:
+    history = acknowledged(3)
+    assert [history.wrong_keys({b"key": number}, certain={0, 1}) for number in range(3)] == [[b"key"], [], []]
