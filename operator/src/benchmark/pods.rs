@@ -1,10 +1,12 @@
 //! What the pods of a benchmark and of its brokers say about themselves: where they run, and when and how they have ended. Pure.
 
 use k8s_openapi::{
-    api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod},
+    api::core::v1::Pod,
     jiff::{SignedDuration, Timestamp},
 };
 use kube::ResourceExt;
+
+pub(crate) use crate::k8s::jobs::{container, evicted, terminated};
 
 /// The container of felix-bench in a load pod.
 pub(crate) const BENCH_CONTAINER: &str = "bench";
@@ -33,28 +35,6 @@ pub(crate) fn scheduled_at(pod: &Pod) -> Option<Timestamp> {
 pub(crate) fn is_over(pod: &Pod) -> bool {
     let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
     matches!(phase, Some("Succeeded" | "Failed"))
-}
-
-/// Why a pod was evicted, if the kubelet, the scheduler or a drain did that.
-pub(crate) fn evicted(pod: &Pod) -> Option<String> {
-    let status = pod.status.as_ref()?;
-    if status.reason.as_deref() == Some("Evicted") {
-        return Some(status.message.clone().unwrap_or_default());
-    }
-    let mut conditions = status.conditions.iter().flatten();
-    let disrupted = conditions.find(|c| c.type_ == "DisruptionTarget" && c.status == "True")?;
-    Some(disrupted.message.clone().unwrap_or_default())
-}
-
-/// The status of the container with this name. Admission may have added others.
-pub(crate) fn container<'a>(pod: &'a Pod, name: &str) -> Option<&'a ContainerStatus> {
-    let mut containers = pod.status.as_ref()?.container_statuses.iter().flatten();
-    containers.find(|container| container.name == name)
-}
-
-/// How a container has ended, unless it runs or waits.
-pub(crate) fn terminated(container: &ContainerStatus) -> Option<&ContainerStateTerminated> {
-    container.state.as_ref()?.terminated.as_ref()
 }
 
 /// When the deletion of a pod was requested. Its timestamp is the end of its grace period.

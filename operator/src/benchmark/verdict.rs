@@ -14,7 +14,10 @@ use super::{
     pods::{self, BENCH_CONTAINER},
     summary::{Summary, SummaryError, lost_pod},
 };
-use crate::k8s::names::BROKER_CONTAINER;
+use crate::k8s::{
+    jobs::{condition, since},
+    names::BROKER_CONTAINER,
+};
 
 /// Timeout for pulling the image. It allows for a short outage of the registry.
 const IMAGE_PULL_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
@@ -106,16 +109,6 @@ pub(crate) fn progress(evidence: &Evidence<'_>) -> Progress {
         (None, Some(failure)) => failed(failure, evidence),
         (None, None) => under_way(job, evidence),
     }
-}
-
-fn since(condition: &JobCondition) -> Option<Timestamp> {
-    condition.last_transition_time.as_ref().map(|time| time.0)
-}
-
-/// The condition of this type, if it is True.
-fn condition<'a>(job: &'a Job, kind: &str) -> Option<&'a JobCondition> {
-    let conditions = job.status.as_ref()?.conditions.as_ref()?;
-    conditions.iter().find(|c| c.type_ == kind && c.status == "True")
 }
 
 fn completed(summary: Option<&Result<Summary, SummaryError>>) -> Progress {

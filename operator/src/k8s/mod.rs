@@ -4,6 +4,7 @@ pub(crate) mod api_error;
 pub(crate) mod apply;
 pub(crate) mod difference;
 pub(crate) mod events;
+pub(crate) mod jobs;
 pub(crate) mod names;
 pub(crate) mod nodes;
 pub(crate) mod pods;
