@@ -55,8 +55,13 @@ enum Task {
         #[command(subcommand)]
         action: Option<backup::Action>,
     },
-    /// Bring streams back from the store of spec.backup; an existing one is never changed
-    Restore(Restore),
+    /// Bring streams back from a backup, which is only read; an existing stream is never changed
+    Restore {
+        #[command(flatten)]
+        source: backup::Source,
+        #[command(flatten)]
+        restore: Restore,
+    },
 }
 
 #[derive(Args)]
@@ -81,12 +86,12 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
         Task::Line(Line::Command(line)) => Request::new(line, options, io::stdout().is_terminal())?,
         Task::PortForward(forward) => return forward.run(flags, options, stop).await,
         Task::Backup { action } => {
-            let line = backup::line_of(action);
-            return backup::run(&flags.kubectl, flags.cluster.as_deref(), (line, options), stop).await;
+            let work = backup::Work::of(action);
+            return backup::run(&flags.kubectl, flags.cluster.as_deref(), &work, options, stop).await;
         }
-        Task::Restore(restore) => {
-            let line = Some((vec!["restore"], restore.to_arguments()));
-            return backup::run(&flags.kubectl, flags.cluster.as_deref(), (line, options), stop).await;
+        Task::Restore { source, restore } => {
+            let work = backup::Work::Restore(source, Box::new(restore));
+            return backup::run(&flags.kubectl, flags.cluster.as_deref(), &work, options, stop).await;
         }
         Task::Replace(replace) => {
             let replaced = replace

@@ -1,30 +1,37 @@
 //! `kubectl felix backup` and `restore`: they run `felix` in a Job like those of `spec.backup`, which has the store's credentials.
 
+mod template;
+
 use std::process::Stdio;
 
-use clap::Subcommand;
+use clap::{Args, Subcommand};
+use felix_backup::Location;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
+use self::template::Template;
 use super::{
     cluster::Cluster,
     kubectl::{Kubectl, cannot_run},
     pod::{POLL_INTERVAL, START_TIMEOUT},
 };
 use crate::{
-    command::Options,
+    command::{Options, backup::Restore},
     exit::{Exit, Failure},
     json::{items, text},
     output,
     stop::Stop,
 };
 
+/// How long a Job stays after its end, unless it is deleted at once. The operator reads its result in that time.
+const KEPT_SECONDS: u32 = 3600;
+
 #[derive(Subcommand)]
 pub(super) enum Action {
     /// Show what can be restored
-    List,
+    List(Source),
     /// Read all backups, and check them
-    Verify,
+    Verify(Source),
     /// Delete all backups of one stream
     Forget {
         /// Name of the stream
@@ -34,72 +41,111 @@ pub(super) enum Action {
     },
 }
 
-/// The words before the URL and those after it; `None` keeps those of the CronJob.
-pub(super) type Line = Option<(Vec<&'static str>, Vec<String>)>;
+/// Backups that are only read.
+#[derive(Args)]
+pub(super) struct Source {
+    /// Read the backups at this URL [default: that of spec.backup, or else of spec.recovery]
+    #[arg(long, value_name = "URL")]
+    from: Option<Location>,
+    /// Take the store's variables from this Secret [default: that of spec.backup or spec.recovery]
+    #[arg(long, value_name = "NAME", requires = "from")]
+    secret: Option<String>,
+}
 
-pub(super) fn line_of(action: Option<Action>) -> Line {
-    let (word, after) = match action? {
-        Action::List => ("list", Vec::new()),
-        Action::Verify => ("verify", Vec::new()),
-        Action::Forget { stream, incarnation } => ("forget", vec![stream, incarnation]),
-    };
-    Some((vec!["backup", word], after))
+/// What the Job's `felix` does.
+pub(super) enum Work {
+    BackUp,
+    List(Source),
+    Verify(Source),
+    Forget { stream: String, incarnation: String },
+    Restore(Source, Box<Restore>),
+}
+
+impl Work {
+    pub(super) fn of(action: Option<Action>) -> Self {
+        match action {
+            None => Self::BackUp,
+            Some(Action::List(source)) => Self::List(source),
+            Some(Action::Verify(source)) => Self::Verify(source),
+            Some(Action::Forget { stream, incarnation }) => Self::Forget { stream, incarnation },
+        }
+    }
+
+    /// `None`: it writes to the store, and so it may only use that of `spec.backup`.
+    const fn source(&self) -> Option<&Source> {
+        match self {
+            Self::List(source) | Self::Verify(source) | Self::Restore(source, _) => Some(source),
+            Self::BackUp | Self::Forget { .. } => None,
+        }
+    }
+
+    /// Whether its result belongs into the status of the FelixCluster.
+    const fn is_reported(&self) -> bool {
+        matches!(self, Self::BackUp | Self::Verify(_))
+    }
+
+    fn arguments(&self, template: &Template) -> Vec<String> {
+        let url = template.url.as_str();
+        let words = |words: &[&str]| Vec::from_iter(words.iter().map(|word| (*word).to_owned()));
+        match self {
+            Self::BackUp => Vec::from_iter(
+                items(&template.container()["args"])
+                    .iter()
+                    .map(|word| text(word).to_owned()),
+            ),
+            Self::List(_) => words(&["backup", "list", url]),
+            Self::Verify(_) => words(&["backup", "verify", url]),
+            Self::Forget { stream, incarnation } => words(&["backup", "forget", url, stream, incarnation]),
+            Self::Restore(_, flags) => [words(&["restore", url]), flags.to_arguments()].concat(),
+        }
+    }
 }
 
 /// Shows the Job's output, and ends as its `felix` has. The Job goes on if the connection to Kubernetes is lost.
 pub(super) async fn run(
     kubectl: &Kubectl,
     cluster: Option<&str>,
-    (line, options): (Line, Options),
+    work: &Work,
+    options: Options,
     stop: &Stop,
 ) -> Result<Exit, Failure> {
     let cluster = stop.guard(Cluster::find(kubectl, cluster)).await?;
-    let cron_job = kubectl
-        .get(&["cronjob", &format!("{}-backup", cluster.name)])
-        .await;
-    let cron_job = cron_job.map_err(|failure| {
-        Failure::new(
-            failure.exit,
-            format!("{}; set spec.backup of the FelixCluster", failure.message),
-        )
-    })?;
-    let job = kubectl.create(&job(&cron_job, line, options)).await?;
+    let template = match work.source() {
+        Some(source) => stop.guard(Template::to_read(kubectl, &cluster, source)).await?,
+        None => stop.guard(Template::to_write(kubectl, &cluster)).await?,
+    };
+    let job = kubectl.create(&job(&template, work, options)).await?;
     let name = text(&job["metadata"]["name"]);
     output::note(&format!("starting the Job {name}"));
     let ended = stop.guard(follow(kubectl, name)).await;
-    if !ended.as_ref().is_err_and(|failure| failure.exit == Exit::Retry) {
+    let is_kept = match &ended {
+        Ok(_) => work.is_reported(),
+        Err(failure) => failure.exit == Exit::Retry,
+    };
+    if !is_kept {
         kubectl.delete("job", name).await;
     }
     ended
 }
 
-/// It has no owner, so that the CronJob does not take a restore for a backup.
-fn job(cron_job: &Value, line: Line, options: Options) -> Value {
-    let mut spec = cron_job["spec"]["jobTemplate"]["spec"].clone();
-    // Unlike a backup, a restore that is cut short begins again.
-    (spec["activeDeadlineSeconds"], spec["ttlSecondsAfterFinished"]) = (Value::Null, 86_400.into());
-    let arguments = &mut spec["template"]["spec"]["containers"][0]["args"];
-    let mut words = items(arguments).to_vec();
-    if let Some((before, after)) = line {
-        let url = words.get(1).cloned();
-        words = Vec::from_iter(
-            before
-                .into_iter()
-                .map(Value::from)
-                .chain(url)
-                .chain(after.into_iter().map(Value::from)),
-        );
-    }
-    words.extend(options.json.then(|| "--json".into()));
-    words.extend(
+/// It has no owner, so that the CronJob does not take a restore for a backup. Nor has it a deadline, because a restore that is cut
+/// short begins again.
+fn job(template: &Template, work: &Work, options: Options) -> Value {
+    let mut arguments = work.arguments(template);
+    arguments.extend(options.json.then(|| "--json".to_owned()));
+    arguments.extend(
         options
             .timeout
-            .map(|timeout| format!("--timeout={}ms", timeout.as_millis()).into()),
+            .map(|timeout| format!("--timeout={}ms", timeout.as_millis())),
     );
-    *arguments = words.into();
-    let metadata =
-        json!({ "generateName": "felix-backup-", "labels": spec["template"]["metadata"]["labels"] });
-    json!({ "apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": spec })
+    let mut pod = template.pod.clone();
+    pod["spec"]["containers"][0]["args"] = json!(arguments);
+    json!({
+        "apiVersion": "batch/v1",
+        "kind": "Job",
+        "metadata": { "generateName": "felix-backup-", "labels": pod["metadata"]["labels"] },
+        "spec": { "backoffLimit": 0, "ttlSecondsAfterFinished": KEPT_SECONDS, "template": pod },
+    })
 }
 
 async fn follow(kubectl: &Kubectl, job: &str) -> Result<Exit, Failure> {

@@ -26,6 +26,8 @@ pub(super) struct Cluster {
     pub(super) labels: Map<String, Value>,
     /// Whether its brokers refuse clients without a token.
     pub(super) requires_token: bool,
+    /// Why nothing may be written to its store at present.
+    pub(super) why_no_backups: Option<&'static str>,
 }
 
 pub(super) struct Broker {
@@ -71,6 +73,7 @@ impl Cluster {
                 .cloned()
                 .unwrap_or_default(),
             requires_token: all[index]["spec"]["authentication"]["type"] == "Token",
+            why_no_backups: why_no_backups(&all[index]),
         })
     }
 
@@ -115,6 +118,17 @@ impl Cluster {
     }
 }
 
+fn why_no_backups(cluster: &Value) -> Option<&'static str> {
+    let phase = cluster["status"]["recovery"].as_str();
+    if cluster["spec"]["backup"]["suspend"] == true {
+        Some("spec.backup.suspend is true")
+    } else if !cluster["spec"]["recovery"].is_null() && phase.is_none_or(|phase| phase == "Pending") {
+        Some("its recovery is not complete; see condition Recovered")
+    } else {
+        None
+    }
+}
+
 /// Names the namespace that was tried and, if the user may list them, those that have a cluster.
 async fn none_here(kubectl: &Kubectl) -> Failure {
     let (tried, everywhere) = tokio::join!(kubectl.namespace(), kubectl.get(&[CLUSTERS, "--all-namespaces"]));
@@ -144,6 +158,19 @@ async fn none_here(kubectl: &Kubectl) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_suspended_or_recovering_cluster_writes_no_backup() {
+        for (suspend, phase, may_write) in [
+            (false, "Complete", true),
+            (false, "Skipped", true),
+            (false, "Pending", false),
+            (true, "Complete", false),
+        ] {
+            let cluster = serde_json::json!({ "spec": { "backup": { "suspend": suspend }, "recovery": {} }, "status": { "recovery": phase } });
+            assert_eq!(why_no_backups(&cluster).is_none(), may_write, "{cluster}");
+        }
+    }
 
     #[test]
     fn only_a_single_cluster_needs_no_name() {

@@ -12,7 +12,7 @@ pub(super) const CONTAINER: &str = "felix";
 pub(super) const LIFETIME_SECONDS: i64 = 3600;
 
 /// The label that holds a hash of the Job, so that a pod is reused only for the same cluster, image and identity.
-const JOB_HASH_LABEL: &str = "felix.dev/cli";
+pub(super) const JOB_HASH_LABEL: &str = "felix.dev/cli";
 
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
@@ -268,6 +268,7 @@ mod tests {
                 admin_pod,
                 labels: [("cost-centre".to_owned(), json!("7"))].into_iter().collect(),
                 requires_token: false,
+                why_no_backups: None,
             },
             &broker,
             identity,

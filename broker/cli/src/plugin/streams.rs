@@ -13,9 +13,9 @@ use super::{
 };
 use crate::{
     admin::stream_changes,
-    command::{Command, CreateStream, Options, Request, values},
+    command::{Command, CreateStream, DeleteStream, Options, Request, values},
     connection::RESPONSE_TIMEOUT,
-    exit::Failure,
+    exit::{Exit, Failure},
     json::{items, text},
 };
 
@@ -89,10 +89,16 @@ pub(super) async fn delete(
     let all = kubectl.get(&[STREAMS]).await?;
     let Some(object) = find(items(&all["items"]), &cluster.name, stream) else {
         let missing = format!("no FelixStream names {stream}");
-        return Err(match on_brokers(kubectl, cluster, stream, options).await? {
-            Some(found) => not_ours(cluster, &found).context(&missing),
-            None => Failure::permanent(format!("{missing}, and the brokers have no such stream")),
-        });
+        if let Some(found) = on_brokers(kubectl, cluster, stream, options).await? {
+            return Err(not_ours(cluster, &found).context(&missing));
+        }
+        return match cancel_restore(kubectl, cluster, stream, options).await {
+            Ok(()) => stream_changes::report_deleted(stream, options).await,
+            Err(failure) if failure.exit == Exit::Final => Err(Failure::permanent(format!(
+                "{missing}, and the brokers have no such stream"
+            ))),
+            Err(failure) => Err(failure),
+        };
     };
     let name = text(&object["metadata"]["name"]);
     // The operator deletes a stream only for its owner, and a FelixStream that is not ready may not be that.
@@ -164,8 +170,6 @@ async fn on_brokers(
     options: Options,
 ) -> Result<Option<Value>, Failure> {
     let listing = async {
-        let job = job::build(cluster, &cluster.broker(kubectl).await?, &Identity::Admin);
-        let pod = pod::find_or_start(kubectl, job, options).await?;
         // The `felix` of 0.2.0 in the pod cannot show a single stream.
         let request = Request {
             command: Command::Streams,
@@ -174,7 +178,7 @@ async fn on_brokers(
                 ..options
             },
         };
-        let printed = exec::capture(kubectl, &pod, &request).await?;
+        let printed = as_admin(kubectl, cluster, &request).await?;
         for stream in serde_json::Deserializer::from_slice(&printed).into_iter::<Value>() {
             let stream = stream.map_err(|error| Failure::retry(error.to_string()))?;
             if stream["name"] == name {
@@ -188,6 +192,29 @@ async fn on_brokers(
     })
 }
 
+/// A restore that was killed has left the name taken, although the brokers list no such stream.
+async fn cancel_restore(
+    kubectl: &Kubectl,
+    cluster: &Cluster,
+    name: &str,
+    options: Options,
+) -> Result<(), Failure> {
+    let command = Command::DeleteStream(DeleteStream {
+        name: name.to_owned(),
+        yes: true,
+    });
+    as_admin(kubectl, cluster, &Request { command, options })
+        .await
+        .map(drop)
+}
+
+/// Runs a command in the pod with the admin token, and returns its output.
+async fn as_admin(kubectl: &Kubectl, cluster: &Cluster, request: &Request) -> Result<Vec<u8>, Failure> {
+    let job = job::build(cluster, &cluster.broker(kubectl).await?, &Identity::Admin);
+    let pod = pod::find_or_start(kubectl, job, request.options).await?;
+    exec::capture(kubectl, &pod, request).await
+}
+
 /// The refusal to touch a stream on the brokers that belongs to somebody else, or to nobody.
 fn not_ours(cluster: &Cluster, stream: &Value) -> Failure {
     let name = text(&stream["name"]);
@@ -196,7 +223,7 @@ fn not_ours(cluster: &Cluster, stream: &Value) -> Failure {
             "the brokers have a stream {name} that belongs to {owner}; delete it where it was created"
         ),
         None => format!(
-            "the brokers keep the stream {name} of a deleted FelixStream; apply that FelixStream again, or delete the records with \
+            "the brokers have the stream {name} from a restore or a deleted FelixStream; apply a FelixStream for it, or delete the records with \
              kubectl annotate --namespace {} --overwrite felixcluster {} felix.dev/delete-streams={name}",
             cluster.namespace, cluster.name
         ),

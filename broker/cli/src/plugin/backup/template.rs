@@ -1,0 +1,163 @@
+//! Chooses the pod in which `felix` uses a store: that of `spec.backup`, that of `spec.recovery`, or a new one for a cluster that has
+//! neither.
+
+use felix_backup::Location;
+use serde_json::{Value, json};
+
+use super::Source;
+use crate::{
+    exit::Failure,
+    json::text,
+    plugin::{
+        cluster::Cluster,
+        job::{self, Identity, JOB_HASH_LABEL, PROGRAM},
+        kubectl::Kubectl,
+    },
+};
+
+/// Labels that tie a pod to the Job that it was copied from.
+const OF_ONE_JOB: [&str; 5] = [
+    "batch.kubernetes.io/controller-uid",
+    "batch.kubernetes.io/job-name",
+    "controller-uid",
+    "job-name",
+    JOB_HASH_LABEL,
+];
+
+/// A pod template, and the URL that its `felix` gets.
+pub(super) struct Template {
+    pub(super) pod: Value,
+    pub(super) url: String,
+}
+
+impl Template {
+    pub(super) async fn to_write(kubectl: &Kubectl, cluster: &Cluster) -> Result<Self, Failure> {
+        if let Some(why) = cluster.why_no_backups {
+            return Err(Failure::permanent(format!(
+                "this cluster does not write to its store, because {why}"
+            )));
+        }
+        let found = Self::of_backup(kubectl, cluster).await?;
+        found.ok_or_else(|| {
+            Failure::permanent(format!(
+                "{} has no CronJob for backups; set spec.backup of the FelixCluster",
+                cluster.name
+            ))
+        })
+    }
+
+    pub(super) async fn to_read(
+        kubectl: &Kubectl,
+        cluster: &Cluster,
+        source: &Source,
+    ) -> Result<Self, Failure> {
+        let mut known = Vec::from_iter(Self::of_backup(kubectl, cluster).await?);
+        let recovery = find(kubectl, &format!("job/{}-recovery", cluster.name)).await?;
+        known.extend(recovery.map(|job| Self::new(&job["spec"]["template"])));
+        if known.is_empty() && source.from.is_some() {
+            let job = job::build(cluster, &cluster.broker(kubectl).await?, &Identity::Admin);
+            known.push(Self::of_plugin(&job.object));
+        }
+        Self::choose(known, source).ok_or_else(|| {
+            Failure::permanent(format!(
+                "{} has no store; name one with --from, or set spec.backup of the FelixCluster",
+                cluster.name
+            ))
+        })
+    }
+
+    pub(super) fn container(&self) -> &Value {
+        &self.pod["spec"]["containers"][0]
+    }
+
+    /// The one that was made for the URL has the right credentials. Otherwise it is the first.
+    fn choose(known: Vec<Self>, source: &Source) -> Option<Self> {
+        let Some(from) = &source.from else {
+            return known.into_iter().next();
+        };
+        let has_url = |template: &Self| {
+            template
+                .url
+                .parse::<Location>()
+                .is_ok_and(|url| url.to_string() == from.to_string())
+        };
+        let mut chosen = match known.iter().position(has_url) {
+            Some(index) => known.into_iter().nth(index)?,
+            None => Self {
+                url: from.to_string(),
+                ..known.into_iter().next()?
+            },
+        };
+        if let Some(name) = &source.secret {
+            chosen.pod["spec"]["containers"][0]["envFrom"] = json!([{ "secretRef": { "name": name } }]);
+        }
+        Some(chosen)
+    }
+
+    async fn of_backup(kubectl: &Kubectl, cluster: &Cluster) -> Result<Option<Self>, Failure> {
+        let cron_job = find(kubectl, &format!("cronjob/{}-backup", cluster.name)).await?;
+        Ok(cron_job.map(|cron_job| Self::new(&cron_job["spec"]["jobTemplate"]["spec"]["template"])))
+    }
+
+    /// The pod of other commands only waits, and has too little memory for a restore.
+    fn of_plugin(job: &Value) -> Self {
+        let mut template = Self::new(&job["spec"]["template"]);
+        let container = &mut template.pod["spec"]["containers"][0];
+        container["command"] = json!([PROGRAM]);
+        container["resources"]["limits"]["memory"] = json!("384Mi");
+        template
+    }
+
+    fn new(pod: &Value) -> Self {
+        let url = text(&pod["spec"]["containers"][0]["args"][1]).to_owned();
+        let mut pod = pod.clone();
+        if let Some(labels) = pod["metadata"]["labels"].as_object_mut() {
+            labels.retain(|key, _| !OF_ONE_JOB.contains(&key.as_str()));
+        }
+        Self { pod, url }
+    }
+}
+
+async fn find(kubectl: &Kubectl, object: &str) -> Result<Option<Value>, Failure> {
+    match kubectl.get(&[object]).await {
+        Err(failure) if failure.message.contains("(NotFound)") => Ok(None),
+        found => found.map(Some),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The URL and the Secret of the chosen pod.
+    fn chosen(from: Option<&str>, secret: Option<&str>) -> String {
+        let known = [("s3://own/a", "backup"), ("s3://other/b", "recovery")].map(|(url, secret)| {
+            let container =
+                json!({ "args": ["restore", url], "envFrom": [{ "secretRef": { "name": secret } }] });
+            let labels = json!({ "job-name": "old", "team": "a" });
+            Template::new(&json!({ "metadata": { "labels": labels }, "spec": { "containers": [container] } }))
+        });
+        let source = Source {
+            from: from.map(|url| url.parse().unwrap()),
+            secret: secret.map(str::to_owned),
+        };
+        let chosen = Template::choose(known.into(), &source).unwrap();
+        assert_eq!(chosen.pod["metadata"]["labels"], json!({ "team": "a" }));
+        format!(
+            "{} {}",
+            chosen.url,
+            text(&chosen.container()["envFrom"][0]["secretRef"]["name"])
+        )
+    }
+
+    #[test]
+    fn a_url_gets_the_credentials_that_were_given_for_it() {
+        assert_eq!(chosen(None, None), "s3://own/a backup");
+        assert_eq!(chosen(Some("s3://other/b/"), None), "s3://other/b recovery");
+        assert_eq!(chosen(Some("s3://third/c"), None), "s3://third/c backup");
+        assert_eq!(
+            chosen(Some("s3://third/c"), Some("reader")),
+            "s3://third/c reader"
+        );
+    }
+}
