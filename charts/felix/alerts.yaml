@@ -81,7 +81,7 @@ groups:
           description: The condition Ready of each says why and what to do.
       # Left out are the conditions that other alerts cover, and the reasons that are intended or pass by themselves.
       - alert: FelixConditionFalse
-        expr: count by (namespace, felix_cluster, kind, condition) (felix_resource_condition{status="False",kind!="FelixBenchmark",condition!~"Ready|Available|Progressing|StorageBound|BrokersConnected|ShardsReplicated|ReplicatesOverTcp|StorageWritable|LogsIntact|RecordsKept|AuthenticationApplied|CaReplaced|BackedUp",reason!~"Expired|Unlimited|Moving|WaitingForClients"})
+        expr: count by (namespace, felix_cluster, kind, condition) (felix_resource_condition{status="False",kind!="FelixBenchmark",condition!~"Ready|Available|Progressing|StorageBound|BrokersConnected|ShardsReplicated|ReplicatesOverTcp|StorageWritable|LogsIntact|RecordsKept|AuthenticationApplied|CaReplaced|BackedUp|Recovered",reason!~"Expired|Unlimited|Moving|WaitingForClients"})
         for: 15m
         labels:
           severity: warning
@@ -188,7 +188,16 @@ groups:
         annotations:
           runbook_url: docs/src/alerts.md#felixbackupstale
           summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has no recent backup
-          description: Its last good backup is older than spec.backup.maxAge. The logs of the failed Jobs say why.
+          description: Its last good backup is older than spec.backup.maxAge. Its condition BackedUp says why.
+      - alert: FelixBackupWarns
+        expr: max by (namespace, felix_cluster) (felix_resource_condition{condition="BackedUp",reason="Warning"})
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: docs/src/alerts.md#felixbackupwarns
+          summary: The backups of FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} succeed with a warning
+          description: Another cluster may write to the same prefix. The condition BackedUp has the warning.
       - alert: FelixStreamsLost
         expr: max by (namespace, felix_cluster) (felix_cluster_lost_streams{felix_cluster!=""} or label_replace(felix_cluster_lost_streams{felix_cluster=""}, "felix_cluster", "$1", "cluster", "(.+)")) > 0
         labels:
@@ -196,7 +205,7 @@ groups:
         annotations:
           runbook_url: docs/src/alerts.md#felixstreamslost
           summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has lost records of {{ $value }} streams
-          description: A volume was probably lost or replaced. The condition RecordsKept of each FelixStream says how to accept the loss.
+          description: A volume was probably lost or replaced. A backup may have the records. The condition RecordsKept of each FelixStream says how to accept the loss.
       - alert: FelixClientsRefused
         expr: sum by (namespace, limit) (increase(felix_limit_refusals_total{limit!="retry"}[10m])) > 0
         for: 10m

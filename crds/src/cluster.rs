@@ -24,7 +24,9 @@ pub use self::{
     authentication::{
         AuthenticationKind, AuthenticationSpec, AuthenticationStatus, IssuerSpec, PasswordSecret, UserSpec,
     },
-    backup::BackupSpec,
+    backup::{
+        BackupSpec, BackupStatus, NEVER, RecoveryPhase, RecoverySpec, RunStatus, StoreSpec, VariableSpec,
+    },
     broker_config::{BrokerConfigSpec, LogFormat, LogLevel},
     external::{ExternalKind, ExternalSpec, ExternalTransport},
     image::{ImageSpec, PullPolicy, SecretReference},
@@ -97,7 +99,7 @@ pub const MAX_CLUSTER_NAME: usize = 40;
         name = "Health",
         type_ = "string",
         json_path = r#".status.conditions[?(@.type=="Available")].reason"#,
-        description = "Healthy, Starting, Restarting, Degraded, Down or Stopped"
+        description = "Healthy, Starting, Recovering, Restarting, Degraded, Down or Stopped"
     ),
     printcolumn(
         name = "Access",
@@ -225,9 +227,13 @@ pub struct FelixClusterSpec {
     /// Opens port 9092 for Kafka's clients in this Kubernetes; write `kafka: {}`. A change restarts the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kafka: Option<KafkaSpec>,
-    /// Backs up the durable and quorum streams with a CronJob, NAME-backup. A change restarts nothing.
+    /// Backs up the durable and quorum streams with a CronJob, NAME-backup. No other running cluster may write to its url. A change restarts nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupSpec>,
+    /// A new cluster first restores all streams of these backups, which it only reads. Clients, FelixStreams and spec.backup wait for
+    /// that. It happens once, and the field has no effect on a cluster that exists already.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery: Option<RecoverySpec>,
     /// Where the brokers may run, and benchmarks that have no scheduling of their own. A change restarts the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduling: Option<SchedulingSpec>,

@@ -37,6 +37,7 @@ pub use cluster::{
     PullPolicy, ReplaceLostVolumesSpec, SchedulingSpec, SecretReference, SpreadPolicy, SpreadSpec,
     StorageSpec, TaintEffect, TlsSpec, TolerationOperator, TolerationSpec, UdpBufferSpec, UdpBufferStatus,
 };
+pub use cluster::{BackupStatus, NEVER, RecoveryPhase, RecoverySpec, RunStatus, StoreSpec, VariableSpec};
 pub use cluster::{
     FsGroupChangePolicy, IpBlockSpec, LabelOperator, LabelRequirementSpec, LabelSelectorSpec,
     NetworkPeerSpec, NetworkPolicySpec, PasswordSecret, PodSecurityContextSpec, SeLinuxOptionsSpec,

@@ -60,6 +60,12 @@ pub(crate) fn deletion_age(_: &mut SchemaGenerator) -> Schema {
     age_schema("deletionRetention", 1, bounds)
 }
 
+pub(crate) fn recovered_age(_: &mut SchemaGenerator) -> Schema {
+    let bounds =
+        "at least 1m (one minute) and at most 36500d (100 years), or leave it out for that of the backup";
+    age_schema("recovery.retentionAge", MIN_AGE_SECONDS, bounds)
+}
+
 fn age_schema(field: &str, min_seconds: u64, bounds: &str) -> Schema {
     let is_age = format!("self.matches('{AGE_PATTERN}')");
     // CEL's own duration() knows no days.

@@ -63,7 +63,7 @@ pub struct ResourceAmounts {
     /// Memory, for example 2Gi; at least 64Mi.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new(at_least("self", "64Mi")).message(
-        "memory: give a broker or a benchmark at least 64Mi"
+        "memory: give a broker, a benchmark or a backup at least 64Mi"
     ))]
     pub memory: Option<ByteQuantity>,
 }

@@ -876,3 +876,43 @@ fn a_lost_volume_is_not_replaced_at_once() {
         refused(&after(time), "for example 1h30m");
     }
 }
+
+#[test]
+fn a_backup_and_a_recovery_check_their_store_alike() {
+    for field in ["/backup", "/recovery"] {
+        let store = json!({ "url": "s3://bucket/felix", "env": [{ "name": "AWS_REGION", "value": "" }], "caConfigMap": "store-ca" });
+        let valid = with(small(), field, store);
+        check(&cluster(&valid)).unwrap();
+        for (name, value, message) in [
+            ("url", json!("file:///backups"), "url: write s3://"),
+            (
+                "env",
+                json!([{ "name": "FELIX_CA", "value": "a" }]),
+                "does not begin with FELIX_",
+            ),
+            (
+                "env",
+                json!([{ "name": "A=B", "value": "a" }]),
+                "env: write a name",
+            ),
+            ("caConfigMap", json!("Store CA"), "caConfigMap: write"),
+            (
+                "resources",
+                json!({ "limits": { "memory": "1Mi" } }),
+                "at least 64Mi",
+            ),
+        ] {
+            refused(
+                &cluster(&with(valid.clone(), &format!("{field}/{name}"), value)),
+                message,
+            );
+        }
+    }
+    for (name, value) in [("writer", "a b"), ("retentionAge", "1s")] {
+        let recovery = json!({ "url": "s3://bucket", name: value });
+        refused(
+            &cluster(&with(small(), "/recovery", recovery)),
+            &format!("recovery.{name}: "),
+        );
+    }
+}

@@ -28,7 +28,7 @@ spec:
       jsonPath: .status.readyReplicas
       name: Brokers
       type: integer
-    - description: Healthy, Starting, Restarting, Degraded, Down or Stopped
+    - description: Healthy, Starting, Recovering, Restarting, Degraded, Down or Stopped
       jsonPath: .status.conditions[?(@.type=="Available")].reason
       name: Health
       type: string
@@ -237,8 +237,39 @@ spec:
                 - message: 'issuers: give the issuer `password` another name; in rules, that one stands for authentication.users'
                   rule: '!has(self.users) || size(self.users) == 0 || !has(self.issuers) || self.issuers.all(i, i.name != ''password'')'
               backup:
-                description: Backs up the durable and quorum streams with a CronJob, NAME-backup. A change restarts nothing.
+                description: Backs up the durable and quorum streams with a CronJob, NAME-backup. No other running cluster may write to its url. A change restarts nothing.
                 properties:
+                  caConfigMap:
+                    description: |-
+                      A ConfigMap of this namespace whose key `ca.crt` holds the CA of the store's certificate. It is trusted beside the public CAs.
+                      It needs brokers of 0.5.0.
+                    maxLength: 253
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'caConfigMap: write the name of a ConfigMap in the namespace of the FelixCluster'
+                      rule: self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                  env:
+                    description: More variables of the Job, such as AZURE_STORAGE_ACCOUNT_NAME. They win over those of the Secret.
+                    items:
+                      description: An environment variable.
+                      properties:
+                        name:
+                          description: Its name. Names that begin with FELIX_ are the operator's own.
+                          maxLength: 128
+                          type: string
+                          x-kubernetes-validations:
+                          - message: 'env: write a name of letters, digits and ''_'' that does not begin with FELIX_'
+                            rule: self.matches('^[a-zA-Z_][a-zA-Z0-9_]*$') && !self.startsWith('FELIX_')
+                        value:
+                          description: Its value. Put credentials into the Secret of secretName instead.
+                          maxLength: 4096
+                          type: string
+                      required:
+                      - name
+                      - value
+                      type: object
+                    maxItems: 32
+                    type: array
                   keepDays:
                     default: 7
                     description: Older backups are deleted, but never the newest of a stream.
@@ -248,7 +279,9 @@ spec:
                     type: integer
                   maxAge:
                     default: 1h
-                    description: Condition BackedUp is False, and an alert fires, when the last good backup is older.
+                    description: |-
+                      Condition BackedUp is False, and an alert fires, when the last good backup is older. If the schedule has a pause that is at
+                      least this long, the pause is added.
                     maxLength: 20
                     minLength: 1
                     type: string
@@ -262,6 +295,57 @@ spec:
                     description: Additional labels for the Job's pods.
                     maxProperties: 32
                     type: object
+                  resources:
+                    description: |-
+                      CPU and memory of the Job, as in a pod. By default it requests 50m and 128Mi, and is limited to 1 core and 384Mi; what you set
+                      replaces all of that.
+                    properties:
+                      limits:
+                        description: The most that may be used. Requests must not be higher.
+                        properties:
+                          cpu:
+                            description: CPU in cores, for example 2 or 500m.
+                            maxLength: 24
+                            x-kubernetes-int-or-string: true
+                            x-kubernetes-validations:
+                            - message: write cores as a number such as 2, or thousandths of a core such as 500m
+                              rule: self != string(self) || self.matches(r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
+                          memory:
+                            description: Memory, for example 2Gi; at least 64Mi.
+                            maxLength: 24
+                            x-kubernetes-int-or-string: true
+                            x-kubernetes-validations:
+                            - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte
+                              rule: self != string(self) || self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
+                            - message: 'memory: give a broker, a benchmark or a backup at least 64Mi'
+                              rule: '!(self != string(self) || isQuantity(self)) || (self == string(self) ? quantity(self) : quantity(''0'').add(self)).compareTo(quantity(''64Mi'')) >= 0'
+                        type: object
+                      requests:
+                        description: What the scheduler reserves.
+                        properties:
+                          cpu:
+                            description: CPU in cores, for example 2 or 500m.
+                            maxLength: 24
+                            x-kubernetes-int-or-string: true
+                            x-kubernetes-validations:
+                            - message: write cores as a number such as 2, or thousandths of a core such as 500m
+                              rule: self != string(self) || self.matches(r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
+                          memory:
+                            description: Memory, for example 2Gi; at least 64Mi.
+                            maxLength: 24
+                            x-kubernetes-int-or-string: true
+                            x-kubernetes-validations:
+                            - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte
+                              rule: self != string(self) || self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
+                            - message: 'memory: give a broker, a benchmark or a backup at least 64Mi'
+                              rule: '!(self != string(self) || isQuantity(self)) || (self == string(self) ? quantity(self) : quantity(''0'').add(self)).compareTo(quantity(''64Mi'')) >= 0'
+                        type: object
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'resources: lower requests.memory to at most limits.memory'
+                      rule: '!has(self.requests) || !has(self.limits) || !has(self.requests.memory) || !has(self.limits.memory) || !(self.requests.memory != string(self.requests.memory) || isQuantity(self.requests.memory)) || !(self.limits.memory != string(self.limits.memory) || isQuantity(self.limits.memory)) || (self.requests.memory == string(self.requests.memory) ? quantity(self.requests.memory) : quantity(''0'').add(self.requests.memory)).compareTo((self.limits.memory == string(self.limits.memory) ? quantity(self.limits.memory) : quantity(''0'').add(self.limits.memory))) <= 0'
+                    - message: 'resources: lower requests.cpu to at most limits.cpu'
+                      rule: '!has(self.requests) || !has(self.limits) || !has(self.requests.cpu) || !has(self.limits.cpu) || !(self.requests.cpu != string(self.requests.cpu) || isQuantity(self.requests.cpu)) || !(self.limits.cpu != string(self.limits.cpu) || isQuantity(self.limits.cpu)) || (self.requests.cpu == string(self.requests.cpu) ? quantity(self.requests.cpu) : quantity(''0'').add(self.requests.cpu)).compareTo((self.limits.cpu == string(self.limits.cpu) ? quantity(self.limits.cpu) : quantity(''0'').add(self.limits.cpu))) <= 0'
                   schedule:
                     default: '*/5 * * * *'
                     description: When a backup runs, as in a CronJob.
@@ -277,16 +361,28 @@ spec:
                     additionalProperties:
                       maxLength: 4096
                       type: string
-                    description: Annotations for the Job's ServiceAccount, NAME-backup, as a cloud's workload identity needs them.
+                    description: |-
+                      Annotations for the Job's ServiceAccount, as a cloud's workload identity needs them. The account is called NAME-backup or
+                      NAME-recovery.
                     maxProperties: 32
                     type: object
+                  suspend:
+                    default: false
+                    description: While this is true, the cluster starts nothing that writes to the store, and no scheduled verification.
+                    type: boolean
                   url:
-                    description: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. No other running cluster may use it.
+                    description: 'Where the backups are: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.'
                     maxLength: 512
                     type: string
                     x-kubernetes-validations:
-                    - message: 'backup.url: write s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX, with letters, digits and -._'
+                    - message: 'url: write s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX, with letters, digits and -._'
                       rule: self.matches('^(s3|gs|az)://[-a-zA-Z0-9._]+(/[-a-zA-Z0-9._/]*)?$')
+                  verifySchedule:
+                    default: 17 3 * * 0
+                    description: When all stored backups are read and checked, as in a CronJob, or `never`. Condition BackupVerified has the result.
+                    maxLength: 128
+                    minLength: 1
+                    type: string
                 required:
                 - url
                 type: object
@@ -970,6 +1066,149 @@ spec:
                 x-kubernetes-validations:
                 - message: 'podSecurityContext.runAsUser: choose another user than 0, or set runAsNonRoot to false'
                   rule: '!has(self.runAsUser) || self.runAsUser != 0 || !self.runAsNonRoot'
+              recovery:
+                description: |-
+                  A new cluster first restores all streams of these backups, which it only reads. Clients, FelixStreams and spec.backup wait for
+                  that. It happens once, and the field has no effect on a cluster that exists already.
+                properties:
+                  caConfigMap:
+                    description: |-
+                      A ConfigMap of this namespace whose key `ca.crt` holds the CA of the store's certificate. It is trusted beside the public CAs.
+                      It needs brokers of 0.5.0.
+                    maxLength: 253
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'caConfigMap: write the name of a ConfigMap in the namespace of the FelixCluster'
+                      rule: self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                  env:
+                    description: More variables of the Job, such as AZURE_STORAGE_ACCOUNT_NAME. They win over those of the Secret.
+                    items:
+                      description: An environment variable.
+                      properties:
+                        name:
+                          description: Its name. Names that begin with FELIX_ are the operator's own.
+                          maxLength: 128
+                          type: string
+                          x-kubernetes-validations:
+                          - message: 'env: write a name of letters, digits and ''_'' that does not begin with FELIX_'
+                            rule: self.matches('^[a-zA-Z_][a-zA-Z0-9_]*$') && !self.startsWith('FELIX_')
+                        value:
+                          description: Its value. Put credentials into the Secret of secretName instead.
+                          maxLength: 4096
+                          type: string
+                      required:
+                      - name
+                      - value
+                      type: object
+                    maxItems: 32
+                    type: array
+                  podLabels:
+                    additionalProperties:
+                      maxLength: 63
+                      type: string
+                    description: Additional labels for the Job's pods.
+                    maxProperties: 32
+                    type: object
+                  resources:
+                    description: |-
+                      CPU and memory of the Job, as in a pod. By default it requests 50m and 128Mi, and is limited to 1 core and 384Mi; what you set
+                      replaces all of that.
+                    properties:
+                      limits:
+                        description: The most that may be used. Requests must not be higher.
+                        properties:
+                          cpu:
+                            description: CPU in cores, for example 2 or 500m.
+                            maxLength: 24
+                            x-kubernetes-int-or-string: true
+                            x-kubernetes-validations:
+                            - message: write cores as a number such as 2, or thousandths of a core such as 500m
+                              rule: self != string(self) || self.matches(r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
+                          memory:
+                            description: Memory, for example 2Gi; at least 64Mi.
+                            maxLength: 24
+                            x-kubernetes-int-or-string: true
+                            x-kubernetes-validations:
+                            - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte
+                              rule: self != string(self) || self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
+                            - message: 'memory: give a broker, a benchmark or a backup at least 64Mi'
+                              rule: '!(self != string(self) || isQuantity(self)) || (self == string(self) ? quantity(self) : quantity(''0'').add(self)).compareTo(quantity(''64Mi'')) >= 0'
+                        type: object
+                      requests:
+                        description: What the scheduler reserves.
+                        properties:
+                          cpu:
+                            description: CPU in cores, for example 2 or 500m.
+                            maxLength: 24
+                            x-kubernetes-int-or-string: true
+                            x-kubernetes-validations:
+                            - message: write cores as a number such as 2, or thousandths of a core such as 500m
+                              rule: self != string(self) || self.matches(r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
+                          memory:
+                            description: Memory, for example 2Gi; at least 64Mi.
+                            maxLength: 24
+                            x-kubernetes-int-or-string: true
+                            x-kubernetes-validations:
+                            - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte
+                              rule: self != string(self) || self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
+                            - message: 'memory: give a broker, a benchmark or a backup at least 64Mi'
+                              rule: '!(self != string(self) || isQuantity(self)) || (self == string(self) ? quantity(self) : quantity(''0'').add(self)).compareTo(quantity(''64Mi'')) >= 0'
+                        type: object
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'resources: lower requests.memory to at most limits.memory'
+                      rule: '!has(self.requests) || !has(self.limits) || !has(self.requests.memory) || !has(self.limits.memory) || !(self.requests.memory != string(self.requests.memory) || isQuantity(self.requests.memory)) || !(self.limits.memory != string(self.limits.memory) || isQuantity(self.limits.memory)) || (self.requests.memory == string(self.requests.memory) ? quantity(self.requests.memory) : quantity(''0'').add(self.requests.memory)).compareTo((self.limits.memory == string(self.limits.memory) ? quantity(self.limits.memory) : quantity(''0'').add(self.limits.memory))) <= 0'
+                    - message: 'resources: lower requests.cpu to at most limits.cpu'
+                      rule: '!has(self.requests) || !has(self.limits) || !has(self.requests.cpu) || !has(self.limits.cpu) || !(self.requests.cpu != string(self.requests.cpu) || isQuantity(self.requests.cpu)) || !(self.limits.cpu != string(self.limits.cpu) || isQuantity(self.limits.cpu)) || (self.requests.cpu == string(self.requests.cpu) ? quantity(self.requests.cpu) : quantity(''0'').add(self.requests.cpu)).compareTo((self.limits.cpu == string(self.limits.cpu) ? quantity(self.limits.cpu) : quantity(''0'').add(self.limits.cpu))) <= 0'
+                  retentionAge:
+                    description: The retention of streams whose backup is older than their own, such as 30d. Raise it in their FelixStreams too.
+                    maxLength: 40
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'recovery.retentionAge: write whole days, hours, minutes and seconds in this order, for example 7d, 36h or 1h30m'
+                      rule: self.matches('^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
+                    - message: 'recovery.retentionAge: use at least 1m (one minute) and at most 36500d (100 years), or leave it out for that of the backup'
+                      rule: '!self.matches(''^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$'') || [int(''0'' + self.find(''[0-9]+d'').replace(''d'', '''')) * 86400 + int(''0'' + self.find(''[0-9]+h'').replace(''h'', '''')) * 3600 + int(''0'' + self.find(''[0-9]+m'').replace(''m'', '''')) * 60 + int(''0'' + self.find(''[0-9]+s'').replace(''s'', '''')) * 1].all(s, s >= 60 && s <= 3153600000)'
+                  secretName:
+                    description: A Secret whose keys become variables of the Job, such as AWS_ACCESS_KEY_ID.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  serviceAccountAnnotations:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: |-
+                      Annotations for the Job's ServiceAccount, as a cloud's workload identity needs them. The account is called NAME-backup or
+                      NAME-recovery.
+                    maxProperties: 32
+                    type: object
+                  skipDamaged:
+                    default: false
+                    description: Restores a gap in place of each object that is damaged or missing.
+                    type: boolean
+                  until:
+                    description: Leaves out the records after this time, such as 2026-05-04T12:00:00Z. By default the newest backup is restored.
+                    format: date-time
+                    maxLength: 40
+                    type: string
+                  url:
+                    description: 'Where the backups are: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.'
+                    maxLength: 512
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'url: write s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX, with letters, digits and -._'
+                      rule: self.matches('^(s3|gs|az)://[-a-zA-Z0-9._]+(/[-a-zA-Z0-9._/]*)?$')
+                  writer:
+                    description: Chooses between the backups of several clusters. If that is needed, condition Recovered lists them. It needs brokers of 0.5.0.
+                    maxLength: 64
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'recovery.writer: write an ID as condition Recovered or `kubectl felix backup list` shows it'
+                      rule: self.matches('^[-a-zA-Z0-9]+$')
+                required:
+                - url
+                type: object
               replicas:
                 default: 1
                 description: |-
@@ -1004,7 +1243,7 @@ spec:
                         x-kubernetes-validations:
                         - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte
                           rule: self != string(self) || self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
-                        - message: 'memory: give a broker or a benchmark at least 64Mi'
+                        - message: 'memory: give a broker, a benchmark or a backup at least 64Mi'
                           rule: '!(self != string(self) || isQuantity(self)) || (self == string(self) ? quantity(self) : quantity(''0'').add(self)).compareTo(quantity(''64Mi'')) >= 0'
                     type: object
                   requests:
@@ -1024,7 +1263,7 @@ spec:
                         x-kubernetes-validations:
                         - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte
                           rule: self != string(self) || self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
-                        - message: 'memory: give a broker or a benchmark at least 64Mi'
+                        - message: 'memory: give a broker, a benchmark or a backup at least 64Mi'
                           rule: '!(self != string(self) || isQuantity(self)) || (self == string(self) ? quantity(self) : quantity(''0'').add(self)).compareTo(quantity(''64Mi'')) >= 0'
                     type: object
                 type: object
@@ -1427,6 +1666,59 @@ spec:
                 - Audit
                 - Token
                 type: string
+              backup:
+                description: The last runs of spec.backup.
+                properties:
+                  lastRun:
+                    description: The last backup, scheduled or manual.
+                    properties:
+                      message:
+                        description: Why it has failed, or what it warns of.
+                        maxLength: 2048
+                        type: string
+                      succeeded:
+                        description: Whether it has succeeded.
+                        type: boolean
+                      time:
+                        description: When it has ended. For a Job that cannot start, when it was created.
+                        format: date-time
+                        maxLength: 40
+                        type: string
+                    required:
+                    - succeeded
+                    - time
+                    type: object
+                  lastVerification:
+                    description: The last verification, scheduled or manual.
+                    properties:
+                      message:
+                        description: Why it has failed, or what it warns of.
+                        maxLength: 2048
+                        type: string
+                      succeeded:
+                        description: Whether it has succeeded.
+                        type: boolean
+                      time:
+                        description: When it has ended. For a Job that cannot start, when it was created.
+                        format: date-time
+                        maxLength: 40
+                        type: string
+                    required:
+                    - succeeded
+                    - time
+                    type: object
+                  scheduledSince:
+                    description: Since when backups to it are scheduled. It is absent while they are suspended.
+                    format: date-time
+                    maxLength: 40
+                    type: string
+                  url:
+                    description: The URL that these fields and lastBackupTime are about.
+                    maxLength: 512
+                    type: string
+                required:
+                - url
+                type: object
               brokerClaims:
                 description: The claim on which each of several brokers last ran. Deleting that claim gives up the broker's durable shards.
                 items:
@@ -1542,7 +1834,8 @@ spec:
                   and RetentionFits, with spec.limits LimitsApplied, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, with several
                   brokers BrokersConnected, ReplicatesOverTcp and Spread, and with quorum streams ShardsReplicated. BudgetApplied appears while a policy
                   keeps the disruption budget from forbidding evictions. VolumesReplaceable comes with storage.replaceLostVolumes.
-                  tls.secretName adds CertificateAccepted, tls.caNamespaces CaCopied, kafka KafkaReady, backup BackedUp, and holdFormatsAt FormatsHeld. A marked claim adds Replacing.
+                  tls.secretName adds CertificateAccepted, tls.caNamespaces CaCopied, kafka KafkaReady, backup BackedUp and BackupVerified, recovery Recovered,
+                  and holdFormatsAt FormatsHeld. A marked claim adds Replacing.
                 items:
                   description: One aspect of an object's state.
                   properties:
@@ -1628,7 +1921,7 @@ spec:
                 maxItems: 100
                 type: array
               lastBackupTime:
-                description: When the last good run of spec.backup has ended.
+                description: When the last good backup to spec.backup.url has ended, scheduled or manual.
                 maxLength: 64
                 type: string
               minReplicas:
@@ -1679,6 +1972,13 @@ spec:
                 maximum: 99.0
                 minimum: 0.0
                 type: integer
+              recovery:
+                description: How far `spec.recovery` is.
+                enum:
+                - Pending
+                - Complete
+                - Skipped
+                type: string
               replicas:
                 default: 0
                 description: Number of broker pods.

@@ -3,7 +3,7 @@
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{AuthenticationStatus, MAX_CA_NAMESPACES};
+use super::{AuthenticationStatus, BackupStatus, MAX_CA_NAMESPACES, RecoveryPhase};
 use crate::{bounds, condition::Condition};
 
 /// Observed state of a cluster.
@@ -18,7 +18,8 @@ pub struct FelixClusterStatus {
     /// and RetentionFits, with spec.limits LimitsApplied, with Audit or Token AuthenticationApplied, with spec.external ExternalReady, with several
     /// brokers BrokersConnected, ReplicatesOverTcp and Spread, and with quorum streams ShardsReplicated. BudgetApplied appears while a policy
     /// keeps the disruption budget from forbidding evictions. VolumesReplaceable comes with storage.replaceLostVolumes.
-    /// tls.secretName adds CertificateAccepted, tls.caNamespaces CaCopied, kafka KafkaReady, backup BackedUp, and holdFormatsAt FormatsHeld. A marked claim adds Replacing.
+    /// tls.secretName adds CertificateAccepted, tls.caNamespaces CaCopied, kafka KafkaReady, backup BackedUp and BackupVerified, recovery Recovered,
+    /// and holdFormatsAt FormatsHeld. A marked claim adds Replacing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
@@ -73,10 +74,16 @@ pub struct FelixClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512))]
     pub kafka_address: Option<String>,
-    /// When the last good run of spec.backup has ended.
+    /// When the last good backup to spec.backup.url has ended, scheduled or manual.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub last_backup_time: Option<String>,
+    /// The last runs of spec.backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupStatus>,
+    /// How far spec.recovery is: Pending, Complete, or Skipped if the cluster existed before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery: Option<RecoveryPhase>,
     /// The authentication mode that the brokers report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authentication: Option<AuthenticationStatus>,

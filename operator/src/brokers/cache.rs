@@ -52,6 +52,8 @@ pub(crate) struct SharedBroker {
     pub(crate) authentication: Arc<AuthenticationSpec>,
     /// Whether both spec and status of its cluster say that clients need no token.
     pub(crate) is_open: bool,
+    /// Whether its cluster may still restore streams from a backup.
+    pub(crate) is_recovering: bool,
     list: Arc<Mutex<Option<List>>>,
     list_age: Duration,
 }
@@ -95,6 +97,8 @@ pub(crate) struct Lookup {
     pub(crate) authentication: Arc<AuthenticationSpec>,
     /// See [`SharedBroker`].
     pub(crate) is_open: bool,
+    /// See [`SharedBroker`].
+    pub(crate) is_recovering: bool,
     /// See [`SharedBroker`].
     pub(crate) replicas: u32,
     /// See [`SharedBroker`].
@@ -165,6 +169,7 @@ impl Lookup {
                 default_retention_bytes: self.default_retention_bytes,
                 authentication: self.authentication.clone(),
                 is_open: self.is_open,
+                is_recovering: self.is_recovering,
                 list: self.list.clone(),
                 list_age: LIST_AGE.min(resync),
             })),

@@ -24,6 +24,7 @@ use std::sync::Arc;
 use felix_crds::{FelixCluster, FelixStream, StreamClass};
 use k8s_openapi::api::{
     apps::v1::StatefulSet,
+    batch::v1::Job,
     core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, Service, ServiceAccount},
     networking::v1::NetworkPolicy,
     policy::v1::PodDisruptionBudget,
@@ -48,12 +49,13 @@ pub(crate) use self::{
         admin_connection::any_broker,
         kept_streams::{how_to_delete as how_to_delete_streams, refresh as refresh_kept_streams},
     },
+    backup::recovery::holds_streams as recovery_holds_streams,
     network::udp_buffers::sync as sync_udp_buffers,
     status::{CERTIFICATE_EXPIRED, is_planned},
 };
 use crate::{
     k8s::{
-        names::{CLUSTER_LABEL, ClusterNames},
+        names::{BACKUP_JOBS, CLUSTER_LABEL, ClusterNames},
         stores::Guarded,
     },
     runtime::{
@@ -81,6 +83,7 @@ impl Reconciler for Clusters {
 pub(crate) async fn check_access(context: &Context, target: &WatchTarget) -> Result<(), kube::Error> {
     controllers::check_access::<FelixCluster>(context.api_in(target)).await?;
     controllers::check_access::<StatefulSet>(context.api_in(target)).await?;
+    controllers::check_access::<Job>(context.api_in(target)).await?;
     controllers::check_access::<Pod>(context.api_in(target)).await?;
     controllers::check_access::<PersistentVolumeClaim>(context.api_in(target)).await?;
     controllers::check_access::<Secret>(context.api_in(target)).await?;
@@ -122,6 +125,12 @@ fn controller(context: &Arc<Context>, target: &WatchTarget) -> Controller<Guarde
     let roots = roots.watches(secrets, tls_secrets, move |secret| {
         naming_secret(&clusters, &secret)
     });
+    // The Jobs of `kubectl felix` count too, and they are not the operator's.
+    let (jobs, of_backups) = (
+        context.api_in(target),
+        watcher::Config::default().labels(BACKUP_JOBS),
+    );
+    let roots = roots.watches(jobs, of_backups, |job: PartialObjectMeta<Job>| cluster_of(&job));
     let roots = watch(roots, context.api_in(target), cluster_of::<StatefulSet>);
     let roots = watch(roots, context.api_in(target), reached_through::<Pod>(context));
     let roots = watch(roots, context.api_in(target), cluster_of::<PersistentVolumeClaim>);

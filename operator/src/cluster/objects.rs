@@ -83,6 +83,7 @@ pub(super) async fn apply_all(
     ];
     failures.record(apply(client, &objects.client_service).await)?;
     failures.record(backup::sync(context, cluster).await)?;
+    failures.record(backup::sync_recovery(context, cluster).await)?;
     match plan {
         Err(Correction::Foreign(message)) => {
             let reason = FOREIGN_CLAIM;

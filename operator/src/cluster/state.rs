@@ -1,7 +1,6 @@
 //! The state of a running cluster within one reconcile. It is the input of the plan and of the status.
 
 use felix_crds::{FelixCluster, Finding};
-use k8s_openapi::api::batch::v1::CronJob;
 
 use super::{
     admin::{
@@ -10,6 +9,7 @@ use super::{
         reports::Reports,
         zones::{Locations, ZoneRefusal},
     },
+    backup::Backups,
     certificates::{ca_copies::Copies, material::own::OwnCertificate},
     diagnostics::Explanations,
     network::external::ExternalStatus,
@@ -31,8 +31,8 @@ pub(crate) struct ClusterState {
     pub(crate) views: Views,
     /// Whether the external Service exists.
     pub(crate) is_exposed: bool,
-    /// The CronJob of `spec.backup`.
-    pub(crate) backup: Option<CronJob>,
+    /// The CronJobs and Jobs of `spec.backup` and `spec.recovery`.
+    pub(crate) backups: Backups,
     /// The nodes and zones of the pods.
     pub(crate) locations: Locations,
     /// The nodes of the volumes, if the spec asks for lost ones to be replaced.

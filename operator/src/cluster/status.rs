@@ -9,6 +9,7 @@ mod kafka;
 mod logs;
 mod membership;
 mod own_certificate;
+mod recovery;
 mod retention;
 mod shards;
 mod spread;
@@ -55,6 +56,9 @@ pub(crate) const UDP_BUFFERS_GRANTED: &str = "UdpBuffersGranted";
 /// The reason of conditions while `spec.replicas` is 0.
 pub(crate) const STOPPED: &str = "Stopped";
 
+/// The reason of conditions while the cluster waits for `spec.recovery`.
+pub(crate) const RECOVERING: &str = "Recovering";
+
 /// The status of a valid cluster, without its kept streams.
 pub(crate) fn status(
     observed: &Observed,
@@ -68,6 +72,7 @@ pub(crate) fn status(
     // corrected there.
     let is_kept = |default: &String| was_kept(observed) || (image == Some(default) && all_serve(state));
     let consent = state.loss_consent(&observed.cluster, cluster);
+    let backups = backup::record(&observed.cluster, cluster, &state.backups, now);
     FelixClusterStatus {
         cluster_id: Some(cluster.cluster_id.clone()),
         image: image.cloned(),
@@ -81,7 +86,9 @@ pub(crate) fn status(
         address: Some(cluster.names.client_address()),
         external_address: state.outcomes.external.address.clone(),
         kafka_address: cluster.kafka.map(|_| cluster.names.kafka_address()),
-        last_backup_time: backup::last_time(state.backup.as_ref()).map(|time| time.to_string()),
+        last_backup_time: backups.as_ref().and_then(|record| record.last_time.clone()),
+        backup: backups.map(|record| record.runs),
+        recovery: recovery::phase(cluster, state),
         authentication: authentication::column(observed, cluster, state),
         ca_namespaces: ca_copies::namespaces(observed, state.outcomes.ca_copies.as_ref()),
         brokers: state.reports.brokers.clone(),
@@ -138,12 +145,7 @@ fn findings(
     findings.extend(retention::finding(&observed.cluster, cluster, state));
     findings.extend(applied);
     findings.extend(kafka);
-    findings.extend(backup::finding(
-        &observed.cluster,
-        cluster,
-        state.backup.as_ref(),
-        now,
-    ));
+    findings.extend(backup::findings(&observed.cluster, cluster, &state.backups, now));
     findings.extend(limits::finding(&observed.cluster.spec, state));
     let finalized = state
         .reports
@@ -159,6 +161,7 @@ fn findings(
     findings.extend(ca_copies::finding(observed, state.outcomes.ca_copies.as_ref()));
     findings.extend(state.outcomes.external.finding.clone());
     findings.extend(state.outcomes.budget.clone());
+    recovery::add(&mut findings, cluster, state);
     findings
 }
 

@@ -3,23 +3,26 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use felix_crds::{
-    BrokerConfigSpec, FelixCluster, FelixClusterSpec, ImageSpec, QuantityError, ResourceAmounts,
+    BrokerConfigSpec, FelixCluster, FelixClusterSpec, ImageSpec, QuantityError, ResourceAmounts, StoreSpec,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource as _, ResourceExt};
 
 use super::{
+    backup::recovery,
     build,
     network::external::reported_names,
     observed::Observed,
     restarts::template,
-    validated::{ClaimAnnotations, Image, Resources, StopTimes, StorageRequest, ValidatedCluster},
+    validated::{
+        Backup, ClaimAnnotations, Image, Recovery, Resources, StopTimes, StorageRequest, ValidatedCluster,
+    },
     volumes::{claim_annotations, restores},
 };
 use crate::{
     brokers::SMALLEST_CLUSTER,
     k8s::{
-        names::{CLUSTER_ID_LABEL, MIN_REPLICAS, RESTARTED_AT},
+        names::{CLUSTER_ID_LABEL, MIN_REPLICAS, RESTARTED_AT, string_map},
         security_context,
     },
 };
@@ -99,7 +102,8 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
         deletion_policy: spec.storage.deletion_policy,
         udp_buffers: spec.udp_buffers,
         authentication: spec.authentication.clone(),
-        backup: spec.backup.clone(),
+        backup: backup(spec)?,
+        recovery: recovery(observed)?,
         external: spec.external.clone(),
         kafka: spec.kafka,
         certificate_names: certificate_names(observed, defaults.cluster_domain.as_deref()),
@@ -265,6 +269,38 @@ fn amounts(
         out.insert("memory".to_owned(), memory.canonical().map_err(quantity)?);
     }
     Ok(out)
+}
+
+fn backup(cluster: &FelixClusterSpec) -> Result<Option<Backup>, InvalidCluster> {
+    let Some(spec) = cluster.backup.clone() else {
+        return Ok(None);
+    };
+    let resources = job_resources(&spec.store, "spec.backup.resources")?;
+    Ok(Some(Backup { spec, resources }))
+}
+
+fn recovery(observed: &Observed) -> Result<Option<Recovery>, InvalidCluster> {
+    let Some(spec) = observed.cluster.spec.recovery.clone() else {
+        return Ok(None);
+    };
+    Ok(Some(Recovery {
+        resources: job_resources(&spec.store, "spec.recovery.resources")?,
+        phase: recovery::phase(observed),
+        spec,
+    }))
+}
+
+fn job_resources(store: &StoreSpec, field: &'static str) -> Result<Resources, InvalidCluster> {
+    Ok(match &store.resources {
+        Some(resources) => Resources {
+            requests: amounts(resources.requests.as_ref(), field)?,
+            limits: amounts(resources.limits.as_ref(), field)?,
+        },
+        None => Resources {
+            requests: string_map([("cpu", "50m"), ("memory", "128Mi")]),
+            limits: string_map([("cpu", "1"), ("memory", "384Mi")]),
+        },
+    })
 }
 
 fn storage(spec: &FelixClusterSpec) -> Result<StorageRequest, InvalidCluster> {

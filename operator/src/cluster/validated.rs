@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use felix_crds::{
     AuthenticationSpec, BackupSpec, BrokerConfigSpec, DeletionPolicy, ExternalSpec, KafkaSpec,
-    NetworkPolicySpec, PullPolicy, SchedulingSpec, ServiceAccountSpec, UdpBufferSpec,
+    NetworkPolicySpec, PullPolicy, RecoveryPhase, RecoverySpec, SchedulingSpec, ServiceAccountSpec,
+    UdpBufferSpec,
 };
 use k8s_openapi::{api::core::v1::PodSecurityContext, apimachinery::pkg::apis::meta::v1::OwnerReference};
 
@@ -40,7 +41,8 @@ pub(crate) struct ValidatedCluster {
     pub(crate) udp_buffers: UdpBufferSpec,
     pub(crate) authentication: AuthenticationSpec,
     pub(crate) external: Option<ExternalSpec>,
-    pub(crate) backup: Option<BackupSpec>,
+    pub(crate) backup: Option<Backup>,
+    pub(crate) recovery: Option<Recovery>,
     pub(crate) kafka: Option<KafkaSpec>,
     /// Every name that the server certificate carries.
     pub(crate) certificate_names: Vec<String>,
@@ -71,6 +73,13 @@ impl ValidatedCluster {
         self.replicas > 1 || self.min_replicas.is_some()
     }
 
+    /// Whether clients and backups wait for `spec.recovery`.
+    pub(crate) fn is_recovering(&self) -> bool {
+        self.recovery
+            .as_ref()
+            .is_some_and(|recovery| recovery.phase == RecoveryPhase::Pending)
+    }
+
     /// Whether this pod remains after scaling down.
     pub(crate) fn keeps(&self, pod: &str) -> bool {
         self.names
@@ -82,6 +91,22 @@ impl ValidatedCluster {
     pub(crate) fn pods(&self) -> impl Iterator<Item = String> {
         (0..self.replicas).map(|ordinal| self.names.pod(ordinal))
     }
+}
+
+/// `spec.backup`, with the resources of its Jobs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Backup {
+    pub(crate) spec: BackupSpec,
+    pub(crate) resources: Resources,
+}
+
+/// `spec.recovery`, with the resources of its Job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Recovery {
+    pub(crate) spec: RecoverySpec,
+    pub(crate) resources: Resources,
+    /// How far it was before this reconcile.
+    pub(crate) phase: RecoveryPhase,
 }
 
 /// The image of the brokers.

@@ -28,6 +28,7 @@ pub(crate) const SPEC_GENERATION: &str = "felix.dev/spec-generation";
 /// The hash of those fields of that spec that affect the pods.
 pub(crate) const SPEC_HASH: &str = "felix.dev/spec-hash";
 /// The hash of a StatefulSet's pod template as an operator has rendered it, on the StatefulSet, the template and so each pod.
+/// The Jobs of backups have that of their own template.
 pub(crate) const TEMPLATE_HASH: &str = "felix.dev/template-hash";
 /// On a FelixCluster: any new value restarts its brokers. On their pods: the value that they were created with.
 pub(crate) const RESTARTED_AT: &str = "felix.dev/restarted-at";
@@ -50,6 +51,12 @@ pub(crate) const ACCEPT_LOSS: &str = "felix.dev/accept-loss";
 /// On the CA's Secret, which outlives pods, volumes and the FelixCluster: the cluster was bootstrapped, and needs this number of
 /// brokers.
 pub(crate) const MIN_REPLICAS: &str = "felix.dev/min-replicas";
+/// On the CA's Secret: how far `spec.recovery` is.
+pub(crate) const RECOVERY: &str = "felix.dev/recovery";
+/// A label that no pod has. The Services for clients select it until a recovery is complete.
+pub(crate) const AWAITS_RECOVERY_LABEL: &str = "felix.dev/awaits-recovery";
+/// Selects the Jobs that use an object store, and their pods.
+pub(crate) const BACKUP_JOBS: &str = "app.kubernetes.io/component=backup";
 /// The class and size that a claim was created with. It is on the claim template, and so on each claim.
 pub(crate) const REQUESTED_STORAGE: &str = "felix.dev/requested-storage";
 /// On the claim template and on each claim: `spec.storage.annotations` as JSON, as they were last written there.
@@ -63,6 +70,8 @@ pub(crate) const CLAIM_TEMPLATE: &str = "data";
 
 /// The container of a broker in its pod.
 pub(crate) const BROKER_CONTAINER: &str = "broker";
+/// The container of `felix` in the pod of a backup, a verification or a restore.
+pub(crate) const CLI_CONTAINER: &str = "felix";
 
 /// The port for clients, both UDP and TCP.
 pub(crate) const QUIC_PORT: u16 = 5000;
@@ -109,6 +118,16 @@ impl ClusterNames {
     /// CronJob and ServiceAccount of `spec.backup`.
     pub(crate) fn backup(&self) -> String {
         format!("{}-backup", self.cluster)
+    }
+
+    /// The CronJob that verifies the backups.
+    pub(crate) fn verification(&self) -> String {
+        format!("{}-verify", self.cluster)
+    }
+
+    /// Job and ServiceAccount of `spec.recovery`.
+    pub(crate) fn recovery(&self) -> String {
+        format!("{}-recovery", self.cluster)
     }
 
     /// The headless Service.

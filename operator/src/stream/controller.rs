@@ -152,6 +152,10 @@ impl StreamReconciler {
         let broker = &shared.api;
         let found: Option<StreamResponse> = broker.stream(&wanted.name).await?;
         self.context.backoff.record(&broker.endpoint().pod, None);
+        if shared.is_recovering && found.as_ref().is_none_or(|found| found.stream.owner.is_none()) {
+            let why = "its streams wait until spec.recovery is complete; the condition Recovered there says how far it is";
+            return Ok(not_ready(stream, why));
+        }
         let is_enforced = enforces_rules(shared, found.as_ref()).await?;
         if found.is_none() && !is_enforced && shared.authentication.kind != AuthenticationKind::None {
             let why = "its broker gets no new stream before it checks tokens; the condition Ready there says why it does not";

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::{
     brokers::{Broker, CachePolicy, Lookup, api::BrokerApi, convert},
-    cluster::{any_broker, is_planned},
+    cluster::{any_broker, is_planned, recovery_holds_streams},
     k8s::names::ClusterNames,
     runtime::{
         context::Context,
@@ -59,10 +59,12 @@ pub(crate) async fn find(
         replicas: cluster.spec.replicas.unsigned_abs(),
         default_retention_bytes: convert::limits(cluster.spec.limits).default_retention_bytes,
         is_open: is_open(&cluster),
-        is_planned: cluster
-            .status
-            .as_ref()
-            .is_none_or(|status| is_planned(&status.conditions)),
+        is_recovering: recovery_holds_streams(&cluster),
+        is_planned: recovery_holds_streams(&cluster)
+            || cluster
+                .status
+                .as_ref()
+                .is_none_or(|status| is_planned(&status.conditions)),
         authentication: Arc::new(cluster.spec.authentication),
         broker,
         list: Arc::default(),

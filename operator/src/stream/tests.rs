@@ -6,6 +6,7 @@ mod durable;
 mod ids;
 mod limits;
 mod partitioner;
+mod recovery;
 mod several_brokers;
 
 use std::{

@@ -1,31 +1,58 @@
-//! Builds the CronJob of `spec.backup`, its ServiceAccount, and the rule that lets it read all streams.
+//! Builds the CronJobs of `spec.backup`, the Job of `spec.recovery`, their ServiceAccounts, and the rule that lets a backup read all
+//! streams.
+//!
+//! The Jobs run the `felix` of the brokers' image, which may be that of 0.4.0. So they get a newer flag only if the spec asks for it.
+//! `felix` ignores variables that it does not know.
 
-use felix_crds::{AccessRule, BackupSpec, Right};
-use k8s_openapi::api::{
-    batch::v1::{CronJob, CronJobSpec, JobSpec, JobTemplateSpec},
-    core::v1::{
-        ConfigMapProjection, Container, EnvFromSource, KeyToPath, PodSpec, PodTemplateSpec,
-        ProjectedVolumeSource, ResourceRequirements, SecretEnvSource, SecretProjection, ServiceAccount,
-        ServiceAccountTokenProjection, Volume, VolumeMount, VolumeProjection,
+use std::collections::BTreeMap;
+
+use felix_crds::{AccessRule, Right, StoreSpec};
+use k8s_openapi::{
+    api::{
+        batch::v1::{CronJob, CronJobSpec, Job, JobSpec, JobTemplateSpec},
+        core::v1::{
+            ConfigMapProjection, Container, EnvFromSource, EnvVar, KeyToPath, PodSpec, PodTemplateSpec,
+            ProjectedVolumeSource, ResourceRequirements, SecretEnvSource, SecretProjection, ServiceAccount,
+            ServiceAccountTokenProjection, Toleration, Volume, VolumeMount, VolumeProjection,
+        },
     },
+    apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
+use serde_json::json;
 
 use super::{
     metadata::{owned, with_common},
-    pod::{self, quantities, variable},
+    pod::{self, quantities},
 };
 use crate::{
-    cluster::validated::ValidatedCluster,
+    cluster::validated::{Backup, Recovery, Resources, ValidatedCluster},
     k8s::{
-        names::{ADMIN_PORT, CLUSTER_LABEL, ClusterNames, string_map},
+        difference::hex_digest,
+        names::{ADMIN_PORT, CLI_CONTAINER, CLUSTER_LABEL, ClusterNames, TEMPLATE_HASH, string_map},
         pods::{scheduling, without_mesh_injection},
     },
 };
 
 const FOLDER: &str = "/etc/felix";
 const VOLUME: &str = "felix";
-/// A Job whose pod never starts would hold up all later ones. A long first backup goes on in the next Job.
-const DEADLINE_SECONDS: i64 = 6 * 3600;
+/// The file in [`FOLDER`] with the CA of the store.
+const STORE_CA: &str = "store-ca.crt";
+/// A backup that hangs would hold up all later ones. A long first backup goes on in the next Job.
+const BACKUP_DEADLINE_SECONDS: i64 = 6 * 3600;
+/// A verification that is cut short begins again, so it gets most of a week.
+const VERIFY_DEADLINE_SECONDS: i64 = 6 * 86_400;
+/// How long a pod stays on a node that has failed. By default Kubernetes waits for five minutes.
+const DEAD_NODE_SECONDS: i64 = 30;
+
+/// One command of `felix` that uses a store.
+struct Task<'a> {
+    store: &'a StoreSpec,
+    resources: &'a Resources,
+    account: String,
+    /// `kubectl felix` takes the URL from these.
+    arguments: Vec<String>,
+    deadline_seconds: Option<i64>,
+}
 
 pub(crate) fn access_rule(names: &ClusterNames) -> AccessRule {
     AccessRule {
@@ -36,10 +63,10 @@ pub(crate) fn access_rule(names: &ClusterNames) -> AccessRule {
     }
 }
 
-pub(crate) fn service_account(cluster: &ValidatedCluster, spec: &BackupSpec) -> ServiceAccount {
-    let mut metadata = owned(cluster, cluster.names.backup());
+pub(crate) fn service_account(cluster: &ValidatedCluster, name: String, store: &StoreSpec) -> ServiceAccount {
+    let mut metadata = owned(cluster, name);
     let mut annotations = cluster.service_account.annotations.clone();
-    annotations.extend(spec.service_account_annotations.clone());
+    annotations.extend(store.service_account_annotations.clone());
     metadata.annotations = Some(annotations).filter(|all| !all.is_empty());
     ServiceAccount {
         metadata,
@@ -48,64 +75,158 @@ pub(crate) fn service_account(cluster: &ValidatedCluster, spec: &BackupSpec) -> 
     }
 }
 
-pub(crate) fn cron_job(cluster: &ValidatedCluster, spec: &BackupSpec) -> CronJob {
-    let mut labels = with_common(cluster, spec.pod_labels.clone());
-    // The NetworkPolicy admits the pods of `felix` by this name.
-    labels.extend(string_map([
-        ("app.kubernetes.io/name", "felix-cli"),
-        ("app.kubernetes.io/component", "backup"),
-        (CLUSTER_LABEL, cluster.names.cluster()),
-    ]));
-    let metadata = without_mesh_injection(labels, [].into());
-    let job = JobSpec {
-        active_deadline_seconds: Some(DEADLINE_SECONDS),
-        // A retry would succeed after retention has outrun the backup, and hide that.
-        backoff_limit: Some(0),
-        template: PodTemplateSpec {
-            metadata: Some(metadata.clone()),
-            spec: Some(pod(cluster, spec)),
-        },
-        ..JobSpec::default()
+/// The CronJob that makes backups.
+pub(crate) fn backups(cluster: &ValidatedCluster, backup: &Backup) -> CronJob {
+    let spec = &backup.spec;
+    let task = Task {
+        store: &spec.store,
+        resources: &backup.resources,
+        account: cluster.names.backup(),
+        arguments: vec![
+            "backup".to_owned(),
+            spec.store.url.clone(),
+            format!("--keep={}d", spec.keep_days),
+        ],
+        deadline_seconds: Some(BACKUP_DEADLINE_SECONDS),
     };
+    cron_job(cluster, cluster.names.backup(), &spec.schedule, &task)
+}
+
+/// The CronJob that verifies them.
+pub(crate) fn verifications(cluster: &ValidatedCluster, backup: &Backup) -> CronJob {
+    let spec = &backup.spec;
+    let task = Task {
+        store: &spec.store,
+        resources: &backup.resources,
+        account: cluster.names.backup(),
+        arguments: vec!["backup".to_owned(), "verify".to_owned(), spec.store.url.clone()],
+        deadline_seconds: Some(VERIFY_DEADLINE_SECONDS),
+    };
+    cron_job(
+        cluster,
+        cluster.names.verification(),
+        &spec.verify_schedule,
+        &task,
+    )
+}
+
+/// The Job that restores all streams.
+pub(crate) fn recovery(cluster: &ValidatedCluster, recovery: &Recovery) -> Job {
+    let spec = &recovery.spec;
+    let mut arguments = vec!["restore".to_owned(), spec.store.url.clone()];
+    arguments.extend(spec.until.as_ref().map(|time| format!("--until={time}")));
+    arguments.extend(spec.writer.as_ref().map(|id| format!("--writer={id}")));
+    arguments.extend(
+        spec.retention_seconds()
+            .map(|seconds| format!("--retention-age={seconds}s")),
+    );
+    arguments.extend(spec.skip_damaged.then(|| "--skip-damaged".to_owned()));
+    let task = Task {
+        store: &spec.store,
+        resources: &recovery.resources,
+        account: cluster.names.recovery(),
+        arguments,
+        deadline_seconds: None,
+    };
+    let JobTemplateSpec { metadata, spec } = job(cluster, &task);
+    let ObjectMeta {
+        labels, annotations, ..
+    } = metadata.unwrap_or_default();
+    let mut metadata = owned(cluster, cluster.names.recovery());
+    metadata
+        .labels
+        .get_or_insert_default()
+        .extend(labels.unwrap_or_default());
+    metadata.annotations = annotations;
+    Job {
+        metadata,
+        spec,
+        status: None,
+    }
+}
+
+fn cron_job(cluster: &ValidatedCluster, name: String, schedule: &str, task: &Task<'_>) -> CronJob {
+    let is_suspended = cluster.backup.as_ref().is_some_and(|backup| backup.spec.suspend);
     CronJob {
-        metadata: owned(cluster, cluster.names.backup()),
+        metadata: owned(cluster, name),
         spec: Some(CronJobSpec {
-            schedule: spec.schedule.trim().to_owned(),
+            schedule: schedule.trim().to_owned(),
             concurrency_policy: Some("Forbid".to_owned()),
-            suspend: Some(cluster.replicas == 0),
+            suspend: Some(is_suspended || cluster.replicas == 0 || cluster.is_recovering()),
             successful_jobs_history_limit: Some(1),
             failed_jobs_history_limit: Some(3),
-            job_template: JobTemplateSpec {
-                metadata: Some(metadata),
-                spec: Some(job),
-            },
+            job_template: job(cluster, task),
             ..CronJobSpec::default()
         }),
         status: None,
     }
 }
 
+/// It carries a hash of its pod, which tells later whether it is outdated.
+fn job(cluster: &ValidatedCluster, task: &Task<'_>) -> JobTemplateSpec {
+    let mut labels = with_common(cluster, BTreeMap::new());
+    // Azure's webhook gives a pod its identity only if the pod has this label.
+    if task
+        .store
+        .service_account_annotations
+        .contains_key("azure.workload.identity/client-id")
+    {
+        labels.extend(string_map([("azure.workload.identity/use", "true")]));
+    }
+    labels.extend(task.store.pod_labels.clone());
+    // The NetworkPolicy admits the pods of `felix` by this name.
+    labels.extend(string_map([
+        ("app.kubernetes.io/name", "felix-cli"),
+        ("app.kubernetes.io/component", "backup"),
+        (CLUSTER_LABEL, cluster.names.cluster()),
+    ]));
+    let mut metadata = without_mesh_injection(labels, [].into());
+    let template = PodTemplateSpec {
+        metadata: Some(metadata.clone()),
+        spec: Some(pod(cluster, task)),
+    };
+    let annotations = metadata.annotations.get_or_insert_default();
+    annotations.insert(TEMPLATE_HASH.to_owned(), hex_digest(&json!(template)));
+    JobTemplateSpec {
+        metadata: Some(metadata),
+        spec: Some(JobSpec {
+            active_deadline_seconds: task.deadline_seconds,
+            // A retry would succeed after retention has outrun the backup, and hide that.
+            backoff_limit: Some(0),
+            template,
+            ..JobSpec::default()
+        }),
+    }
+}
+
 /// It has the image, the nodes and the security context of the brokers, which admission is known to allow.
-fn pod(cluster: &ValidatedCluster, spec: &BackupSpec) -> PodSpec {
-    let broker = pod::pod(cluster);
+fn pod(cluster: &ValidatedCluster, task: &Task<'_>) -> PodSpec {
+    let (broker, scheduled) = (pod::pod(cluster), scheduling(&cluster.scheduling));
+    // These come first, because the first match counts, and brokers on local disks may tolerate a dead node for ever.
+    let mut tolerations = Vec::from(["not-ready", "unreachable"].map(|taint| Toleration {
+        key: Some(format!("node.kubernetes.io/{taint}")),
+        operator: Some("Exists".to_owned()),
+        effect: Some("NoExecute".to_owned()),
+        toleration_seconds: Some(DEAD_NODE_SECONDS),
+        value: None,
+    }));
+    tolerations.extend(broker.tolerations.unwrap_or_default());
     PodSpec {
         automount_service_account_token: Some(false),
-        containers: vec![container(cluster, spec)],
+        containers: vec![container(cluster, task)],
         enable_service_links: Some(false),
         image_pull_secrets: broker.image_pull_secrets,
         restart_policy: Some("Never".to_owned()),
         security_context: broker.security_context,
-        service_account_name: Some(cluster.names.backup()),
-        volumes: Some(vec![volume(&cluster.names)]),
-        ..scheduling(&cluster.scheduling)
+        service_account_name: Some(task.account.clone()),
+        tolerations: Some(tolerations),
+        volumes: Some(vec![volume(&cluster.names, task.store)]),
+        ..scheduled
     }
 }
 
-/// `kubectl felix restore` takes the URL from the second argument.
-fn container(cluster: &ValidatedCluster, spec: &BackupSpec) -> Container {
-    let (names, broker) = (&cluster.names, pod::container(cluster));
-    let admin_apis = (0..cluster.replicas.clamp(1, 3))
-        .map(|ordinal| format!("{}:{ADMIN_PORT}", names.pod_host(&names.pod(ordinal))));
+fn container(cluster: &ValidatedCluster, task: &Task<'_>) -> Container {
+    let broker = pod::container(cluster);
     let credentials = |name: &String| EnvFromSource {
         secret_ref: Some(SecretEnvSource {
             name: name.clone(),
@@ -114,38 +235,20 @@ fn container(cluster: &ValidatedCluster, spec: &BackupSpec) -> Container {
         ..EnvFromSource::default()
     };
     Container {
-        name: "felix".to_owned(),
+        name: CLI_CONTAINER.to_owned(),
         image: broker.image,
         image_pull_policy: broker.image_pull_policy,
         command: Some(vec!["/usr/local/bin/felix".to_owned()]),
-        args: Some(vec![
-            "backup".to_owned(),
-            spec.url.clone(),
-            format!("--keep={}d", spec.keep_days),
-        ]),
-        env: Some(vec![
-            variable("FELIX_ADDRESS", names.client_address()),
-            variable("FELIX_ADMIN_API", Vec::from_iter(admin_apis).join(",")),
-            variable("FELIX_CA", format!("{FOLDER}/ca.crt")),
-            // The issuer of an own certificate must not vouch for where the admin token goes.
-            variable(
-                "FELIX_ADMIN_API_CA",
-                format!(
-                    "{FOLDER}/{}",
-                    if cluster.has_own_certificate {
-                        "admin-ca.crt"
-                    } else {
-                        "ca.crt"
-                    }
-                ),
-            ),
-            variable("FELIX_TOKEN_FILE", format!("{FOLDER}/token")),
-            variable("FELIX_ADMIN_API_TOKEN_FILE", format!("{FOLDER}/admin-token")),
-        ]),
-        env_from: spec.secret_name.as_ref().map(|name| vec![credentials(name)]),
+        args: Some(task.arguments.clone()),
+        env: Some(variables(cluster, task.store)),
+        env_from: task
+            .store
+            .secret_name
+            .as_ref()
+            .map(|name| vec![credentials(name)]),
         resources: Some(ResourceRequirements {
-            requests: quantities(&string_map([("cpu", "50m"), ("memory", "128Mi")])),
-            limits: quantities(&string_map([("cpu", "1"), ("memory", "384Mi")])),
+            requests: quantities(&task.resources.requests),
+            limits: quantities(&task.resources.limits),
             ..ResourceRequirements::default()
         }),
         security_context: broker.security_context,
@@ -160,13 +263,51 @@ fn container(cluster: &ValidatedCluster, spec: &BackupSpec) -> Container {
     }
 }
 
-fn volume(names: &ClusterNames) -> Volume {
+fn variables(cluster: &ValidatedCluster, store: &StoreSpec) -> Vec<EnvVar> {
+    let names = &cluster.names;
+    let admin_apis = (0..cluster.replicas.max(1))
+        .map(|ordinal| format!("{}:{ADMIN_PORT}", names.pod_host(&names.pod(ordinal))));
+    // The issuer of an own certificate must not vouch for where the admin token goes.
+    let admin_ca = if cluster.has_own_certificate {
+        "admin-ca.crt"
+    } else {
+        "ca.crt"
+    };
+    let mut all = BTreeMap::from([
+        ("FELIX_ADDRESS", names.client_address()),
+        ("FELIX_ADMIN_API", Vec::from_iter(admin_apis).join(",")),
+        ("FELIX_CA", format!("{FOLDER}/ca.crt")),
+        ("FELIX_ADMIN_API_CA", format!("{FOLDER}/{admin_ca}")),
+        ("FELIX_TOKEN_FILE", format!("{FOLDER}/token")),
+        ("FELIX_ADMIN_API_TOKEN_FILE", format!("{FOLDER}/admin-token")),
+        // The operator may not read logs, but it sees this file in the pod's status.
+        ("FELIX_WARNINGS_FILE", "/dev/termination-log".to_owned()),
+    ]);
+    if store.ca_config_map.is_some() {
+        all.insert("FELIX_STORE_CA", format!("{FOLDER}/{STORE_CA}"));
+    }
+    all.extend(
+        store
+            .env
+            .iter()
+            .map(|variable| (variable.name.as_str(), variable.value.clone())),
+    );
+    let variable = |(name, value): (&str, String)| EnvVar {
+        name: name.to_owned(),
+        // Kubernetes does not store an empty value, which would then look like a change.
+        value: Some(value).filter(|value| !value.is_empty()),
+        value_from: None,
+    };
+    all.into_iter().map(variable).collect()
+}
+
+fn volume(names: &ClusterNames, store: &StoreSpec) -> Volume {
     let token = KeyToPath {
         key: "token".to_owned(),
         path: "admin-token".to_owned(),
         mode: None,
     };
-    let sources = vec![
+    let mut sources = vec![
         VolumeProjection {
             config_map: Some(ConfigMapProjection {
                 name: names.ca(),
@@ -192,6 +333,21 @@ fn volume(names: &ClusterNames) -> Volume {
             ..VolumeProjection::default()
         },
     ];
+    if let Some(name) = &store.ca_config_map {
+        let ca = KeyToPath {
+            key: "ca.crt".to_owned(),
+            path: STORE_CA.to_owned(),
+            mode: None,
+        };
+        sources.push(VolumeProjection {
+            config_map: Some(ConfigMapProjection {
+                name: name.clone(),
+                items: Some(vec![ca]),
+                optional: None,
+            }),
+            ..VolumeProjection::default()
+        });
+    }
     Volume {
         name: VOLUME.to_owned(),
         projected: Some(ProjectedVolumeSource {

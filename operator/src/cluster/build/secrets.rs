@@ -10,16 +10,21 @@ use k8s_openapi::{
 
 use super::metadata::{owned, retained, with_common};
 use crate::{
-    cluster::{certificates::material::Material, validated::ValidatedCluster},
-    k8s::names::{COPIED_FROM_LABEL, FIELD_MANAGER, MANAGED_BY_LABEL, MIN_REPLICAS, string_map},
+    cluster::{backup::recovery, certificates::material::Material, validated::ValidatedCluster},
+    k8s::names::{COPIED_FROM_LABEL, FIELD_MANAGER, MANAGED_BY_LABEL, MIN_REPLICAS, RECOVERY, string_map},
 };
 
 /// The CA with its key, and all CAs of the bundle. No pod of the cluster mounts it.
 pub(super) fn ca(cluster: &ValidatedCluster, material: &Material) -> Secret {
     let mut metadata = retained(cluster, cluster.names.ca());
-    metadata.annotations = cluster
-        .min_replicas
-        .map(|count| string_map([(MIN_REPLICAS, count.to_string().as_str())]));
+    if let Some(count) = cluster.min_replicas {
+        let annotations = metadata.annotations.get_or_insert_default();
+        annotations.insert(MIN_REPLICAS.to_owned(), count.to_string());
+    }
+    if let Some(wanted) = &cluster.recovery {
+        let annotations = metadata.annotations.get_or_insert_default();
+        annotations.insert(RECOVERY.to_owned(), recovery::annotation(wanted.phase).to_owned());
+    }
     Secret {
         metadata,
         type_: Some("kubernetes.io/tls".to_owned()),

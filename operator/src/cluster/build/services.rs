@@ -12,8 +12,8 @@ use super::metadata::{owned, with_common};
 use crate::{
     cluster::validated::ValidatedCluster,
     k8s::names::{
-        ADMIN_PORT, INSTANCE_LABEL, KAFKA_PORT, MANAGED_BY_LABEL, METRICS_PORT, PEER_PORT, QUIC_PORT,
-        REQUESTED_CLASS,
+        ADMIN_PORT, AWAITS_RECOVERY_LABEL, INSTANCE_LABEL, KAFKA_PORT, MANAGED_BY_LABEL, METRICS_PORT,
+        PEER_PORT, QUIC_PORT, REQUESTED_CLASS,
     },
 };
 
@@ -102,10 +102,13 @@ pub(crate) fn external(cluster: &ValidatedCluster, spec: &ExternalSpec, allocate
 }
 
 /// Selects the same pods by one more of their labels. Some policies, such as those of AKS Automatic, refuse two Services with the
-/// same selector.
+/// same selector. It selects no pod during a recovery, so that no client finds streams missing, or creates one in their place.
 fn selector_with(cluster: &ValidatedCluster, label: &str) -> BTreeMap<String, String> {
     let mut selector = cluster.names.selector();
     selector.extend(cluster.names.labels().remove_entry(label));
+    if cluster.is_recovering() {
+        selector.insert(AWAITS_RECOVERY_LABEL.to_owned(), "true".to_owned());
+    }
     selector
 }
 

@@ -13,6 +13,7 @@ use crate::{
             authentication::{self, Limits},
             limits, membership, zones,
         },
+        backup,
         certificates::ca_copies,
         network::external,
         observed::Observed,
@@ -95,6 +96,8 @@ pub(super) async fn execute(
         Step::SyncCaCopies { bundle } => {
             state.outcomes.ca_copies = Some(ca_copies::sync(context, observed, cluster, bundle).await?);
         }
+        Step::StartRecovery => backup::start_recovery(context, cluster).await?,
+        Step::DeleteJob(job) => backup::delete_job(context, cluster, job).await?,
         Step::Poll(_) => {}
     }
     Ok(())

@@ -22,7 +22,7 @@ pub(super) async fn observe(
     let mut state = ClusterState {
         workload: workload(context, names).await?,
         is_exposed: observed.external_service.is_some(),
-        backup: backup::observe(context, cluster).await?,
+        backups: backup::observe(context, cluster).await?,
         ..ClusterState::default()
     };
     let pods = &state.workload.pods;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use felix_admin::{Limits, Mode};
 use felix_crds::{AuthenticationKind, Condition, ConditionStatus};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
 use kube::ResourceExt;
 use time::OffsetDateTime;
 
@@ -13,6 +13,10 @@ use crate::cluster::{
         limits,
         membership::{self, Change, MemberChange},
         zones::{self, ZoneChange},
+    },
+    backup::{
+        recovery::{self, RecoveryStep},
+        stuck,
     },
     certificates::{
         ca_copies,
@@ -97,6 +101,10 @@ pub(super) enum Step {
     SyncExternalService { dry_run: bool },
     /// Keep this CA bundle in the namespaces of `tls.caNamespaces`, and remove it from others.
     SyncCaCopies { bundle: String },
+    /// Create the Job of `spec.recovery`.
+    StartRecovery,
+    /// Delete this Job of a backup, a verification or the recovery, to make way for the next.
+    DeleteJob(Box<Job>),
     /// Write nothing, and reconcile again in time to see this change.
     Poll(Poll),
 }
@@ -114,8 +122,10 @@ pub(super) enum Poll {
     UdpBuffers,
     /// A volume may fill up, or a log may fail.
     Logs,
-    /// A backup may end, or become stale.
+    /// The last backup may become stale.
     Backup,
+    /// The pod of a Job may fail to start or to stop, or the recovery may advance.
+    Jobs,
     /// The replacement of the CA waits for this.
     Ca(PendingStep),
     /// The certificate of `tls.secretName` may become valid, or the grace period for its CA may end.
@@ -130,6 +140,7 @@ pub(super) fn plan(stage: Stage, inputs: Inputs<'_>, state: &ClusterState) -> Ve
         Stage::Brokers => broker_steps(inputs, state),
         Stage::Kubernetes => {
             let mut steps = kubernetes_steps(inputs, state);
+            steps.extend(job_steps(inputs, state));
             steps.extend(polls(inputs, state).map(Step::Poll));
             steps
         }
@@ -220,6 +231,28 @@ fn kubernetes_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
     steps
 }
 
+fn job_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
+    let (object, now) = (
+        &inputs.observed.cluster,
+        crate::runtime::status::timestamp(inputs.now),
+    );
+    if object.spec.paused {
+        return Vec::new();
+    }
+    let delete = |job: &Job| Step::DeleteJob(Box::new(job.clone()));
+    let mut steps = Vec::from_iter(
+        stuck::jobs(&state.backups, now)
+            .iter()
+            .map(|run| delete(&run.job)),
+    );
+    match recovery::next(object, inputs.cluster, state, now) {
+        Some(RecoveryStep::Start) => steps.push(Step::StartRecovery),
+        Some(RecoveryStep::Replace(job)) => steps.push(delete(job)),
+        None => {}
+    }
+    steps
+}
+
 fn replacement_phase(inputs: Inputs<'_>, state: &ClusterState) -> Phase {
     let decided = replacement::decide(&inputs.observed.cluster, inputs.cluster, state);
     decided.map_or(Phase::Idle, |decided| decided.phase)
@@ -282,6 +315,8 @@ fn polls(inputs: Inputs<'_>, state: &ClusterState) -> impl Iterator<Item = Poll>
         reports.lacks_buffers(cluster).then_some(Poll::UdpBuffers),
         (!reports.storage.is_empty()).then_some(Poll::Logs),
         cluster.backup.is_some().then_some(Poll::Backup),
+        (cluster.is_recovering() || state.backups.runs.iter().any(|run| !run.has_ended()))
+            .then_some(Poll::Jobs),
         ca_replacement::awaited(inputs.observed, inputs.now).map(Poll::Ca),
         cluster.has_own_certificate.then_some(Poll::OwnCertificate),
         poll_expiry(inputs, state),
@@ -339,7 +374,9 @@ impl Step {
             Self::PutLimits(_) => state.outcomes.limits_refusal.is_some().then_some(PENDING),
             // A node drain may be waiting for the budget to open again.
             Self::ApplyBudget { wanted, .. } => (*wanted == Evictions::Forbidden).then_some(FAST),
-            Self::GrowVolumes { .. } | Self::AnnotateClaims => None,
+            Self::GrowVolumes { .. } | Self::AnnotateClaims | Self::StartRecovery | Self::DeleteJob(_) => {
+                None
+            }
             Self::RestartPod(_) | Self::DeferRestart(_) => Some(PENDING),
             Self::SyncExternalService { .. } => {
                 let is_pending = state.outcomes.external.finding.as_ref()?.status != ConditionStatus::True;
@@ -358,7 +395,7 @@ impl Step {
             }
             Self::Poll(Poll::PeersBusy | Poll::Ca(PendingStep::Brokers)) => Some(FAST),
             Self::Poll(Poll::Expiry(left)) => Some(*left),
-            Self::Poll(Poll::Pods) => Some(PENDING),
+            Self::Poll(Poll::Pods | Poll::Jobs) => Some(PENDING),
             Self::Poll(
                 Poll::PeersIdle | Poll::UdpBuffers | Poll::Logs | Poll::Backup | Poll::Ca(PendingStep::Other),
             ) => Some(SLOW),

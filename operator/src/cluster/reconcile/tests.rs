@@ -16,6 +16,7 @@ mod maintenance;
 mod membership;
 mod own_certificate;
 mod races;
+mod recovery;
 mod refusals;
 mod replacement;
 mod restarts;

@@ -29,12 +29,14 @@ use crate::{
 
 /// Fields of the spec that do not affect pods. Whether `replicas` gives them peers, and `tls` a second certificate,
 /// is read from the template.
-const NOT_ABOUT_PODS: [&str; 9] = [
+const NOT_ABOUT_PODS: [&str; 11] = [
     "authentication",
+    "backup",
     "clientService",
     "external",
     "networkPolicy",
     "paused",
+    "recovery",
     "replicas",
     "serviceAccount",
     "storage",

@@ -1,85 +1,238 @@
-//! Computes `status.lastBackupTime` and the condition BackedUp, which only clusters with `spec.backup` have. Pure.
+//! Computes what the status says of `spec.backup`: the last runs, and the conditions BackedUp and BackupVerified. Pure.
+//!
+//! Scheduled and manual Jobs count alike, if they have the present URL. The status keeps their results, because Jobs are deleted.
 
-use felix_crds::{FelixCluster, Finding};
-use k8s_openapi::{api::batch::v1::CronJob, jiff::Timestamp};
+use std::time::Duration;
 
-use crate::cluster::validated::ValidatedCluster;
+use felix_crds::{BackupSpec, BackupStatus, FelixCluster, Finding, NEVER, RunStatus};
+use jiff::Timestamp;
+use kube::ResourceExt;
+
+use super::RECOVERING;
+use crate::{
+    cluster::{
+        backup::{
+            Backups,
+            run::{Run, RunState},
+            schedule::longest_pause,
+        },
+        validated::ValidatedCluster,
+    },
+    runtime::status::time_stamp,
+};
 
 const BACKED_UP: &str = "BackedUp";
+const BACKUP_VERIFIED: &str = "BackupVerified";
 const FAILED: &str = "Failed";
 
-/// When the last good backup has ended.
-pub(super) fn last_time(cron_job: Option<&CronJob>) -> Option<Timestamp> {
-    Some(cron_job?.status.as_ref()?.last_successful_time.as_ref()?.0)
+/// The fields of the status.
+pub(super) struct Record {
+    /// When the last good backup has ended.
+    pub(super) last_time: Option<String>,
+    pub(super) runs: BackupStatus,
 }
 
-pub(super) fn finding(
+/// Adds what the Jobs say to what the status has known. `None`: the cluster has no `spec.backup`.
+pub(super) fn record(
     object: &FelixCluster,
     cluster: &ValidatedCluster,
-    cron_job: Option<&CronJob>,
+    backups: &Backups,
     now: &str,
-) -> Option<Finding> {
-    let max_age = &cluster.backup.as_ref()?.max_age;
-    let Some(cron_job) = cron_job else {
-        return Some(Finding::no(
-            BACKED_UP,
-            "NoCronJob",
-            "the CronJob cannot be created; condition Ready says why",
-        ));
-    };
-    let last = last_time(Some(cron_job));
-    let since = last.or_else(|| Some(cron_job.metadata.creation_timestamp.as_ref()?.0));
-    let age = now
-        .parse::<Timestamp>()
-        .ok()
-        .zip(since)
-        .map(|(now, since)| now.duration_since(since));
-    let is_stale = age
-        .zip(max_age.duration().ok())
-        .is_some_and(|(age, limit)| age.as_secs() > limit.as_secs().cast_signed());
-    let state = last.map_or_else(
-        || "no backup has succeeded yet".to_owned(),
-        |last| format!("the last good backup is from {last}"),
-    );
-    let remedy = format!(
-        "see the pods with the label app.kubernetes.io/component=backup in namespace {}",
-        cluster.names.namespace()
-    );
-    Some(if is_stale {
-        Finding::no(
-            BACKED_UP,
-            "Stale",
-            format!("{state}, and spec.backup.maxAge is {max_age}; {remedy}"),
-        )
-    } else if has_failed(object, cron_job) {
-        Finding::no(
-            BACKED_UP,
-            FAILED,
-            format!("the last run has failed, and {state}; {remedy}"),
-        )
-    } else if last.is_some() {
-        Finding::yes(
-            BACKED_UP,
-            "Recent",
-            format!("the last good backup is at most {max_age} old; status.lastBackupTime has its time"),
-        )
+) -> Option<Record> {
+    let spec = &cluster.backup.as_ref()?.spec;
+    let url = spec.store.url.as_str();
+    let mut record = known(object, url);
+    if spec.suspend || cluster.is_recovering() {
+        record.runs.scheduled_since = None;
     } else {
-        Finding::unknown(BACKED_UP, "NoBackupYet", state)
+        record.runs.scheduled_since.get_or_insert_with(|| now.to_owned());
+    }
+    // A manual Job has no owner, so it may be that of an earlier FelixCluster of this name.
+    let began = object.creation_timestamp().map(|time| time.0);
+    for run in backups.runs.iter().filter(|run| Some(run.created) >= began) {
+        let Some(result) = result(run) else { continue };
+        if run.runs(&["backup", url]) {
+            if result.succeeded {
+                record.last_time = record.last_time.max(Some(result.time.clone()));
+            }
+            keep_newer(&mut record.runs.last_run, result);
+        } else if run.runs(&["backup", "verify", url]) {
+            keep_newer(&mut record.runs.last_verification, result);
+        }
+    }
+    Some(record)
+}
+
+fn known(object: &FelixCluster, url: &str) -> Record {
+    if let Some(status) = &object.status
+        && let Some(runs) = &status.backup
+        && runs.url == url
+    {
+        return Record {
+            last_time: status.last_backup_time.clone(),
+            runs: runs.clone(),
+        };
+    }
+    let runs = BackupStatus {
+        url: url.to_owned(),
+        ..BackupStatus::default()
+    };
+    Record {
+        last_time: None,
+        runs,
+    }
+}
+
+fn result(run: &Run) -> Option<RunStatus> {
+    let (time, succeeded, message) = match &run.state {
+        RunState::Starting | RunState::Running => return None,
+        RunState::Blocked(why) => (run.created, false, Some(why.clone())),
+        RunState::Failed { time, why, .. } => (*time, false, Some(why.clone())),
+        RunState::Succeeded { time, warning } => (*time, true, warning.clone()),
+    };
+    Some(RunStatus {
+        time: time_stamp(time),
+        succeeded,
+        message,
     })
 }
 
-/// While a Job runs, the CronJob does not say how the one before has ended. The status does.
-fn has_failed(object: &FelixCluster, cron_job: &CronJob) -> bool {
-    let (status, last) = (
-        cron_job.status.clone().unwrap_or_default(),
-        last_time(Some(cron_job)),
-    );
-    if status.active.is_none_or(|active| active.is_empty()) {
-        return status.last_schedule_time.map(|time| time.0) > last;
+/// The times have one format, so they sort as texts. Within one second a failure counts as the newer, whatever the order of the Jobs.
+fn keep_newer(known: &mut Option<RunStatus>, new: RunStatus) {
+    if known
+        .as_ref()
+        .is_none_or(|known| (&known.time, !known.succeeded) <= (&new.time, !new.succeeded))
+    {
+        *known = Some(new);
     }
-    object.status.as_ref().is_some_and(|known| {
-        let mut conditions = known.conditions.iter();
-        known.last_backup_time == last.map(|last| last.to_string())
-            && conditions.any(|condition| condition.kind == BACKED_UP && condition.reason == FAILED)
+}
+
+/// The conditions of a cluster with `spec.backup`.
+pub(super) fn findings(
+    object: &FelixCluster,
+    cluster: &ValidatedCluster,
+    backups: &Backups,
+    now: &str,
+) -> Vec<Finding> {
+    let (Some(wanted), Some(record)) = (&cluster.backup, record(object, cluster, backups, now)) else {
+        return Vec::new();
+    };
+    let backed_up = if backups.cron_job.is_none() {
+        Finding::no(
+            BACKED_UP,
+            "NoCronJob",
+            "the CronJob cannot be created; condition Ready says why",
+        )
+    } else if cluster.is_recovering() {
+        Finding::no(
+            BACKED_UP,
+            RECOVERING,
+            "backups begin when the recovery is complete",
+        )
+    } else {
+        backed_up(&wanted.spec, &record, now)
+    };
+    let mut findings = vec![backed_up];
+    findings.extend(verified(&wanted.spec, &record.runs));
+    findings
+}
+
+fn backed_up(spec: &BackupSpec, record: &Record, now: &str) -> Finding {
+    let (max_age, limit) = max_age(spec);
+    let state = match &record.last_time {
+        Some(last) => format!("the last good backup is from {last}"),
+        None => format!("no backup to {} has succeeded yet", spec.store.url),
+    };
+    let last_run = record.runs.last_run.as_ref();
+    let message = last_run
+        .and_then(|run| run.message.as_deref())
+        .unwrap_or_default();
+    let has_failed = last_run.is_some_and(|run| !run.succeeded);
+    // A drill, which has never had a backup and has none scheduled, does not become stale. A forgotten suspension does.
+    let since = record.last_time.as_ref().or(record.runs.scheduled_since.as_ref());
+    if since
+        .and_then(|since| age(since, now))
+        .is_some_and(|age| age > max_age)
+    {
+        let cause = if spec.suspend {
+            "spec.backup.suspend is true".to_owned()
+        } else if has_failed {
+            format!("The last run has failed. {message}")
+        } else {
+            "No later run has ended; see the CronJob's events, and the Jobs with the label app.kubernetes.io/component=backup".to_owned()
+        };
+        Finding::no(
+            BACKED_UP,
+            "Stale",
+            format!("{state}, and the limit is {limit}. {cause}"),
+        )
+    } else if spec.suspend {
+        Finding::no(
+            BACKED_UP,
+            "Suspended",
+            format!("spec.backup.suspend is true; {state}"),
+        )
+    } else if has_failed {
+        Finding::no(
+            BACKED_UP,
+            FAILED,
+            format!("the last run has failed, and {state}. {message}"),
+        )
+    } else if record.last_time.is_none() {
+        Finding::unknown(BACKED_UP, "NoBackupYet", state)
+    } else if message.is_empty() {
+        let message = format!("the last good backup is within {limit}; status.lastBackupTime has its time");
+        Finding::yes(BACKED_UP, "Recent", message)
+    } else {
+        Finding::yes(
+            BACKED_UP,
+            "Warning",
+            format!("the last run has succeeded, but it warns: {message}"),
+        )
+    }
+}
+
+/// The age at which a backup is stale, and its description. Without the pause, `@daily` would be stale for 23 hours a day by default.
+fn max_age(spec: &BackupSpec) -> (Duration, String) {
+    let max_age = spec.max_age.duration().unwrap_or(Duration::MAX);
+    let text = format!("spec.backup.maxAge ({})", spec.max_age);
+    match longest_pause(&spec.schedule) {
+        Some(pause) if pause >= max_age => {
+            let minutes = pause.as_secs() / 60;
+            let text = format!(
+                "the schedule's longest pause ({}h{}m) plus {text}",
+                minutes / 60,
+                minutes % 60
+            );
+            (max_age.saturating_add(pause), text)
+        }
+        Some(_) | None => (max_age, text),
+    }
+}
+
+fn age(since: &str, now: &str) -> Option<Duration> {
+    let age = now.parse::<Timestamp>().ok()?.duration_since(since.parse().ok()?);
+    age.try_into().ok()
+}
+
+fn verified(spec: &BackupSpec, runs: &BackupStatus) -> Option<Finding> {
+    let Some(last) = &runs.last_verification else {
+        let message = "no verification has ended yet; `kubectl felix backup verify` runs one now";
+        return (spec.verify_schedule.trim() != NEVER)
+            .then(|| Finding::unknown(BACKUP_VERIFIED, "NotVerifiedYet", message));
+    };
+    Some(if last.succeeded {
+        Finding::yes(
+            BACKUP_VERIFIED,
+            "Intact",
+            format!("all backups were read and found intact at {}", last.time),
+        )
+    } else {
+        let message = format!(
+            "the verification of {} has failed; when the cause is mended, run `kubectl felix backup verify`. {}",
+            last.time,
+            last.message.as_deref().unwrap_or_default()
+        );
+        Finding::no(BACKUP_VERIFIED, FAILED, message)
     })
 }

@@ -15,12 +15,15 @@ const TRANSIENT: [&str; 8] = [
     "WaitingForBrokers",
 ];
 /// Reasons that result from a user's request.
-const REQUESTED: [&str; 6] = [
+const REQUESTED: [&str; 9] = [
     "CorrectingStorage",
+    "Recovering",
     "Restarting",
+    "Restoring",
     "ScalingDown",
     "ShuttingDown",
     "Stopped",
+    "Suspended",
     "Updating",
 ];
 /// Reasons that follow from the absence of a broker.
@@ -61,7 +64,7 @@ pub(super) fn events<'a>(
             // With all brokers connected, shards are electing their first leader or catching up. A disk failure has its own
             // condition.
             ("Available", "Degraded") | ("ShardsReplicated", _) if are_connected => false,
-            ("Available", "Degraded") | ("StorageBound", "CannotGrow") => true,
+            ("Available", "Degraded") | ("StorageBound", "CannotGrow") | ("BackedUp", "Warning") => true,
             _ => is_trouble(old, new, planned),
         };
         let type_ = if warns {

@@ -1,0 +1,133 @@
+//! Decides whether `spec.recovery` is carried out, and when its Job is started or replaced. Pure.
+//!
+//! Only a new cluster is recovered. The phase is stored on the CA's Secret before any broker starts, and also in the status, so
+//! either may be lost. The Secret outlives the FelixCluster, as the volumes do.
+
+use felix_crds::{FelixCluster, RecoveryPhase};
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::batch::v1::Job;
+use kube::ResourceExt;
+
+use super::{
+    run::{Run, RunState, is_owned_by},
+    stuck,
+};
+use crate::{
+    cluster::{
+        build,
+        observed::Observed,
+        state::ClusterState,
+        status::{READY, RECOVERING},
+        validated::{Recovery, ValidatedCluster},
+    },
+    k8s::names::{CLUSTER_ID_LABEL, RECOVERY, TEMPLATE_HASH},
+};
+
+/// The pause before a Job is repeated that may succeed later.
+pub(crate) const RETRY_PAUSE: SignedDuration = SignedDuration::from_secs(30);
+
+/// What the recovery needs next.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum RecoveryStep<'a> {
+    Start,
+    /// Delete this Job, so that the next reconcile starts another. `felix restore` goes on with the streams that are missing.
+    Replace(&'a Job),
+}
+
+/// The phase at the start of a reconcile of a cluster with `spec.recovery`.
+pub(crate) fn phase(observed: &Observed) -> RecoveryPhase {
+    let in_status = observed
+        .cluster
+        .status
+        .as_ref()
+        .and_then(|status| status.recovery);
+    if in_status == Some(RecoveryPhase::Complete) {
+        return RecoveryPhase::Complete;
+    }
+    if is_new(observed) {
+        return RecoveryPhase::Pending;
+    }
+    let on_ca = observed.ca.as_ref().and_then(|ca| ca.annotations().get(RECOVERY));
+    let mut phases = [RecoveryPhase::Pending, RecoveryPhase::Complete].into_iter();
+    let stored = phases.find(|phase| on_ca.map(String::as_str) == Some(annotation(*phase)));
+    stored.or(in_status).unwrap_or(RecoveryPhase::Skipped)
+}
+
+/// The value of the annotation on the CA's Secret.
+pub(crate) const fn annotation(phase: RecoveryPhase) -> &'static str {
+    match phase {
+        RecoveryPhase::Pending => "pending",
+        RecoveryPhase::Complete => "complete",
+        RecoveryPhase::Skipped => "skipped",
+    }
+}
+
+/// Whether no broker can have run yet. Claims that a user has created in advance lack the label.
+fn is_new(observed: &Observed) -> bool {
+    let workload = &observed.workload;
+    let mut claims = workload.claims.iter();
+    workload.stateful_set.is_none()
+        && workload.pods.is_empty()
+        && !claims.any(|claim| claim.labels().contains_key(CLUSTER_ID_LABEL))
+}
+
+/// Whether the FelixStreams of a cluster must not create or adopt streams. They also wait until the phase is decided.
+pub(crate) fn holds_streams(cluster: &FelixCluster) -> bool {
+    let phase = cluster.status.as_ref().and_then(|status| status.recovery);
+    cluster.spec.recovery.is_some() && phase.is_none_or(|phase| phase == RecoveryPhase::Pending)
+}
+
+/// The Job of the recovery.
+pub(crate) fn run<'a>(cluster: &ValidatedCluster, state: &'a ClusterState) -> Option<&'a Run> {
+    let mut runs = state.backups.runs.iter();
+    runs.find(|run| {
+        run.job.name_any() == cluster.names.recovery() && is_owned_by(&run.job, Some(&cluster.owner.uid))
+    })
+}
+
+/// The version of a broker whose image has a `felix` that lacks a flag of this recovery.
+pub(crate) fn too_old<'a>(recovery: &Recovery, state: &'a ClusterState) -> Option<&'a str> {
+    recovery.spec.writer.as_ref()?;
+    let mut versions = state.reports.brokers.iter().map(|broker| broker.version.as_str());
+    versions.find(|version| {
+        ["0.1.", "0.2.", "0.3.", "0.4."]
+            .iter()
+            .any(|old| version.starts_with(old))
+    })
+}
+
+/// The next step, if there is one.
+pub(crate) fn next<'a>(
+    object: &FelixCluster,
+    cluster: &ValidatedCluster,
+    state: &'a ClusterState,
+    now: Timestamp,
+) -> Option<RecoveryStep<'a>> {
+    if !cluster.is_recovering() {
+        return None;
+    }
+    let recovery = cluster.recovery.as_ref()?;
+    let Some(run) = run(cluster, state) else {
+        return (waits_only_for_it(object) && too_old(recovery, state).is_none())
+            .then_some(RecoveryStep::Start);
+    };
+    let wanted = build::backup::recovery(cluster, recovery);
+    let is_outdated = run.job.annotations().get(TEMPLATE_HASH) != wanted.annotations().get(TEMPLATE_HASH);
+    let is_replaced = match &run.state {
+        RunState::Starting | RunState::Blocked(_) => is_outdated || stuck::never_starts(run, now),
+        RunState::Failed { time, is_final, .. } => {
+            is_outdated || (!is_final && now.duration_since(*time) >= RETRY_PAUSE)
+        }
+        RunState::Running | RunState::Succeeded { .. } => false,
+    };
+    is_replaced.then_some(RecoveryStep::Replace(&run.job))
+}
+
+/// Whether the cluster would be ready but for the recovery. Before that, streams would get no shards on a broker that has not joined,
+/// and lose their access rules in a cluster that checks no tokens yet.
+fn waits_only_for_it(object: &FelixCluster) -> bool {
+    let mut conditions = object.status.iter().flat_map(|status| &status.conditions);
+    conditions.any(|c| {
+        c.kind == READY && c.reason == RECOVERING && Some(c.observed_generation) == object.metadata.generation
+    })
+}

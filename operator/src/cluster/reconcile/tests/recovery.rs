@@ -1,0 +1,216 @@
+//! `spec.recovery` in whole reconciles: what waits for it, when its Job is repeated, and that it happens only once.
+
+use super::{
+    backup::{CRON_JOB, exit, job_path},
+    *,
+};
+
+const KIND: &str = "Recovered";
+const JOB: &str = "demo-recovery";
+const SERVICE: &str = "/api/v1/namespaces/ns/services/demo";
+
+fn recovering() -> Value {
+    let mut spec = spec();
+    spec["backup"] = json!({ "url": "s3://bucket/felix" });
+    spec["recovery"] = json!({ "url": "s3://bucket/felix", "secretName": "s3" });
+    spec
+}
+
+/// A new cluster whose Job has been created.
+async fn restoring() -> Lab {
+    let lab = lab(&recovering());
+    lab.serve().await;
+    assert!(lab.has_job(JOB), "{:?}", lab.condition("Ready"));
+    lab
+}
+
+impl Lab {
+    /// Whether the Service leads to the broker, and backups are made. Both must agree.
+    fn is_open(&self) -> bool {
+        let labels = self.api.get(STATEFUL_SET).unwrap()["spec"]["template"]["metadata"]["labels"].take();
+        let selector = self.api.get(SERVICE).unwrap()["spec"]["selector"].take();
+        let is_open = selector
+            .as_object()
+            .unwrap()
+            .iter()
+            .all(|(key, value)| labels[key] == *value);
+        assert_eq!(self.api.get(CRON_JOB).unwrap()["spec"]["suspend"], !is_open);
+        is_open
+    }
+
+    fn recovery_job(&self, pointer: &str) -> Value {
+        self.api
+            .get(&job_path(JOB))
+            .unwrap()
+            .pointer_mut(pointer)
+            .unwrap()
+            .take()
+    }
+
+    async fn lose_status(&self) {
+        self.edit(CLUSTER, "/status", Value::Null);
+        self.settle().await;
+    }
+
+    /// Deletes the FelixCluster, which leaves its claim and its CA, and creates it again.
+    async fn recreate(&self) {
+        let mut again = self.api.remove(CLUSTER).unwrap();
+        self.api.collect_garbage();
+        again["metadata"]["uid"] = json!(format!("{}-again", again["metadata"]["uid"].as_str().unwrap()));
+        again["status"] = Value::Null;
+        self.api.put(CLUSTER, again);
+        self.serve().await;
+    }
+}
+
+#[tokio::test]
+async fn clients_and_backups_wait_until_the_job_has_succeeded() {
+    let lab = lab(&recovering());
+    lab.settle().await;
+    assert_eq!(lab.state(KIND), "False WaitingForBrokers");
+    assert!(!lab.is_open() && !lab.has_job(JOB));
+    lab.serve().await;
+    assert_eq!(
+        lab.recovery_job("/spec/template/spec/containers/0/args"),
+        json!(["restore", "s3://bucket/felix"])
+    );
+    assert_eq!(
+        [KIND, "Ready", "Available", "BackedUp"].map(|kind| lab.state(kind)),
+        [
+            "False Restoring",
+            "False Recovering",
+            "False Recovering",
+            "False Recovering"
+        ]
+    );
+    assert!(!lab.is_open());
+    assert_eq!(lab.take_events("Warning"), Vec::<String>::new());
+
+    let template = lab.api.get(STATEFUL_SET).unwrap()["spec"]["template"].take();
+    lab.set_job(JOB, &exit(0, ""), Some(("Complete", 0)));
+    lab.settle().await;
+    assert_eq!(
+        [KIND, "Ready"].map(|kind| lab.state(kind)),
+        ["True Complete", "True Serving"]
+    );
+    assert!(lab.is_open());
+    assert_eq!(lab.api.get(STATEFUL_SET).unwrap()["spec"]["template"], template);
+}
+
+#[tokio::test]
+async fn its_phase_outlasts_the_status_the_job_the_ca_and_the_felix_cluster() {
+    let lab = restoring().await;
+    for (state, is_complete) in [("False Restoring", false), ("True Complete", true)] {
+        let check = |loss: &str| {
+            assert_eq!(lab.state(KIND), state, "{loss}");
+            assert_eq!(lab.is_open(), is_complete, "{loss}");
+            assert_eq!(lab.has_job(JOB), !is_complete, "{loss}");
+        };
+        lab.api.remove(&job_path(JOB));
+        lab.lose_status().await;
+        check("status and Job");
+        lab.recreate().await;
+        check("FelixCluster");
+        lab.api.remove(CA);
+        lab.settle().await;
+        check("CA");
+        if !is_complete {
+            lab.set_job(JOB, &exit(0, ""), Some(("Complete", 0)));
+            lab.settle().await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_cluster_that_exists_is_left_alone() {
+    let mut without = recovering();
+    without["recovery"] = Value::Null;
+    let lab = lab(&without);
+    lab.serve().await;
+    let set = lab.api.get(STATEFUL_SET).unwrap()["spec"].take();
+    let check = || {
+        assert_eq!(
+            [KIND, "Ready"].map(|kind| lab.state(kind)),
+            ["Unknown Skipped", "True Serving"]
+        );
+        assert!(lab.is_open() && !lab.has_job(JOB));
+    };
+    lab.edit(CLUSTER, "/spec", recovering());
+    lab.settle().await;
+    check();
+    assert_eq!(lab.api.get(STATEFUL_SET).unwrap()["spec"], set);
+    lab.lose_status().await;
+    check();
+    lab.api.remove(CA);
+    lab.recreate().await;
+    check();
+}
+
+#[tokio::test]
+async fn a_failure_is_reported_and_repeated_if_that_can_help() {
+    let lab = restoring().await;
+    let uid = || lab.recovery_job("/metadata/uid");
+    let first = uid();
+    lab.set_job(JOB, &exit(3, "the store does not answer"), Some(("Failed", -1)));
+    lab.settle().await;
+    lab.assert_says(KIND, "False Retrying", "the store does not answer");
+    assert_eq!(uid(), first);
+    // A pod on a dead node never ends.
+    lab.set_job(JOB, &json!({ "running": {} }), Some(("FailureTarget", 1)));
+    lab.settle().await;
+    let second = uid();
+    assert_ne!(second, first);
+
+    lab.set_job(JOB, &exit(1, "choose with --writer"), Some(("Failed", 60)));
+    lab.settle().await;
+    lab.assert_says(KIND, "False Failed", "choose with --writer");
+    lab.assert_says("Ready", "False Recovering", "choose with --writer");
+    assert!(uid() == second && !lab.is_open());
+    let chosen = json!({ "url": "s3://a/b", "until": "2026-05-04T12:00:00Z", "writer": "0f", "retentionAge": "1h", "skipDamaged": true });
+    lab.edit(CLUSTER, "/spec/recovery", chosen);
+    lab.settle().await;
+    assert_eq!(
+        lab.recovery_job("/spec/template/spec/containers/0/args"),
+        json!([
+            "restore",
+            "s3://a/b",
+            "--until=2026-05-04T12:00:00Z",
+            "--writer=0f",
+            "--retention-age=3600s",
+            "--skip-damaged"
+        ])
+    );
+
+    lab.edit(CLUSTER, "/spec/recovery", Value::Null);
+    lab.settle().await;
+    assert!(
+        lab.is_open()
+            && !lab
+                .api
+                .paths()
+                .iter()
+                .any(|path| path.ends_with(&format!("accounts/{JOB}")))
+    );
+    assert!(!lab.has_job(JOB));
+}
+
+#[tokio::test]
+async fn an_older_image_gets_no_flag_that_it_lacks() {
+    let lab = restoring().await;
+    lab.api.remove(&job_path(JOB));
+    let mut cluster = lab.api.get(CLUSTER).unwrap();
+    let buffer = json!({ "askedBytes": 1, "grantedBytes": 1 });
+    cluster["status"]["brokers"] = json!([{ "id": "b", "pod": "demo-broker-0", "version": "0.4.0", "udpBuffers": { "receive": buffer, "send": buffer } }]);
+    cluster["spec"]["recovery"]["writer"] = json!("0f");
+    lab.api.put(CLUSTER, cluster);
+    lab.settle().await;
+    assert_eq!(lab.state(KIND), "False BrokerTooOld");
+    assert!(!lab.has_job(JOB));
+}
+
+#[tokio::test]
+async fn no_crash_opens_a_new_cluster_before_its_recovery() {
+    let mut spec = recovering();
+    spec["backup"] = Value::Null;
+    Lab::survives_every_crash(async |_: &Lab| {}, &spec).await;
+}

@@ -1,0 +1,116 @@
+//! Computes `status.recovery` and the condition Recovered, and makes the other conditions say that the cluster waits for it. Pure.
+
+use felix_crds::{ConditionStatus, Finding, RecoveryPhase};
+
+use super::{PROGRESSING, READY, RECOVERING, health::AVAILABLE};
+use crate::cluster::{
+    backup::{
+        recovery::{self, RETRY_PAUSE},
+        run::RunState,
+    },
+    state::ClusterState,
+    validated::{Recovery, ValidatedCluster},
+};
+
+const RECOVERED: &str = "Recovered";
+
+/// The phase to store. The next reconcile then opens the Services and resumes the backups.
+pub(super) fn phase(cluster: &ValidatedCluster, state: &ClusterState) -> Option<RecoveryPhase> {
+    let phase = cluster.recovery.as_ref()?.phase;
+    let has_succeeded =
+        recovery::run(cluster, state).is_some_and(|run| matches!(run.state, RunState::Succeeded { .. }));
+    Some(if has_succeeded {
+        RecoveryPhase::Complete
+    } else {
+        phase
+    })
+}
+
+/// Adds the condition Recovered. While it is False, so are Ready and Available.
+pub(super) fn add(findings: &mut Vec<Finding>, cluster: &ValidatedCluster, state: &ClusterState) {
+    let Some(wanted) = &cluster.recovery else { return };
+    let recovered = match wanted.phase {
+        RecoveryPhase::Pending => pending(cluster, wanted, state),
+        RecoveryPhase::Complete => {
+            let message = format!(
+                "the recovery is complete, and does not run again. The log of Job {} says what it has restored",
+                cluster.names.recovery()
+            );
+            Finding::yes(RECOVERED, "Complete", message)
+        }
+        RecoveryPhase::Skipped => Finding::unknown(
+            RECOVERED,
+            "Skipped",
+            "nothing was restored, because the cluster or its volumes existed before spec.recovery. `kubectl felix restore` brings streams into a running cluster",
+        ),
+    };
+    if cluster.is_recovering() {
+        let message = format!(
+            "clients, FelixStreams and backups wait for spec.recovery: {}",
+            recovered.message
+        );
+        for finding in findings.iter_mut() {
+            if finding.kind == READY && finding.status == ConditionStatus::True {
+                *finding = Finding::no(READY, RECOVERING, &message);
+            } else if finding.kind == AVAILABLE && finding.reason == "Healthy" {
+                *finding = Finding::no(
+                    AVAILABLE,
+                    RECOVERING,
+                    "the brokers run, but their Services lead to none before the recovery is complete",
+                );
+            } else if finding.kind == PROGRESSING && finding.reason == "Settled" {
+                *finding = Finding::yes(PROGRESSING, RECOVERING, "see condition Recovered");
+            }
+        }
+    }
+    findings.push(recovered);
+}
+
+fn pending(cluster: &ValidatedCluster, wanted: &Recovery, state: &ClusterState) -> Finding {
+    let job = cluster.names.recovery();
+    let Some(run) = recovery::run(cluster, state) else {
+        return match recovery::too_old(wanted, state) {
+            Some(version) => {
+                let message = format!(
+                    "spec.recovery.writer needs brokers of 0.5.0, and these have {version}; change spec.image"
+                );
+                Finding::no(RECOVERED, "BrokerTooOld", message)
+            }
+            None => Finding::no(
+                RECOVERED,
+                "WaitingForBrokers",
+                "the restore begins when all brokers serve as the spec says",
+            ),
+        };
+    };
+    match &run.state {
+        RunState::Starting | RunState::Running | RunState::Succeeded { .. } => {
+            let message = format!(
+                "Job {job} restores the streams of {}. Restored so far: {}. `kubectl logs --follow job/{job}` shows more",
+                wanted.spec.store.url,
+                state
+                    .reports
+                    .streams
+                    .as_ref()
+                    .map_or(0, |list| list.streams.len())
+            );
+            Finding::no(RECOVERED, "Restoring", message)
+        }
+        RunState::Blocked(why) => Finding::no(RECOVERED, "Failed", why),
+        RunState::Failed {
+            why, is_final: false, ..
+        } => {
+            let message = format!("the restore is repeated after {} s. {why}", RETRY_PAUSE.as_secs());
+            Finding::no(RECOVERED, "Retrying", message)
+        }
+        RunState::Failed {
+            why, is_final: true, ..
+        } => {
+            let message = format!(
+                "the restore has failed. It is repeated when you change spec.recovery, whose fields stand for the flags of `felix restore`, or \
+                 delete the Job. {why}"
+            );
+            Finding::no(RECOVERED, "Failed", message)
+        }
+    }
+}
