@@ -1,6 +1,7 @@
 //! Brokers on local volumes whose nodes are rebooted, removed and replaced. The long forms need `dev/kube` (FELIX_KUBE names it), and run
 //! with `--ignored`.
 
+mod backup;
 mod example;
 mod nodes;
 mod planned;

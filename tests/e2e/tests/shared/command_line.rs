@@ -2,17 +2,16 @@
 
 mod strict;
 
-use std::process::{Output, Stdio};
-
 use anyhow::{Context, Result, ensure};
-use felix_e2e::{Kind, QUICK, Space, cluster, poll, run, scenario, stream};
+use felix_e2e::{
+    Kind, QUICK, Space, cluster,
+    plugin::{expect, finish, start},
+    poll, run, scenario, stream,
+};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use kube::api::ListParams;
 use serde_json::json;
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    process::{Child, Command},
-};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 #[test]
 fn the_quick_start_needs_no_program() -> Result<()> {
@@ -190,34 +189,4 @@ async fn only_one_pod_has_the_admin_token(space: &Space) -> Result<()> {
         );
     }
     Ok(())
-}
-
-fn start(space: &Space, line: &str) -> Result<Child> {
-    eprintln!("$ kubectl felix {line}");
-    Ok(Command::new("kubectl")
-        .args(["felix", "--namespace", &space.name, "--timeout=1m"])
-        .args(line.split(' '))
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .process_group(0)
-        .kill_on_drop(true)
-        .spawn()?)
-}
-
-async fn finish(child: Child, code: i32, words: &str) -> Result<Output> {
-    let output = child.wait_with_output().await?;
-    let printed = [&output.stderr, &output.stdout]
-        .map(|bytes| str::from_utf8(bytes).unwrap_or("(binary)\n"))
-        .concat();
-    eprintln!("{printed}[{}]", output.status);
-    ensure!(
-        output.status.code() == Some(code) && printed.contains(words),
-        "expected exit code {code} and {words:?}"
-    );
-    Ok(output)
-}
-
-pub(crate) async fn expect(space: &Space, line: &str, code: i32, words: &str) -> Result<Output> {
-    finish(start(space, line)?, code, words).await
 }

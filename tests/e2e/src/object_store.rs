@@ -1,0 +1,46 @@
+//! A real S3 server on this machine, for the pods of `dev/kube`. It has the bucket `backups`, and credentials of its own.
+
+use std::process::Stdio;
+
+use anyhow::{Context, Result};
+use serde_json::{Value, json};
+use tokio::{
+    io::{AsyncBufReadExt, BufReader},
+    process::{Child, Command},
+};
+
+/// The server. It ends when this is dropped.
+pub struct ObjectStore {
+    /// It runs until its input is closed.
+    _server: Child,
+    variables: Value,
+}
+
+impl ObjectStore {
+    /// Where the pods of `dev/kube` reach this machine.
+    pub const HOST: &str = "10.123.0.1";
+
+    /// Starts it, and waits until it serves.
+    ///
+    /// # Errors
+    /// If it ends before that.
+    pub async fn start() -> Result<Self> {
+        let mut server = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../dev/check/backup"))
+            .args(["--serve", Self::HOST])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()?;
+        let mut lines = BufReader::new(server.stdout.as_mut().context("no output")?).lines();
+        let variables = serde_json::from_str(&lines.next_line().await?.context("no S3 server")?)?;
+        Ok(Self {
+            _server: server,
+            variables,
+        })
+    }
+
+    /// The Secret `s3`, with its endpoint and its credentials.
+    #[must_use]
+    pub fn secret(&self) -> Value {
+        json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "s3" }, "stringData": self.variables })
+    }
+}
