@@ -8,7 +8,7 @@ mod failover;
 use std::{sync::Arc, time::Duration};
 
 use http_body_util::Full;
-use hyper::{Method, body::Bytes};
+use hyper::{Method, body::Bytes, header};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::mpsc;
 
@@ -17,7 +17,7 @@ use self::{
     endpoint::Endpoint,
     failover::Brokers,
 };
-use crate::{Error, Setting};
+use crate::{Error, Setting, paths};
 
 /// Maximum size of a response: 10,000 streams of some hundred bytes fit.
 pub(crate) const MAX_RESPONSE_BYTES: usize = 16 << 20;
@@ -77,6 +77,19 @@ impl Client {
     pub async fn send(&self, method: Method, path: &str, body: Vec<u8>) -> Result<(u16, Bytes), Error> {
         let (_, response) = self.0.send(method, path, Body::Left(Full::from(body))).await?;
         Ok(response)
+    }
+
+    /// A broker's time, as in the header `Date` of its response. `None` if the response has none.
+    pub async fn date(&self) -> Result<Option<String>, Error> {
+        // This changes to another broker if need be.
+        self.broker().await?;
+        let request =
+            self.0
+                .current()
+                .exchange_in_time(Method::GET, paths::BROKER, Body::Left(Full::default()));
+        let (head, _) = request.await?;
+        let date = head.headers.get(header::DATE).and_then(|date| date.to_str().ok());
+        Ok(date.map(str::to_owned))
     }
 
     /// Sends the chunks until their channel is closed. This has no timeout.

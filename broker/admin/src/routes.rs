@@ -133,6 +133,17 @@ impl Client {
         self.call_with(Method::PUT, &paths::restore(name), request).await
     }
 
+    /// Like [`Self::begin_restore`], but the stream gets `origin` as the second half of its incarnation. A broker before 0.5.0 ignores it.
+    pub async fn begin_restore_from(
+        &self,
+        name: &str,
+        origin: u64,
+        request: &BeginRestore<impl Serialize>,
+    ) -> Result<Restore, Error> {
+        let path = format!("{}?origin={origin}", paths::restore(name));
+        self.call_with(Method::PUT, &path, request).await
+    }
+
     /// Uploads the [`Piece`](crate::Piece)s of a shard, in chunks of any size. The caller has to bound how long that takes.
     pub async fn upload_shard(
         &self,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use jiff::{Timestamp, fmt::rfc2822::DateTimeParser};
 use tokio::time::{Instant, sleep};
 
 use crate::Error;
@@ -23,6 +24,12 @@ impl Cluster {
     /// It stays unavailable, or refuses the token.
     pub async fn streams(&self) -> Result<Vec<felix_admin::Stream>, Error> {
         Ok(self.retry(async || self.admin.streams().await).await?.streams)
+    }
+
+    /// The time of a broker, in whole seconds. `None` if something on the way has removed it from the response.
+    pub(crate) async fn time(&self) -> Result<Option<Timestamp>, Error> {
+        let date = self.retry(async || self.admin.date().await).await?;
+        Ok(date.and_then(|date| DateTimeParser::new().parse_timestamp(date).ok()))
     }
 
     /// Repeats `attempt` after errors of the admin API that may pass, until the timeout has passed since the first.

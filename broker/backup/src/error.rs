@@ -13,6 +13,17 @@ pub enum Error {
     Damaged(String),
 }
 
+impl Error {
+    /// Whether the same step may succeed later.
+    pub(crate) fn may_pass(&self) -> bool {
+        match self {
+            Self::Admin(error) => error.is_retryable(),
+            Self::Transient(_) => true,
+            Self::Permanent(_) | Self::Damaged(_) => false,
+        }
+    }
+}
+
 impl From<felix_admin::Error> for Error {
     fn from(error: felix_admin::Error) -> Self {
         Self::Admin(error)

@@ -7,7 +7,7 @@ use crate::{Backups, Error, Store, format::manifest};
 /// # Errors
 /// The store fails, or a manifest is damaged.
 pub async fn forget(store: &Store, backups: &Backups) -> Result<(), Error> {
-    let (entry, _) = backups.extent();
+    let entry = backups.newest();
     for name in store.manifests().await? {
         let Some(mut manifest) = store.manifest(&name).await? else {
             continue;

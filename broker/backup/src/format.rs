@@ -2,3 +2,4 @@
 
 pub(crate) mod manifest;
 pub(crate) mod object;
+pub(crate) mod origin;

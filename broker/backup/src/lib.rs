@@ -8,16 +8,21 @@ mod cluster;
 mod error;
 mod forget;
 mod format;
+#[cfg(test)]
+mod model;
 mod plan;
 mod read;
 mod restore;
 mod store;
 
-pub use backup::{BackedUp, back_up};
+pub use backup::{BackedUp, BackupOptions, back_up};
 pub use cluster::Cluster;
 pub use error::Error;
 pub use forget::forget;
-pub use plan::history::{Backups, History};
+pub use plan::{
+    choice::{Choice, Refusal, Wanted},
+    history::{Backups, History},
+};
 pub use read::{Verified, history, verify};
-pub use restore::{RestoreOptions, Restored, restore};
+pub use restore::{RestoreOptions, Restored, is_restored, restore};
 pub use store::{Location, Store};

@@ -1,7 +1,12 @@
-//! The decisions: which objects stand for a range of offsets, which backup a restore takes, and what may be deleted.
+//! The decisions: what a run records, which objects stand for a range of offsets, which backup a restore takes, and what may be deleted.
 
+pub(crate) mod choice;
 pub(crate) mod coverage;
+pub(crate) mod entry;
 pub(crate) mod full_copy;
 pub(crate) mod history;
 pub(crate) mod listing;
+pub(crate) mod offsets;
+pub(crate) mod point;
 pub(crate) mod pruning;
+pub(crate) mod writer;

@@ -2,7 +2,7 @@
 
 mod shard;
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
 use felix_admin::{BeginRestore, KAFKA_GROUP_PREFIX, Mode, Restore, StreamClass};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -11,7 +11,11 @@ use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    Backups, Cluster, Error, Store, cluster::RETRY_PAUSE, format::manifest::Entry, plan::history::spec_of,
+    Backups, Cluster, Error, History, Store,
+    cluster::RETRY_PAUSE,
+    format::{manifest::Entry, origin},
+    plan::{history::spec_of, point::Point},
+    read::{Content, contents},
 };
 use shard::ShardUpload;
 
@@ -23,12 +27,14 @@ const AT_ONCE: usize = 2;
 pub struct RestoreOptions {
     /// Its name.
     pub name: Option<String>,
-    /// It has only the records that were appended up to this time. The [`History`](crate::History) must be one for this time.
+    /// It has only the records that were appended up to this time. The [`History`] must be one for this time.
     pub until: Option<Timestamp>,
     /// Its class.
     pub class: Option<StreamClass>,
     /// Its retention in seconds.
     pub retention_age: Option<u64>,
+    /// Whether `retention_age` also applies if it is shorter than that of the backup.
+    pub may_shorten_retention: bool,
     /// Damaged and missing objects become gaps.
     pub skip_damaged: bool,
 }
@@ -44,8 +50,8 @@ pub struct Restored {
     pub records: u64,
     /// The number of gaps among them.
     pub gaps: u64,
-    /// Its access rules were left out, because the cluster checks no tokens.
-    pub lacks_rules: bool,
+    /// What was left out or changed.
+    pub notes: Vec<String>,
     /// Whether it was served before the timeout. A quorum shard waits for its copies on two other brokers.
     pub is_served: bool,
 }
@@ -56,34 +62,47 @@ pub struct Restored {
 /// See [`Error`]. The result is `Ok(None)` after an interruption.
 pub async fn restore(
     (cluster, store): (&Cluster, &Store),
+    history: &History,
     backups: &Backups,
     options: &RestoreOptions,
     interrupted: impl Future<Output = ()>,
 ) -> Result<Option<Restored>, Error> {
-    let (entry, admin) = (backups.to_restore()?, &cluster.admin);
-    let time = options.until.map_or(entry.time, |until| until.min(entry.time));
-    let mut spec = spec(
-        &entry,
-        options,
-        Timestamp::now().duration_since(time).unsigned_abs(),
-    )?;
+    let Point {
+        entry,
+        cut,
+        time,
+        mut notes,
+    } = history.point(backups)?;
+    let admin = &cluster.admin;
+    let options = &RestoreOptions {
+        until: cut,
+        ..options.clone()
+    };
+    // Retention goes by the clock of the brokers.
+    let now = cluster.time().await?.unwrap_or_else(Timestamp::now);
+    let age = now.duration_since(time).try_into().unwrap_or_default();
+    let mut spec = spec(&entry, options, age, &mut notes)?;
     let is_open = cluster.retry(async || admin.broker().await).await?.authentication == Some(Mode::None);
-    let lacks_rules = is_open
+    if is_open
         && spec
             .as_object_mut()
             .and_then(|spec| spec.remove("access"))
-            .is_some();
+            .is_some()
+    {
+        notes.push("it has lost its access rules, because this cluster checks no tokens".to_owned());
+    }
+    let name = options.name.as_deref().unwrap_or(&entry.name);
     let request = BeginRestore {
+        ends: history.highest_ends(backups, name, is_quorum(&spec)),
         spec,
         default_retention_bytes: entry.default_retention_bytes,
-        ends: backups.extent().1.iter().map(|offsets| offsets.end).collect(),
     };
-    let name = options.name.as_deref().unwrap_or(&entry.name);
+    let origin = origin::tag(backups.newest());
     let restore = cluster
-        .retry(async || admin.begin_restore(name, &request).await)
+        .retry(async || admin.begin_restore_from(name, origin, &request).await)
         .await?;
     let filled = tokio::select! {
-        filled = fill((cluster, store), &entry, options, &restore) => filled.map(Some),
+        filled = fill((cluster, store), &entry, options, (&request, &restore)) => filled.map(Some),
         () = interrupted => Ok(None),
     };
     let Ok(Some((records, gaps))) = filled else {
@@ -106,27 +125,89 @@ pub async fn restore(
         time,
         records,
         gaps,
-        lacks_rules,
+        notes,
     }))
 }
 
-/// The spec of the restored stream, whose newest records have this `age`.
-fn spec(entry: &Entry, options: &RestoreOptions, age: Duration) -> Result<Value, Error> {
-    let retention = options.retention_age.unwrap_or(spec_of(entry)?.retention_age());
+/// Whether the cluster's stream of this name was restored from these backups, although its incarnation does not say so. That is the
+/// case if a broker or a `felix` of 0.4.0 has restored it. Its oldest record then has the offset and the time that it has in the backup.
+///
+/// # Errors
+/// The cluster or the store fails.
+pub async fn is_restored(
+    (cluster, store): (&Cluster, &Store),
+    history: &History,
+    backups: &Backups,
+) -> Result<bool, Error> {
+    let (admin, name) = (&cluster.admin, backups.name());
+    let Some(found) = cluster.retry(async || admin.stream(name).await).await? else {
+        return Ok(false);
+    };
+    if history.origin_of(&found.stream.incarnation).is_some() {
+        return Ok(false);
+    }
+    let entry = history.point(backups)?.entry;
+    if entry.bytes() == 0 {
+        return Ok(found.stream.losses.is_some());
+    }
+    let shards = cluster.retry(async || admin.shards(name).await).await?.shards;
+    for (shard, backed_up) in shards.iter().zip(&entry.shards) {
+        let Some(Ok(oldest)) = shard.oldest_record.as_deref().map(str::parse::<Timestamp>) else {
+            continue;
+        };
+        let folder = entry.folder(shard.shard);
+        let objects = store.objects(&folder).await?;
+        let owner = (backups.incarnation(), shard.shard);
+        let offsets = shard.first_offset..backed_up.end;
+        let mut parts = pin!(contents((store, &folder), owner, &objects, offsets));
+        while let Some((_, content)) = parts.try_next().await? {
+            if let Content::Batches(batches) = content
+                && let Some(first) = batches.first()
+            {
+                return Ok(i128::from(first.append_time().0) == oldest.as_nanosecond());
+            }
+        }
+    }
+    Ok(false)
+}
+
+/// The spec of the restored stream, whose newest records have this `age`. It adds to the `notes` what it changes.
+fn spec(
+    entry: &Entry,
+    options: &RestoreOptions,
+    age: Duration,
+    notes: &mut Vec<String>,
+) -> Result<Value, Error> {
+    let (mut spec, backed_up) = (entry.spec.clone(), spec_of(entry)?);
+    let mut retention = backed_up.retention_age();
+    if let Some(seconds) = options.retention_age
+        && (seconds > retention || (seconds < retention && options.may_shorten_retention))
+    {
+        notes.push(format!(
+            "its retention is {seconds} s in place of {retention} s; set that in any FelixStream too"
+        ));
+        spec["retention"]["ageSeconds"] = seconds.into();
+        retention = seconds;
+    }
     if age.as_secs() >= retention && entry.bytes() > 0 && !entry.is_compacted() {
         let days = age.as_secs().div_ceil(86_400) + retention.div_ceil(86_400).max(1);
         return Err(Error::Permanent(format!(
             "the backup is older than the stream's retention, which would remove all its records at once; add --retention-age {days}d, and raise it in any FelixStream too"
         )));
     }
-    let mut spec = entry.spec.clone();
-    if let Some(class) = &options.class {
+    if let Some(class) = options.class.as_ref().filter(|class| **class != backed_up.class) {
+        notes.push(format!(
+            "its class is {} in place of {}",
+            json!(class),
+            json!(backed_up.class)
+        ));
         spec["class"] = json!(class);
     }
-    if let Some(seconds) = options.retention_age {
-        spec["retention"]["ageSeconds"] = seconds.into();
-    }
     Ok(spec)
+}
+
+fn is_quorum(spec: &Value) -> bool {
+    spec["class"] == json!(StreamClass::Quorum)
 }
 
 /// Returns the numbers of records and gaps.
@@ -134,15 +215,16 @@ async fn fill(
     (cluster, store): (&Cluster, &Store),
     entry: &Entry,
     options: &RestoreOptions,
-    restore: &Restore,
+    (request, restore): (&BeginRestore<Value>, &Restore),
 ) -> Result<(u64, u64), Error> {
-    let upload = async |number| {
+    let upload = async |number: usize| {
         let upload = ShardUpload {
             cluster,
             store,
             entry,
             number,
             options,
+            highest_end: is_quorum(&request.spec).then(|| request.ends[number]),
         };
         upload.run(restore).await
     };
@@ -162,4 +244,29 @@ async fn fill(
         .await?;
     let sum = |(records, gaps), shard: &shard::Uploaded| (records + shard.records, gaps + shard.gaps);
     Ok(uploaded.iter().fold((0, 0), sum))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_retention_for_all_streams_shortens_none() {
+        let entry = Entry {
+            spec: json!({ "class": "durable", "retention": { "ageSeconds": 100 } }),
+            ..Entry::default()
+        };
+        for (asked, may_shorten_retention, expected) in [(50, false, 100), (200, false, 200), (50, true, 50)]
+        {
+            let options = RestoreOptions {
+                retention_age: Some(asked),
+                may_shorten_retention,
+                ..RestoreOptions::default()
+            };
+            let mut notes = Vec::new();
+            let spec = spec(&entry, &options, Duration::ZERO, &mut notes).unwrap();
+            assert_eq!(spec["retention"]["ageSeconds"], expected);
+            assert_eq!(notes.len(), usize::from(expected != 100));
+        }
+    }
 }

@@ -63,6 +63,15 @@ impl Store {
         })
     }
 
+    /// An empty store that no other one shares.
+    #[cfg(test)]
+    pub(crate) fn in_memory() -> Self {
+        let folder = format!("file://{}", std::env::temp_dir().display());
+        let store = Self::open(folder.parse().unwrap(), Duration::from_secs(3600)).unwrap();
+        store.connection.keep_in_memory();
+        store
+    }
+
     /// Where it is.
     pub const fn location(&self) -> &Location {
         &self.location
@@ -75,8 +84,18 @@ impl Store {
 
     /// The names of all manifests, from the oldest on.
     pub(crate) async fn manifests(&self) -> Result<Vec<String>, Error> {
+        self.manifest_names(manifest::FOLDER, None).await
+    }
+
+    /// The sorted names of manifests in a folder, as far as they follow `after`.
+    pub(crate) async fn manifest_names(
+        &self,
+        folder: &str,
+        after: Option<&str>,
+    ) -> Result<Vec<String>, Error> {
         let parse = |name: &str, _| manifest::time_of(name).map(|_| name.to_owned());
-        let mut names = self.list(manifest::FOLDER, None, parse).await?;
+        let mut names = self.list(folder, after, parse).await?;
+        names.retain(|name| Some(name.as_str()) > after);
         names.sort_unstable();
         Ok(names)
     }
@@ -87,9 +106,11 @@ impl Store {
         bytes.map(|bytes| Manifest::decode(name, &bytes)).transpose()
     }
 
-    pub(crate) async fn put_manifest(&self, manifest: &Manifest) -> Result<(), Error> {
+    /// Returns its name.
+    pub(crate) async fn put_manifest(&self, manifest: &Manifest) -> Result<String, Error> {
         let (name, bytes) = manifest.encode();
-        self.put(manifest::FOLDER, &name, bytes.into()).await
+        self.put(manifest::FOLDER, &name, bytes.into()).await?;
+        Ok(name)
     }
 
     /// The objects of a shard, sorted by their first offsets.

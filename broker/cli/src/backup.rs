@@ -2,9 +2,9 @@
 
 pub(crate) mod restore;
 
-use std::time::Duration;
+use std::{collections::BTreeMap, path::Path, time::Duration};
 
-use felix_backup::{Backups, Cluster, Error, History, Location, Store};
+use felix_backup::{BackupOptions, Backups, Cluster, Error, History, Location, Refusal, Store, Wanted};
 use felix_latency::units;
 use jiff::Timestamp;
 use serde_json::json;
@@ -22,7 +22,9 @@ use crate::{
 };
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
-const HEADINGS: [&str; 8] = [
+/// An error names the candidates of this many streams. A pod's termination message has only the end of a long one.
+const MAX_LISTED: usize = 3;
+const HEADINGS: [&str; 10] = [
     "NAME",
     "CLASS",
     "SHARDS",
@@ -31,13 +33,26 @@ const HEADINGS: [&str; 8] = [
     "OLDEST",
     "NEWEST",
     "INCARNATION",
+    "WRITER",
+    "RESTORED FROM",
 ];
 
 pub(crate) async fn run(flags: Backup, connection: &Connection, options: Options) -> Result<(), Failure> {
+    let warnings_file = flags.warnings_file.as_deref();
     match (flags.url, flags.action) {
-        (Some(url), None) => back_up(&open(url, options)?, flags.keep, flags.heal, connection, options).await,
+        (Some(url), None) => {
+            let run = BackupOptions {
+                keep: flags.keep,
+                heals: flags.heal,
+            };
+            let warnings = back_up(&open(url, options)?, run, connection, options).await?;
+            save_warnings(warnings_file, &warnings).await
+        }
         (None, Some(Action::List { url })) => list(&open(url, options)?, options).await,
-        (None, Some(Action::Verify { url })) => verify(&open(url, options)?, options).await,
+        (None, Some(Action::Verify { url })) => {
+            let warnings = verify(&open(url, options)?, options).await?;
+            save_warnings(warnings_file, &warnings).await
+        }
         (
             None,
             Some(Action::Forget {
@@ -52,43 +67,73 @@ pub(crate) async fn run(flags: Backup, connection: &Connection, options: Options
     }
 }
 
+/// Returns the warnings.
 async fn back_up(
     store: &Store,
-    keep: Duration,
-    heals: bool,
+    run: BackupOptions,
     connection: &Connection,
     options: Options,
-) -> Result<(), Failure> {
+) -> Result<Vec<String>, Failure> {
     let (cluster, client) = (cluster(connection, options)?, connection.client(options).await?);
     let done = with_progress(
         store,
         "backup",
-        felix_backup::back_up(&cluster, &client, store, keep, heals),
+        felix_backup::back_up(&cluster, &client, store, run),
     )
     .await?;
     let (time, streams, bytes) = (done.time, done.streams, store.transferred());
     let text = format!(
-        "{} backed up as of {time:.0}, {} transferred",
+        "{} backed up as of {time}, {} transferred",
         counted(streams as u64, "stream"),
         units::volume(bytes)
     );
-    let json = json!({ "time": time, "streams": streams, "transferredBytes": bytes, "failures": done.failures.len() });
+    let json = json!({
+        "time": time, "streams": streams, "transferredBytes": bytes, "failures": done.failures.len(), "writer": done.writer,
+        "warnings": done.warnings,
+    });
     output::result(&text, &json, options.json).await?;
+    warn(&done.warnings);
     let failures = done.failures.into_iter();
     conclude(
         failures
             .map(|(what, error)| Failure::from(error).context(&what))
             .collect(),
-    )
+    )?;
+    Ok(done.warnings)
+}
+
+fn warn(warnings: &[String]) {
+    for warning in warnings {
+        output::note(&format!("warning: {warning}"));
+    }
+}
+
+async fn save_warnings(file: Option<&Path>, warnings: &[String]) -> Result<(), Failure> {
+    let Some(file) = file else {
+        return Ok(());
+    };
+    let lines = String::from_iter(
+        warnings
+            .iter()
+            .map(|warning| format!("{}\n", escape::text(warning))),
+    );
+    tokio::fs::write(file, lines).await.map_err(|error| {
+        Failure::permanent(format!(
+            "{} cannot be written: {error}; check --warnings-file (FELIX_WARNINGS_FILE)",
+            file.display()
+        ))
+    })
 }
 
 async fn list(store: &Store, options: Options) -> Result<(), Failure> {
     let (history, mut rows) = (history(store, None).await?, Vec::new());
     for backups in history.all() {
         let (spec, [oldest, newest]) = (backups.spec()?, backups.times());
+        let origin = history.origin_of(backups.incarnation()).map(Backups::incarnation);
         let json = json!({
             "name": backups.name(), "incarnation": backups.incarnation(), "class": spec.class, "shards": spec.shards,
             "bytes": backups.bytes(), "backups": backups.count, "oldest": oldest, "newest": newest, "deleted": backups.is_deleted,
+            "writer": backups.writer, "clusterId": backups.cluster_id, "restoredFrom": origin,
         });
         if options.json {
             output::write(escape::json_line(&json)).await?;
@@ -99,9 +144,11 @@ async fn list(store: &Store, options: Options) -> Result<(), Failure> {
             spec.shards.to_string(),
             units::volume(backups.bytes()),
             backups.count.to_string(),
-            format!("{oldest:.0}"),
-            format!("{newest:.0}"),
+            oldest.to_string(),
+            newest.to_string(),
             backups.incarnation().to_owned(),
+            backups.writer.clone(),
+            format!("{:.8}", origin.unwrap_or("-")),
         ]);
     }
     if !options.json {
@@ -110,7 +157,8 @@ async fn list(store: &Store, options: Options) -> Result<(), Failure> {
     conclude(damaged_manifests(&history))
 }
 
-async fn verify(store: &Store, options: Options) -> Result<(), Failure> {
+/// Returns the warnings.
+async fn verify(store: &Store, options: Options) -> Result<Vec<String>, Failure> {
     let history = history(store, None).await?;
     let mut failures = damaged_manifests(&history);
     for backups in history.all() {
@@ -129,12 +177,25 @@ async fn verify(store: &Store, options: Options) -> Result<(), Failure> {
                 .context(&format!("{} damaged or missing", counted(damaged, "object")))
         }));
     }
-    conclude(failures)
+    let mut warnings = Vec::new();
+    if let Err(Refusal::Several(candidates)) = history.choose(Wanted::default(), &BTreeMap::new()) {
+        warnings.push(format!(
+            "unless `backup forget` removes what is not needed, a restore will say: {}",
+            several(&candidates)
+        ));
+    }
+    warn(&warnings);
+    conclude(failures)?;
+    Ok(warnings)
 }
 
 async fn forget(store: &Store, (name, incarnation): (&str, &str), options: Options) -> Result<(), Failure> {
     let history = history(store, None).await?;
-    let backups = find(&history, name, Some(incarnation), "")?;
+    let backups = history.find(name, incarnation).ok_or_else(|| {
+        Failure::permanent(format!(
+            "there is no backup of a stream {name} with this incarnation; `backup list` shows what can be restored"
+        ))
+    })?;
     felix_backup::forget(store, backups).await?;
     let json = json!({ "name": name, "incarnation": backups.incarnation(), "deleted": true });
     output::result(
@@ -145,20 +206,41 @@ async fn forget(store: &Store, (name, incarnation): (&str, &str), options: Optio
     .await
 }
 
-/// `when` ends the sentence that says that there is none.
-fn find<'a>(
-    history: &'a History,
-    name: &str,
-    incarnation: Option<&str>,
-    when: &str,
-) -> Result<&'a Backups, Failure> {
-    let incarnation = incarnation.map(|id| id.trim().to_lowercase());
-    history.find(name, incarnation.as_deref()).ok_or_else(|| {
-        let which = incarnation.map_or(when, |_| " with this incarnation");
-        Failure::permanent(format!(
-            "there is no backup of a stream {name}{which}; `backup list` shows what can be restored"
-        ))
-    })
+/// Lists the backups among which the user has to choose, in one line, and names the flags for that.
+fn several(candidates: &[&Backups]) -> String {
+    let (mut listed, mut is_one_writer) = (Vec::new(), false);
+    for streams in candidates.chunk_by(|one, other| one.name() == other.name()) {
+        let describe = |backups: &&Backups| {
+            format!(
+                "writer {} (cluster {}), incarnation {:.8}, as of {}, {}{}",
+                backups.writer,
+                backups.cluster_id,
+                backups.incarnation(),
+                backups.times()[1],
+                units::volume(backups.bytes()),
+                if backups.is_deleted { ", deleted" } else { "" }
+            )
+        };
+        let each = Vec::from_iter(streams.iter().map(describe));
+        listed.push(format!("stream {} has {}", streams[0].name(), each.join(", or ")));
+        is_one_writer |= streams.iter().all(|backups| backups.writer == streams[0].writer);
+    }
+    if listed.len() > MAX_LISTED {
+        let more = listed.split_off(MAX_LISTED).len();
+        listed.push(format!(
+            "`backup list` shows {}",
+            counted(more as u64, "more stream")
+        ));
+    }
+    let latest = if is_one_writer {
+        ", which takes the latest stream of each name"
+    } else {
+        ""
+    };
+    format!(
+        "there are several lines of backups; choose with --writer ID{latest}, or name a stream and give --incarnation ID: {}",
+        listed.join("; ")
+    )
 }
 
 fn damaged_manifests(history: &History) -> Vec<Failure> {

@@ -7,7 +7,7 @@ use hyper::{
     Method, Request,
     body::Bytes,
     header::{self, HeaderValue},
-    http::uri::Authority,
+    http::{response::Parts, uri::Authority},
 };
 use hyper_util::{
     client::legacy,
@@ -62,6 +62,17 @@ impl Endpoint {
 
     /// Returns status and body of the response. A body of chunks has no timeout.
     pub(super) async fn send(&self, method: Method, path: &str, body: Body) -> Result<(u16, Bytes), Error> {
+        let (head, body) = self.exchange_in_time(method, path, body).await?;
+        Ok((head.status.as_u16(), body))
+    }
+
+    /// Returns the head and the body of the response.
+    pub(super) async fn exchange_in_time(
+        &self,
+        method: Method,
+        path: &str,
+        body: Body,
+    ) -> Result<(Parts, Bytes), Error> {
         if matches!(body, Body::Right(_)) {
             return self.exchange(method, path, body).await;
         }
@@ -76,7 +87,7 @@ impl Endpoint {
         }
     }
 
-    async fn exchange(&self, method: Method, path: &str, body: Body) -> Result<(u16, Bytes), Error> {
+    async fn exchange(&self, method: Method, path: &str, body: Body) -> Result<(Parts, Bytes), Error> {
         let content_type = match body {
             Body::Left(_) => "application/json",
             Body::Right(_) => "application/octet-stream",
@@ -92,7 +103,7 @@ impl Endpoint {
         let exchange = async {
             let (head, body) = self.http.request(request).await?.into_parts();
             let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await?;
-            Ok::<_, tower::BoxError>((head.status.as_u16(), body.to_bytes()))
+            Ok::<_, tower::BoxError>((head, body.to_bytes()))
         };
         exchange.await.map_err(|error| self.classify(&*error))
     }

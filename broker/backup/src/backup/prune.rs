@@ -1,40 +1,146 @@
-//! Deletes expired backups: first their manifests, and then the objects that no manifest needs.
+//! Deletes the expired backups of one writer: first their manifests, and then the objects that no manifest needs.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, ops::Range, time::Duration};
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use jiff::Timestamp;
 
 use crate::{
     Error, Store,
-    format::manifest::{self, Entry, FullCopy, Manifest},
+    format::{
+        manifest::{self, Entry, FullCopy, Manifest, writer_of},
+        origin,
+    },
     history,
     plan::pruning::Pruning,
 };
 
 /// A full copy that no manifest has after this time is that of a run that was killed.
 const LONGEST_COPY: Duration = Duration::from_hours(24);
+/// A cluster that has written nothing for this long after another one has restored its streams is lost. Until then, the other one
+/// may be a drill.
+const SILENCE_OF_LOST: Duration = Duration::from_hours(7 * 24);
+/// How many shards are pruned at once.
+const SHARDS_AT_ONCE: usize = 8;
 
-/// `names` are those of the manifests before `newest`.
+/// Prunes the backups of the writer of `newest`, and those of a lost cluster whose streams it goes on with.
 pub(super) async fn prune(
     store: &Store,
-    names: &[String],
     newest: &Manifest,
+    now: Timestamp,
     keep: Duration,
 ) -> Result<(), Error> {
-    let oldest_kept = newest.time.checked_sub(keep).ok();
-    let (expired, kept) = names.split_at(names.partition_point(|name| manifest::time_of(name) < oldest_kept));
-    let next = match kept.first() {
-        _ if expired.is_empty() => None,
+    let Ok(oldest_kept) = now.checked_sub(keep) else {
+        return Ok(());
+    };
+    let names = store.manifests().await?;
+    let own = newest.writer.as_ref().map_or("", |writer| &writer.id);
+    let earlier = candidates(&names, own, newest.time);
+    let (expired, kept) = earlier.split_at(count_expired(store, &earlier, own, oldest_kept..now).await?);
+    if !expired.is_empty()
+        && let Some(next) = oldest_of_writer(store, kept, newest).await?
+    {
+        prune_before(store, next, expired, oldest_kept).await?;
+    }
+    let mut last_names = BTreeMap::from_iter(names.iter().map(|name| (writer_of(name), name)));
+    last_names.remove(own);
+    let silent_since = now.checked_sub(keep.max(SILENCE_OF_LOST)).ok();
+    for (writer, name) in last_names {
+        if manifest::time_of(name) < silent_since
+            && let Some(last) = store.manifest(name).await?
+            && goes_on_with(newest, &last)
+        {
+            let expired = candidates(&names, writer, last.time);
+            prune_before(store, last, &expired, oldest_kept).await?;
+        }
+    }
+    Ok(())
+}
+
+/// The names before `time` that may be of this writer. Those of 0.4.0 do not tell.
+fn candidates<'a>(names: &'a [String], writer: &str, time: Timestamp) -> Vec<&'a str> {
+    let before = Timestamp::from_millisecond(time.as_millisecond()).ok();
+    let names = names.iter().map(String::as_str);
+    Vec::from_iter(
+        names.filter(|name| [writer, ""].contains(&writer_of(name)) && manifest::time_of(name) < before),
+    )
+}
+
+fn goes_on_with(newest: &Manifest, last: &Manifest) -> bool {
+    let mut restored = newest.streams.iter();
+    restored.any(|own| {
+        last.streams
+            .iter()
+            .any(|entry| origin::continues(&own.incarnation, entry))
+    })
+}
+
+/// How many of `names` are older than the times that are `kept`. After a run whose clock was ahead, the names stay in the future,
+/// and only the manifests have the time.
+async fn count_expired(
+    store: &Store,
+    names: &[&str],
+    own: &str,
+    kept: Range<Timestamp>,
+) -> Result<usize, Error> {
+    let mut count = 0;
+    for (index, name) in names.iter().enumerate() {
+        let mut time = manifest::time_of(name).unwrap_or_default();
+        if time > kept.end && writer_of(name) == own {
+            time = store
+                .manifest(name)
+                .await?
+                .map_or(kept.end, |manifest| manifest.clock());
+        }
+        if time < kept.start {
+            count = index + 1;
+        } else if time <= kept.end {
+            break;
+        }
+    }
+    Ok(count)
+}
+
+/// The first of `names` that is of the writer of `newest`, or else that one. `None` if another run is pruning.
+async fn oldest_of_writer(
+    store: &Store,
+    names: &[&str],
+    newest: &Manifest,
+) -> Result<Option<Manifest>, Error> {
+    let unnamed = names.iter().take_while(|name| writer_of(name).is_empty()).count();
+    let named = match names.get(unnamed) {
         Some(name) => store.manifest(name).await?,
         None => Some(newest.clone()),
     };
-    // If a manifest is gone, another run is pruning, and may have put what it keeps under another name.
-    let Some(mut pruning) = next.map(Pruning::before) else {
-        return Ok(());
+    let Some(named) = named else {
+        return Ok(None);
     };
+    for name in &names[..unnamed] {
+        match store.manifest(name).await? {
+            Some(manifest) if !manifest.shares_a_stream(&named) => {}
+            found => return Ok(found),
+        }
+    }
+    Ok(Some(named))
+}
+
+/// Prunes those of `expired` that are of the writer of `next`, which is the oldest that stays whole.
+async fn prune_before(
+    store: &Store,
+    next: Manifest,
+    expired: &[&str],
+    oldest_kept: Timestamp,
+) -> Result<(), Error> {
+    let mut pruning = Pruning::before(next);
     for name in expired.iter().rev() {
+        // If a manifest is gone, another run is pruning, and may have put what it keeps under another name.
         let Some(mut manifest) = store.manifest(name).await? else {
             return Ok(());
         };
         let entries = manifest.streams.len();
+        if manifest.writer.is_none() && entries > 0 && !pruning.knows(&manifest) {
+            continue;
+        }
         pruning.prune(&mut manifest);
         if manifest.streams.len() == entries && entries > 0 {
             continue;
@@ -42,21 +148,32 @@ pub(super) async fn prune(
         if !manifest.streams.is_empty() {
             store.put_manifest(&manifest).await?;
         }
-        store.delete(manifest::FOLDER, vec![name.clone()]).await?;
+        store.delete(manifest::FOLDER, vec![(*name).to_owned()]).await?;
     }
-    for entry in pruning.floors().filter(|entry| !entry.is_compacted()) {
-        for (number, shard) in entry.shards.iter().enumerate() {
-            let folder = entry.folder(number);
-            let objects = store.objects(&folder).await?.into_iter();
-            let unneeded = objects.filter(|object| object.offsets.end <= shard.first);
-            store
-                .delete(&folder, unneeded.map(|object| object.name()).collect())
-                .await?;
+    let mut shards = Vec::new();
+    for (oldest, floor) in pruning.floors() {
+        for (number, (former, shard)) in oldest.shards.iter().zip(&floor.shards).enumerate() {
+            if former.first < shard.first {
+                shards.push((floor.folder(number), shard.first));
+            }
         }
     }
-    let abandoned = oldest_kept.and_then(|time| time.checked_sub(LONGEST_COPY).ok());
-    let floors = pruning.floors().filter(|entry| entry.is_compacted());
-    prune_full_copies(store, floors, abandoned.map_or(0, FullCopy::id_at)).await
+    let deletions = stream::iter(shards).map(|(folder, first)| prune_objects(store, folder, first));
+    deletions
+        .buffer_unordered(SHARDS_AT_ONCE)
+        .try_collect::<()>()
+        .await?;
+    let abandoned = oldest_kept.checked_sub(LONGEST_COPY).map_or(0, FullCopy::id_at);
+    let floors = pruning.floors().map(|(_, floor)| floor);
+    prune_full_copies(store, floors.filter(|entry| entry.is_compacted()), abandoned).await
+}
+
+async fn prune_objects(store: &Store, folder: String, first: u64) -> Result<(), Error> {
+    let objects = store.objects(&folder).await?.into_iter();
+    let unneeded = objects.filter(|object| object.offsets.end <= first);
+    store
+        .delete(&folder, unneeded.map(|object| object.name()).collect())
+        .await
 }
 
 /// Deletes the full copies that no manifest has, if they are older than that of the floor, or if their id is below `abandoned`.

@@ -31,10 +31,10 @@ pub(super) struct ShardCopy<'a> {
     pub(super) heals: bool,
 }
 
-pub(super) struct Copied {
-    pub(super) shard: Shard,
+pub(crate) struct Copied {
+    pub(crate) shard: Shard,
     /// Offsets that retention has removed although the backup has earlier ones.
-    pub(super) missed: Option<Range<u64>>,
+    pub(crate) missed: Option<Range<u64>>,
 }
 
 /// What a copy reads, and where it goes.
@@ -109,6 +109,10 @@ impl ShardCopy<'_> {
         };
         try_join(reading, writing).await?;
         objects.sort_unstable_by_key(|object| object.offsets.start);
+        if copied.shard.first_copied.is_none() {
+            let with_records = objects.iter().find(|object| object.bytes > 0);
+            copied.shard.first_copied = with_records.map(|object| object.offsets.start);
+        }
         copied.shard.bytes = coverage::bytes(&objects, copied.shard.first..copied.shard.end);
         Ok(())
     }
@@ -186,6 +190,11 @@ impl ShardCopy<'_> {
                     let lost = gap.from..gap.to.ok_or_else(deleted)?.min(offsets.end);
                     if lost.is_empty() {
                         break;
+                    }
+                    // A full copy after a lost volume has the earlier offsets from the copy before it.
+                    let lost = lost.start.max(offsets.start)..lost.end;
+                    if lost.is_empty() {
+                        continue;
                     }
                     if gap.reason == GapReason::NotKept {
                         copied.missed = Some(lost.clone());

@@ -1,8 +1,8 @@
 //! The manifest: what one run has found of each stream. It names no object; the names of those say which offsets they have.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use felix_admin::GroupKind;
+use felix_admin::{GroupKind, StreamSpec};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -11,6 +11,8 @@ use twox_hash::XxHash64;
 use crate::Error;
 
 pub(crate) const FOLDER: &str = "manifests";
+/// It has an empty object with the name of each writer's last manifest, so that a run need not list all manifests.
+pub(crate) const LATEST_FOLDER: &str = "latest";
 const FORMAT: u32 = 1;
 /// Names sort by time. They have no colon, which some file systems refuse.
 const TIME_IN_NAME: &str = "%Y%m%dT%H%M%S%.3fZ";
@@ -20,9 +22,32 @@ const TIME_IN_NAME: &str = "%Y%m%dT%H%M%S%.3fZ";
 pub(crate) struct Manifest {
     format: u32,
     pub(crate) cluster_id: String,
-    /// When the run began.
+    /// The time of the run, or a later one if the writer's manifest before it has that. So names sort in the order of the runs.
     pub(crate) time: Timestamp,
+    /// 0.4.0 wrote none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) writer: Option<Writer>,
     pub(crate) streams: Vec<Entry>,
+}
+
+/// The cluster that a manifest is of, and what its next run has to know.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Writer {
+    /// Unlike the cluster's id, it never repeats.
+    pub(crate) id: String,
+    /// The ids of the cluster's brokers.
+    pub(crate) brokers: BTreeSet<String>,
+    /// The time of the run by the brokers' clock.
+    pub(crate) clock: Timestamp,
+    /// The time of the last run that has pruned.
+    pub(crate) pruned: Timestamp,
+    /// The time of the last run that has looked for missing objects.
+    pub(crate) healed: Timestamp,
+    /// The time of the last manifest of each other writer. The id is empty for one of 0.4.0.
+    pub(crate) others: BTreeMap<String, Timestamp>,
+    /// The time of the last run that has found a new manifest of another writer.
+    pub(crate) shared: Option<Timestamp>,
 }
 
 /// One backup of one stream.
@@ -32,7 +57,7 @@ pub(crate) struct Entry {
     pub(crate) name: String,
     pub(crate) incarnation: String,
     pub(crate) created_at: Timestamp,
-    /// It has all that was acknowledged before this time. That is earlier than the manifest's if the stream has failed in that run.
+    /// Its positions were read before this time, and its ends after it. It is that of an earlier run if all shards have failed.
     pub(crate) time: Timestamp,
     /// As the admin API shows it, with the fields of newer brokers.
     pub(crate) spec: Value,
@@ -49,7 +74,7 @@ pub(crate) struct Entry {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Shard {
-    /// Where the stream's retention began. It never goes back in later manifests.
+    /// Retention has removed the offsets below this one. It never goes back in later manifests.
     pub(crate) first: u64,
     pub(crate) end: u64,
     /// The size of the batches in the objects between the two.
@@ -58,6 +83,26 @@ pub(crate) struct Shard {
     /// Set for a compacted stream, whose `first` is 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) full_copy: Option<FullCopy>,
+    /// Where the first object with records began that a backup of the shard has ever had.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) first_copied: Option<u64>,
+    /// Set while the backup has records that the shard has lost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) loss: Option<Loss>,
+    /// Set if the shard has failed in this run. It has only what was acknowledged before this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) as_of: Option<Timestamp>,
+}
+
+/// The last backup of a shard before it lost its volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Loss {
+    /// The [`Shard::end`] of that backup.
+    pub(crate) end: u64,
+    /// The [`Shard::bytes`] of that backup.
+    pub(crate) bytes: u64,
+    /// When a run noticed the loss. All lost records are older.
+    pub(crate) time: Timestamp,
 }
 
 /// What one run has read of a compacted shard from its beginning. Later runs add to its folder.
@@ -80,6 +125,12 @@ impl FullCopy {
 }
 
 impl Shard {
+    /// When its last batch was appended; 1970 if it has had none.
+    pub(crate) fn last_time(&self) -> Timestamp {
+        let nanoseconds = self.last_batch.map_or(0, |last| last.append_time);
+        Timestamp::from_nanosecond(nanoseconds.into()).unwrap_or_default()
+    }
+
     /// From this offset on the backup has every record.
     pub(crate) fn horizon(&self) -> u64 {
         self.full_copy.map_or(0, |copy| copy.horizon)
@@ -106,6 +157,44 @@ impl Entry {
         self.shards.iter().map(|shard| shard.bytes).sum()
     }
 
+    /// It grows with each record of the stream, so it orders two backups without a clock.
+    pub(crate) fn progress(&self) -> u128 {
+        self.shards.iter().map(|shard| u128::from(shard.end)).sum()
+    }
+
+    /// All shards have what was acknowledged before this time.
+    pub(crate) fn complete_time(&self) -> Timestamp {
+        let failed = self.shards.iter().filter_map(|shard| shard.as_of);
+        failed.fold(self.time, Timestamp::min)
+    }
+
+    /// A shard, unless it has failed in all runs so far.
+    pub(crate) fn copied(&self, number: usize) -> Option<&Shard> {
+        let shard = self.shards.get(number);
+        shard.filter(|shard| shard.as_of.is_none() || shard.end > 0)
+    }
+
+    /// For how many seconds the stream keeps a record. `None` if it is compacted, or if its spec cannot be read.
+    pub(crate) fn retention_age(&self) -> Option<u64> {
+        let spec = StreamSpec::deserialize(&self.spec).ok()?;
+        spec.compaction.is_none().then(|| spec.retention_age())
+    }
+
+    /// How much each shard keeps. `None` if there is no limit, or if the stream is compacted.
+    pub(crate) fn retention_bytes(&self) -> Option<u64> {
+        if self.is_compacted() {
+            return None;
+        }
+        let limit = self.spec["retention"]["bytes"].as_u64();
+        limit.or(self.default_retention_bytes)
+    }
+
+    /// Whether the stream's retention removes at the time `now` a record that was stored at the time `stored`.
+    pub(crate) fn has_expired(&self, stored: Timestamp, now: Timestamp) -> bool {
+        let age = u64::try_from(now.duration_since(stored).as_secs());
+        age.is_ok_and(|age| self.retention_age().is_some_and(|limit| age >= limit))
+    }
+
     pub(crate) fn is_compacted(&self) -> bool {
         !self.spec["compaction"].is_null()
     }
@@ -128,21 +217,35 @@ impl Manifest {
             format: FORMAT,
             cluster_id,
             time,
+            writer: None,
             streams,
         }
+    }
+
+    /// The time of its run by the clock.
+    pub(crate) fn clock(&self) -> Timestamp {
+        self.writer.as_ref().map_or(self.time, |writer| writer.clock)
+    }
+
+    /// Whether both have a stream, which proves that they are of one cluster.
+    pub(crate) fn shares_a_stream(&self, other: &Self) -> bool {
+        let own = BTreeSet::from_iter(self.streams.iter().map(|entry| &entry.incarnation));
+        other.streams.iter().any(|entry| own.contains(&entry.incarnation))
     }
 
     pub(crate) fn entry(&self, incarnation: &str) -> Option<&Entry> {
         self.streams.iter().find(|entry| entry.incarnation == incarnation)
     }
 
-    /// Its name and its bytes. The name has their checksum.
+    /// Its name and its bytes. The name has its time, its writer and their checksum.
     pub(crate) fn encode(&self) -> (String, Vec<u8>) {
         let bytes = serde_json::to_vec(self).expect("all keys are strings");
-        (
-            format!("{}{}", self.time.strftime(TIME_IN_NAME), suffix(&bytes)),
-            bytes,
-        )
+        let time = self.time.strftime(TIME_IN_NAME);
+        let name = match &self.writer {
+            Some(writer) => format!("{time}-{}{}", writer.id, suffix(&bytes)),
+            None => format!("{time}{}", suffix(&bytes)),
+        };
+        (name, bytes)
     }
 
     pub(crate) fn decode(name: &str, bytes: &[u8]) -> Result<Self, Error> {
@@ -169,6 +272,17 @@ pub(crate) fn time_of(name: &str) -> Option<Timestamp> {
     time.parse().ok()
 }
 
+/// The id of the writer in a name. It is empty in a name of 0.4.0.
+pub(crate) fn writer_of(name: &str) -> &str {
+    let rest = name.split_once('-').and_then(|(_, rest)| rest.split_once('-'));
+    rest.map_or("", |(writer, _)| writer)
+}
+
+/// The id of a new writer, from something random that only its cluster has.
+pub(crate) fn writer_id(random: &str) -> String {
+    format!("{:016x}", XxHash64::oneshot(0, random.as_bytes()))
+}
+
 fn suffix(bytes: &[u8]) -> String {
     format!("-{:016x}.json", XxHash64::oneshot(0, bytes))
 }
@@ -193,6 +307,19 @@ mod tests {
                 Err(Error::Damaged(_))
             ));
         }
+    }
+
+    #[test]
+    fn a_name_tells_its_writer() {
+        let mut manifest = Manifest::new("c".into(), Timestamp::UNIX_EPOCH, Vec::new());
+        assert_eq!(writer_of(&manifest.encode().0), "");
+        manifest.writer = Some(Writer {
+            id: "ab12".into(),
+            ..Writer::default()
+        });
+        let (name, bytes) = manifest.encode();
+        assert_eq!((writer_of(&name), time_of(&name)), ("ab12", Some(manifest.time)));
+        assert_eq!(Manifest::decode(&name, &bytes).unwrap(), manifest);
     }
 
     #[test]

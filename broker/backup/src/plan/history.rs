@@ -1,4 +1,4 @@
-//! What all manifests of a store say together, and which backup a restore takes.
+//! What all manifests of a store say together about each incarnation of a stream.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,17 +9,20 @@ use felix_admin::StreamSpec;
 use jiff::Timestamp;
 use serde::Deserialize;
 
+use super::offsets;
 use crate::{
     Error,
-    format::manifest::{Entry, Manifest, Shard},
+    format::{
+        manifest::{self, Entry, Manifest, Shard},
+        origin,
+    },
 };
 
 /// The backups in a store, as far as they matter for a restore up to one time. Its size grows only with the number of full copies.
 #[derive(Debug)]
 pub struct History {
-    until: Option<Timestamp>,
+    pub(super) until: Option<Timestamp>,
     by_incarnation: BTreeMap<String, Backups>,
-    manifests: usize,
     /// What is wrong with the manifests that were left out.
     pub damaged: Vec<String>,
 }
@@ -27,18 +30,26 @@ pub struct History {
 /// The backups of one incarnation of a stream.
 #[derive(Debug)]
 pub struct Backups {
-    /// The number of the last manifest that has it.
-    last_manifest: usize,
+    /// The id of the cluster that has written them. It never repeats.
+    pub writer: String,
+    /// The id that this cluster shows elsewhere. Other clusters may have it too.
+    pub cluster_id: String,
     /// Whether it is known to have been deleted before the time of the restore.
     pub is_deleted: bool,
     /// How many there are.
     pub count: usize,
-    oldest: Entry,
-    newest: Entry,
+    /// Of two streams of one writer, the later one has the higher number.
+    pub(super) order: usize,
+    oldest_time: Timestamp,
+    /// The earlier time of the last two. One run with a clock that is ahead does not move it.
+    pub(super) steady_time: Timestamp,
+    pub(super) newest: Entry,
     /// The last one up to the time of the restore.
-    before: Option<Entry>,
-    /// The first one after that time.
-    after: Option<Entry>,
+    pub(super) before: Option<Entry>,
+    /// The first one after it that has all records up to that time, or else the newest.
+    pub(super) after: Option<Entry>,
+    /// By shard, the lowest offset that any of them has.
+    firsts: BTreeMap<usize, u64>,
     /// By shard and id, the last backup with each full copy of a compacted stream.
     full_copies: BTreeMap<(usize, u64), Shard>,
 }
@@ -48,55 +59,65 @@ impl History {
         Self {
             until,
             by_incarnation: BTreeMap::new(),
-            manifests: 0,
             damaged: Vec::new(),
         }
     }
 
-    /// Adds the next manifest, in the order of their times. A stream that it lacks counts as deleted only if another stream has gone
-    /// on. Otherwise the cluster may have lost all, and a new one may have the old one's id.
+    /// Adds the next manifest, in the order of their names. A stream counts as deleted once its own writer has gone on without it.
     pub(crate) fn add(&mut self, manifest: Manifest) {
-        let is_past = |time| self.until.is_none_or(|until| time <= until);
-        let known = manifest
-            .streams
-            .iter()
-            .filter_map(|entry| self.by_incarnation.get(&entry.incarnation));
-        let continued = BTreeSet::from_iter(known.map(|backups| backups.last_manifest));
-        for backups in self.by_incarnation.values_mut() {
-            backups.is_deleted |= continued.contains(&backups.last_manifest) && is_past(manifest.time);
+        let Some(writer) = self.identify(&manifest) else {
+            return;
+        };
+        let until = self.until;
+        let is_past = |time| until.is_none_or(|until| time <= until);
+        // A run of 0.4.0 with a clock that was ahead sorts after later runs, and lacks the streams that only they have.
+        let is_outdated = manifest.streams.iter().any(|entry| {
+            let known = self.by_incarnation.get(&entry.incarnation);
+            known.is_some_and(|known| known.is_ahead_of(entry))
+        });
+        if !is_outdated && is_past(manifest.clock()) {
+            for backups in self.by_incarnation.values_mut() {
+                backups.is_deleted |= backups.writer == writer;
+            }
         }
-        self.manifests += 1;
         for entry in manifest.streams {
+            let order = self.by_incarnation.len();
             let known = self.by_incarnation.entry(entry.incarnation.clone());
             let backups = known.or_insert_with(|| Backups {
-                last_manifest: 0,
+                writer: writer.clone(),
+                cluster_id: manifest.cluster_id.clone(),
                 is_deleted: false,
                 count: 1,
-                oldest: entry.clone(),
+                order,
+                oldest_time: entry.time,
+                steady_time: entry.time,
                 newest: entry.clone(),
                 before: None,
                 after: None,
+                firsts: BTreeMap::new(),
                 full_copies: BTreeMap::new(),
             });
-            for (number, shard) in entry.shards.iter().enumerate() {
-                backups
-                    .full_copies
-                    .extend(shard.full_copy.map(|copy| ((number, copy.id), *shard)));
-            }
-            (backups.last_manifest, backups.is_deleted) =
-                (self.manifests, entry.deleted && is_past(entry.time));
-            // A run in which the stream has failed repeats an older entry.
-            if entry.time < backups.newest.time {
-                continue;
-            }
-            backups.count += usize::from(entry.time > backups.newest.time);
-            if is_past(entry.time) {
-                backups.before = Some(entry.clone());
-            } else {
-                backups.after.get_or_insert_with(|| entry.clone());
-            }
-            backups.newest = entry;
+            backups.is_deleted = entry.deleted && is_past(entry.time);
+            backups.add(entry, until);
         }
+    }
+
+    /// The writer of a manifest. Those of 0.4.0 name none, so manifests that share a stream get the same one.
+    fn identify(&mut self, manifest: &Manifest) -> Option<String> {
+        let entries = manifest.streams.iter();
+        let known = entries.filter_map(|entry| self.by_incarnation.get(&entry.incarnation));
+        let former = BTreeSet::from_iter(known.map(|backups| backups.writer.clone()));
+        let writer = match (&manifest.writer, former.first()) {
+            (Some(writer), _) => writer.id.clone(),
+            (None, Some(former)) => former.clone(),
+            (None, None) => manifest::writer_id(&manifest.streams.first()?.incarnation),
+        };
+        for backups in self.by_incarnation.values_mut() {
+            if former.contains(&backups.writer) {
+                backups.writer.clone_from(&writer);
+            }
+        }
+        Some(writer)
     }
 
     /// Whether any manifest needs this full copy.
@@ -108,42 +129,86 @@ impl History {
     /// Sorted by name, and then from the oldest on.
     pub fn all(&self) -> Vec<&Backups> {
         let mut all = Vec::from_iter(self.by_incarnation.values());
-        all.sort_by_key(|backups| (backups.name(), backups.newest.time));
+        all.sort_by_key(|backups| (backups.name(), backups.order));
         all
     }
 
-    /// What a restore of all streams takes for each name, unless that is deleted.
-    pub fn chosen(&self) -> BTreeMap<&str, &Backups> {
-        self.choose(|earlier| earlier.bytes() > 0 && !earlier.is_deleted)
-    }
-
-    /// The backups of a stream: those whose incarnation begins like this, or else the newest with records.
-    pub fn find(&self, name: &str, incarnation: Option<&str>) -> Option<&Backups> {
-        let Some(beginning) = incarnation else {
-            return self.choose(|earlier| earlier.bytes() > 0).remove(name);
-        };
+    /// The backups of the one stream of this name whose incarnation begins like this.
+    pub fn find(&self, name: &str, beginning: &str) -> Option<&Backups> {
         let is_meant =
             |backups: &&Backups| backups.name() == name && backups.incarnation().starts_with(beginning);
         let mut meant = self.by_incarnation.values().filter(is_meant);
-        meant.next().filter(|_| meant.next().is_none())
+        let found = meant.next()?;
+        meant.next().is_none().then_some(found)
     }
 
-    /// For each name, the newest incarnation that existed at the time of the restore. An empty one does not hide one that
-    /// `is_preferred`: a new cluster creates its streams empty, and may have backed them up already.
-    fn choose(&self, is_preferred: impl Fn(&Backups) -> bool) -> BTreeMap<&str, &Backups> {
-        let mut chosen = BTreeMap::new();
-        let existed = |backups: &&Backups| self.until.is_none_or(|until| backups.newest.created_at <= until);
-        for backups in self.all().into_iter().filter(existed) {
-            let earlier = chosen.entry(backups.name()).or_insert(backups);
-            if backups.bytes() > 0 || !is_preferred(earlier) {
-                *earlier = backups;
-            }
-        }
-        chosen
+    /// The backups that the stream with this incarnation was restored from, if the store has them.
+    pub fn origin_of(&self, incarnation: &str) -> Option<&Backups> {
+        let digits = incarnation.get(16..24)?.to_owned();
+        let (_, found) = self.by_incarnation.range(digits..).next()?;
+        origin::is_from(incarnation, &found.newest).then_some(found)
+    }
+
+    /// For each shard of `restored`, the highest offset in a backup of any stream that has had its name or the new one, or that was
+    /// restored from such a stream. A quorum shard stays in its offset epoch, so it cannot meet the offsets of a later one.
+    pub(crate) fn highest_ends(&self, restored: &Backups, name: &str, is_quorum: bool) -> Vec<u64> {
+        let has_name = |backups: &Backups| [name, restored.name()].contains(&backups.name());
+        let related = Vec::from_iter(self.by_incarnation.values().filter(|backups| {
+            has_name(backups) || self.origin_of(backups.incarnation()).is_some_and(has_name)
+        }));
+        let highest = |(number, own): (usize, &Shard)| {
+            let shards = related.iter().filter_map(|other| other.newest.shards.get(number));
+            let ends = shards.map(|shard| shard.end);
+            let is_reachable = |end: &u64| !is_quorum || offsets::is_same_epoch(*end, own.end);
+            ends.filter(is_reachable).fold(own.end, u64::max)
+        };
+        restored.newest.shards.iter().enumerate().map(highest).collect()
     }
 }
 
 impl Backups {
+    /// A run in which the stream has failed repeats an older entry, and a wrong clock puts a manifest out of order.
+    fn is_ahead_of(&self, entry: &Entry) -> bool {
+        self.newest.progress() > entry.progress()
+    }
+
+    fn add(&mut self, entry: Entry, until: Option<Timestamp>) {
+        for (number, shard) in entry.shards.iter().enumerate() {
+            if entry.copied(number).is_some() {
+                let first = self.firsts.entry(number).or_insert(shard.first);
+                *first = shard.first.min(*first);
+            }
+            if let Some(copy) = shard.full_copy {
+                let last = self.full_copies.entry((number, copy.id)).or_insert(*shard);
+                last.end = last.end.max(shard.end);
+            }
+        }
+        if self.is_ahead_of(&entry) {
+            return;
+        }
+        if entry.time != self.newest.time {
+            self.count += 1;
+            self.oldest_time = self.oldest_time.min(entry.time);
+            self.steady_time = self.newest.time.min(entry.time);
+        }
+        if let Some(until) = until {
+            let has_all = |after: &Entry| after.complete_time() > until;
+            // A run whose clock was behind is no backup of an earlier time.
+            if entry.time <= until
+                && self
+                    .before
+                    .as_ref()
+                    .is_none_or(|before| before.time <= entry.time)
+            {
+                self.before = Some(entry.clone());
+                self.after = None;
+            } else if !self.after.as_ref().is_some_and(has_all) {
+                self.after = Some(entry.clone());
+            }
+        }
+        self.newest = entry;
+    }
+
     /// The name of the stream.
     pub fn name(&self) -> &str {
         &self.newest.name
@@ -156,7 +221,7 @@ impl Backups {
 
     /// When the oldest and the newest were made.
     pub const fn times(&self) -> [Timestamp; 2] {
-        [self.oldest.time, self.newest.time]
+        [self.oldest_time, self.newest.time]
     }
 
     /// The size of the newest.
@@ -172,18 +237,13 @@ impl Backups {
         spec_of(&self.newest)
     }
 
-    /// The newest entry, with the offsets that any backup needs in each shard.
-    pub(crate) fn extent(&self) -> (&Entry, Vec<Range<u64>>) {
-        let shards = self.oldest.shards.iter().zip(&self.newest.shards);
-        (
-            &self.newest,
-            shards.map(|(oldest, newest)| oldest.first..newest.end).collect(),
-        )
+    pub(crate) const fn newest(&self) -> &Entry {
+        &self.newest
     }
 
     /// The shard, the folder and the offsets of all that any backup needs.
     pub(crate) fn folders(&self) -> Vec<(usize, String, Range<u64>)> {
-        let (entry, ranges) = self.extent();
+        let entry = &self.newest;
         if entry.is_compacted() {
             let copies = self.full_copies.iter();
             return Vec::from_iter(
@@ -191,40 +251,11 @@ impl Backups {
                     .map(|(&(number, id), shard)| (number, entry.folder_of(number, Some(id)), 0..shard.end)),
             );
         }
-        let shards = ranges.into_iter().enumerate();
-        Vec::from_iter(shards.map(|(number, offsets)| (number, entry.folder(number), offsets)))
-    }
-
-    /// What a restore takes: the records of the backup after its time, and the positions of the one before. A consumer that only
-    /// the later one knows begins at the first record. If compaction has merged the records from before and after that time, it
-    /// takes the backup before.
-    pub(crate) fn to_restore(&self) -> Result<Entry, Error> {
-        let (Some(after), before) = (&self.after, &self.before) else {
-            return Ok(self.newest.clone());
+        let folder = |(&number, &first): (&usize, &u64)| {
+            let end = entry.shards.get(number)?.end;
+            Some((number, entry.folder(number), first..end))
         };
-        let mut entry = after.clone();
-        for (number, shard) in entry.shards.iter_mut().enumerate() {
-            let earlier = before.as_ref().and_then(|before| before.shards.get(number));
-            if shard.horizon() > earlier.map_or(0, |earlier| earlier.end) {
-                return before.clone().ok_or_else(|| {
-                    Error::Permanent(format!(
-                        "the stream is compacted, and its oldest backup is of {}; give that time or a later one to --until",
-                        after.time
-                    ))
-                });
-            }
-            shard.first = shard.first.min(earlier.map_or(u64::MAX, |earlier| earlier.first));
-        }
-        let firsts = Vec::from_iter(entry.shards.iter().map(|shard| shard.first));
-        let groups = entry.groups.values_mut().map(|group| &mut group.positions);
-        for positions in entry.subscriptions.values_mut().chain(groups) {
-            positions.clone_from(&firsts);
-        }
-        if let Some(before) = before.clone() {
-            entry.subscriptions.extend(before.subscriptions);
-            entry.groups.extend(before.groups);
-        }
-        Ok(entry)
+        self.firsts.iter().filter_map(folder).collect()
     }
 }
 
@@ -234,119 +265,4 @@ pub(crate) fn spec_of(entry: &Entry) -> Result<StreamSpec, Error> {
             "the spec in the backup cannot be read: {error}; use the felix that wrote it"
         ))
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::format::manifest::FullCopy;
-
-    fn at(second: i64) -> Timestamp {
-        Timestamp::from_second(second).unwrap()
-    }
-
-    /// A stream `orders` whose offsets are the time, and whose subscription is one behind.
-    fn entry(incarnation: &str, time: i64, bytes: u64) -> Entry {
-        let end = time as u64;
-        Entry {
-            name: "orders".into(),
-            incarnation: incarnation.into(),
-            time: at(time),
-            shards: vec![Shard {
-                first: end / 2,
-                end,
-                bytes,
-                ..Shard::default()
-            }],
-            subscriptions: [
-                (format!("since-{time}"), vec![end]),
-                ("audit".into(), vec![end - 1]),
-            ]
-            .into(),
-            ..Entry::default()
-        }
-    }
-
-    /// One run every ten seconds.
-    fn history(until: Option<i64>, runs: &[Vec<Entry>]) -> History {
-        let mut history = History::new(until.map(at));
-        for (run, entries) in (1..).zip(runs) {
-            history.add(Manifest::new("c".into(), at(10 * run), entries.clone()));
-        }
-        history
-    }
-
-    fn summary(backups: &Backups) -> (&str, bool) {
-        (backups.incarnation(), backups.is_deleted)
-    }
-
-    #[test]
-    fn the_empty_stream_of_a_new_cluster_hides_no_backup() {
-        let mut runs = vec![vec![entry("aa", 10, 5)], vec![], vec![entry("ab", 30, 0)]];
-        assert_eq!(summary(history(None, &runs).chosen()["orders"]), ("aa", false));
-        runs.push(vec![entry("ab", 40, 5)]);
-        let history = history(None, &runs);
-        assert_eq!(summary(history.chosen()["orders"]), ("ab", false));
-        let found = ["aa", "a"].map(|id| history.find("orders", Some(id)).map(summary));
-        assert_eq!(found, [Some(("aa", false)), None]);
-    }
-
-    #[test]
-    fn a_stream_is_deleted_once_another_has_gone_on_without_it() {
-        let other = |time| Entry {
-            name: "other".into(),
-            ..entry("o", time, 5)
-        };
-        let mut runs = vec![vec![entry("a", 10, 5), other(10)], vec![other(20)]];
-        assert_eq!(summary(history(None, &runs).chosen()["orders"]), ("a", true));
-        assert_eq!(summary(history(Some(15), &runs).chosen()["orders"]), ("a", false));
-        runs.push(vec![entry("b", 30, 0), other(30)]);
-        let history = history(None, &runs);
-        assert_eq!(summary(history.chosen()["orders"]), ("b", false));
-        assert_eq!(history.find("orders", None).map(summary), Some(("a", true)));
-    }
-
-    #[test]
-    fn a_restore_up_to_a_time_never_cuts_below_a_horizon() {
-        let runs = [(10, 8), (20, 8), (30, 27)].map(|(time, horizon)| {
-            let mut entry = entry("a", time, 5);
-            entry.shards[0].full_copy = Some(FullCopy {
-                id: horizon,
-                horizon,
-                bytes: 0,
-            });
-            vec![entry]
-        });
-        let taken = [5, 15, 25, 35].map(|until| {
-            let entry = history(Some(until), &runs)
-                .find("orders", None)
-                .unwrap()
-                .to_restore();
-            entry.ok().map(|entry| entry.time.as_second())
-        });
-        assert_eq!(taken, [None, Some(20), Some(20), Some(30)]);
-    }
-
-    #[test]
-    fn a_restore_up_to_a_time_takes_no_position_from_after_it() {
-        let runs = [10, 20, 20, 30].map(|time| vec![entry("a", time, 5)]);
-        for (until, offsets, audit) in [
-            (5, 5..10, 5),
-            (25, 10..30, 19),
-            (30, 15..30, 29),
-            (99, 15..30, 29),
-        ] {
-            let history = history(Some(until), &runs);
-            let backups = history.find("orders", None).unwrap();
-            let entry = backups.to_restore().unwrap();
-            assert_eq!(
-                (entry.shards[0].first..entry.shards[0].end, backups.count),
-                (offsets, 3)
-            );
-            assert_eq!(entry.subscriptions["audit"], [audit]);
-            if until == 25 {
-                assert_eq!(entry.subscriptions["since-30"], [10]);
-            }
-        }
-    }
 }

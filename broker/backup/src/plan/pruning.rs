@@ -1,6 +1,6 @@
 //! Decides what the expired manifests still have to keep. It needs only those and the oldest one that has not expired.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
@@ -10,7 +10,8 @@ use crate::format::manifest::{Entry, Manifest};
 pub(crate) struct Pruning {
     /// The oldest entry of each incarnation that stays, with the time of its manifest.
     kept: BTreeMap<String, (Timestamp, Entry)>,
-    pruned: BTreeSet<String>,
+    /// For each incarnation that has lost an entry, the oldest of those.
+    pruned: BTreeMap<String, Entry>,
 }
 
 impl Pruning {
@@ -22,33 +23,47 @@ impl Pruning {
             .map(|entry| (entry.incarnation.clone(), (next.time, entry)));
         Self {
             kept: kept.collect(),
-            pruned: BTreeSet::new(),
+            pruned: BTreeMap::new(),
         }
     }
 
     /// Takes each entry out of a manifest whose incarnation is in a later one.
     pub(crate) fn prune(&mut self, manifest: &mut Manifest) {
         let before = manifest.streams.len();
+        let mut is_misplaced = false;
         manifest.streams.retain(|entry| {
             let kept = self.kept.entry(entry.incarnation.clone());
-            let (time, _) = kept.or_insert_with(|| (manifest.time, entry.clone()));
+            let (time, later) = kept.or_insert_with(|| (manifest.time, entry.clone()));
             // A run that was killed leaves a manifest beside what it keeps of it. Neither may count as the later one.
-            let stays = *time <= manifest.time;
-            if !stays {
-                self.pruned.insert(entry.incarnation.clone());
+            if *time <= manifest.time {
+                return true;
             }
-            stays
+            // A run of 0.4.0 with a clock that was ahead only seems to be the later one.
+            if later.progress() < entry.progress() {
+                is_misplaced = true;
+                return true;
+            }
+            self.pruned.insert(entry.incarnation.clone(), entry.clone());
+            false
         });
-        let have_gone_on = manifest.streams.len() < before;
+        let have_gone_on = manifest.streams.len() < before && !is_misplaced;
         manifest
             .streams
             .iter_mut()
             .for_each(|entry| entry.deleted |= have_gone_on);
     }
 
-    /// For each incarnation that has lost an entry, the oldest that is left. No manifest needs an offset below its first.
-    pub(crate) fn floors(&self) -> impl Iterator<Item = &Entry> {
-        self.pruned.iter().map(|incarnation| &self.kept[incarnation].1)
+    /// Whether a manifest has a stream that the walk has met. Then it is of the same cluster.
+    pub(crate) fn knows(&self, manifest: &Manifest) -> bool {
+        let mut entries = manifest.streams.iter();
+        entries.any(|entry| self.kept.contains_key(&entry.incarnation))
+    }
+
+    /// For each incarnation that has lost entries, the oldest of those and the oldest that is left. No manifest needs an offset below
+    /// the first of the latter.
+    pub(crate) fn floors(&self) -> impl Iterator<Item = (&Entry, &Entry)> {
+        let pruned = self.pruned.values();
+        pruned.map(|oldest| (oldest, &self.kept[&oldest.incarnation].1))
     }
 }
 
@@ -107,6 +122,7 @@ mod tests {
         assert!(
             pruning
                 .floors()
+                .map(|(_, floor)| floor)
                 .eq(&manifest(0, &[("deleted", 2), ("live", 4)]).streams)
         );
     }

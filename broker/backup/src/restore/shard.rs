@@ -14,7 +14,7 @@ use crate::{
     Cluster, Error, RestoreOptions, Store,
     cluster::RETRY_PAUSE,
     format::{manifest::Entry, object::Object},
-    plan::coverage,
+    plan::{coverage, offsets},
     read::{Content, contents},
 };
 
@@ -29,6 +29,8 @@ pub(super) struct ShardUpload<'a> {
     pub(super) entry: &'a Entry,
     pub(super) number: usize,
     pub(super) options: &'a RestoreOptions,
+    /// For a quorum shard, the highest offset in any backup. Brokers move a durable shard past that by themselves.
+    pub(super) highest_end: Option<u64>,
 }
 
 #[derive(Default)]
@@ -148,13 +150,21 @@ impl ShardUpload<'_> {
             }
             uploaded.end = offsets.end;
         }
-        Piece::End(self.last_piece(uploaded.end)).encode(&mut chunk);
+        let mut last = self.last_piece(uploaded.end);
+        if let Some(skipped) = self
+            .highest_end
+            .and_then(|end| offsets::skipped(uploaded.end, end))
+        {
+            last.offset = skipped.end;
+            Piece::Gap(skipped).encode(&mut chunk);
+        }
+        Piece::End(last).encode(&mut chunk);
         flush(&mut chunk).await?;
         Ok(uploaded)
     }
 
     fn last_piece(&self, offset: u64) -> ShardEnd {
-        let own = |positions: &[u64]| positions.get(self.number).copied().unwrap_or(0);
+        let own = |positions: &[u64]| positions.get(self.number).map_or(0, |own| offset.min(*own));
         let subscriptions = self.entry.subscriptions.iter();
         let groups = self
             .entry

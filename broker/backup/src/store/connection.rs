@@ -69,6 +69,11 @@ impl Connection {
         Ok(client.clone())
     }
 
+    #[cfg(test)]
+    pub(super) fn keep_in_memory(&self) {
+        self.client.lock().unwrap().1 = Arc::new(object_store::memory::InMemory::new());
+    }
+
     pub(super) fn needs(&self) -> Needs {
         Needs {
             region: self.http.region(),

@@ -1,9 +1,11 @@
 //! `felix restore`: chooses the streams, and reports on each.
 
-use felix_backup::{Backups, Cluster, Error, History, Location, RestoreOptions, Restored};
+use felix_backup::{
+    Backups, Cluster, Error, History, Location, Refusal, RestoreOptions, Restored, Store, Wanted,
+};
 use serde_json::json;
 
-use super::{cluster, conclude, counted, describe, find, history, open, with_progress};
+use super::{cluster, conclude, counted, describe, history, open, several, with_progress};
 use crate::{
     command::{Options, backup::Restore},
     connection::Connection,
@@ -25,27 +27,24 @@ pub(crate) async fn run(
             "{what}; put an intact version back, or take the other backups with --skip-damaged"
         )));
     }
-    let when = flags.until.map_or("", |_| " that existed at the time of --until");
-    let chosen = match &flags.stream {
-        Some(name) => vec![find(&history, name, flags.incarnation.as_deref(), when)?],
-        None if history.chosen().is_empty() => {
-            return Err(Failure::permanent(format!(
-                "there is no backup of a stream{when}"
-            )));
-        }
-        None => stop.guard(lacking(&history, &cluster)).await?,
+    let wanted = Wanted {
+        stream: flags.stream.as_deref(),
+        writer: flags.writer.as_deref(),
+        incarnation: flags.incarnation.as_deref(),
     };
+    let (chosen, mut failures) = stop.guard(choose((&cluster, &store), &history, wanted)).await?;
     let changes = RestoreOptions {
         name: flags.name,
         until: flags.until,
         class: flags.class,
         retention_age: flags.retention_age,
+        may_shorten_retention: flags.stream.is_some(),
         skip_damaged: flags.skip_damaged,
     };
-    let mut failures = Vec::new();
     for backups in chosen {
         let what = describe(backups);
-        let restoring = felix_backup::restore((&cluster, &store), backups, &changes, stop.requested());
+        let restoring =
+            felix_backup::restore((&cluster, &store), &history, backups, &changes, stop.requested());
         let restored = tokio::select! {
             restored = with_progress(&store, &what, restoring) => restored,
             () = stop.requested_twice() => Ok(None),
@@ -59,22 +58,34 @@ pub(crate) async fn run(
     conclude(failures)
 }
 
-/// All streams but those that were deleted, are still there, or were restored before. So the command can be repeated. Any other
-/// stream of the same name is an error of its restore, since it may be an empty one in the place of the lost one.
-async fn lacking<'a>(history: &'a History, cluster: &Cluster) -> Result<Vec<&'a Backups>, Failure> {
-    let (present, mut lacking) = (cluster.streams().await?, Vec::new());
-    for (name, backups) in history.chosen() {
-        let found = present.iter().find(|stream| stream.name == name);
-        if found.is_some_and(|stream| stream.incarnation == backups.incarnation() || stream.losses.is_some())
-        {
-            output::note(&format!("stream {name} is there, and stays as it is"));
-        } else if backups.is_deleted {
-            output::note(&format!("stream {name} was deleted; name it to restore it"));
-        } else {
-            lacking.push(backups);
+/// The streams to restore, and the failures of those whose name is taken. It says what it leaves out. A stream that was restored
+/// before is no failure, so the command can be repeated.
+async fn choose<'a>(
+    (cluster, store): (&Cluster, &Store),
+    history: &'a History,
+    wanted: Wanted<'_>,
+) -> Result<(Vec<&'a Backups>, Vec<Failure>), Failure> {
+    let streams = cluster.streams().await?.into_iter();
+    let present = streams.map(|stream| (stream.name, stream.incarnation)).collect();
+    let choice = history
+        .choose(wanted, &present)
+        .map_err(|refusal| match refusal {
+            Refusal::Several(candidates) => Failure::permanent(several(&candidates)),
+            Refusal::Missing(message) => Failure::permanent(message),
+        })?;
+    choice.notes.iter().for_each(|note| output::note(note));
+    let mut failures = Vec::new();
+    for backups in choice.blocked {
+        match felix_backup::is_restored((cluster, store), history, backups).await {
+            Ok(true) => output::note(&format!("stream {} is there, and stays as it is", backups.name())),
+            Ok(false) => {
+                let message = "a stream of this name exists, and was not restored from this backup; delete it, or name the stream and restore it with --as";
+                failures.push(Failure::permanent(message).context(&describe(backups)));
+            }
+            Err(error) => failures.push(explain(error).context(&describe(backups))),
         }
     }
-    Ok(lacking)
+    Ok((choice.restores, failures))
 }
 
 fn explain(error: Error) -> Failure {
@@ -103,16 +114,17 @@ async fn report(restored: &Restored, backups: &Backups, options: Options) -> Res
         ..
     } = restored;
     let text = format!(
-        "stream {name} restored as of {time:.0}: {}, {}",
+        "stream {name} restored as of {time}: {}, {}",
         counted(*records, "record"),
         counted(*gaps, "gap")
     );
-    let json = json!({ "stream": name, "from": backups.incarnation(), "time": time, "records": records, "gaps": gaps });
+    let json = json!({
+        "stream": name, "from": backups.incarnation(), "writer": backups.writer, "time": time, "records": records, "gaps": gaps,
+        "notes": restored.notes,
+    });
     output::result(&text, &json, options.json).await?;
-    if restored.lacks_rules {
-        output::note(&format!(
-            "stream {name} has lost its access rules, because this cluster checks no tokens"
-        ));
+    for note in &restored.notes {
+        output::note(&format!("stream {name}: {note}"));
     }
     if !restored.is_served {
         output::note(&format!(

@@ -1,6 +1,6 @@
 //! The flags of `backup` and `restore`.
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use clap::{
     Args, Subcommand,
@@ -21,9 +21,12 @@ pub(crate) struct Backup {
     /// Delete older backups, but never the newest of a stream
     #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = values::duration)]
     pub(crate) keep: Duration,
-    /// Copy again what is missing from earlier backups. The first run of each day does that anyway
+    /// Copy again what is missing from earlier backups. One run of each day does that anyway
     #[arg(long)]
     pub(crate) heal: bool,
+    /// After a success, write the warnings to this file, one a line
+    #[arg(long, value_name = "FILE", env = "FELIX_WARNINGS_FILE")]
+    pub(crate) warnings_file: Option<PathBuf>,
     #[command(subcommand)]
     pub(crate) action: Option<Action>,
 }
@@ -47,6 +50,7 @@ pub(crate) enum Action {
         /// Name of the stream
         stream: String,
         /// Its incarnation, as `backup list` shows it
+        #[arg(value_parser = id)]
         incarnation: String,
     },
 }
@@ -63,13 +67,16 @@ pub(crate) struct Restore {
     /// Leave out the records after this time, such as 2026-05-04T12:00Z, or this age, such as 10m
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) until: Option<Timestamp>,
-    /// Take this one of several streams of that name; `backup list` shows them [default: the newest with records]
-    #[arg(long, value_name = "ID", requires = "stream")]
+    /// Take this one of several streams of that name; `backup list` shows them
+    #[arg(long, value_name = "ID", requires = "stream", value_parser = id)]
     pub(crate) incarnation: Option<String>,
+    /// Take only the backups of this cluster, if several have written to the store; `backup list` shows them
+    #[arg(long, value_name = "ID", value_parser = id)]
+    pub(crate) writer: Option<String>,
     /// Restore with this class [default: that of the backup]
     #[arg(long, ignore_case = true, value_parser = PossibleValuesParser::new(["durable", "quorum"]).try_map(|name| serde_json::from_value::<StreamClass>(name.to_lowercase().into())))]
     pub(crate) class: Option<StreamClass>,
-    /// Restore with this retention, which counts from when a record was first stored [default: that of the backup]
+    /// Restore with this retention, which counts from when a record was first stored. It shortens only that of a named stream [default: that of the backup]
     #[arg(long, value_name = "DURATION", value_parser = values::seconds)]
     pub(crate) retention_age: Option<u64>,
     /// Restore a gap in place of each object that is damaged or missing
@@ -88,6 +95,7 @@ impl Restore {
             ("as", self.name.clone()),
             ("until", self.until.map(|time| time.to_string())),
             ("incarnation", self.incarnation.clone()),
+            ("writer", self.writer.clone()),
             ("class", class),
             (
                 "retention-age",
@@ -99,6 +107,14 @@ impl Restore {
             .filter_map(|(flag, value)| Some(format!("--{flag}={}", value?)));
         let skip = self.skip_damaged.then(|| "--skip-damaged".to_owned());
         self.stream.iter().cloned().chain(flags).chain(skip).collect()
+    }
+}
+
+/// Ids are hexadecimal, and their beginning is enough.
+fn id(text: &str) -> Result<String, &'static str> {
+    match text.trim() {
+        "" => Err("write an id as `backup list` shows it, or its beginning"),
+        id => Ok(id.to_lowercase()),
     }
 }
 

@@ -152,7 +152,9 @@ async fn pruning_takes_no_key_away() {
         .run(&prices.broker, "backup verify URL", 1)
         .await
         .noted("lacks the offsets from 0");
-    backups.run(&prices.broker, "backup URL --keep 1ms", 0).await;
+    backups
+        .run(&prices.broker, "backup URL --keep 1ms --heal", 0)
+        .await;
     assert_eq!(prices.restored(&backups, "third").await, prices.table);
 
     let shown = prices.broker.felix("streams prices --json").ends(0).await.json();

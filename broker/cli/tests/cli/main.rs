@@ -4,6 +4,7 @@
 
 mod admin;
 mod backup;
+mod backup_lines;
 mod backup_of_compacted;
 mod completions;
 mod groups;

@@ -1,19 +1,20 @@
 //! `GET /api/v1/broker`: this broker's identity, version, socket buffers and the health of its logs.
 
-use axum::{Json, extract::State};
+use axum::{Json, extract::State, http::header, response::IntoResponse};
 use felix_access::Mode;
 use felix_admin::{BrokerInfo, UdpBuffer, UdpBuffers};
+use jiff::{Timestamp, fmt::rfc2822::DateTimePrinter};
 
 use super::{Api, limits, log_health};
 use crate::net::udp::Buffer;
 
-pub(super) async fn show(State(Api { broker, .. }): State<Api>) -> Json<BrokerInfo> {
+pub(super) async fn show(State(Api { broker, .. }): State<Api>) -> impl IntoResponse {
     let (catalogue, buffers) = (broker.catalogue.current(), broker.buffers.load());
     let buffer = |buffer: Buffer| UdpBuffer {
         asked_bytes: buffer.asked,
         granted_bytes: buffer.granted,
     };
-    Json(BrokerInfo {
+    let info = Json(BrokerInfo {
         cluster_id: broker.identity.cluster_id.clone(),
         broker_id: broker.identity.broker_id.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -37,5 +38,9 @@ pub(super) async fn show(State(Api { broker, .. }): State<Api>) -> Json<BrokerIn
             .iter()
             .flat_map(|cluster| cluster.replication.peers_over_udp())
             .collect(),
-    })
+    });
+    // Backups take their time from this header. That of the HTTP library stands still after the clock was set back.
+    let now = Timestamp::from_nanosecond(broker.clock.now().0.into()).unwrap_or_default();
+    let date = DateTimePrinter::new().timestamp_to_rfc9110_string(&now);
+    ([(header::DATE, date.unwrap_or_default())], info)
 }

@@ -29,6 +29,12 @@ pub(super) const MAX_UPLOADS: usize = 3;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Deserialize)]
+pub(super) struct BeginQuery {
+    /// The second half of the incarnation. Backups tell by it which of them the stream was restored from.
+    origin: Option<u64>,
+}
+
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Of {
     incarnation: Option<String>,
@@ -55,10 +61,13 @@ fn incarnation(query: Result<Query<Of>, QueryRejection>) -> Result<String, ApiEr
 pub(super) async fn begin(
     State(api): State<Api>,
     Path(name): Path<String>,
+    query: Result<Query<BeginQuery>, QueryRejection>,
     JsonBody(body): JsonBody<BeginRestore<StreamSpec>>,
 ) -> Result<Json<Restore>, ApiError> {
     StreamName::new(&name).map_err(|error| ApiError::invalid("name", error.to_string()))?;
-    let (broker, incarnation) = (&api.broker, Incarnation(rand::random()).to_string());
+    let origin = parsed(query)?.origin.unwrap_or_else(rand::random);
+    let incarnation = Incarnation((u128::from(rand::random::<u64>()) << 64) | u128::from(origin)).to_string();
+    let broker = &api.broker;
     let epochs = Vec::from_iter(body.ends.iter().map(|end| losses_before(Offset(*end))));
     let begin = felix_catalogue::BeginRestore {
         put: PutStream {

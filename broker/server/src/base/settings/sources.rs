@@ -140,7 +140,7 @@ fn build(given: &BTreeMap<&'static str, Given>) -> Result<Settings, SettingsErro
 const BUILD_VARIABLES: [&str; 3] = ["FELIX_CACHE", "FELIX_COMMIT", "FELIX_KUBE_BIN"];
 
 /// What the program `felix` reads, which is often run in the same shell as a broker.
-const CLIENT_VARIABLES: [&str; 12] = [
+const CLIENT_VARIABLES: [&str; 13] = [
     "FELIX_ADDRESS",
     "FELIX_ADMIN_API",
     "FELIX_ADMIN_API_CA",
@@ -153,6 +153,7 @@ const CLIENT_VARIABLES: [&str; 12] = [
     "FELIX_TOKEN",
     "FELIX_TOKEN_FILE",
     "FELIX_TRANSPORT",
+    "FELIX_WARNINGS_FILE",
 ];
 
 type FromEnvironment = (BTreeMap<&'static str, Given>, Option<String>);

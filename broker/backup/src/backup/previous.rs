@@ -1,0 +1,98 @@
+//! Finds the last manifest of this cluster, and those of the other writers, without listing all manifests.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+
+use crate::{
+    Error, Store,
+    format::manifest::{self, LATEST_FOLDER, Manifest},
+    plan::writer::Identity,
+};
+
+/// What the store has when a run begins.
+#[derive(Default)]
+pub(super) struct Previous {
+    /// The last manifest of this cluster.
+    pub(super) manifest: Option<Manifest>,
+    /// Whether its run has got to its end. If not, its pruning may be left to do.
+    pub(super) is_finished: bool,
+    /// The time of the last manifest of each other writer.
+    pub(super) others: BTreeMap<String, Timestamp>,
+    /// The manifests that were passed over. A damaged one must not end all backups.
+    pub(super) damaged: Vec<Error>,
+    markers: Vec<String>,
+}
+
+impl Previous {
+    pub(super) async fn find(store: &Store, identity: &Identity) -> Result<Self, Error> {
+        let mut previous = Self {
+            markers: store.manifest_names(LATEST_FOLDER, None).await?,
+            ..Self::default()
+        };
+        let marked = previous.marked(store, identity).await?;
+        let after = marked.as_ref().map(|(name, _)| name.as_str());
+        // These are of other writers, of runs that were killed, and of 0.4.0.
+        let unmarked = store.manifest_names(manifest::FOLDER, after).await?;
+        for name in unmarked.iter().rev() {
+            let writer = manifest::writer_of(name);
+            // Manifests of 0.4.0 name no writer, so any of them may be this cluster's.
+            if !writer.is_empty() && previous.others.contains_key(writer) {
+                continue;
+            }
+            match store.manifest(name).await {
+                Ok(Some(manifest)) if identity.has_written(&manifest) => {
+                    previous.manifest = Some(manifest);
+                    break;
+                }
+                Ok(Some(_)) => note_writer(&mut previous.others, name),
+                Ok(None) => {}
+                Err(damaged @ Error::Damaged(_)) => previous.damaged.push(damaged),
+                Err(error) => return Err(error),
+            }
+        }
+        if previous.manifest.is_none() {
+            previous.is_finished = marked.is_some();
+            previous.manifest = marked.map(|(_, manifest)| manifest);
+        }
+        for name in &previous.markers {
+            note_writer(&mut previous.others, name);
+        }
+        if let Some(own) = previous.manifest.as_ref().and_then(|own| own.writer.as_ref()) {
+            previous.others.remove(&own.id);
+        }
+        Ok(previous)
+    }
+
+    /// The last manifest of this cluster that has a marker, with its name.
+    async fn marked(&self, store: &Store, identity: &Identity) -> Result<Option<(String, Manifest)>, Error> {
+        for name in self.markers.iter().rev() {
+            match store.manifest(name).await {
+                Ok(Some(manifest)) if identity.has_written(&manifest) => {
+                    return Ok(Some((name.clone(), manifest)));
+                }
+                Ok(_) | Err(Error::Damaged(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Marks the manifest with this name as the last one of its writer.
+    pub(super) async fn mark(&self, store: &Store, name: &str) -> Result<(), Error> {
+        store.put(LATEST_FOLDER, name, bytes::Bytes::new()).await?;
+        let mut former = self.markers.clone();
+        former.retain(|marker| marker != name && manifest::writer_of(marker) == manifest::writer_of(name));
+        // A bucket may refuse deletions. A marker that stays does no harm.
+        store.delete(LATEST_FOLDER, former).await.ok();
+        Ok(())
+    }
+}
+
+fn note_writer(writers: &mut BTreeMap<String, Timestamp>, name: &str) {
+    let time = manifest::time_of(name).unwrap_or_default();
+    let last = writers
+        .entry(manifest::writer_of(name).to_owned())
+        .or_insert(time);
+    *last = time.max(*last);
+}

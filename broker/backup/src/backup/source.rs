@@ -1,0 +1,208 @@
+//! What a run needs of a cluster, and how it gets that from real brokers.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
+
+use felix_admin::{GroupKind, Stream, StreamList, paths};
+use felix_client::{Client, Start};
+use felix_wire::StreamName;
+use jiff::Timestamp;
+use serde_json::Value;
+use tokio::time::sleep;
+
+use super::shard::{Copied, ShardCopy};
+use crate::{
+    Cluster, Error, Store,
+    format::manifest::{Entry, Shard},
+    plan::writer::Identity,
+};
+
+/// How often a copy asks whether its shard is still served.
+const WATCH_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The positions of a stream's consumers, by name and shard.
+#[derive(Debug, Default)]
+pub(crate) struct Consumers {
+    pub(crate) subscriptions: BTreeMap<String, BTreeMap<usize, u64>>,
+    pub(crate) groups: BTreeMap<String, (GroupKind, BTreeMap<usize, u64>)>,
+}
+
+/// A shard to copy: the offsets in `entry` that the store lacks.
+#[derive(Clone, Copy)]
+pub(crate) struct Task<'a> {
+    pub(crate) entry: &'a Entry,
+    pub(crate) number: usize,
+    /// The shard in the writer's last manifest.
+    pub(crate) previous: Option<&'a Shard>,
+    /// Whether it also looks for objects that are missing from earlier backups.
+    pub(crate) heals: bool,
+}
+
+/// A cluster that is backed up. What concerns one stream does not wait for a shard that is known to be unavailable.
+pub(crate) trait Source {
+    /// The time by the local clock.
+    fn now(&self) -> Timestamp;
+    /// How long a run waits for what has failed.
+    fn timeout(&self) -> Duration;
+    async fn broker_time(&self) -> Result<Option<Timestamp>, Error>;
+    async fn identity(&self) -> Result<Identity, Error>;
+    /// The streams that have logs.
+    async fn streams(&self) -> Result<Vec<Stream<Value>>, Error>;
+    async fn consumers(&self, stream: &Stream<Value>) -> Result<Consumers, Error>;
+    /// The committed offsets that each shard has. `None` for one that is unavailable.
+    async fn offsets(&self, stream: &Stream<Value>) -> Result<Vec<Option<Range<u64>>>, Error>;
+    async fn copy(&self, store: &Store, task: Task<'_>) -> Result<Copied, Error>;
+}
+
+pub(super) struct Brokers<'a> {
+    pub(super) cluster: &'a Cluster,
+    pub(super) client: &'a Client,
+    /// Set once a shard has become unavailable during its copy. The next ones may be on the same broker.
+    pub(super) has_lost_shard: AtomicBool,
+}
+
+impl Source for Brokers<'_> {
+    fn now(&self) -> Timestamp {
+        Timestamp::now()
+    }
+
+    fn timeout(&self) -> Duration {
+        self.cluster.timeout
+    }
+
+    async fn broker_time(&self) -> Result<Option<Timestamp>, Error> {
+        self.cluster.time().await
+    }
+
+    async fn identity(&self) -> Result<Identity, Error> {
+        let (cluster, admin) = (self.cluster, &self.cluster.admin);
+        // Only a broker that serves lists the streams, so the members after that are those of a formed cluster.
+        let streams = self.streams().await?;
+        let broker = cluster.retry(async || admin.broker().await).await?;
+        let brokers = match cluster.retry(async || admin.cluster().await).await {
+            Ok(status) => status.brokers.into_iter().map(|member| member.id).collect(),
+            // It has no peers.
+            Err(Error::Admin(error)) if error.is_not_found() => BTreeSet::from([broker.broker_id]),
+            Err(error) => return Err(error),
+        };
+        Ok(Identity {
+            cluster_id: broker.cluster_id,
+            brokers,
+            incarnations: streams.into_iter().map(|stream| stream.incarnation).collect(),
+        })
+    }
+
+    async fn streams(&self) -> Result<Vec<Stream<Value>>, Error> {
+        let list = async || self.cluster.admin.get(paths::STREAMS).await;
+        let StreamList::<Value> { mut streams, .. } = self.cluster.retry(list).await?;
+        // The stream of Kafka's groups has a name that no client may use. Its offsets are backed up as positions.
+        streams.retain(|stream| stream.storage.is_some() && StreamName::new(&stream.name).is_ok());
+        Ok(streams)
+    }
+
+    async fn consumers(&self, stream: &Stream<Value>) -> Result<Consumers, Error> {
+        if let Some(&number) = stream.waiting_shards.first() {
+            return Err(unavailable(number));
+        }
+        let (admin, mut consumers) = (&self.cluster.admin, Consumers::default());
+        for named in admin.subscriptions(&stream.name).await?.subscriptions {
+            let known = named
+                .shards
+                .iter()
+                .map(|part| (part.shard, part.committed_offset));
+            consumers.subscriptions.insert(named.name, known.collect());
+        }
+        for group in admin.groups(&stream.name).await?.groups {
+            if group.kind != GroupKind::Responders {
+                let known = group.shards.iter().map(|part| (part.shard, part.position));
+                consumers.groups.insert(group.name, (group.kind, known.collect()));
+            }
+        }
+        Ok(consumers)
+    }
+
+    async fn offsets(&self, stream: &Stream<Value>) -> Result<Vec<Option<Range<u64>>>, Error> {
+        let shards = self.cluster.admin.shards(&stream.name).await?.shards;
+        let is_served = |shard: &felix_admin::Shard| {
+            !["waiting", "opening", "unreadable"].contains(&shard.state.as_str())
+                && !stream.waiting_shards.contains(&shard.shard)
+        };
+        if shards.iter().all(is_served) {
+            let kept = shards.iter().zip(self.ends(stream, None).await?);
+            return Ok(kept.map(|(shard, end)| Some(shard.first_offset..end)).collect());
+        }
+        let mut offsets = Vec::new();
+        for shard in &shards {
+            let mut end = None;
+            if is_served(shard) {
+                let ends = self.ends(stream, Some(shard.shard)).await?;
+                end = ends.get(shard.shard).copied();
+            }
+            offsets.push(end.map(|end| shard.first_offset..end));
+        }
+        Ok(offsets)
+    }
+
+    async fn copy(&self, store: &Store, task: Task<'_>) -> Result<Copied, Error> {
+        let copy = ShardCopy {
+            client: self.client,
+            store,
+            entry: task.entry,
+            number: task.number,
+            timeout: self.cluster.timeout,
+            heals: task.heals,
+        };
+        let copied = async {
+            if task.entry.is_compacted() {
+                return copy.run_compacted(task.previous).await;
+            }
+            copy.run(task.previous).await
+        };
+        tokio::select! {
+            copied = copied => copied,
+            () = self.until_unavailable(&task.entry.name, task.number) => Err(unavailable(task.number)),
+        }
+    }
+}
+
+impl Brokers<'_> {
+    /// The end of each shard, as a subscriber sees it. With `only`, the ends of the other shards mean nothing.
+    async fn ends(&self, stream: &Stream<Value>, only: Option<usize>) -> Result<Vec<u64>, Error> {
+        let mut subscription = self.client.subscribe(&stream.name).start(Start::Latest);
+        if let Some(number) = only {
+            subscription = subscription.shard(number as u32);
+        }
+        let position = subscription.open().await?.position();
+        if !position.to_string().starts_with(&stream.incarnation) {
+            return Err(Error::Permanent(
+                "the clients' port has another stream of this name than the admin API; give the addresses of one cluster".to_owned(),
+            ));
+        }
+        Ok(position.offsets().collect())
+    }
+
+    /// A copy from a broker that has died would keep the others waiting for its whole timeout.
+    async fn until_unavailable(&self, name: &str, number: usize) {
+        if !self.has_lost_shard.load(Relaxed) {
+            sleep(WATCH_INTERVAL).await;
+        }
+        loop {
+            if let Ok(Some(found)) = self.cluster.admin.stream(name).await
+                && found.stream.waiting_shards.contains(&number)
+            {
+                return self.has_lost_shard.store(true, Relaxed);
+            }
+            sleep(WATCH_INTERVAL).await;
+        }
+    }
+}
+
+pub(crate) fn unavailable(number: usize) -> Error {
+    Error::Transient(format!(
+        "shard {number} is not served; check that its broker runs"
+    ))
+}

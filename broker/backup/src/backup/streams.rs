@@ -1,0 +1,245 @@
+//! Backs up the streams in three steps: it reads all positions, then all ends, and then copies the shards.
+//!
+//! A consumer publishes its results before it commits, to any stream. So no position may be newer than any stream's end.
+
+use std::{collections::BTreeMap, ops::Range};
+
+use felix_admin::Stream;
+use futures::{StreamExt as _, stream};
+use jiff::{SignedDuration, Timestamp};
+use serde_json::Value;
+
+use super::{
+    shard::Copied,
+    source::{Consumers, Source, Task, unavailable},
+};
+use crate::{
+    Error, Store,
+    format::manifest::{Entry, Group, Manifest, Shard},
+    plan::entry,
+};
+
+/// How many streams are asked for their positions or ends at once.
+const STREAMS_AT_ONCE: usize = 16;
+/// How many shards are copied at once. Each copy holds two objects in memory.
+const COPIES_AT_ONCE: usize = 4;
+
+/// What has become of the streams.
+#[derive(Default)]
+pub(super) struct Outcome {
+    /// The positions were read before this time, and the ends after it.
+    pub(super) time: Timestamp,
+    pub(super) entries: Vec<Entry>,
+    /// The number of streams that have not failed.
+    pub(super) complete: usize,
+    /// The first error of each stream that has failed, by its name.
+    pub(super) failures: BTreeMap<String, Error>,
+    /// Where retention has outrun the backup, with the name of the stream. No later run finds that again.
+    pub(super) gaps: Vec<(String, Error)>,
+}
+
+pub(super) struct Streams<'a, S> {
+    pub(super) source: &'a S,
+    pub(super) store: &'a Store,
+    pub(super) previous: Option<&'a Manifest>,
+    /// From the local clock to that of the brokers.
+    pub(super) clock_offset: SignedDuration,
+    pub(super) heals: bool,
+}
+
+/// The backup of one stream while it is made.
+struct Draft<'a> {
+    entry: Entry,
+    previous: Option<&'a Entry>,
+    /// `None` if they could not be read.
+    consumers: Option<Consumers>,
+    /// The shards that can be copied.
+    available: Vec<usize>,
+    failure: Option<Error>,
+}
+
+impl<'a, S: Source> Streams<'a, S> {
+    pub(super) async fn back_up(&self) -> Result<Outcome, Error> {
+        let mut consumers = self.read_consumers().await?;
+        let mut outcome = Outcome {
+            time: in_microseconds(self.source.now() + self.clock_offset),
+            ..Outcome::default()
+        };
+        // A stream that was created meanwhile may have results too.
+        let listed = self.source.streams().await?;
+        let read = stream::iter(&listed).map(|stream| self.source.offsets(stream));
+        let offsets: Vec<_> = read.buffered(STREAMS_AT_ONCE).collect().await;
+        let mut drafts = Vec::new();
+        for (stream, offsets) in listed.iter().zip(offsets) {
+            let consumers = consumers.remove(&stream.incarnation);
+            let consumers = consumers.unwrap_or_else(|| Ok(Consumers::default()));
+            drafts.push(self.draft(stream, outcome.time, consumers, offsets));
+        }
+        for (index, number, copied) in self.copy(&drafts).await {
+            let draft = &mut drafts[index];
+            let gap = draft.take_copy(number, copied);
+            outcome
+                .gaps
+                .extend(gap.map(|gap| (draft.entry.name.clone(), gap)));
+        }
+        let is_complete = drafts.iter().all(|draft| draft.failure.is_none());
+        if !is_complete {
+            let left = self.source.streams().await.unwrap_or(listed);
+            let exists = |entry: &Entry| left.iter().any(|stream| stream.incarnation == entry.incarnation);
+            drafts.retain(|draft| draft.failure.is_none() || exists(&draft.entry));
+        }
+        for mut draft in drafts {
+            match draft.failure.take() {
+                Some(failure) => drop(outcome.failures.insert(draft.entry.name.clone(), failure)),
+                None => outcome.complete += 1,
+            }
+            outcome.entries.extend(draft.finish(is_complete));
+        }
+        Ok(outcome)
+    }
+
+    /// By incarnation.
+    async fn read_consumers(&self) -> Result<BTreeMap<String, Result<Consumers, Error>>, Error> {
+        let read = async |stream: Stream<Value>| {
+            let consumers = self.source.consumers(&stream).await;
+            (stream.incarnation, consumers)
+        };
+        let reads = stream::iter(self.source.streams().await?).map(read);
+        Ok(reads.buffer_unordered(STREAMS_AT_ONCE).collect().await)
+    }
+
+    fn draft(
+        &self,
+        stream: &Stream<Value>,
+        time: Timestamp,
+        consumers: Result<Consumers, Error>,
+        offsets: Result<Vec<Option<Range<u64>>>, Error>,
+    ) -> Draft<'a> {
+        let mut draft = Draft {
+            entry: Entry {
+                name: stream.name.clone(),
+                incarnation: stream.incarnation.clone(),
+                created_at: stream.created_at.parse().unwrap_or_default(),
+                time,
+                spec: stream.spec.clone(),
+                default_retention_bytes: stream.default_retention_bytes,
+                ..Entry::default()
+            },
+            previous: self
+                .previous
+                .and_then(|manifest| manifest.entry(&stream.incarnation)),
+            consumers: None,
+            available: Vec::new(),
+            failure: None,
+        };
+        let steady_time = self.previous.map_or(time, |previous| previous.clock().min(time));
+        for (number, kept) in draft.note(offsets).into_iter().flatten().enumerate() {
+            let shard = match draft.note(kept.ok_or_else(|| unavailable(number))) {
+                Some(kept) => {
+                    draft.available.push(number);
+                    entry::shard(&draft.entry, kept, draft.previous_shard(number), steady_time)
+                }
+                None => draft.failed_shard(number),
+            };
+            draft.entry.shards.push(shard);
+        }
+        draft.consumers = draft.note(consumers);
+        draft
+    }
+
+    /// Returns the index of each draft and the number of each shard with its result.
+    async fn copy(&self, drafts: &[Draft<'_>]) -> Vec<(usize, usize, Result<Copied, Error>)> {
+        let mut shards = Vec::new();
+        for (index, draft) in drafts.iter().enumerate() {
+            shards.extend(draft.available.iter().map(|number| (index, *number)));
+        }
+        let copy = async |(index, number): (usize, usize)| {
+            let task = Task {
+                entry: &drafts[index].entry,
+                number,
+                previous: drafts[index].previous_shard(number),
+                heals: self.heals,
+            };
+            (index, number, self.source.copy(self.store, task).await)
+        };
+        let copies = stream::iter(shards).map(copy);
+        copies.buffer_unordered(COPIES_AT_ONCE).collect().await
+    }
+}
+
+impl<'a> Draft<'a> {
+    /// Keeps the first error.
+    fn note<T>(&mut self, result: Result<T, Error>) -> Option<T> {
+        match result {
+            Ok(done) => Some(done),
+            Err(error) => {
+                self.failure.get_or_insert(error);
+                None
+            }
+        }
+    }
+
+    fn previous_shard(&self, number: usize) -> Option<&'a Shard> {
+        self.previous?.copied(number)
+    }
+
+    fn failed_shard(&self, number: usize) -> Shard {
+        let (Some(previous), Some(shard)) = (self.previous, self.previous_shard(number)) else {
+            return Shard {
+                as_of: Some(self.entry.created_at),
+                ..Shard::default()
+            };
+        };
+        Shard {
+            as_of: shard.as_of.or(Some(previous.time)),
+            ..*shard
+        }
+    }
+
+    /// The error says that retention has outrun the backup.
+    fn take_copy(&mut self, number: usize, copied: Result<Copied, Error>) -> Option<Error> {
+        let Some(copied) = self.note(copied) else {
+            self.entry.shards[number] = self.failed_shard(number);
+            return None;
+        };
+        self.entry.shards[number] = copied.shard;
+        copied.missed.map(|missed| {
+            Error::Permanent(format!(
+                "retention has removed the offsets from {} to {} of shard {number} before they were copied, so the backup has a gap; back up more often, or raise the retention",
+                missed.start, missed.end
+            ))
+        })
+    }
+
+    /// `None` if the stream has never been backed up. `is_complete` says that no stream of the run has failed.
+    fn finish(self, is_complete: bool) -> Option<Entry> {
+        let mut entry = self.entry;
+        if entry.shards.iter().all(|shard| shard.as_of.is_some()) {
+            return self.previous.cloned();
+        }
+        // Where a consumer has no position, it repeats all records rather than skip one.
+        let positions = |known: BTreeMap<usize, u64>| {
+            let shards = entry.shards.iter().enumerate();
+            Vec::from_iter(shards.map(|(number, shard)| known.get(&number).copied().unwrap_or(shard.first)))
+        };
+        if let Some(consumers) = self.consumers {
+            for (name, known) in consumers.subscriptions {
+                entry.subscriptions.insert(name, positions(known));
+            }
+            for (name, (kind, known)) in consumers.groups {
+                let positions = positions(known);
+                entry.groups.insert(name, Group { kind, positions });
+            }
+        } else if let Some(previous) = self.previous {
+            entry.subscriptions.clone_from(&previous.subscriptions);
+            entry.groups.clone_from(&previous.groups);
+        }
+        entry::hold_back_positions(&mut entry, self.previous, is_complete);
+        Some(entry)
+    }
+}
+
+/// The time is printed in full, so that it can be given to a restore. Other programs read no more digits than these.
+fn in_microseconds(time: Timestamp) -> Timestamp {
+    Timestamp::from_microsecond(time.as_microsecond()).unwrap_or(time)
+}

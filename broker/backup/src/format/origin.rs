@@ -1,0 +1,28 @@
+//! How a restored stream remembers its backup: in the second half of its incarnation.
+//!
+//! A restore only reads its store, and a broker may have to keep the formats of 0.4.0. The incarnation is stored anyway, and its
+//! first 64 bits are enough to tell it from others.
+
+use twox_hash::XxHash64;
+
+use super::manifest::Entry;
+
+/// The second half of the incarnation of a stream that is restored while `newest` is the newest backup of its origin. It has the
+/// first 32 bits of the origin's incarnation, and 32 bits that tell this backup from the origin's others.
+pub(crate) fn tag(newest: &Entry) -> u64 {
+    let stream = newest.incarnation.get(..8);
+    let stream = stream.and_then(|digits| u64::from_str_radix(digits, 16).ok());
+    let backup = format!("{} {}", newest.incarnation, newest.time.as_nanosecond());
+    (stream.unwrap_or(0) << 32) | (XxHash64::oneshot(0, backup.as_bytes()) >> 32)
+}
+
+/// Whether the stream with this incarnation was restored from any backup of `origin`.
+pub(crate) fn is_from(incarnation: &str, origin: &Entry) -> bool {
+    let named = incarnation.get(16..24);
+    incarnation != origin.incarnation && named.is_some_and(|digits| origin.incarnation.starts_with(digits))
+}
+
+/// Whether the stream with this incarnation was restored while `newest` was the newest backup of its origin.
+pub(crate) fn continues(incarnation: &str, newest: &Entry) -> bool {
+    is_from(incarnation, newest) && incarnation.ends_with(&format!("{:016x}", tag(newest)))
+}

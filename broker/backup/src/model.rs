@@ -1,0 +1,49 @@
+//! A model test. A seed plays a random history of publishing, backups, failed shards, lost volumes, recreated streams, drills, wrong
+//! clocks, pruning and restores. The runs and the choices are the real ones; the clusters and the clock are fakes.
+//!
+//! Each restore has all that its line of backups was given and that is within its retention, or fails.
+//!
+//! `FELIX_SEEDS=0..20000` runs a range of seeds. `FELIX_SEEDS=7` runs one, and prints each step.
+
+mod cluster;
+mod promises;
+mod world;
+
+use std::{env, ops::Range, panic::catch_unwind};
+
+use world::{Counts, World};
+
+const DEFAULT_SEEDS: u64 = 60;
+
+fn seeds() -> Range<u64> {
+    let Ok(text) = env::var("FELIX_SEEDS") else {
+        return 0..DEFAULT_SEEDS;
+    };
+    let mut bounds = text.split("..").map(|number| number.parse().unwrap());
+    let first = bounds.next().unwrap();
+    first..bounds.next().unwrap_or(first + 1)
+}
+
+#[test]
+#[allow(clippy::panic, reason = "a test fails by panicking")]
+fn a_restore_has_all_that_its_line_was_given_or_fails() {
+    let seeds = seeds();
+    let runs = seeds.end - seeds.start;
+    let mut counts = Counts::default();
+    for seed in seeds {
+        let play = move || {
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_time()
+                .build();
+            runtime
+                .unwrap()
+                .block_on(World::new(seed, runs == 1, counts).play())
+        };
+        counts = catch_unwind(play)
+            .unwrap_or_else(|_| panic!("seed {seed} fails; FELIX_SEEDS={seed} runs it alone"));
+    }
+    println!("{runs} seeds: {counts:?}");
+    if runs >= DEFAULT_SEEDS {
+        counts.assert_that_every_case_occurred();
+    }
+}

@@ -1,0 +1,323 @@
+//! A fake cluster. Its records are numbers, and its objects have those in place of batches.
+
+use std::{
+    cell::{Cell, RefCell},
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    time::Duration,
+};
+
+use bytes::{Buf, BufMut};
+use felix_admin::Stream;
+use jiff::{SignedDuration, Timestamp};
+use serde_json::{Value, json};
+use twox_hash::XxHash64;
+
+use crate::{
+    Error, Store,
+    backup::{
+        shard::Copied,
+        source::{Consumers, Source, Task, unavailable},
+    },
+    format::{
+        manifest::{BatchId, Entry},
+        object::Object,
+    },
+    plan::{coverage, writer::Identity},
+};
+
+/// A worker reads the first stream, publishes a result to the second one, and then commits.
+pub(super) const NAMES: [&str; 2] = ["jobs", "done"];
+pub(super) const WORKER: &str = "worker";
+pub(super) const SHARDS: usize = 2;
+pub(super) const EPOCH: u64 = 1_000_000_000_000_000;
+/// What a real object has beside its batches.
+const PADDING: usize = 28;
+
+/// A record is its append time, which no other one has.
+pub(super) type Record = Timestamp;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Log {
+    pub(super) offsets: Range<u64>,
+    pub(super) records: BTreeMap<u64, Record>,
+    /// That of the worker.
+    pub(super) position: Option<u64>,
+    pub(super) is_down: bool,
+}
+
+/// One incarnation of a stream, with all that has happened to it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct FakeStream {
+    pub(super) name: &'static str,
+    pub(super) incarnation: String,
+    pub(super) cluster: usize,
+    pub(super) created: Timestamp,
+    pub(super) retention_seconds: u64,
+    pub(super) logs: [Log; SHARDS],
+    pub(super) is_deleted: bool,
+    /// The records that it was restored with.
+    pub(super) inherited: Option<BTreeSet<Record>>,
+    /// The records that its backups were given.
+    pub(super) given: BTreeSet<Record>,
+    /// The time of each of its backups, and its retention then.
+    pub(super) backups: Vec<(Timestamp, u64)>,
+}
+
+/// The worker's result for one job.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Work {
+    /// The index of the job's stream, its shard and its offset.
+    pub(super) job: (usize, usize, u64),
+    /// The index of the result's stream, and its offset in the same shard.
+    pub(super) result: (usize, u64),
+}
+
+/// All clusters, the true time, and the random numbers.
+pub(super) struct Clusters {
+    seed: u64,
+    draws: Cell<u64>,
+    now: Cell<Timestamp>,
+    pub(super) streams: RefCell<Vec<FakeStream>>,
+    pub(super) work: RefCell<Vec<Work>>,
+}
+
+impl Clusters {
+    pub(super) fn new(seed: u64) -> Self {
+        Self {
+            seed,
+            draws: Cell::new(0),
+            now: Cell::new("2026-05-04T00:00Z".parse().unwrap()),
+            streams: RefCell::default(),
+            work: RefCell::default(),
+        }
+    }
+
+    pub(super) fn random(&self) -> u64 {
+        self.draws.set(self.draws.get() + 1);
+        XxHash64::oneshot(self.seed, &self.draws.get().to_le_bytes())
+    }
+
+    pub(super) fn pick<T: Copy>(&self, choices: &[T]) -> T {
+        choices[self.random() as usize % choices.len()]
+    }
+
+    pub(super) fn one_in(&self, cases: u64) -> bool {
+        self.random().is_multiple_of(cases)
+    }
+
+    /// Each call gets a later time.
+    pub(super) fn now(&self) -> Timestamp {
+        self.wait(Duration::from_millis(1));
+        self.now.get()
+    }
+
+    pub(super) fn wait(&self, time: Duration) {
+        self.now.set(self.now.get() + time);
+    }
+
+    /// The index of a cluster's stream.
+    pub(super) fn find(&self, cluster: usize, name: &str) -> Option<usize> {
+        let is_meant =
+            |stream: &FakeStream| stream.cluster == cluster && stream.name == name && !stream.is_deleted;
+        self.streams.borrow().iter().position(is_meant)
+    }
+
+    pub(super) fn index_of(&self, incarnation: &str) -> usize {
+        let streams = self.streams.borrow();
+        streams
+            .iter()
+            .position(|stream| stream.incarnation == incarnation)
+            .unwrap()
+    }
+
+    /// Returns the record's offset.
+    pub(super) fn publish(&self, stream: usize, shard: usize) -> u64 {
+        let log = &mut self.streams.borrow_mut()[stream].logs[shard];
+        log.records.insert(log.offsets.end, self.now());
+        log.offsets.end += 1;
+        log.offsets.end - 1
+    }
+
+    /// Lets the worker of a cluster do one job, if it has one.
+    pub(super) fn work(&self, cluster: usize) {
+        let [Some(jobs), Some(done)] = NAMES.map(|name| self.find(cluster, name)) else {
+            return;
+        };
+        let shard = self.random() as usize % SHARDS;
+        let log = self.streams.borrow()[jobs].logs[shard].clone();
+        if let Some((&offset, _)) = log.records.range(log.position.unwrap_or(0)..).next() {
+            self.work.borrow_mut().push(Work {
+                job: (jobs, shard, offset),
+                result: (done, self.publish(done, shard)),
+            });
+            self.streams.borrow_mut()[jobs].logs[shard].position = Some(offset + 1);
+        }
+    }
+}
+
+/// One cluster during one run.
+pub(super) struct Run<'a> {
+    pub(super) clusters: &'a Clusters,
+    pub(super) cluster: usize,
+    /// By how much the clock of the run's machine is ahead.
+    pub(super) local_error: SignedDuration,
+    /// The same for the brokers.
+    pub(super) broker_error: SignedDuration,
+}
+
+impl Run<'_> {
+    /// The clients go on during a run.
+    fn logs(&self, stream: &Stream<Value>) -> [Log; SHARDS] {
+        self.clusters.work(self.cluster);
+        let index = self.clusters.index_of(&stream.incarnation);
+        self.clusters.streams.borrow()[index].logs.clone()
+    }
+}
+
+impl Source for Run<'_> {
+    fn now(&self) -> Timestamp {
+        self.clusters.now() + self.local_error
+    }
+
+    fn timeout(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    async fn broker_time(&self) -> Result<Option<Timestamp>, Error> {
+        let time = self.clusters.now() + self.broker_error;
+        Ok(Timestamp::from_second(time.as_second()).ok())
+    }
+
+    async fn identity(&self) -> Result<Identity, Error> {
+        let streams = self.streams().await?.into_iter();
+        Ok(Identity {
+            cluster_id: "the same in all".to_owned(),
+            brokers: [format!("broker of {}", self.cluster)].into(),
+            incarnations: streams.map(|stream| stream.incarnation).collect(),
+        })
+    }
+
+    async fn streams(&self) -> Result<Vec<Stream<Value>>, Error> {
+        let describe = |index: usize| {
+            let stream = &self.clusters.streams.borrow()[index];
+            let retention = json!({ "ageSeconds": stream.retention_seconds });
+            Stream {
+                name: stream.name.to_owned(),
+                incarnation: stream.incarnation.clone(),
+                spec: json!({ "class": "durable", "shards": SHARDS, "retention": retention }),
+                created_at: stream.created.to_string(),
+                ..Stream::default()
+            }
+        };
+        let found = NAMES
+            .iter()
+            .filter_map(|name| self.clusters.find(self.cluster, name));
+        let mut streams = Vec::from_iter(found.map(describe));
+        streams.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(streams)
+    }
+
+    async fn consumers(&self, stream: &Stream<Value>) -> Result<Consumers, Error> {
+        let mut consumers = Consumers::default();
+        for (number, log) in self.logs(stream).iter().enumerate() {
+            if log.is_down {
+                return Err(unavailable(number));
+            } else if let Some(position) = log.position {
+                let positions = consumers.subscriptions.entry(WORKER.to_owned());
+                positions.or_default().insert(number, position);
+            }
+        }
+        Ok(consumers)
+    }
+
+    async fn offsets(&self, stream: &Stream<Value>) -> Result<Vec<Option<Range<u64>>>, Error> {
+        let logs = self.logs(stream).into_iter();
+        Ok(logs.map(|log| (!log.is_down).then_some(log.offsets)).collect())
+    }
+
+    async fn copy(&self, store: &Store, task: Task<'_>) -> Result<Copied, Error> {
+        let index = self.clusters.index_of(&task.entry.incarnation);
+        let log = self.clusters.streams.borrow()[index].logs[task.number].clone();
+        let (mut shard, folder) = (task.entry.shards[task.number], task.entry.folder(task.number));
+        let from = task
+            .previous
+            .map_or(shard.first, |previous| previous.end.min(shard.first));
+        for lacking in coverage::lacking(&store.objects(&folder).await?, from..shard.end) {
+            put(store, &folder, &log, lacking).await?;
+        }
+        if self.clusters.one_in(40) {
+            return Err(Error::Transient("its broker has died during the copy".to_owned()));
+        }
+        let objects = store.objects(&folder).await?;
+        shard.bytes = coverage::bytes(&objects, shard.first..shard.end);
+        let with_records = objects.iter().find(|object| object.bytes > 0);
+        shard.first_copied = shard.first_copied.or_else(|| Some(with_records?.offsets.start));
+        let last = log
+            .records
+            .range(..shard.end)
+            .next_back()
+            .map(|(&offset, time)| BatchId {
+                offset,
+                append_time: time.as_nanosecond() as u64,
+            });
+        shard.last_batch = last.or_else(|| task.previous?.last_batch);
+        let given = log.records.range(..shard.end).map(|(_, record)| record);
+        self.clusters.streams.borrow_mut()[index].given.extend(given);
+        Ok(Copied { shard, missed: None })
+    }
+}
+
+/// Writes a gap for the offsets that the log no longer has, and one object for the others.
+async fn put(store: &Store, folder: &str, log: &Log, offsets: Range<u64>) -> Result<(), Error> {
+    let start = log.offsets.start.clamp(offsets.start, offsets.end);
+    if offsets.start < start {
+        let gap = Object::gap(offsets.start..start);
+        store.put(folder, &gap.name(), Vec::new().into()).await?;
+    }
+    if start < offsets.end {
+        let mut bytes = vec![0; PADDING];
+        for (offset, record) in log.records.range(start..offsets.end) {
+            bytes.put_u64(*offset);
+            bytes.put_i64(record.as_microsecond());
+        }
+        let object = Object {
+            offsets: start..offsets.end,
+            is_gap: false,
+            bytes: 0,
+        };
+        store.put(folder, &object.name(), bytes.into()).await?;
+    }
+    Ok(())
+}
+
+/// The log that a restore uploads.
+pub(super) async fn read(store: &Store, entry: &Entry, number: usize, cut: Option<Timestamp>) -> Log {
+    let (shard, folder) = (entry.shards[number], entry.folder(number));
+    let objects = store.objects(&folder).await.unwrap();
+    let mut log = Log {
+        offsets: shard.first..shard.end,
+        ..Log::default()
+    };
+    for (offsets, object) in coverage::cover(&objects, shard.first..shard.end) {
+        let object = object.expect("the store has an object for each offset of a backup");
+        if object.is_gap {
+            continue;
+        }
+        let bytes = store.get(&folder, &object.name()).await.unwrap().unwrap();
+        for mut stored in bytes[PADDING..].chunks(16) {
+            let offset = stored.get_u64();
+            let record = Timestamp::from_microsecond(stored.get_i64()).unwrap();
+            if !offsets.contains(&offset) {
+                continue;
+            } else if cut.is_some_and(|cut| record > cut) {
+                log.offsets.end = log.offsets.end.min(offset);
+            } else {
+                log.records.insert(offset, record);
+            }
+        }
+    }
+    let positions = entry.subscriptions.get(WORKER);
+    log.position = positions.map(|positions| positions[number].min(log.offsets.end));
+    log
+}

@@ -1,0 +1,191 @@
+//! What runs and restores promise. The checks use only what has truly happened, and nothing that a manifest says.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use jiff::Timestamp;
+
+use super::{
+    cluster::{FakeStream, NAMES, Record},
+    world::{Upload, World},
+};
+use crate::{BackedUp, Backups, Choice, Wanted, format::manifest};
+
+/// The time of a backup is this exact if the local clock is wrong.
+const SLACK: Duration = Duration::from_secs(3);
+
+impl World {
+    /// `pruned` has the names of the manifests that the run has removed.
+    pub(super) fn check_run(&self, cluster: usize, done: &BackedUp, pruned: &[String]) {
+        let now = self.clusters.now();
+        assert!(
+            done.failures.iter().all(|(what, _)| what.starts_with("stream")),
+            "only streams fail: {done:?}"
+        );
+        for (index, site) in self
+            .sites
+            .iter()
+            .enumerate()
+            .filter(|(index, _)| *index != cluster)
+        {
+            assert_ne!(
+                site.writer.as_ref(),
+                Some(&done.writer),
+                "a writer's id never repeats"
+            );
+            let is_pruned = pruned
+                .iter()
+                .any(|name| Some(manifest::writer_of(name)) == site.writer.as_deref());
+            let is_silent = site.last_run + Duration::from_hours(7 * 24) < now + SLACK;
+            assert!(
+                !is_pruned || is_silent || self.has_wrong_times,
+                "no run prunes the backups of the running cluster {index}"
+            );
+        }
+        for time in pruned.iter().filter_map(|name| manifest::time_of(name)) {
+            assert!(
+                time + self.keep < now + SLACK || self.has_wrong_times,
+                "a wrong clock prunes nothing"
+            );
+        }
+    }
+
+    /// The records of a stream's backups that nothing had removed by this time.
+    fn owed(&self, stream: &FakeStream, until: Option<Timestamp>) -> BTreeSet<Record> {
+        let is_owed = |record: &&Record| match (until, self.removed.get(*record)) {
+            (None, removed) => removed.is_none(),
+            (Some(until), removed) => **record <= until && removed.is_none_or(|time| *time > until),
+        };
+        stream.given.iter().filter(is_owed).copied().collect()
+    }
+
+    /// The same for all streams of a name.
+    fn owed_by_name(&self, name: &str) -> BTreeSet<Record> {
+        let streams = self.clusters.streams.borrow();
+        let named = streams.iter().filter(|stream| stream.name == name);
+        named.flat_map(|stream| self.owed(stream, None)).collect()
+    }
+
+    pub(super) fn check_fork(&self, candidates: &[&Backups]) {
+        for backups in candidates {
+            let namesakes = candidates.iter().filter(|other| other.name() == backups.name());
+            assert!(namesakes.count() > 1, "a user is asked only if there is a choice");
+        }
+    }
+
+    /// A restore has failed although the user has chosen where asked to.
+    pub(super) fn check_refusal(&self, wanted: Wanted<'_>, until: Option<Timestamp>) {
+        if until.is_some() || wanted.writer.is_some() {
+            return;
+        }
+        match wanted.stream {
+            Some(name) => assert!(
+                self.owed_by_name(name).is_empty(),
+                "a named stream can be restored"
+            ),
+            None => NAMES.iter().for_each(|name| self.check_is_deleted(name)),
+        }
+    }
+
+    fn check_is_deleted(&self, name: &str) {
+        let mut owed = self.owed_by_name(name);
+        for stream in self
+            .clusters
+            .streams
+            .borrow()
+            .iter()
+            .filter(|stream| stream.is_deleted)
+        {
+            owed.retain(|record| !stream.has_had(record));
+        }
+        assert!(
+            owed.is_empty(),
+            "a restore leaves out only deleted streams, but {name} has {owed:?}"
+        );
+    }
+
+    pub(super) fn check_restore(
+        &mut self,
+        choice: &Choice<'_>,
+        uploads: &[Upload],
+        (wanted, until): (Wanted<'_>, Option<Timestamp>),
+        into: Option<usize>,
+    ) {
+        if until.is_some() && self.has_wrong_times {
+            return;
+        }
+        let has_chosen = wanted.writer.is_some() || wanted.incarnation.is_some();
+        for upload in uploads {
+            let origin = self.clusters.streams.borrow()[upload.origin].clone();
+            let records = upload.records();
+            let mut owed = self.owed(&origin, until);
+            if !has_chosen && until.is_none() {
+                owed = self.owed_by_name(origin.name);
+                self.counts.restores_of_restored += usize::from(origin.inherited.is_some());
+            }
+            let missing = Vec::from_iter(owed.difference(&records));
+            assert!(
+                missing.is_empty(),
+                "the restore of {} lacks {missing:?}",
+                origin.name
+            );
+            let is_past = |(time, _): &&(Timestamp, u64)| until.is_none_or(|until| *time <= until);
+            let oldest = self.clusters.now() - self.keep;
+            // An older backup may have been pruned.
+            if let Some((time, retention)) = origin.backups.iter().rfind(is_past)
+                && *time > oldest + SLACK
+                && !self.has_wrong_times
+            {
+                assert_eq!(
+                    upload.retention_seconds, *retention,
+                    "a restore has the spec of its time"
+                );
+            }
+            let live = BTreeSet::from_iter(origin.logs.iter().flat_map(|log| log.records.values().copied()));
+            self.counts.restores += 1;
+            self.counts.restores_to_a_time += usize::from(until.is_some());
+            self.counts.restores_of_lost_records += usize::from(until.is_none() && !owed.is_subset(&live));
+        }
+        self.check_work(uploads);
+        if wanted.stream.is_none() && !has_chosen && until.is_none() {
+            let tried = choice.restores.iter().chain(&choice.blocked);
+            let tried = Vec::from_iter(tried.map(|backups| backups.name()));
+            for name in NAMES.iter().filter(|name| !tried.contains(name)) {
+                self.check_left_out(name, into);
+            }
+        }
+    }
+
+    /// A stream that stays as it is has the history of its name, or a restore has made it.
+    fn check_left_out(&self, name: &str, into: Option<usize>) {
+        if let Some(index) = into.and_then(|cluster| self.clusters.find(cluster, name)) {
+            let existing = self.clusters.streams.borrow()[index].clone();
+            let owed = self.owed_by_name(name);
+            if existing.inherited.is_some() || owed.iter().all(|record| existing.has_had(record)) {
+                return;
+            }
+        }
+        self.check_is_deleted(name);
+    }
+
+    /// Each job has its result, or comes again.
+    fn check_work(&self, uploads: &[Upload]) {
+        let upload_of = |stream: usize| uploads.iter().find(|upload| upload.origin == stream);
+        for work in self.clusters.work.borrow().iter() {
+            let (jobs, shard, offset) = work.job;
+            if let (Some(jobs), Some(done)) = (upload_of(jobs), upload_of(work.result.0)) {
+                let jobs = &jobs.logs[shard];
+                let is_skipped = jobs.records.contains_key(&offset) && jobs.position > Some(offset);
+                assert!(
+                    !is_skipped || work.result.1 < done.logs[shard].offsets.end,
+                    "a restore moves no consumer past work whose result it lacks: {work:?}"
+                );
+            }
+        }
+    }
+}
+
+impl FakeStream {
+    fn has_had(&self, record: &Record) -> bool {
+        self.given.contains(record) || self.inherited.iter().any(|records| records.contains(record))
+    }
+}

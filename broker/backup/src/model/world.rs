@@ -1,0 +1,417 @@
+//! The steps of a history. `promises` checks what they do.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::cluster::{self, Clusters, EPOCH, FakeStream, Log, NAMES, Record, Run, SHARDS};
+use crate::{
+    BackupOptions, Backups, History, Refusal, Store, Wanted, backup,
+    format::{manifest, origin},
+};
+
+const STEPS: usize = 80;
+const HOUR: u64 = 3600;
+const DAY: u64 = 24 * HOUR;
+
+/// What the seeds have come across.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Counts {
+    pub(super) restores: usize,
+    pub(super) restores_to_a_time: usize,
+    pub(super) restores_of_lost_records: usize,
+    /// Restores that have followed a line to a stream that was restored itself.
+    pub(super) restores_of_restored: usize,
+    pub(super) forks: usize,
+    pub(super) pruned_manifests: usize,
+    pub(super) warnings_of_other_writers: usize,
+}
+
+impl Counts {
+    pub(super) fn assert_that_every_case_occurred(self) {
+        let all = [
+            self.restores,
+            self.restores_to_a_time,
+            self.restores_of_lost_records,
+            self.restores_of_restored,
+            self.forks,
+            self.pruned_manifests,
+            self.warnings_of_other_writers,
+        ];
+        assert!(!all.contains(&0), "{self:?}");
+    }
+}
+
+/// What is known of a cluster beside its streams.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Site {
+    pub(super) is_lost: bool,
+    pub(super) writer: Option<String>,
+    pub(super) last_run: Timestamp,
+    /// Whether its last run has had the right time, and has backed up all its streams. One run after that may have any time.
+    is_settled: bool,
+}
+
+/// A stream as a restore would upload it.
+pub(super) struct Upload {
+    /// The index of the stream whose backup it is.
+    pub(super) origin: usize,
+    pub(super) logs: [Log; SHARDS],
+    pub(super) retention_seconds: u64,
+}
+
+impl Upload {
+    pub(super) fn records(&self) -> BTreeSet<Record> {
+        self.logs
+            .iter()
+            .flat_map(|log| log.records.values().copied())
+            .collect()
+    }
+}
+
+pub(super) struct World {
+    pub(super) clusters: Clusters,
+    pub(super) store: Store,
+    pub(super) sites: Vec<Site>,
+    pub(super) keep: Duration,
+    /// The records that retention or a user has removed, each with the time of that.
+    pub(super) removed: BTreeMap<Record, Timestamp>,
+    /// Whether the brokers' clock has been wrong. The times of backups then mean nothing.
+    pub(super) has_wrong_times: bool,
+    /// The times between the steps.
+    pauses: Vec<Timestamp>,
+    is_verbose: bool,
+    pub(super) counts: Counts,
+}
+
+impl World {
+    pub(super) fn new(seed: u64, is_verbose: bool, counts: Counts) -> Self {
+        let clusters = Clusters::new(seed);
+        Self {
+            keep: Duration::from_secs(clusters.pick(&[60, 3 * HOUR, 7 * DAY])),
+            clusters,
+            store: Store::in_memory(),
+            sites: vec![Site::default()],
+            removed: BTreeMap::new(),
+            has_wrong_times: false,
+            pauses: Vec::new(),
+            is_verbose,
+            counts,
+        }
+    }
+
+    pub(super) async fn play(mut self) -> Counts {
+        self.create_streams(0);
+        for _ in 0..STEPS {
+            self.pause();
+            self.step().await;
+            self.apply_retention();
+        }
+        self.counts
+    }
+
+    fn say(&self, cluster: usize, what: &str) {
+        if self.is_verbose {
+            println!(
+                "{} cluster {cluster} {what}",
+                self.pauses.last().copied().unwrap_or_default()
+            );
+        }
+    }
+
+    fn pause(&mut self) {
+        let seconds = match self.clusters.random() % 40 {
+            0 => 8 * DAY,
+            1..5 => 2 * HOUR,
+            _ => 60,
+        };
+        self.clusters.wait(Duration::from_secs(seconds));
+        self.pauses.push(self.clusters.now());
+        self.clusters.wait(Duration::from_secs(10));
+        self.apply_retention();
+    }
+
+    async fn step(&mut self) {
+        let running = Vec::from_iter((0..self.sites.len()).filter(|site| !self.sites[*site].is_lost));
+        let cluster = self.clusters.pick(&running);
+        match self.clusters.random() % 100 {
+            0..25 => self.publish(cluster),
+            25..60 => self.back_up(cluster).await,
+            60..72 => self.change_stream(cluster),
+            72..75 => self.create_streams(cluster),
+            75..80 => self.restore(Some(cluster)).await,
+            80..84 => self.add_cluster(&running).await,
+            _ => self.restore(None).await,
+        }
+    }
+
+    fn create_streams(&mut self, cluster: usize) {
+        for name in NAMES {
+            if self.clusters.find(cluster, name).is_none() {
+                let stream = FakeStream {
+                    name,
+                    incarnation: format!("{:016x}{:016x}", self.clusters.random(), self.clusters.random()),
+                    cluster,
+                    created: self.clusters.now(),
+                    retention_seconds: self.clusters.pick(&[5 * HOUR, 10 * DAY, 365 * DAY]),
+                    ..FakeStream::default()
+                };
+                self.say(cluster, &format!("creates {stream:?}"));
+                self.add_stream(stream);
+            }
+        }
+    }
+
+    fn add_stream(&mut self, stream: FakeStream) {
+        self.sites[stream.cluster].is_settled = false;
+        self.clusters.streams.borrow_mut().push(stream);
+    }
+
+    fn publish(&self, cluster: usize) {
+        self.say(cluster, "publishes");
+        for stream in NAMES.iter().filter_map(|name| self.clusters.find(cluster, name)) {
+            for _ in 0..self.clusters.random() % 6 {
+                self.clusters
+                    .publish(stream, self.clusters.random() as usize % SHARDS);
+            }
+        }
+        self.clusters.work(cluster);
+    }
+
+    fn change_stream(&self, cluster: usize) {
+        let Some(index) = self.clusters.find(cluster, self.clusters.pick(&NAMES)) else {
+            return;
+        };
+        let stream = &mut self.clusters.streams.borrow_mut()[index];
+        let shard = self.clusters.random() as usize % SHARDS;
+        let what = match self.clusters.random() % 4 {
+            0 => {
+                stream.is_deleted = true;
+                "is deleted"
+            }
+            1 => {
+                stream.retention_seconds = self.clusters.pick(&[300, 5 * HOUR, 365 * DAY]);
+                "gets another retention"
+            }
+            2 => {
+                stream.logs[shard].is_down = true;
+                "is down in the next run"
+            }
+            _ => {
+                let start = (stream.logs[shard].offsets.end / EPOCH + 1) * EPOCH;
+                stream.logs[shard] = Log {
+                    offsets: start..start,
+                    ..Log::default()
+                };
+                "loses its volume"
+            }
+        };
+        self.say(cluster, &format!("{} ({shard}) {what}", stream.incarnation));
+    }
+
+    /// Records expire also where they are only in a backup.
+    fn apply_retention(&mut self) {
+        let now = self.clusters.now();
+        for stream in self.clusters.streams.borrow_mut().iter_mut() {
+            let oldest = now - Duration::from_secs(stream.retention_seconds);
+            let mut expired = Vec::from_iter(stream.given.range(..=oldest).copied());
+            expired.extend(
+                stream
+                    .inherited
+                    .iter()
+                    .flat_map(|records| records.range(..=oldest)),
+            );
+            for log in &mut stream.logs {
+                while let Some(first) = log.records.first_entry().filter(|first| *first.get() <= oldest) {
+                    log.offsets.start = first.key() + 1;
+                    expired.push(first.remove());
+                }
+            }
+            for record in expired {
+                self.removed.entry(record).or_insert(now);
+            }
+        }
+    }
+
+    /// A drill, or the successor of a lost cluster. GitOps may create its streams before anyone restores.
+    async fn add_cluster(&mut self, running: &[usize]) {
+        if running.len() > 1 || self.clusters.one_in(2) {
+            let lost = self.clusters.pick(running);
+            self.say(lost, "is lost");
+            self.sites[lost].is_lost = true;
+        }
+        let cluster = self.sites.len();
+        self.sites.push(Site::default());
+        if self.clusters.one_in(3) {
+            self.create_streams(cluster);
+        } else {
+            self.restore(Some(cluster)).await;
+        }
+    }
+
+    async fn back_up(&mut self, cluster: usize) {
+        let error = SignedDuration::from_hours(self.clusters.pick(&[-720, -24, 24, 720]));
+        let mut run = Run {
+            clusters: &self.clusters,
+            cluster,
+            local_error: SignedDuration::ZERO,
+            broker_error: SignedDuration::ZERO,
+        };
+        if self.clusters.one_in(6) {
+            run.local_error = error;
+            if self.sites[cluster].is_settled && self.clusters.one_in(4) {
+                run.broker_error = error;
+                self.has_wrong_times = true;
+            }
+        }
+        let options = BackupOptions {
+            keep: self.keep,
+            heals: false,
+        };
+        let before = self.store.manifests().await.unwrap();
+        let done = backup::run(&run, &self.store, options).await.unwrap();
+        let errors = [run.local_error, run.broker_error];
+        self.say(
+            cluster,
+            &format!("backs up with clocks off by {errors:?}: {done:?}"),
+        );
+        let now = self.clusters.now();
+        self.sites[cluster] = Site {
+            is_lost: false,
+            writer: Some(done.writer.clone()),
+            last_run: now,
+            is_settled: run.broker_error.is_zero() && done.failures.is_empty(),
+        };
+        let mut pruned = before;
+        let after = self.store.manifests().await.unwrap();
+        pruned.retain(|name| !after.contains(name));
+        self.check_run(cluster, &done, &pruned);
+        let name = after
+            .iter()
+            .rfind(|name| manifest::writer_of(name) == done.writer)
+            .unwrap();
+        for entry in self.store.manifest(name).await.unwrap().unwrap().streams {
+            let index = self.clusters.index_of(&entry.incarnation);
+            let stream = &mut self.clusters.streams.borrow_mut()[index];
+            if entry.time == done.time {
+                stream.backups.push((now, stream.retention_seconds));
+            }
+            stream.logs.iter_mut().for_each(|log| log.is_down = false);
+        }
+        self.counts.pruned_manifests += pruned.len();
+        let shared = done
+            .warnings
+            .iter()
+            .filter(|warning| warning.contains("another cluster"));
+        self.counts.warnings_of_other_writers += shared.count();
+    }
+
+    /// Restores into a cluster, or else only checks what a restore would give. The user chooses if asked to.
+    async fn restore(&mut self, into: Option<usize>) {
+        let until = self.clusters.one_in(3).then(|| self.clusters.pick(&self.pauses));
+        let history = crate::history(&self.store, until).await.unwrap();
+        let mut present = BTreeMap::new();
+        for index in NAMES.iter().filter_map(|name| self.clusters.find(into?, name)) {
+            let stream = &self.clusters.streams.borrow()[index];
+            present.insert(stream.name.to_owned(), stream.incarnation.clone());
+        }
+        let mut wanted = Wanted::default();
+        let name = self.clusters.pick(&NAMES);
+        if !present.contains_key(name) && self.clusters.one_in(3) {
+            wanted.stream = Some(name);
+        }
+        let mut choice = history.choose(wanted, &present);
+        if let Err(Refusal::Several(candidates)) = &choice {
+            self.counts.forks += 1;
+            self.check_fork(candidates);
+            let chosen = self.clusters.pick(candidates);
+            match wanted.stream {
+                Some(_) => wanted.incarnation = Some(chosen.incarnation()),
+                None => wanted.writer = Some(&chosen.writer),
+            }
+            choice = history.choose(wanted, &present);
+        }
+        let what = format!("{wanted:?} until {until:?} into {into:?}");
+        let Ok(choice) = choice else {
+            self.say(0, &format!("cannot restore {what}"));
+            return self.check_refusal(wanted, until);
+        };
+        let taken = Vec::from_iter(choice.restores.iter().map(|backups| backups.incarnation()));
+        self.say(0, &format!("restores {what}: {taken:?}, {:?}", choice.notes));
+        let mut uploads = Vec::new();
+        for backups in &choice.restores {
+            uploads.extend(self.upload(&history, backups, until).await);
+        }
+        self.check_restore(&choice, &uploads, (wanted, until), into);
+        for upload in uploads {
+            if let Some(cluster) = into {
+                self.finish_restore(cluster, upload, &history);
+            }
+        }
+    }
+
+    async fn upload(&self, history: &History, backups: &Backups, until: Option<Timestamp>) -> Option<Upload> {
+        let Ok(point) = history.point(backups) else {
+            assert!(until.is_some(), "the newest backup can be restored");
+            return None;
+        };
+        let mut logs = <[Log; SHARDS]>::default();
+        for (number, log) in logs.iter_mut().enumerate() {
+            *log = cluster::read(&self.store, &point.entry, number, point.cut).await;
+        }
+        Some(Upload {
+            origin: self.clusters.index_of(backups.incarnation()),
+            logs,
+            retention_seconds: point.entry.retention_age()?,
+        })
+    }
+
+    fn finish_restore(&mut self, cluster: usize, mut upload: Upload, history: &History) {
+        let origin = self.clusters.streams.borrow()[upload.origin].clone();
+        let backups = history.find(origin.name, &origin.incarnation).unwrap();
+        let (records, now) = (upload.records(), self.clusters.now());
+        // The user gives up what the restore has cut off, and what the cluster has had under this name.
+        for stream in self.clusters.streams.borrow().iter() {
+            if stream.incarnation == origin.incarnation
+                || (stream.cluster == cluster && stream.name == origin.name)
+            {
+                let had = stream.given.iter().chain(stream.inherited.iter().flatten());
+                for record in had.filter(|record| !records.contains(record)) {
+                    self.removed.entry(*record).or_insert(now);
+                }
+            }
+        }
+        let ends = history.highest_ends(backups, origin.name, false);
+        for (number, log) in upload.logs.iter_mut().enumerate() {
+            log.offsets.end = (ends[number] / EPOCH + 1) * EPOCH;
+            let mut namesakes = history
+                .all()
+                .into_iter()
+                .filter(|other| other.name() == origin.name);
+            let is_below = |other: &Backups| other.newest().shards[number].end <= log.offsets.end;
+            assert!(
+                namesakes.all(is_below),
+                "new records get no offset that a backup has"
+            );
+        }
+        let stream = FakeStream {
+            name: origin.name,
+            incarnation: format!(
+                "{:016x}{:016x}",
+                self.clusters.random(),
+                origin::tag(backups.newest())
+            ),
+            cluster,
+            created: now,
+            retention_seconds: upload.retention_seconds,
+            logs: upload.logs,
+            inherited: Some(records),
+            ..FakeStream::default()
+        };
+        self.say(cluster, &format!("gets {stream:?}"));
+        self.add_stream(stream);
+    }
+}

@@ -1,0 +1,296 @@
+//! Decides which of the streams with one name a restore takes, or that only the user can say that.
+//!
+//! A restored stream goes on with the line of backups of its origin. The line forks if the origin has gone on too, or was restored twice.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    iter,
+};
+
+use super::history::{Backups, History};
+use crate::format::{manifest::Shard, origin};
+
+/// What the user has asked for. Ids may be abbreviated.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Wanted<'a> {
+    /// Only the stream of this name, also if it was deleted.
+    pub stream: Option<&'a str>,
+    /// Only the backups of this writer.
+    pub writer: Option<&'a str>,
+    /// Only this incarnation of `stream`.
+    pub incarnation: Option<&'a str>,
+}
+
+/// What a restore has to do.
+#[derive(Debug, Default)]
+pub struct Choice<'a> {
+    /// The streams to restore.
+    pub restores: Vec<&'a Backups>,
+    /// The streams whose name the cluster has given to another one, as far as its incarnation tells.
+    pub blocked: Vec<&'a Backups>,
+    /// What is left out, and why.
+    pub notes: Vec<String>,
+}
+
+/// Why nothing is restored.
+#[derive(Debug)]
+pub enum Refusal<'a> {
+    /// The user has to choose among the backups that have the same name. They are sorted by name.
+    Several(Vec<&'a Backups>),
+    /// The store does not have what was asked for. The text names the remedy.
+    Missing(String),
+}
+
+impl History {
+    /// Chooses what to restore into a cluster. `present` has the incarnation of each of its streams by name.
+    ///
+    /// # Errors
+    /// See [`Refusal`].
+    pub fn choose(
+        &self,
+        wanted: Wanted<'_>,
+        present: &BTreeMap<String, String>,
+    ) -> Result<Choice<'_>, Refusal<'_>> {
+        let writer = wanted
+            .writer
+            .map(|beginning| self.writer(beginning))
+            .transpose()?;
+        if let Some(name) = wanted.stream {
+            return self.choose_one(name, writer, wanted.incarnation);
+        }
+        let mut choice = Choice::default();
+        let mut undecided = Vec::new();
+        let mut has_any = false;
+        for (name, streams) in self.by_name() {
+            let candidates = match writer {
+                Some(writer) => {
+                    Vec::from_iter(streams.iter().copied().rfind(|stream| stream.writer == writer))
+                }
+                None => self.candidates(&streams, false),
+            };
+            let existing = present.get(name);
+            let origin = existing.and_then(|incarnation| self.origin_of(incarnation));
+            let is_there = |backups: &Backups| {
+                existing.is_some_and(|existing| existing == backups.incarnation())
+                    || origin.is_some_and(|origin| origin.incarnation() == backups.incarnation())
+            };
+            let stays = format!("stream {name} is there, and stays as it is");
+            match candidates[..] {
+                [] => {
+                    let note = format!("stream {name} is left out, because only another writer has it");
+                    choice.notes.push(note);
+                    continue;
+                }
+                [only] if is_there(only) => choice.notes.push(stays),
+                _ if candidates.iter().all(|candidate| candidate.is_deleted) => {
+                    let note = format!("stream {name} was deleted; name it to restore it");
+                    choice.notes.push(note);
+                    continue;
+                }
+                [only] if existing.is_some() => choice.blocked.push(only),
+                [only] => choice.restores.push(only),
+                // An earlier restore has made the choice.
+                _ if origin.is_some_and(|origin| origin.name() == name) => choice.notes.push(stays),
+                _ => undecided.extend(&candidates),
+            }
+            has_any = true;
+            if let [only] = candidates[..] {
+                choice.notes.extend(self.left_out(&streams, only));
+            }
+        }
+        if !undecided.is_empty() {
+            return Err(Refusal::Several(undecided));
+        } else if !has_any {
+            return Err(self.missing("a stream that was not deleted"));
+        }
+        Ok(choice)
+    }
+
+    fn choose_one(
+        &self,
+        name: &str,
+        writer: Option<&str>,
+        incarnation: Option<&str>,
+    ) -> Result<Choice<'_>, Refusal<'_>> {
+        let streams = self.by_name().remove(name).unwrap_or_default();
+        let mut meant = streams.clone();
+        let mut what = format!("a stream {name}");
+        if let Some(writer) = writer {
+            meant.retain(|stream| stream.writer == writer);
+            what += " of this writer";
+        }
+        if let Some(beginning) = incarnation {
+            meant.retain(|stream| stream.incarnation().starts_with(beginning));
+            what += " with this incarnation";
+        } else {
+            meant = self.candidates(&meant, true);
+        }
+        match meant[..] {
+            [] => Err(self.missing(&what)),
+            [only] => Ok(Choice {
+                notes: self.left_out(&streams, only),
+                restores: meant,
+                blocked: Vec::new(),
+            }),
+            _ => Err(Refusal::Several(meant)),
+        }
+    }
+
+    fn missing(&self, what: &str) -> Refusal<'_> {
+        let when = self.until.map_or("", |_| " that existed at the time of --until");
+        Refusal::Missing(format!(
+            "there is no backup of {what}{when}; `backup list` shows what can be restored"
+        ))
+    }
+
+    fn writer(&self, beginning: &str) -> Result<&str, Refusal<'_>> {
+        let writers = self.all().into_iter().map(|backups| backups.writer.as_str());
+        let meant = BTreeSet::from_iter(writers.filter(|writer| writer.starts_with(beginning)));
+        match meant.first() {
+            Some(writer) if meant.len() == 1 => Ok(writer),
+            _ => Err(Refusal::Missing(format!(
+                "--writer {beginning} fits {} of the writers; take one from `backup list`",
+                meant.len()
+            ))),
+        }
+    }
+
+    /// The streams that existed at the time of the restore, each name's from the oldest on.
+    fn by_name(&self) -> BTreeMap<&str, Vec<&Backups>> {
+        let mut by_name = BTreeMap::<_, Vec<_>>::new();
+        for backups in self.all() {
+            let existed = self.until.is_none_or(|until| backups.newest.created_at <= until);
+            if existed || backups.before.is_some() {
+                by_name.entry(backups.name()).or_default().push(backups);
+            }
+        }
+        by_name
+    }
+
+    /// The last stream of each line among `streams`, which have one name. `is_named` says that the user wants it even if it was deleted.
+    fn candidates<'a>(&self, streams: &[&'a Backups], is_named: bool) -> Vec<&'a Backups> {
+        let mut last = streams.to_vec();
+        last.retain(|stream| !streams.iter().any(|other| self.replaces(other, stream)));
+        // A new cluster creates its streams empty, and may have backed them up already.
+        let (mut candidates, empty): (Vec<_>, Vec<_>) = last.iter().copied().partition(|stream| {
+            let is_origin = |other: &&Backups| origin::is_from(other.incarnation(), &stream.newest);
+            stream.has_had_records() || last.iter().any(is_origin)
+        });
+        if !candidates.iter().any(|stream| is_named || !stream.is_deleted) {
+            let newest = empty.into_iter();
+            candidates.extend(newest.max_by_key(|stream| (!stream.is_deleted, stream.order)));
+        }
+        candidates
+    }
+
+    /// Whether `later` has taken the place of `earlier`, so that no restore needs that unless the user asks for it.
+    fn replaces(&self, later: &Backups, earlier: &Backups) -> bool {
+        if origin::is_from(later.incarnation(), &earlier.newest) && later.has_lost_records_of(earlier) {
+            return false;
+        }
+        let is_successor = later.writer == earlier.writer && later.order > earlier.order;
+        // The user has deleted one stream, and restored another in its place.
+        let is_chosen = is_successor && self.origin_of(later.incarnation()).is_some();
+        let has_expired = |shard: &Shard| earlier.newest.has_expired(shard.last_time(), later.steady_time);
+        let is_obsolete =
+            earlier.is_deleted && !later.is_deleted && earlier.newest.shards.iter().all(has_expired);
+        origin::continues(later.incarnation(), &earlier.newest) || is_chosen || is_obsolete
+    }
+
+    /// A note for each stream with records that is neither `taken` nor among those that it was restored from.
+    fn left_out(&self, streams: &[&Backups], taken: &Backups) -> Vec<String> {
+        let line = iter::successors(Some(taken), |stream| self.origin_of(stream.incarnation()));
+        let line = Vec::from_iter(line.take(streams.len()).map(Backups::incarnation));
+        let others = streams
+            .iter()
+            .filter(|stream| stream.bytes() > 0 && !line.contains(&stream.incarnation()));
+        let note = |other: &&Backups| {
+            format!(
+                "another stream {} is left out, whose last backup is of {} by writer {}; name it with --incarnation {:.8} to restore it",
+                other.name(),
+                other.newest.time,
+                other.writer,
+                other.incarnation()
+            )
+        };
+        others.map(note).collect()
+    }
+}
+
+impl Backups {
+    fn has_had_records(&self) -> bool {
+        let has_had = |shard: &Shard| shard.bytes > 0 || shard.last_batch.is_some();
+        self.newest.shards.iter().any(has_had)
+    }
+
+    /// Whether a shard of this restored stream has lost its volume before its first backup, or has never been backed up. Then only
+    /// the origin's backup has those records.
+    fn has_lost_records_of(&self, origin: &Self) -> bool {
+        let entry = &self.newest;
+        let has_lost = |(own, former): (&Shard, &Shard)| {
+            // Retention removes whole segments, so a full shard has less than its limit.
+            let is_full = entry
+                .retention_bytes()
+                .is_some_and(|limit| own.bytes >= limit / 2);
+            let has_had_them = own.first_copied.is_some_and(|first| first < former.end);
+            former.bytes > 0
+                && !has_had_them
+                && !is_full
+                && !entry.has_expired(former.last_time(), self.steady_time)
+        };
+        entry.shards.iter().zip(&origin.newest.shards).any(has_lost)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use jiff::Timestamp;
+
+    use super::*;
+    use crate::format::manifest::{Entry, Manifest};
+
+    /// A stream whose incarnation repeats `digit`.
+    fn entry(name: &str, digit: char, end: u64) -> Entry {
+        Entry {
+            name: name.to_owned(),
+            incarnation: digit.to_string().repeat(32),
+            shards: vec![Shard {
+                end,
+                bytes: end,
+                ..Shard::default()
+            }],
+            ..Entry::default()
+        }
+    }
+
+    /// What a restore of all streams takes from these runs of 0.4.0, as the first digit of each incarnation.
+    fn taken(runs: &[&[Entry]]) -> Option<String> {
+        let mut history = History::new(None);
+        for entries in runs {
+            history.add(Manifest::new("c".into(), Timestamp::UNIX_EPOCH, entries.to_vec()));
+        }
+        let choice = history.choose(Wanted::default(), &BTreeMap::new()).ok()?;
+        Some(
+            choice
+                .restores
+                .iter()
+                .map(|backups| &backups.incarnation()[..1])
+                .collect(),
+        )
+    }
+
+    #[test]
+    fn of_several_streams_of_0_4_0_only_an_empty_one_gives_way() {
+        let old = [entry("orders", 'a', 9)];
+        assert_eq!(taken(&[&old, &[], &[entry("orders", 'b', 0)]]).unwrap(), "a");
+        assert_eq!(taken(&[&old, &[entry("orders", 'b', 1)]]), None);
+    }
+
+    #[test]
+    fn a_stream_of_0_4_0_is_deleted_once_another_has_gone_on_without_it() {
+        let both = [entry("orders", 'a', 9), entry("other", 'b', 9)];
+        assert_eq!(taken(&[&both, &[entry("other", 'b', 9)]]).unwrap(), "b");
+        // This run was earlier, but its clock was ahead.
+        assert_eq!(taken(&[&both, &[entry("other", 'b', 1)]]).unwrap(), "ab");
+    }
+}

@@ -1,0 +1,166 @@
+//! Decides what a run records of a stream: which offsets the backup keeps, and which positions are safe to restore.
+
+use std::{collections::BTreeMap, ops::Range};
+
+use jiff::Timestamp;
+
+use super::offsets;
+use crate::format::manifest::{Entry, Loss, Shard};
+
+/// The offsets that the backup of a shard gets. `kept` are those that the shard has now, and `previous` is its last backup.
+///
+/// The backup follows the shard's first offset, which retention moves. A lost volume moves it too, so the backup then keeps the lost
+/// records until retention would have removed them by `steady_time`.
+pub(crate) fn shard(
+    entry: &Entry,
+    kept: Range<u64>,
+    previous: Option<&Shard>,
+    steady_time: Timestamp,
+) -> Shard {
+    let first = if entry.is_compacted() { 0 } else { kept.start };
+    let mut shard = Shard {
+        first: first.min(kept.end),
+        end: kept.end,
+        ..Shard::default()
+    };
+    let Some(previous) = previous else {
+        return shard;
+    };
+    // Replicas remove their segments independently.
+    shard.first = first.max(previous.first).min(kept.end);
+    shard.first_copied = previous.first_copied;
+    shard.loss = previous.loss;
+    if offsets::is_jump(previous.end, kept.end) && previous.bytes > 0 {
+        shard.loss = Some(Loss {
+            end: previous.end,
+            bytes: previous.bytes,
+            time: entry.time.max(previous.last_time()),
+        });
+    }
+    if let Some(loss) = shard.loss.filter(|loss| shard.first >= loss.end) {
+        let added = previous.bytes.saturating_sub(loss.bytes);
+        let is_full = entry.retention_bytes().is_some_and(|limit| added >= limit);
+        if is_full || entry.has_expired(loss.time, steady_time) {
+            shard.loss = None;
+        } else {
+            shard.first = previous.first;
+        }
+    }
+    shard
+}
+
+/// Moves the positions of `entry` back to those of `previous` where a restore would skip work otherwise. That is so for all of them
+/// unless the run `is_complete`, because a shard that has failed may have the results of any consumer's work. And a consumer that was
+/// moved past lost records has to get them when they are restored.
+pub(crate) fn hold_back_positions(entry: &mut Entry, previous: Option<&Entry>, is_complete: bool) {
+    let shards = &entry.shards;
+    let is_before_loss = |number: usize, position: u64| {
+        let loss = shards.get(number).and_then(|shard| shard.loss);
+        loss.is_some_and(|loss| position < loss.end)
+    };
+    let hold_back = |positions: &mut [u64], earlier: Option<&Vec<u64>>| {
+        for (number, (position, shard)) in positions.iter_mut().zip(shards).enumerate() {
+            let earlier = earlier.and_then(|earlier| earlier.get(number).copied());
+            if !is_complete || earlier.is_some_and(|earlier| is_before_loss(number, earlier)) {
+                *position = earlier.unwrap_or(shard.first).min(*position);
+            }
+        }
+    };
+    for (name, positions) in &mut entry.subscriptions {
+        hold_back(
+            positions,
+            previous.and_then(|previous| previous.subscriptions.get(name)),
+        );
+    }
+    for (name, group) in &mut entry.groups {
+        let earlier = previous.and_then(|previous| previous.groups.get(name));
+        hold_back(&mut group.positions, earlier.map(|group| &group.positions));
+    }
+    let Some(previous) = previous else { return };
+    let has_work = |positions: &[u64]| {
+        (0..)
+            .zip(positions)
+            .any(|(number, at)| is_before_loss(number, *at))
+    };
+    keep_lost(&mut entry.subscriptions, &previous.subscriptions, |positions| {
+        has_work(positions)
+    });
+    keep_lost(&mut entry.groups, &previous.groups, |group| {
+        has_work(&group.positions)
+    });
+}
+
+/// Keeps the consumers that were lost with a volume. They never become more than they were, which is within the brokers' limit.
+fn keep_lost<T: Clone>(
+    consumers: &mut BTreeMap<String, T>,
+    earlier: &BTreeMap<String, T>,
+    has_work: impl Fn(&T) -> bool,
+) {
+    for (name, consumer) in earlier {
+        if consumers.len() < earlier.len() && has_work(consumer) {
+            consumers.entry(name.clone()).or_insert_with(|| consumer.clone());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    const EPOCH: u64 = 1_000_000_000_000_000;
+
+    fn at(second: i64) -> Timestamp {
+        Timestamp::from_second(second).unwrap()
+    }
+
+    #[test]
+    fn lost_records_stay_until_their_age_or_newer_records_remove_them() {
+        let entry = Entry {
+            time: at(100),
+            spec: json!({ "retention": { "ageSeconds": 60, "bytes": 1000 } }),
+            ..Entry::default()
+        };
+        let before = Shard {
+            first: 3,
+            end: 10,
+            bytes: 700,
+            ..Shard::default()
+        };
+        assert_eq!(shard(&entry, 12..20, Some(&before), at(100)).first, 12);
+        let lost = shard(&entry, EPOCH..EPOCH + 1, Some(&before), at(100));
+        for (bytes, second, first) in [(1699, 159, 3), (1700, 100, EPOCH), (700, 160, EPOCH)] {
+            let next = shard(
+                &entry,
+                EPOCH..EPOCH + 2,
+                Some(&Shard { bytes, ..lost }),
+                at(second),
+            );
+            assert_eq!((next.first, next.loss.is_some()), (first, first == 3));
+        }
+    }
+
+    #[test]
+    fn consumers_that_had_not_finished_the_lost_records_stay_before_them() {
+        let entry = |positions: &[(&str, u64)]| Entry {
+            shards: vec![Shard {
+                loss: Some(Loss {
+                    end: 10,
+                    bytes: 1,
+                    time: at(0),
+                }),
+                ..Shard::default()
+            }],
+            subscriptions: positions
+                .iter()
+                .map(|(name, at)| ((*name).to_owned(), vec![*at]))
+                .collect(),
+            ..Entry::default()
+        };
+        let previous = entry(&[("behind", 4), ("finished", 10), ("lost", 7)]);
+        let mut next = entry(&[("behind", EPOCH), ("finished", EPOCH)]);
+        hold_back_positions(&mut next, Some(&previous), true);
+        assert_eq!(next, entry(&[("behind", 4), ("finished", EPOCH), ("lost", 7)]));
+    }
+}

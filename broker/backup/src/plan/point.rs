@@ -1,0 +1,209 @@
+//! Decides what a restore takes of one stream's backups: which records, positions and spec.
+
+use jiff::Timestamp;
+
+use super::history::{Backups, History};
+use crate::{Error, format::manifest::Entry};
+
+/// What a stream is restored to.
+#[derive(Debug)]
+pub(crate) struct Point {
+    pub(crate) entry: Entry,
+    /// Records that were appended after this time are left out.
+    pub(crate) cut: Option<Timestamp>,
+    /// It has all that was acknowledged before this time.
+    pub(crate) time: Timestamp,
+    /// Where it differs from what a user may expect.
+    pub(crate) notes: Vec<String>,
+}
+
+impl History {
+    /// The newest backup, or the stream at the time of the restore.
+    pub(crate) fn point(&self, backups: &Backups) -> Result<Point, Error> {
+        let mut point = match (self.until, &backups.before, &backups.after) {
+            (Some(until), Some(before), _) if before.time == until && before.complete_time() == until => {
+                Point::whole(before)
+            }
+            (Some(until), before, Some(after)) => between(before.as_ref(), until, after)?,
+            (until, _, _) => Point {
+                cut: until,
+                ..Point::whole(&backups.newest)
+            },
+        };
+        for (number, shard) in point.entry.shards.iter().enumerate() {
+            if let Some(time) = shard.as_of.filter(|time| point.cut.is_none_or(|cut| *time < cut)) {
+                point.notes.push(format!(
+                    "shard {number} has only its records up to {time}, because it has failed in later backups"
+                ));
+            }
+            if let Some(loss) = shard.loss {
+                let mut note = format!(
+                    "shard {number} has the records that it had lost by {}, and consumers that had not finished them go on there",
+                    loss.time
+                );
+                if !point.entry.spec["compaction"]["deletionRetentionSeconds"].is_null() {
+                    note += "; a key among them is back if its later deletion has expired";
+                }
+                point.notes.push(note);
+            }
+        }
+        Ok(point)
+    }
+}
+
+impl Point {
+    fn whole(entry: &Entry) -> Self {
+        Self {
+            entry: entry.clone(),
+            cut: None,
+            time: entry.complete_time(),
+            notes: Vec::new(),
+        }
+    }
+}
+
+/// The records of the backup after `until`, with the positions and the spec of the one before. A consumer that only the later one
+/// knows begins at the first record.
+fn between(before: Option<&Entry>, until: Timestamp, after: &Entry) -> Result<Point, Error> {
+    let too_early = |reason: &str| {
+        Error::Permanent(format!(
+            "{reason}, and its oldest backup is of {}; give that time or a later one to --until",
+            after.time
+        ))
+    };
+    let mut entry = after.clone();
+    for (number, shard) in entry.shards.iter_mut().enumerate() {
+        let earlier = before.and_then(|before| before.copied(number));
+        if shard.horizon() > earlier.map_or(0, |earlier| earlier.end) {
+            let mut point = Point::whole(before.ok_or_else(|| too_early("the stream is compacted"))?);
+            point.notes.push(format!(
+                "compaction has merged the records from before and after {until}, so this is the last backup before that time"
+            ));
+            return Ok(point);
+        }
+        match earlier {
+            Some(earlier) => shard.first = shard.first.min(earlier.first),
+            None if shard.first > 0 => {
+                return Err(too_early("records of that time may have been removed"));
+            }
+            None => {}
+        }
+        shard.loss = earlier.and_then(|earlier| earlier.loss);
+    }
+    let firsts = Vec::from_iter(entry.shards.iter().map(|shard| shard.first));
+    let groups = entry.groups.values_mut().map(|group| &mut group.positions);
+    for positions in entry.subscriptions.values_mut().chain(groups) {
+        positions.clone_from(&firsts);
+    }
+    let mut notes = Vec::new();
+    if let Some(before) = before {
+        entry.subscriptions.extend(before.subscriptions.clone());
+        entry.groups.extend(before.groups.clone());
+        entry.spec = before.spec.clone();
+        entry.default_retention_bytes = before.default_retention_bytes;
+        if before.spec != after.spec {
+            notes.push(format!(
+                "it has its spec of {}, which was changed before {}",
+                before.time, after.time
+            ));
+        }
+    } else {
+        notes.push(format!(
+            "it has its spec of {}, and its consumers begin at the first record, because it has no older backup",
+            after.time
+        ));
+    }
+    Ok(Point {
+        time: until.min(entry.complete_time()),
+        entry,
+        cut: Some(until),
+        notes,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::format::manifest::{FullCopy, Manifest, Shard};
+
+    fn at(second: u64) -> Timestamp {
+        Timestamp::from_second(second as i64).unwrap()
+    }
+
+    /// A stream whose offsets and spec are the time, and whose subscription is one behind.
+    fn entry(time: u64) -> Entry {
+        Entry {
+            name: "orders".into(),
+            incarnation: "a".into(),
+            time: at(time),
+            spec: json!({ "ringBytes": time }),
+            shards: vec![Shard {
+                first: time / 2,
+                end: time,
+                ..Shard::default()
+            }],
+            subscriptions: [
+                (format!("since-{time}"), vec![time]),
+                ("audit".into(), vec![time - 1]),
+            ]
+            .into(),
+            ..Entry::default()
+        }
+    }
+
+    fn point(until: u64, entries: &[Entry]) -> Result<Point, Error> {
+        let mut history = History::new(Some(at(until)));
+        for entry in entries {
+            history.add(Manifest::new("c".into(), entry.time, vec![entry.clone()]));
+        }
+        history.point(history.all()[0])
+    }
+
+    #[test]
+    fn it_never_cuts_below_a_horizon() {
+        let entries = [(10, 8), (20, 8), (30, 27)].map(|(time, horizon)| {
+            let mut entry = entry(time);
+            entry.shards[0].full_copy = Some(FullCopy {
+                id: horizon,
+                horizon,
+                bytes: 0,
+            });
+            entry
+        });
+        let taken = [5, 15, 25, 35].map(|until| Some(point(until, &entries).ok()?.entry.time));
+        assert_eq!(taken, [None, Some(at(20)), Some(at(20)), Some(at(30))]);
+    }
+
+    #[test]
+    fn it_takes_neither_a_position_nor_the_spec_from_after_its_time() {
+        let entries = [10, 20, 20, 30].map(entry);
+        for (until, offsets, before) in [(20, 10..20, 20), (25, 10..30, 20), (99, 15..30, 30)] {
+            let entry = point(until, &entries).unwrap().entry;
+            assert_eq!(entry.shards[0].first..entry.shards[0].end, offsets);
+            assert_eq!(entry.subscriptions["audit"], [before - 1]);
+            assert_eq!(entry.spec["ringBytes"], before);
+        }
+        assert_eq!(point(25, &entries).unwrap().entry.subscriptions["since-30"], [10]);
+    }
+
+    #[test]
+    fn a_time_before_the_oldest_backup_needs_all_records() {
+        let mut oldest = entry(10);
+        assert!(point(5, &[oldest.clone()]).is_err());
+        oldest.shards[0].first = 0;
+        assert_eq!(point(5, &[oldest]).unwrap().entry.subscriptions["audit"], [0]);
+    }
+
+    #[test]
+    fn it_passes_over_a_backup_in_which_a_shard_has_failed() {
+        let mut failed = entry(20);
+        failed.shards[0] = Shard {
+            as_of: Some(at(10)),
+            ..entry(10).shards[0]
+        };
+        let point = point(15, &[entry(10), failed, entry(30)]).unwrap();
+        assert_eq!((point.time, point.entry.shards[0].end), (at(15), 30));
+    }
+}

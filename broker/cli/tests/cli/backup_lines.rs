@@ -1,0 +1,125 @@
+//! Which backup a restore takes when several clusters have written to one store. The model test in `broker/backup` has many more histories.
+
+use std::path::Path;
+
+use crate::{backup::Backups, support::Broker};
+
+async fn values(broker: &Broker, stream: &str) -> String {
+    let read = broker.felix(&format!("tail {stream} --exit")).ends(0).await;
+    read.text.replace('\n', " ")
+}
+
+async fn without_streams() -> Broker {
+    let broker = Broker::start().await;
+    broker.felix("streams delete payments --yes").ends(0).await;
+    broker
+}
+
+#[tokio::test]
+async fn a_line_goes_on_in_a_recovered_cluster_until_it_forks() {
+    let (old, new, backups) = (Broker::start().await, without_streams().await, Backups::new());
+    old.felix("publish payments one").ends(0).await;
+    let writer = backups.run(&old, "backup URL --json", 0).await.json()[0]["writer"].clone();
+    backups.run(&new, "restore URL", 0).await;
+    new.felix("publish payments two").ends(0).await;
+    backups
+        .run(&new, "backup URL --keep 1ms", 0)
+        .await
+        .without("warning");
+    let listed = backups.run(&new, "backup list URL --json", 0).await.json();
+    assert_eq!(
+        (&listed[0]["writer"], &listed[1]["restoredFrom"]),
+        (&writer, &listed[0]["incarnation"])
+    );
+    backups.run(&new, "restore URL payments --as newest", 0).await;
+    assert_eq!(values(&new, "newest").await, "one two ");
+
+    // The old cluster was not lost, so the new one is a drill.
+    old.felix("publish payments three").ends(0).await;
+    for broker in [&old, &new] {
+        let run = backups.run(broker, "backup URL", 0).await;
+        run.noted("warning: another cluster writes to this prefix");
+    }
+    let (third, writer) = (without_streams().await, writer.as_str().unwrap());
+    let refused = backups.run(&third, "restore URL", 1).await;
+    refused.noted("--writer ID").noted(writer);
+    let files = backups.files("");
+    for _ in 0..2 {
+        backups
+            .run(&third, &format!("restore URL --writer {writer:.6}"), 0)
+            .await;
+    }
+    assert_eq!(values(&third, "payments").await, "one three ");
+    assert_eq!(backups.files(""), files);
+}
+
+#[tokio::test]
+async fn a_stream_with_another_history_fails_the_restore() {
+    let (old, new, backups) = (Broker::start().await, Broker::start().await, Backups::new());
+    old.felix("publish payments one").ends(0).await;
+    backups.run(&old, "backup URL", 0).await;
+    new.felix("publish payments probe").ends(0).await;
+    backups
+        .run(&new, "restore URL", 1)
+        .await
+        .noted("was not restored from this backup");
+    backups.run(&new, "backup URL", 0).await;
+    backups.run(&new, "restore URL", 1).await.noted("several lines");
+    backups
+        .run(&new, "backup verify URL", 0)
+        .await
+        .noted("several lines");
+}
+
+#[tokio::test]
+async fn the_listed_time_restores_its_backup() {
+    let (broker, backups) = (Broker::start().await, Backups::new());
+    broker.felix("publish payments one two").ends(0).await;
+    broker
+        .felix("tail payments --name audit --from earliest --count 1")
+        .ends(0)
+        .await;
+    backups.run(&broker, "backup URL", 0).await;
+    let listed = backups.run(&broker, "backup list URL", 0).await.text;
+    let time = listed
+        .split_whitespace()
+        .find(|word| word.ends_with('Z'))
+        .unwrap();
+    backups
+        .run(
+            &broker,
+            &format!("restore URL payments --as copy --until {time}"),
+            0,
+        )
+        .await;
+    assert_eq!(
+        broker
+            .felix("tail copy --name audit --count 1")
+            .ends(0)
+            .await
+            .text,
+        "two\n"
+    );
+}
+
+/// Its stream was backed up, restored into a second cluster, and lost a volume there. Its other shard has failed in the last run.
+#[tokio::test]
+async fn the_sample_with_writers_is_restored() {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/backup-writers");
+    let url = format!("file://{}", sample.canonicalize().unwrap().display());
+    let broker = Broker::start().await;
+    let verified = broker.felix(&format!("backup verify {url}")).ends(0).await;
+    verified.without("warning");
+    let restored = broker
+        .felix(&format!("restore {url} --retention-age 36500d"))
+        .ends(0)
+        .await;
+    restored
+        .noted("has the records that it had lost")
+        .noted("has failed in later backups");
+    let read = values(&broker, "sample").await;
+    let mut read = Vec::from_iter(read.split_whitespace());
+    read.sort_unstable();
+    read.dedup();
+    assert_eq!(read, ["after-loss", "after-restore", "first"]);
+}
