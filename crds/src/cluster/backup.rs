@@ -30,7 +30,6 @@ pub struct StoreSpec {
     #[schemars(length(max = 32))]
     pub env: Vec<VariableSpec>,
     /// A ConfigMap of this namespace whose key `ca.crt` holds the CA of the store's certificate. It is trusted beside the public CAs.
-    /// It needs brokers of 0.5.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')").message(

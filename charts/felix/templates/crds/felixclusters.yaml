@@ -243,9 +243,7 @@ spec:
                 description: Backs up the durable and quorum streams with a CronJob, NAME-backup. No other running cluster may write to its url. A change restarts nothing.
                 properties:
                   caConfigMap:
-                    description: |-
-                      A ConfigMap of this namespace whose key `ca.crt` holds the CA of the store's certificate. It is trusted beside the public CAs.
-                      It needs brokers of 0.5.0.
+                    description: A ConfigMap of this namespace whose key `ca.crt` holds the CA of the store's certificate. It is trusted beside the public CAs.
                     maxLength: 253
                     type: string
                     x-kubernetes-validations:
@@ -1075,9 +1073,7 @@ spec:
                   that. It happens once, and the field has no effect on a cluster that exists already.
                 properties:
                   caConfigMap:
-                    description: |-
-                      A ConfigMap of this namespace whose key `ca.crt` holds the CA of the store's certificate. It is trusted beside the public CAs.
-                      It needs brokers of 0.5.0.
+                    description: A ConfigMap of this namespace whose key `ca.crt` holds the CA of the store's certificate. It is trusted beside the public CAs.
                     maxLength: 253
                     type: string
                     x-kubernetes-validations:

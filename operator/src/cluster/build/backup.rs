@@ -284,7 +284,9 @@ fn variables(cluster: &ValidatedCluster, store: &StoreSpec) -> Vec<EnvVar> {
         ("FELIX_WARNINGS_FILE", "/dev/termination-log".to_owned()),
     ]);
     if store.ca_config_map.is_some() {
-        all.insert("FELIX_STORE_CA", format!("{FOLDER}/{STORE_CA}"));
+        // Unlike FELIX_STORE_CA, these also work with 0.4.0. The folder keeps the public CAs trusted.
+        all.insert("SSL_CERT_FILE", format!("{FOLDER}/{STORE_CA}"));
+        all.insert("SSL_CERT_DIR", "/etc/ssl/certs".to_owned());
     }
     all.extend(
         store

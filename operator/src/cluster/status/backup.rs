@@ -222,11 +222,11 @@ fn verified(spec: &BackupSpec, runs: &BackupStatus) -> Option<Finding> {
             .then(|| Finding::unknown(BACKUP_VERIFIED, "NotVerifiedYet", message));
     };
     Some(if last.succeeded {
-        Finding::yes(
-            BACKUP_VERIFIED,
-            "Intact",
-            format!("all backups were read and found intact at {}", last.time),
-        )
+        let mut message = format!("all backups were read and found intact at {}", last.time);
+        if let Some(warning) = &last.message {
+            message = format!("{message}, with a warning: {warning}");
+        }
+        Finding::yes(BACKUP_VERIFIED, "Intact", message)
     } else {
         let message = format!(
             "the verification of {} has failed; when the cause is mended, run `kubectl felix backup verify`. {}",

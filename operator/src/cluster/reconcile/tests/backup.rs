@@ -124,7 +124,7 @@ async fn the_cron_jobs_come_and_go_with_the_field_and_restart_nothing() {
         assert_eq!(container["resources"], json!({ "limits": { "memory": "1Gi" } }));
         for (name, value) in [
             ("AWS_REGION", "eu-west-1"),
-            ("FELIX_STORE_CA", "/etc/felix/store-ca.crt"),
+            ("SSL_CERT_FILE", "/etc/felix/store-ca.crt"),
         ] {
             assert!(
                 container["env"]
@@ -306,7 +306,7 @@ async fn a_verification_has_a_condition_of_its_own() {
     assert_eq!(lab.state("BackupVerified"), "Unknown NotVerifiedYet");
     for (minutes, code, output, state) in [
         (2, 1, "1 object damaged", "False Failed"),
-        (1, 0, "", "True Intact"),
+        (1, 0, "needs --writer", "True Intact"),
     ] {
         lab.run_job(VERIFICATION, minutes, code, output).await;
         lab.assert_says("BackupVerified", state, output);
