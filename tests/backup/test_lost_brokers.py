@@ -8,6 +8,7 @@ import pytest
 
 from brokers import Brokers, running, wait_for
 from clients import felix, felix_program, tail
+from processes import RunError
 from stores import Store
 
 # What `felix` ends with if a broker stays away for too long.
@@ -22,6 +23,17 @@ def publish(brokers: Brokers, stream: str, value: str, keys: list[str]) -> None:
 
 def table(brokers: Brokers, stream: str) -> dict[str, str]:
     return {record["key"]: record["value"] for record in tail(brokers, stream) if "offset" in record}
+
+
+def try_to_give_up(brokers: Brokers, member: str) -> bool:
+    """The brokers refuse that until the member has been down for a while."""
+    try:
+        brokers.call("DELETE", f"cluster/brokers/{member}?volumeLost=true")
+    except RunError as error:
+        if "is not known to be down" not in str(error):
+            raise
+        return False
+    return True
 
 
 @pytest.mark.long
@@ -45,7 +57,7 @@ def test_a_restore_has_the_records_of_a_lost_volume(store: Store, tmp_path: Path
 
         shutil.rmtree(brokers.folder / "3")
         brokers.start(3)
-        brokers.call("DELETE", f"cluster/brokers/{member['id']}?volumeLost=true")
+        wait_for("the volume to be given up", lambda: try_to_give_up(brokers, member["id"]))
         brokers.wait_until_serving()
         publish(brokers, "orders", "new", [min(lost_keys)])
         assert "has lost a volume" in store.run(brokers, "backup", "URL", "--keep=1ms")
