@@ -30,6 +30,8 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// From the worst to the best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Health {
+    Unreachable,
+    /// It hangs, or is only slow.
     Silent,
     /// It can say what is wrong.
     Responds,
@@ -83,7 +85,7 @@ impl Brokers {
             return Ok((endpoint, response?));
         }
         match (self.choose().await, response) {
-            (Health::Silent, Err(Error::Unreachable { message, .. })) => {
+            (Health::Unreachable, Err(Error::Unreachable { message, .. })) => {
                 let hosts = Vec::from_iter(self.endpoints.iter().map(|each| each.host_and_address()));
                 Err(Error::Unreachable {
                     host: hosts.join(", "),
@@ -143,7 +145,8 @@ async fn probe(endpoint: &Endpoint) -> Health {
         Ok(cluster) if cluster.state == MemberState::Serving && cluster.leader.is_some() => Health::Serves,
         // A broker without peers lacks that route.
         Err(error) if error.is_not_found() => Health::Serves,
-        Err(Error::Unreachable { .. } | Error::Timeout { .. }) => Health::Silent,
+        Err(Error::Unreachable { .. }) => Health::Unreachable,
+        Err(Error::Timeout { .. }) => Health::Silent,
         Ok(_) | Err(_) => Health::Responds,
     }
 }

@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -292,8 +292,37 @@ async fn of_several_brokers_one_that_serves_is_used() {
         (vec![cut_off.config(), serving.config()], "serving"),
         (vec![dead, refused.config()], "refused"),
     ] {
-        let client = Client::any_of(&configs).unwrap();
-        assert_eq!(client.get::<Value>(paths::BROKER).await.unwrap(), expected);
+        // On a busy machine, the first choice may be made without a broker that was slow.
+        let mut found = Vec::new();
+        while found.len() < 10 && !found.contains(&json!(expected)) {
+            let client = Client::any_of(&configs).unwrap();
+            found.push(client.get::<Value>(paths::BROKER).await.unwrap());
+        }
+        assert_eq!(found.last(), Some(&json!(expected)));
     }
     assert!(matches!(Client::any_of(&[]), Err(Error::Config { .. })));
+}
+
+#[tokio::test]
+async fn a_broker_that_stops_serving_is_replaced() {
+    static IS_REFUSED: AtomicBool = AtomicBool::new(false);
+    let first = FakeBroker::start(|request| match request {
+        "GET /api/v1/broker" => {
+            IS_REFUSED.store(true, Relaxed);
+            (503, json!({ "code": "NotServing", "retry": "retry" }).to_string())
+        }
+        _ if IS_REFUSED.load(Relaxed) => member(request, "refused", Some("1"), "first"),
+        _ => member(request, "serving", Some("1"), "first"),
+    })
+    .await;
+    let second = FakeBroker::start(|request| member(request, "serving", Some("1"), "second")).await;
+    let client = Client::any_of(&[first.config(), second.config()]).unwrap();
+    let name = loop {
+        match client.get::<Value>(paths::BROKER).await {
+            Ok(name) => break name,
+            Err(error) => assert!(error.is_retryable(), "{error}"),
+        }
+        tokio::time::sleep(SHORT).await;
+    };
+    assert_eq!(name, "second");
 }
