@@ -4,7 +4,7 @@ mod shard;
 
 use std::{pin::pin, time::Duration};
 
-use felix_admin::{BeginRestore, KAFKA_GROUP_PREFIX, Mode, Restore, StreamClass};
+use felix_admin::{BeginRestore, ClusterStatus, KAFKA_GROUP_PREFIX, Mode, Restore, ShardList, StreamClass};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -21,6 +21,10 @@ use shard::ShardUpload;
 
 /// How many shards are uploaded at once.
 const AT_ONCE: usize = 2;
+/// The shards of a broker that stays away cannot be uploaded. A restore that begins again has them placed on the other brokers.
+const MAX_ATTEMPTS: usize = 2;
+/// The brokers that a quorum shard needs before it is served for the first time.
+const REPLICAS: usize = 3;
 
 /// How a restored stream differs from its backup.
 #[derive(Clone, Debug, Default)]
@@ -98,35 +102,58 @@ pub async fn restore(
         default_retention_bytes: entry.default_retention_bytes,
     };
     let origin = origin::tag(backups.newest());
-    let restore = cluster
-        .retry(async || admin.begin_restore_from(name, origin, &request).await)
-        .await?;
-    let filled = tokio::select! {
-        filled = fill((cluster, store), &entry, options, (&request, &restore)) => filled.map(Some),
-        () = interrupted => Ok(None),
-    };
-    let Ok(Some((records, gaps))) = filled else {
+    let mut interrupted = pin!(interrupted);
+    let mut attempts = 0;
+    let (records, gaps) = loop {
+        attempts += 1;
+        let restore = cluster
+            .retry(async || admin.begin_restore_from(name, origin, &request).await)
+            .await?;
+        let filled = tokio::select! {
+            filled = fill((cluster, store), &entry, options, (&request, &restore)) => filled.map(Some),
+            () = &mut interrupted => Ok(None),
+        };
+        if let Ok(Some(counts)) = filled {
+            break counts;
+        }
         // If this fails too, the next restore of the name takes over.
         admin.cancel_restore(name, Some(&restore.incarnation)).await.ok();
-        return filled.map(|_| None);
-    };
-    let served = async {
-        while !admin
-            .shards(name)
-            .await
-            .is_ok_and(|list| list.shards.iter().all(|shard| shard.state == "open"))
-        {
-            sleep(RETRY_PAUSE).await;
+        let may_pass = filled.as_ref().is_err_and(Error::may_pass);
+        if !(may_pass && attempts < MAX_ATTEMPTS && lacks_a_broker(cluster).await) {
+            return filled.map(|_| None);
         }
     };
     Ok(Some(Restored {
-        is_served: timeout(cluster.timeout, served).await.is_ok(),
-        name: restore.name,
+        is_served: wait_until_served(cluster, name, is_quorum(&request.spec)).await,
+        name: name.to_owned(),
         time,
         records,
         gaps,
         notes,
     }))
+}
+
+async fn lacks_a_broker(cluster: &Cluster) -> bool {
+    let status = cluster.admin.cluster().await;
+    status.is_ok_and(|status| status.brokers.iter().any(|broker| !broker.up))
+}
+
+/// Returns false after the timeout, or at once if too few brokers run for a quorum stream. The next streams need not wait for those.
+async fn wait_until_served(cluster: &Cluster, name: &str, is_quorum: bool) -> bool {
+    let admin = &cluster.admin;
+    let is_open = |list: ShardList| list.shards.iter().all(|shard| shard.state == "open");
+    let has_too_few =
+        |status: ClusterStatus| status.brokers.iter().filter(|broker| broker.up).count() < REPLICAS;
+    let served = async {
+        while !admin.shards(name).await.is_ok_and(is_open) {
+            if is_quorum && admin.cluster().await.is_ok_and(has_too_few) {
+                return false;
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+        true
+    };
+    timeout(cluster.timeout, served).await.unwrap_or(false)
 }
 
 /// Whether the cluster's stream of this name was restored from these backups, although its incarnation does not say so. That is the

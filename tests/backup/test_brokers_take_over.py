@@ -1,0 +1,51 @@
+"""The broker that `felix` talks to ends or hangs in the middle of a run or a restore, and the two others serve."""
+
+import signal
+import threading
+from pathlib import Path
+
+import pytest
+
+from brokers import Brokers, running
+from clients import felix, felix_program, tail
+from mock_bucket import Bucket, Request
+
+pytestmark = pytest.mark.long
+
+STREAMS = [f"orders-{number}" for number in range(6)]
+
+
+def hit_first_broker(brokers: Brokers, bucket: Bucket, how: signal.Signals) -> threading.Event:
+    """At the next request for a shard's objects."""
+    is_hit = threading.Event()
+
+    def hit(request: Request) -> None:
+        if "/streams/" in request.path:
+            brokers.processes[1].send_signal(how)
+            is_hit.set()
+
+    bucket.interfere = hit
+    return is_hit
+
+
+@pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGSTOP])
+def test_the_other_brokers_take_over(how: signal.Signals, tmp_path: Path) -> None:
+    bucket = Bucket()
+    with running(felix_program("felix-broker"), tmp_path) as brokers, bucket.served() as store:
+        for name in STREAMS:
+            brokers.create_stream(name, {"class": "quorum", "shards": 3})
+            felix(brokers, "publish", name, "-K", "=", given="".join(f"{key}=beer\n" for key in range(30)))
+        is_hit = hit_first_broker(brokers, bucket, how)
+        assert f"{len(STREAMS)} streams backed up" in store.run(brokers, "backup", "URL")
+        assert is_hit.is_set()
+
+        bucket.interfere = lambda _: None
+        brokers.start(1)
+        brokers.wait_until_serving()
+        is_hit = hit_first_broker(brokers, bucket, how)
+        # One of its three shards is placed on the lost broker.
+        assert "30 records" in store.run(brokers, "restore", "URL", STREAMS[0], "--as=copy", "--class=durable", "--timeout=20s")
+        assert is_hit.is_set()
+        brokers.start(1)
+        brokers.wait_until_serving()
+        assert sum("offset" in record for record in tail(brokers, "copy")) == 30
