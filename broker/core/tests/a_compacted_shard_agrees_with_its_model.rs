@@ -112,6 +112,8 @@ struct World {
     round: Option<(Round, SnapshotCursor)>,
     unfinished: Option<UnfinishedSnapshot>,
     space: Option<u64>,
+    /// Whether any round was asked for a partial snapshot.
+    has_shortened: bool,
     settings: RoundSettings,
     producers: u128,
 }
@@ -127,6 +129,7 @@ impl World {
             round: None,
             unfinished: None,
             space: None,
+            has_shortened: false,
             settings: RoundSettings {
                 table_bytes,
                 // Twelve keys always fit, and a long backlog does not.
@@ -262,7 +265,13 @@ impl World {
         if let Some((space, bytes)) = self.space.zip(round.bytes_to_write()) {
             round.allow_partial(space);
             if !round.measure() && bytes > space {
-                round.shorten();
+                if let Some(other) = round.without_earlier_parts() {
+                    round = other;
+                    cursor = round.cursor();
+                } else {
+                    self.has_shortened |= round.partial().is_some();
+                    round.shorten();
+                }
             }
         }
         if let Some(batch) = round.due_batch(now).unwrap() {
@@ -270,7 +279,7 @@ impl World {
             self.history.push(self.shard.append_control(batch, now));
         } else if let Some(next) = round.wanted() {
             let (was_noting, deliveries) = (round.is_noting(), self.read(&mut cursor, next).0);
-            match round.repairing(&self.snapshot(), &cursor) {
+            match round.repairing(&cursor) {
                 Some(repairing) => round = repairing,
                 None => _ = round.take(&deliveries),
             }
@@ -366,6 +375,11 @@ impl World {
             Step::Join(number) => readers[number] = Reader::late_joiner(),
         }
         readers[0].wants_runs = true;
+        let snapshot = self.snapshot();
+        assert!(
+            self.has_shortened || snapshot.end() == snapshot.horizon(),
+            "0.4.0 would misread the snapshot"
+        );
     }
 }
 
@@ -543,6 +557,36 @@ fn a_round_never_writes_more_than_it_has_estimated_although_values_grow() {
     let estimate = round.bytes_to_write().unwrap();
     round.take(&log);
     assert!(round.due_batch(Nanos(1)).unwrap().unwrap().len() as u64 <= estimate);
+}
+
+#[test]
+fn neither_measuring_nor_control_batches_earn_publishers_more_credit() {
+    let stamp = Stamp {
+        base_offset: Offset(1),
+        ..Stamp::default()
+    };
+    let control = IncomingBatch::control(Nanos(1), b"other", &[0; 5000]).unwrap();
+    let log = [
+        one_record(0, 7, Nanos(1), 900),
+        Delivery::from_offset(Offset(1), control.stamp(&stamp)),
+    ];
+    for measures in [false, true] {
+        let mut round = Round::new(
+            &Snapshot::default(),
+            Offset(2),
+            &World::new(1000, 1000, false).settings,
+        );
+        let noted = round.take(&log);
+        assert!((900..1200).contains(&noted), "{noted}");
+        let mut later = 0;
+        if measures {
+            round.measure();
+        }
+        while round.wanted().is_some() {
+            later += round.take(&log);
+        }
+        assert!(later.abs_diff(noted) <= 1, "{later} after {noted}");
+    }
 }
 
 #[test]

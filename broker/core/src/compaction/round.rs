@@ -11,6 +11,7 @@
 
 mod linked_parts;
 mod partial;
+mod unfinished;
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -27,7 +28,8 @@ use super::snapshot::{MAX_ENTRIES, Part, Snapshot};
 use super::stored::{self, KEY, PART_OVERHEAD_BYTES};
 use super::times::{MAX_TIMES, Times};
 use crate::cursor::Delivery;
-pub use partial::{PartialSnapshot, UnfinishedSnapshot};
+pub use partial::PartialSnapshot;
+pub use unfinished::UnfinishedSnapshot;
 
 /// The keys of this many records are looked up together, so that their cache misses overlap.
 const LOOKUPS: usize = 32;
@@ -93,8 +95,11 @@ enum Phase {
 pub struct Round {
     phase: Phase,
     next: Offset,
-    /// The offsets of the backlog.
+    /// The snapshot that the round replaces, without its parts and gaps.
+    old: Snapshot,
+    /// The offsets of the backlog. They end before `tail` if the round continues parts with a lower horizon.
     backlog: Range<Offset>,
+    tail: Offset,
     settings: RoundSettings,
     keys: KeyTable,
     marks: Marks,
@@ -115,7 +120,9 @@ pub struct Round {
     /// What a failed round has left, until noting is over.
     unfinished: Option<UnfinishedSnapshot>,
     /// The parts of an interrupted round that noting has met so far.
-    found: Option<Snapshot>,
+    found: Option<UnfinishedSnapshot>,
+    /// False once the round has given up the parts of an earlier one.
+    may_continue: bool,
     /// A failed round has written the parts below this offset.
     packs_from: Offset,
     progress: ProgressMeter,
@@ -135,7 +142,14 @@ impl Round {
         Self {
             phase: Phase::Noting,
             next: old.horizon,
+            old: Snapshot {
+                parts: Vec::new(),
+                gaps: Vec::new(),
+                times: old.times.clone(),
+                ..*old
+            },
             backlog: old.horizon..tail,
+            tail,
             settings: *settings,
             keys: key_table(old.horizon..tail, settings),
             marks: Marks::default(),
@@ -149,6 +163,7 @@ impl Round {
             partial: None,
             unfinished: None,
             found: None,
+            may_continue: true,
             packs_from: Offset::ZERO,
             progress: ProgressMeter::new(old),
             snapshot: Snapshot {
@@ -163,16 +178,25 @@ impl Round {
     }
 
     /// The round that has to take the place of this one, if `cursor` has read records from the log that this one has not noted.
-    pub fn repairing(&self, old: &Snapshot, cursor: &SnapshotCursor) -> Option<Self> {
+    pub fn repairing(&self, cursor: &SnapshotCursor) -> Option<Self> {
         let from = cursor.fell_back_at().filter(|from| *from < self.noted_from)?;
-        let mut round = Self::new(old, self.backlog.end, &self.settings);
-        round.next = from;
-        round.noted_from = from;
+        Some(self.restarted(from..self.tail))
+    }
+
+    /// A round in place of this one, which notes these offsets.
+    fn restarted(&self, noted: Range<Offset>) -> Self {
+        let mut round = Self::new(&self.old, noted.end, &self.settings);
+        round.tail = self.tail;
         round.max_partial_bytes = self.max_partial_bytes;
-        round.keys = key_table(from..self.backlog.end, &self.settings);
-        // The backlog may have no record, and the last record never expires.
-        round.expires_below = Offset::ZERO;
-        Some(round)
+        round.may_continue = self.may_continue;
+        if noted.start < self.backlog.start {
+            round.next = noted.start;
+            round.noted_from = noted.start;
+            round.keys = key_table(noted, &self.settings);
+            // The backlog may have no record, and the last record never expires.
+            round.expires_below = Offset::ZERO;
+        }
+        round
     }
 
     /// Whether the present pass notes keys. A pass begins when this changes, or when [`Self::wanted`] goes back.
@@ -242,9 +266,7 @@ impl Round {
                 (_, Phase::Finishing | Phase::Done | Phase::Failed(_)) => {}
             }
             if let Delivery::Batch { batch, .. } = delivery {
-                bytes += self
-                    .progress
-                    .read(batch.len() as u64, self.phase == Phase::Noting);
+                bytes += self.progress_of(batch);
             }
             self.next = delivery.end().unwrap_or(self.next).min(self.snapshot.horizon);
             if self.next == self.snapshot.horizon || self.has_no_more_marks() {
@@ -253,6 +275,20 @@ impl Round {
             }
         }
         bytes
+    }
+
+    /// The credit is meant for a round that reads its snapshot once and its backlog twice. Further reads must not let the log grow
+    /// further: those of the parts that lie between the records, and the pass that measures.
+    fn progress_of(&mut self, batch: &Batch) -> u64 {
+        if batch.is_control() {
+            return 0;
+        }
+        let bytes = self.progress.read(batch.len() as u64, self.is_noting());
+        if self.measured_parts.is_some() {
+            bytes / 2
+        } else {
+            bytes
+        }
     }
 
     /// The next control batch, if one is ready.
@@ -473,11 +509,20 @@ impl Round {
     }
 
     fn begin_packing(&mut self) {
+        let unfinished = self.take_unfinished();
+        if let Some(unfinished) = &unfinished
+            && let Some(round) = self.noting_less(unfinished)
+        {
+            *self = round;
+            return;
+        }
         // The last record never expires, because Kafka's consumers wait for it.
         if self.keys.is_empty() {
             self.expires_below = Offset::ZERO;
         }
-        self.adopt_unfinished();
+        if let Some(unfinished) = unfinished {
+            self.adopt(unfinished);
+        }
         (self.phase, self.next) = (Phase::Packing, Offset::ZERO);
         // Two consecutive parts have more than a quarter of `part_bytes`.
         let most_parts = 8 * (self.expected_bytes / self.settings.part_bytes as u64) + 1;

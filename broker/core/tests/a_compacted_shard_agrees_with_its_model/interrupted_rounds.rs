@@ -45,6 +45,43 @@ fn each_part_is_written_once() {
     assert_eq!(world.catch_up(Reader::late_joiner()).table.len(), 12);
 }
 
+/// Release 0.4.0 tells a reader that it has every key at the horizon.
+#[test]
+fn a_continued_snapshot_has_every_key_although_later_records_replace_them() {
+    let mut world = with_twelve_keys();
+    crash_after_a_batch(&mut world);
+    world.publish(&[(5, false), (6, true)]);
+    assert_eq!(crash_through_a_round(&mut world), 11);
+    assert_eq!(world.snapshot().end(), world.snapshot().horizon());
+    assert_eq!(records_of_snapshot(&world), 12);
+}
+
+#[test]
+fn a_round_gives_up_the_parts_whose_rest_does_not_fit_and_covers_the_later_deletions() {
+    let mut world = with_twelve_keys();
+    crash_after_a_batch(&mut world);
+    world.publish(&Vec::from_iter((1..12).map(|key| (key, true))));
+    world.space = Some(0);
+    world.run_round();
+    assert_eq!(world.snapshot().horizon(), Offset(24));
+    assert_eq!(world.catch_up(Reader::late_joiner()).table.len(), 1);
+}
+
+#[test]
+fn the_parts_of_a_partial_snapshot_say_so_and_it_stays_partial() {
+    let mut world = with_twelve_keys();
+    world.publish(&Vec::from_iter((3..12).map(|key| (key, false))));
+    world.space = Some(2000);
+    crash_after_a_batch(&mut world);
+    let mut record = world.history[2].records().next().unwrap().unwrap();
+    assert_eq!(record.headers.next().unwrap().name, "ahead");
+    world.space = None;
+    crash_through_a_round(&mut world);
+    assert!(world.snapshot().horizon() < Offset(21));
+    assert_eq!(world.snapshot().end(), Offset(21));
+    assert_eq!(world.catch_up(Reader::late_joiner()).table.len(), 12);
+}
+
 #[test]
 fn a_deletion_that_expired_before_the_crash_is_a_gap_although_none_expires_any_more() {
     let mut world = with_twelve_keys();

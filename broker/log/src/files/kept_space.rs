@@ -10,7 +10,7 @@ pub(crate) struct KeptSpace(Mutex<Claims>);
 
 #[derive(Debug, Default)]
 struct Claims {
-    /// The size of each compacted log's last snapshot. The next one is expected to be as large.
+    /// What each compacted log still expects of its next snapshot.
     snapshots: BTreeMap<ShardKey, u64>,
     /// What each running round has yet to write. That is the next snapshot of its log, so the last one does not count meanwhile.
     held: BTreeMap<ShardKey, u64>,

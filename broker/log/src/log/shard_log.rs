@@ -160,11 +160,15 @@ impl Status {
 pub struct AppendPermit<'a> {
     log: &'a Arc<ShardLog>,
     shared: MutexGuard<'a, Shared>,
+    kind: BatchKind,
 }
 
 impl AppendPermit<'_> {
     /// Appends the batch that the space was reserved for. Its offsets must follow those of the previous batch.
     pub fn append(mut self, batch: Batch) {
+        if self.kind == BatchKind::Snapshot && batch.is_control() {
+            self.log.count_part(&mut self.shared, batch.len() as u64);
+        }
         self.shared.inbox.push(batch);
         self.log.request_write_slot(self.shared);
     }
@@ -228,7 +232,11 @@ impl ShardLog {
             self.request_write_slot(shared);
             return Err(error);
         }
-        Ok(AppendPermit { log: self, shared })
+        Ok(AppendPermit {
+            log: self,
+            shared,
+            kind,
+        })
     }
 
     /// Like [`Self::reserve`], for a batch that already has its append time. This begins a new segment if the current one would
@@ -251,7 +259,11 @@ impl ShardLog {
             self.request_write_slot(shared);
             return Err(ReserveError::Pending);
         }
-        Ok(AppendPermit { log: self, shared })
+        Ok(AppendPermit {
+            log: self,
+            shared,
+            kind,
+        })
     }
 
     /// Queues a hard state to be synced, in no particular order with the queued batches. The log must be open. Returns the serial

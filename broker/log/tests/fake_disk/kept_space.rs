@@ -8,8 +8,11 @@ use std::{
     time::Duration,
 };
 
-use felix_log::{BatchKind, End, LogListener, Replayed, ReserveError, Retention, ShardKey, ShardLog, Sizes};
-use felix_wire::{Incarnation, Offset, ShardId};
+use felix_core::PART_KEY;
+use felix_log::{
+    BatchKind, End, LogListener, Machine, Replayed, ReserveError, Retention, ShardKey, ShardLog, Sizes,
+};
+use felix_wire::{Incarnation, IncomingBatch, Nanos, Offset, ShardId, Stamp};
 
 use crate::{
     broker::Broker,
@@ -96,6 +99,38 @@ impl Disk {
         }
         reserve().is_ok()
     }
+
+    /// Appends parts of about `bytes` to the first log, as a follower does: without a hold.
+    fn append_parts(&self, bytes: u64) {
+        let log = &self.shards[0].1;
+        let part = IncomingBatch::control(Nanos(1), PART_KEY, &[7; 1000]).unwrap();
+        for _ in 0..bytes / part.len() as u64 {
+            let part = part.clone().stamp(&Stamp {
+                incarnation: Incarnation(1),
+                base_offset: log.status().offsets.end,
+                append_time: self.broker.machine.wall_time(),
+                ..Stamp::default()
+            });
+            while log.reserve(part.len(), BatchKind::Snapshot).err() == Some(ReserveError::Pending) {
+                self.broker.settle();
+            }
+            log.reserve(part.len(), BatchKind::Snapshot).unwrap().append(part);
+            self.broker.settle();
+        }
+    }
+
+    /// A volume on which the first log has written its next snapshot into the space that was kept for it.
+    fn with_parts() -> Self {
+        let disk = Self::with_free(5 * MARGIN / 2);
+        disk.shards[0].0.snapshot_bytes.store(MARGIN, Relaxed);
+        assert!(disk.takes(0, BatchKind::Records));
+        disk.append_parts(MARGIN);
+        disk
+    }
+
+    fn kept_beside_margin(&self) -> u64 {
+        self.broker.volume().kept_bytes(u64::MAX) - MARGIN
+    }
 }
 
 #[test]
@@ -130,4 +165,27 @@ fn records_leave_the_space_that_a_round_holds() {
     assert!(!disk.takes(1, BatchKind::Records) && disk.shards[0].1.writes_urgent_snapshot());
     drop(hold);
     assert!(disk.takes(1, BatchKind::Records) && !disk.shards[0].1.writes_urgent_snapshot());
+}
+
+#[test]
+fn the_space_of_a_new_snapshot_is_not_kept_a_second_time_until_retention_has_run() {
+    let disk = Disk::with_parts();
+    assert!(disk.takes(1, BatchKind::Records));
+    let (state, log) = &disk.shards[0];
+    state.horizon.store(7, Relaxed);
+    log.request_retention();
+    assert!(disk.kept_beside_margin() < MARGIN / 10);
+    disk.broker.settle();
+    assert_eq!(log.horizon_of_retention(), Offset(7));
+    assert_eq!(disk.kept_beside_margin(), MARGIN);
+}
+
+#[test]
+fn the_parts_of_a_round_that_was_given_up_stop_counting_as_the_next_snapshot() {
+    let disk = Disk::with_parts();
+    for _ in 0..11 {
+        disk.broker.tick_after(Duration::from_secs(1));
+        disk.broker.settle();
+    }
+    assert_eq!(disk.kept_beside_margin(), MARGIN);
 }

@@ -22,6 +22,7 @@ pub(crate) enum Feature {
     Ids,
     Kafka,
     Limits,
+    PartialSnapshots,
     Postponing,
     Requests,
     Restores,
@@ -152,7 +153,7 @@ impl Feature {
             | Self::Kafka
             | Self::Postponing
             | Self::Restores => Release::V0_4,
-            Self::ScheduledRanges => Release::V0_5,
+            Self::PartialSnapshots | Self::ScheduledRanges => Release::V0_5,
         }
     }
 
@@ -166,6 +167,7 @@ impl Feature {
             Self::Ids => "streams with a deduplicationWindow",
             Self::Kafka => "Kafka's groups, users with a password and streams with `partitioner: kafka`",
             Self::Limits => "limits",
+            Self::PartialSnapshots => "partial snapshots",
             Self::Postponing => "postponed and redriven jobs",
             Self::Requests => "requests",
             Self::Restores => "restores",

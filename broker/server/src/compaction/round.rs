@@ -9,6 +9,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::{
     base::request_error::RequestError,
+    cluster::upgrade_gate::Feature,
     shards::{
         memory_account::{HeldByWrite, MemoryAccount},
         shard::{ControlStateError, ShardHandle},
@@ -28,6 +29,9 @@ const BUFFER_BYTES: u64 = 3 << 20;
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// A round waits this long for followers whose volumes are full.
 const FULL_FOLLOWERS_TIMEOUT: Duration = Duration::from_secs(5);
+/// A round waits at most this long until retention has removed what its snapshot replaces.
+const RETENTION_TIMEOUT: Duration = Duration::from_secs(5);
+const RETENTION_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// A round that is not due has to free this part of what it writes, and more.
 const MIN_GAIN_PART: u64 = 8;
 
@@ -39,6 +43,10 @@ pub(super) enum RoundError {
         "the volume lacks {missing} bytes for a snapshot of {bytes}; enlarge it, lower the retention of its largest streams, or delete keys of this one"
     )]
     NoSpace { bytes: u64, missing: u64 },
+    #[error(
+        "the volume lacks {missing} bytes for a whole snapshot. A partial one would free space, but {reason}"
+    )]
+    PartialRefused { missing: u64, reason: String },
     #[error("the volumes of the other replicas are full; the logs of their brokers say how to free them")]
     FollowersLackSpace,
     /// This is no failure.
@@ -142,14 +150,18 @@ impl<'a> RunningRound<'a> {
 
     /// Reads once, and appends what that yields. Returns its [progress](Round::take), or `None` when the new snapshot is synced.
     pub(super) async fn step(&mut self) -> Result<Option<u64>, RoundError> {
-        let Some(from) = self.round.as_ref().and_then(Round::wanted) else {
-            until_synced(self.shard, self.shard.last_snapshot()).await?;
-            return Ok(None);
-        };
         if let Some(bytes) = self.round.as_ref().and_then(Round::bytes_to_write) {
             let space = snapshot_space(self.context, self.log).await?;
-            self.prepare_writing(bytes, space)?;
+            self.prepare_writing(bytes, space).await?;
         }
+        let Some(from) = self.round.as_ref().and_then(Round::wanted) else {
+            let snapshot = until_synced(self.shard, self.shard.last_snapshot()).await?;
+            // Otherwise publishers would get credit for space that is not free yet.
+            timeout(RETENTION_TIMEOUT, run_retention(self.log, snapshot.horizon()))
+                .await
+                .ok();
+            return Ok(None);
+        };
         // The next pass begins.
         if let Some(round) = &self.round
             && (from != self.cursor.next() || round.is_noting() != self.is_noting)
@@ -161,7 +173,7 @@ impl<'a> RunningRound<'a> {
         let Some(mut round) = self.round.take() else {
             return Ok(None);
         };
-        if let Some(repairing) = round.repairing(&self.old, self.cursor.snapshots()) {
+        if let Some(repairing) = round.repairing(self.cursor.snapshots()) {
             self.held = hold_for(&repairing, self.memory);
             self.round = Some(repairing);
             self.space = None;
@@ -184,7 +196,7 @@ impl<'a> RunningRound<'a> {
     }
 
     /// The round is about to write at most `bytes`. Lets it measure first, or holds the space for a snapshot that fits.
-    fn prepare_writing(&mut self, mut bytes: u64, space: SnapshotSpace) -> Result<(), RoundError> {
+    async fn prepare_writing(&mut self, mut bytes: u64, space: SnapshotSpace) -> Result<(), RoundError> {
         let (Some(round), log) = (&mut self.round, self.log) else {
             return Ok(());
         };
@@ -197,7 +209,15 @@ impl<'a> RunningRound<'a> {
         let frees_space = |horizon, bytes: u64| {
             log.bytes_below(horizon).saturating_sub(history_bytes) > bytes + bytes / MIN_GAIN_PART
         };
-        if !self.is_due && !frees_space(round.horizon(), bytes) {
+        let is_worthwhile = self.is_due || frees_space(round.horizon(), bytes);
+        if (!is_worthwhile || bytes > space.whole)
+            && let Some(other) = round.without_earlier_parts()
+        {
+            self.held = hold_for(&other, self.memory);
+            *round = other;
+            return Ok(());
+        }
+        if !is_worthwhile {
             return Err(RoundError::NothingToFree);
         }
         if bytes > space.whole {
@@ -210,6 +230,14 @@ impl<'a> RunningRound<'a> {
                     && frees_space(partial.horizon, partial.bytes)
             });
             bytes = partial.ok_or(RoundError::NoSpace { bytes, missing })?.bytes;
+            let finalized = self
+                .context
+                .upgrade_gate
+                .finalize_upgrade(Feature::PartialSnapshots);
+            finalized.await.map_err(|refusal| RoundError::PartialRefused {
+                missing,
+                reason: refusal.message,
+            })?;
             round.shorten();
         }
         self.space = None;
@@ -273,6 +301,14 @@ impl<'a> RunningRound<'a> {
 
 fn hold_for<'a>(round: &Round, memory: &'a MemoryAccount) -> HeldByWrite<'a> {
     memory.hold(round.memory_bytes() as u64 + BUFFER_BYTES)
+}
+
+/// Completes when retention has run with this horizon. A leader may have synced its snapshot only after its followers, so it asks again.
+async fn run_retention(log: &Arc<ShardLog>, horizon: Offset) {
+    while log.horizon_of_retention() < horizon {
+        log.request_retention();
+        sleep(RETENTION_POLL_INTERVAL).await;
+    }
 }
 
 async fn snapshot_space(context: &SubscriptionContext, log: &Arc<ShardLog>) -> io::Result<SnapshotSpace> {

@@ -9,17 +9,20 @@ use core::ops::Range;
 use bytes::Buf;
 use felix_wire::{Batch, Header, IncomingBatch, Nanos, Offset};
 
-use super::Round;
-use crate::compaction::snapshot::{Part, Snapshot};
+use super::{Round, UnfinishedSnapshot};
+use crate::compaction::snapshot::Part;
 use crate::compaction::stored::{PART_KEY, part_in};
 
 const HEADER: &str = "round";
+/// The parts of a partial snapshot have this header in its place. It is no longer, because the size of a part is limited.
+const PARTIAL_HEADER: &str = "ahead";
 /// More gaps before a part would not fit into [`PART_OVERHEAD_BYTES`](crate::PART_OVERHEAD_BYTES).
 const MAX_GAPS: usize = 2;
 
 /// What a round has known when it wrote a part.
 #[derive(Debug)]
 struct Link {
+    is_partial: bool,
     old_horizon: Offset,
     horizon: Offset,
     expired_below: Offset,
@@ -31,6 +34,10 @@ struct Link {
 }
 
 impl Link {
+    const fn header_name(&self) -> &'static str {
+        if self.is_partial { PARTIAL_HEADER } else { HEADER }
+    }
+
     fn encode(&self) -> Vec<u8> {
         let gaps = self.gaps.iter().flat_map(|gap| [gap.start, gap.end]);
         [
@@ -48,9 +55,11 @@ impl Link {
 
     fn of(batch: &Batch) -> Option<Self> {
         let mut headers = batch.records().next()?.ok()?.headers;
-        let mut rest = headers.find(|header| header.name == HEADER)?.value;
+        let header = headers.find(|header| [HEADER, PARTIAL_HEADER].contains(&header.name))?;
+        let mut rest = header.value;
         let mut take = || rest.try_get_u64_le().ok().map(Offset);
         let mut link = Self {
+            is_partial: header.name == PARTIAL_HEADER,
             old_horizon: take()?,
             horizon: take()?,
             expired_below: take()?,
@@ -68,8 +77,10 @@ impl Link {
 impl Round {
     /// The control batch for the next part.
     pub(super) fn batch_of_part(&self, part: &Batch, now: Nanos) -> Option<IncomingBatch> {
-        let link = self.link_for(part).map(|link| link.encode());
-        let header = link.as_deref().map(|value| Header { name: HEADER, value });
+        let link = self
+            .link_for(part)
+            .map(|link| (link.header_name(), link.encode()));
+        let header = link.as_ref().map(|(name, value)| Header { name, value });
         IncomingBatch::control_with_headers(now, PART_KEY, header.as_slice(), part.bytes())
     }
 
@@ -85,6 +96,7 @@ impl Round {
         let count_below = |offset| gaps.partition_point(|gap| gap.start < offset);
         let between = &gaps[count_below(from)..count_below(part.base_offset())];
         (between.len() <= MAX_GAPS).then(|| Link {
+            is_partial: self.is_partial(),
             old_horizon: self.backlog.start,
             horizon: self.snapshot.horizon,
             expired_below: self.snapshot.expired_below,
@@ -101,12 +113,15 @@ impl Round {
         };
         let Some(part) = part_in(batch) else { return };
         if link.previous == Offset::ZERO {
-            self.found = Some(Snapshot::default());
+            self.found = Some(UnfinishedSnapshot::default());
         }
-        let Some(found) = &mut self.found else { return };
+        let Some(unfinished) = &mut self.found else { return };
+        let found = &mut unfinished.snapshot;
         if found.parts.last().map_or(Offset::ZERO, |last| last.at) != link.previous {
             return;
         }
+        unfinished.old_horizon = link.old_horizon;
+        unfinished.is_partial = link.is_partial;
         found.horizon = link.horizon;
         found.expired_below = link.expired_below;
         found.scheduled_expired_below = link.scheduled_expired_below;

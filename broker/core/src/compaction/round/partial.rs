@@ -3,15 +3,14 @@
 //! Such a *partial* snapshot also leaves out the records that were replaced after its horizon. So it can be far smaller than the live
 //! data, and still let retention remove most of the log. A reader has every key at its [end](Snapshot::end).
 //!
-//! A round writes one if the whole snapshot does not fit on the disk, and if it continues the parts of a round that has failed.
+//! Release 0.4.0 would let a reader stop at the horizon. So a snapshot is partial only if the caller has [asked](Round::shorten) this
+//! round or an earlier one for that.
 
 use felix_wire::Offset;
 
-use super::{Phase, Round};
+use super::Round;
 use crate::compaction::marks::PassDigest;
-use crate::compaction::snapshot::Snapshot;
 use crate::compaction::stored::PART_OVERHEAD_BYTES;
-use crate::compaction::times::Times;
 
 /// A lower horizon that measuring has found.
 #[derive(Clone, Copy, Debug)]
@@ -22,14 +21,6 @@ pub struct PartialSnapshot {
     pub bytes: u64,
     expired_below: Offset,
     records: PassDigest,
-}
-
-/// The parts that a failed round has written in the leader's present term.
-#[derive(Clone, Debug)]
-pub struct UnfinishedSnapshot {
-    old_horizon: Offset,
-    /// Its horizon cannot rise, because retention would then remove its parts.
-    snapshot: Snapshot,
 }
 
 impl Round {
@@ -54,50 +45,9 @@ impl Round {
         }
     }
 
-    /// What the next round can [continue](Self::resume) if this one is given up.
-    pub fn into_unfinished(mut self) -> Option<UnfinishedSnapshot> {
-        // Only the end of a pass shows that the marks have hit the right records.
-        if self.has_marked || matches!(self.phase, Phase::Done | Phase::Failed(_)) {
-            return None;
-        }
-        if let Some(unfinished) = self.unfinished {
-            return Some(unfinished);
-        }
-        let written_to = self.snapshot.parts.last()?.offsets.end;
-        self.snapshot.gaps.retain(|gap| gap.end <= written_to);
-        Some(UnfinishedSnapshot {
-            old_horizon: self.backlog.start,
-            snapshot: self.snapshot,
-        })
-    }
-
-    /// Lets a new round keep the parts of a failed one, and write only the rest.
-    pub fn resume(&mut self, unfinished: UnfinishedSnapshot) {
-        debug_assert!(self.phase == Phase::Noting);
-        if unfinished.old_horizon == self.backlog.start {
-            self.unfinished = Some(unfinished);
-        }
-    }
-
-    /// Called when noting is over.
-    pub(super) fn adopt_unfinished(&mut self) {
-        // The round before also knows the parts that were not synced when this one began.
-        let handed = self.unfinished.take().map(|unfinished| unfinished.snapshot);
-        let found = self.found.take();
-        let Some(snapshot) = handed.or(found) else {
-            return;
-        };
-        if self.has_marked {
-            return;
-        }
-        self.packs_from = snapshot
-            .parts
-            .last()
-            .map_or(Offset::ZERO, |part| part.offsets.end);
-        self.snapshot = Snapshot {
-            times: Times::default(),
-            ..snapshot
-        };
+    /// Whether the round leaves out records that were replaced at or after its horizon. That is known once noting is over.
+    pub(super) fn is_partial(&self) -> bool {
+        self.times.end() > self.snapshot.horizon
     }
 
     /// Called while measuring, before the round looks at the record at `offset`.

@@ -22,7 +22,7 @@ impl ShardLog {
     /// state file.
     pub(crate) fn tick(self: &Arc<Self>) -> u32 {
         if self.shared().state == ShardState::Open {
-            self.follow_snapshot();
+            self.tick_snapshot();
         }
         let now = self.disk.machine.monotonic_time();
         let mut shared = self.shared();
@@ -209,6 +209,7 @@ impl ShardLog {
         let Some(listener) = self.listener.upgrade() else {
             return Ok(());
         };
+        let horizon = self.horizon();
         let mut last_removed = self.shared().removing;
         self.finish_removal()?;
         while let Some(offsets) = self.find_expired(&*listener)?
@@ -226,6 +227,9 @@ impl ShardLog {
             listener.removed_below(offsets.end);
             self.finish_removal()?;
             last_removed = Some(offsets.start);
+        }
+        if let Some(horizon) = horizon {
+            self.retention_has_run(horizon);
         }
         // The folder of a long log takes time to list, so that is done once for all these segments. An error is ignored: the next
         // removal or start tries again.

@@ -11,7 +11,10 @@ use std::{io, sync::Arc};
 
 use felix_wire::Offset;
 
-use super::{BatchKind, ShardLog};
+use super::{BatchKind, ShardLog, Shared};
+
+/// Parts count as the next snapshot until none has come for this many ticks. Their round may have been given up.
+const PART_TIMEOUT_TICKS: u32 = 10;
 
 /// What a compacted log knows of its next snapshot.
 #[derive(Debug, Default)]
@@ -20,6 +23,21 @@ pub(super) struct NextSnapshot {
     postponed: Option<(Offset, u64)>,
     /// Whether a round is writing into the space that records may not use.
     is_urgent: bool,
+    /// The size of the last snapshot. The next one is expected to be as large.
+    expected_bytes: u64,
+    /// The bytes of the parts since retention has run for the last snapshot. They have taken the space that was kept for them, and
+    /// retention gives it back.
+    written_bytes: u64,
+    ticks_since_part: u32,
+    /// The horizon with which retention has last run.
+    horizon_of_retention: Offset,
+}
+
+impl NextSnapshot {
+    /// The space that records have to leave for it.
+    const fn missing_bytes(&self) -> u64 {
+        self.expected_bytes.saturating_sub(self.written_bytes)
+    }
 }
 
 /// The bytes that a round may write now.
@@ -107,15 +125,70 @@ impl ShardLog {
         self.shared().next_snapshot.postponed = Some((horizon, bytes));
     }
 
+    /// Lets retention run now, and not only at the next tick.
+    pub fn request_retention(self: &Arc<Self>) {
+        self.request_maintenance();
+    }
+
+    /// The horizon with which retention has last run on a compacted log.
+    pub fn horizon_of_retention(&self) -> Offset {
+        self.shared().next_snapshot.horizon_of_retention
+    }
+
+    /// The horizon of the last snapshot; `None` unless the log is compacted.
+    pub(super) fn horizon(&self) -> Option<Offset> {
+        let listener = self.listener.upgrade()?;
+        listener.is_compacted().then(|| listener.removal_limit())
+    }
+
     /// Makes the volume keep space for a snapshot like the log's last one.
     pub(super) fn follow_snapshot(&self) {
         let Some(listener) = self.listener.upgrade().filter(|listener| listener.is_compacted()) else {
             return;
         };
-        self.disk.kept.set_snapshot(self.key, listener.snapshot_bytes());
         let horizon = listener.removal_limit();
-        let postponed = &mut self.shared().next_snapshot.postponed;
-        postponed.take_if(|(wanted, _)| *wanted <= horizon);
+        let expected_bytes = listener.snapshot_bytes();
+        let next = &mut self.shared().next_snapshot;
+        next.expected_bytes = expected_bytes;
+        next.postponed.take_if(|(wanted, _)| *wanted <= horizon);
+        self.disk.kept.set_snapshot(self.key, next.missing_bytes());
+    }
+
+    /// The tick of a compacted log.
+    pub(super) fn tick_snapshot(self: &Arc<Self>) {
+        let Some(horizon) = self.horizon() else { return };
+        let mut shared = self.shared();
+        let next = &mut shared.next_snapshot;
+        next.ticks_since_part = next.ticks_since_part.saturating_add(1);
+        if next.ticks_since_part > PART_TIMEOUT_TICKS {
+            next.written_bytes = 0;
+        }
+        let is_new = horizon != next.horizon_of_retention;
+        drop(shared);
+        self.follow_snapshot();
+        if is_new {
+            self.request_maintenance();
+        }
+    }
+
+    /// The log has accepted a part of a snapshot. A follower learns only in this way that its leader has begun a round.
+    pub(super) fn count_part(&self, shared: &mut Shared, bytes: u64) {
+        let next = &mut shared.next_snapshot;
+        next.written_bytes += bytes;
+        next.ticks_since_part = 0;
+        self.disk.kept.set_snapshot(self.key, next.missing_bytes());
+    }
+
+    /// Retention has removed what it may with this horizon. From now on the volume keeps space for a whole snapshot again.
+    pub(super) fn retention_has_run(&self, horizon: Offset) {
+        let mut shared = self.shared();
+        let next = &mut shared.next_snapshot;
+        if horizon != next.horizon_of_retention {
+            next.horizon_of_retention = horizon;
+            next.written_bytes = 0;
+            drop(shared);
+            self.follow_snapshot();
+        }
     }
 
     /// Whether the volume has space for `bytes` of this kind. Blocks.
