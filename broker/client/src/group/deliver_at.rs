@@ -17,3 +17,30 @@ pub(super) fn postponement(record: &Received) -> Option<Instant> {
     let left = time_until(record.deliver_at()?);
     (!left.is_zero()).then(|| Instant::now() + left.min(MAX_POSTPONEMENT))
 }
+
+/// Shortens the delay of a nack after which retention may have removed the record. A nack cannot be refused. A record in the last tenth
+/// of its time keeps its delay, because ever shorter ones would use up its attempts.
+pub(super) fn delay_within_retention(delay: Duration, record_age: Duration, retention: Duration) -> Duration {
+    if delay < retention.saturating_sub(record_age) {
+        return delay;
+    }
+    (retention - retention / 10)
+        .checked_sub(record_age)
+        .unwrap_or(delay)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_nacked_job_comes_once_more_before_retention_removes_it() {
+        let days = |days: u64| Duration::from_hours(24 * days);
+        let delay = |asked, record_age| delay_within_retention(days(asked), days(record_age), days(20));
+        assert_eq!(delay(14, 5), days(14));
+        assert_eq!(delay(15, 5), days(13));
+        assert_eq!(delay(30, 0), days(18));
+        assert_eq!(delay(3, 19), days(3));
+        assert_eq!(delay(3, 25), days(3));
+    }
+}

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use felix_wire::{ErrorCode, ErrorKind, GroupKind, Nanos, is_within_retention};
 
 use super::dead_letter::{Cause, DeadLetters, shortened};
-use super::deliver_at::{MAX_POSTPONEMENT, time_until};
+use super::deliver_at::{MAX_POSTPONEMENT, delay_within_retention, time_until};
 use super::settle_error::{self, SettleError};
 use super::shared::Shared;
 use super::state::{JobKey, Postponing, Request, Started, Verdict};
@@ -114,8 +114,12 @@ impl Job {
         }
     }
 
-    /// Reports a failure. The record is redelivered after `delay`, which may be zero.
-    pub fn nack_after(mut self, delay: Duration) {
+    /// Reports a failure. The record is redelivered after `delay`, which may be zero. If the stream's retention would have removed it
+    /// by then, it comes earlier: when it has reached nine tenths of the retention's age.
+    pub fn nack_after(mut self, mut delay: Duration) {
+        if let Some(retention) = self.retention() {
+            delay = delay_within_retention(delay, self.age(), retention);
+        }
         self.settle(Verdict::Nack(Some(delay)));
     }
 
@@ -151,20 +155,29 @@ impl Job {
         Err(SettleError::new(self, reason))
     }
 
+    /// The age at which retention removes the record, if the shard has told one.
+    fn retention(&self) -> Option<Duration> {
+        let key = self.key.as_ref()?;
+        self.shared.update(|state| state.retention_of(key))
+    }
+
+    /// The time since the record was stored.
+    fn age(&self) -> Duration {
+        Duration::from_nanos(record::now().0.saturating_sub(self.stored_at.0))
+    }
+
     /// Fails if retention may remove the record before `until`.
     fn check_kept_until(&self, until: SystemTime) -> Result<(), settle_error::Reason> {
-        let retention = |key| self.shared.update(|state| state.retention_of(key));
-        let Some(age) = self.key.as_ref().and_then(retention) else {
+        let Some(age) = self.retention() else {
             return Ok(());
         };
         let nanos = until.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
         if is_within_retention(Nanos(nanos.try_into().unwrap_or(u64::MAX)), self.stored_at, age) {
             return Ok(());
         }
-        let record_age = Duration::from_nanos(record::now().0.saturating_sub(self.stored_at.0));
         Err(settle_error::Reason::BeyondRetention {
             retention_seconds: age.as_secs(),
-            seconds_left: age.saturating_sub(record_age).as_secs(),
+            seconds_left: age.saturating_sub(self.age()).as_secs(),
         })
     }
 
