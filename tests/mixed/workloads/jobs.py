@@ -23,8 +23,6 @@ MEMBER_STAY_SECONDS = 4
 SESSION_TIMEOUT_SECONDS = 15
 # A broker stores a postponement as a delay on its own clock.
 CLOCK_TOLERANCE_SECONDS = 0.5
-# The first scheduled jobs of a cluster finalize its formats. Until then they count towards the limit of postponed jobs.
-FINALIZING_SECONDS = 30
 
 
 @dataclass(frozen=True)
@@ -99,7 +97,6 @@ class Group:
         self._backlog = backlog
         self._postponed_until: dict[int, float] = {}
         self._confirmed: set[int] = set()
-        self._began = time.monotonic()
 
     def work(self) -> None:
         while not self.done.is_set():
@@ -158,8 +155,7 @@ class Group:
         try:
             job.postpone(as_datetime(until))
         except felix.FelixError as error:
-            is_finalizing = self._backlog.count > 0 and time.monotonic() - self._began < FINALIZING_SECONDS
-            is_at_limit = error.code == "Overloaded" and (is_finalizing or self._backlog.postponed_until is not None)
+            is_at_limit = error.code == "Overloaded" and self._backlog.postponed_until is not None
             if is_at_limit or until - self._history.sent[number].at >= self._history.shortest_age_seconds():
                 return False
             raise

@@ -144,13 +144,7 @@ async fn create(
     // A group begins where a subscription would, and is refused for the same reasons.
     let (_, terms) = Cursor::open(context, stream, shard, &subscribe, None).await?;
     if shard.disk_log().is_some() {
-        context.upgrade_gate.finalize_upgrade(Feature::Groups).await?;
-        // A refusal is no fault: the group begins in the older format.
-        context
-            .upgrade_gate
-            .finalize_upgrade(Feature::GroupDeltas)
-            .await
-            .ok();
+        storage::finalize_for_new_group(context, config.kind).await?;
     }
     storage::prepare(context, shard)?;
     let created = shard.create_group(&request.group, (config, terms.from), context.session_clock.now());

@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use felix_core::Scheduling;
+use felix_wire::GroupKind;
 use tokio::time::sleep;
 
 use crate::{
+    base::request_error::RequestError,
     cluster::upgrade_gate::Feature,
     shards::shard::{GroupError, ShardHandle},
     subscriptions::context::SubscriptionContext,
@@ -25,6 +27,22 @@ pub(crate) fn prepare(context: &SubscriptionContext, shard: &ShardHandle) -> Res
     };
     let times = (context.clock.now(), context.session_clock.now());
     shard.prepare_groups(times, gate.is_finalized(Feature::GroupDeltas), scheduling)
+}
+
+/// Lets a new group of a shard with a log begin in the newest format that the cluster allows. Otherwise its first scheduled jobs would
+/// count as postponed ones until [`switch_formats`] has noticed them.
+pub(super) async fn finalize_for_new_group(
+    context: &SubscriptionContext,
+    kind: GroupKind,
+) -> Result<(), RequestError> {
+    let gate = &context.upgrade_gate;
+    gate.finalize_upgrade(Feature::Groups).await?;
+    // These refusals are no fault: the group begins in an older format.
+    if kind == GroupKind::Shared {
+        gate.finalize_upgrade(Feature::ScheduledRanges).await.ok();
+    }
+    gate.finalize_upgrade(Feature::GroupDeltas).await.ok();
+    Ok(())
 }
 
 /// Finalizes the upgrade to each newer format of groups once that is possible and a log has a use for it. Never completes.
