@@ -13,7 +13,7 @@ use super::group::{Context, Group, TIMER_RESOLUTION};
 use super::runs::{ALL_OFFSETS, Run, State};
 use super::schedule::{Scheduled, Step};
 use super::stored::Format;
-use super::{Groups, MAX_UNACKNOWLEDGED, MemoryPressure, THROTTLED_LIMIT};
+use super::{CRITICAL_LIMIT, Groups, MAX_UNACKNOWLEDGED, MemoryPressure, THROTTLED_LIMIT};
 use crate::cursor::Delivery;
 
 /// Beyond this number of ranges, neighbours are joined.
@@ -258,7 +258,7 @@ impl Group {
         match self.postponed_pressure {
             MemoryPressure::Low => MAX_RANGES,
             MemoryPressure::High => FEW_RANGES,
-            MemoryPressure::Critical => {
+            MemoryPressure::Critical | MemoryPressure::Exhausted => {
                 ((self.schedule.records() / LARGE_RANGE) as usize).clamp(FEWEST_RANGES, FEW_RANGES)
             }
         }
@@ -286,7 +286,8 @@ impl Group {
         let now = self.wall_millis();
         let most = match self.postponed_pressure {
             MemoryPressure::Low => MAX_DUE,
-            MemoryPressure::High | MemoryPressure::Critical => THROTTLED_LIMIT,
+            MemoryPressure::High => THROTTLED_LIMIT,
+            MemoryPressure::Critical | MemoryPressure::Exhausted => CRITICAL_LIMIT as usize,
         };
         while self.runs.due_records() < most as u64 && !self.search.has_to_pause() {
             match self.schedule.step(now, most) {

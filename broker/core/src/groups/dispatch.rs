@@ -144,6 +144,7 @@ impl Group {
             MemoryPressure::Low => false,
             MemoryPressure::High => self.runs.active_records() >= THROTTLED_LIMIT as u64,
             MemoryPressure::Critical => self.runs.active_records() >= CRITICAL_LIMIT,
+            MemoryPressure::Exhausted => self.runs.active_records() > 0,
         }
     }
 
@@ -153,6 +154,7 @@ impl Group {
             MemoryPressure::Low => {}
             MemoryPressure::High => return MIN_SHARE,
             MemoryPressure::Critical => return CRITICAL_LIMIT,
+            MemoryPressure::Exhausted => return 1,
         }
         if self.is_ordered() {
             return MAX_UNACKNOWLEDGED;

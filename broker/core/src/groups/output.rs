@@ -28,7 +28,7 @@ impl Dispatched {
 }
 
 /// How close a kind of state is to its limit in the broker's memory.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MemoryPressure {
     /// Only the limits of each group apply.
     #[default]
@@ -37,6 +37,8 @@ pub enum MemoryPressure {
     High,
     /// Many groups have taken that number, and the memory is nearly used up.
     Critical,
+    /// The memory is used up, so each group takes one record at a time.
+    Exhausted,
 }
 
 /// What a member's task reports with each poll.

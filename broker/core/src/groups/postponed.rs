@@ -78,7 +78,7 @@ impl Group {
     /// Decides whether members may postpone. One that may can postpone all jobs that it holds, so none may under critical pressure.
     pub(super) fn check_postponed_limit(&mut self) {
         let later = self.runs.later_records();
-        if later < self.postponed_limit() && self.postponed_pressure != MemoryPressure::Critical {
+        if later < self.postponed_limit() && self.postponed_pressure < MemoryPressure::Critical {
             self.at_limit = None;
         } else if self.at_limit.is_none() {
             self.at_limit = Some(AtLimit {
@@ -90,7 +90,8 @@ impl Group {
 
     /// Whether members have gone on postponing at the limit.
     pub(super) fn exceeds_postponed_limit(&self) -> bool {
-        let most = |at_limit: AtLimit| at_limit.expected.clamp(THROTTLED_LIMIT as u64, MAX_ACCEPTED);
+        let least = self.postponed_limit().min(THROTTLED_LIMIT as u64);
+        let most = |at_limit: AtLimit| at_limit.expected.clamp(least, MAX_ACCEPTED);
         self.at_limit
             .is_some_and(|at_limit| self.runs.later_records() > most(at_limit))
     }
@@ -121,6 +122,6 @@ const fn limit(pressure: MemoryPressure) -> u64 {
     match pressure {
         MemoryPressure::Low => MAX_POSTPONED,
         MemoryPressure::High => THROTTLED_LIMIT as u64,
-        MemoryPressure::Critical => CRITICAL_LIMIT,
+        MemoryPressure::Critical | MemoryPressure::Exhausted => CRITICAL_LIMIT,
     }
 }

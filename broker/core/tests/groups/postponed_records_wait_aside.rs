@@ -203,6 +203,30 @@ fn under_critical_pressure_no_member_may_postpone_and_records_go_on_a_few_at_a_t
 }
 
 #[test]
+fn under_critical_pressure_a_member_that_ignores_the_limit_soon_gets_no_more_records() {
+    let (mut leader, mut task) = one_member();
+    task.progress.postponed_pressure = MemoryPressure::Critical;
+    leader.run(&mut task);
+    for expected in [5, 5, 0] {
+        leader.store_records(5);
+        assert_eq!(postpone_all(&mut leader, &mut task, |_| HOUR_MS).len(), expected);
+    }
+}
+
+#[test]
+fn a_group_takes_one_record_at_a_time_when_the_memory_is_used_up() {
+    let (mut leader, mut task) = one_member();
+    task.progress.control_pressure = MemoryPressure::Exhausted;
+    leader.run(&mut task);
+    for offset in leader.store_records(3) {
+        assert_eq!(jobs_in(&leader.run(&mut task)), [(offset, 1)]);
+        leader
+            .settle(&task, &[settlement(Outcome::Ack, offset, 1)])
+            .unwrap();
+    }
+}
+
+#[test]
 fn the_wall_clock_decides_also_while_the_monotonic_one_stands_still() {
     let (mut leader, mut task) = one_member();
     let offset = leader.store_records(1).start;

@@ -15,6 +15,7 @@ mod writes;
 
 use std::{
     cmp::Reverse,
+    collections::BTreeMap,
     fmt::Debug,
     sync::{
         Arc, Mutex, PoisonError, Weak,
@@ -30,7 +31,7 @@ use tokio::sync::{Notify, futures::Notified};
 
 use crate::base::{clock::Clock, metrics::MemoryKind};
 pub(crate) use limits::{Shortages, StateBytes, StateLimits};
-use limits::{fair_share, producers_part, state_limit};
+use limits::{fair_share, producers_part, state_limit, stream_reserve};
 pub(crate) use shard_memory::ShardMemory;
 use writes::Written;
 pub(crate) use writes::{Batches, HeldByWrite};
@@ -81,6 +82,10 @@ struct Inner {
     in_log_buffers: AtomicU64,
     /// The sum of the shards' [`StateBytes`], in the order of [`StateBytes::to_array`].
     state: [AtomicU64; 6],
+    /// For each stream that has a shard here, the sum of the shards' [`StateBytes::of_groups`].
+    streams: Mutex<BTreeMap<String, Weak<AtomicU64>>>,
+    /// What the streams count towards the reserve.
+    reserved: AtomicU64,
     /// The part of `used` that is not synced yet.
     unsynced: AtomicU64,
     written: Mutex<Written>,
@@ -104,6 +109,8 @@ impl MemoryAccount {
             in_writes: AtomicU64::new(0),
             in_log_buffers: AtomicU64::new(0),
             state: Default::default(),
+            streams: Mutex::default(),
+            reserved: AtomicU64::new(0),
             unsynced: AtomicU64::new(0),
             written: Mutex::default(),
             may_reclaim: AtomicBool::new(true),
@@ -176,7 +183,21 @@ impl MemoryAccount {
             budget: self.0.budget,
             state: StateBytes::from_array(self.0.state.each_ref().map(|sum| sum.load(Relaxed))),
             followers: Shortages::default(),
+            reserved: self.0.reserved.load(Relaxed),
+            stream: None,
         }
+    }
+
+    /// The account as a new shard of this stream sees it.
+    pub(crate) fn for_shard_of(&self, stream: &str) -> ShardMemory {
+        let mut streams = self.0.streams.lock().unwrap_or_else(PoisonError::into_inner);
+        let bytes = streams.get(stream).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let bytes = Arc::default();
+            streams.retain(|_, known| known.strong_count() > 0);
+            streams.insert(stream.to_owned(), Arc::downgrade(&bytes));
+            bytes
+        });
+        ShardMemory::new(self.clone(), bytes)
     }
 
     /// Whether any shard that this broker leads has a named subscription or a group.
@@ -184,8 +205,15 @@ impl MemoryAccount {
         self.state_limits().state.led_control > 0
     }
 
-    /// Records a change in a holder's state. All shards share the counters, so only those that change are touched.
-    pub(crate) fn change_state(&self, before: StateBytes, after: StateBytes) {
+    /// Records a change in the state of a shard of `stream`. All shards share the counters, so only those that change are touched.
+    fn change_state_of(&self, stream: &AtomicU64, before: StateBytes, after: StateBytes) {
+        if before.of_groups() != after.of_groups() {
+            let more = after.of_groups().wrapping_sub(before.of_groups());
+            let was = stream.fetch_add(more, Relaxed);
+            let counted = |bytes: u64| bytes.min(stream_reserve(self.0.budget));
+            let more_reserved = counted(was.wrapping_add(more)).wrapping_sub(counted(was));
+            self.0.reserved.fetch_add(more_reserved, Relaxed);
+        }
         let [held, others @ ..] = &self.0.state;
         let pairs = before.to_array().into_iter().zip(after.to_array()).skip(1);
         for (sum, (before, after)) in others.iter().zip(pairs) {
@@ -354,7 +382,7 @@ mod tests {
 
     #[test]
     fn named_subscriptions_leave_most_of_the_budget_to_records() {
-        let memory = ShardMemory::new(MemoryAccount::new(8000));
+        let memory = MemoryAccount::new(8000).for_shard_of("orders");
         memory.change_state(StateBytes::default(), StateBytes::of_control(900));
         assert!(memory.fits_control_state(100) && !memory.fits_control_state(101));
         memory.change_state(StateBytes::of_control(900), StateBytes::of_control(400));
@@ -363,7 +391,7 @@ mod tests {
 
     #[test]
     fn state_beyond_its_limit_keeps_no_publisher_out() {
-        let memory = MemoryAccount::new(8000);
+        let memory = MemoryAccount::new(8000).for_shard_of("orders");
         let states = [5000, 20_000].map(StateBytes::of_control);
         for state in states {
             memory.change_state(StateBytes::default(), state);

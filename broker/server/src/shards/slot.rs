@@ -32,7 +32,7 @@ use crate::{
         backend::{Backend, memory::MemoryBackend, quorum::QuorumBackend},
         disk_reads::ReadState,
         mailbox::{Mailbox, wake},
-        memory_account::{MemoryAccount, ShardMemory},
+        memory_account::ShardMemory,
         token_bucket::{RateLimited, TokenBucket},
     },
 };
@@ -95,10 +95,10 @@ pub(crate) struct ShardSlot {
 
 impl ShardSlot {
     /// The slot of a memory stream's shard. No slot may be locked meanwhile.
-    pub(super) fn in_memory(config: ShardConfig, memory: &MemoryAccount) -> Arc<Self> {
+    pub(super) fn in_memory(config: ShardConfig, memory: ShardMemory) -> Arc<Self> {
         let backend = Backend::Memory(MemoryBackend::new(config));
         let slot = Arc::new(Self::new(backend, None, false, memory));
-        memory.register(Arc::<Self>::downgrade(&slot));
+        slot.memory.register(Arc::<Self>::downgrade(&slot));
         slot
     }
 
@@ -106,7 +106,7 @@ impl ShardSlot {
     pub(super) fn with_log(
         volume: &Volume,
         (key, spec): (ShardKey, &StreamSpec),
-        memory: &MemoryAccount,
+        memory: ShardMemory,
         backend: impl FnOnce(Arc<ShardLog>, &Weak<Self>) -> Backend,
     ) -> (Arc<Self>, Arc<ShardLog>) {
         let mut made = None;
@@ -116,16 +116,16 @@ impl ShardSlot {
             Self::new(backend, Some(Arc::clone(log)), spec.compaction.is_some(), memory)
         });
         let log = made.expect("new_cyclic has run the closure");
-        memory.register(Arc::<Self>::downgrade(&slot));
+        slot.memory.register(Arc::<Self>::downgrade(&slot));
         slot.set_rate_limit(spec);
         volume.open(&log);
         (slot, log)
     }
 
-    fn new(backend: Backend, log: Option<Arc<ShardLog>>, is_compacted: bool, memory: &MemoryAccount) -> Self {
+    fn new(backend: Backend, log: Option<Arc<ShardLog>>, is_compacted: bool, memory: ShardMemory) -> Self {
         let mut state = State::new(backend);
         // The window of ids counts before it has an id.
-        state.count(memory);
+        state.count(&memory);
         Self {
             incarnation: state.backend.core().incarnation(),
             is_replicated: matches!(state.backend, Backend::Quorum(_)),
@@ -133,7 +133,7 @@ impl ShardSlot {
             log,
             is_compacted,
             signals: Signals::default(),
-            memory: ShardMemory::new(memory.clone()),
+            memory,
             last_published: AtomicU64::new(0),
         }
     }

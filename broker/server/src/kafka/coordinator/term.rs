@@ -29,7 +29,6 @@ use crate::{
     base::{fatal, metrics::Limit},
     clients::context::ClientContext,
     shards::{
-        memory_account::{MemoryAccount, StateBytes},
         shard::{ControlStateError, ShardHandle},
         streams::Stream,
     },
@@ -62,7 +61,7 @@ impl Term {
         // The clone is decoded without the shard's lock.
         let table = shard.with_table(Clone::clone)?;
         let groups = Groups::load(table.with_prefix(&[]), now(context));
-        count(&context.memory, 0, groups.bytes());
+        shard.count_members(0, groups.bytes());
         tracing::info!(
             groups = groups.iter().count(),
             "this broker coordinates Kafka's groups"
@@ -83,7 +82,7 @@ impl Term {
     /// Frees the groups. Members that wait are told to look for the coordinator.
     pub(super) fn close(&self) {
         if let Some(groups) = self.groups.lock().unwrap_or_else(fatal::poisoned).take() {
-            count(&self.context.memory, groups.bytes(), 0);
+            self.shard.count_members(groups.bytes(), 0);
         }
     }
 
@@ -97,7 +96,7 @@ impl Term {
         let groups = groups.ok_or(ErrorCode::NotCoordinator)?;
         let before = groups.bytes();
         let outcome = change(groups, now(&self.context));
-        count(&self.context.memory, before, groups.bytes());
+        self.shard.count_members(before, groups.bytes());
         for (waiter, answer) in groups.take_answers() {
             // Its connection may be closed. The member stays until its session ends.
             waiter.send(answer).ok();
@@ -348,11 +347,6 @@ fn now(context: &ClientContext) -> Now {
         session: context.subscription_context.session_clock.now(),
         wall_ms: (context.clock.now().0 / NANOS_PER_MILLI).cast_signed(),
     }
-}
-
-/// Members count as control state, like those of Felix's groups.
-fn count(memory: &MemoryAccount, before: u64, after: u64) {
-    memory.change_state(StateBytes::of_control(before), StateBytes::of_control(after));
 }
 
 fn commits(

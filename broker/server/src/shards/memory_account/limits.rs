@@ -1,7 +1,12 @@
 //! The limits of the state that a broker cannot reclaim: groups, named subscriptions, postponed jobs and ids. Pure.
 //!
 //! Each replica of a quorum shard has the shard's state, and the leader has it twice. So the limits count it twice in every replica,
-//! and no failover can exceed them. "Memory" in `docs/src/operations.md` has the table.
+//! and no failover can exceed them. "State that stays in memory" in `docs/src/operations.md` has the table.
+//!
+//! No limit can keep a stream from exceeding it a little, and an upgrade may bring any amount of state. So a *reserve* lies beside the
+//! limits. Only the first bytes of each stream count towards it, and it serves the streams that have no more than those.
+
+use std::collections::BTreeMap;
 
 use felix_core::{MemoryPressure, StateSize};
 
@@ -60,6 +65,11 @@ impl StateBytes {
         Self::of_shard(size, 0)
     }
 
+    /// What counts towards the reserve.
+    pub(super) const fn of_groups(self) -> u64 {
+        self.control + self.postponed
+    }
+
     pub(super) const fn to_array(self) -> [u64; 6] {
         [
             self.held,
@@ -93,6 +103,13 @@ impl Shortages {
     const POSTPONED_IS_SHORT: u8 = 4;
     const POSTPONED_IS_FULL: u8 = 8;
     const CONTROL_IS_NEARLY_FULL: u8 = 16;
+    const RESERVE_IS_FULL: u8 = 32;
+
+    /// What any of these brokers lacks. `short_peers` has the bits of those that lack anything.
+    pub(crate) fn of_brokers(brokers: &[u64], short_peers: &BTreeMap<u64, u8>) -> Self {
+        let each = brokers.iter().filter_map(|broker| short_peers.get(broker));
+        Self(each.fold(0, |all, bits| all | bits))
+    }
 
     const fn has(self, bit: u8) -> bool {
         self.0 & bit != 0
@@ -107,6 +124,11 @@ pub(super) const fn state_limit(budget: u64) -> u64 {
 /// The part of `budget` in which producers that have left are remembered, however short memory is.
 pub(super) const fn producers_part(budget: u64) -> u64 {
     budget / 16
+}
+
+/// The most bytes of one stream that count towards the reserve.
+pub(super) const fn stream_reserve(budget: u64) -> u64 {
+    budget / 96
 }
 
 /// The size to which the largest of `sizes` have to shrink, so that all together take at most `total`.
@@ -131,16 +153,34 @@ pub(crate) struct StateLimits {
     pub(super) state: StateBytes,
     /// What the other brokers with a replica of the shard lack.
     pub(super) followers: Shortages,
+    /// The sum over all streams of what each counts towards the reserve.
+    pub(super) reserved: u64,
+    /// The [bytes](StateBytes::of_groups) of the shard's stream on this broker. `None` for the broker as a whole.
+    pub(super) stream: Option<u64>,
 }
 
 impl StateLimits {
     /// How many more bytes the control state of a shard may take.
     pub(crate) fn control_room(&self) -> u64 {
+        // In a quorum shard each byte counts twice.
+        self.room_within_limits().max(self.room_in_reserve() / 2)
+    }
+
+    fn room_in_reserve(&self) -> u64 {
+        if self.followers.has(Shortages::RESERVE_IS_FULL) {
+            return 0;
+        }
+        let of_stream = self
+            .stream
+            .map_or(0, |bytes| stream_reserve(self.budget).saturating_sub(bytes));
+        of_stream.min(self.reserve().saturating_sub(self.reserved))
+    }
+
+    fn room_within_limits(&self) -> u64 {
         if self.followers.has(Shortages::CONTROL_IS_FULL) {
             return 0;
         }
         let as_leader = self.led_control_limit().saturating_sub(self.state.led_control);
-        // In a quorum shard each byte counts twice.
         as_leader.min(self.control_limit().saturating_sub(self.state.control) / 2)
     }
 
@@ -156,20 +196,24 @@ impl StateLimits {
 
     /// Decides how many records a group takes at a time. The last of the memory is left for new members and names.
     pub(crate) fn control_pressure(&self) -> MemoryPressure {
-        if self.state.led_control > self.led_control_limit() / 4 * 3
+        if !self.is_short_for_groups() {
+            MemoryPressure::Low
+        } else if self.room_in_reserve() > 0 {
+            MemoryPressure::High
+        } else if self.lacks(Shortages::CONTROL_IS_FULL) {
+            MemoryPressure::Exhausted
+        } else if self.state.led_control > self.led_control_limit() / 4 * 3
             || self.lacks(Shortages::CONTROL_IS_NEARLY_FULL)
         {
             MemoryPressure::Critical
-        } else if self.is_short_for_groups() {
-            MemoryPressure::High
         } else {
-            MemoryPressure::Low
+            MemoryPressure::High
         }
     }
 
     /// Decides how many jobs a group may postpone.
     pub(crate) fn postponed_pressure(&self) -> MemoryPressure {
-        if self.lacks(Shortages::POSTPONED_IS_FULL) {
+        if self.lacks(Shortages::POSTPONED_IS_FULL) && self.room_in_reserve() == 0 {
             MemoryPressure::Critical
         } else if self.is_short_for_postponing() {
             MemoryPressure::High
@@ -214,9 +258,12 @@ impl StateLimits {
             bits |= Shortages::POSTPONED_IS_SHORT;
         }
         if self.state.postponed
-            >= self.most_for_postponed(self.beside_ids().saturating_sub(self.state.control))
+            >= self.most_for_postponed(self.beside_reserve().saturating_sub(self.state.control))
         {
             bits |= Shortages::POSTPONED_IS_FULL;
+        }
+        if self.reserved >= self.reserve() {
+            bits |= Shortages::RESERVE_IS_FULL;
         }
         Shortages(bits)
     }
@@ -230,7 +277,7 @@ impl StateLimits {
     }
 
     fn control_limit(&self) -> u64 {
-        self.beside_ids() - self.most_for_postponed(self.state.postponed)
+        self.beside_reserve() - self.most_for_postponed(self.state.postponed)
     }
 
     /// Beyond this part, each group may have only few postponed jobs.
@@ -241,6 +288,15 @@ impl StateLimits {
     /// Those few jobs may take some of what control state does not use, but never all of it.
     fn most_for_postponed(&self, bytes: u64) -> u64 {
         bytes.clamp(self.postponed_part(), self.beside_ids() / 2)
+    }
+
+    fn reserve(&self) -> u64 {
+        self.beside_ids() / 8
+    }
+
+    /// What the limits of control state and of postponed jobs share.
+    fn beside_reserve(&self) -> u64 {
+        self.beside_ids() - self.reserve()
     }
 
     /// Ids come first, because a window that was accepted is a promise.

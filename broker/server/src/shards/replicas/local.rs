@@ -59,7 +59,8 @@ impl LocalReplica {
             seed: rand::random(),
             now: context.clock.now(),
         };
-        let (slot, log) = ShardSlot::with_log(volume, (key, spec), &context.memory, |log, slot| {
+        let memory = context.memory.for_shard_of(&name.stream);
+        let (slot, log) = ShardSlot::with_log(volume, (key, spec), memory, |log, slot| {
             let host = BrokerHost {
                 key,
                 name: name.clone(),
@@ -102,12 +103,11 @@ impl LocalReplica {
 
     /// Limits the shard's state by what its other replicas lack. `short_peers` has the brokers that lack anything.
     pub(super) fn follow_shortages(&self, short_peers: &BTreeMap<u64, u8>) {
-        let mut shortages = Shortages::default();
-        if !short_peers.is_empty() {
-            for broker in self.other_brokers() {
-                shortages.0 |= short_peers.get(&broker).copied().unwrap_or(0);
-            }
-        }
+        let shortages = if short_peers.is_empty() {
+            Shortages::default()
+        } else {
+            Shortages::of_brokers(&self.other_brokers(), short_peers)
+        };
         self.slot.memory.set_shortages_of_followers(shortages);
     }
 

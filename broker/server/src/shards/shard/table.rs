@@ -7,6 +7,7 @@ use super::{
     ShardHandle,
     control_state::{ControlStateError, append_control, was_appended},
 };
+use crate::shards::memory_account::StateBytes;
 
 impl ShardHandle {
     /// Reads the table, with the changes that are not synced yet. Fails while the log is being recovered.
@@ -18,6 +19,13 @@ impl ShardHandle {
     /// How many more bytes of memory the table and the groups in it may take.
     pub(crate) fn control_state_room(&self) -> u64 {
         self.slot.memory.control_state_room()
+    }
+
+    /// Records a change in the memory of the members of the groups in the table. It counts as control state of the shard.
+    pub(crate) fn count_members(&self, before: u64, after: u64) {
+        self.slot
+            .memory
+            .change_state(StateBytes::of_control(before), StateBytes::of_control(after));
     }
 
     /// Appends changes that may take `room` more bytes of memory. Returns false if the log has to reserve space first.

@@ -32,7 +32,7 @@ fn config() -> ShardConfig {
 
 /// A shard with a publisher.
 pub(crate) fn shard(memory: &MemoryAccount) -> Arc<ShardHandle> {
-    let shard = ShardHandle::of(&ShardSlot::in_memory(config(), memory)).unwrap();
+    let shard = ShardHandle::of(&ShardSlot::in_memory(config(), memory.for_shard_of("orders"))).unwrap();
     shard.open_publisher(PublisherId(1), &of(1));
     shard
 }
@@ -241,7 +241,12 @@ fn unsynced(volume: &Volume, memory: &MemoryAccount) -> (Arc<ShardHandle>, Arc<M
     };
     volume.create(key.incarnation, [0]).unwrap();
     let backend = |log, _: &_| Backend::Durable(DurableBackend::new(config(), log));
-    let (slot, _) = ShardSlot::with_log(volume, (key, &StreamSpec::default()), memory, backend);
+    let (slot, _) = ShardSlot::with_log(
+        volume,
+        (key, &StreamSpec::default()),
+        memory.for_shard_of("orders"),
+        backend,
+    );
     let durable = ShardHandle::of(&slot).unwrap();
     work(volume);
     let mailbox = durable.open_publisher(PublisherId(1), &of(1));

@@ -15,7 +15,7 @@ use crate::shards::{
     backend::Backend,
     disk_reads::ReadState,
     mailbox::Mailbox,
-    memory_account::{MemoryAccount, StateBytes},
+    memory_account::{ShardMemory, StateBytes},
     token_bucket::TokenBucket,
 };
 
@@ -148,7 +148,7 @@ impl State {
     }
 
     /// Tells the memory account what the shard holds now. Returns whether fewer bytes wait for a sync than before.
-    pub(super) fn count(&mut self, memory: &MemoryAccount) -> bool {
+    pub(super) fn count(&mut self, memory: &ShardMemory) -> bool {
         let core = self.backend.core();
         let window = core.config().limits.id_window.ids() as u64 * ID_BYTES;
         let state = match self.backend.replicated_size() {
@@ -164,12 +164,12 @@ impl State {
     }
 
     /// Takes all of the shard's bytes out of the memory account.
-    pub(super) fn uncount(&mut self, memory: &MemoryAccount) {
+    pub(super) fn uncount(&mut self, memory: &ShardMemory) {
         self.set_counted(Counted::default(), memory);
     }
 
     /// Returns what was counted before. All shards share the account's counters, so only those that change are touched.
-    fn set_counted(&mut self, now: Counted, memory: &MemoryAccount) -> Counted {
+    fn set_counted(&mut self, now: Counted, memory: &ShardMemory) -> Counted {
         let before = mem::replace(&mut self.counted, now);
         if before.records != now.records {
             memory.change(before.records, now.records);

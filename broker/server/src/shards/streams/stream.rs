@@ -22,7 +22,7 @@ use crate::{
     base::{fatal, metrics::StreamCounters},
     shards::{
         backend::{Backend, durable::DurableBackend},
-        memory_account::{Holder, MemoryAccount},
+        memory_account::{Holder, MemoryAccount, ShardMemory},
         replicas::{LocalReplica, LocalReplicas},
         shard::ShardHandle,
         slot::{ShardSlot, limits},
@@ -83,7 +83,7 @@ impl Logs<'_> {
         }
     }
 
-    fn open_slot(self, config: ShardConfig, spec: &StreamSpec, memory: &MemoryAccount) -> Arc<ShardSlot> {
+    fn open_slot(self, config: ShardConfig, spec: &StreamSpec, memory: ShardMemory) -> Arc<ShardSlot> {
         let Self::On(volume) = self else {
             let slot = ShardSlot::in_memory(config, memory);
             slot.set_rate_limit(spec);
@@ -313,6 +313,7 @@ impl Stream {
                     ring_bytes: entry.spec.ring_bytes,
                     limits: limits(&entry.spec),
                 };
+                let memory = memory.for_shard_of(self.name.as_str());
                 location.shard = ShardHandle::of(&logs.open_slot(config, &entry.spec, memory));
             }
         }

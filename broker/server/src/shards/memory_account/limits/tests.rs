@@ -46,6 +46,8 @@ impl Cluster {
             budget: BUDGET,
             state: self.state(broker, |shard| shard == broker),
             followers,
+            reserved: 0,
+            stream: None,
         }
     }
 
@@ -68,7 +70,7 @@ impl Cluster {
             1 if !limits.is_short_for_postponing() => shard.core.postponed += STEP,
             2 if limits.has_room_for_ids() => shard.core.ids = shard.window.min(shard.core.ids + STEP),
             // Many groups postpone the few jobs that each may have.
-            3 if limits.postponed_pressure() != MemoryPressure::Critical => shard.core.postponed += STEP,
+            3 if limits.postponed_pressure() < MemoryPressure::Critical => shard.core.postponed += STEP,
             _ => {}
         }
         // Postponed jobs wait for `replicate`.
@@ -129,7 +131,8 @@ fn all_state_stays_within_its_limit_when_one_broker_takes_over_all_shards() {
             cluster.fill(&Vec::from_iter(brokers.map(|broker| (broker, is_quorum, kind))));
         }
         for broker in 0..3 {
-            let held = cluster.state(broker, |_| true).held;
+            let reserve = cluster.limits(broker, Shortages::default()).reserve();
+            let held = cluster.state(broker, |_| true).held + reserve;
             // Each of the three leaders may take its last step twice: in its core, and in the replicated state.
             assert!(held <= state_limit(BUDGET) + 12 * STEP, "seed {seed}: {held}");
             most = most.max(held);
@@ -174,7 +177,7 @@ fn windows_fill_completely_beside_all_other_state_and_after_a_failover() {
         ..cluster.limits(0, Shortages::default())
     };
     assert!(alone.has_room_for_ids());
-    assert!(alone.room_for_windows() < 12 * STEP);
+    assert!(alone.room_for_windows() < alone.reserve() + 12 * STEP);
 }
 
 #[test]
@@ -192,7 +195,7 @@ fn the_few_records_of_many_groups_leave_memory_for_new_members() {
     for is_quorum in [false, true] {
         let mut cluster = Cluster::default();
         let limits = |cluster: &Cluster| cluster.limits(0, Shortages::default());
-        while limits(&cluster).control_pressure() != MemoryPressure::Critical {
+        while limits(&cluster).control_pressure() < MemoryPressure::Critical {
             (0..3).for_each(|broker| cluster.grow(broker, is_quorum, 0));
         }
         assert!(limits(&cluster).control_room() > BUDGET / 50);
