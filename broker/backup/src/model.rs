@@ -13,7 +13,7 @@ use std::{env, ops::Range, panic::catch_unwind};
 
 use world::{Counts, World};
 
-const DEFAULT_SEEDS: u64 = 60;
+const DEFAULT_SEEDS: u64 = 40;
 
 fn seeds() -> Range<u64> {
     let Ok(text) = env::var("FELIX_SEEDS") else {

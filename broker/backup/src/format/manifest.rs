@@ -89,7 +89,8 @@ pub(crate) struct Shard {
     /// Set while the backup has records that the shard has lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) loss: Option<Loss>,
-    /// Set if the shard has failed in this run. It has only what was acknowledged before this time.
+    /// Set if the shard has failed in this run. It has only what was acknowledged before this time, which is that of the stream's
+    /// creation if it has never been copied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) as_of: Option<Timestamp>,
 }
@@ -171,7 +172,7 @@ impl Entry {
     /// A shard, unless it has failed in all runs so far.
     pub(crate) fn copied(&self, number: usize) -> Option<&Shard> {
         let shard = self.shards.get(number);
-        shard.filter(|shard| shard.as_of.is_none() || shard.end > 0)
+        shard.filter(|shard| shard.as_of != Some(self.created_at))
     }
 
     /// For how many seconds the stream keeps a record. `None` if it is compacted, or if its spec cannot be read.

@@ -197,6 +197,18 @@ mod tests {
     }
 
     #[test]
+    fn a_shard_that_was_empty_when_it_failed_has_been_copied() {
+        let mut failed = entry(20);
+        failed.shards[0] = Shard {
+            as_of: Some(at(10)),
+            ..Shard::default()
+        };
+        assert!(failed.copied(0).is_some());
+        failed.created_at = at(10);
+        assert!(failed.copied(0).is_none());
+    }
+
+    #[test]
     fn it_passes_over_a_backup_in_which_a_shard_has_failed() {
         let mut failed = entry(20);
         failed.shards[0] = Shard {
