@@ -63,7 +63,7 @@ NAMED = {
             JobBacklog("quorum", backlog=90_000),
             Ids("quorum", 1),
             KafkaClients("quorum", 1),
-            Backups("quorum", "durable", keep="5s", timeout="5s", new_brokers=1),
+            Backups("quorum", "durable", keep="5s", timeout="5s", new_brokers=1, unread=(JobBacklog.name,)),
         ],
         [Step([Restart((2,), "SIGKILL")], 1)],
     ),

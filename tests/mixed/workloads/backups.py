@@ -43,6 +43,8 @@ class Backups(Workload):
     """With a short time, the runs fail during faults. With a long one, they wait."""
     new_brokers: int
     """A single one gets all streams as durable ones, which is quicker."""
+    unread: tuple[str, ...] = ()
+    """Streams that are restored, but would take too long to read."""
     pause_seconds: float = 2
 
     frequency = 0.5
@@ -72,7 +74,9 @@ class Backups(Workload):
             flags = ["--retention-age=7d", f"--timeout={DEADLINE_SECONDS}s"]
             commands.restore(brokers, *flags, *(["--class=durable"] if self.new_brokers == 1 else []))
             with Scene(scene.seed, brokers, scene.programs).client() as client:
-                restored = {name: read_restored(scene, client, scene.histories[name]) for name in coverages}
+                restored = {
+                    name: read_restored(scene, client, scene.histories[name]) for name in coverages if name not in self.unread
+                }
                 for name, records in restored.items():
                     check_restored(scene.histories[name], coverages[name], records)
                 check_jobs_come_again(scene, client, restored[JOBS], restored[RESULTS])
