@@ -26,6 +26,10 @@ cosign_build=3.0.4
 crane_build=0.21.6
 syft_build=1.44.0
 
+# From npm, for dev/check/backup. Later versions need Node.js 22. The date pins its dependencies.
+azurite_version=3.35.0
+azurite_dependencies_before=2026-12-01
+
 # Tools for the checks of Rust code, from conda-forge or else from crates.io.
 cargo_nextest_version=0.9.132
 cargo_deny_version=0.19.0
