@@ -9,26 +9,28 @@ mod cluster;
 mod promises;
 mod world;
 
-use std::{env, ops::Range, panic::catch_unwind};
+use std::{env, panic::catch_unwind};
 
 use world::{Counts, World};
 
 const DEFAULT_SEEDS: u64 = 40;
+/// The short form also runs these, each of which has once found a fault.
+const FORMER_FAILURES: [u64; 2] = [189, 768];
 
-fn seeds() -> Range<u64> {
+fn seeds() -> Vec<u64> {
     let Ok(text) = env::var("FELIX_SEEDS") else {
-        return 0..DEFAULT_SEEDS;
+        return (0..DEFAULT_SEEDS).chain(FORMER_FAILURES).collect();
     };
     let mut bounds = text.split("..").map(|number| number.parse().unwrap());
     let first = bounds.next().unwrap();
-    first..bounds.next().unwrap_or(first + 1)
+    (first..bounds.next().unwrap_or(first + 1)).collect()
 }
 
 #[test]
 #[allow(clippy::panic, reason = "a test fails by panicking")]
 fn a_restore_has_all_that_its_line_was_given_or_fails() {
     let seeds = seeds();
-    let runs = seeds.end - seeds.start;
+    let runs = seeds.len() as u64;
     let mut counts = Counts::default();
     for seed in seeds {
         let play = move || {

@@ -110,8 +110,8 @@ impl ShardCopy<'_> {
         try_join(reading, writing).await?;
         objects.sort_unstable_by_key(|object| object.offsets.start);
         if copied.shard.first_copied.is_none() {
-            let with_records = objects.iter().find(|object| object.bytes > 0);
-            copied.shard.first_copied = with_records.map(|object| object.offsets.start);
+            let offsets = copied.shard.first..copied.shard.end;
+            copied.shard.first_copied = coverage::first_with_records(&objects, offsets);
         }
         copied.shard.bytes = coverage::bytes(&objects, copied.shard.first..copied.shard.end);
         Ok(())

@@ -251,8 +251,8 @@ impl Source for Run<'_> {
         }
         let objects = store.objects(&folder).await?;
         shard.bytes = coverage::bytes(&objects, shard.first..shard.end);
-        let with_records = objects.iter().find(|object| object.bytes > 0);
-        shard.first_copied = shard.first_copied.or_else(|| Some(with_records?.offsets.start));
+        let first_copied = coverage::first_with_records(&objects, shard.first..shard.end);
+        shard.first_copied = shard.first_copied.or(first_copied);
         let last = log
             .records
             .range(..shard.end)

@@ -47,6 +47,13 @@ pub(crate) fn bytes(objects: &[Object], range: Range<u64>) -> u64 {
     parts.filter_map(|(_, object)| Some(object?.bytes)).sum()
 }
 
+/// Where the first object with records for `range` begins. A run that has failed may have left earlier ones, which no backup has.
+pub(crate) fn first_with_records(objects: &[Object], range: Range<u64>) -> Option<u64> {
+    let mut parts = cover(objects, range).into_iter();
+    let found = parts.find(|(_, object)| object.is_some_and(|object| object.bytes > 0));
+    found.map(|(offsets, _)| offsets.start)
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::{collection::vec, prelude::*};
