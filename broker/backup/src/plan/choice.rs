@@ -171,6 +171,8 @@ impl History {
     fn candidates<'a>(&self, streams: &[&'a Backups], is_named: bool) -> Vec<&'a Backups> {
         let mut last = streams.to_vec();
         last.retain(|stream| !streams.iter().any(|other| self.replaces(other, stream)));
+        let running = Vec::from_iter(last.iter().copied().filter(|stream| !stream.is_deleted));
+        last.retain(|stream| !running.iter().any(|other| stream.is_obsolete_beside(other)));
         // A new cluster creates its streams empty, and may have backed them up already.
         let (mut candidates, empty): (Vec<_>, Vec<_>) = last.iter().copied().partition(|stream| {
             let is_origin = |other: &&Backups| origin::is_from(other.incarnation(), &stream.newest);
@@ -191,10 +193,7 @@ impl History {
         let is_successor = later.writer == earlier.writer && later.order > earlier.order;
         // The user has deleted one stream, and restored another in its place.
         let is_chosen = is_successor && self.origin_of(later.incarnation()).is_some();
-        let has_expired = |shard: &Shard| earlier.newest.has_expired(shard.last_time(), later.steady_time);
-        let is_obsolete =
-            earlier.is_deleted && !later.is_deleted && earlier.newest.shards.iter().all(has_expired);
-        origin::continues(later.incarnation(), &earlier.newest) || is_chosen || is_obsolete
+        origin::continues(later.incarnation(), &earlier.newest) || is_chosen
     }
 
     /// A note for each stream with records that is neither `taken` nor among those that it was restored from.
@@ -221,6 +220,12 @@ impl Backups {
     fn has_had_records(&self) -> bool {
         let has_had = |shard: &Shard| shard.bytes > 0 || shard.last_batch.is_some();
         self.newest.shards.iter().any(has_had)
+    }
+
+    /// Whether it is deleted, and retention would have removed all its records by the time of the other's last backups.
+    fn is_obsolete_beside(&self, other: &Self) -> bool {
+        let has_expired = |shard: &Shard| self.newest.has_expired(shard.last_time(), other.steady_time);
+        self.is_deleted && self.newest.shards.iter().all(has_expired)
     }
 
     /// Whether a shard of this restored stream has lost its volume before its first backup, or has never been backed up. Then only
