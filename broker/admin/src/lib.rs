@@ -41,7 +41,9 @@ pub use self::{
     },
     limits::{Limits, LimitsResponse, PutLimits},
     restore::{BeginRestore, Piece, Restore, ShardEnd, Upload},
-    shard::{OffsetRange, Placement, Shard, ShardList, ShardOffset, Subscription, SubscriptionList},
+    shard::{
+        OffsetRange, Placement, SHORTEST_JUMP, Shard, ShardList, ShardOffset, Subscription, SubscriptionList,
+    },
     stream::{
         CatalogueVersion, Compaction, NO_REVISION, Overload, Partitioner, PutStream, Retention,
         SlowSubscriber, SlowSubscriberPolicy, Stream, StreamClass, StreamList, StreamResponse, StreamSpec,

@@ -11,6 +11,9 @@ pub struct ShardList {
     pub shards: Vec<Shard>,
 }
 
+/// Every offset jump skips at least this many offsets.
+pub const SHORTEST_JUMP: u64 = 1 << 32;
+
 /// One shard and the records that it keeps.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -35,6 +38,20 @@ pub struct Shard {
     pub oldest_record: Option<String>,
     /// Offsets whose records are damaged.
     pub damaged: Vec<OffsetRange>,
+    /// The offsets from `first_offset` on that jumps have skipped. They have no records. Brokers before 0.5.0 do not report them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub jumps: Vec<OffsetRange>,
+}
+
+impl Shard {
+    /// An upper limit for the number of its records: its offsets, less those that jumps have skipped.
+    pub fn max_records(&self) -> u64 {
+        let skipped = self.jumps.iter().map(|jump| jump.to.saturating_sub(jump.from));
+        skipped.fold(
+            self.next_offset.saturating_sub(self.first_offset),
+            u64::saturating_sub,
+        )
+    }
 }
 
 /// A range of offsets.

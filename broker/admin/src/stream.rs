@@ -67,6 +67,9 @@ pub struct Stream<Spec: Default = StreamSpec> {
     /// How often one of its shards has continued without records that were lost with volumes. `None` if never.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub losses: Option<u64>,
+    /// When it was restored from a backup: RFC 3339, UTC. A restore that the brokers have not recorded counts in `losses` instead.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restored_at: Option<String>,
 }
 
 impl Stream {

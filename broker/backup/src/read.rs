@@ -75,8 +75,12 @@ pub async fn verify(store: &Store, backups: &Backups) -> Result<Verified, Error>
         let objects = store.objects(&folder).await?;
         let owner = (backups.incarnation(), shard);
         let mut contents = pin!(contents((store, &folder), owner, &objects, range));
+        let mut follows_gap = false;
         while let Some((_, content)) = contents.try_next().await? {
+            // The offset jump of a quorum shard is stored as 16 gaps in a row.
+            let continues_gap = std::mem::replace(&mut follows_gap, matches!(content, Content::Gap));
             match content {
+                Content::Gap if continues_gap => {}
                 Content::Batches(batches) => {
                     verified.records += batches
                         .iter()

@@ -175,7 +175,7 @@ pub async fn is_restored(
     }
     let entry = history.point(backups)?.entry;
     if entry.bytes() == 0 {
-        return Ok(found.stream.losses.is_some());
+        return Ok(found.stream.restored_at.is_some() || found.stream.losses.is_some());
     }
     let shards = cluster.retry(async || admin.shards(name).await).await?.shards;
     for (shard, backed_up) in shards.iter().zip(&entry.shards) {

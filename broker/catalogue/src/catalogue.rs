@@ -28,7 +28,7 @@ pub use limits::Limits;
 pub use moves::Move;
 pub(crate) use replicas::MAJORITY;
 pub use replicas::{REPLICATION_FACTOR, ReplicaEntry, Replicas};
-pub use restores::{BeginRestore, Restore, RestoreRefusal};
+pub use restores::{BeginRestore, Restore, RestoreRefusal, RestoredShard};
 pub use shard::{ShardEntry, ShardRef};
 use upgrade::FinalizedLevel;
 pub use upgrade::{Announcement, UpgradeError};

@@ -16,8 +16,8 @@ mod zones;
 pub use catalogue::{
     Announcement, BeginRestore, Catalogue, Change, ChangeError, Contact, Limits, MAX_BROKERS, Member, Move,
     PutAuthentication, PutOutcome, PutStream, REPLICATION_FACTOR, REPLICATION_LEVEL, ReplicaEntry, Replicas,
-    Restore, RestoreRefusal, ShardEntry, ShardRef, StreamEntry, UpgradeError, ZONE_GRAMMAR, is_zone,
-    kafka_node_id,
+    Restore, RestoreRefusal, RestoredShard, ShardEntry, ShardRef, StreamEntry, UpgradeError, ZONE_GRAMMAR,
+    is_zone, kafka_node_id,
 };
 pub use file::{FileStore, OpenError};
 pub use release::Release;

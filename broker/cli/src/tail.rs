@@ -5,6 +5,7 @@ mod group;
 
 use std::{mem, os::unix::ffi::OsStrExt, time::Duration};
 
+use felix_admin::SHORTEST_JUMP;
 use felix_client::{Client, Delivery, ErrorCode, SlowPolicy, StreamClass, SubscribeError, Subscription};
 use jiff::Timestamp;
 use tokio::time::{sleep, timeout};
@@ -27,6 +28,9 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Timeout for the last write after Ctrl-C. Waiting for it means that the output ends with a whole record.
 const LAST_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Timeout for finding out whether the stream has had an offset jump. Only the opening message depends on that.
+const JUMP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `plugin` brings the frames of `kubectl felix`, if this runs in its pod.
 pub(crate) async fn run(
@@ -89,6 +93,26 @@ async fn until_origin(flags: &Tail) -> Origin {
     flags.from.unwrap_or(usual)
 }
 
+/// Says what `tail` reads, and where it starts.
+async fn note_start(client: &Client, flags: &Tail, origin: Origin) {
+    let is_consumer = flags.group.is_some() || flags.name.is_some();
+    let has_jumped =
+        is_consumer && matches!(origin, Origin::Latest) && has_jumped(client, &flags.stream).await;
+    output::note(&format::start(flags, origin, has_jumped));
+}
+
+/// Whether the offsets of shard 0 have jumped. That shard decides whether a name or a group is new.
+async fn has_jumped(client: &Client, stream: &str) -> bool {
+    let end = async {
+        if client.metadata(stream).await.ok()?.class == StreamClass::Memory {
+            return None;
+        }
+        let subscription = client.subscribe(stream).shard(0).open().await.ok()?;
+        subscription.position().offsets().next()
+    };
+    matches!(timeout(JUMP_TIMEOUT, end).await, Ok(Some(SHORTEST_JUMP..)))
+}
+
 struct Reader<'a> {
     client: &'a Client,
     flags: &'a Tail,
@@ -133,7 +157,7 @@ impl<'a> Reader<'a> {
         let origin = until_origin(flags).await;
         let subscription = builder.start(origin.start()).open().await?;
         if !flags.exit && !flags.quiet {
-            output::note(&format::start(flags, origin));
+            note_start(client, flags, origin).await;
         }
         Ok(Self {
             client,

@@ -139,6 +139,8 @@ pub struct GroupReport {
     pub members: Vec<MemberId>,
     /// All records below this offset are acknowledged.
     pub position: Offset,
+    /// No record from this offset on has been dispatched.
+    pub next: Offset,
     /// The offsets that are not acknowledged, dispatched or not, without [`Self::postponed`]. It is an upper limit, because control
     /// batches take offsets too.
     pub lag: u64,

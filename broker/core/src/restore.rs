@@ -4,10 +4,26 @@ use alloc::vec::Vec;
 
 use felix_wire::{Generation, GroupKind, IncomingBatch, Nanos, Offset, SubscriptionName};
 
-use crate::{groups, named_subscriptions};
+use crate::{Claim, GroupLookup, groups, named_subscriptions};
 
 /// The generation of all that is restored. It is the lowest, and the same in all shards, so it fences nobody.
 pub(crate) const GENERATION: Generation = Generation(1);
+/// The [beginning](GroupLookup::begins_at) of a restored group. It is older than every record, and tells the group from a new one.
+pub(crate) const BEGINNING: Nanos = Nanos(1);
+
+impl Claim {
+    /// Whether the name is older than what its shard knows: it comes from a backup, or was lost with a log.
+    pub fn is_restored(&self) -> bool {
+        self.created == GENERATION
+    }
+}
+
+impl GroupLookup {
+    /// Whether the group comes from a backup, and has not been reset since.
+    pub fn is_restored(&self) -> bool {
+        self.begins_at == Some(BEGINNING)
+    }
+}
 
 /// How far the consumers of one shard had come: each has processed everything below its offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -2,12 +2,13 @@
 //! durable shard skips what only replicas need.
 //!
 //! A backup has neither control batches nor lost records, but a log has no holes. So their offsets get batches of their own.
+//! The offset jump of an earlier restore is such a hole too, because a backup gets no gap for it. It becomes a jump again.
 
 use std::ops::Range;
 
 use bytes::BytesMut;
 use felix_core::{Positions, StateUpdate};
-use felix_log::{End, ShardKey, start_of_offset_epoch};
+use felix_log::{End, MIN_OFFSET_JUMP, OFFSET_JUMP, ShardKey, is_offset_jump, start_of_offset_epoch};
 use felix_wire::{Batch, BatchError, IdWindow, IncomingBatch, MAX_BATCH_BYTES, Nanos, Offset, Stamp, Term};
 
 use crate::log_state::LogState;
@@ -42,6 +43,17 @@ pub enum RestoreError {
 /// Gets each batch of the log, with its log index.
 pub type Sink<'a> = &'a mut dyn FnMut(Batch, u64) -> std::io::Result<()>;
 
+/// A restored log that has all its batches.
+#[derive(Debug)]
+pub struct FinishedLog {
+    /// The summary for its state file.
+    pub summary: Vec<u8>,
+    /// The offset after its last batch.
+    pub end: Offset,
+    /// The offset after the last one that compaction may have emptied; 0 if the backup has no snapshot.
+    pub compacted_below: Offset,
+}
+
 /// A log that is being restored.
 #[derive(Debug)]
 pub struct RestoredLog {
@@ -52,6 +64,9 @@ pub struct RestoredLog {
     has_batches: bool,
     /// That of the last batch of the backup.
     id_window: IdWindow,
+    /// Whether the last batch of the backup was part of a snapshot.
+    is_in_snapshot: bool,
+    compacted_below: Offset,
 }
 
 impl RestoredLog {
@@ -64,6 +79,8 @@ impl RestoredLog {
             state: LogState::default(),
             has_batches: false,
             id_window: IdWindow(0),
+            is_in_snapshot: false,
+            compacted_below: Offset::ZERO,
         };
         log.skip_to(first);
         log
@@ -83,6 +100,7 @@ impl RestoredLog {
         let stored = Batch::check(bytes.freeze())?;
         let (base, time) = (stored.base_offset(), stored.append_time());
         self.id_window = stored.id_window();
+        self.note_compacted(&stored);
         let batch = if self.is_compacted {
             IncomingBatch::check_compacted(stored.into_bytes().into())?
         } else {
@@ -104,28 +122,17 @@ impl RestoredLog {
             return Ok(());
         }
         self.fill_to(gap.start, time, sink)?;
-        let epoch = start_of_offset_epoch(gap.end);
-        if epoch > gap.start {
-            if self.is_replicated {
-                return Err(RestoreError::OffsetEpoch);
-            }
-            self.skip_to(epoch);
-        }
-        while let left @ 1.. = self.state.applied.offset.distance_to(gap.end) {
-            let last = u32::try_from(left - 1).unwrap_or(u32::MAX);
-            let loss = IncomingBatch::loss_of(last, time, &self.state.applied.index.to_le_bytes());
-            self.push(loss.ok_or(BatchError::Length)?, time, sink)?;
-        }
-        Ok(())
+        self.skip_to_epoch_of(gap.end)?;
+        self.lose_to(gap.end, time, sink)
     }
 
-    /// Ends the records at `end`, and appends the positions. Returns the summary for the state file.
+    /// Ends the records at `end`, and appends the positions.
     pub fn finish(
         mut self,
         (end, positions): (Offset, &Positions),
         now: Nanos,
         sink: Sink<'_>,
-    ) -> Result<Vec<u8>, RestoreError> {
+    ) -> Result<FinishedLog, RestoreError> {
         // The positions are as old as the last record, so that they do not keep its segment from retention.
         let time = if self.has_batches {
             self.state.applied.time
@@ -135,7 +142,53 @@ impl RestoredLog {
         self.fill_to(end, time, sink)?;
         let batch = positions.to_batch(end, time);
         self.push(batch.ok_or(RestoreError::TooManyPositions)?, time, sink)?;
-        Ok(self.state.summary(self.state.applied.offset))
+        Ok(FinishedLog {
+            summary: self.state.summary(self.state.applied.offset),
+            end: self.state.applied.offset,
+            compacted_below: self.compacted_below,
+        })
+    }
+
+    /// Notes the offsets without a record before and in the next batch, if a snapshot may have left them out. Only the batches of a
+    /// snapshot are sparse.
+    fn note_compacted(&mut self, batch: &Batch) {
+        let (base, is_part) = (batch.base_offset(), !batch.header().dense);
+        if (is_part || self.is_in_snapshot) && base > self.state.applied.offset {
+            self.compacted_below = base;
+        }
+        self.is_in_snapshot = is_part;
+        if !is_part {
+            return;
+        }
+        let offsets = batch.records().flatten().map(|record| record.offset(base));
+        let mut expected = base;
+        for offset in offsets.chain([batch.next_offset()]) {
+            if offset > expected {
+                self.compacted_below = offset;
+            }
+            expected = offset.plus(1);
+        }
+    }
+
+    fn skip_to_epoch_of(&mut self, offset: Offset) -> Result<(), RestoreError> {
+        let epoch = start_of_offset_epoch(offset);
+        if self.is_replicated && epoch > self.state.applied.offset {
+            return Err(RestoreError::OffsetEpoch);
+        }
+        self.skip_to(epoch);
+        Ok(())
+    }
+
+    /// Appends loss batches. If the offsets are a jump, each batch has so many of them that it counts as one by itself.
+    fn lose_to(&mut self, offset: Offset, time: Nanos, sink: Sink<'_>) -> Result<(), RestoreError> {
+        while let left @ 1.. = self.state.applied.offset.distance_to(offset) {
+            let leaves_too_few = (OFFSET_JUMP + 1..OFFSET_JUMP + MIN_OFFSET_JUMP).contains(&left);
+            let taken = if leaves_too_few { left / 2 } else { left };
+            let last = u32::try_from(taken - 1).unwrap_or(u32::MAX);
+            let loss = IncomingBatch::loss_of(last, time, &self.state.applied.index.to_le_bytes());
+            self.push(loss.ok_or(BatchError::Length)?, time, sink)?;
+        }
+        Ok(())
     }
 
     /// The log index moves too, so that a follower knows that it lacks the beginning.
@@ -150,6 +203,10 @@ impl RestoredLog {
     fn fill_to(&mut self, offset: Offset, time: Nanos, sink: Sink<'_>) -> Result<(), RestoreError> {
         if offset < self.state.applied.offset {
             return Err(RestoreError::OutOfOrder(offset));
+        }
+        self.skip_to_epoch_of(offset)?;
+        if !self.is_compacted && is_offset_jump(self.state.applied.offset, offset) {
+            return self.lose_to(offset, time, sink);
         }
         while let left @ 1.. = self.state.applied.offset.distance_to(offset) {
             let skipped = if self.is_compacted {
@@ -218,5 +275,61 @@ mod tests {
             written,
             [&[(2, true, true)], &skips[..], &[(far + 1, false, false)]].concat()
         );
+    }
+
+    const KEY: ShardKey = ShardKey {
+        incarnation: Incarnation(1),
+        shard: ShardId(0),
+    };
+
+    /// The offsets of the batches that take a hole from 0 to `end`, and whether each is a loss.
+    fn batches_of_hole(mut log: RestoredLog, end: u64) -> Result<Vec<(Range<u64>, bool)>, RestoreError> {
+        let mut written = Vec::new();
+        let sink = &mut |batch: Batch, _| {
+            written.push((batch.base_offset().0..batch.next_offset().0, batch.is_loss()));
+            Ok(())
+        };
+        log.fill_to(Offset(end), Nanos(1), sink)?;
+        Ok(written)
+    }
+
+    #[test]
+    fn the_jump_of_an_earlier_restore_becomes_a_jump_again() {
+        let plain = |is_replicated| RestoredLog::new(KEY, is_replicated, Offset::ZERO);
+        let epoch = 10_u64.pow(15);
+        for log in [plain(false), RestoredLog::compacted(KEY, false)] {
+            assert_eq!(
+                batches_of_hole(log, epoch + 2).unwrap(),
+                [(epoch..epoch + 2, false)]
+            );
+        }
+        let refused = batches_of_hole(plain(true), epoch);
+        assert!(matches!(refused, Err(RestoreError::OffsetEpoch)));
+        for end in [MIN_OFFSET_JUMP, OFFSET_JUMP + 1, (1 << 36) + 2, 6_000_000_000] {
+            let written = batches_of_hole(plain(true), end).unwrap();
+            assert_eq!(written.last().unwrap().0.end, end);
+            for (offsets, is_loss) in written {
+                assert!(is_loss && offsets.end - offsets.start >= MIN_OFFSET_JUMP);
+            }
+        }
+    }
+
+    #[test]
+    fn the_last_offset_that_a_snapshot_has_left_out_is_noted() {
+        let sample = IncomingBatch::control(Nanos(1), b"key", b"value")
+            .unwrap()
+            .stamp(&Stamp::default());
+        for (offsets, compacted_below) in [(&[0, 1][..], 0), (&[2, 3], 2), (&[0, 4, 5], 4)] {
+            let mut part = SparseBuilder::new(Offset(offsets[0]));
+            for offset in offsets {
+                assert!(part.push(Offset(*offset), &sample.records().next().unwrap().unwrap()));
+            }
+            let end = part.end();
+            let part = part.seal(end, &Stamp::default()).unwrap();
+            let (mut log, sink) = (RestoredLog::compacted(KEY, false), &mut |_: Batch, _: u64| Ok(()));
+            log.append(part.bytes()[..].into(), sink).unwrap();
+            let finished = log.finish((end.plus(3), &Positions::default()), Nanos(1), sink);
+            assert_eq!(finished.unwrap().compacted_below, Offset(compacted_below));
+        }
     }
 }

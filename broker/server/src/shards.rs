@@ -5,6 +5,7 @@
 mod backend;
 pub(crate) mod catalogue;
 pub(crate) mod disk_reads;
+pub(crate) mod jumps;
 pub(crate) mod lookup;
 mod mailbox;
 pub(crate) mod memory_account;

@@ -4,17 +4,21 @@
 //! subscription that has committed the first record, and a state file. The last record is only in the journal, as after a power loss.
 //! `log-2` has a direct segment with the offsets 2 to 5. Retention has removed those before.
 //! `restored-1` comes from a backup whose last object was missing. A named subscription stands at that gap. Another restore is unfinished.
+//! `restored-2` has the restored offsets 0 and 1, of which the name `billing` has had the first, and one record after its jump.
 //! `restored-compacted` comes from `backup-compacted`, and has no snapshot yet.
 //! `ids-1` has the ids `a` and `b` in its state file, and `c` in the log behind that.
 
 use std::{fs, path::Path, process::Command};
 
+use crate::groups::workers::{next_job, number_and_attempt};
 use crate::support::{
     STREAM, next, next_number, numbered, process, publish,
     wire::{batch, greeted, publisher_again, responses},
     within,
 };
 use felix_client::{Delivery, Start};
+use hyper::Method;
+use serde_json::json;
 use tempfile::TempDir;
 
 pub(crate) fn copy(sample: &str) -> TempDir {
@@ -183,6 +187,46 @@ async fn a_restored_log_tells_its_gap_with_and_without_its_state_file() {
                 .unwrap()
                 .contains(r#""restores":{"half""#)
         );
+    }
+}
+
+#[tokio::test]
+async fn the_jump_of_a_restored_log_is_found_with_and_without_its_state_file() {
+    for (sample, has_state_file) in [("restored-1", true), ("restored-1", false), ("restored-2", true)] {
+        let directory = copy(sample);
+        if !has_state_file {
+            remove_state_file(directory.path());
+        }
+        let broker = process::start(directory.path(), None).await;
+        // This waits until the log is open.
+        within(broker.client().await.subscribe(STREAM).name("billing").open())
+            .await
+            .unwrap();
+        let get = async |path| broker.api().call(Method::GET, path, None).await.1;
+        let jumps = &get("/api/v1/streams/orders/shards").await["shards"][0]["jumps"];
+        assert_eq!(jumps[0]["to"], json!(10_u64.pow(15)), "{sample}");
+        let names = get("/api/v1/streams/orders/subscriptions").await;
+        let lag = names["subscriptions"][0]["lag"].as_u64().unwrap();
+        assert!((1..10).contains(&lag), "{sample}: {names}");
+    }
+}
+
+/// The catalogue of `restored-1` has its restore as a loss, which its log dates to the time when the sample was written.
+#[tokio::test]
+async fn latest_means_latest_long_after_a_restore_or_a_loss() {
+    for sample in ["restored-1", "restored-2"] {
+        let directory = copy(sample);
+        let catalogue = directory.path().join("catalogue.json");
+        let stored = fs::read_to_string(&catalogue).unwrap();
+        fs::write(&catalogue, stored.replace(r#""atMs":179"#, r#""atMs":159"#)).unwrap();
+        let broker = process::start(directory.path(), None).await;
+        let client = broker.client().await;
+        let latest = || client.subscribe(STREAM).start(Start::Latest);
+        let mut named = within(latest().name("fresh").open()).await.unwrap();
+        let member = within(latest().group("fresh").open()).await.unwrap();
+        publish(&client, 7..8, 8).await;
+        assert_eq!(next_number(&mut named).await, 7, "{sample}");
+        assert_eq!(number_and_attempt(&next_job(&member).await).0, 7, "{sample}");
     }
 }
 

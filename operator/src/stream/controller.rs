@@ -465,6 +465,7 @@ fn ready(stream: &FelixStream, wanted: &ValidatedStream, held: Stream, broker: &
         unchecked: rules::unchecked(stream, &held),
         incarnation: held.incarnation,
         losses: held.losses,
+        is_restored: held.restored_at.is_some(),
         default_retention_bytes: held.default_retention_bytes,
         storage: Box::new(held.storage.unwrap_or_default()),
         waiting: logs::waiting(stream, &held.waiting_shards),

@@ -56,11 +56,12 @@ fn shards(numbers: &[usize]) -> Option<String> {
 }
 
 /// The last incarnation that was lost, until the user accepts the loss. `present` is the broker's current incarnation, if it is
-/// known.
+/// known. If that was restored from a backup, it makes up for the former ones.
 pub(super) fn lost_incarnation(
     stream: &FelixStream,
     present: Option<&str>,
     in_part: Option<&String>,
+    is_restored: bool,
 ) -> Option<String> {
     if stream.spec.class == StreamClass::Memory {
         return None;
@@ -70,7 +71,11 @@ pub(super) fn lost_incarnation(
         .incarnation
         .as_ref()
         .filter(|known| present.is_some_and(|present| present != *known));
-    let lost = replaced.or(in_part).or(before.lost_incarnation.as_ref());
+    let lost = if is_restored {
+        in_part
+    } else {
+        replaced.or(in_part).or(before.lost_incarnation.as_ref())
+    };
     lost.filter(|lost| stream.annotations().get(ACCEPT_LOSS) != Some(lost))
         .cloned()
 }
@@ -78,7 +83,8 @@ pub(super) fn lost_incarnation(
 /// The condition RecordsKept of a stream that has lost this incarnation.
 pub(super) fn loss(stream: &FelixStream, incarnation: &str) -> Finding {
     let what = if incarnation.contains(IN_PART) {
-        "some shards have gone on without the records that were only on lost volumes".to_owned()
+        "some shards have gone on without the records that were only on lost volumes. A backup may have them: see the runbook of \
+         FelixStreamsLost".to_owned()
     } else {
         format!(
             "all records of incarnation {incarnation} are gone, and the stream has begun again: the broker's volume was lost or \

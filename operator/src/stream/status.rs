@@ -26,6 +26,8 @@ pub(crate) enum Outcome {
         incarnation: String,
         /// Rises whenever some of its shards lose records with a volume.
         losses: Option<u64>,
+        /// Whether this incarnation was restored from a backup.
+        is_restored: bool,
         /// The cluster's default, if that applies in place of `spec.retention.bytes`.
         default_retention_bytes: Option<u64>,
         /// Why the broker cannot keep as many records as the spec allows, if so.
@@ -159,8 +161,19 @@ pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) ->
             .map(|message| Finding::no("FitsMemory", "RingsTooLarge", message));
         remarks.extend(fits_memory.into_iter().chain(unchecked.clone()));
     }
-    status.lost_incarnation =
-        logs::lost_incarnation(stream, status.incarnation.as_deref(), lost_shards.as_ref());
+    let is_restored = matches!(
+        found,
+        Outcome::Ready {
+            is_restored: true,
+            ..
+        }
+    );
+    status.lost_incarnation = logs::lost_incarnation(
+        stream,
+        status.incarnation.as_deref(),
+        lost_shards.as_ref(),
+        is_restored,
+    );
     troubles.extend(
         status
             .lost_incarnation
@@ -213,6 +226,7 @@ mod tests {
             unchecked: None,
             waiting: None,
             losses: None,
+            is_restored: false,
             default_retention_bytes: None,
             storage: Box::default(),
         }

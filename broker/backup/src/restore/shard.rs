@@ -124,12 +124,15 @@ impl ShardUpload<'_> {
             objects,
             shard.first..shard.end
         ));
+        let mut gap_end = None;
         'parts: while let Some((offsets, content)) = contents.try_next().await? {
             match content {
                 Content::Damaged(what) if !self.options.skip_damaged => return Err(Error::Damaged(what)),
                 Content::Gap | Content::Damaged(_) => {
                     Piece::Gap(offsets.clone()).encode(&mut chunk);
-                    uploaded.gaps += 1;
+                    // The offset jump of a quorum shard is stored as 16 gaps in a row.
+                    uploaded.gaps += u64::from(gap_end != Some(offsets.start));
+                    gap_end = Some(offsets.end);
                 }
                 Content::Batches(batches) => {
                     for batch in batches {

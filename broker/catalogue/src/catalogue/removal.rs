@@ -47,11 +47,13 @@ impl Catalogue {
         Ok(())
     }
 
-    /// Whether a broker has nothing left on its volume that the cluster needs or that it has yet to remove.
+    /// Whether a broker has nothing left on its volume that the cluster needs or that it has yet to remove. The shards of a restore
+    /// move only once that has finished.
     pub fn is_emptied(&self, broker: u64) -> bool {
         let is_cleaned_up =
             |member: &Member| member.silent || (member.dropped.is_empty() && member.deleted.is_empty());
-        self.streams_on(broker).next().is_none() && self.members().get(&broker).is_none_or(is_cleaned_up)
+        let mut held = self.streams_on(broker).chain(self.restores_on(broker));
+        held.next().is_none() && self.members().get(&broker).is_none_or(is_cleaned_up)
     }
 
     /// Removes a broker for good. Its memory shards go to other brokers, with a new incarnation. `votes` says whether it is still
@@ -68,6 +70,11 @@ impl Catalogue {
         if !member.silent && !member.draining {
             return Err(refusal(format!(
                 "broker {name} is not known to be down; drain it first, or stop it and wait for 10 s"
+            )));
+        }
+        if let Some(stream) = self.restores_on(broker).next() {
+            return Err(refusal(format!(
+                "stream {stream} is being restored on broker {name}; wait for that, or cancel it with `felix streams delete {stream}`"
             )));
         }
         if !member.silent && (votes || !self.is_emptied(broker)) {
@@ -88,7 +95,7 @@ impl Catalogue {
     }
 
     /// Removes a silent broker whose volume is lost. Its replicas are replaced, and its durable shards restart empty on other
-    /// brokers.
+    /// brokers. The restores that need it are cancelled.
     ///
     /// # Errors
     /// The broker is unknown or not silent, a quorum shard would have no majority, or no broker can take a replica. Nothing is
@@ -155,6 +162,9 @@ impl Catalogue {
             .map(|(node_id, _)| *node_id)
             .collect();
         self.forget_member(lost);
+        for name in Vec::from_iter(self.restores_on(lost).map(str::to_owned)) {
+            self.cancel_restore(&name);
+        }
         let stand_ins = self.stand_ins(&[]);
         let mut lasting = targets.clone();
         lasting.retain(|node_id| !stand_ins.contains(node_id));

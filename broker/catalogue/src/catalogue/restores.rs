@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Catalogue, ChangeError, PutStream, ShardRef, StreamEntry};
+use super::{Catalogue, ChangeError, PutStream, ShardRef, StreamEntry, is_default};
 use crate::{Release, SpecError};
 
 /// A stream whose logs are being uploaded, each to the broker in [`super::ShardEntry::broker`].
@@ -16,6 +16,29 @@ pub struct Restore {
     pub stream: StreamEntry,
     /// The shards whose logs are complete and synced.
     pub uploaded: BTreeSet<u32>,
+}
+
+/// What the catalogue keeps about the restore of one shard. It tells the restore from a loss.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct RestoredShard {
+    /// When its upload was complete, in milliseconds since 1970.
+    pub at_ms: u64,
+    /// The offsets below this one come from the backup, or were skipped by the restore.
+    pub end: u64,
+    /// The [`super::ShardEntry::losses`] with which the shard has begun.
+    pub losses: u32,
+    /// In a compacted shard, the backup may lack deletions below this offset, because they had expired.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub expired_below: u64,
+}
+
+impl StreamEntry {
+    /// When the stream was restored from a backup, in milliseconds since 1970.
+    pub fn restored_at_ms(&self) -> Option<u64> {
+        let restored = self.shards.iter().filter_map(|shard| shard.restored);
+        restored.map(|restored| restored.at_ms).max()
+    }
 }
 
 /// A request to begin a restore.
@@ -40,7 +63,7 @@ pub enum RestoreRefusal {
     InProgress,
     /// The catalogue lacks this restore.
     #[error(
-        "the restore was cancelled, or another one has taken over; run one restore of a stream at a time"
+        "the restore was cancelled, another one has taken over, or the volume of one of its brokers was given up; begin it again unless another one runs"
     )]
     Ended,
     /// The log of this shard is missing.
@@ -65,6 +88,29 @@ impl Catalogue {
         let found = self.restores.get(name);
         let found = found.filter(|restore| restore.stream.incarnation == incarnation);
         Ok(found.ok_or(RestoreRefusal::Ended)?)
+    }
+
+    /// The broker that takes the upload of a shard; `None` if the stream has no such shard.
+    ///
+    /// # Errors
+    /// The restore has ended, or it never can, because a broker of release 0.4.0 has removed one of its brokers.
+    pub fn upload_target(&self, at: &ShardRef) -> Result<Option<u64>, ChangeError> {
+        let shards = &self.restore(&at.stream, &at.incarnation)?.stream.shards;
+        for (number, shard) in (0..).zip(shards) {
+            if !shard.holders().all(|broker| self.has_broker(broker)) {
+                return Err(RestoreRefusal::Incomplete(number).into());
+            }
+        }
+        Ok(shards.get(at.shard as usize).map(|shard| shard.broker))
+    }
+
+    /// The names of the streams that are being restored, and have a shard or a replica on this broker.
+    pub(super) fn restores_on(&self, broker: u64) -> impl Iterator<Item = &str> {
+        let held = self.restores.iter().filter(move |(_, restore)| {
+            let mut shards = restore.stream.shards.iter();
+            shards.any(|shard| shard.is_held_by(broker))
+        });
+        held.map(|(name, _)| name.as_str())
     }
 
     /// Places a stream for its restore. It cancels an earlier restore of that name, whose program may have been killed.
@@ -129,6 +175,21 @@ impl Catalogue {
             restore.uploaded.extend(is_complete.then_some(at.shard));
         }
         self.version += 1;
+        Ok(())
+    }
+
+    /// Records that the upload of a shard is complete, and what it has restored, if all brokers can read that.
+    ///
+    /// # Errors
+    /// [`RestoreRefusal::Ended`].
+    pub fn complete_upload(&mut self, at: &ShardRef, restored: RestoredShard) -> Result<(), ChangeError> {
+        self.record_upload(at, true)?;
+        if self.is_finalized(Release::V0_5)
+            && let Some(restore) = self.restores.get_mut(&at.stream)
+            && let Some(shard) = restore.stream.shards.get_mut(at.shard as usize)
+        {
+            shard.restored = Some(restored);
+        }
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Catalogue, Move, Replicas, StreamEntry, is_default};
+use super::{Catalogue, Move, Replicas, RestoredShard, StreamEntry, is_default};
 
 /// The catalogue's entry for one shard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +32,9 @@ pub struct ShardEntry {
     /// The move of a durable shard that is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving: Option<Move>,
+    /// Set if the shard was restored from a backup. A cluster whose upgrade to 0.5.0 is not finalized does not record that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored: Option<RestoredShard>,
 }
 
 impl ShardEntry {
@@ -43,7 +46,14 @@ impl ShardEntry {
         losses: 0,
         replicas: None,
         moving: None,
+        restored: None,
     };
+
+    /// The [`Self::losses`] without those that stand for its restore from a backup.
+    pub fn losses_since_restore(&self) -> u32 {
+        let of_restore = self.restored.map_or(0, |restored| restored.losses);
+        self.losses.saturating_sub(of_restore)
+    }
 
     /// The catalogue version that placed a replica of the shard on this broker; `None` if the broker has no replica.
     pub fn placed_on(&self, broker: u64) -> Option<u64> {

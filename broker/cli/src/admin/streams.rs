@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use felix_admin::{Client, Compaction, Shard, Stream, StreamClass, Subscription, SubscriptionList, paths};
+use felix_admin::{
+    Client, Compaction, SHORTEST_JUMP, Shard, Stream, StreamClass, Subscription, SubscriptionList, paths,
+};
 use felix_latency::units;
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -173,11 +175,11 @@ fn stream_row(stream: &Stream, shards: &[Shard], now: Timestamp) -> Vec<String> 
         return row;
     }
     let sum = |field: fn(&Shard) -> u64| shards.iter().map(field).fold(0, u64::saturating_add);
-    let offsets = sum(|shard| shard.next_offset).saturating_sub(sum(|shard| shard.first_offset));
+    let offsets = sum(Shard::max_records);
     let records = match stream.spec.class {
         StreamClass::Memory => offsets.to_string(),
-        // The offsets of a quorum shard jump when it continues after a loss.
-        StreamClass::Quorum if stream.losses.is_some() => "-".to_owned(),
+        // Brokers before 0.5.0 do not say which offsets a jump has skipped.
+        _ if stream.losses.is_some() && shards.iter().any(may_hide_jump) => "-".to_owned(),
         // A snapshot has records below the log's first offset.
         _ if stream.spec.compaction.is_some() => "-".to_owned(),
         // Committed offsets, the state of groups and elections take offsets too.
@@ -191,6 +193,10 @@ fn stream_row(stream: &Stream, shards: &[Shard], now: Timestamp) -> Vec<String> 
     ]);
     row.extend(replicas_and_leaders(shards).into_iter().flatten());
     row
+}
+
+fn may_hide_jump(shard: &Shard) -> bool {
+    shard.jumps.is_empty() && shard.max_records() >= SHORTEST_JUMP
 }
 
 fn shard_row(shard: &Shard, now: Timestamp) -> Vec<String> {

@@ -30,16 +30,22 @@ impl<'a> Style<'a> {
     }
 }
 
-/// The opening message of `tail`: which stream or shard it reads, and where it starts.
-pub(super) fn start(flags: &Tail, origin: Origin) -> String {
+/// The opening message of `tail`: which stream or shard it reads, and where it starts. `has_jumped` says that the stream
+/// was restored or has lost a volume.
+pub(super) fn start(flags: &Tail, origin: Origin, has_jumped: bool) -> String {
     let shard = flags.shard.map(|shard| format!("shard {shard} of "));
     let what = shard.unwrap_or_default() + &flags.stream;
+    let begins = if has_jumped {
+        "gets only later records, but for an hour after a restore or a lost volume it gets a gap and earlier ones too".to_owned()
+    } else {
+        format!("begins at {origin}")
+    };
     if let Some(group) = &flags.group {
-        return format!("reading {what} as a member of {group}; a new group begins at {origin}");
+        return format!("reading {what} as a member of {group}; a new group {begins}");
     }
     match (&flags.name, origin) {
         (Some(name), _) => {
-            format!("reading {what} from where {name} has committed; a new name begins at {origin}")
+            format!("reading {what} from where {name} has committed; a new name {begins}")
         }
         (None, Origin::Latest) => {
             format!("reading {what} from {origin}; --from earliest also shows those that are kept")

@@ -2,7 +2,7 @@
 
 use felix_client::{Client, Job, Member};
 
-use super::{format, until_origin};
+use super::{format, note_start, until_origin};
 use crate::{command::Tail, exit::Failure, input::Input, member::Printer, output, stop::Stop};
 
 /// Default of `--max-attempts`.
@@ -47,7 +47,7 @@ async fn join(client: &Client, flags: &Tail) -> Result<Member, Failure> {
         output::note(warning);
     }
     if !flags.quiet {
-        output::note(&format::start(flags, origin));
+        note_start(client, flags, origin).await;
     }
     Ok(member)
 }

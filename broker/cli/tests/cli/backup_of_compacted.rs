@@ -85,14 +85,13 @@ impl Prices {
         self.until_removed(offset).await;
     }
 
-    /// The table of the stream that a restore with these flags makes, which has no gap among its records.
+    /// The table of the stream that a restore with these flags makes, whose late joiners get no gap.
     async fn restored(&self, backups: &Backups, name_and_flags: &str) -> Table {
         let line = format!("restore URL prices --as {name_and_flags}");
         let text = backups.run(&self.broker, &line, 0).await.text;
         assert!(text.ends_with(" 0 gaps\n"), "{text}");
         let (table, gaps) = read(&self.broker, name_and_flags.split(' ').next().unwrap()).await;
-        let last = table.values().map(|(offset, _)| *offset).max().unwrap();
-        assert!(gaps.iter().all(|from| *from > last), "{gaps:?} before {last}");
+        assert!(gaps.is_empty(), "{gaps:?}");
         table
     }
 }
@@ -175,11 +174,15 @@ async fn a_deletion_that_has_expired_unseen_deletes_its_key() {
     for key in ["kept", "deleted"] {
         prices.set(key, "1").await;
     }
+    let line = "tail prices --name board --from earliest --count 2";
+    prices.broker.felix(line).ends(0).await;
     backups.run(&prices.broker, "backup URL", 0).await;
     let deletion = prices.delete("deleted").await;
     prices.until_removed(deletion).await;
     backups.run(&prices.broker, "backup URL", 0).await;
     assert_eq!(prices.restored(&backups, "copy").await, prices.table);
+    let named = prices.broker.felix("tail copy --name board --exit");
+    named.ends(0).await.noted("no longer kept");
 }
 
 #[tokio::test]
@@ -242,10 +245,10 @@ async fn a_restored_stream_is_compacted_and_backed_up_again() {
     let (mut new, second) = (Prices::of(broker, "prices", old.table).await, Backups::new());
     new.set("changed", "2").await;
     new.compact().await;
-    assert_eq!(read(&new.broker, "prices").await.0, new.table);
+    assert_eq!(read(&new.broker, "prices").await, (new.table.clone(), Vec::new()));
     second.run(&new.broker, "backup URL", 0).await;
     second.run(&new.broker, "restore URL prices --as again", 0).await;
-    assert_eq!(read(&new.broker, "again").await.0, new.table);
+    assert_eq!(read(&new.broker, "again").await, (new.table, Vec::new()));
 }
 
 #[tokio::test]

@@ -18,6 +18,7 @@ mod publish;
 mod redrive;
 mod released;
 mod replace;
+mod restored_streams;
 mod streams;
 mod subscriptions;
 mod support;

@@ -76,6 +76,11 @@ impl Snapshot {
         self.parts.get(first).is_some_and(|part| part.at < offsets.end)
     }
 
+    /// The offsets that may have a record of the snapshot, in rising order.
+    pub fn offsets_of_parts(&self) -> impl Iterator<Item = Range<Offset>> {
+        self.parts.iter().map(|part| part.offsets.clone())
+    }
+
     /// The first part that ends after `offset`.
     pub(super) fn part_from(&self, offset: Offset) -> Option<&Part> {
         self.parts

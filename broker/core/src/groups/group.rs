@@ -334,6 +334,7 @@ impl Group {
             generation: self.config.generation,
             members: present.map(|(id, _)| *id).collect(),
             position: self.position().min(tail),
+            next: self.next.min(tail),
             lag: unacknowledged + due + self.next.distance_to(tail),
             postponed: self.runs.later_records() + scheduled,
             unacknowledged,

@@ -416,7 +416,7 @@ pub(crate) fn restored<'a>(
             resets: 0,
             time: since_1970(now),
             open: position..position,
-            begins_at: None,
+            begins_at: Some(crate::restore::BEGINNING),
             first_horizon: Offset::ZERO,
             gap: None,
             members: Vec::new(),

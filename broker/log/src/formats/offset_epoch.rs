@@ -4,6 +4,8 @@
 //! reached. Every offset that a client or a named subscription has kept then lies before the new epoch, and is answered with a
 //! gap.
 
+use std::io;
+
 use felix_wire::{Gap, GapReason, Lost, Offset};
 
 /// The number of offsets in an epoch. They last for thirty years at a million records a second. The offsets of the first nine
@@ -14,6 +16,15 @@ pub(crate) const OFFSETS_PER_EPOCH: u64 = 1_000_000_000_000_000;
 /// segment can hold, and more than a shard accepts between two saved hard states.
 pub const OFFSET_JUMP: u64 = 1 << 32;
 
+/// From this many offsets without a record on, they count as an offset jump. It is half of the shortest jump, because a reader may
+/// stand among the first offsets of one.
+pub const MIN_OFFSET_JUMP: u64 = OFFSET_JUMP / 2;
+
+/// Whether these offsets are so many that they count as an offset jump if they have no record.
+pub const fn is_offset_jump(from: Offset, to: Offset) -> bool {
+    from.distance_to(to) >= MIN_OFFSET_JUMP
+}
+
 /// The first offset of the epoch that `offset` belongs to. It is 0 unless the log was lost before.
 pub const fn start_of_offset_epoch(offset: Offset) -> Offset {
     Offset(offset.0 - offset.0 % OFFSETS_PER_EPOCH)
@@ -22,6 +33,12 @@ pub const fn start_of_offset_epoch(offset: Offset) -> Offset {
 /// The number of losses before the epoch that `offset` belongs to.
 pub const fn losses_before(offset: Offset) -> u32 {
     (offset.0 / OFFSETS_PER_EPOCH) as u32
+}
+
+/// The first offset of the epoch that follows this many losses. Fails if no offset is that high.
+pub fn offset_after_losses(losses: u32) -> io::Result<Offset> {
+    let start = OFFSETS_PER_EPOCH.checked_mul(losses.into()).map(Offset);
+    start.ok_or_else(|| io::Error::other("the shard has no offsets left; create its stream anew"))
 }
 
 /// The gap for a reader at `from` whose next batch is at `first`, if a new epoch begins between the two.

@@ -10,7 +10,7 @@ use crate::{
     formats::{
         frame::{FramedBatch, Location},
         hints::Hint,
-        offset_epoch::{OFFSET_JUMP, lost_between},
+        offset_epoch::{is_offset_jump, lost_between},
     },
     log::{
         segments::{SegmentRange, Segments},
@@ -121,16 +121,14 @@ impl Reader {
         } else {
             return Ok(Read::Batches(Vec::new()));
         };
-        // Most offsets of an offset jump never had a record, so the number of lost records is unknown. Half a jump is enough to
-        // count as one, because the reader may stand among its first offsets.
-        let is_offset_jump = reason == GapReason::Damaged
-            && from.distance_to(to) >= OFFSET_JUMP / 2
-            && !self.log.is_replicated();
+        // Most offsets of an offset jump never had a record, so the number of lost records is unknown.
+        let has_jumped =
+            reason == GapReason::Damaged && is_offset_jump(from, to) && !self.log.is_replicated();
         Ok(Read::Gap(Gap {
             from,
             to: Some(to),
             reason,
-            lost: if is_offset_jump {
+            lost: if has_jumped {
                 Lost::Unknown
             } else {
                 Lost::AtMost(from.distance_to(to))
@@ -234,7 +232,8 @@ impl Reader {
         self.first_time_from(Offset::ZERO)
     }
 
-    fn first_time_from(&mut self, mut from: Offset) -> io::Result<Option<Nanos>> {
+    /// The append time of the first batch from `from` on that can be read.
+    pub fn first_time_from(&mut self, mut from: Offset) -> io::Result<Option<Nanos>> {
         loop {
             match self.read(from, 0)? {
                 Read::Batches(batches) => return Ok(batches.first().map(Batch::append_time)),

@@ -1,6 +1,7 @@
 //! Opens the log of a shard. A clean stop leaves no mark, so every opening is a crash recovery.
 
 mod beginning;
+mod earlier_jumps;
 mod formats;
 mod offset_jump;
 pub(crate) mod scan;
@@ -27,6 +28,7 @@ use crate::{
         segments::{Segment, Segments},
     },
 };
+use earlier_jumps::find_jumps;
 use formats::{rewrite_headers, update_markers};
 use offset_jump::{add_segment, jump_offsets, replace_first_segment};
 use scan::{LogFolder, Scan};
@@ -99,6 +101,7 @@ pub(crate) fn recover(
     rewrite_headers(disk, shard, &folder, &scan.damaged_headers)?;
     let mut segments = Segments::new(with_ages(disk, shard, &folder.segments)?, scan.end);
     segments.restore(state.hints, state.control_runs);
+    find_jumps(disk, shard, &mut segments)?;
     let is_saved = scan.end == state.end && scan.damaged.is_empty();
     for range in state.damaged.into_iter().chain(scan.damaged) {
         tracing::error!(%shard, from = range.start.0, to = range.end.0, "records of the log are damaged");

@@ -1,5 +1,5 @@
-//! What is kept in memory about the synced part of a log: its segments, its end, its damage, its hints and its runs of control
-//! batches.
+//! What is kept in memory about the synced part of a log: its segments, its end, its damage, its hints, its runs of control
+//! batches and its offset jumps.
 
 use std::{collections::VecDeque, ops::Range, time::Duration};
 
@@ -12,6 +12,7 @@ use crate::{
         end::End,
         frame::{FramedBatch, Location},
         hints::{Hint, Hints},
+        offset_epoch::is_offset_jump,
     },
     log::retention::{Age, ClockReading, Retention},
 };
@@ -53,6 +54,8 @@ pub(crate) struct Segments {
     damaged: Vec<Range<Offset>>,
     /// Damaged offsets that a repair has given up on.
     given_up: Vec<Range<Offset>>,
+    /// The offsets that jumps have skipped, in rising order.
+    jumps: Vec<Range<Offset>>,
 }
 
 impl Segments {
@@ -143,6 +146,29 @@ impl Segments {
         &self.damaged
     }
 
+    pub(crate) fn jumps(&self) -> &[Range<Offset>] {
+        &self.jumps
+    }
+
+    /// Takes offsets without a record that follow all earlier ones. They are kept if they are an offset jump.
+    pub(crate) fn note_skipped(&mut self, offsets: Range<Offset>) {
+        if !is_offset_jump(offsets.start, offsets.end) {
+            return;
+        }
+        match self.jumps.last_mut() {
+            Some(last) if last.end >= offsets.start => last.end = offsets.end,
+            Some(_) | None => self.jumps.push(offsets),
+        }
+    }
+
+    /// Takes the next batch. Replicas skip offsets with control batches.
+    pub(crate) fn note_batch(&mut self, framed: &FramedBatch) {
+        self.hints.add(Hint::of(framed));
+        if framed.batch.is_control() {
+            self.note_skipped(framed.batch.base_offset()..framed.batch.next_offset());
+        }
+    }
+
     /// Closes the last segment and begins an empty one.
     pub(crate) fn begin_segment(&mut self, now: Duration) {
         let age = Age::zero(now);
@@ -168,7 +194,7 @@ impl Segments {
         last.bytes = newest.after().position;
         self.end = End::after(&newest.batch, newest.index);
         for framed in batches {
-            self.hints.add(Hint::of(framed));
+            self.note_batch(framed);
             self.control_runs.note(framed);
         }
     }
@@ -246,6 +272,10 @@ impl Segments {
         self.control_runs.remove_below(first);
         self.damaged.retain(|range| range.end > first);
         self.given_up.retain(|range| range.end > first);
+        self.jumps.retain(|range| range.end > first);
+        if let Some(oldest) = self.jumps.first_mut() {
+            oldest.start = oldest.start.max(first);
+        }
     }
 
     /// Whether all these offsets are known to be damaged.

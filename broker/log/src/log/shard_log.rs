@@ -331,6 +331,11 @@ impl ShardLog {
         self.segments(Segments::first_offset)
     }
 
+    /// The offsets from [`Self::first_offset`] on that jumps have skipped, in rising order. They have no records.
+    pub fn jumps(&self) -> Vec<Range<Offset>> {
+        self.segments(|segments| segments.jumps().to_vec())
+    }
+
     /// Where the control batches begin that lie directly before the segment at `base`, also if retention has removed them. So a reader
     /// has missed no record from there up to `base`. It is `base` itself if no such batch is known.
     pub fn start_of_control_before(&self, base: Offset) -> Offset {

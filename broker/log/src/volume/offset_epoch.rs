@@ -8,7 +8,7 @@ use super::Volume;
 use crate::{
     base::machine::{Access, if_found},
     files::state_file::{Loaded, StateFile},
-    formats::{offset_epoch::OFFSETS_PER_EPOCH, paths::ShardKey},
+    formats::{offset_epoch::offset_after_losses, paths::ShardKey},
     log::recovery::scan::LogFolder,
 };
 
@@ -31,9 +31,7 @@ impl Volume {
     /// Blocks.
     pub fn begin_offset_epoch(&self, key: ShardKey, losses: u32) -> io::Result<()> {
         let disk = self.disk();
-        let start = OFFSETS_PER_EPOCH.checked_mul(losses.into()).map(Offset);
-        let start =
-            start.ok_or_else(|| io::Error::other("the shard has no offsets left; create its stream anew"))?;
+        let start = offset_after_losses(losses)?;
         let folder = LogFolder::list(&*disk.machine, &disk.root, key)?;
         if folder.segments.last().is_none_or(|(base, _)| *base < start) {
             disk.open_segment(key, start, Access::Create)?;

@@ -15,6 +15,8 @@ pub(super) const LOST: u64 = HardState::LOST;
 /// been that far ahead.
 const SKIPPED_TERMS: u64 = 1 << 20;
 const LOSS_BATCHES: usize = 16;
+/// The offsets that a forced bootstrap skips.
+pub const BOOTSTRAP_JUMP: u64 = (LOSS_BATCHES as u64) << 32;
 
 /// For a log that was bootstrapped by force and ends at `tail`: an offset beyond all that its lost replicas had. It lies among the
 /// skipped offsets until the log has grown by billions of records.

@@ -47,8 +47,9 @@ impl Progress {
     }
 
     fn lag(&self) -> u64 {
-        let tail = self.shard.upgrade().map_or(0, |shard| shard.tail().0);
-        tail.saturating_sub(self.next.load(Relaxed))
+        let next = Offset(self.next.load(Relaxed));
+        let shard = self.shard.upgrade();
+        shard.map_or(0, |shard| shard.jumps().records_in(next..shard.tail()))
     }
 }
 

@@ -89,7 +89,14 @@ async fn join_and_serve(
         membership: &membership,
         max_reply_bytes,
     };
-    let mut writing = MemberWriter::new(context, &caller.connection, &membership, &counters, weak_stream);
+    let mut writing = MemberWriter::new(
+        context,
+        &caller.connection,
+        &membership,
+        &request.subscribe,
+        &counters,
+        weak_stream,
+    );
     let served = tokio::select! {
         refused = grant.revoked() => Err(refused),
         served = reading.run(reader) => served,

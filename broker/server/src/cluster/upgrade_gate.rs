@@ -25,6 +25,7 @@ pub(crate) enum Feature {
     PartialSnapshots,
     Postponing,
     Requests,
+    RestoredShards,
     Restores,
     ScheduledRanges,
     Zones,
@@ -153,7 +154,7 @@ impl Feature {
             | Self::Kafka
             | Self::Postponing
             | Self::Restores => Release::V0_4,
-            Self::PartialSnapshots | Self::ScheduledRanges => Release::V0_5,
+            Self::PartialSnapshots | Self::RestoredShards | Self::ScheduledRanges => Release::V0_5,
         }
     }
 
@@ -170,6 +171,7 @@ impl Feature {
             Self::PartialSnapshots => "partial snapshots",
             Self::Postponing => "postponed and redriven jobs",
             Self::Requests => "requests",
+            Self::RestoredShards => "restores that do not count as a loss",
             Self::Restores => "restores",
             Self::ScheduledRanges => "scheduled jobs that wait on disk",
             Self::Zones => "zones",

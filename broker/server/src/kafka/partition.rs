@@ -157,6 +157,8 @@ impl Partition {
         let (mut cursor, terms) = Cursor::open(context, &self.stream, &self.shard, &request, None).await?;
         if let Some(cursor) = cursor.in_log() {
             cursor.stop_counting();
+            // Every consumer comes with a bare offset. Only one that a restore has skipped shows that it is older than the restore.
+            cursor.set_older_than_restore(|| self.shard.jumps().is_inside(terms.from));
         }
         Ok((cursor, terms.from))
     }

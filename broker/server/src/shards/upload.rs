@@ -58,8 +58,8 @@ pub(crate) async fn receive(
     let clock = service.clock();
     let writing = spawn_blocking(move || {
         let writer = Writer::begin(&arrival, (&stream.spec, &shard), upload)?;
-        writer.write_all(std::iter::from_fn(|| receiver.blocking_recv()), clock.now())?;
-        Ok::<_, UploadError>(arrival)
+        let restored = writer.write_all(std::iter::from_fn(|| receiver.blocking_recv()), clock.now())?;
+        Ok::<_, UploadError>((arrival, restored))
     });
     let mut catalogues = service.watch();
     let has_ended = async {
@@ -75,8 +75,9 @@ pub(crate) async fn receive(
     drop(sender);
     let written = writing.await.map_err(io::Error::from)?;
     service.current().restore(&at.stream, &at.incarnation)?;
-    let _arrival = written?;
-    service.change(|next| next.record_upload(at, true)).await?;
+    let (_arrival, mut restored) = written?;
+    restored.at_ms = service.clock().now().0 / 1_000_000;
+    service.change(|next| next.complete_upload(at, restored)).await?;
     Ok(())
 }
 

@@ -5,7 +5,7 @@
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
 use felix_admin::{ShardOffset, Subscription};
-use felix_log::{ShardState, start_of_offset_epoch};
+use felix_log::ShardState;
 use felix_wire::{Nanos, SubscriptionName};
 
 use crate::shards::{
@@ -20,14 +20,14 @@ const SPACE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) fn list(stream: &Stream) -> Vec<Subscription> {
     let mut reports = BTreeMap::new();
     for (shard, handle) in stream.shards() {
+        let jumps = handle.jumps();
         handle.with_named_subscriptions(|names, tail| {
             for (name, position, lag) in names.list(tail) {
                 let report = reports.entry(name.clone()).or_insert_with(|| Subscription {
                     name: name.to_string(),
                     ..Subscription::default()
                 });
-                // Offsets that an offset jump has skipped are no records.
-                let lag = lag.saturating_sub(start_of_offset_epoch(tail).0.saturating_sub(position.0));
+                let lag = jumps.records_in(position..position.plus(lag));
                 report.lag += lag;
                 report.shards.push(ShardOffset {
                     shard,

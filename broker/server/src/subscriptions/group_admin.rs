@@ -2,7 +2,7 @@
 
 use felix_admin::{Group, GroupKind, GroupShard};
 use felix_core::{GroupRefusal, GroupReport};
-use felix_log::start_of_offset_epoch;
+use felix_log::MIN_OFFSET_JUMP;
 use felix_wire::{Generation, Nanos, Offset, ShardId, Start, Subscribe, SubscriptionName};
 
 use super::{
@@ -11,15 +11,21 @@ use super::{
 use crate::{
     base::request_error::RequestError,
     peers::protocol::ResetTo,
-    shards::{shard::GroupError, streams::Stream},
+    shards::{jumps::Jumps, shard::GroupError, streams::Stream},
 };
 
 /// The groups that this broker's shards of a stream know, sorted by name.
 pub(crate) fn list(stream: &Stream) -> Vec<Group> {
     let mut parts = Vec::new();
     for (number, shard) in stream.shards() {
-        let reports = shard.group_reports().into_iter();
-        parts.extend(reports.map(|report| describe(number, &report, shard.tail())));
+        let reports = shard.group_reports();
+        if reports.is_empty() {
+            continue;
+        }
+        let (jumps, tail) = (shard.jumps(), shard.tail());
+        for report in reports {
+            parts.push(describe(number, &without_jumps(report, &jumps, tail)));
+        }
     }
     merge(parts)
 }
@@ -30,10 +36,21 @@ pub(crate) fn list_when_open(stream: &Stream) -> Result<Vec<Group>, RequestError
     Ok(list(stream))
 }
 
-fn describe(shard: usize, report: &GroupReport, tail: Offset) -> Group {
-    // Offsets that an offset jump has skipped are no records.
-    let records_since_jump = tail.0 - start_of_offset_epoch(tail).0;
-    let lag = report.lag.min(records_since_jump + report.unacknowledged);
+/// A group counts offsets, but those that a jump has skipped are no records.
+fn without_jumps(mut report: GroupReport, jumps: &Jumps, tail: Offset) -> GroupReport {
+    let mut skipped = jumps.skipped_in(report.next..tail);
+    // The gap of a jump is unacknowledged until it has been sent to a member.
+    if report.unacknowledged >= MIN_OFFSET_JUMP {
+        let dispatched = jumps.skipped_in(report.position..report.next);
+        let in_gaps = dispatched.min(report.unacknowledged);
+        report.unacknowledged -= in_gaps;
+        skipped += in_gaps;
+    }
+    report.lag = report.lag.saturating_sub(skipped);
+    report
+}
+
+fn describe(shard: usize, report: &GroupReport) -> Group {
     Group {
         name: report.name.to_string(),
         kind: match report.kind {
@@ -46,14 +63,14 @@ fn describe(shard: usize, report: &GroupReport, tail: Offset) -> Group {
             .iter()
             .map(|member| format!("{:032x}", member.0))
             .collect(),
-        lag,
+        lag: report.lag,
         unacknowledged: report.unacknowledged,
         highest_attempt: report.highest_attempt,
         postponed: report.postponed,
         shards: vec![GroupShard {
             shard,
             position: report.position.0,
-            lag,
+            lag: report.lag,
             unacknowledged: report.unacknowledged,
             postponed: report.postponed,
             redeliveries: report.redeliveries,

@@ -26,6 +26,7 @@ use crate::{
     subscriptions::{
         context::SubscriptionContext,
         cursor::{Cursor, ReadCredit, policy_and_window},
+        disasters::{is_loss_recent, latest_after_restore},
         log_cursor::LogCursor,
         name_recovery::lost_below,
     },
@@ -126,13 +127,19 @@ async fn create(
     }
     // A shard with losses may have had the group, and owes it a gap.
     let begins_at = begins_at.filter(|_| !has_losses(context, stream, (request.subscribe.shard, shard)));
+    let mut after_restore = None;
+    if config.start == Some(Start::Latest) && !request.resumes {
+        after_restore = latest_after_restore(context, &request.subscribe);
+    }
     config.start = start_in_shard(config.start, begins_at, request, context.clock.now());
     let subscribe = Subscribe {
         start: match config.kind {
             // Older requests have no requester any more.
             GroupKind::Responders => Start::Latest,
             // If the shard has lost the group, the members get what is left and a gap for the rest.
-            GroupKind::Shared | GroupKind::Ordered => config.start.unwrap_or(Start::Offset(Offset::ZERO)),
+            GroupKind::Shared | GroupKind::Ordered => after_restore
+                .or(config.start)
+                .unwrap_or(Start::Offset(Offset::ZERO)),
         },
         incarnation: Incarnation(0),
         policy: config
@@ -205,9 +212,11 @@ async fn decide(
     if let Some(refused) = unanswered {
         return Err(refused);
     }
+    let is_untraced = has_log && other.is_none_or(|other| other.has_losses);
+    let may_be_lost = is_untraced && is_loss_recent(context, shard).await;
     match other.and_then(|other| other.lookup.group) {
         Some(known) if known.generation > first.lookup.deleted => wanted = known,
-        _ if has_log && other.is_none_or(|other| other.has_losses) => wanted.start = None,
+        _ if may_be_lost => wanted.start = None,
         Some(_) | None => {}
     }
     Ok((first.lookup.resolve(wanted).map_err(GroupError::from)?, None))
@@ -226,6 +235,7 @@ fn has_losses(
 pub(crate) async fn read_log(
     context: &SubscriptionContext,
     membership: &Membership<'_>,
+    request: &Subscribe,
     from: Offset,
 ) -> Result<bool, RequestError> {
     let Some(log) = membership.shard.disk_log() else {
@@ -244,6 +254,8 @@ pub(crate) async fn read_log(
         },
     };
     let (mut cursor, mut deliveries) = (LogCursor::at(context, membership.shard, state, from), Vec::new());
+    cursor.look_up_restore(request);
+    cursor.set_older_than_restore(|| membership.is_restored());
     let _source = cursor.poll(credit, &mut deliveries).await?;
     membership.keep_reader(cursor.into_state());
     let mut deliveries = split_into_runs(deliveries);

@@ -5,7 +5,7 @@ use std::{io, mem, sync::Arc};
 
 use felix_core::{Delivery, LogStart, Plan, Snapshot, SnapshotCursor, Source, cut_history, empty_delivery};
 use felix_log::{Conversion, Read, ShardLog, is_resource_exhausted};
-use felix_wire::{ErrorCode, Gap, GapReason, Lost, Offset, Start, Subscribe};
+use felix_wire::{ErrorCode, Gap, GapReason, Incarnation, Lost, Offset, Start, Subscribe};
 
 use crate::{
     base::{request_error::RequestError, shutdown::Phase},
@@ -13,7 +13,7 @@ use crate::{
         disk_reads::{ReadAhead, ReadState},
         shard::ShardHandle,
     },
-    subscriptions::{context::SubscriptionContext, cursor::ReadCredit},
+    subscriptions::{context::SubscriptionContext, cursor::ReadCredit, disasters, restore_gaps::RestoreGaps},
 };
 
 /// A plan, and the snapshot that it refers to.
@@ -31,6 +31,8 @@ pub(crate) struct LogCursor<'a> {
     snapshot_frame: felix_wire::Snapshot,
     is_frame_due: bool,
     is_counted: bool,
+    /// `None` unless the shard was restored. A cursor without it delivers every gap of the log.
+    restore: Option<RestoreGaps>,
 }
 
 impl<'a> LogCursor<'a> {
@@ -67,6 +69,11 @@ impl<'a> LogCursor<'a> {
         }
         let mut cursor = Self::at(context, shard, state, next);
         cursor.opening_gap = opening_gap;
+        cursor.look_up_restore(request);
+        // A restore begins a new incarnation. Only an offset without one may be older than it, and has no gap for that.
+        let has_bare_offset = matches!(request.start, Start::Offset(offset) if offset > Offset::ZERO)
+            && request.incarnation == Incarnation(0);
+        cursor.set_older_than_restore(|| has_bare_offset);
         // A plan at offset 0 decides on the first horizon.
         if next == Offset::ZERO {
             cursor.plan()?;
@@ -94,6 +101,7 @@ impl<'a> LogCursor<'a> {
             },
             is_frame_due: false,
             is_counted: true,
+            restore: None,
         }
     }
 
@@ -101,6 +109,18 @@ impl<'a> LogCursor<'a> {
     pub(super) const fn begun_at(mut self, first_horizon: Offset) -> Self {
         self.state.snapshots = self.state.snapshots.begun_at(first_horizon);
         self
+    }
+
+    /// If the shard of `request` was restored, the cursor passes that restore's jump without a gap from now on.
+    pub(super) fn look_up_restore(&mut self, request: &Subscribe) {
+        self.restore = disasters::restore_gaps(self.context, request);
+    }
+
+    /// A reader that is older than the restore of its shard gets a gap for it. `is_older` is called only if that gap lies ahead.
+    pub(crate) fn set_older_than_restore(&mut self, is_older: impl FnOnce() -> bool) {
+        if let Some(restore) = &mut self.restore {
+            restore.is_reader_older = self.next < restore.end && is_older();
+        }
     }
 
     /// A cursor with which the broker reads for itself. It counts in no metric of subscriptions.
@@ -180,6 +200,9 @@ impl<'a> LogCursor<'a> {
         if source == Source::Log {
             // Boxed, so that the tasks of subscriptions which never read the disk stay small.
             Box::pin(self.read_planned(planned, read_ahead, credit.log, out)).await?;
+        }
+        if let Some(restore) = &self.restore {
+            restore.apply(self.next, out, || self.shard.jumps());
         }
         self.next = out.last().and_then(Delivery::end).unwrap_or(self.next);
         Ok(source)
@@ -276,7 +299,9 @@ impl<'a> LogCursor<'a> {
             self.is_frame_due = true;
         }
         for delivery in out.iter().filter(|_| self.is_counted) {
-            if let Delivery::Gap(gap) = delivery {
+            if let Delivery::Gap(gap) = delivery
+                && !self.restore.is_some_and(|restore| restore.is_jump(gap))
+            {
                 self.context.metrics.log.observe_snapshot_gap(gap.reason);
             }
         }

@@ -17,7 +17,7 @@ use crate::{
         shard::{ControlStateError, ShardHandle},
         streams::Stream,
     },
-    subscriptions::context::SubscriptionContext,
+    subscriptions::{context::SubscriptionContext, disasters::is_loss_recent},
 };
 
 /// The claim for a name about which no shard knows anything. No generation is lower.
@@ -38,7 +38,8 @@ pub(crate) enum Trace {
     Unknown,
 }
 
-/// An offset after all that a shard has lost with volumes or by damage; 0 if it has lost nothing.
+/// An offset after all that a shard has lost with volumes or by damage; 0 if it has lost nothing. A restore from a backup
+/// is no loss: it begins a new incarnation.
 pub(super) fn lost_below(
     context: &SubscriptionContext,
     stream: &Stream,
@@ -56,9 +57,13 @@ pub(super) fn lost_below(
                 .damaged
                 .last()
                 .map_or(Offset::ZERO, |range| range.end);
-            start_of_offset_epoch(shard.tail()).max(damaged_to)
+            let epoch = start_of_offset_epoch(shard.tail());
+            if entry.restored.is_some_and(|restored| restored.end == epoch.0) {
+                return damaged_to;
+            }
+            epoch.max(damaged_to)
         }
-        Some(entry) if entry.losses > 0 => offset_beyond_lost_replicas(shard.tail()),
+        Some(entry) if entry.losses_since_restore() > 0 => offset_beyond_lost_replicas(shard.tail()),
         Some(_) | None => Offset::ZERO,
     }
 }
@@ -97,7 +102,15 @@ pub(super) async fn restore(
         Some(held) if held.generation >= generation => None,
         // Only the last takeover was lost, or a superseded subscription has come back first.
         Some(held) => Some(held),
-        None => former_claim(&gather(context, stream, name).await?, start),
+        None => {
+            let traces = gather(context, stream, name).await?;
+            let is_held = traces.iter().any(|trace| matches!(trace, Trace::Held { .. }));
+            // Nothing shows that the name is old, and the subscribers that were lost have had their time to come back.
+            if !is_held && generation == Generation::NEW && !is_loss_recent(context, first).await {
+                return Ok(());
+            }
+            former_claim(&traces, start)
+        }
     };
     let Some(mut claim) = claim else { return Ok(()) };
     claim.generation = claim.generation.max(generation);

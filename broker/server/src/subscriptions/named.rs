@@ -7,7 +7,7 @@ use felix_core::{Claim, NameRefusal, NameStart};
 use felix_wire::{ErrorCode, Generation, Incarnation, Offset, ShardId, Start, Subscribe, SubscriptionName};
 use tokio::time::Instant;
 
-use super::{log_cursor::LogCursor, name_recovery};
+use super::{disasters, log_cursor::LogCursor, name_recovery};
 use crate::{
     base::request_error::RequestError,
     cluster::shard_leader::{ELECTION_TIMEOUT, ShardLeader},
@@ -52,13 +52,16 @@ impl Named {
         let is_old = granted.is_some_and(|claim| claim.created != claim.generation);
         let oldest = is_old.then_some(Offset::ZERO);
         let mut request = request.clone();
+        if request.start == Start::Latest {
+            request.start = disasters::latest_after_restore(context, &request).unwrap_or(Start::Latest);
+        }
         if self.committed.is_none()
             && let Some(committed_offset) = granted.or(held).and_then(committed_offset).or(oldest)
         {
             request.start = Start::Offset(committed_offset);
         }
         // The start is validated before the claim, so that a refused request does not supersede the name's holder.
-        let cursor = LogCursor::begin(context, shard, log, &request).await?;
+        let mut cursor = LogCursor::begin(context, shard, log, &request).await?;
         let mut start = NameStart::from(cursor.next().min(self.committed.unwrap_or(Offset(u64::MAX))));
         // Otherwise a subscriber of this name may have got records that the snapshot lacks.
         if !is_old && self.committed.is_none() {
@@ -78,6 +81,7 @@ impl Named {
         let first_horizon = stored.max(request.first_horizon);
         if self.committed.is_some() {
             shard.commit(name, claim.generation, start.offset)?;
+            cursor.set_older_than_restore(|| claim.is_restored());
             return Ok(cursor.begun_at(first_horizon));
         }
         // The former holder may have committed meanwhile.
@@ -87,7 +91,8 @@ impl Named {
             return Err(NameRefusal::Unknown.into());
         };
         request.start = Start::Offset(offset);
-        let cursor = LogCursor::begin(context, shard, log, &request).await?;
+        let mut cursor = LogCursor::begin(context, shard, log, &request).await?;
+        cursor.set_older_than_restore(|| claim.is_restored());
         Ok(cursor.begun_at(first_horizon))
     }
 

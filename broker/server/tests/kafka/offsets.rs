@@ -152,6 +152,9 @@ async fn an_offset_jump_leaves_no_lag_and_is_counted_when_a_consumer_passes_it()
     assert_eq!(gaps(&broker, "damaged"), Some(0));
     let after = kafka.produce(&batch(3..4, 8)).await.unwrap();
     assert!(after >= 1 << 32);
+    let before_jump = kafka.fetch(0).await.unwrap();
+    assert_eq!(before_jump.numbers().len(), 3);
+    assert_eq!(before_jump.high_watermark, 4, "the lag is one record");
     for from in [3, after / 2] {
         assert_eq!(kafka.fetch(from).await.unwrap().numbers(), [(after, 3)]);
     }

@@ -114,3 +114,23 @@ fn set_class(lab: &Lab, class: &str) -> String {
     );
     path
 }
+
+#[tokio::test]
+async fn a_stream_that_comes_back_from_a_backup_is_not_lost() {
+    let lab = three(|_| cluster_view(&[true; 3])).await;
+    let path = set_class(&lab, "durable");
+    lab.reconcile("stream-0").await;
+    for (field, value, is_lost) in [
+        ("incarnation", json!("another"), true),
+        ("restoredAt", json!("2026-01-01T00:00:00Z"), false),
+        ("losses", json!(1), true),
+    ] {
+        lab.held.0.lock().unwrap().get_mut("stream-0").unwrap()[field] = value;
+        lab.context
+            .brokers
+            .forget(&crate::k8s::names::ClusterNames::new("ns", "demo"));
+        lab.reconcile("stream-0").await;
+        let status = lab.api.get(&path).unwrap()["status"].to_string();
+        assert_eq!(status.contains("RecordsLost"), is_lost, "{field}: {status}");
+    }
+}

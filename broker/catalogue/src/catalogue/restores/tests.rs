@@ -143,3 +143,73 @@ fn a_restore_waits_for_its_feature_level() {
     let refused = begin(&mut Catalogue::new("c"), StreamClass::Durable, "a");
     assert_eq!(refused, Err(RestoreRefusal::NotFinalized.into()));
 }
+
+/// A cluster of four brokers with a restore in progress, and the broker that gets the log of shard 0.
+fn restoring(class: StreamClass) -> (Catalogue, ShardRef, u64) {
+    let mut catalogue = with_brokers(4);
+    begin(&mut catalogue, class, "a").unwrap();
+    let at = ShardRef::new("orders", &catalogue.restores()["orders"].stream, 0);
+    let broker = catalogue.upload_target(&at).unwrap().unwrap();
+    (catalogue, at, broker)
+}
+
+#[test]
+fn a_draining_broker_stays_until_the_restores_on_it_have_ended() {
+    for class in [StreamClass::Durable, StreamClass::Quorum] {
+        let (mut catalogue, _, _) = restoring(class);
+        let holder = catalogue.restores()["orders"].stream.shards[0]
+            .holders()
+            .last()
+            .unwrap();
+        catalogue.set_draining(holder, true).unwrap();
+        assert!(!catalogue.is_emptied(holder));
+        let refused = catalogue.remove_broker(holder, false).unwrap_err();
+        assert!(
+            refused.to_string().contains("orders is being restored"),
+            "{refused}"
+        );
+
+        catalogue.cancel_restore("orders");
+        catalogue.forget_deleted(holder, &["a".to_owned()].into());
+        assert_eq!(catalogue.remove_broker(holder, false), Ok(()));
+    }
+}
+
+#[test]
+fn a_restore_ends_when_one_of_its_volumes_is_given_up() {
+    for class in [StreamClass::Durable, StreamClass::Quorum] {
+        let (mut catalogue, at, broker) = restoring(class);
+        catalogue.member_mut(broker).unwrap().silent = true;
+        catalogue.recover_shards(&[broker], &BTreeMap::new()).unwrap();
+        assert_eq!(catalogue.upload_target(&at), Err(RestoreRefusal::Ended.into()));
+        assert_eq!(begin(&mut catalogue, class, "b"), Ok(()));
+    }
+}
+
+#[test]
+fn no_shard_is_uploaded_after_an_older_release_has_removed_a_broker_of_the_restore() {
+    let (mut catalogue, at, broker) = restoring(StreamClass::Durable);
+    catalogue.forget_member(broker);
+    assert_eq!(
+        catalogue.upload_target(&at),
+        Err(RestoreRefusal::Incomplete(0).into())
+    );
+}
+
+#[test]
+fn a_restore_is_no_loss_once_all_brokers_can_read_that() {
+    for (release, losses) in [(Release::V0_4, 1), (Release::V0_5, 0)] {
+        let (mut catalogue, at, _) = restoring(StreamClass::Quorum);
+        let (boot_id, level) = (9, Release::CURRENT.level());
+        let hello = |_| Some(Announcement { boot_id, level });
+        catalogue.finalize_upgrade(release, hello).unwrap();
+        let restored = RestoredShard {
+            losses: 1,
+            ..RestoredShard::default()
+        };
+        catalogue.complete_upload(&at, restored).unwrap();
+        upload(&mut catalogue, 1, true).unwrap();
+        catalogue.finish_restore("orders", "a").unwrap();
+        assert_eq!(catalogue.shard(&at).unwrap().losses_since_restore(), losses);
+    }
+}

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use super::{Api, body::JsonBody, error::ApiError};
 use crate::{
     cluster,
-    cluster::placement::brokers_to_avoid,
+    cluster::{placement::brokers_to_avoid, upgrade_gate::Feature},
     shards::upload::{self, UploadError},
 };
 
@@ -87,11 +87,10 @@ pub(super) async fn begin(
             .catalogue
             .change(|next| next.begin_restore(begin.clone(), &away))
     };
-    broker
-        .subscription_context
-        .upgrade_gate
-        .change_limits(change)
-        .await??;
+    let gate = &broker.subscription_context.upgrade_gate;
+    gate.change_limits(change).await??;
+    // A refusal is no fault: the restore then counts as a loss, as in release 0.4.0.
+    gate.finalize_upgrade(Feature::RestoredShards).await.ok();
     tracing::info!(stream = name, "a restore begins");
     Ok(Json(Restore { name, incarnation }))
 }
@@ -117,14 +116,14 @@ pub(super) async fn upload_shard(
         let service = &api.broker.catalogue;
         service.catch_up().await?;
         let catalogue = service.current();
-        let shards = &catalogue.restore(&stream, &incarnation)?.stream.shards;
-        let no_shard = || ApiError::invalid("shard", format!("must be below {}", shards.len()));
-        let to = shards.get(shard as usize).ok_or_else(no_shard)?.broker;
+        let shards = catalogue.restore(&stream, &incarnation)?.stream.shards.len();
         let at = ShardRef {
             stream,
             incarnation,
             shard,
         };
+        let no_shard = || ApiError::invalid("shard", format!("must be below {shards}"));
+        let to = catalogue.upload_target(&at)?.ok_or_else(no_shard)?;
         let (target, chunks) = (
             (&at, Upload { first, bytes }),
             (&mut body).map_err(UploadError::transient),
@@ -180,7 +179,7 @@ pub(super) async fn finish(
         .await?;
     tracing::info!(
         stream = name,
-        "a stream is restored from a backup; its offsets jump, and subscribers get a gap there"
+        "a stream is restored from a backup; its offsets jump, and its restored consumers get a gap there"
     );
     Ok(StatusCode::NO_CONTENT)
 }

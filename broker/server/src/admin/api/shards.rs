@@ -1,6 +1,6 @@
 //! `GET /api/v1/streams/{name}/shards`: the state, the offsets and the placement of each shard, collected from all brokers.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use axum::{
     Json,
@@ -8,7 +8,7 @@ use axum::{
 };
 use felix_admin::{OffsetRange, Placement, Shard, ShardList};
 use felix_log::Reader;
-use felix_wire::Nanos;
+use felix_wire::{Nanos, Offset};
 
 use super::{Api, error::ApiError, peers::request_all_peers};
 use crate::{
@@ -87,17 +87,19 @@ pub(super) async fn local(broker: &AdminContext, stream: &Stream) -> ShardList {
             next_offset: status.offsets.end.0,
             bytes: status.bytes,
             oldest_record: oldest.map(|time| time.to_string()),
-            damaged: status
-                .damaged
-                .iter()
-                .map(|range| OffsetRange {
-                    from: range.start.0,
-                    to: range.end.0,
-                })
-                .collect(),
+            damaged: describe_ranges(&status.damaged),
+            jumps: describe_ranges(shard.jumps().ranges()),
         });
     }
     ShardList { shards }
+}
+
+fn describe_ranges(ranges: &[Range<Offset>]) -> Vec<OffsetRange> {
+    let describe = |range: &Range<Offset>| OffsetRange {
+        from: range.start.0,
+        to: range.end.0,
+    };
+    ranges.iter().map(describe).collect()
 }
 
 /// The append time of the oldest record. `None` if there is none, or if the disk fails: that is when the rest of the response is needed

@@ -169,7 +169,10 @@ fn describe(
             .enumerate()
             .filter(|(_, leader)| !leader.is_some_and(|key| cluster.serves(key)))
     });
-    let millis = i64::try_from(entry.created_at_ms).unwrap_or(i64::MAX);
+    let losses = entry
+        .shards
+        .iter()
+        .map(|shard| u64::from(shard.losses_since_restore()));
     Stream {
         name: name.to_owned(),
         incarnation: entry.incarnation.clone(),
@@ -178,10 +181,14 @@ fn describe(
         default_retention_bytes: entry.default_retention_bytes,
         storage: entry.spec.class.has_logs().then(|| health.take(name)),
         waiting_shards: waiting.map(|(number, _)| number).collect(),
-        losses: Some(entry.shards.iter().map(|shard| u64::from(shard.losses)).sum())
-            .filter(|losses| *losses > 0),
-        created_at: jiff::Timestamp::from_millisecond(millis)
-            .unwrap_or_default()
-            .to_string(),
+        losses: Some(losses.sum()).filter(|losses| *losses > 0),
+        restored_at: entry.restored_at_ms().map(format_time),
+        created_at: format_time(entry.created_at_ms),
     }
+}
+
+/// Milliseconds since 1970 in the form of RFC 3339.
+fn format_time(millis: u64) -> String {
+    let time = jiff::Timestamp::from_millisecond(i64::try_from(millis).unwrap_or(i64::MAX));
+    time.unwrap_or_default().to_string()
 }

@@ -74,6 +74,10 @@ impl LogMetrics {
                 .read_bytes
                 .inc_by(batches.iter().map(|batch| batch.len() as u64).sum()),
             Read::Gap(gap) if gap.lost == felix_wire::Lost::Unknown => 0,
+            // Retention has removed an offset jump too, so nobody knows the number of records.
+            Read::Gap(gap) if gap.to.is_some_and(|to| felix_log::is_offset_jump(gap.from, to)) => {
+                self.skipped(gap.reason).inc()
+            }
             Read::Gap(gap) => self
                 .skipped(gap.reason)
                 .inc_by(gap.to.map_or(0, |to| gap.from.distance_to(to))),

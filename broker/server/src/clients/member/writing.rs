@@ -11,7 +11,7 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use felix_core::MemberOutput;
 use felix_quic::SendStream;
-use felix_wire::{BatchHeader, ErrorCode, Frame, GroupKind, Retention};
+use felix_wire::{BatchHeader, ErrorCode, Frame, GroupKind, Retention, Subscribe};
 use tokio::time::{self, Instant};
 
 use super::postponing::Announcement;
@@ -40,6 +40,7 @@ pub(super) struct MemberWriter<'a> {
     context: &'a ClientContext,
     connection: &'a ConnectionState,
     membership: &'a Membership<'a>,
+    request: &'a Subscribe,
     counters: &'a LaneCounters,
     stream: Weak<Stream>,
     /// The [`Stream::job_retention`] that the member was last told.
@@ -55,6 +56,7 @@ impl<'a> MemberWriter<'a> {
         context: &'a ClientContext,
         connection: &'a ConnectionState,
         membership: &'a Membership<'a>,
+        request: &'a Subscribe,
         counters: &'a LaneCounters,
         stream: Weak<Stream>,
     ) -> Self {
@@ -62,6 +64,7 @@ impl<'a> MemberWriter<'a> {
             context,
             connection,
             membership,
+            request,
             counters,
             stream,
             retention: None,
@@ -115,7 +118,8 @@ impl<'a> MemberWriter<'a> {
             }
             if let Some(from) = output.read_from {
                 // Boxed, so that the tasks of members which never read the disk stay small.
-                if !Box::pin(groups::read_log(&context.subscription_context, membership, from)).await? {
+                let read = groups::read_log(&context.subscription_context, membership, self.request, from);
+                if !Box::pin(read).await? {
                     time::sleep(READ_RETRY_DELAY).await;
                 }
                 continue;

@@ -6,8 +6,7 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use felix_admin::{Group, GroupKind, GroupShard, KAFKA_GROUP_PREFIX};
 use felix_kafka::{ErrorCode, groups::stored::Key};
-use felix_log::start_of_offset_epoch;
-use felix_wire::ShardId;
+use felix_wire::{Offset, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::{Coordinator, Term, home};
@@ -24,7 +23,11 @@ use crate::{
 pub(crate) struct Bounds {
     stream: String,
     shard: usize,
+    /// Those after the last offset jump.
     offsets: Range<i64>,
+    /// Those before each jump. Release 0.4.0 lacks them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    earlier: Vec<Range<i64>>,
 }
 
 /// The shards that this broker leads, as partitions.
@@ -43,12 +46,13 @@ pub(super) fn bounds(clients: &ClientContext, stream: Option<&str>) -> Vec<Bound
     let of = |partition: Partition| {
         let is_open = partition.shard.disk_log().is_none() || partition.shard.check_log().is_ok();
         let offsets = partition.offsets().ok().filter(|_| is_open)?;
-        // Offsets that an offset jump has skipped are no records.
-        let start = offsets.start.max(start_of_offset_epoch(offsets.end));
+        let (earlier, last) = partition.shard.jumps().split(offsets);
+        let to_kafka = |range: Range<Offset>| partition.to_kafka(range.start)..partition.to_kafka(range.end);
         Some(Bounds {
             stream: partition.stream.name().to_string(),
             shard: partition.id.0 as usize,
-            offsets: partition.to_kafka(start)..partition.to_kafka(offsets.end),
+            offsets: to_kafka(last),
+            earlier: earlier.into_iter().map(to_kafka).collect(),
         })
     };
     streams.iter().flat_map(partitions).filter_map(of).collect()
@@ -97,10 +101,7 @@ impl Coordinator {
         mut all: Vec<Bounds>,
     ) -> Result<BTreeMap<String, Vec<Group>>, ErrorCode> {
         all.extend(bounds(&self.clients, stream));
-        let bounds = BTreeMap::from_iter(
-            all.iter()
-                .map(|each| ((&*each.stream, each.shard), &each.offsets)),
-        );
+        let bounds = BTreeMap::from_iter(all.iter().map(|each| ((&*each.stream, each.shard), each)));
         let catalogue = self.clients.catalogue.current();
         let is_shown =
             |topic: &str| stream.is_none_or(|name| name == topic) && catalogue.streams().contains_key(topic);
@@ -126,7 +127,7 @@ impl Coordinator {
                 let shard = partition.cast_unsigned() as usize;
                 let known = bounds
                     .get(&(&*topic, shard))
-                    .map(|offsets| describe(shard, committed.offset, offsets));
+                    .map(|bounds| describe(committed.offset, bounds));
                 parts.entry(topic).or_default().shards.extend(known);
             }
             for (topic, part) in parts {
@@ -142,13 +143,12 @@ impl Coordinator {
     }
 }
 
-fn describe(shard: usize, committed: i64, offsets: &Range<i64>) -> GroupShard {
+fn describe(committed: i64, bounds: &Bounds) -> GroupShard {
+    let unread = |range: &Range<i64>| u64::try_from(range.end - committed.max(range.start)).unwrap_or(0);
     GroupShard {
-        shard,
+        shard: bounds.shard,
         position: committed.try_into().unwrap_or(0),
-        lag: (offsets.end - committed.max(offsets.start))
-            .try_into()
-            .unwrap_or(0),
+        lag: bounds.earlier.iter().chain([&bounds.offsets]).map(unread).sum(),
         ..GroupShard::default()
     }
 }

@@ -7,7 +7,7 @@ use felix_kafka::{
     ErrorCode, GROWTH_PER_RECORD, Refusal, append_batch,
     messages::fetch::{FetchPartition, Fetched},
 };
-use felix_log::{Conversion, Read};
+use felix_log::{Conversion, Read, is_offset_jump};
 use felix_wire::{Batch, GapReason, Offset, Start};
 use tokio::sync::futures::Notified;
 
@@ -241,6 +241,23 @@ impl<'a> Reading<'a> {
         );
     }
 
+    /// Clients compute their lag from it, so the offsets of the jumps ahead of the consumer are taken off.
+    fn high_watermark(&self) -> i64 {
+        let Ok(partition) = self.partition else {
+            return self.offsets.end;
+        };
+        let ahead = partition
+            .to_felix(self.next)
+            .zip(partition.to_felix(self.offsets.end));
+        let skipped = ahead
+            .filter(|(next, end)| is_offset_jump(*next, *end))
+            .map_or(0, |(next, end)| partition.shard.jumps().skipped_in(next..end));
+        self.offsets
+            .end
+            .saturating_sub_unsigned(skipped)
+            .max(self.offsets.start)
+    }
+
     pub(super) fn finish(self) -> Fetched {
         if let (Ok(partition), 1..) = (self.partition, self.record_count) {
             let (records, bytes) = (self.record_count, self.bytes() as u64);
@@ -258,7 +275,7 @@ impl<'a> Reading<'a> {
         Fetched {
             index: self.asked.index,
             error: self.partition.err().unwrap_or(ErrorCode::None),
-            high_watermark: self.offsets.end,
+            high_watermark: self.high_watermark(),
             log_start_offset: self.offsets.start,
             records: self.records.into(),
         }

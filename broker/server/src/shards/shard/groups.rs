@@ -311,6 +311,13 @@ impl Membership<'_> {
             .read_core(|core| core.groups().first_horizon(&self.consumer.group))
     }
 
+    /// See [`GroupLookup::is_restored`].
+    pub(crate) fn is_restored(&self) -> bool {
+        let (name, now) = (&self.consumer.group, self.clock.now());
+        self.shard
+            .read_core(|core| core.groups().lookup(name, now).is_restored())
+    }
+
     /// The reader with which any member of the group has last read the log. It knows where the next batch lies.
     pub(crate) fn last_reader(&self) -> Option<ReadState> {
         self.shard

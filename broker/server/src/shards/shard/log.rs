@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use felix_core::{AttachError, Delivery, LogStart, Source};
-use felix_log::{ShardLog, ShardState, Status};
+use felix_log::{ShardLog, ShardState, Status, is_offset_jump};
 use felix_wire::{Batch, Gap, GapReason, Incarnation, Nanos, Offset, Start};
 
 use super::{Ended, ShardHandle};
+use crate::shards::jumps::Jumps;
 
 impl ShardHandle {
     /// `None` for a memory stream.
@@ -53,6 +54,23 @@ impl ShardHandle {
             spare_files: 0,
             damaged: Vec::new(),
         }
+    }
+
+    /// The offsets that the shard has skipped. It takes the shard's lock if the shard is compacted.
+    pub(crate) fn jumps(&self) -> Jumps {
+        let Some(log) = self.disk_log() else {
+            return Jumps::default();
+        };
+        let first = log.first_offset();
+        let jumps = Jumps::of_log(first, log.jumps());
+        if !self.is_compacted() {
+            return jumps;
+        }
+        if !is_offset_jump(Offset::ZERO, first) {
+            return jumps.with_snapshot(std::iter::empty());
+        }
+        let snapshot = self.snapshot().ok().flatten().unwrap_or_default();
+        jumps.with_snapshot(snapshot.offsets_of_parts())
     }
 
     /// See [`ShardLog::start_of_control_before`]. A memory shard has no control batches.

@@ -2,10 +2,10 @@
 
 use bytes::{Bytes, BytesMut};
 use felix_admin::{GroupKind, Piece, ShardEnd, Upload};
-use felix_catalogue::{ShardEntry, StreamSpec};
+use felix_catalogue::{RestoredShard, ShardEntry, StreamSpec};
 use felix_core::Positions;
-use felix_log::{Rebuild, losses_before};
-use felix_replication::RestoredLog;
+use felix_log::{Rebuild, losses_before, offset_after_losses};
+use felix_replication::{BOOTSTRAP_JUMP, RestoredLog};
 use felix_wire::{Nanos, Offset, SubscriptionName};
 
 use super::UploadError;
@@ -17,6 +17,7 @@ pub(super) struct Writer<'a> {
     files: Rebuild,
     /// The offset epoch in which a durable shard goes on. Replicas skip offsets when they bootstrap their group.
     next_epoch: Option<u32>,
+    has_expiring_deletions: bool,
 }
 
 impl<'a> Writer<'a> {
@@ -26,23 +27,27 @@ impl<'a> Writer<'a> {
         upload: Upload,
     ) -> Result<Self, UploadError> {
         let (key, is_replicated) = (arrival.key(), shard.replicas.is_some());
+        let log = match spec.compaction {
+            Some(_) => RestoredLog::compacted(key, is_replicated),
+            None => RestoredLog::new(key, is_replicated, Offset(upload.first)),
+        };
         Ok(Self {
             arrival,
-            log: match spec.compaction {
-                Some(_) => RestoredLog::compacted(key, is_replicated),
-                None => RestoredLog::new(key, is_replicated, Offset(upload.first)),
-            },
+            log,
             files: Rebuild::new(arrival.begin(upload.bytes)?, retention(spec)),
             next_epoch: shard.replicas.is_none().then_some(shard.losses),
+            has_expiring_deletions: spec
+                .compaction
+                .is_some_and(|compaction| compaction.deletion_retention.is_some()),
         })
     }
 
-    /// Writes up to the last piece, and syncs the log.
+    /// Writes up to the last piece, and syncs the log. The result lacks its time.
     pub(super) fn write_all(
         mut self,
         chunks: impl Iterator<Item = Bytes>,
         now: Nanos,
-    ) -> Result<(), UploadError> {
+    ) -> Result<RestoredShard, UploadError> {
         let mut arrived = BytesMut::new();
         for chunk in chunks {
             arrived.extend_from_slice(&chunk);
@@ -58,7 +63,7 @@ impl<'a> Writer<'a> {
         Err(UploadError::refused("the upload lacks its last piece"))
     }
 
-    fn finish(mut self, end: ShardEnd, now: Nanos) -> Result<(), UploadError> {
+    fn finish(mut self, end: ShardEnd, now: Nanos) -> Result<RestoredShard, UploadError> {
         let offset = Offset(end.offset);
         if self
             .next_epoch
@@ -67,10 +72,22 @@ impl<'a> Writer<'a> {
             return Err(UploadError::refused("the shard ends beyond its offset in `ends`"));
         }
         let sink = &mut |batch, index| self.files.append(batch, index);
-        let summary = self.log.finish((offset, &positions(end)?), now, sink)?;
-        self.files.finish(summary)?;
-        let begin = |epoch| self.arrival.begin_offset_epoch(epoch);
-        Ok(self.next_epoch.map_or(Ok(()), begin)?)
+        let log = self.log.finish((offset, &positions(end)?), now, sink)?;
+        self.files.finish(log.summary)?;
+        let mut restored = RestoredShard::default();
+        if let Some(epoch) = self.next_epoch {
+            self.arrival.begin_offset_epoch(epoch)?;
+            restored.end = offset_after_losses(epoch)?.0;
+            restored.losses = epoch;
+        } else {
+            // The bootstrap of its group is still to come, and counts as a loss.
+            restored.end = log.end.0.saturating_add(BOOTSTRAP_JUMP);
+            restored.losses = 1;
+        }
+        if self.has_expiring_deletions {
+            restored.expired_below = log.compacted_below.0;
+        }
+        Ok(restored)
     }
 }
 

@@ -1,0 +1,86 @@
+//! A restored stream is an ordinary stream: its counts and lags are right, and only consumers from before the restore get its gap.
+
+use serde_json::json;
+
+use crate::{
+    backup::Backups,
+    support::{Broker, Ended},
+};
+
+async fn run(broker: &Broker, line: &str) -> Ended {
+    broker.felix(line).ends(0).await
+}
+
+/// The values that `tail` prints, with the reason of each gap in its place.
+async fn tail(broker: &Broker, arguments: &str) -> String {
+    let printed = run(broker, &format!("tail {arguments} --json")).await.json();
+    let words = printed
+        .iter()
+        .map(|line| line["value"].as_str().or(line["gap"]["reason"].as_str()).unwrap());
+    Vec::from_iter(words).join(" ")
+}
+
+/// The stream `copy` has the restored records `a`, `b` and `c`, and the new record `d`. Its name `audit` and its group `billing` have
+/// handled `a`.
+async fn restored() -> Broker {
+    let (broker, backups) = (Broker::start().await, Backups::new());
+    run(&broker, "publish payments a b c").await;
+    tail(&broker, "payments --name audit --from earliest --count 1").await;
+    tail(&broker, "payments --group billing --from earliest --count 1").await;
+    backups.run(&broker, "backup URL", 0).await;
+    backups.run(&broker, "restore URL payments --as copy", 0).await;
+    run(&broker, "publish copy d").await;
+    broker
+}
+
+#[tokio::test]
+async fn counts_and_lags_leave_out_the_jump() {
+    let broker = restored().await;
+    let stream = &run(&broker, "streams copy --json").await.json()[0];
+    assert!(stream["losses"].is_null() && stream["restoredAt"].is_string());
+    assert_eq!(stream["shards"][0]["jumps"][0]["to"], json!(10_u64.pow(15)));
+    // The numbers are upper limits, because control batches take offsets too.
+    for (line, row, least) in [
+        ("streams", "copy", 4),
+        ("subscriptions copy", "audit", 3),
+        ("groups copy", "billing", 3),
+    ] {
+        let text = run(&broker, line).await.text;
+        let row = text.lines().find(|line| line.starts_with(row)).unwrap();
+        let cell = row.split(' ').find_map(|cell| cell.strip_prefix("<=")).unwrap();
+        assert!((least..100).contains(&cell.parse::<u64>().unwrap()), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn only_readers_from_before_the_restore_get_its_gap() {
+    let broker = restored().await;
+    for older in ["--name audit", "--group billing", "--from 1"] {
+        let read = tail(&broker, &format!("copy {older} --count 3")).await;
+        assert_eq!(read, "b c damaged d", "{older}");
+    }
+    for later in ["--quiet", "--name late", "--group late"] {
+        let read = tail(&broker, &format!("copy {later} --from earliest --count 4")).await;
+        assert_eq!(read, "a b c d", "{later}");
+    }
+}
+
+#[tokio::test]
+async fn a_consumer_that_the_backup_may_lack_begins_at_the_restore_and_is_told() {
+    let broker = restored().await;
+    for consumer in ["--name", "--group"] {
+        let line = format!("tail copy {consumer} fresh --from latest --count 1");
+        let ended = run(&broker, &line).await.noted("for an hour after a restore");
+        assert_eq!(ended.noted("unknown number").text, "d\n");
+    }
+}
+
+#[tokio::test]
+async fn a_restored_stream_is_restored_without_gaps() {
+    let (broker, backups) = (restored().await, Backups::new());
+    backups.run(&broker, "backup URL", 0).await;
+    let ended = backups.run(&broker, "restore URL copy --as again", 0).await;
+    assert!(ended.text.contains(" 0 gaps"), "{}", ended.text);
+    run(&broker, "publish again e").await;
+    assert_eq!(tail(&broker, "again --exit").await, "a b c d e");
+}

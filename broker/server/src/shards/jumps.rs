@@ -1,0 +1,122 @@
+//! [`Jumps`]: the offsets that a shard has skipped after a loss or a restore. Every count and lag leaves them out. Pure.
+
+use std::ops::Range;
+
+use felix_log::is_offset_jump;
+use felix_wire::Offset;
+
+/// The offset jumps among the records that a shard keeps.
+#[derive(Debug, Default)]
+pub(crate) struct Jumps {
+    /// The shard's first offset. Nobody knows any more which of the earlier ones were skipped.
+    first: Offset,
+    /// In rising order.
+    ranges: Vec<Range<Offset>>,
+}
+
+impl Jumps {
+    /// Those of a log that begins at `first`.
+    pub(crate) const fn of_log(first: Offset, ranges: Vec<Range<Offset>>) -> Self {
+        Self { first, ranges }
+    }
+
+    /// Adds the jumps below the log of a compacted shard. They lie between the `parts` of its snapshot.
+    pub(crate) fn with_snapshot(self, parts: impl Iterator<Item = Range<Offset>>) -> Self {
+        let below_log = parts.take_while(|part| part.start < self.first);
+        let (mut ranges, mut from) = (Vec::new(), Offset::ZERO);
+        for part in below_log.chain(Some(self.first..self.first)) {
+            if is_offset_jump(from, part.start) {
+                ranges.push(from..part.start);
+            }
+            from = part.end;
+        }
+        ranges.extend(self.ranges);
+        Self::of_log(Offset::ZERO, ranges)
+    }
+
+    pub(crate) fn ranges(&self) -> &[Range<Offset>] {
+        &self.ranges
+    }
+
+    /// Whether a jump has skipped this offset.
+    pub(crate) fn contains(&self, offset: Offset) -> bool {
+        self.ranges.iter().any(|jump| jump.contains(&offset))
+    }
+
+    /// Whether a jump has skipped this offset and the one before. No reader of this log stops there.
+    pub(crate) fn is_inside(&self, offset: Offset) -> bool {
+        self.ranges
+            .iter()
+            .any(|jump| jump.start < offset && offset < jump.end)
+    }
+
+    /// How many of these offsets were skipped. Those that lie far before the shard's first offset count as skipped too.
+    pub(crate) fn skipped_in(&self, offsets: Range<Offset>) -> u64 {
+        let removed = is_offset_jump(offsets.start, self.first).then_some(offsets.start..self.first);
+        let overlap = |jump: &Range<Offset>| {
+            jump.start
+                .max(offsets.start)
+                .distance_to(jump.end.min(offsets.end))
+        };
+        removed.iter().chain(&self.ranges).map(overlap).sum()
+    }
+
+    /// An upper limit for the number of records at these offsets.
+    pub(crate) fn records_in(&self, offsets: Range<Offset>) -> u64 {
+        let all = offsets.start.distance_to(offsets.end);
+        all.saturating_sub(self.skipped_in(offsets))
+    }
+
+    /// What is left of `offsets` without the jumps: the ranges before each of them, and the one after the last.
+    pub(crate) fn split(&self, mut offsets: Range<Offset>) -> (Vec<Range<Offset>>, Range<Offset>) {
+        let (mut earlier, end) = (Vec::new(), offsets.end);
+        for jump in self.ranges.iter().filter(|jump| jump.start < end) {
+            if offsets.start < jump.start {
+                earlier.push(offsets.start..jump.start);
+            }
+            offsets.start = offsets.start.max(jump.end.min(end));
+        }
+        (earlier, offsets)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FAR: u64 = 1 << 40;
+
+    const fn range(from: u64, to: u64) -> Range<Offset> {
+        Offset(from)..Offset(to)
+    }
+
+    #[test]
+    fn a_count_has_the_records_before_between_and_after_the_jumps() {
+        let jumps = Jumps::of_log(Offset(2), vec![range(10, FAR), range(FAR + 5, 2 * FAR)]);
+        let lags =
+            [0, 4, 10, FAR - 1, FAR + 2, 2 * FAR + 1].map(|from| jumps.records_in(range(from, 2 * FAR + 3)));
+        assert_eq!(lags, [18, 14, 8, 8, 6, 2]);
+        assert_eq!(
+            jumps.split(range(2, 2 * FAR + 3)),
+            (
+                vec![range(2, 10), range(FAR, FAR + 5)],
+                range(2 * FAR, 2 * FAR + 3)
+            )
+        );
+        assert_eq!(jumps.split(range(2, 10)), (Vec::new(), range(2, 10)));
+    }
+
+    #[test]
+    fn a_jump_that_retention_has_removed_is_no_lag() {
+        let jumps = Jumps::of_log(Offset(FAR + 7), Vec::new());
+        assert_eq!(jumps.records_in(range(3, FAR + 9)), 2);
+        assert!(!jumps.contains(Offset(3)));
+    }
+
+    #[test]
+    fn a_snapshot_keeps_the_jumps_below_the_log() {
+        let parts = [range(1, 10), range(FAR, FAR + 5), range(2 * FAR + 1, 2 * FAR + 2)];
+        let jumps = Jumps::of_log(Offset(2 * FAR), Vec::new()).with_snapshot(parts.into_iter());
+        assert_eq!(jumps.ranges(), [range(10, FAR), range(FAR + 5, 2 * FAR)]);
+    }
+}
