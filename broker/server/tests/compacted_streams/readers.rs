@@ -202,3 +202,19 @@ async fn stored_linked_parts_are_read() {
     values.sort_unstable();
     assert_eq!(values, Vec::from_iter((0..=100).filter(|key| *key != 3)));
 }
+
+/// The sample has the keys 0 to 100, each with its number, in a partial snapshot whose part has the header `ahead`. The keys 50 to 99 got
+/// 1000 more before its end, most of them after its horizon. Retention has removed their first values.
+#[tokio::test]
+async fn a_stored_partial_snapshot_is_read() {
+    let directory = tempfile::tempdir().unwrap();
+    let volume = directory.path().join("volume");
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/partial-snapshot-1");
+    copy_volume(&sample, &volume);
+    let broker = process::start(&volume, None).await;
+    let reading = Reading::of(late_joiner(&broker.client().await)).await;
+    assert_eq!((reading.records, reading.gaps), (101, Vec::new()));
+    let mut values = Vec::from_iter(reading.table.into_values());
+    values.sort_unstable();
+    assert_eq!(values, Vec::from_iter((0..50).chain([100]).chain(1050..1100)));
+}
