@@ -124,7 +124,9 @@ async fn attempt(
         heals: due.healing,
     };
     let outcome = streams.back_up().await?;
-    let writer = writer::next(&identity, last, previous.others.clone(), outcome.time, due);
+    let mut writer = writer::next(&identity, last, previous.others.clone(), outcome.time, due);
+    // A run of 0.4.0 in between has dropped the id.
+    writer.id = previous.writer.clone().unwrap_or(writer.id);
     let time = writer::manifest_time(outcome.time, last);
     let mut manifest = Manifest::new(identity.cluster_id, time, outcome.entries);
     done.time = outcome.time;

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 use crate::{
     Backups, Cluster, Error, History, Store,
     cluster::RETRY_PAUSE,
-    format::{manifest::Entry, origin},
+    format::manifest::Entry,
     plan::{history::spec_of, point::Point},
     read::{Content, contents},
 };
@@ -101,7 +101,7 @@ pub async fn restore(
         spec,
         default_retention_bytes: entry.default_retention_bytes,
     };
-    let origin = origin::tag(backups.newest());
+    let origin = history.origin_tag(backups)?;
     let mut interrupted = pin!(interrupted);
     let mut attempts = 0;
     let (records, gaps) = loop {

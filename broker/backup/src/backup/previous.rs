@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use crate::{
     Error, Store,
     format::manifest::{self, LATEST_FOLDER, Manifest},
+    history,
     plan::writer::Identity,
 };
 
@@ -15,6 +16,8 @@ use crate::{
 pub(super) struct Previous {
     /// The last manifest of this cluster.
     pub(super) manifest: Option<Manifest>,
+    /// The id of this cluster in its last manifest that has one.
+    pub(super) writer: Option<String>,
     /// Whether its run has got to its end. If not, its pruning may be left to do.
     pub(super) is_finished: bool,
     /// The time of the last manifest of each other writer.
@@ -32,6 +35,7 @@ impl Previous {
         };
         let marked = previous.marked(store, identity).await?;
         let after = marked.as_ref().map(|(name, _)| name.as_str());
+        previous.writer = after.map(|name| manifest::writer_of(name).to_owned());
         // These are of other writers, of runs that were killed, and of 0.4.0.
         let unmarked = store.manifest_names(manifest::FOLDER, after).await?;
         for name in unmarked.iter().rev() {
@@ -58,8 +62,14 @@ impl Previous {
         for name in &previous.markers {
             note_writer(&mut previous.others, name);
         }
-        if let Some(own) = previous.manifest.as_ref().and_then(|own| own.writer.as_ref()) {
-            previous.others.remove(&own.id);
+        if let Some(own) = &mut previous.manifest {
+            match &own.writer {
+                Some(writer) => previous.writer = Some(writer.id.clone()),
+                None => history(store, None).await?.complete(own),
+            }
+        }
+        if let Some(own) = &previous.writer {
+            previous.others.remove(own);
         }
         Ok(previous)
     }

@@ -12,7 +12,7 @@ use crate::{
         origin,
     },
     history,
-    plan::pruning::Pruning,
+    plan::{offsets, pruning::Pruning},
 };
 
 /// A full copy that no manifest has after this time is that of a run that was killed.
@@ -131,6 +131,7 @@ async fn prune_before(
     expired: &[&str],
     oldest_kept: Timestamp,
 ) -> Result<(), Error> {
+    let is_of_0_4_0 = next.writer.is_none();
     let mut pruning = Pruning::before(next);
     for name in expired.iter().rev() {
         // If a manifest is gone, another run is pruning, and may have put what it keeps under another name.
@@ -153,7 +154,9 @@ async fn prune_before(
     let mut shards = Vec::new();
     for (oldest, floor) in pruning.floors() {
         for (number, (former, shard)) in oldest.shards.iter().zip(&floor.shards).enumerate() {
-            if former.first < shard.first {
+            // 0.4.0 followed a lost volume, whose records a later manifest may have again.
+            let may_hide_loss = is_of_0_4_0 && offsets::is_jump(0, shard.first);
+            if former.first < shard.first && !may_hide_loss {
                 shards.push((floor.folder(number), shard.first));
             }
         }

@@ -3,16 +3,17 @@
 //! A restore only reads its store, and a broker may have to keep the formats of 0.4.0. The incarnation is stored anyway, and its
 //! first 64 bits are enough to tell it from others.
 
+use jiff::Timestamp;
 use twox_hash::XxHash64;
 
 use super::manifest::Entry;
 
-/// The second half of the incarnation of a stream that is restored while `newest` is the newest backup of its origin. It has the
-/// first 32 bits of the origin's incarnation, and 32 bits that tell this backup from the origin's others.
-pub(crate) fn tag(newest: &Entry) -> u64 {
-    let stream = newest.incarnation.get(..8);
+/// The second half of the incarnation of a stream that is restored as `origin` was at this time. It has the first 32 bits of the
+/// origin's incarnation, and 32 bits that tell this backup from the origin's others.
+pub(crate) fn tag(origin: &Entry, time: Timestamp) -> u64 {
+    let stream = origin.incarnation.get(..8);
     let stream = stream.and_then(|digits| u64::from_str_radix(digits, 16).ok());
-    let backup = format!("{} {}", newest.incarnation, newest.time.as_nanosecond());
+    let backup = format!("{} {}", origin.incarnation, time.as_nanosecond());
     (stream.unwrap_or(0) << 32) | (XxHash64::oneshot(0, backup.as_bytes()) >> 32)
 }
 
@@ -22,7 +23,7 @@ pub(crate) fn is_from(incarnation: &str, origin: &Entry) -> bool {
     incarnation != origin.incarnation && named.is_some_and(|digits| origin.incarnation.starts_with(digits))
 }
 
-/// Whether the stream with this incarnation was restored while `newest` was the newest backup of its origin.
+/// Whether the stream with this incarnation was restored with all records of `newest`, while that was its origin's newest backup.
 pub(crate) fn continues(incarnation: &str, newest: &Entry) -> bool {
-    is_from(incarnation, newest) && incarnation.ends_with(&format!("{:016x}", tag(newest)))
+    is_from(incarnation, newest) && incarnation.ends_with(&format!("{:016x}", tag(newest, newest.time)))
 }

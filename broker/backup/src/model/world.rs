@@ -8,10 +8,7 @@ use std::{
 use jiff::{SignedDuration, Timestamp};
 
 use super::cluster::{self, Clusters, EPOCH, FakeStream, Log, NAMES, Record, Run, SHARDS};
-use crate::{
-    BackupOptions, Backups, History, Refusal, Store, Wanted, backup,
-    format::{manifest, origin},
-};
+use crate::{BackupOptions, Backups, History, Refusal, Store, Wanted, backup, format::manifest};
 
 const STEPS: usize = 80;
 const HOUR: u64 = 3600;
@@ -373,11 +370,9 @@ impl World {
         let origin = self.clusters.streams.borrow()[upload.origin].clone();
         let backups = history.find(origin.name, &origin.incarnation).unwrap();
         let (records, now) = (upload.records(), self.clusters.now());
-        // The user gives up what the restore has cut off, and what the cluster has had under this name.
+        // The user gives up what the cluster has had under this name, if the restore lacks it.
         for stream in self.clusters.streams.borrow().iter() {
-            if stream.incarnation == origin.incarnation
-                || (stream.cluster == cluster && stream.name == origin.name)
-            {
+            if stream.cluster == cluster && stream.name == origin.name {
                 let had = stream.given.iter().chain(stream.inherited.iter().flatten());
                 for record in had.filter(|record| !records.contains(record)) {
                     self.removed.entry(*record).or_insert(now);
@@ -402,7 +397,7 @@ impl World {
             incarnation: format!(
                 "{:016x}{:016x}",
                 self.clusters.random(),
-                origin::tag(backups.newest())
+                history.origin_tag(backups).unwrap()
             ),
             cluster,
             created: now,

@@ -81,7 +81,11 @@ impl History {
                     choice.notes.push(note);
                     continue;
                 }
-                [only] if is_there(only) => choice.notes.push(stays),
+                [only] if is_there(only) => {
+                    choice.notes.push(stays);
+                    let lacking = existing.and_then(|existing| self.lacking(existing, only));
+                    choice.notes.extend(lacking);
+                }
                 _ if candidates.iter().all(|candidate| candidate.is_deleted) => {
                     let note = format!("stream {name} was deleted; name it to restore it");
                     choice.notes.push(note);
@@ -196,9 +200,29 @@ impl History {
         origin::continues(later.incarnation(), &earlier.newest) || is_chosen
     }
 
-    /// A note for each stream with records that is neither `taken` nor among those that it was restored from.
+    /// A note if the cluster's stream with this incarnation may lack records of the `backups` that it comes from.
+    fn lacking(&self, incarnation: &str, backups: &Backups) -> Option<String> {
+        let newest = &backups.newest;
+        let reason = if incarnation == backups.incarnation() {
+            newest.shards.iter().find_map(|shard| shard.loss)?;
+            "has lost a volume"
+        } else if self.until.is_none() && !origin::continues(incarnation, newest) {
+            "was restored as of an earlier time"
+        } else {
+            return None;
+        };
+        Some(format!(
+            "stream {} {reason}, and may lack records of its backup of {}; to get them, delete it and restore it, or name it and restore it with --as",
+            newest.name, newest.time
+        ))
+    }
+
+    /// A note for each stream with records that is neither `taken` nor among those whose line it goes on with.
     fn left_out(&self, streams: &[&Backups], taken: &Backups) -> Vec<String> {
-        let line = iter::successors(Some(taken), |stream| self.origin_of(stream.incarnation()));
+        let line = iter::successors(Some(taken), |stream| {
+            let origin = self.origin_of(stream.incarnation())?;
+            self.replaces(stream, origin).then_some(origin)
+        });
         let line = Vec::from_iter(line.take(streams.len()).map(Backups::incarnation));
         let others = streams
             .iter()
@@ -252,7 +276,7 @@ mod tests {
     use jiff::Timestamp;
 
     use super::*;
-    use crate::format::manifest::{Entry, Manifest};
+    use crate::format::manifest::{Entry, Loss, Manifest};
 
     /// A stream whose incarnation repeats `digit`.
     fn entry(name: &str, digit: char, end: u64) -> Entry {
@@ -289,6 +313,54 @@ mod tests {
         let old = [entry("orders", 'a', 9)];
         assert_eq!(taken(&[&old, &[], &[entry("orders", 'b', 0)]]).unwrap(), "a");
         assert_eq!(taken(&[&old, &[entry("orders", 'b', 1)]]), None);
+    }
+
+    #[test]
+    fn it_says_when_a_stream_that_stays_may_lack_records() {
+        let mut backed_up = entry("orders", 'a', 9);
+        let restored = |second| {
+            let time = Timestamp::from_second(second).unwrap();
+            format!("{:016x}{:016x}", 1, origin::tag(&backed_up, time))
+        };
+        let (whole, earlier) = (restored(0), restored(-1));
+        backed_up.shards[0].loss = Some(Loss {
+            end: 5,
+            bytes: 5,
+            time: backed_up.time,
+        });
+        let mut history = History::new(None);
+        history.add(Manifest::new("c".into(), backed_up.time, vec![backed_up.clone()]));
+        for (existing, warns) in [(whole, false), (earlier, true), (backed_up.incarnation, true)] {
+            let present = [("orders".to_owned(), existing)].into();
+            let notes = history.choose(Wanted::default(), &present).unwrap().notes;
+            assert_eq!(notes.iter().any(|note| note.contains("may lack")), warns);
+        }
+    }
+
+    #[test]
+    fn a_run_of_0_4_0_gives_up_no_lost_volume() {
+        const EPOCH: u64 = 1_000_000_000_000_000;
+        let mut history = History::new(None);
+        for (first, end, first_copied) in [
+            (0, 9, Some(0)),
+            (EPOCH, EPOCH + 1, None),
+            (EPOCH, EPOCH + 2, None),
+        ] {
+            let mut entry = entry("orders", 'a', end);
+            entry.shards[0] = Shard {
+                first,
+                end,
+                bytes: end - first,
+                first_copied,
+                ..Shard::default()
+            };
+            entry.subscriptions.insert("audit".into(), vec![end - 1]);
+            history.add(Manifest::new("c".into(), Timestamp::UNIX_EPOCH, vec![entry]));
+        }
+        let entry = history.point(history.all()[0]).unwrap().entry;
+        let shard = entry.shards[0];
+        assert_eq!((shard.first, shard.bytes, shard.first_copied), (0, 11, Some(0)));
+        assert_eq!(entry.subscriptions["audit"], [8]);
     }
 
     #[test]

@@ -49,6 +49,32 @@ pub(crate) fn shard(
     shard
 }
 
+/// Adds to an `entry` of 0.4.0 what a later version would have kept of the `previous` one. 0.4.0 gave up the records of a lost volume
+/// at once, but their objects stay as long as `previous` does.
+pub(crate) fn carry_over(entry: &mut Entry, previous: &Entry) {
+    let steady_time = previous.time.min(entry.time);
+    for number in 0..entry.shards.len() {
+        let Some(earlier) = previous.copied(number) else {
+            continue;
+        };
+        let own = entry.shards[number];
+        let kept = shard(entry, own.first..own.end, Some(earlier), steady_time);
+        let has_same_folder = entry.folder(number) == previous.folder(number);
+        let own = &mut entry.shards[number];
+        own.first_copied = kept.first_copied;
+        if let Some(loss) = kept.loss
+            && has_same_folder
+        {
+            if kept.first < own.first {
+                own.bytes += loss.bytes;
+            }
+            own.first = kept.first;
+            own.loss = kept.loss;
+        }
+    }
+    hold_back_positions(entry, Some(previous), true);
+}
+
 /// Moves the positions of `entry` back to those of `previous` where a restore would skip work otherwise. That is so for all of them
 /// unless the run `is_complete`, because a shard that has failed may have the results of any consumer's work. And a consumer that was
 /// moved past lost records has to get them when they are restored.

@@ -9,7 +9,7 @@ use felix_admin::StreamSpec;
 use jiff::Timestamp;
 use serde::Deserialize;
 
-use super::offsets;
+use super::{entry::carry_over, offsets};
 use crate::{
     Error,
     format::{
@@ -80,7 +80,13 @@ impl History {
                 backups.is_deleted |= backups.writer == writer;
             }
         }
-        for entry in manifest.streams {
+        for mut entry in manifest.streams {
+            if manifest.writer.is_none()
+                && let Some(known) = self.by_incarnation.get(&entry.incarnation)
+                && !known.is_ahead_of(&entry)
+            {
+                carry_over(&mut entry, &known.newest);
+            }
             let order = self.by_incarnation.len();
             let known = self.by_incarnation.entry(entry.incarnation.clone());
             let backups = known.or_insert_with(|| Backups {
@@ -118,6 +124,15 @@ impl History {
             }
         }
         Some(writer)
+    }
+
+    /// Gives the last manifest of a run of 0.4.0 what those before it have kept.
+    pub(crate) fn complete(&self, manifest: &mut Manifest) {
+        for entry in &mut manifest.streams {
+            if let Some(known) = self.by_incarnation.get(&entry.incarnation) {
+                entry.clone_from(&known.newest);
+            }
+        }
     }
 
     /// Whether any manifest needs this full copy.

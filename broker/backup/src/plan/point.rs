@@ -3,7 +3,13 @@
 use jiff::Timestamp;
 
 use super::history::{Backups, History};
-use crate::{Error, format::manifest::Entry};
+use crate::{
+    Error,
+    format::{
+        manifest::{Entry, Shard},
+        origin,
+    },
+};
 
 /// What a stream is restored to.
 #[derive(Debug)]
@@ -48,6 +54,20 @@ impl History {
             }
         }
         Ok(point)
+    }
+
+    /// How the restored stream remembers its origin. One that lacks the origin's last records forks the line, so it names its own time.
+    pub(crate) fn origin_tag(&self, backups: &Backups) -> Result<u64, Error> {
+        let (point, newest) = (self.point(backups)?, backups.newest());
+        let lacks_records = |(own, last): (&Shard, &Shard)| {
+            own.last_batch < last.last_batch || point.cut.is_some_and(|cut| cut < last.last_time())
+        };
+        let is_cut = point.entry.shards.iter().zip(&newest.shards).any(lacks_records);
+        let time = match self.until {
+            Some(until) if is_cut => until,
+            Some(_) | None => newest.time,
+        };
+        Ok(origin::tag(newest, time))
     }
 }
 
@@ -126,7 +146,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::format::manifest::{FullCopy, Manifest, Shard};
+    use crate::format::manifest::{BatchId, FullCopy, Manifest};
 
     fn at(second: u64) -> Timestamp {
         Timestamp::from_second(second as i64).unwrap()
@@ -186,6 +206,25 @@ mod tests {
             assert_eq!(entry.spec["ringBytes"], before);
         }
         assert_eq!(point(25, &entries).unwrap().entry.subscriptions["since-30"], [10]);
+    }
+
+    #[test]
+    fn only_a_restore_that_cuts_off_records_forks_the_line() {
+        for (until, continues) in [(12, false), (17, true), (20, true), (25, true)] {
+            let mut history = History::new(Some(at(until)));
+            for (time, appended) in [(10, 5), (20, 15)] {
+                let mut entry = entry(time);
+                entry.incarnation = "a".repeat(32);
+                entry.shards[0].last_batch = Some(BatchId {
+                    offset: appended,
+                    append_time: appended * 1_000_000_000,
+                });
+                history.add(Manifest::new("c".into(), entry.time, vec![entry]));
+            }
+            let backups = history.all()[0];
+            let restored = format!("{:032x}", history.origin_tag(backups).unwrap());
+            assert_eq!(origin::continues(&restored, backups.newest()), continues);
+        }
     }
 
     #[test]
