@@ -35,6 +35,7 @@ impl ValidatedStream {
 
 /// What to do about a stream that should exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(clippy::large_enum_variant, reason = "a reconcile has one")]
 pub(crate) enum Plan {
     /// Create or update the stream.
     Put(PutStream),

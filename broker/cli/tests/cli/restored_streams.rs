@@ -14,9 +14,12 @@ async fn run(broker: &Broker, line: &str) -> Ended {
 /// The values that `tail` prints, with the reason of each gap in its place.
 async fn tail(broker: &Broker, arguments: &str) -> String {
     let printed = run(broker, &format!("tail {arguments} --json")).await.json();
-    let words = printed
-        .iter()
-        .map(|line| line["value"].as_str().or(line["gap"]["reason"].as_str()).unwrap());
+    let words = printed.iter().map(|line| {
+        line["value"]
+            .as_str()
+            .or_else(|| line["gap"]["reason"].as_str())
+            .unwrap()
+    });
     Vec::from_iter(words).join(" ")
 }
 

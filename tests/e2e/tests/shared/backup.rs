@@ -40,8 +40,8 @@ fn a_drill_harms_nothing_and_one_apply_brings_a_deleted_namespace_back() -> Resu
             both_warn_of_a_shared_prefix(new, &drill).await
         }
         .await;
-        let ended = tokio::try_join!(old.end(), drill.end());
-        outcome.and(ended.map(drop))
+        let ended = tokio::try_join!(old.end(), drill.end()).map(drop);
+        outcome.and(ended)
     })
 }
 
