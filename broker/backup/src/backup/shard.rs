@@ -14,7 +14,7 @@ use crate::{
         manifest::{BatchId, Entry, Shard},
         object::{Filling, Object},
     },
-    plan::{coverage, listing},
+    plan::{coverage, listing, offsets::jump_in},
 };
 
 /// An object ends with the batch that makes it this large.
@@ -157,17 +157,23 @@ impl ShardCopy<'_> {
         };
         let mut subscription = self.subscribe((!is_full_copy).then_some(offsets.start)).await?;
         let mut filling = Filling::new(offsets.start);
+        let is_compacted = self.entry.is_compacted();
         loop {
             let delivery = self.next(&mut subscription, offsets.end).await?;
             let horizon = self.horizon(&subscription);
             let is_expired =
                 matches!(&delivery, Some(BatchDelivery::Gap(gap)) if gap.reason == GapReason::NotKept);
-            if (horizon > 0 && !is_full_copy) || (is_expired && self.entry.is_compacted()) {
+            if (horizon > 0 && !is_full_copy) || (is_expired && is_compacted) {
                 copied.missed = Some(offsets);
                 return Ok(());
             } else if let Some(copy) = copied.shard.full_copy.as_mut().filter(|_| is_full_copy) {
                 offsets.end = offsets.end.max(horizon);
                 (copy.horizon, copied.shard.end) = (horizon, offsets.end);
+            }
+            let reached = delivery.as_ref().map_or(offsets.end, start_of).min(offsets.end);
+            if let Some(jump) = jump_in(filling.end()..reached, is_compacted) {
+                send(mem::replace(&mut filling, Filling::new(jump.end)).seal(jump.start)).await;
+                send(Some((Object::gap(jump), Bytes::new()))).await;
             }
             match delivery {
                 None => break,
@@ -260,6 +266,13 @@ impl ShardCopy<'_> {
 
 fn deleted() -> Error {
     Error::Transient("it was deleted and created again; the next run backs it up".to_owned())
+}
+
+fn start_of(delivery: &BatchDelivery) -> u64 {
+    match delivery {
+        BatchDelivery::Batch(batch) => batch.stored().base_offset().0,
+        BatchDelivery::Gap(gap) => gap.from,
+    }
 }
 
 fn id_of(batch: &Batch) -> BatchId {

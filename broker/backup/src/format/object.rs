@@ -129,6 +129,11 @@ impl Filling {
         self.batches += 1;
     }
 
+    /// The offset after the last batch, or else the one at which it begins.
+    pub(crate) const fn end(&self) -> u64 {
+        self.next
+    }
+
     pub(crate) const fn len(&self) -> usize {
         self.bytes.len()
     }

@@ -1,6 +1,6 @@
 //! Uploads one shard of a backup to the cluster.
 
-use std::{cell::Cell, mem, pin::pin};
+use std::{cell::Cell, mem, ops::Range, pin::pin};
 
 use bytes::Bytes;
 use felix_admin::{GroupKind, Piece, Restore, ShardEnd, Upload};
@@ -125,11 +125,14 @@ impl ShardUpload<'_> {
             shard.first..shard.end
         ));
         let mut gap_end = None;
+        let mut pieces_end = shard.first;
         'parts: while let Some((offsets, content)) = contents.try_next().await? {
             match content {
                 Content::Damaged(what) if !self.options.skip_damaged => return Err(Error::Damaged(what)),
                 Content::Gap | Content::Damaged(_) => {
+                    self.encode_jump(pieces_end..offsets.start, &mut chunk);
                     Piece::Gap(offsets.clone()).encode(&mut chunk);
+                    pieces_end = offsets.end;
                     // The offset jump of a quorum shard is stored as 16 gaps in a row.
                     uploaded.gaps += u64::from(gap_end != Some(offsets.start));
                     gap_end = Some(offsets.end);
@@ -142,8 +145,10 @@ impl ShardUpload<'_> {
                             uploaded.end = uploaded.end.max(shard.horizon());
                             break 'parts;
                         }
+                        self.encode_jump(pieces_end..batch.base_offset().0, &mut chunk);
                         Piece::Batch(&batch.bytes()[..]).encode(&mut chunk);
-                        uploaded.end = batch.next_offset().0;
+                        pieces_end = batch.next_offset().0;
+                        uploaded.end = pieces_end;
                         uploaded.records += u64::from(batch.record_count());
                         if chunk.len() >= CHUNK_BYTES && !flush(&mut chunk).await? {
                             return Ok(uploaded);
@@ -153,6 +158,7 @@ impl ShardUpload<'_> {
             }
             uploaded.end = offsets.end;
         }
+        self.encode_jump(pieces_end..uploaded.end, &mut chunk);
         let mut last = self.last_piece(uploaded.end);
         if let Some(skipped) = self
             .highest_end
@@ -164,6 +170,13 @@ impl ShardUpload<'_> {
         Piece::End(last).encode(&mut chunk);
         flush(&mut chunk).await?;
         Ok(uploaded)
+    }
+
+    /// In a backup by 0.4.0, the jump of a restore may lie within an object.
+    fn encode_jump(&self, hole: Range<u64>, chunk: &mut Vec<u8>) {
+        if let Some(jump) = offsets::jump_in(hole, self.entry.is_compacted()) {
+            Piece::Gap(jump).encode(chunk);
+        }
     }
 
     fn last_piece(&self, offset: u64) -> ShardEnd {

@@ -78,12 +78,13 @@ async fn a_consumer_that_the_backup_may_lack_begins_at_the_restore_and_is_told()
     }
 }
 
+/// Release 0.4.0 would fill a volume with control records if the backup had no gap at the jump.
 #[tokio::test]
-async fn a_restored_stream_is_restored_without_gaps() {
+async fn the_backup_of_a_restored_stream_has_a_gap_that_later_readers_do_not_get() {
     let (broker, backups) = (restored().await, Backups::new());
     backups.run(&broker, "backup URL", 0).await;
     let ended = backups.run(&broker, "restore URL copy --as again", 0).await;
-    assert!(ended.text.contains(" 0 gaps"), "{}", ended.text);
+    assert!(ended.text.contains(" 1 gap"), "{}", ended.text);
     run(&broker, "publish again e").await;
     assert_eq!(tail(&broker, "again --exit").await, "a b c d e");
 }
