@@ -26,6 +26,9 @@ pub struct RestoredShard {
     pub at_ms: u64,
     /// The offsets below this one come from the backup, or were skipped by the restore.
     pub end: u64,
+    /// The offset at which the restore's own jump begins. The log cannot tell that once it has lost the batches before it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub jump_from: u64,
     /// The [`super::ShardEntry::losses`] with which the shard has begun.
     pub losses: u32,
     /// In a compacted shard, the backup may lack deletions below this offset, because they had expired.

@@ -30,6 +30,7 @@ pub(super) fn restore_gaps(context: &SubscriptionContext, request: &Subscribe) -
     let restored = restore_of(catalogue.streams().get(request.stream.as_str())?, request)?;
     Some(RestoreGaps {
         end: Offset(restored.end),
+        jump_from: Offset(restored.jump_from),
         expired_below: Offset(restored.expired_below),
         is_reader_older: false,
     })

@@ -16,6 +16,8 @@ use crate::shards::jumps::Jumps;
 pub(super) struct RestoreGaps {
     /// See [`felix_catalogue::RestoredShard::end`].
     pub(super) end: Offset,
+    /// See [`felix_catalogue::RestoredShard::jump_from`].
+    pub(super) jump_from: Offset,
     /// See [`felix_catalogue::RestoredShard::expired_below`].
     pub(super) expired_below: Offset,
     pub(super) is_reader_older: bool,
@@ -25,7 +27,8 @@ impl RestoreGaps {
     /// Whether the restore has made this gap, and not damage.
     pub(super) fn is_jump(&self, gap: &Gap) -> bool {
         let is_skipped = |to| to <= self.end && is_offset_jump(gap.from, to);
-        gap.reason == GapReason::Damaged && gap.to.is_some_and(is_skipped)
+        let has_lost_batches = gap.from < self.jump_from && gap.to > Some(self.jump_from);
+        gap.reason == GapReason::Damaged && gap.to.is_some_and(is_skipped) && !has_lost_batches
     }
 
     /// Turns the deliveries from `from` on into those that this reader gets. They may then end earlier.
@@ -122,6 +125,7 @@ mod tests {
     fn applied(is_reader_older: bool, from: u64, mut deliveries: Vec<Delivery>) -> Vec<Delivery> {
         let gaps = RestoreGaps {
             end: Offset(END),
+            jump_from: Offset(10),
             expired_below: Offset(5),
             is_reader_older,
         };
@@ -143,6 +147,20 @@ mod tests {
         for (from, to) in [(6, 8), (7, END), (END - 1, END), (END + 3, END + HALF)] {
             assert_eq!(applied(false, from, vec![damage(from, to)]), [damage(from, to)]);
         }
+    }
+
+    #[test]
+    fn a_missing_segment_before_the_jump_is_a_gap_although_the_log_takes_it_for_a_jump() {
+        let gaps = RestoreGaps {
+            end: Offset(END),
+            jump_from: Offset(10),
+            expired_below: Offset::ZERO,
+            is_reader_older: false,
+        };
+        let jumps = || Jumps::of_log(Offset::ZERO, Vec::from_iter(Some(Offset(4)..Offset(END))));
+        let mut deliveries = vec![damage(4, END)];
+        gaps.apply(Offset(4), &mut deliveries, jumps);
+        assert_eq!(deliveries, [damage(4, END)]);
     }
 
     #[test]

@@ -74,7 +74,10 @@ impl<'a> Writer<'a> {
         let sink = &mut |batch, index| self.files.append(batch, index);
         let log = self.log.finish((offset, &positions(end)?), now, sink)?;
         self.files.finish(log.summary)?;
-        let mut restored = RestoredShard::default();
+        let mut restored = RestoredShard {
+            jump_from: log.end.0,
+            ..RestoredShard::default()
+        };
         if let Some(epoch) = self.next_epoch {
             self.arrival.begin_offset_epoch(epoch)?;
             restored.end = offset_after_losses(epoch)?.0;
