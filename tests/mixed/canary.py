@@ -47,7 +47,7 @@ class Shard:
 class Canary:
     def __init__(self, scene: Scene) -> None:
         self._scene = scene
-        self._client = scene.client()
+        self._client = scene.connect()
         self._shards = [shard for stream in STREAMS for shard in self._find_shards(stream)]
         self._ends = threading.Event()
         self.find_leaders()

@@ -3,7 +3,8 @@
 import threading
 import time
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from queue import SimpleQueue
 from typing import Literal, NamedTuple
@@ -50,7 +51,14 @@ class Scene:
         self.brokers.create_stream(stream.name, stream.spec())
         self.histories[stream.name] = History(stream)
 
-    def client(self, transport: Literal["udp", "tcp"] = "udp") -> felix.Client:
+    @contextmanager
+    def client(self, transport: Literal["udp", "tcp"] = "udp") -> Iterator[felix.Client]:
+        """An exception leaves the client open. Closing it would make other threads raise first, and hide the cause."""
+        client = self.connect(transport)
+        yield client
+        client.close()
+
+    def connect(self, transport: Literal["udp", "tcp"] = "udp") -> felix.Client:
         return felix.Client(
             [self.brokers.address(number, "quic") for number in self.brokers.numbers],
             ca_file=self.brokers.ca,
