@@ -193,6 +193,27 @@ async fn a_batch_that_breaks_off_gives_its_memory_back() {
     broker.shutdown().await;
 }
 
+/// A broker that forwards a publisher does this, and passes the response on.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reset_with_a_transient_error_is_no_protocol_violation() {
+    let broker = broker_with(|_| {}).await;
+    let (_endpoint, connection, _control, _answers) = greeted(&broker).await;
+    for (sent, expected) in [
+        (ErrorCode::Overloaded, ErrorCode::Overloaded),
+        (ErrorCode::Fenced, ErrorCode::ProtocolViolation),
+    ] {
+        let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
+        within(send.write_all(&encoded(&open_publish(7)))).await.unwrap();
+        read_frame(&mut recv).await;
+        send.reset(sent.to_wire().into()).unwrap();
+        let Frame::Error(error) = read_frame(&mut recv).await else {
+            panic!("no error")
+        };
+        assert_eq!(error.code, expected);
+    }
+    broker.shutdown().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unknown_shard_and_a_start_beyond_the_end_are_refused_on_their_stream() {
     let broker = broker_with(|_| {}).await;

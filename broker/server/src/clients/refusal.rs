@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use felix_quic::{RecvStream, SendStream};
-use felix_wire::{ErrorCode, Frame};
+use felix_quic::{ReadError, RecvStream, SendStream, VarInt};
+use felix_wire::{ErrorCode, ErrorKind, Frame};
 use tokio::time;
 
 use crate::{
@@ -22,9 +22,19 @@ impl From<FrameError> for RequestError {
     fn from(error: FrameError) -> Self {
         let code = match &error {
             FrameError::Decode(error) => error.code(),
+            FrameError::Read(ReadError::Reset(code)) => response_to_reset(*code),
             FrameError::End | FrameError::Cut | FrameError::Read(_) => ErrorCode::ProtocolViolation,
         };
         Self::new(code, error.to_string())
+    }
+}
+
+/// A broker that forwards a QUIC stream resets it with a transient error, such as `Overloaded`. Its client gets the response, and
+/// has to try again.
+fn response_to_reset(code: VarInt) -> ErrorCode {
+    match u16::try_from(code.into_inner()).map(ErrorCode::from_wire) {
+        Ok(code) if code.kind() == ErrorKind::Retry => code,
+        Ok(_) | Err(_) => ErrorCode::ProtocolViolation,
     }
 }
 
