@@ -120,7 +120,7 @@ async fn a_single_broker_rolls_back_until_a_log_stores_a_group() {
     // The setting comes too late, and must not stop the groups that exist.
     let warning = late_hold_warning(&current, volume.path(), &held).await;
     assert!(
-        warning.contains("need 0.4.0 or later, so a rollback to 0.2.0"),
+        warning.contains("need 0.5.0 or later, so a rollback to 0.2.0"),
         "{warning}"
     );
     let broker = start_alone(&current, volume.path(), &held).await;
