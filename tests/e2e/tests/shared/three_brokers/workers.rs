@@ -54,7 +54,7 @@ impl<'a> Workers<'a> {
     /// Ends the workers, and checks that they have handled each acknowledged record exactly once.
     pub(super) async fn finish(mut self, load: &Load) -> Result<()> {
         let published = load.acked(self.stream);
-        poll("the workers have handled all records", USUAL, async || {
+        poll("the workers have handled all records", QUICK, async || {
             let history = lock(&self.history);
             let mut unhandled = history.unhandled(&published);
             if let Some(first) = unhandled.next() {
