@@ -4,6 +4,7 @@ use std::{path::Path, time::UNIX_EPOCH};
 
 use felix_broker::EmbeddedBroker;
 use felix_client::{Delivery, Start};
+use felix_kafka::{is_of_former_incarnation, memory_base};
 use kafka_protocol::ResponseError;
 use serde_json::json;
 
@@ -172,6 +173,9 @@ async fn the_offsets_of_a_memory_stream_rise_across_incarnations() {
     }
     assert_eq!(gaps(&broker, "former_incarnation"), Some(0));
     within(broker.shutdown()).await;
+    // The clock gives the next base. An offset just below that base may also be one that a client has counted back from the end.
+    let next_base = || memory_base(u64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap());
+    until(async || is_of_former_incarnation(position, next_base(), None)).await;
 
     let (broker, mut kafka) = broker_in(directory.path(), None).await;
     assert_eq!(
