@@ -138,6 +138,8 @@ async fn acknowledged_and_stored(seed: u64) -> (u64, u64) {
     let builder = Client::builder(&path.address().to_string()).ca_pem(broker.ca_pem());
     let builder = builder
         .server_name("localhost")
+        // Each lost datagram of the handshake doubles the wait for the next attempt.
+        .connect_timeout(TIMEOUT)
         .transport(felix_client::Transport::Udp);
     // What is not acknowledged by then never will be.
     let builder = builder.delivery_timeout(Duration::from_secs(20));

@@ -83,7 +83,7 @@ pub(crate) async fn client_of(broker: &EmbeddedBroker) -> Client {
 
 /// A client that is connected through a lossy proxy.
 pub(crate) async fn client_through(path: &Path, broker: &EmbeddedBroker) -> Client {
-    let builder = builder(path.address(), broker.ca_pem());
+    let builder = builder(path.address(), broker.ca_pem()).connect_timeout(TIMEOUT);
     within(builder.transport(Transport::Udp).connect()).await.unwrap()
 }
 
