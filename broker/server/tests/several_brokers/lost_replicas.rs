@@ -113,6 +113,8 @@ async fn the_last_replica_serves_nothing_until_a_person_recovers_it() {
     .await;
     assert_eq!(recover(&lost).await["recoveredShards"], 0);
     site.until_fully_replicated().await;
+    // A shard that may have lost records refuses a new producer's retry, and a change of the leader would cause one.
+    site.stable_leaders(STREAM).await;
     let client = site[1].client().await;
     stored.extend(send(&publisher(&client, STREAM).await, 100..150, 8).await);
     // Only the lost replicas may have known this named subscription.
