@@ -13,7 +13,7 @@ groups:
         annotations:
           runbook_url: docs/src/alerts.md#felixclusterdown
           summary: No broker of FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} serves clients
-          description: Its condition Ready says why and what to do.
+          description: The condition Ready of the FelixCluster says why, and what to do.
       - alert: FelixClusterNotReady
         expr: max by (namespace, felix_cluster) (felix_cluster_ready{felix_cluster!=""} or label_replace(felix_cluster_ready{felix_cluster=""}, "felix_cluster", "$1", "cluster", "(.+)")) == 0
         for: 15m
@@ -22,7 +22,7 @@ groups:
         annotations:
           runbook_url: docs/src/alerts.md#felixclusternotready
           summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} is not ready
-          description: Its condition Ready says why and what to do.
+          description: The condition Ready of the FelixCluster says why, and what to do.
       # These four ask the brokers, so they also come while the operator is away.
       - alert: FelixNoMajority
         expr: max by (namespace, felix_cluster) (label_replace(felix_catalogue_has_majority, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) == 0
@@ -32,7 +32,7 @@ groups:
         annotations:
           runbook_url: docs/src/alerts.md#felixnomajority
           summary: The brokers of FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} have no majority
-          description: Streams and rules cannot change, and no broker becomes ready. Its condition BrokersConnected says what to do.
+          description: Streams and access rules cannot change, and no broker becomes ready. The condition BrokersConnected of the FelixCluster says what to do.
       - alert: FelixShardsWaiting
         expr: max by (namespace, felix_cluster) (label_replace(felix_shards_waiting, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0
         for: 5m
@@ -41,7 +41,7 @@ groups:
         annotations:
           runbook_url: docs/src/alerts.md#felixshardswaiting
           summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has {{ $value }} shards whose broker is away
-          description: Clients cannot use them. Its condition BrokersConnected names the pod; bring that back with its volume.
+          description: Clients cannot use these shards. The condition BrokersConnected of the FelixCluster names the pod. Bring that pod back with its volume.
       - alert: FelixTooFewCopies
         expr: sum by (namespace, felix_cluster) (label_replace(felix_quorum_shards_short_of_copies, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0
         for: 10m
@@ -50,7 +50,7 @@ groups:
         annotations:
           runbook_url: docs/src/alerts.md#felixtoofewcopies
           summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has {{ $value }} quorum shards with too few replicas
-          description: One more failure stops them. Its conditions BrokersConnected and StorageWritable say which broker needs help.
+          description: One more failure would stop these shards. The conditions BrokersConnected and StorageWritable of the FelixCluster say which broker needs help.
       - alert: FelixShardsWithoutLeader
         expr: max by (namespace, felix_cluster) (label_replace(felix_quorum_shards_without_leader, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0
         for: 1m
@@ -59,7 +59,7 @@ groups:
         annotations:
           runbook_url: docs/src/alerts.md#felixshardswithoutleader
           summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has {{ $value }} quorum shards without a leader
-          description: They have no majority, or one broker is cut off from it. The condition BrokersConnected says who is missing.
+          description: These shards have lost two of their three replicas, or one broker is cut off from the others. The condition BrokersConnected of the FelixCluster says which brokers are missing.
       # Peers of 0.3.0 count too, so the alert waits for longer than most upgrades take.
       - alert: FelixReplicationOverUdp
         expr: count by (namespace, felix_cluster) (label_replace(felix_peer_transport{transport="udp"} == 1, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))
@@ -69,7 +69,7 @@ groups:
         annotations:
           runbook_url: docs/src/alerts.md#felixreplicationoverudp
           summary: Brokers of FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} replicate over UDP on {{ $value }} links
-          description: That takes more processor time. Its condition ReplicatesOverTcp names the pods; let them reach each other at TCP port 5001.
+          description: That takes more processor time than TCP. The condition ReplicatesOverTcp of the FelixCluster names the pods. Let them reach each other at TCP port 5001.
       - alert: FelixStreamsNotReady
         expr: max by (namespace, felix_cluster) (felix_cluster_streams{ready="false",felix_cluster!=""} or label_replace(felix_cluster_streams{ready="false",felix_cluster=""}, "felix_cluster", "$1", "cluster", "(.+)")) > 0
         for: 15m
@@ -78,7 +78,7 @@ groups:
         annotations:
           runbook_url: docs/src/alerts.md#felixstreamsnotready
           summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has {{ $value }} FelixStreams that are not ready
-          description: The condition Ready of each says why and what to do.
+          description: The condition Ready of each FelixStream says why, and what to do.
       # Left out are the conditions that other alerts cover, and the reasons that are intended or pass by themselves.
       - alert: FelixConditionFalse
         expr: count by (namespace, felix_cluster, kind, condition) (felix_resource_condition{status="False",kind!="FelixBenchmark",condition!~"Ready|Available|Progressing|StorageBound|BrokersConnected|ShardsReplicated|ReplicatesOverTcp|StorageWritable|LogsIntact|RecordsKept|AuthenticationApplied|CaReplaced|BackedUp|Recovered",reason!~"Expired|Unlimited|Moving|WaitingForClients"})
@@ -95,10 +95,10 @@ groups:
           severity: warning
         annotations:
           runbook_url: docs/src/alerts.md#felixrecordsdropped
-          summary: Subscribers of stream {{ $labels.stream }} in {{ $labels.namespace }} lose records under {{ $labels.policy }}
+          summary: Subscribers of stream {{ $labels.stream }} in {{ $labels.namespace }} lose records under the policy {{ $labels.policy }}
           description: >-
-            They read more slowly than others publish, or vanished within the last 30 s without closing their connections. Let them read
-            faster, enlarge the window, or choose the policy block.
+            They read more slowly than the publishers write, or they have vanished without closing their connections. Let them read
+            faster, raise slowSubscriber.windowBytes of the FelixStream, or choose the policy block.
       # Each broker reports its own shards. The series _others sums groups, so it says nothing about one of them.
       - alert: FelixGroupWithoutMembers
         expr: sum by (namespace, felix_cluster, stream, group) (label_replace(felix_group_lag_records{stream!="_others"}, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0 and max by (namespace, felix_cluster, stream, group) (label_replace(felix_group_members, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) == 0
@@ -179,7 +179,7 @@ groups:
         annotations:
           runbook_url: docs/src/alerts.md#felixkafkaconsumersskip
           summary: Kafka consumers of {{ $labels.pod }} in {{ $labels.namespace }} have passed a gap ({{ $labels.reason }})
-          description: They may have missed records, and are not told. The broker's log names client, stream and offsets.
+          description: They may have missed records, and Kafka's protocol cannot tell them so. The broker's log names the client, the stream and the offsets.
       - alert: FelixBackupStale
         expr: max by (namespace, felix_cluster) (felix_resource_condition{condition="BackedUp",reason=~"Stale|NoCronJob"})
         for: 5m
@@ -188,7 +188,7 @@ groups:
         annotations:
           runbook_url: docs/src/alerts.md#felixbackupstale
           summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has no recent backup
-          description: Its last good backup is older than spec.backup.maxAge. Its condition BackedUp says why.
+          description: The last good backup is older than spec.backup.maxAge. The condition BackedUp of the FelixCluster says why.
       - alert: FelixBackupWarns
         expr: max by (namespace, felix_cluster) (felix_resource_condition{condition="BackedUp",reason="Warning"})
         for: 15m
@@ -214,7 +214,7 @@ groups:
         annotations:
           runbook_url: docs/src/alerts.md#felixclientsrefused
           summary: Brokers in {{ $labels.namespace }} refuse clients because of the limit {{ $labels.limit }}
-          description: Raise the FelixCluster's memory limit or its limits.connectionsPerIdentity, or find the client that opens so many.
+          description: Run kubectl felix clients to look for a client that opens too many connections, publishers or subscriptions. If the load is real, raise the FelixCluster's memory limit or its limits.connectionsPerIdentity.
       # The second part keeps the alert if no stream holds the memory.
       - alert: FelixMemoryShort
         expr: (topk by (namespace, pod, kind) (1, max by (namespace, pod, kind, stream) (felix_stream_memory_bytes)) and on (namespace, pod, kind) rate(felix_memory_short_seconds_total[5m]) > 0.1) or on (namespace, pod, kind) max by (namespace, pod, kind) (rate(felix_memory_short_seconds_total[5m]) > 0.1)
@@ -224,7 +224,7 @@ groups:
         annotations:
           runbook_url: docs/src/alerts.md#felixmemoryshort
           summary: '{{ $labels.pod }} in {{ $labels.namespace }} lacks memory for {{ $labels.kind }}{{ with $labels.stream }}, and stream {{ . }} holds the most{{ end }}'
-          description: It refuses or delays work. Relieve that stream as the broker's log advises, or raise the FelixCluster's memory limit.
+          description: The broker refuses or delays work. Its log says how to free that memory. Follow that advice, or raise the FelixCluster's memory limit.
       # A single burst ends before the alert fires.
       - alert: FelixUdpPacketsDropped
         expr: sum by (namespace, pod) (increase(felix_udp_receive_dropped_packets_total[5m])) > 0
@@ -246,7 +246,7 @@ groups:
         annotations:
           runbook_url: docs/src/alerts.md#felixcertificateexpires
           summary: The certificate of {{ $labels.pod }} in {{ $labels.namespace }} has {{ $value | humanizeDuration }} left
-          description: The operator renews its own long before. Is it running, and is the FelixCluster not paused? With tls.secretName, see condition CertificateAccepted.
+          description: The certificate should have been renewed by now. Check that the operator runs and that the FelixCluster is not paused. If you use tls.secretName, see the condition CertificateAccepted.
       # The brokers tell while the operator is away. The condition tells once it has replaced the expired certificate.
       - alert: FelixCertificateExpired
         expr: max by (namespace, felix_cluster) (label_replace(felix_tls_certificate_expiry_seconds < 0, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+") or felix_resource_condition{condition="CertificateAccepted",reason="Expired"})
@@ -255,16 +255,16 @@ groups:
         annotations:
           runbook_url: docs/src/alerts.md#felixcertificateexpired
           summary: A certificate of FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has expired
-          description: Clients that need it cannot connect. Renew the Secret of tls.secretName, or see that the operator runs and the FelixCluster is not paused.
+          description: Clients that need this certificate cannot connect. If it is your own, renew the Secret of tls.secretName. Otherwise check that the operator runs and that the FelixCluster is not paused.
       - alert: FelixIssuerKeysOld
         expr: felix_issuer_keys_age_seconds > 3600
         labels:
           severity: warning
         annotations:
           runbook_url: docs/src/alerts.md#felixissuerkeysold
-          summary: Broker {{ $labels.pod }} in {{ $labels.namespace }} has got no keys from issuer {{ $labels.issuer }} for an hour
+          summary: Broker {{ $labels.pod }} in {{ $labels.namespace }} has been unable to fetch the keys of issuer {{ $labels.issuer }} for an hour
           description: >-
-            It refuses tokens with newer keys, and still accepts keys that were withdrawn. Its log says why. Check url and caConfigMap
+            The broker refuses tokens with newer keys, and still accepts keys that were withdrawn. Its log says why. Check url and caConfigMap
             of the issuer, and that the broker can reach it.
       - alert: FelixAuthenticationNotApplied
         expr: max by (namespace, felix_cluster) (felix_cluster_authentication_applied) == 0
@@ -273,8 +273,8 @@ groups:
           severity: warning
         annotations:
           runbook_url: docs/src/alerts.md#felixauthenticationnotapplied
-          summary: The brokers of FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} get no new keys or rules
-          description: They refuse all new tokens once the API server changes its key. The condition AuthenticationApplied says what to do.
+          summary: The brokers of FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} get no new signing keys or access rules
+          description: They will refuse all new tokens once the API server changes its key. The condition AuthenticationApplied says what to do.
       - alert: FelixCaChanging
         expr: max by (namespace, felix_cluster) (felix_cluster_ca_replaced) == 0
         for: 30m
@@ -283,7 +283,7 @@ groups:
         annotations:
           runbook_url: docs/src/alerts.md#felixcachanging
           summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has a new CA, and still trusts the old one
-          description: Renew all copies of its CA bundle. The condition CaReplaced says until when, or which broker holds the change up.
+          description: Renew all copies of the CA certificate that you made yourself. The condition CaReplaced says how long you have for that, or which broker holds the change up.
       # The chart asks for the operator of its own release here. Who loads this file beside several operators adds labels of
       # the one that is meant: another one that works would keep the alert silent.
       - alert: FelixOperatorGone
@@ -293,8 +293,8 @@ groups:
           severity: warning
         annotations:
           runbook_url: docs/src/alerts.md#felixoperatorgone
-          summary: No Felix operator works, or Prometheus does not scrape it
-          description: Brokers go on, but nothing is repaired, certificates are not renewed, and the alerts about clusters are silent.
+          summary: No Felix operator is working, or Prometheus does not scrape it
+          description: The brokers keep serving. But nothing is repaired, certificates are not renewed, and the alerts that need the operator's metrics cannot fire.
       - alert: FelixOperatorFails
         expr: sum by (kind) (rate(felix_operator_reconciles_total{result="error"}[15m])) > 0
         for: 30m
@@ -302,7 +302,7 @@ groups:
           severity: warning
         annotations:
           runbook_url: docs/src/alerts.md#felixoperatorfails
-          summary: The Felix operator keeps failing on a {{ $labels.kind }}
+          summary: The Felix operator keeps failing to reconcile a {{ $labels.kind }}
           description: The conditions of the resource and the operator's log say why.
       - alert: FelixNamespaceUnserved
         expr: felix_operator_unserved_namespaces > 0
@@ -312,4 +312,4 @@ groups:
         annotations:
           runbook_url: docs/src/alerts.md#felixnamespaceunserved
           summary: The Felix operator cannot read a namespace that it is to watch
-          description: The namespace does not exist or the operator has no permissions there. Its log names it.
+          description: The namespace does not exist, or the operator has no permissions there. The operator's log names the namespace.
