@@ -48,7 +48,7 @@ forget_other_checkout() {
   local last=$CARGO_TARGET_DIR/last-checkout
   [ "$(cat "$last" 2>/dev/null)" != "$root" ] || return 0
   mkdir -p "$CARGO_TARGET_DIR"
-  rm -rf "$CARGO_TARGET_DIR"/{,clippy/}*/.fingerprint/{felix,hello,patterns}-*
+  rm -rf "$CARGO_TARGET_DIR"/{,clippy/}*/.fingerprint/{felix,hello,guides}-*
   echo "$root" >"$last"
 }
 

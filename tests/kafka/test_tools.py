@@ -1,7 +1,6 @@
-"""kcat, Kafka's console tools and standalone Kafka Connect, and the first example of the manual."""
+"""kcat, Kafka's console tools and standalone Kafka Connect."""
 
 import json
-import os
 import re
 import sys
 from dataclasses import dataclass
@@ -15,7 +14,6 @@ from processes import started
 
 pytestmark = pytest.mark.long
 
-MANUAL = Path(__file__).parents[2] / "docs/src/kafka.md"
 LINES = [f"line-{number:03}" for number in range(100)]
 KEYED = "".join(f"{line}:{line}\n" for line in LINES)
 
@@ -38,14 +36,6 @@ def tools(brokers: Brokers, tmp_path: Path) -> Tools:
     settings = tmp_path / "client.properties"
     settings.write_text(f"security.protocol=SSL\nssl.truststore.type=PEM\nssl.truststore.location={brokers.ca}\n")
     return Tools(brokers, settings)
-
-
-def test_the_first_example_of_the_manual(tmp_path: Path) -> None:
-    example = MANUAL.read_text().split("```sh\n")[1].split("```")[0]
-    # In namespaces of its own it has the default ports, and its broker ends with it.
-    alone = ["unshare", "--net", "--pid", "--kill-child", *(["--map-root-user"] if os.geteuid() else []), f"--wd={tmp_path}"]
-    path = {"PATH": f"{os.environ['PROGRAMS']}:{os.environ['PATH']}:/usr/sbin"}
-    assert run([*alone, "bash", "-ec", f"ip link set lo up\n{example}"], variables=path).splitlines()[-1] == "two beers"
 
 
 def test_kcat(brokers: Brokers, topic: str) -> None:

@@ -39,14 +39,19 @@ def readers(root: Path, only: str | None) -> list[Reader]:
     found = []
     for course in courses:
         if only is not None:
-            # A page that follows the tutorial needs the tutorial's broker, but no other page.
             chosen = [page for page in course if page.name == Path(only).name]
-            course = list(dict.fromkeys([course[0], *chosen])) if chosen else []
+            course = after_the_first(course, chosen) if chosen else []
         if course:
             found.append(Reader(course, "python"))
-        if any("```rust\n" in page.read_text() for page in course):
-            found.append(Reader(course, "rust"))
+        with_rust = [page for page in course if "```rust\n" in page.read_text()]
+        if with_rust:
+            found.append(Reader(after_the_first(course, with_rust), "rust"))
     return found
+
+
+def after_the_first(course: list[Path], chosen: list[Path]) -> list[Path]:
+    """A page that follows the tutorial needs the tutorial's broker, but no other page."""
+    return [page for page in course if page == course[0] or page in chosen]
 
 
 def commands(block: Block) -> str:

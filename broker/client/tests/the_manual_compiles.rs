@@ -1,23 +1,18 @@
-//! Compiles the programs on the manual's pages about the client, and checks that these have the same text. The program that saves its
-//! position is killed many times while it does so, and must miss nothing.
+//! Compiles the fragments of Rust on the manual's pages about the client, and checks that these have the same text. The program that
+//! saves its position is killed many times while it does so, and must miss nothing. `dev/check/manual` runs the whole programs.
 
 use std::error::Error;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use crate::support::{Broker, STREAM};
-use felix_client::{
-    Client, Delivery, ErrorKind, GroupEvent, Member, Position, Received, Record, Start, Subscription,
-};
+use felix_client::{Client, Delivery, ErrorKind, Member, Position, Received, Record, Start, Subscription};
 use tokio::signal::unix::{SignalKind, signal};
 
-const PAGES: [&str; 5] = [
+const PAGES: [&str; 2] = [
     include_str!("../../../docs/src/clients.md"),
     include_str!("../../../docs/src/groups.md"),
-    include_str!("../../../docs/src/ids.md"),
-    include_str!("../../../docs/src/keys.md"),
-    include_str!("../../../docs/src/requests.md"),
 ];
 const HERE: &str = include_str!("the_manual_compiles.rs");
 
@@ -40,14 +35,6 @@ async fn publish(client: Client) -> Done {
     }
     publisher.close().await?; // waits for all acknowledgements
     client.close().await;
-    Ok(())
-}
-
-#[allow(dead_code, reason = "it is only compiled")]
-async fn publish_with_an_id(publisher: felix_client::Publisher) -> Done {
-    let record = Record::new("two beers");
-    let receipt = publisher.send_with_id("order-17", record).await?.await?;
-    println!("offset {}, duplicate: {}", receipt.offset, receipt.duplicate);
     Ok(())
 }
 
@@ -76,9 +63,9 @@ async fn read(mut orders: Subscription, process: fn(Received)) -> Done {
     loop {
         match orders.next().await {
             Ok(Some(Delivery::Record(record))) => process(record),
-            Ok(Some(Delivery::Gap(gap))) => eprintln!("{gap}"), // or its fields, below
-            Ok(None) => break,                                  // the client was closed
-            Err(error) if error.kind() == ErrorKind::Retry => eprintln!("{error}"), // too slow under `block`: the next call resumes
+            Ok(Some(Delivery::Gap(gap))) => eprintln!("{gap}"),
+            Ok(None) => break, // the client was closed
+            Err(error) if error.kind() == ErrorKind::Retry => eprintln!("{error}"), // the next call resumes
             Err(error) => return Err(error.into()),
         }
     }
@@ -125,36 +112,11 @@ async fn consume(client: Client, handle: fn(Delivery) -> Done) -> Done {
 }
 
 #[allow(dead_code, reason = "it is only compiled")]
-#[rustfmt::skip]
-async fn share(client: Client, bill: impl AsyncFn(&Received) -> Done) -> Done {
-    let member = client.subscribe("orders").group("billing").open().await?;
-    while let Some(event) = member.next().await? {
-        match event {
-            GroupEvent::Job(job) => match bill(job.record()).await { // your own function
-                Ok(()) => job.ack(),
-                Err(_) => job.nack(), // it comes again, to any member
-            },
-            GroupEvent::Gap(gap) => eprintln!("{gap}"), // one member is told
-        }
-    }
-    Ok(())
-}
-
-#[allow(dead_code, reason = "it is only compiled")]
-#[rustfmt::skip]
-async fn work_later(publisher: felix_client::Publisher, job: felix_client::Job) -> Done {
-    let tomorrow = SystemTime::now() + Duration::from_hours(24);
-    publisher.send(Record::new("remind Ann").deliver_at(tomorrow)).await?.await?;
-    job.postpone(tomorrow)?; // at most 49 days ahead
-    Ok(())
-}
-
-#[allow(dead_code, reason = "it is only compiled")]
 async fn stop_a_member<F>(client: Client, member: Member, work: fn(Member) -> F) -> Done
 where
     F: Future<Output = std::io::Result<()>> + Send + 'static,
 {
-    let worker = tokio::spawn(work(member.clone())); // the loop above
+    let worker = tokio::spawn(work(member.clone())); // your loop over `member.next()`
     signal(SignalKind::terminate())?.recv().await;
     member.close().await?;
     worker.await??;
@@ -162,50 +124,14 @@ where
     Ok(())
 }
 
-#[allow(dead_code, unused_variables, unused_mut, reason = "it is only compiled")]
-#[rustfmt::skip]
-async fn open_with_settings(client: Client) -> Done {
-    let billing = client.subscribe("orders").group("billing");
-    let member = billing.dead_letters("orders-dead", 5).open().await?;
-    let member = client.subscribe("payments").group("ledger").ordered().open().await?;
-    let chat = client.subscribe("chat").key("lobby").prefix("room.7.");
-    let mut chat = chat.open().await?;
-    Ok(())
-}
-
-#[allow(dead_code, reason = "it is only compiled")]
-#[rustfmt::skip]
-async fn request(client: Client) -> Done {
-    let prices = client.requester("prices").open().await?;
-    match prices.request(Record::new("beer")).await {
-        Ok(reply) => println!("{reply:?}"),
-        Err(error) if error.kind() == ErrorKind::Retry => eprintln!("not carried out, ask again: {error}"),
-        Err(error) => return Err(error.into()),
-    }
-    Ok(())
-}
-
-#[allow(dead_code, reason = "it is only compiled")]
-async fn respond(client: Client) -> Done {
-    let responder = client.responder("prices").open().await?;
-    while let Some(event) = responder.next().await? {
-        match event {
-            GroupEvent::Job(job) if job.is_request() => job.reply("4.20")?, // this also acknowledges it
-            GroupEvent::Job(job) => job.ack(), // an ordinary publisher has sent it
-            GroupEvent::Gap(gap) => eprintln!("{gap}"),
-        }
-    }
-    Ok(())
-}
-
 #[test]
 fn the_programs_are_those_of_the_manual() {
     let words = |text: &str| text.split_whitespace().collect::<String>();
-    let blocks = PAGES.iter().flat_map(|page| page.split("```rust").skip(1));
+    let blocks = PAGES.iter().flat_map(|page| page.split("```rust,ignore").skip(1));
     let programs: Vec<_> = blocks
         .map(|block| block.split_once('\n').unwrap().1.split("```").next().unwrap())
         .collect();
-    assert_eq!(programs.len(), 16);
+    assert_eq!(programs.len(), 8);
     for program in programs {
         assert!(
             words(HERE).contains(&words(program)),

@@ -1,4 +1,4 @@
-"""The manual's programs run, and the wheel's types are those of its module."""
+"""The manual's recipes for tracing and testing work, and the wheel's types are those of its module."""
 
 import os
 import re
@@ -17,44 +17,17 @@ from opentelemetry import context, propagate
 
 from real_broker import Broker, until
 
-PAGE = Path(__file__).parents[3] / "docs/src/python.md"
-README = Path(__file__).parents[3] / "README.md"
-*PROGRAMS, ADMIN, TRACING, TESTING = re.findall(r"```python\n(.*?)```", PAGE.read_text(encoding="utf-8"), re.DOTALL)
+MANUAL = Path(__file__).parents[3] / "docs/src"
 
 
-def test_the_programs_of_the_manual_run(broker: Broker, client: felix.Client) -> None:
-    first, publishing, *reading, _, _, with_asyncio = PROGRAMS
-    assert broker.run(first.replace("localhost:5000", broker.address)) == "0 b'table-4' b'two beers' {'waiter': b'7'}\n"
-    assert broker.run("client = connect()\n" + publishing) == "10000\n"
-    assert broker.run(with_asyncio.replace("localhost:5000", broker.address)) == "b'one tea'\n"
-    broker.put_stream("payments", {"class": "durable"})
-    for value in ("order 0", "order 1"):
-        client.publisher("payments").publish(value)
-
-    def handle(record: felix.Record) -> None:
-        if record.value == b"order 1":
-            raise EOFError
-
-    assert reading
-    for program in reading:
-        with pytest.raises(EOFError):
-            exec(program, {"client": client, "handle": handle})
+def program_on(page: str, beginning: str) -> str:
+    programs: list[str] = re.findall(r"```python\n(.*?)```", (MANUAL / page).read_text(encoding="utf-8"), re.DOTALL)
+    (program,) = (program for program in programs if program.startswith(beginning))
+    return program
 
 
-def test_the_requester_of_the_manual_gets_the_reply_of_its_responder(broker: Broker) -> None:
-    *_, responding, requesting, _ = PROGRAMS
-    broker.put_stream("prices", {})
-    with ThreadPoolExecutor() as pool, broker.client() as shop:
-        names = {"client": shop, "price_of": {b"beer": "3.50"}.get}
-        pool.submit(exec, responding, names)
-        until(lambda: "responder" in names)
-        assert broker.run("client = connect()\n" + requesting) == "b'3.50'\n"
-
-
-def test_the_admin_of_the_manual_runs(broker: Broker) -> None:
-    with broker.client() as client, client.member("orders", "billing"):
-        client.publisher("orders").publish("x")
-        assert broker.run(ADMIN.replace("localhost:8443", broker.admin_address)) == "['orders', 'returns']\nbilling 1\n"
+TRACING = program_on("python.md", "from opentelemetry")
+TESTING = program_on("testing.md", "# test_orders.py")
 
 
 def test_the_recipe_for_tracing_passes_the_context_on_to_jobs_and_dead_letters(broker: Broker, client: felix.Client) -> None:
@@ -104,7 +77,7 @@ def test_its_broker_is_gone():
         BROKERS[0].streams()
 """
     ended = run_pytest(tmp_path, "import felix, pytest\n" + TESTING + more, Path(os.environ["BROKER_PROGRAM"]).resolve().parent)
-    assert re.search("assert \\[\\].*the broker serves.*1 failed, 2 passed", ended.stdout, re.DOTALL), ended.stdout
+    assert re.search("assert \\[\\].*the broker serves.*1 failed, 3 passed", ended.stdout, re.DOTALL), ended.stdout
 
 
 def test_the_broker_ends_with_a_process_that_is_killed_and_leaves_a_child(tmp_path: Path) -> None:
@@ -134,11 +107,6 @@ def test_a_broker_that_cannot_start_is_explained(tmp_path: Path) -> None:
     assert "felix-broker was not found; install it" in run_pytest(tmp_path, TESTING, tmp_path).stdout
     with pytest.raises(felix.FinalError, match=r"(?s)has not started.*--unheard-of"):
         felix.testing.Broker(tmp_path, program=os.environ["BROKER_PROGRAM"], flags=["--unheard-of"]).start()
-
-
-def test_the_program_of_the_readme_runs(broker: Broker) -> None:
-    (program,) = re.findall(r"```python\n(.*?)```", README.read_text(encoding="utf-8"), re.DOTALL)
-    assert broker.run(program.replace("localhost:5000", broker.address)) == "b'one coffee'\n"
 
 
 def test_the_stubs_match_the_native_module(tmp_path: Path) -> None:

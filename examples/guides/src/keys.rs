@@ -1,0 +1,25 @@
+// cargo run -p guides keys
+use std::error::Error;
+
+use felix_client::{Client, Delivery, Start};
+
+#[tokio::main]
+pub async fn main() -> Result<(), Box<dyn Error>> {
+    let client = Client::builder("localhost:5000")
+        .ca_file("felix-data/tls/ca.crt")
+        .connect()
+        .await?;
+    let chat = client.subscribe("chat").key("lobby").prefix("room.7.");
+    let mut chat = chat.start(Start::Earliest).until_end().open().await?;
+    while let Some(delivery) = chat.next().await? {
+        match delivery {
+            Delivery::Record(record) => {
+                let key = record.key.unwrap_or_default();
+                println!("{}: {}", str::from_utf8(&key)?, str::from_utf8(&record.value)?);
+            }
+            Delivery::Gap(gap) => println!("{gap}"),
+        }
+    }
+    client.close().await;
+    Ok(())
+}

@@ -1,0 +1,35 @@
+//! The Rust programs of the manual's guides. Each module is a whole program, and its page prints it. They share one binary, so that
+//! they are linked only once.
+
+use std::{env, error::Error};
+
+mod batch;
+mod dead_letters;
+mod delayed;
+mod gap;
+mod groups;
+mod ids;
+mod keys;
+mod named;
+mod publish;
+mod requests;
+mod shards;
+mod subscribe;
+
+fn main() -> Result<(), Box<dyn Error>> {
+    match env::args().nth(1).as_deref() {
+        Some("batch") => batch::main(),
+        Some("dead_letters") => dead_letters::main(),
+        Some("delayed") => delayed::main(),
+        Some("gap") => gap::main(),
+        Some("groups") => groups::main(),
+        Some("ids") => ids::main(),
+        Some("keys") => keys::main(),
+        Some("named") => named::main(),
+        Some("publish") => publish::main(),
+        Some("requests") => requests::main(),
+        Some("shards") => shards::main(),
+        Some("subscribe") => subscribe::main(),
+        _ => Err("name a program in examples/guides/src, as in: cargo run -p guides publish".into()),
+    }
+}

@@ -1,0 +1,29 @@
+// cargo run -p guides subscribe
+use std::error::Error;
+
+use felix_client::{Client, Delivery, Record, Start};
+
+#[tokio::main]
+pub async fn main() -> Result<(), Box<dyn Error>> {
+    let client = Client::builder("localhost:5000")
+        .ca_file("felix-data/tls/ca.crt")
+        .connect()
+        .await?;
+    let mut news = client.subscribe("news").start(Start::Earliest).open().await?;
+    let publisher = client.publisher("news").open().await?;
+    publisher.send(Record::new("closing time")).await?.await?;
+
+    while let Some(delivery) = news.next().await? {
+        match delivery {
+            Delivery::Record(record) => {
+                println!("{} {}", record.offset, str::from_utf8(&record.value)?);
+                if record.value == "closing time" {
+                    break;
+                }
+            }
+            Delivery::Gap(gap) => println!("{gap}"),
+        }
+    }
+    client.close().await;
+    Ok(())
+}
