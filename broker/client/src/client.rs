@@ -15,6 +15,7 @@ use crate::link::Links;
 use crate::publisher::PublisherBuilder;
 use crate::requester::RequesterBuilder;
 use crate::subscription::SubscribeBuilder;
+use crate::table::TableBuilder;
 use crate::transport::Transport;
 
 /// A client of one broker, and through it of the whole cluster.
@@ -82,6 +83,11 @@ impl Client {
     /// Returns a builder for a subscription to a stream.
     pub fn subscribe(&self, stream: &str) -> SubscribeBuilder {
         SubscribeBuilder::new(self.clone(), stream)
+    }
+
+    /// Returns a builder for a table, which has the latest value of each key of a compacted stream.
+    pub fn table(&self, stream: &str) -> TableBuilder {
+        TableBuilder::new(self, stream)
     }
 
     /// Returns a builder for a requester, which sends requests to the responders of a memory stream.
@@ -176,6 +182,12 @@ impl Client {
     /// Closes all connections. Unacknowledged records fail; close the publishers first to wait for them.
     pub async fn close(&self) {
         self.links.close().await;
+    }
+
+    /// The same client, with a ready timeout that is at least its delivery timeout.
+    pub(crate) fn waiting_until_delivery_timeout(mut self) -> Self {
+        self.timeouts.ready = self.timeouts.ready.max(self.timeouts.delivery);
+        self
     }
 
     pub(crate) fn links(&self) -> &Arc<Links> {

@@ -2,6 +2,7 @@
 //! treat the outcome as unknown.
 
 mod group;
+mod table;
 
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use felix_wire::{ErrorCode, ErrorKind, FilterError, NameError, SubscriptionNameE
 use thiserror::Error;
 
 pub use group::GroupError;
+pub use table::TableError;
 
 /// Implements `Debug` as `Display`. Rust prints the `Debug` form of an error that `main` returns, and that should include the
 /// advice.
@@ -28,7 +30,8 @@ debug_is_display!(
     PublishError,
     SubscribeError,
     GroupError,
-    MetadataError
+    MetadataError,
+    TableError
 );
 
 /// Why a connection could not be made.

@@ -4,7 +4,7 @@
 //! the shards that it uses. A [`Publisher`] batches automatically, and returns for each record a future that resolves when the
 //! broker has acknowledged it. A [`Subscription`] yields records as slices of the received bytes, and reports a gap wherever
 //! records were not delivered. The [`Member`]s of a consumer group share the records of a stream, and a [`Requester`] waits for
-//! their replies.
+//! their replies. A [`Table`] has the latest value of each key of a compacted stream.
 //!
 //! ```no_run
 //! use felix_client::{Client, Delivery, Record, Start};
@@ -52,13 +52,14 @@ mod requester;
 mod route;
 mod shard_publisher;
 mod subscription;
+mod table;
 mod token;
 mod transport;
 
 pub use ack::{Ack, IdAck};
 pub use client::{BrokerIdentity, Client, TransportStats};
 pub use config::Builder;
-pub use error::{ConnectError, GroupError, MetadataError, PublishError, SubscribeError};
+pub use error::{ConnectError, GroupError, MetadataError, PublishError, SubscribeError, TableError};
 pub use felix_wire::{
     DEAD_LETTER_HEADER, DELIVER_AT_HEADER, ErrorCode, ErrorKind, FilterError, GapReason, Header, Headers,
     ID_HEADER, Incarnation, Lost, Metadata, NameError, Nanos, PushError, Reached, SlowPolicy, StreamClass,
@@ -71,6 +72,7 @@ pub use received::{BatchDelivery, ReceivedBatch, ReceivedRef};
 pub use record::{Delivery, Gap, IdReceipt, Payload, Receipt, Received, ReceivedHeaders, Record};
 pub use requester::{Requester, RequesterBuilder};
 pub use subscription::{Start, SubscribeBuilder, Subscription};
+pub use table::{Change, Changes, Table, TableBuilder};
 pub use transport::{ParseTransportError, Transport};
 
 /// Asserts that these types are `Send` and `Sync`, so that a task may hold a reference to them across an `await`.
@@ -88,5 +90,6 @@ const _: () = {
         Requester,
         RequesterBuilder,
     )>();
+    is_shared::<(Table, TableBuilder, Changes, Change, TableError)>();
     is_shared::<(ConnectError, MetadataError, PublishError, SubscribeError)>();
 };

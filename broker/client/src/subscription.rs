@@ -293,12 +293,23 @@ impl Subscription {
     /// Fails with [`SubscribeError::CannotCatchUp`] if a compacted stream is written faster than it is read. The subscription stays
     /// open then too.
     pub async fn next_until_caught_up(&mut self) -> Result<Option<Delivery>, SubscribeError> {
+        self.until_caught_up(Inbox::next_record).await
+    }
+
+    /// Like [`next_until_caught_up`](Self::next_until_caught_up), with all records of a batch at once.
+    pub(crate) async fn next_batch_until_caught_up(
+        &mut self,
+    ) -> Result<Option<BatchDelivery>, SubscribeError> {
+        self.until_caught_up(Inbox::next_batch).await
+    }
+
+    async fn until_caught_up<T>(&mut self, take: Take<T>) -> Result<Option<T>, SubscribeError> {
         poll_fn(|cx| {
             if self.is_caught_up()? {
                 return Poll::Ready(Ok(None));
             }
             self.check_catches_up()?;
-            let polled = self.poll_with(cx, Inbox::next_record);
+            let polled = self.poll_with(cx, take);
             if polled.is_pending() && self.is_caught_up()? {
                 return Poll::Ready(Ok(None));
             }
@@ -423,6 +434,11 @@ impl Subscription {
             self.failed = Some(error.clone());
         }
         committed
+    }
+
+    /// Whether the stream is a durable or a quorum stream.
+    pub(crate) fn has_log(&self) -> bool {
+        self.params.has_log
     }
 
     fn buffered_with<T>(&mut self, take: Take<T>) -> Option<T> {

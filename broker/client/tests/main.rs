@@ -25,6 +25,7 @@ mod streams_may_come_back_with_other_shards;
 mod subscriptions_catch_up;
 mod subscriptions_resume_where_they_were;
 mod support;
+mod tables_are_never_half_built;
 mod the_manual_compiles;
 mod tokens_and_rights_change;
 mod vanished_brokers_are_noticed;

@@ -1,0 +1,75 @@
+//! [`TableError`]: why a table could not be opened or has ended, or why its changes have ended.
+
+use felix_wire::ErrorKind;
+use thiserror::Error;
+
+use super::{ConnectError, SubscribeError};
+use crate::record::Gap;
+
+/// Why a [`Table`](crate::Table) could not be opened or has ended, or why its [`Changes`](crate::Changes) have ended.
+#[derive(Clone, Error)]
+#[non_exhaustive]
+pub enum TableError {
+    /// The table's subscription has failed.
+    #[error(transparent)]
+    Subscribe(SubscribeError),
+    /// The stream is not compacted, so it cannot be relied on to have the latest value of each key.
+    #[error("a table needs a compacted stream, but {reason}; use a stream that was created as compacted")]
+    NotCompacted {
+        /// What shows that it is not compacted.
+        reason: &'static str,
+    },
+    /// The keys and values take more memory than [`max_bytes`](crate::TableBuilder::max_bytes) allows.
+    #[error(
+        "the table has outgrown its limit of {max_bytes} bytes with {keys} keys; raise max_bytes, or choose fewer keys with a prefix"
+    )]
+    TooLarge {
+        /// The limit in bytes.
+        max_bytes: u64,
+        /// The number of keys that the table had then.
+        keys: usize,
+    },
+    /// The unread changes have exceeded [`max_queued_bytes`](crate::TableBuilder::max_queued_bytes). The table itself goes on.
+    #[error(
+        "more than {max_queued_bytes} bytes of changes were not read, so they were dropped; call watch() to begin again with the present values, and read faster or raise max_queued_bytes"
+    )]
+    ChangesOverflowed {
+        /// The limit in bytes.
+        max_queued_bytes: u64,
+    },
+    /// Each attempt to read the stream for the first time has met a gap.
+    #[error(
+        "the table could not be built, because each attempt met a gap (the last one: {last}); try again, or raise the stream's deletionRetention so that deletions outlast the reading"
+    )]
+    RepeatedGaps {
+        /// The gap of the last attempt.
+        last: Gap,
+    },
+    /// The table or its client was closed, or the runtime on which it was opened has ended.
+    #[error("the table or its client is closed")]
+    Closed,
+}
+
+impl TableError {
+    /// Whether to retry the opening. A table that has ended stays so.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Subscribe(error) => error.kind(),
+            Self::RepeatedGaps { .. } => ErrorKind::Retry,
+            Self::NotCompacted { .. }
+            | Self::TooLarge { .. }
+            | Self::ChangesOverflowed { .. }
+            | Self::Closed => ErrorKind::DoNotRetry,
+        }
+    }
+}
+
+impl From<SubscribeError> for TableError {
+    fn from(error: SubscribeError) -> Self {
+        if matches!(error, SubscribeError::Connect(ConnectError::Closed)) {
+            Self::Closed
+        } else {
+            Self::Subscribe(error)
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! [`Table`]: the public interface for the latest values of a compacted stream. A [task](task) keeps its [state](state) current.
+
+mod changes;
+mod entries;
+mod recovery;
+mod state;
+mod task;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use tokio::sync::Notify;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::client::Client;
+use crate::error::TableError;
+use crate::record::Gap;
+use crate::subscription::{Start, SubscribeBuilder};
+pub use changes::Changes;
+pub use entries::Change;
+use recovery::Phase;
+use state::State;
+use task::Source;
+
+const DEFAULT_MAX_BYTES: u64 = 256 << 20;
+const DEFAULT_MAX_QUEUED_BYTES: u64 = 16 << 20;
+
+/// A builder for a [`Table`].
+#[derive(Clone, Debug)]
+pub struct TableBuilder {
+    subscribe: SubscribeBuilder,
+    max_bytes: u64,
+    max_queued_bytes: u64,
+}
+
+impl TableBuilder {
+    pub(crate) fn new(client: &Client, stream: &str) -> Self {
+        Self {
+            subscribe: client.subscribe(stream).start(Start::Earliest),
+            max_bytes: DEFAULT_MAX_BYTES,
+            max_queued_bytes: DEFAULT_MAX_QUEUED_BYTES,
+        }
+    }
+
+    /// Keeps only this key, and those of further calls; see [`SubscribeBuilder::key`].
+    #[must_use]
+    pub fn key(mut self, key: impl AsRef<[u8]>) -> Self {
+        self.subscribe = self.subscribe.key(key);
+        self
+    }
+
+    /// Keeps only the keys that begin with these bytes, and those of further calls; see [`SubscribeBuilder::prefix`].
+    #[must_use]
+    pub fn prefix(mut self, prefix: impl AsRef<[u8]>) -> Self {
+        self.subscribe = self.subscribe.prefix(prefix);
+        self
+    }
+
+    /// How much memory the table may take, in bytes (256 MiB unless set). Keys and values count, and 200 bytes for each key. A
+    /// rebuild needs as much again. A table that outgrows the limit ends with [`TableError::TooLarge`].
+    #[must_use]
+    pub fn max_bytes(mut self, bytes: u64) -> Self {
+        self.max_bytes = bytes;
+        self
+    }
+
+    /// How many bytes of changes may wait unread in each [`Changes`] (16 MiB unless set). A reader that falls further behind gets
+    /// [`TableError::ChangesOverflowed`]. The changes of one rebuild do not count, because they all come at once.
+    #[must_use]
+    pub fn max_queued_bytes(mut self, bytes: u64) -> Self {
+        self.max_queued_bytes = bytes;
+        self
+    }
+
+    /// Reads the stream, and returns when the table has all that was stored before this call. Dropping the future gives up.
+    pub async fn open(self) -> Result<Table, TableError> {
+        let source = Source {
+            subscribe: self.subscribe,
+            max_bytes: self.max_bytes,
+        };
+        let built = source.build(Phase::Opening).await?;
+        let shared = Arc::new(Shared {
+            state: Mutex::new(State::new(built.entries, built.gaps, self.max_queued_bytes)),
+            changed: Notify::new(),
+        });
+        let task = Arc::new(task::spawn(source, built.subscription, shared.clone()));
+        Ok(Table { shared, task })
+    }
+}
+
+/// What the task and the readers of a table share.
+struct Shared {
+    state: Mutex<State>,
+    changed: Notify,
+}
+
+impl Shared {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Changes the state, and wakes those who wait for changes.
+    fn update<T>(&self, update: impl FnOnce(&mut State) -> T) -> T {
+        let result = update(&mut self.lock());
+        self.changed.notify_waiters();
+        result
+    }
+}
+
+/// The latest value of each key of a compacted stream, in this program's memory. A task keeps it current, also through restarts and
+/// failovers of brokers. While no broker can be reached, it has the last known values.
+///
+/// After a gap, the table reads the stream again. It keeps its former values meanwhile, and then takes all new ones at once.
+/// Once it has ended, each read fails with the reason, so a table that no longer follows its stream is never taken for a current one.
+///
+/// Clones share the table. It is closed when the last of them and of their [`Changes`] is dropped.
+///
+/// ```no_run
+/// # async fn example(client: felix_client::Client) -> Result<(), felix_client::TableError> {
+/// let menu = client.table("menu").open().await?;
+/// println!("beer costs {:?}", menu.get("beer")?);
+///
+/// let (prices, changes) = menu.watch()?;
+/// println!("{} prices", prices.len());
+/// while let Some(change) = changes.next().await? {
+///     println!("{:?} is now {:?}", change.key, change.value);
+/// }
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone)]
+pub struct Table {
+    shared: Arc<Shared>,
+    task: Arc<AbortOnDropHandle<()>>,
+}
+
+impl Table {
+    /// The latest value of a key; `None` if it has none or was deleted. This never waits for the broker.
+    pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>, TableError> {
+        Ok(self.shared.lock().entries()?.get(key.as_ref()))
+    }
+
+    /// The number of keys.
+    pub fn len(&self) -> Result<usize, TableError> {
+        Ok(self.shared.lock().entries()?.len())
+    }
+
+    /// Whether it has no key.
+    pub fn is_empty(&self) -> Result<bool, TableError> {
+        Ok(self.len()? == 0)
+    }
+
+    /// All keys and values of this moment, sorted by key. They share their bytes with the table.
+    pub fn snapshot(&self) -> Result<Vec<(Bytes, Bytes)>, TableError> {
+        Ok(self.shared.lock().entries()?.to_vec())
+    }
+
+    /// The changes from now on. Each call has a queue of its own.
+    pub fn changes(&self) -> Result<Changes, TableError> {
+        let queue = self.shared.lock().open_queue()?;
+        Ok(Changes::new(self.clone(), queue))
+    }
+
+    /// A [snapshot](Self::snapshot), and exactly the [changes](Self::changes) that follow it.
+    pub fn watch(&self) -> Result<(Vec<(Bytes, Bytes)>, Changes), TableError> {
+        let mut state = self.shared.lock();
+        let snapshot = state.entries()?.to_vec();
+        let queue = state.open_queue()?;
+        Ok((snapshot, Changes::new(self.clone(), queue)))
+    }
+
+    /// Whether it is reading the stream again after a gap. It has the values from before the gap meanwhile.
+    pub fn is_rebuilding(&self) -> bool {
+        self.shared.lock().is_rebuilding()
+    }
+
+    /// The first 100 ranges of records that damage has destroyed, and that reading again cannot bring back. Keys whose latest
+    /// record was among them are missing, or have an older value. Usually there is none.
+    pub fn gaps(&self) -> Vec<Gap> {
+        self.shared.lock().gaps().to_vec()
+    }
+
+    /// Stops following the stream and frees the values, for all clones. Its [`Changes`] end after those that are queued.
+    pub fn close(&self) {
+        self.shared.update(|state| state.end(TableError::Closed));
+        self.task.abort();
+    }
+}
+
+impl std::fmt::Debug for Table {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Table")
+            .field("keys", &self.len())
+            .finish_non_exhaustive()
+    }
+}
