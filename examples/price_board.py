@@ -17,33 +17,14 @@ import felix
 STREAM = "board"
 
 
-def apply(prices: dict[str, str], record: felix.Record) -> str:
-    """Updates the table, and returns the item."""
-    item = (record.key or b"").decode()
-    if record.deletes:
-        prices.pop(item, None)
-    else:
-        prices[item] = record.value.decode()
-    return item
-
-
-def on_gap(gap: felix.Gap) -> None:
-    print(gap, file=sys.stderr)
-    # Damaged records would be missing in a second reading too.
-    if gap.reason != "damaged":
-        raise felix.GapError(gap, STREAM)
-
-
 def show(client: felix.Client) -> None:
-    prices: dict[str, str] = {}
-    with client.subscribe(STREAM, start="earliest", on_gap=on_gap) as updates:
-        # Until it is caught up, the table has outdated prices and lacks items.
-        for record in updates.until_caught_up():
-            apply(prices, record)
-        print(f"{len(prices)} prices", *(f"{item} {price}" for item, price in sorted(prices.items())), sep="\n", flush=True)
-        for record in updates:
-            item = apply(prices, record)
-            print(item, prices.get(item, "is gone"), flush=True)
+    with client.table(STREAM) as board:
+        prices, changes = board.watch()
+        print(f"{len(prices)} prices", flush=True)
+        for item, price in prices.items():
+            print(item.decode(), price.decode(), flush=True)
+        for change in changes:
+            print(change.key.decode(), "is gone" if change.value is None else change.value.decode(), flush=True)
 
 
 def main(arguments: list[str]) -> None:
@@ -55,10 +36,7 @@ def main(arguments: list[str]) -> None:
             case ["remove", item]:
                 client.publisher(STREAM).send_deletion(item).result()
             case ["show"]:
-                while True:
-                    # After a gap, the table may have items that are gone. So it is built anew.
-                    with suppress(felix.GapError):
-                        show(client)
+                show(client)
             case _:
                 sys.exit("usage: price_board.py show | set ITEM PRICE | remove ITEM")
 

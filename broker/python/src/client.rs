@@ -1,4 +1,4 @@
-//! A connected client, which opens publishers, subscriptions, members and requesters.
+//! A connected client, which opens publishers, subscriptions, tables, members and requesters.
 
 use std::sync::Arc;
 
@@ -12,6 +12,7 @@ use crate::operation::Operation;
 use crate::publisher::Publisher;
 use crate::requester::Requester;
 use crate::subscription::{self, Subscription};
+use crate::table::{self, Table};
 
 #[pyclass(frozen, module = "felix._native")]
 pub(crate) struct Client(pub(crate) Local<felix_client::Client>);
@@ -40,6 +41,12 @@ impl Client {
             StreamErrors::of_subscribe,
             Subscription::new,
         )
+    }
+
+    fn table(&self, stream: &str, options: table::Options) -> PyResult<Operation> {
+        let (client, engine) = self.0.get()?;
+        let builder = options.apply(client.table(stream));
+        opening(engine, stream, builder.open(), StreamErrors::of_table, Table::new)
     }
 
     fn member(&self, stream: &str, options: member::Options) -> PyResult<Operation> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use felix_client::{
     ConnectError, ErrorCode, ErrorKind, GroupError, PublishError, ReplyError, SettleError, SubscribeError,
+    TableError,
 };
 use pyo3::exceptions::PyValueError;
 use pyo3::{PyErr, import_exception};
@@ -79,6 +80,16 @@ impl StreamErrors {
             _ => None,
         };
         of_kind(error.kind(), &self.message(&error), code)
+    }
+
+    pub(crate) fn of_table(&self, error: TableError) -> PyErr {
+        if let TableError::Subscribe(error) = error {
+            return self.of_subscribe(error);
+        }
+        if matches!(error, TableError::Closed) {
+            return self.closed(&error);
+        }
+        of_kind(error.kind(), &self.message(&error), None)
     }
 
     pub(crate) fn closed(&self, reason: &dyn Display) -> PyErr {

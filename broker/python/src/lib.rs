@@ -20,6 +20,7 @@ mod requester;
 mod session;
 mod shared;
 mod subscription;
+mod table;
 #[cfg(unix)]
 mod wakeups;
 
@@ -39,5 +40,6 @@ mod _native {
         requester::Requester,
         session::{Session, TokenRequest},
         subscription::Subscription,
+        table::{Changes, Table},
     };
 }

@@ -70,4 +70,4 @@ def test_the_table_is_built_anew_after_a_gap(broker: Broker) -> None:
         assert list(islice(lines, 2)) == ["1 prices", "beer 4.20"]
         admin.delete_stream("board")
         admin.create_stream("board", stream_class="durable", shards=3, compacted=True)
-        assert next(lines) == "0 prices"
+        assert next(lines) == "beer is gone"

@@ -19,14 +19,17 @@ from ._errors import (
 from ._job import Job
 from ._member import Member
 from ._publisher import Ack, Publisher
-from ._records import Gap, Receipt, Record
+from ._records import Change, Gap, Receipt, Record
 from ._requester import Requester
 from ._streams import Group, Stream
 from ._subscription import Subscription
+from ._table import Changes, Table
 
 __all__ = [
     "Ack",
     "Admin",
+    "Change",
+    "Changes",
     "Client",
     "ClosedError",
     "FelixError",
@@ -45,6 +48,7 @@ __all__ = [
     "RetryError",
     "Stream",
     "Subscription",
+    "Table",
     "UnknownOutcomeError",
     "WaitTimeoutError",
 ]

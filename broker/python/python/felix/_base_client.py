@@ -19,11 +19,12 @@ TokenFrom = TypeVar("TokenFrom", bound=Callable[[], Any])
 # What the calls return: the object itself, or in asyncio its `Opening`.
 PublisherT = TypeVar("PublisherT")
 SubscriptionT = TypeVar("SubscriptionT")
+TableT = TypeVar("TableT")
 MemberT = TypeVar("MemberT")
 RequesterT = TypeVar("RequesterT")
 
 
-class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, MemberT, RequesterT]):
+class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, MemberT, RequesterT]):
     def __init__(
         self,
         address: str | Iterable[str],
@@ -125,6 +126,34 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, MemberT, Req
         options["until_end"] = check.boolean("until_end", until_end)
         return self._open_subscription(stream, options, on_gap)
 
+    def table(
+        self,
+        stream: str,
+        *,
+        keys: Patterns | None = None,
+        prefixes: Patterns | None = None,
+        max_bytes: int = 256 << 20,
+        max_queued_bytes: int = 16 << 20,
+        timeout: Seconds | None = None,
+    ) -> TableT:
+        """Opens a table with the latest value of each key of a compacted stream. It returns when the table is caught up.
+
+        The table keeps itself current, also through restarts and failovers of brokers. After a gap it reads the stream again, and
+        keeps its former values until that is complete.
+
+        Args:
+            keys: Keeps only these keys, and those of the `prefixes`. Up to 64 together.
+            prefixes: Keeps only the keys that begin with one of these, and the `keys`.
+            max_bytes: How much memory the table may take. Keys and values count, and 200 bytes for each key. A rebuild needs as
+                much again. A table that outgrows the limit ends with a `FinalError`.
+            max_queued_bytes: How many bytes of changes may wait unread in each `Changes`. Those of one rebuild do not count.
+            timeout: How long the opening may take.
+        """
+        options = _filter_options(keys, prefixes)
+        options["max_bytes"] = check.unsigned("max_bytes", max_bytes)
+        options["max_queued_bytes"] = check.unsigned("max_queued_bytes", max_queued_bytes)
+        return self._open_table(stream, options, check.timeout(timeout))
+
     def member(
         self,
         stream: str,
@@ -190,6 +219,9 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, MemberT, Req
 
     @abstractmethod
     def _open_subscription(self, stream: str, options: dict[str, object], on_gap: OnGap | None) -> SubscriptionT: ...
+
+    @abstractmethod
+    def _open_table(self, stream: str, options: dict[str, object], timeout: float | None) -> TableT: ...
 
     @abstractmethod
     def _open_member(self, stream: str, options: dict[str, object], on_gap: OnGap | None) -> MemberT: ...

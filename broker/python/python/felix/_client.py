@@ -10,10 +10,11 @@ from ._member import Member
 from ._publisher import Publisher
 from ._requester import Requester
 from ._subscription import OnGap, Subscription
+from ._table import Table
 from ._waiting import blocking, run
 
 
-class Client(BaseClient[Callable[[], str], Publisher, Subscription, Member, Requester], ClosesOnExit):
+class Client(BaseClient[Callable[[], str], Publisher, Subscription, Table, Member, Requester], ClosesOnExit):
     """Connects to a broker. Threads may share a client; each process needs its own."""
 
     def close(self, timeout: Seconds | None = None) -> None:
@@ -37,6 +38,9 @@ class Client(BaseClient[Callable[[], str], Publisher, Subscription, Member, Requ
 
     def _open_subscription(self, stream: str, options: dict[str, object], on_gap: OnGap | None) -> Subscription:
         return Subscription(stream, self._connection.parts.client.subscribe(stream, options).wait(None), self._connection, on_gap)
+
+    def _open_table(self, stream: str, options: dict[str, object], timeout: float | None) -> Table:
+        return Table(stream, self._connection.parts.client.table(stream, options).wait(timeout), self._connection)
 
     def _open_member(self, stream: str, options: dict[str, object], on_gap: OnGap | None) -> Member:
         return Member(stream, self._connection.parts.client.member(stream, options).wait(None), self._connection, on_gap)

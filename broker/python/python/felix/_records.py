@@ -1,4 +1,4 @@
-"""The values that a program gets: records, gaps and receipts."""
+"""The values that a program gets: records, gaps, receipts, and the changes of tables."""
 
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
@@ -65,3 +65,16 @@ class Receipt:
     offset: int
     duplicate: bool = False
     """Whether the shard had the record's id already. The offset is then that of the first record with this id."""
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """A key of a table has got another value, or was deleted."""
+
+    key: bytes
+    value: bytes | None
+    """Its new value, or None if it was deleted."""
+    previous: bytes | None
+    """The value that it had before, or None if the key is new."""
+    after_gap: bool
+    """Whether a rebuild of the table has found this change. The key may then have had other values in between."""

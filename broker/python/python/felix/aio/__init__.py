@@ -10,5 +10,6 @@ from ._opening import Opening
 from ._publisher import Ack, Publisher
 from ._requester import Requester
 from ._subscription import Subscription
+from ._table import Changes, Table
 
-__all__ = ["Ack", "Admin", "Client", "Member", "Opening", "Publisher", "Requester", "Subscription"]
+__all__ = ["Ack", "Admin", "Changes", "Client", "Member", "Opening", "Publisher", "Requester", "Subscription", "Table"]

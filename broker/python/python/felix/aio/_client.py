@@ -17,10 +17,14 @@ from ._opening import Opening
 from ._publisher import Publisher
 from ._requester import Requester
 from ._subscription import Subscription
+from ._table import Table
 from ._tokens import TokenFrom, TokenSource
 
 
-class Client(BaseClient[TokenFrom, Opening[Publisher], Opening[Subscription], Opening[Member], Opening[Requester]], ClosesOnExit):
+class Client(
+    BaseClient[TokenFrom, Opening[Publisher], Opening[Subscription], Opening[Table], Opening[Member], Opening[Requester]],
+    ClosesOnExit,
+):
     """A client that `async with` or `connect()` connects to a broker. Tasks may share it; each process needs its own connection.
 
     What it opens is awaited, or used in `async with`. `token_from` may be an `async def`. It runs in the loop that has called
@@ -89,6 +93,12 @@ class Client(BaseClient[TokenFrom, Opening[Publisher], Opening[Subscription], Op
     def _open_subscription(self, stream: str, options: dict[str, object], on_gap: OnGap | None) -> Opening[Subscription]:
         async def opening(connection: Connection) -> Subscription:
             return Subscription(stream, await wait(connection.parts.client.subscribe(stream, options), None), connection, on_gap)
+
+        return Opening(opening(self._connected()))
+
+    def _open_table(self, stream: str, options: dict[str, object], timeout: float | None) -> Opening[Table]:
+        async def opening(connection: Connection) -> Table:
+            return Table(stream, await wait(connection.parts.client.table(stream, options), timeout), connection)
 
         return Opening(opening(self._connected()))
 
