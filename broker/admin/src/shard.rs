@@ -41,11 +41,17 @@ pub struct Shard {
     /// The offsets from `first_offset` on that jumps have skipped. They have no records. Brokers before 0.5.0 do not report them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub jumps: Vec<OffsetRange>,
+    /// Whether it is known to have no record, although it has offsets. Brokers before 0.5.0 do not report this.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub only_control_batches: bool,
 }
 
 impl Shard {
     /// An upper limit for the number of its records: its offsets, less those that jumps have skipped.
     pub fn max_records(&self) -> u64 {
+        if self.only_control_batches {
+            return 0;
+        }
         let skipped = self.jumps.iter().map(|jump| jump.to.saturating_sub(jump.from));
         skipped.fold(
             self.next_offset.saturating_sub(self.first_offset),

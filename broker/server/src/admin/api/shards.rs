@@ -1,14 +1,14 @@
 //! `GET /api/v1/streams/{name}/shards`: the state, the offsets and the placement of each shard, collected from all brokers.
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::{collections::BTreeMap, io, ops::Range, sync::Arc};
 
 use axum::{
     Json,
     extract::{Path, State},
 };
 use felix_admin::{OffsetRange, Placement, Shard, ShardList};
-use felix_log::Reader;
-use felix_wire::{Nanos, Offset};
+use felix_log::{Read, Reader, is_offset_jump};
+use felix_wire::{Batch, Nanos, Offset};
 
 use super::{Api, error::ApiError, peers::request_all_peers};
 use crate::{
@@ -16,6 +16,10 @@ use crate::{
     peers::protocol::AdminRequest,
     shards::{shard::ShardHandle, streams::Stream},
 };
+
+/// The search for a shard's first record makes at most this many reads of this size. Most shards have one in the first read.
+const MAX_SEARCH_READS: usize = 32;
+const SEARCH_READ_BYTES: usize = 16 << 10;
 
 /// One for each shard. `None` without peers, or if the stream was deleted meanwhile.
 fn placements(broker: &AdminContext, stream: &Stream) -> Option<Vec<Placement>> {
@@ -78,6 +82,7 @@ pub(super) async fn local(broker: &AdminContext, stream: &Stream) -> ShardList {
             .await
             .and_then(|time| jiff::Timestamp::from_nanosecond(time.0.into()).ok());
         let status = shard.status();
+        let only_control_batches = has_only_control_batches(broker, &shard, status.offsets.clone()).await;
         shards.push(Shard {
             shard: number,
             state: status.state.name().to_owned(),
@@ -89,6 +94,7 @@ pub(super) async fn local(broker: &AdminContext, stream: &Stream) -> ShardList {
             oldest_record: oldest.map(|time| time.to_string()),
             damaged: describe_ranges(&status.damaged),
             jumps: describe_ranges(shard.jumps().ranges()),
+            only_control_batches,
         });
     }
     ShardList { shards }
@@ -114,4 +120,44 @@ async fn oldest_time(broker: &AdminContext, shard: &ShardHandle) -> Option<Nanos
         .search(move || reader.oldest_time())
         .await
         .ok()?
+}
+
+/// Whether these offsets of the shard are known to have no record. Elections, groups and named subscriptions take offsets too.
+async fn has_only_control_batches(
+    broker: &AdminContext,
+    shard: &ShardHandle,
+    offsets: Range<Offset>,
+) -> bool {
+    let Some(log) = shard.disk_log() else {
+        return false;
+    };
+    // A compacted shard begins before its log, and has the records in between in its snapshot.
+    if offsets.is_empty() || offsets.start < log.first_offset() {
+        return false;
+    }
+    let mut reader = Reader::new(Arc::clone(log));
+    let search = broker
+        .disk_reads
+        .search(move || reads_only_control_batches(&mut reader, offsets));
+    search.await.unwrap_or(false)
+}
+
+fn reads_only_control_batches(reader: &mut Reader, offsets: Range<Offset>) -> io::Result<bool> {
+    let mut next = offsets.start;
+    for _ in 0..MAX_SEARCH_READS {
+        next = match reader.read(next, SEARCH_READ_BYTES)? {
+            Read::Batches(batches) if batches.iter().all(Batch::is_control) => {
+                batches.last().map_or(next, Batch::next_offset)
+            }
+            Read::Gap(gap) => match gap.to {
+                Some(to) if is_offset_jump(gap.from, to) => to,
+                Some(_) | None => return Ok(false),
+            },
+            Read::Batches(_) => return Ok(false),
+        };
+        if next >= offsets.end {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
