@@ -42,7 +42,7 @@ import_base() { # archive of its files
   ln "$1" "$context/root.tar" 2>/dev/null || cp "$1" "$context/root.tar"
   printf 'FROM scratch\nADD root.tar /\n' >"$context/Dockerfile"
   case $engine in
-  buildah) builder bud --quiet --isolation chroot -t "$base" "$context" >&2 ;;
-  docker) docker build --quiet -t "$base" "$context" >&2 ;;
+  buildah) builder bud --quiet --isolation chroot -t "$base" "$context" >/dev/null ;;
+  docker) docker build --quiet -t "$base" "$context" >/dev/null ;;
   esac
 }

@@ -1,15 +1,24 @@
 # shellcheck shell=bash
 # What the demo shows at the end: the figures from the benchmark's status, the same from Prometheus, and a page.
 
-# Prints one line for each row of the benchmark, with the status's nanoseconds converted to microseconds.
+# Prints one line for each row of the benchmark. The benchmark's own header makes each record at least 32 bytes long.
 print_table() {
-  printf '%9s %7s %6s %9s %9s %9s %9s %11s %9s %8s  %s\n' \
-    "payload" fanout batch records "p50 us" "p99 us" "p999 us" "records/s" "MB/s" dropped result
+  printf '%8s %7s %6s %9s %10s %10s %10s %11s %9s %8s  %s\n' \
+    payload fanout batch records p50 p99 p99.9 records/s MB/s dropped result
   kubectl get felixbenchmarks.felix.dev demo -o go-template='{{range .status.rows}}{{.payloadBytes}} {{.fanout}} {{.batch}} {{.records}} {{
     .p50Nanoseconds}} {{.p99Nanoseconds}} {{.p999Nanoseconds}} {{.deliveredPerSecond}} {{.deliveredBytesPerSecond}} {{
-    .dropped}} {{.passed}}{{"\n"}}{{end}}' | awk '{
-      printf "%9d %7d %6d %9d %9.1f %9.1f %9.1f %11d %9.1f %8d  %s\n",
-        $1, $2, $3, $4, $5 / 1e3, $6 / 1e3, $7 / 1e3, $8, $9 / 1e6, $10, $11 == "true" ? "passed" : "FAILED" }'
+    .dropped}} {{.passed}}{{"\n"}}{{end}}' | awk '
+    function size(bytes) { return bytes >= 1024 && bytes % 1024 == 0 ? bytes / 1024 " KiB" : (bytes < 32 ? 32 : bytes) " B" }
+    function latency(ns) { return ($3 > 1 ? "~" : "") (ns < 1e6 ? sprintf("%.1f us", ns / 1e3) : sprintf("%.1f ms", ns / 1e6)) }
+    {
+      printf "%8s %7d %6d %9d %10s %10s %10s %11d %9.1f %8d  %s\n",
+        size($1), $2, $3, $4, latency($5), latency($6), latency($7), $8, $9 / 1e6, $10, $11 == "true" ? "passed" : "FAILED"
+    }'
+  cat <<'T'
+p50, p99 and p99.9 are percentiles of the time from publish to delivery. With a batch of 1, each record waits for the
+acknowledgement of the one before, so these rows show the latency. With larger batches, the publisher sends as fast as it can:
+these rows show the throughput, and their times, marked with ~, include queueing.
+T
 }
 
 # Runs a command while a local port is forwarded to Prometheus, and appends that address to its arguments.
@@ -27,10 +36,10 @@ with_prometheus() {
   end_job "$forwarder"
 }
 
-# instant EXPRESSION ADDRESS: each sample's labels and value, a line each.
+# instant EXPRESSION ADDRESS: prints each sample's value on a line, after the values of its labels if it has any.
 instant() {
   curl -fsS --get --data-urlencode "query=$1" "$2/api/v1/query" | jq -r '.data.result[]
-    | "{" + (.metric | to_entries | map("\(.key)=\"\(.value)\"") | join(", ")) + "} => " + .value[1]'
+    | [.metric[], .value[1]] | join(": ")'
 }
 
 # query WHAT EXPRESSION ADDRESS: fails where Prometheus has no sample.
@@ -38,7 +47,11 @@ query() {
   local answer
   answer=$(instant "$2" "$3")
   [ -n "$answer" ] || fail "Prometheus has no sample for: $2"
-  printf '%s\n    %s\n' "$1" "${answer//$'\n'/$'\n    '}"
+  if [[ $answer == *': '* ]]; then
+    printf '  %s:\n    %s\n' "$1" "${answer//$'\n'/$'\n    '}"
+  else
+    printf '  %s: %s\n' "$1" "$answer"
+  fi
 }
 
 query_all() {
