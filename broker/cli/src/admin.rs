@@ -15,7 +15,7 @@ pub(crate) mod update;
 
 use std::time::Duration;
 
-use felix_admin::{Client, Error, Setting};
+use felix_admin::{Client, Error, Setting, Shard, ShardList, paths};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
@@ -81,10 +81,24 @@ async fn get_of_stream(
         }
     };
     response.map_err(|error| match error.code() {
-        Some("NoSuchPath") => Failure::permanent(format!("this broker has no {what}; upgrade it")),
+        Some("NoSuchPath") => Failure::permanent(format!(
+            "this broker's version does not support {what}; upgrade it"
+        )),
         Some(_) if error.is_not_found() => no_such_stream(stream),
         Some(_) | None => error.into(),
     })
+}
+
+/// Whether the shards are known to have no record. Their offsets may still have risen, by control batches.
+fn has_no_records(shards: &[Shard]) -> bool {
+    let is_empty = |shard: &Shard| shard.state == "open" && shard.max_records() == 0;
+    !shards.is_empty() && shards.iter().all(is_empty)
+}
+
+/// Whether the stream is known to have no record.
+async fn is_empty(api: &Client, stream: &str) -> bool {
+    let list = api.get::<ShardList>(&paths::shards(stream)).await;
+    list.is_ok_and(|list| has_no_records(&list.shards))
 }
 
 /// Reads a part of a response as one of the API's types.

@@ -78,7 +78,7 @@ async fn measure(
     let passed = async {
         match (&mut running).await {
             Ok(results) if results.rows.iter().all(|row| row.passed) => Ok(()),
-            Ok(_) | Err(_) => Err(Failure::permanent("not every row has passed")),
+            Ok(_) | Err(_) => Err(Failure::permanent("the benchmark has failed in at least one row")),
         }
     };
     let ended = tokio::select! {

@@ -9,6 +9,7 @@ mod line;
 mod policies;
 mod requests;
 mod settings;
+mod table;
 mod update;
 pub(crate) mod values;
 
@@ -24,6 +25,7 @@ pub(crate) use limits::{ClusterLimits, LimitStream, NewLimit};
 pub(crate) use line::{CommandLine, Line};
 pub(crate) use requests::{Reply, SendRequest};
 pub(crate) use settings::Settings;
+pub(crate) use table::ShowTable;
 pub(crate) use update::UpdateStream;
 
 /// What the user asks for.
@@ -38,7 +40,7 @@ pub(crate) struct Request {
 #[serde(deny_unknown_fields)]
 #[command(next_display_order = 100)]
 pub(crate) struct Options {
-    /// Print one JSON object a line
+    /// Print JSON, with one object on each line
     #[arg(long, short = 'J', global = true)]
     pub(crate) json: bool,
     /// How long to wait for the broker, for example 30s [default: 5s to connect, 60s for a response, 10s for a reply]
@@ -51,6 +53,7 @@ pub(crate) struct Options {
 pub(crate) enum Command {
     Publish(Publish),
     Tail(Tail),
+    Table(ShowTable),
     Request(SendRequest),
     Reply(Reply),
     Streams,
@@ -66,6 +69,8 @@ pub(crate) enum Command {
     DeleteSubscription(DeleteSubscription),
     /// Lists the consumer groups of this stream.
     Groups(String),
+    /// Lists the consumer groups of all streams.
+    AllGroups,
     ResetGroup(ResetGroup),
     Redrive(Redrive),
     DeleteGroup(DeleteGroup),
@@ -81,10 +86,10 @@ pub(crate) struct Publish {
     /// Name of the stream
     #[arg(value_parser = values::stream)]
     pub(crate) stream: String,
-    /// One record each. Without any, or with - alone, each line of standard input is a record
+    /// Each VALUE becomes one record. Without a VALUE, or with only -, each line of standard input becomes a record
     #[arg(value_name = "VALUE", allow_negative_numbers = true)]
     pub(crate) values: Vec<OsString>,
-    /// Key of the records that have none of their own
+    /// Give this key to each record that has no key of its own
     #[arg(long, short)]
     pub(crate) key: Option<OsString>,
     /// Split each record at the first DELIMITER into key and value; \t is a tab
@@ -93,26 +98,26 @@ pub(crate) struct Publish {
     /// Add a header to each record; may be repeated
     #[arg(long = "header", short = 'H', value_name = "NAME=VALUE", value_parser = values::header)]
     pub(crate) headers: Vec<(String, String)>,
-    /// No member of a shared group gets the records before this: a delay such as 10m, or a time such as 2026-05-04T12:00Z
+    /// Deliver the records to shared groups only after a delay such as 10m, or at a time such as 2026-05-04T12:00Z. Other readers get them at once
     #[arg(long, value_name = "TIME", value_parser = values::later)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) deliver_at: Option<Timestamp>,
-    /// Store the one record only if the stream does not remember this id; needs its --deduplication-window
+    /// Give the record this id, so that it is stored only once. The stream needs a --deduplication-window
     #[arg(long)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) id: Option<String>,
-    /// Give each record an id of PREFIX and its position in the input, so that the whole input can be published again
+    /// Give each record an id made of PREFIX and its position in the input, so that publishing the same input again stores nothing twice
     #[arg(long, value_name = "PREFIX", conflicts_with = "id")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) id_prefix: Option<String>,
-    /// Publish only these lines of the input, such as 2,7-9,31-, as a failed command has listed them; they keep their ids
+    /// Publish only these lines of the input, such as 2,7-9,31-. A failed command prints this list. The lines keep their ids
     #[arg(long, value_name = "LIST", allow_hyphen_values = true)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) lines: Option<LineSet>,
     /// Publish all of standard input as one record, byte for byte
     #[arg(long)]
     pub(crate) raw: bool,
-    /// Read records as tail --json prints them; each may also have an id
+    /// Read the records in the format that `tail --json` prints. Each record may also have an id
     #[arg(long, conflicts_with_all = ["raw", "key_delimiter"])]
     pub(crate) from_json: bool,
 }
@@ -127,7 +132,7 @@ pub(crate) struct Tail {
     /// [default: latest; with --exit, earliest]
     #[arg(long, short = 'o', value_name = "START", value_parser = values::origin, allow_negative_numbers = true)]
     pub(crate) from: Option<Origin>,
-    /// Resume where this named subscription has committed, and commit what is printed; --from counts only if the name is new
+    /// Resume this named subscription at its committed offsets, and commit the printed records. --from applies only if the name is new
     #[arg(long, value_parser = values::subscription)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
@@ -143,11 +148,11 @@ pub(crate) struct Tail {
     #[arg(long = "prefix", value_name = "PREFIX", conflicts_with_all = ["name", "group"])]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) prefixes: Vec<OsString>,
-    /// Join this consumer group, and acknowledge what is printed; --from counts only if the group is new
+    /// Join this consumer group, and acknowledge the printed records. --from applies only if the group is new
     #[arg(long, short, value_name = "NAME", value_parser = values::subscription, conflicts_with_all = ["name", "shard", "exit"])]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) group: Option<String>,
-    /// The group keeps the order of each key's records
+    /// Join as a member of an ordered group, which keeps the order of the records of each key
     #[arg(long, requires = "group")]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) ordered: bool,
@@ -155,11 +160,11 @@ pub(crate) struct Tail {
     #[arg(long, value_name = "STREAM", value_parser = values::stream, requires = "group")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) dead_letters: Option<String>,
-    /// How many failures make a record a dead letter [default: 5]
+    /// How often a record may fail before it becomes a dead letter [default: 5]
     #[arg(long, value_name = "NUMBER", requires = "dead_letters", value_parser = clap::value_parser!(u32).range(1..))]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) max_attempts: Option<u32>,
-    /// After this long without a heartbeat, the member's records go to others [default: 3s]
+    /// How long the broker waits for a heartbeat before it gives this member's records to other members [default: 3s]
     #[arg(long, value_name = "DURATION", value_parser = values::duration, requires = "group")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) session_timeout: Option<Duration>,
@@ -186,7 +191,7 @@ pub(crate) struct Tail {
 #[derive(Args, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Bench {
-    /// A stream that may be filled with test records. Without it, a memory stream is created and deleted afterwards
+    /// A stream that may be filled with test records [default: a temporary memory stream]
     #[arg(value_parser = values::stream)]
     pub(crate) stream: Option<String>,
     /// Save the results as an HTML page (only with kubectl felix)
@@ -225,10 +230,10 @@ pub(crate) struct ResetSubscription {
     /// Name of the subscription
     #[arg(value_parser = values::subscription)]
     pub(crate) name: String,
-    /// Where it resumes: earliest, latest, an offset, an age such as 10m, or a time such as 2026-05-04T12:00Z
+    /// Where the subscription resumes: earliest, latest, an offset, an age such as 10m, or a time such as 2026-05-04T12:00Z
     #[arg(long, value_name = "START", value_parser = values::origin, allow_negative_numbers = true)]
     pub(crate) to: Origin,
-    /// Also accept a name that does not exist
+    /// Create the subscription if it does not exist
     #[arg(long)]
     pub(crate) create: bool,
     /// Do not ask for confirmation
@@ -256,10 +261,10 @@ pub(crate) struct ResetGroup {
     /// Name of the stream
     #[arg(value_parser = values::stream)]
     pub(crate) stream: String,
-    /// Name of the group; kafka:ID for one of Kafka's clients
+    /// Name of the group. For a group of Kafka's clients, write kafka:ID
     #[arg(value_parser = values::group)]
     pub(crate) name: String,
-    /// Where it resumes: earliest, latest, an age such as 10m, or a time such as 2026-05-04T12:00Z
+    /// Where the group resumes: earliest, latest, an age such as 10m, or a time such as 2026-05-04T12:00Z
     #[arg(long, value_name = "START", value_parser = values::group_origin, allow_negative_numbers = true)]
     pub(crate) to: Origin,
     /// Do not ask for confirmation
@@ -287,7 +292,7 @@ pub(crate) struct DeleteGroup {
     /// Name of the stream
     #[arg(value_parser = values::stream)]
     pub(crate) stream: String,
-    /// Name of the group; kafka:ID for one of Kafka's clients
+    /// Name of the group. For a group of Kafka's clients, write kafka:ID
     #[arg(value_parser = values::group)]
     pub(crate) name: String,
     /// Do not ask for confirmation
@@ -363,9 +368,12 @@ fn mistake(command: &Command, options: Options, to_terminal: bool) -> Option<&'s
     }
     let is_raw = matches!(
         command,
-        Command::Tail(Tail { raw: true, .. }) | Command::Request(SendRequest { raw: true, .. })
+        Command::Tail(Tail { raw: true, .. })
+            | Command::Table(ShowTable { raw: true, .. })
+            | Command::Request(SendRequest { raw: true, .. })
     );
     let has_details = matches!(command, Command::Tail(tail) if tail.verbose || tail.key_delimiter.is_some())
+        || matches!(command, Command::Table(table) if table.key_delimiter.is_some())
         || matches!(command, Command::Reply(reply) if reply.verbose);
     if options.json && (is_raw || has_details) {
         return Some("--json prints the whole record; leave out --raw, --verbose and --key-delimiter");

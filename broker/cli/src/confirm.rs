@@ -78,6 +78,7 @@ fn unconfirmed_action(command: &Command) -> Option<String> {
         }),
         Command::Publish(_)
         | Command::Tail(_)
+        | Command::Table(_)
         | Command::Request(_)
         | Command::Reply(_)
         | Command::Streams
@@ -86,6 +87,7 @@ fn unconfirmed_action(command: &Command) -> Option<String> {
         | Command::UpdateStream(_)
         | Command::Subscriptions(_)
         | Command::Groups(_)
+        | Command::AllGroups
         | Command::Redrive(_)
         | Command::Brokers
         | Command::Clients

@@ -14,7 +14,7 @@ use felix_client::{Builder, Client, ConnectError, ErrorCode, Transport};
 use crate::{
     command::{Options, values},
     exit::Failure,
-    output,
+    help, output,
 };
 
 /// Somebody is waiting at a terminal, so this is shorter than the client's own default.
@@ -25,12 +25,12 @@ pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 const UNREAD_BYTES: u64 = 4 << 20;
 
 #[derive(Args)]
-#[command(next_help_heading = "Connection")]
+#[command(next_help_heading = help::CONNECTION)]
 pub(crate) struct Connection {
-    /// Address of the broker, or several with commas between them
+    /// Address of the broker, or several addresses of one cluster with commas between them
     #[arg(long, short, global = true, env = "FELIX_ADDRESS", value_name = "HOST:PORT", default_value = "localhost:5000", value_parser = addresses)]
     pub(crate) address: String,
-    /// How QUIC is carried: udp, tcp, or auto, which also tries TCP if UDP does not answer
+    /// Connect over udp or over tcp. With auto, TCP is tried if UDP gets no response
     #[arg(long, global = true, env = "FELIX_TRANSPORT", default_value = "auto")]
     transport: Transport,
     /// Interval between pings on an idle connection, from 100ms to 20s [default: 15s]
@@ -39,19 +39,19 @@ pub(crate) struct Connection {
     /// PEM file with the certificate of the broker's CA [default: DIR/tls/ca.crt]
     #[arg(long, global = true, env = "FELIX_CA", value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// Trust the CAs of this system on the port for clients, beside any of --ca
+    /// Also trust the CAs of the operating system. This does not apply to the admin API
     #[arg(long, global = true, env = "FELIX_SYSTEM_CAS", value_parser = BoolishValueParser::new())]
     system_cas: bool,
-    /// A name in the broker's certificate [default: the host of the address]
+    /// The name that the broker's certificate must have [default: the host of the address]
     #[arg(long, global = true, env = "FELIX_SERVER_NAME", value_name = "NAME")]
     server_name: Option<String>,
     /// File with your token; it is read again each minute
     #[arg(long, global = true, env = "FELIX_TOKEN_FILE", value_name = "FILE")]
     token_file: Option<PathBuf>,
-    /// Your token itself. Prefer the variable: other users of the machine can see flags
+    /// Your token itself. Prefer the environment variable, because other users of the machine can see flags
     #[arg(long, global = true, env = "FELIX_TOKEN", hide_env_values = true)]
     token: Option<String>,
-    /// Address of the admin API, or several [default: the broker's host, port 8443]
+    /// Address of the admin API, or several addresses with commas between them [default: the broker's host, port 8443]
     #[arg(long, global = true, env = "FELIX_ADMIN_API", value_name = "HOST:PORT", value_parser = addresses)]
     admin_api: Option<String>,
     /// PEM file with the CA of the admin API [default: that of --ca]
@@ -61,7 +61,7 @@ pub(crate) struct Connection {
     /// File with the token of the admin API [default: DIR/admin/token]
     #[arg(long, global = true, env = "FELIX_ADMIN_API_TOKEN_FILE", value_name = "FILE")]
     admin_api_token_file: Option<PathBuf>,
-    /// Data directory of a broker on this machine
+    /// Data directory of a broker on this machine, in which felix finds the CA and the admin token
     #[arg(
         long,
         global = true,

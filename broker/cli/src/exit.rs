@@ -2,16 +2,16 @@
 
 use felix_client::{ConnectError, ErrorCode, ErrorKind, MetadataError, PublishError, SubscribeError};
 
-use crate::command::values::exact_age;
+use crate::{command::values::exact_age, output};
 
 /// The end of the help text.
 pub(crate) const HELP: &str = "Exit codes:
-    0  done
-    1  failed, and would fail again
-    2  wrong arguments
-    3  failed, but may succeed later
-    4  unknown whether records were stored, or a request was carried out
-  130  interrupted";
+    0  The command has succeeded
+    1  It has failed, and would fail again
+    2  The arguments are wrong
+    3  It has failed, but may succeed later
+    4  It is unknown whether records were stored, or whether a request was processed
+  130  It was interrupted";
 
 /// An exit code. [`HELP`] has the meanings.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -55,6 +55,7 @@ pub(crate) struct Failure {
     pub(crate) exit: Exit,
     /// It may hold untrusted text, and is escaped when it is printed.
     pub(crate) message: String,
+    is_reported: bool,
 }
 
 impl Failure {
@@ -62,6 +63,7 @@ impl Failure {
         Self {
             exit,
             message: message.into(),
+            is_reported: false,
         }
     }
 
@@ -79,6 +81,16 @@ impl Failure {
 
     pub(crate) fn interrupted() -> Self {
         Self::new(Exit::Interrupted, "interrupted")
+    }
+
+    /// Prints the message, unless that was done before. A command calls this early if further lines follow from its error.
+    pub(crate) fn report(mut self) -> Self {
+        // The user who pressed Ctrl-C needs no message.
+        if !self.is_reported && self.exit != Exit::Interrupted {
+            output::note(&self.message);
+        }
+        self.is_reported = true;
+        self
     }
 
     /// Names the stream, unless the message does so already.

@@ -167,6 +167,16 @@ pub(crate) fn reply(value: &[u8]) -> serde_json::Value {
     }
 }
 
+/// A key of a table with its value, or its deletion. `publish --from-json` reads that too.
+pub(crate) fn entry(key: &[u8], value: Option<&[u8]>) -> serde_json::Value {
+    let mut entry = value.map_or_else(|| json!({ "deletes": true }), reply);
+    match encode(key) {
+        (Some(text), _) => entry["key"] = text.into(),
+        (None, base64) => entry["keyBase64"] = base64.into(),
+    }
+    entry
+}
+
 /// Either the text or the base64.
 fn encode(bytes: &[u8]) -> (Option<String>, Option<String>) {
     match str::from_utf8(bytes) {

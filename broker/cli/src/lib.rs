@@ -10,9 +10,11 @@ mod connection;
 mod escape;
 mod exit;
 mod hash_password;
+mod help;
 mod input;
 mod json;
 mod json_record;
+mod latest_values;
 mod member;
 mod output;
 mod plugin;
@@ -27,8 +29,6 @@ mod tail;
 
 use std::process::ExitCode;
 
-use clap::Parser;
-
 use exit::{Exit, Failure};
 use stop::Stop;
 
@@ -42,7 +42,7 @@ pub fn felix() -> ExitCode {
 
 /// Runs `kubectl felix` with the arguments of this process.
 pub fn kubectl_felix() -> ExitCode {
-    let arguments = plugin::Arguments::parse();
+    let arguments = help::try_parse::<plugin::Arguments>().unwrap_or_else(|error| error.exit());
     run(1, async |stop| plugin::run(arguments, stop).await)
 }
 
@@ -60,12 +60,6 @@ fn run(threads: usize, work: impl AsyncFnOnce(&Stop) -> Result<Exit, Failure>) -
             runtime.shutdown_background();
             outcome
         });
-    let exit = outcome.unwrap_or_else(|failure| {
-        // The user who pressed Ctrl-C needs no message.
-        if failure.exit != Exit::Interrupted {
-            output::note(&failure.message);
-        }
-        failure.exit
-    });
+    let exit = outcome.unwrap_or_else(|failure| failure.report().exit);
     ExitCode::from(exit as u8)
 }

@@ -37,7 +37,7 @@ impl Printer<'_> {
         // A job that is dropped would count as a failure of its record.
         unfinished.into_iter().for_each(Job::release);
         let closed = tokio::select! {
-            closed = member.close() => closed.map_err(|error| Failure::from(error).context("the last records may come again")),
+            closed = member.close() => closed.map_err(|error| Failure::from(error).context("the last records may be delivered again")),
             () = stop.requested_twice() => Err(Failure::interrupted()),
         };
         client.close().await;

@@ -18,7 +18,7 @@ use clap::{Args, Parser, Subcommand};
 use crate::{
     command::{Command, Line, Options, Request, backup::Restore},
     completions, confirm,
-    exit::{self, Exit, Failure},
+    exit::{Exit, Failure},
     hash_password, publish,
     stop::Stop,
 };
@@ -30,7 +30,7 @@ use replace::Replace;
 
 /// Runs felix in a pod beside a FelixCluster
 #[derive(Parser)]
-#[command(name = "kubectl-felix", bin_name = "kubectl felix", version, after_help = exit::HELP)]
+#[command(name = "kubectl-felix", bin_name = "kubectl felix", version)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
     task: Task,
@@ -71,7 +71,7 @@ struct Flags {
     /// Name of the FelixCluster [default: the only one of the namespace]
     #[arg(long, global = true, value_name = "NAME")]
     cluster: Option<String>,
-    /// Publish, tail, request, reply, reset, redrive or forward as this ServiceAccount, to see what it may do [default: default]
+    /// Use the token of this ServiceAccount to publish or read, for example to check its rights [default: default]
     #[arg(long, global = true, value_name = "[NAMESPACE/]NAME", value_parser = Account::parse)]
     service_account: Option<Account>,
 }
@@ -143,6 +143,7 @@ async fn execute(request: Request, flags: Flags, stop: &Stop) -> Result<Exit, Fa
         }
         Command::Publish(_)
         | Command::Tail(_)
+        | Command::Table(_)
         | Command::Request(_)
         | Command::Reply(_)
         | Command::Streams
@@ -151,6 +152,7 @@ async fn execute(request: Request, flags: Flags, stop: &Stop) -> Result<Exit, Fa
         | Command::ResetSubscription(_)
         | Command::DeleteSubscription(_)
         | Command::Groups(_)
+        | Command::AllGroups
         | Command::ResetGroup(_)
         | Command::Redrive(_)
         | Command::DeleteGroup(_)

@@ -24,17 +24,17 @@ use crate::{
     },
     completions, confirm,
     connection::Connection,
-    exit::{self, Exit, Failure},
-    hash_password,
+    exit::{Exit, Failure},
+    hash_password, help,
     input::Input,
-    publish, relay, reply, request,
+    latest_values, publish, relay, reply, request,
     stop::Stop,
     tail,
 };
 
-/// Publishes to a Felix broker, reads from it, and manages its streams and subscriptions
+/// Publishes records to a Felix broker, reads them, and manages streams, subscriptions and groups
 #[derive(Parser)]
-#[command(name = "felix", version, after_help = exit::HELP)]
+#[command(name = "felix", version)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
     task: Task,
@@ -49,9 +49,9 @@ pub(crate) struct Arguments {
 enum Task {
     #[command(flatten)]
     Line(Line),
-    /// Copy what is new in the durable and quorum streams to an object store, or list or verify its backups
+    /// Back up the durable and quorum streams to an object store, or list or verify the backups
     Backup(Backup),
-    /// Bring streams back from a backup; an existing one is never changed
+    /// Restore streams from a backup. An existing stream is never changed
     Restore {
         /// Where the backups are
         url: Location,
@@ -69,7 +69,7 @@ enum Task {
 impl Arguments {
     /// Reads the arguments of this process, or ends it with a message. Left alone, clap would also suggest hidden commands.
     pub(crate) fn of_process() -> Self {
-        Self::try_parse().unwrap_or_else(|mut error| {
+        help::try_parse().unwrap_or_else(|mut error| {
             if let Some(ContextValue::Strings(similar)) = error.get(ContextKind::SuggestedSubcommand) {
                 let (mut similar, command) = (similar.clone(), Self::command());
                 similar.retain(|name| {
@@ -164,6 +164,9 @@ async fn execute(
             publish::run(&publish, &connection, options, input, stop).await?;
         }
         Command::Tail(tail) => tail::run(&tail, &connection, options, relayed, stop).await?,
+        Command::Table(flags) => {
+            latest_values::run(&flags, &connection, options, relayed.is_some(), stop).await?
+        }
         Command::Request(flags) => {
             let input = || relayed.unwrap_or_else(Input::stdin);
             request::run(&flags, &connection, options, input, stop).await?;
@@ -193,6 +196,7 @@ async fn execute(
                 .await?
         }
         Command::Groups(stream) => stop.guard(groups::list(&stream, &connection, options)).await?,
+        Command::AllGroups => stop.guard(groups::list_all(&connection, options)).await?,
         Command::ResetGroup(flags) => stop.guard(groups::reset(&flags, &connection, options)).await?,
         Command::Redrive(flags) => redrive::run(&flags, &connection, options, stop).await?,
         Command::DeleteGroup(flags) => stop.guard(groups::delete(&flags, &connection, options)).await?,

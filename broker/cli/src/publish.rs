@@ -84,13 +84,14 @@ pub(crate) async fn report_nothing_sent(
     report(summary, flags, Err(failure), options).await
 }
 
-/// Prints the summary, and returns the failure that decides the exit code.
+/// Prints the failure that decides the exit code, and then the summary. Returns that failure.
 async fn report(
-    summary: Summary,
+    mut summary: Summary,
     flags: &Publish,
     ended: Result<(), Failure>,
     options: Options,
 ) -> Result<(), Failure> {
+    let outcome = summary.take_outcome(ended).map_err(Failure::report);
     let printed = if options.json {
         escape::json_line(&summary)
     } else {
@@ -108,7 +109,7 @@ async fn report(
     {
         output::note(&advice);
     }
-    summary.outcome(ended)
+    outcome
 }
 
 struct Sender<'a> {
@@ -315,7 +316,7 @@ async fn report_throttling(publisher: &Publisher) -> Infallible {
         tokio::time::sleep(THROTTLING_POLL).await;
         if let Some(limit) = publisher.throttled() {
             output::note(&format!(
-                "slowed down: the stream limits each shard to {limit} bytes a second"
+                "publishing is slowed down, because the stream limits each shard to {limit} bytes a second"
             ));
             return std::future::pending().await;
         }

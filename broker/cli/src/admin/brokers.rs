@@ -97,7 +97,7 @@ fn problem(cluster: &Value) -> Option<String> {
     }
     let counts = [
         ("shardsWithoutLeader", "without a leader"),
-        ("shardsShortOfCopies", "short of copies"),
+        ("shardsShortOfCopies", "with too few replicas"),
         ("shardsMoving", "moving"),
         ("shardsWithZoneMajority", "with a majority in one zone"),
     ];

@@ -39,7 +39,7 @@ pub(crate) async fn list(connection: &Connection, options: Options) -> Result<()
     }
     if let Some(refused @ 1..) = response["wouldBeRefused"].as_u64() {
         output::note(&format!(
-            "{refused} of {total} clients would be refused with the type Token"
+            "{refused} of {total} clients would be refused if the type of authentication were Token"
         ));
     }
     Ok(())

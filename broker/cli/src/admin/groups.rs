@@ -1,18 +1,30 @@
-//! `felix groups`, with its `reset` and `delete`: the consumer groups of a stream.
+//! `felix groups`, with its `reset` and `delete`: the consumer groups of one stream or of all.
+
+use std::time::Duration;
 
 use felix_admin::{Client, Error, StreamClass, paths};
 use serde_json::{Value, json};
 
-use super::get_of_stream;
+use super::{get, get_of_stream, is_empty, not_a_broker};
 use crate::{
     command::{DeleteGroup, Options, Origin, ResetGroup},
     connection::Connection,
     escape,
-    exit::Failure,
-    json::items,
+    exit::{Exit, Failure},
+    json::{items, text},
     output,
     table::{self, cell},
 };
+
+const HEADINGS: [&str; 7] = [
+    "NAME",
+    "KIND",
+    "MEMBERS",
+    "LAG",
+    "UNACKNOWLEDGED",
+    "HIGHEST ATTEMPT",
+    "POSTPONED",
+];
 
 pub(crate) async fn list(stream: &str, connection: &Connection, options: Options) -> Result<(), Failure> {
     let api = connection.admin(options)?;
@@ -21,34 +33,86 @@ pub(crate) async fn list(stream: &str, connection: &Connection, options: Options
     let printed = if options.json {
         groups.iter().map(escape::json_line).collect()
     } else {
-        let headings = [
-            "NAME",
-            "KIND",
-            "MEMBERS",
-            "LAG",
-            "UNACKNOWLEDGED",
-            "HIGHEST ATTEMPT",
-            "POSTPONED",
-        ];
-        let found = api.stream(stream).await?;
-        let is_exact = found.is_some_and(|found| found.stream.spec.class == StreamClass::Memory);
-        table::render(&headings, groups.iter().map(|group| row(group, is_exact)))
+        table::render(&HEADINGS, rows(&api, stream, groups).await?.into_iter())
     };
     output::write(printed).await.map(drop)
 }
 
-/// The lag is exact only in a memory stream, where all offsets are records.
-fn row(group: &Value, is_exact: bool) -> Vec<String> {
-    let upper_limit = group["lag"].as_u64().filter(|_| !is_exact);
-    vec![
-        cell(&group["name"]),
-        cell(&group["kind"]),
-        items(&group["members"]).len().to_string(),
-        upper_limit.map_or_else(|| cell(&group["lag"]), table::at_most),
-        cell(&group["unacknowledged"]),
-        cell(&group["highestAttempt"]),
-        cell(&group["postponed"]),
-    ]
+/// Lists the groups of all streams. A stream that is unavailable does not hide the others, but makes the command fail.
+pub(crate) async fn list_all(connection: &Connection, mut options: Options) -> Result<(), Failure> {
+    let api = connection.admin(options)?;
+    let streams = get(&api, paths::STREAMS).await?.ok_or_else(not_a_broker)?;
+    let mut json_lines = String::new();
+    let mut all_rows = Vec::new();
+    let mut unavailable = Vec::new();
+    for stream in items(&streams["streams"]) {
+        let stream = text(&stream["name"]);
+        let response = match fetch(&api, stream, options).await {
+            Ok(response) => response,
+            // This also ends the command if the broker no longer responds.
+            Err(_) if api.stream(stream).await?.is_none() => continue,
+            Err(failure) if failure.exit == Exit::Retry => {
+                output::note(&failure.in_stream(stream).message);
+                unavailable.push(stream);
+                // A broker that is down affects many streams, and one wait for it is enough.
+                options.timeout = Some(Duration::ZERO);
+                continue;
+            }
+            Err(failure) => return Err(failure),
+        };
+        let groups = items(&response["groups"]);
+        if options.json {
+            for mut group in groups.iter().filter(|group| group.is_object()).cloned() {
+                group["stream"] = stream.into();
+                json_lines += &escape::json_line(&group);
+            }
+        } else {
+            for mut row in rows(&api, stream, groups).await? {
+                row.insert(0, stream.to_owned());
+                all_rows.push(row);
+            }
+        }
+    }
+    let printed = if options.json {
+        json_lines
+    } else {
+        table::render(&[&["STREAM"], &HEADINGS[..]].concat(), all_rows.into_iter())
+    };
+    output::write(printed).await?;
+    if unavailable.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::retry(format!(
+        "the list lacks the groups of these streams, which are unavailable: {}",
+        unavailable.join(", ")
+    )))
+}
+
+async fn rows(api: &Client, stream: &str, groups: &[Value]) -> Result<Vec<Vec<String>>, Failure> {
+    if groups.is_empty() {
+        return Ok(Vec::new());
+    }
+    let found = api.stream(stream).await?;
+    // The lag is exact only in a memory stream, where all offsets are records.
+    let is_exact = found.is_some_and(|found| found.stream.spec.class == StreamClass::Memory);
+    let is_empty = !is_exact && is_empty(api, stream).await;
+    let row = |group: &Value| {
+        let lag = match group["lag"].as_u64() {
+            Some(_) if is_empty && group["unacknowledged"].as_u64().unwrap_or(0) == 0 => "0".to_owned(),
+            Some(offsets) if !is_exact => table::at_most(offsets),
+            Some(_) | None => cell(&group["lag"]),
+        };
+        vec![
+            cell(&group["name"]),
+            cell(&group["kind"]),
+            items(&group["members"]).len().to_string(),
+            lag,
+            cell(&group["unacknowledged"]),
+            cell(&group["highestAttempt"]),
+            cell(&group["postponed"]),
+        ]
+    };
+    Ok(groups.iter().map(row).collect())
 }
 
 pub(crate) async fn reset(

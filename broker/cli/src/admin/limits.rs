@@ -58,7 +58,7 @@ async fn change_cluster(api: &Client, flags: &ClusterLimits) -> Result<LimitsRes
 
 fn to_failure(error: Error) -> Failure {
     if error.code() == Some("NoSuchPath") {
-        return Failure::permanent("this broker has no limits; upgrade it");
+        return Failure::permanent("this broker's version does not support limits; upgrade it");
     }
     to_usage_error(error)
 }

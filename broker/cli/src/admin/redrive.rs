@@ -103,7 +103,7 @@ impl Redriver<'_> {
             None => Err(groups::no_such_group(stream, name)),
             Some(group) if group["kind"] == "shared" => Ok(()),
             Some(_) => Err(Failure::permanent(format!(
-                "only a shared group takes records back, and {name} is not one; publish its dead letters again instead"
+                "only a shared group can be redriven, and {name} is not one; publish its dead letters again instead"
             ))),
         }
     }
@@ -115,13 +115,13 @@ impl Redriver<'_> {
         let metadata = client.metadata(source).await.map_err(Failure::from);
         if metadata.map_err(in_source)?.class == StreamClass::Memory {
             return Err(Failure::permanent(format!(
-                "the memory stream {source} cannot store which letters were handed back; use a durable or quorum dead-letter stream"
+                "the memory stream {source} cannot store which dead letters were handed back; use a durable or quorum dead-letter stream"
             )));
         }
         let stream = self.api.stream(source).await?;
         if stream.is_some_and(|found| found.stream.spec.compaction.is_some()) {
             return Err(Failure::permanent(format!(
-                "the compacted stream {source} keeps only the last letter of each key; use a dead-letter stream that is not compacted"
+                "the compacted stream {source} keeps only the last dead letter of each key; use a dead-letter stream that is not compacted"
             )));
         }
         let builder = client.subscribe(source).name(&subscription_name(self.flags));
@@ -161,7 +161,10 @@ impl Redriver<'_> {
             };
             let place = (letter.shard, letter.offset);
             let Some(incarnation) = origin.incarnation else {
-                self.leave(place, "a member of 0.3.0 has not said enough about its record");
+                self.leave(
+                    place,
+                    "it was written by a client of 0.3.0, which does not identify the original record",
+                );
                 continue;
             };
             let letters = shards.entry((origin.shard, incarnation)).or_default();
@@ -230,7 +233,7 @@ impl Redriver<'_> {
     fn leave(&mut self, (shard, offset): (u32, u64), reason: &str) {
         let source = &self.flags.dead_letters;
         output::note(&format!(
-            "the letter at shard {shard}, offset {offset} of {source} is left there: {reason}"
+            "the dead letter at shard {shard}, offset {offset} of {source} is left there: {reason}"
         ));
         self.left += 1;
     }

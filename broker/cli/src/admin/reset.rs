@@ -97,7 +97,7 @@ async fn reset(
             }
         }
         Err(Failure::retry(
-            "a program keeps subscribing under the name before the reset can",
+            "a running program keeps creating the subscription again before the reset can do so",
         ))
     };
     let outcome = stop.guard(attempts).await;

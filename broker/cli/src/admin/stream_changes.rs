@@ -90,16 +90,18 @@ pub(super) fn to_usage_error(error: Error) -> Failure {
         ));
     }
     if error.is_unknown_field("publishBytesPerSecond") {
-        return Failure::permanent("this broker has no rate limits; upgrade it");
+        return Failure::permanent("this broker's version does not support rate limits; upgrade it");
     }
     if error.is_unknown_field("partitioner") {
-        return Failure::permanent("this broker has no --partitioner; upgrade it");
+        return Failure::permanent("this broker's version does not support --partitioner; upgrade it");
     }
     if error.is_unknown_field("compaction") {
-        return Failure::permanent("this broker has no compacted streams; upgrade it");
+        return Failure::permanent("this broker's version does not support compacted streams; upgrade it");
     }
     if error.is_unknown_field("deduplicationWindow") {
-        return Failure::permanent("this broker has no --deduplication-window; upgrade it");
+        return Failure::permanent(
+            "this broker's version does not support --deduplication-window; upgrade it",
+        );
     }
     error.into()
 }

@@ -9,7 +9,7 @@ use felix_latency::units;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::{get, no_such_stream, not_a_broker, typed};
+use super::{get, has_no_records, no_such_stream, not_a_broker, typed};
 use crate::{
     command::{
         Options,
@@ -178,6 +178,7 @@ fn stream_row(stream: &Stream, shards: &[Shard], now: Timestamp) -> Vec<String> 
     let offsets = sum(Shard::max_records);
     let records = match stream.spec.class {
         StreamClass::Memory => offsets.to_string(),
+        _ if has_no_records(shards) => "0".to_owned(),
         // Brokers before 0.5.0 do not say which offsets a jump has skipped.
         _ if stream.losses.is_some() && shards.iter().any(may_hide_jump) => "-".to_owned(),
         // A snapshot has records below the log's first offset.
@@ -220,6 +221,7 @@ fn shard_row(shard: &Shard, now: Timestamp) -> Vec<String> {
 fn oldest(shards: &[Shard], now: Timestamp) -> String {
     let oldest = shards
         .iter()
+        .filter(|shard| !shard.only_control_batches)
         .filter_map(|shard| shard.oldest_record.as_ref()?.parse::<Timestamp>().ok())
         .min();
     let age = oldest.map(|time| table::age(now.duration_since(time).as_secs().try_into().unwrap_or(0)));

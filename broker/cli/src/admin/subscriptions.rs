@@ -3,7 +3,7 @@
 use felix_admin::{Client, Subscription, SubscriptionList, paths};
 use serde_json::{Value, json};
 
-use super::{get_of_stream, typed};
+use super::{get_of_stream, is_empty, typed};
 use crate::{
     command::{DeleteSubscription, Options},
     connection::Connection,
@@ -14,7 +14,8 @@ use crate::{
 };
 
 pub(crate) async fn list(stream: &str, connection: &Connection, options: Options) -> Result<(), Failure> {
-    let response = fetch(&connection.admin(options)?, stream, options).await?;
+    let api = connection.admin(options)?;
+    let response = fetch(&api, stream, options).await?;
     let printed = if options.json {
         items(&response["subscriptions"])
             .iter()
@@ -22,19 +23,23 @@ pub(crate) async fn list(stream: &str, connection: &Connection, options: Options
             .collect()
     } else {
         let list: SubscriptionList = typed(&response)?;
+        let is_empty = is_empty(&api, stream).await;
         table::render(
             &["NAME", "LAG", "COMMITTED OFFSETS"],
-            list.subscriptions.iter().map(row),
+            list.subscriptions
+                .iter()
+                .map(|subscription| row(subscription, is_empty)),
         )
     };
     output::write(printed).await.map(drop)
 }
 
-fn row(subscription: &Subscription) -> Vec<String> {
+fn row(subscription: &Subscription, is_stream_empty: bool) -> Vec<String> {
+    let lag = if is_stream_empty { 0 } else { subscription.lag };
     let shards = subscription.shards.iter();
     vec![
         subscription.name.clone(),
-        table::at_most(subscription.lag),
+        table::at_most(lag),
         offsets(shards.map(|shard| (shard.shard, shard.committed_offset))),
     ]
 }

@@ -24,10 +24,10 @@ impl<T> NewLimit<T> {
 #[derive(Args, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ClusterLimits {
-    /// How much each shard keeps in streams that are created from now on without --retention-bytes, for example 10Gi, or none
+    /// The --retention-bytes of new streams that are created without that flag, for example 10Gi. Write none for no limit
     #[arg(long, value_name = "SIZE", value_parser = size)]
     pub(crate) default_retention_bytes: Option<NewLimit<u64>>,
-    /// How many connections one identity may have at each broker while clients need tokens, or none
+    /// How many connections one identity may have to each broker. This applies only if clients need tokens. Write none for no limit
     #[arg(long, value_name = "NUMBER", value_parser = count)]
     pub(crate) connections_per_identity: Option<NewLimit<u32>>,
 }
@@ -44,7 +44,7 @@ pub(crate) struct LimitStream {
     /// Name of the stream
     #[arg(value_parser = values::stream)]
     pub(crate) name: String,
-    /// How much each shard takes from its publishers in a second, for example 10Mi, or none
+    /// How many bytes each shard accepts in a second, for example 10Mi. Write none for no limit
     #[arg(long, value_name = "SIZE", value_parser = rate)]
     pub(crate) publish_bytes_per_second: NewLimit<u64>,
 }
@@ -63,7 +63,7 @@ pub(super) fn size(text: &str) -> Result<NewLimit<u64>, &'static str> {
 
 pub(super) fn rate(text: &str) -> Result<NewLimit<u64>, &'static str> {
     limit(text, |text| values::rate(text).ok().filter(|bytes| *bytes > 0))
-        .ok_or("write the bytes of one second, such as 10Mi or 5MB/s, or none")
+        .ok_or("write a number of bytes per second, such as 10Mi or 5MB/s, or none")
 }
 
 pub(super) fn age(text: &str) -> Result<NewLimit<u64>, &'static str> {

@@ -6,7 +6,8 @@ use clap::{Args, Subcommand};
 
 use super::{
     Bench, ClusterLimits, Command, CreateStream, DeleteGroup, DeleteStream, DeleteSubscription, LimitStream,
-    Publish, Redrive, Reply, ResetGroup, ResetSubscription, SendRequest, Tail, UpdateStream, values,
+    Publish, Redrive, Reply, ResetGroup, ResetSubscription, SendRequest, ShowTable, Tail, UpdateStream,
+    values,
 };
 use crate::{completions::Shell, exit::Failure};
 
@@ -15,7 +16,7 @@ use crate::{completions::Shell, exit::Failure};
 pub(crate) enum Line {
     #[command(flatten)]
     Command(CommandLine),
-    /// Print the hash of the password on standard input, for a user of the admin API's authentication
+    /// Read a password from standard input and print its hash, to add a user through the admin API
     HashPassword,
     /// Print the completions for a shell
     Completions {
@@ -33,22 +34,24 @@ pub(crate) enum CommandLine {
     /// Print the records of a stream as they come
     #[command(visible_alias = "sub")]
     Tail(Tail),
+    /// Print the latest value of each key of a compacted stream
+    Table(ShowTable),
     /// Send a request, and print its reply
     #[command(visible_alias = "req")]
     Request(SendRequest),
     /// Print the requests of a stream, and reply to each
     Reply(Reply),
-    /// List the streams, show the shards of one, or create, update or delete one
+    /// List, show, create, update or delete streams
     Streams(Streams),
-    /// List the named subscriptions of a stream with their lag, or reset or delete one
+    /// List, reset or delete the named subscriptions of a stream
     Subscriptions(Subscriptions),
-    /// List the consumer groups of a stream with their members and lag, or reset, redrive or delete one
+    /// List, reset, redrive or delete consumer groups
     Groups(Groups),
     /// List the brokers, and how many shards each leads
     Brokers,
-    /// List who is connected, from where, and how far behind: the slowest 100
+    /// List the 100 connected clients that lag most
     Clients,
-    /// Show or change the default retention, and the limit of connections for each identity
+    /// Show or change the default retention and the limit on connections
     Limits(ClusterLimits),
     /// Measure latency and throughput for about a minute, at full load
     Bench(Bench),
@@ -57,7 +60,7 @@ pub(crate) enum CommandLine {
 #[derive(Args)]
 #[command(disable_help_subcommand = true)]
 pub(crate) struct Streams {
-    /// Show the shards of this stream. If it is named like a command, write -- before it
+    /// Show the shards of this stream. If its name is also a command, write -- before it [default: list all streams]
     #[arg(value_parser = values::stream)]
     name: Option<String>,
     #[command(subcommand)]
@@ -66,11 +69,13 @@ pub(crate) struct Streams {
 
 #[derive(Subcommand)]
 enum StreamChange {
-    /// Create a stream; an existing one is never changed
+    /// List all streams with their size and state
+    List,
+    /// Create a stream. An existing stream is never changed
     Create(CreateStream),
-    /// Change the retention, ring or rate limit of a stream; its other settings stay
+    /// Change settings of a stream. Those that you do not give stay as they are
     Update(UpdateStream),
-    /// Set or lift the rate limit of a stream
+    /// Set or remove the rate limit of a stream
     Limit(LimitStream),
     /// Delete a stream with all its records
     Delete(DeleteStream),
@@ -79,7 +84,7 @@ enum StreamChange {
 #[derive(Args)]
 #[command(disable_help_subcommand = true, subcommand_negates_reqs = true)]
 pub(crate) struct Subscriptions {
-    /// List the subscriptions of this stream. If it is named like a command, write -- before it
+    /// List the subscriptions of this stream. If its name is also a command, write -- before it
     #[arg(required = true, value_parser = values::stream)]
     stream: Option<String>,
     #[command(subcommand)]
@@ -88,17 +93,23 @@ pub(crate) struct Subscriptions {
 
 #[derive(Subcommand)]
 enum SubscriptionChange {
-    /// Move a named subscription to other offsets; this ends the program that reads under the name
+    /// List the named subscriptions of a stream with their lag
+    List {
+        /// Name of the stream
+        #[arg(value_parser = values::stream)]
+        stream: String,
+    },
+    /// Move a named subscription to other offsets. A program that uses it is disconnected
     Reset(ResetSubscription),
     /// Delete a named subscription with its committed offsets
     Delete(DeleteSubscription),
 }
 
 #[derive(Args)]
-#[command(disable_help_subcommand = true, subcommand_negates_reqs = true)]
+#[command(disable_help_subcommand = true)]
 pub(crate) struct Groups {
-    /// List the groups of this stream. If it is named like a command, write -- before it
-    #[arg(required = true, value_parser = values::stream)]
+    /// List the groups of this stream. If its name is also a command, write -- before it [default: those of all streams]
+    #[arg(value_parser = values::stream)]
     stream: Option<String>,
     #[command(subcommand)]
     change: Option<GroupChange>,
@@ -106,11 +117,17 @@ pub(crate) struct Groups {
 
 #[derive(Subcommand)]
 enum GroupChange {
-    /// Move a group to another start; stop its members first
+    /// List consumer groups with their members and lag
+    List {
+        /// Name of the stream [default: all streams]
+        #[arg(value_parser = values::stream)]
+        stream: Option<String>,
+    },
+    /// Move a group to another position in its stream. Stop its members first
     Reset(ResetGroup),
-    /// Hand dead letters back to the group that has failed them, and to no other
+    /// Deliver a group's dead letters to it again. Other groups do not get them
     Redrive(Redrive),
-    /// Delete a group with its position; this ends its members
+    /// Delete a group with its position. Its members are disconnected
     Delete(DeleteGroup),
 }
 
@@ -135,13 +152,14 @@ impl CommandLine {
                 Command::Publish(publish)
             }
             Self::Tail(tail) => Command::Tail(tail),
+            Self::Table(flags) => Command::Table(flags),
             Self::Request(mut request) => {
                 request.value.take_if(|value| is_standard_input(value));
                 Command::Request(request)
             }
             Self::Reply(reply) => Command::Reply(reply),
             Self::Streams(Streams { name, change }) => match (name, change) {
-                (None, None) => Command::Streams,
+                (None, None | Some(StreamChange::List)) => Command::Streams,
                 (Some(name), None) => Command::Shards(name),
                 (None, Some(StreamChange::Create(flags))) => Command::CreateStream(flags),
                 (None, Some(StreamChange::Update(flags))) => Command::UpdateStream(flags),
@@ -149,28 +167,32 @@ impl CommandLine {
                 (None, Some(StreamChange::Delete(flags))) => Command::DeleteStream(flags),
                 (Some(_), Some(_)) => {
                     return Err(Failure::usage(
-                        "write `streams create NAME`, `streams update NAME`, `streams limit NAME` or `streams delete NAME`",
+                        "the command comes before the stream's name; write `streams create NAME`, `streams update NAME`, `streams limit NAME` or `streams delete NAME`",
                     ));
                 }
             },
             Self::Subscriptions(Subscriptions { stream, change }) => match (stream, change) {
-                (Some(stream), None) => Command::Subscriptions(stream),
+                (Some(stream), None) | (None, Some(SubscriptionChange::List { stream })) => {
+                    Command::Subscriptions(stream)
+                }
                 (None, Some(SubscriptionChange::Reset(flags))) => Command::ResetSubscription(flags),
                 (None, Some(SubscriptionChange::Delete(flags))) => Command::DeleteSubscription(flags),
                 (None, None) | (Some(_), Some(_)) => {
                     return Err(Failure::usage(
-                        "write `subscriptions reset STREAM NAME` or `subscriptions delete STREAM NAME`",
+                        "the command comes before the stream's name; write `subscriptions reset STREAM NAME` or `subscriptions delete STREAM NAME`",
                     ));
                 }
             },
             Self::Groups(Groups { stream, change }) => match (stream, change) {
-                (Some(stream), None) => Command::Groups(stream),
+                (stream, None) | (None, Some(GroupChange::List { stream })) => {
+                    stream.map_or(Command::AllGroups, Command::Groups)
+                }
                 (None, Some(GroupChange::Reset(flags))) => Command::ResetGroup(flags),
                 (None, Some(GroupChange::Redrive(flags))) => Command::Redrive(flags),
                 (None, Some(GroupChange::Delete(flags))) => Command::DeleteGroup(flags),
-                (None, None) | (Some(_), Some(_)) => {
+                (Some(_), Some(_)) => {
                     return Err(Failure::usage(
-                        "write `groups reset STREAM NAME`, `groups redrive STREAM NAME` or `groups delete STREAM NAME`",
+                        "the command comes before the stream's name; write `groups reset STREAM NAME`, `groups redrive STREAM NAME` or `groups delete STREAM NAME`",
                     ));
                 }
             },

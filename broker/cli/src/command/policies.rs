@@ -14,16 +14,16 @@ use crate::json::text;
 #[derive(Args, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Policies {
-    /// Let subscriptions of a memory stream use the policy block, with which publishers wait for them [default: false]
+    /// Allow the policy block, with which a slow subscription of a memory stream makes the publishers wait [default: false]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     allow_block: Option<bool>,
-    /// What happens to a slow subscription of a memory stream that names no policy [default: drop_new]
+    /// What happens when a subscription of a memory stream is too slow, unless it has chosen a policy itself [default: drop_new]
     #[arg(long, ignore_case = true, value_parser = one_of::<SlowSubscriberPolicy>(&["drop_new", "drop_old", "block"]))]
     policy: Option<SlowSubscriberPolicy>,
     /// How far a subscription of a memory stream may lag before its policy applies [default: 8Mi]
     #[arg(long, value_name = "SIZE", value_parser = values::bytes)]
     window_bytes: Option<u64>,
-    /// Whether publishers wait or are refused, at the rate limit or when the broker's memory is full [default: pace]
+    /// What happens at the rate limit, or when the broker's memory is full: pace makes publishers wait, and shed refuses their records [default: pace]
     #[arg(long, ignore_case = true, value_parser = one_of::<Overload>(&["pace", "shed"]))]
     overload: Option<Overload>,
 }

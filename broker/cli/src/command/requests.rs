@@ -13,7 +13,7 @@ pub(crate) struct SendRequest {
     /// Name of a memory stream
     #[arg(value_parser = values::stream)]
     pub(crate) stream: String,
-    /// The request. Without it, or with -, all of standard input is the request
+    /// The value of the request. Without a VALUE, or with -, all of standard input is sent
     #[arg(allow_negative_numbers = true)]
     pub(crate) value: Option<OsString>,
     /// Key of the request

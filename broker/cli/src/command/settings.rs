@@ -17,17 +17,17 @@ const DEFAULT_WINDOW_BYTES: u64 = 8 << 20;
 #[derive(Args, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Settings {
-    /// Where an acknowledged record is: in memory, on the broker's disk, or on the disks of two of three brokers
+    /// Where records are stored: memory keeps them in memory, durable on one broker's disk, and quorum replicates them to three brokers
     #[arg(long, default_value = "memory", ignore_case = true, value_parser = class())]
     class: StreamClass,
-    /// Number of shards, among which records are divided by their keys
+    /// Number of shards. Records with the same key go to the same shard. The number cannot change later
     #[arg(long, default_value_t = 1, value_name = "NUMBER", value_parser = values::shards)]
     shards: u32,
-    /// With kafka, Kafka's producers may send records with keys to several shards [default: felix]
+    /// How keys are mapped to shards. Choose kafka if Kafka's producers send records with keys to a stream with several shards [default: felix]
     #[arg(long, ignore_case = true, value_parser = partitioner())]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     partitioner: Option<Partitioner>,
-    /// Keep the latest record of each key for ever, whatever the retention; for durable and quorum streams
+    /// Keep the latest record of each key for ever, whatever the retention. The stream must be durable or quorum
     #[arg(long)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     compacted: bool,
@@ -38,17 +38,17 @@ pub(crate) struct Settings {
     /// How long a durable or quorum stream keeps records, for example 36h [default: 7d, or 1h if compacted]
     #[arg(long, value_name = "DURATION", value_parser = values::seconds)]
     retention_age: Option<u64>,
-    /// How much each shard of a durable or quorum stream keeps, for example 10Gi [default: that of `limits`, or no limit]
+    /// How much each shard of a durable or quorum stream keeps, for example 10Gi [default: what `felix limits` shows]
     #[arg(long, value_name = "SIZE", value_parser = values::bytes)]
     retention_bytes: Option<u64>,
-    /// How much each shard keeps in memory [default: 64Mi]
+    /// How many bytes of its newest records each shard keeps in memory [default: 64Mi]
     #[arg(long, value_name = "SIZE", value_parser = values::bytes)]
     ring_bytes: Option<u64>,
-    /// How much each shard takes from its publishers in a second, for example 10Mi [default: no limit]
+    /// How many bytes each shard accepts in a second, for example 10Mi [default: no limit]
     #[arg(long, value_name = "SIZE", value_parser = values::rate)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     publish_bytes_per_second: Option<u64>,
-    /// How many ids each shard remembers, to store a record with an id only once [default: such records are refused]
+    /// How many record ids each shard remembers, in order to drop duplicates [default: records with an id are refused]
     #[arg(long, value_name = "NUMBER")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deduplication_window: Option<u32>,

@@ -17,20 +17,20 @@ pub(crate) struct UpdateStream {
     /// How long a durable or quorum stream keeps records, for example 36h
     #[arg(long, group = "settings", value_name = "DURATION", value_parser = values::seconds)]
     retention_age: Option<u64>,
-    /// How much each shard of a durable or quorum stream keeps, for example 10Gi, or none
+    /// How much each shard of a durable or quorum stream keeps, for example 10Gi. Write none for no limit
     #[arg(long, group = "settings", value_name = "SIZE", value_parser = limits::size)]
     retention_bytes: Option<NewLimit<u64>>,
-    /// How long a compacted stream keeps deletions, for example 7d, or none for no limit
+    /// How long a compacted stream keeps deletions, for example 7d. Write none to keep them for ever
     #[arg(long, group = "settings", value_name = "DURATION", value_parser = limits::age)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deletion_retention: Option<NewLimit<u64>>,
-    /// How much each shard keeps in memory, for example 64Mi
+    /// How many bytes of its newest records each shard keeps in memory, for example 64Mi
     #[arg(long, group = "settings", value_name = "SIZE", value_parser = values::bytes)]
     ring_bytes: Option<u64>,
-    /// How much each shard takes from its publishers in a second, for example 10Mi, or none
+    /// How many bytes each shard accepts in a second, for example 10Mi. Write none for no limit
     #[arg(long, group = "settings", value_name = "SIZE", value_parser = limits::rate)]
     publish_bytes_per_second: Option<NewLimit<u64>>,
-    /// How many ids each shard remembers, or none
+    /// How many record ids each shard remembers, in order to drop duplicates. Write none to refuse records with an id
     #[arg(long, group = "settings", value_name = "NUMBER", value_parser = limits::count)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deduplication_window: Option<NewLimit<u32>>,

@@ -32,7 +32,7 @@ pub(super) fn shards(text: &str) -> Result<u32, &'static str> {
     let shards = text.trim().parse::<u16>().ok().filter(|shards| *shards > 0);
     shards
         .map(u32::from)
-        .ok_or("write a small number from 1 on, such as 4")
+        .ok_or("write a number of shards, at least 1, such as 4")
 }
 
 pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
@@ -98,7 +98,7 @@ pub(crate) fn exact_bytes(bytes: u64) -> String {
 /// Bytes a second, with or without `/s`.
 pub(super) fn rate(text: &str) -> Result<u64, &'static str> {
     let size = text.trim().strip_suffix("/s").unwrap_or(text);
-    bytes(size).map_err(|_| "write the bytes of one second, such as 10Mi or 5MB/s")
+    bytes(size).map_err(|_| "write a number of bytes per second, such as 10Mi or 5MB/s")
 }
 
 /// A duration for a flag that also takes a time. There, `14:30:00` would be meant as a time of day, and not as 14.5 hours.

@@ -63,7 +63,9 @@ pub(super) enum Identity {
 impl Identity {
     pub(super) fn choose(command: &Command, account: Option<Account>) -> Result<Self, Failure> {
         match command {
-            Command::Publish(_) | Command::Tail(_) | Command::Request(_) | Command::Reply(_) => Ok(Self::Client(account)),
+            Command::Publish(_) | Command::Tail(_) | Command::Table(_) | Command::Request(_) | Command::Reply(_) => {
+                Ok(Self::Client(account))
+            }
             // The admin token must not leave the cluster's namespace.
             Command::ResetSubscription(_) | Command::Redrive(_)
                 if account
@@ -71,7 +73,7 @@ impl Identity {
                     .is_some_and(|account| account.namespace.is_some()) =>
             {
                 Err(Failure::usage(
-                    "a reset or a redrive runs in the cluster's namespace; write --service-account NAME with an account of that",
+                    "a reset or a redrive runs in the cluster's namespace; give --service-account the name of an account in that namespace",
                 ))
             }
             Command::ResetSubscription(_) | Command::Redrive(_) => Ok(Self::AdminAndClient(account)),
@@ -83,6 +85,7 @@ impl Identity {
             | Command::Subscriptions(_)
             | Command::DeleteSubscription(_)
             | Command::Groups(_)
+            | Command::AllGroups
             | Command::ResetGroup(_)
             | Command::DeleteGroup(_)
             | Command::Brokers
@@ -91,7 +94,7 @@ impl Identity {
             | Command::LimitStream(_)
             | Command::Bench(_) => account.map_or(Ok(Self::Admin), |_| {
                 Err(Failure::usage(
-                    "--service-account is for publish, tail, request, reply, port-forward, subscriptions reset and groups redrive only; leave it out",
+                    "--service-account is for publish, tail, table, request, reply, port-forward, subscriptions reset and groups redrive only; leave it out",
                 ))
             }),
         }

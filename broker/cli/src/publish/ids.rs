@@ -22,7 +22,7 @@ impl IdCounts {
         let most = self.most;
         (most > u64::from(window)).then(|| {
             format!(
-                "warning: a shard got {most} ids and remembers only {window}, so these records are stored twice if they were sent before or are sent again; raise the stream's --deduplication-window"
+                "warning: a shard got {most} ids and remembers only {window}, so it cannot recognise all of these records as duplicates; raise the stream's --deduplication-window"
             )
         })
     }

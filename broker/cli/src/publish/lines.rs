@@ -44,7 +44,7 @@ impl Lines {
         };
         if self.open.len() > MAX_BATCH_BYTES * growth {
             return Err(Failure::permanent(
-                "it is larger than any broker takes; divide it",
+                "it is larger than any broker accepts; split it into smaller records",
             ));
         }
         let mut lines = Vec::new();

@@ -86,8 +86,8 @@ impl Summary {
     }
 
     /// The failure of the command: the worse of the records' failure and the one that stopped the sending.
-    pub(super) fn outcome(self, sending: Result<(), Failure>) -> Result<(), Failure> {
-        let failures = self.failure.into_iter().chain(sending.err());
+    pub(super) fn take_outcome(&mut self, sending: Result<(), Failure>) -> Result<(), Failure> {
+        let failures = self.failure.take().into_iter().chain(sending.err());
         failures.reduce(worse).map_or(Ok(()), Err)
     }
 
@@ -222,7 +222,7 @@ mod tests {
         ] {
             let mut summary = Summary::default();
             summary.count(1, &NOT_SENT);
-            assert_eq!(summary.outcome(Err(sending)).unwrap_err().exit, exit);
+            assert_eq!(summary.take_outcome(Err(sending)).unwrap_err().exit, exit);
         }
     }
 

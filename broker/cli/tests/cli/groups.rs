@@ -113,3 +113,37 @@ async fn the_lag_in_a_durable_stream_is_shown_as_an_upper_limit() {
     let rows = broker.felix("groups payments").ends(0).await.rows(4);
     assert!(rows[1].contains(" <="), "{rows:?}");
 }
+
+#[tokio::test]
+async fn without_a_stream_the_groups_of_all_streams_are_listed() {
+    let broker = Broker::start().await;
+    for stream in ["orders", "payments"] {
+        broker.felix(&format!("publish {stream} a")).ends(0).await;
+        let join = format!("tail {stream} --group billing -o earliest -c 1");
+        broker.felix(&join).ends(0).await;
+    }
+    for (run, line) in BOTH.into_iter().zip(["groups", "groups list"]) {
+        let rows = run(&broker, line).ends(0).await.rows(2);
+        assert_eq!(rows, ["STREAM NAME", "orders billing", "payments billing"]);
+    }
+    let json = broker.felix("groups --json").ends(0).await.json();
+    assert_eq!([&json[1]["stream"], &json[1]["name"]], ["payments", "billing"]);
+}
+
+#[tokio::test]
+async fn a_stream_with_only_the_state_of_its_readers_counts_no_records() {
+    let broker = Broker::start().await;
+    let client = in_time(broker.client().connect()).await.unwrap();
+    let joining = client.subscribe("payments").group("billing");
+    let member = in_time(joining.session_timeout(SESSION_TIMEOUT).open())
+        .await
+        .unwrap();
+    in_time(member.close()).await.unwrap();
+    broker.felix("tail payments --name archive --exit").ends(0).await;
+    let rows = async |line, columns| broker.felix(line).ends(0).await.rows(columns);
+    assert_eq!(rows("streams list", 4).await[2], "payments durable 1 0");
+    assert!(rows("groups payments", 4).await[1].ends_with(" 0"));
+    assert_eq!(rows("subscriptions list payments", 2).await[1], "archive 0");
+    broker.felix("publish payments a").ends(0).await;
+    assert!(rows("streams list", 4).await[2].contains(" <="));
+}

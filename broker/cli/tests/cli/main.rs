@@ -22,6 +22,7 @@ mod restored_streams;
 mod streams;
 mod subscriptions;
 mod support;
+mod table;
 mod tail;
 mod tokens;
 mod update;

@@ -345,3 +345,12 @@ async fn a_null_value_is_told_how_to_delete_a_key() {
     let publish = broker.felix(r#"publish orders --from-json {"key":"beer","value":null}"#);
     publish.ends(1).await.noted(r#""deletes":true"#);
 }
+
+#[tokio::test]
+async fn the_error_comes_before_the_lines_that_were_not_stored() {
+    let broker = Broker::start().await;
+    let ended = broker.felix("publish nowhere a").ends(1).await;
+    let notes = Vec::from_iter(ended.notes.lines());
+    assert!(notes[0].contains("nowhere"), "{notes:?}");
+    assert_eq!(notes[1..], ["felix: lines not stored: 1-"]);
+}

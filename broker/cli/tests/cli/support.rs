@@ -170,7 +170,7 @@ async fn read_line(pipe: &mut (impl AsyncRead + Unpin)) -> String {
 pub(crate) struct Ended {
     pub(crate) bytes: Vec<u8>,
     pub(crate) text: String,
-    notes: String,
+    pub(crate) notes: String,
 }
 
 impl Ended {
