@@ -49,8 +49,10 @@ async fn open(client: &Client, flags: &ShowTable, is_in_pod: bool) -> Result<Tab
     for prefix in &flags.prefixes {
         builder = builder.prefix(prefix.as_bytes());
     }
-    if let Some(bytes) = flags.max_bytes.or(is_in_pod.then_some(MAX_BYTES_IN_POD)) {
+    if let Some(bytes) = flags.max_bytes {
         builder = builder.max_bytes(bytes);
+    } else if is_in_pod {
+        builder = builder.max_bytes(MAX_BYTES_IN_POD);
     }
     Ok(builder.open().await?)
 }
