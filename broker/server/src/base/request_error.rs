@@ -36,6 +36,11 @@ impl RequestError {
     }
 }
 
+/// The error that a close code of a stream or connection stands for; `None` if it is too large for one.
+pub(crate) fn error_code(code: VarInt) -> Option<ErrorCode> {
+    u16::try_from(code.into_inner()).ok().map(ErrorCode::from_wire)
+}
+
 /// The close code of streams and connections for an error.
 pub(crate) fn close_code(code: ErrorCode) -> VarInt {
     VarInt::from_u32(u32::from(code.to_wire()))

@@ -9,7 +9,7 @@ use tokio::time;
 
 use crate::{
     base::{
-        request_error::{RequestError, close_code},
+        request_error::{RequestError, close_code, error_code},
         shutdown::Phase,
     },
     clients::{context::ClientContext, frames::FrameError},
@@ -32,9 +32,9 @@ impl From<FrameError> for RequestError {
 /// A broker that forwards a QUIC stream resets it with a transient error, such as `Overloaded`. Its client gets the response, and
 /// has to try again.
 fn response_to_reset(code: VarInt) -> ErrorCode {
-    match u16::try_from(code.into_inner()).map(ErrorCode::from_wire) {
-        Ok(code) if code.kind() == ErrorKind::Retry => code,
-        Ok(_) | Err(_) => ErrorCode::ProtocolViolation,
+    match error_code(code) {
+        Some(code) if code.kind() == ErrorKind::Retry => code,
+        Some(_) | None => ErrorCode::ProtocolViolation,
     }
 }
 

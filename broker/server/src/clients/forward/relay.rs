@@ -20,7 +20,7 @@ use crate::{
     auth::session::Session,
     base::{
         limiter::{Limiter, Permit},
-        request_error::RequestError,
+        request_error::{RequestError, error_code},
     },
     clients::{context::ForwardLimits, refusal::encode},
     cluster::Cluster,
@@ -305,7 +305,7 @@ impl Relay {
         let ConnectionError::ApplicationClosed(close) = self.connection.close_reason()? else {
             return None;
         };
-        let code = ErrorCode::from_wire(u16::try_from(close.error_code.into_inner()).ok()?);
+        let code = error_code(close.error_code)?;
         // On a QUIC stream the client would take that code as final, although it only needs its next token.
         let code = if code == ErrorCode::Unauthenticated {
             ErrorCode::TokenNotYetValid
