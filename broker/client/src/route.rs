@@ -214,8 +214,8 @@ impl Route {
                 .await
                 .ok();
         };
-        // The first attempt may take over a named subscription. So it is not abandoned at a live broker, where it could take
-        // effect after its own retry.
+        // The first attempt may take over a named subscription. So it is not abandoned at a live broker: one of 0.4.0 could let
+        // it take effect after its own retry.
         let (has_opened, used) = (lock(&self.attempts).has_opened, Arc::downgrade(link));
         tokio::select! {
             () = elected, if has_opened => {}

@@ -28,9 +28,6 @@ use named::Named;
 use opening::SubscribeParams;
 use reader::{ShardReader, open_together};
 
-/// How often a subscription takes its name over while it opens.
-const MAX_TAKEOVERS: usize = 4;
-
 /// Where a subscription begins.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
@@ -153,22 +150,7 @@ impl SubscribeBuilder {
     /// With [`Start::Earliest`] or [`resume`](Self::resume), shards whose leader is unavailable are opened later. With other
     /// starts, this waits for them.
     pub async fn open(self) -> Result<Subscription, SubscribeError> {
-        self.client.when_ready(|| self.open_as_newest()).await
-    }
-
-    /// An attempt that has timed out at a paused broker can take the name over when that broker goes on. A subscription that is
-    /// still opening is the newest one, so it takes the name again.
-    async fn open_as_newest(&self) -> Result<Subscription, SubscribeError> {
-        for _ in 1..MAX_TAKEOVERS {
-            match self.open_once().await {
-                Err(SubscribeError::Refused {
-                    code: ErrorCode::Superseded,
-                    ..
-                }) => {}
-                opened => return opened,
-            }
-        }
-        self.open_once().await
+        self.client.when_ready(|| self.open_once()).await
     }
 
     fn checked_name(&self) -> Result<Option<SubscriptionName>, SubscribeError> {

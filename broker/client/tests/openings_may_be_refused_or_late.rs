@@ -81,19 +81,6 @@ async fn a_subscription_that_gets_no_answer_is_given_up() {
 }
 
 #[tokio::test]
-async fn a_subscription_that_is_superseded_while_it_opens_tries_a_few_times_more() {
-    let broker = Broker::start(1).await;
-    let client = broker.client().await;
-    broker.close_to_subscribers(Some(ErrorCode::Superseded));
-    let error = within(client.subscribe(STREAM).open()).await.unwrap_err();
-    assert!(
-        matches!(error, SubscribeError::Refused { code, .. } if code == ErrorCode::Superseded),
-        "{error}"
-    );
-    within(broker.openings(4)).await;
-}
-
-#[tokio::test]
 async fn a_connection_that_has_no_stream_left_is_named_as_the_reason() {
     let broker = Broker::start(1).await;
     let client = client_with_short_timeout(&broker).await;

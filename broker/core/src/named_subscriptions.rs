@@ -148,6 +148,15 @@ impl NamedSubscriptions {
         }
     }
 
+    /// Fails if the name has a generation of `limit` or above, unless that is 0. A subscriber sets the limit just above the generation
+    /// that it knows. So a request that arrives after its own retry, or after any other takeover, has no effect.
+    pub fn check_takeover(&self, name: &SubscriptionName, limit: Generation) -> Result<(), NameRefusal> {
+        match self.claim(name) {
+            Some(claim) if limit.0 > 0 && claim.generation >= limit => Err(NameRefusal::Superseded),
+            Some(_) | None => Ok(()),
+        }
+    }
+
     /// The claim that shard 0 gives to a new subscriber while its log ends at `end`, and the control batch that stores it. The
     /// generation is the offset after that batch, so it rises whatever is deleted or removed. Only a new name takes `start`.
     pub fn prepare_takeover(

@@ -197,6 +197,20 @@ fn retention_waits_until_committed_offsets_are_synced_further_on() {
 }
 
 #[test]
+fn a_takeover_with_a_limit_is_possible_only_until_the_next_one() {
+    let mut world = World::new();
+    let check = |world: &World, limit| world.shard.names().check_takeover(&name(0), Generation(limit));
+    let mut limit = 1;
+    for _ in 0..3 {
+        assert_eq!(check(&world, limit), Ok(()));
+        let claim = world.take_over(&name(0)).unwrap();
+        assert_eq!(check(&world, limit), Err(NameRefusal::Superseded));
+        assert_eq!(check(&world, 0), Ok(()), "older clients send no limit");
+        limit = claim.generation.0 + 1;
+    }
+}
+
+#[test]
 fn another_shard_refuses_lower_generations_and_replaces_what_a_deletion_has_left() {
     let mut world = World::new();
     let mut claim = |created, generation| {

@@ -5,10 +5,13 @@ use std::{fmt::Debug, fs, time::Duration};
 use crate::support::{
     STREAM, broker_with, client_of, metric, next, next_number,
     process::{self, Process},
-    publish, within,
+    publish,
+    wire::{encoded, greeted, read_frame},
+    within,
 };
 use felix_broker::{StreamClass, StreamSpec};
 use felix_client::{Client, Delivery, ErrorCode, GapReason, SlowPolicy, Start, SubscribeError, Subscription};
+use felix_wire::{Frame, Generation, ShardId, StreamName, Subscribe, SubscribeNamed, SubscriptionName};
 use hyper::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -149,6 +152,71 @@ async fn the_newest_subscription_wins_also_across_crashes() {
     let mut fourth = billing(&client).await;
     assert_eq!(refusal(third.commit()).await, ErrorCode::Superseded);
     assert_eq!(next_number(&mut fourth).await, 0);
+}
+
+/// A paused broker may pass a request on long after the client has given it up and tried another broker.
+#[tokio::test]
+async fn a_takeover_that_arrives_late_does_not_end_the_subscription() {
+    let broker = broker_with(|spec| spec.class = StreamClass::Durable).await;
+    let client = client_of(&broker).await;
+    let (_endpoint, connection, _control, _answers) = greeted(&broker).await;
+    let take_over = async |limit| {
+        let request = SubscribeNamed {
+            name: SubscriptionName::new("billing").unwrap(),
+            generation: Generation::NEW,
+            committed: None,
+            subscribe: Subscribe {
+                takeover_limit: Generation(limit),
+                ..Subscribe::new(
+                    StreamName::new(STREAM).unwrap(),
+                    ShardId(0),
+                    felix_wire::Start::Latest,
+                )
+            },
+        };
+        let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
+        within(send.write_all(&encoded(&Frame::SubscribeNamed(request))))
+            .await
+            .unwrap();
+        read_frame(&mut recv).await
+    };
+    let mut limit = 1;
+    for number in 0..2 {
+        let mut reader = billing(&client).await;
+        let Frame::Error(error) = take_over(limit).await else {
+            panic!("the name is taken over")
+        };
+        assert_eq!(error.code, ErrorCode::Superseded);
+        limit = error.detail + 1;
+        publish(&client, number..number + 1, 8).await;
+        assert_eq!(next_number(&mut reader).await, number);
+        reader.commit().await.unwrap();
+    }
+    assert!(matches!(take_over(limit).await, Frame::SubscribedNamed(_)));
+    // Clients of 0.4.0 send no limit.
+    assert!(matches!(take_over(0).await, Frame::SubscribedNamed(_)));
+}
+
+#[tokio::test]
+async fn of_many_subscriptions_that_open_at_once_each_takes_the_name_once_and_one_keeps_it() {
+    let broker = broker_with(|spec| spec.class = StreamClass::Durable).await;
+    let client = client_of(&broker).await;
+    let open = |_| client.subscribe(STREAM).name("billing").open();
+    let openings: tokio::task::JoinSet<_> = (0..8).map(open).collect();
+    let opened = within(openings.join_all()).await;
+    publish(&client, 0..1, 8).await;
+    let mut holders = 0;
+    for mut subscription in opened.into_iter().map(Result::unwrap) {
+        let handled = match within(subscription.next()).await {
+            Ok(_) => subscription.commit().await,
+            Err(error) => Err(error),
+        };
+        match handled {
+            Ok(()) => holders += 1,
+            refused => assert_eq!(refusal(async { refused }).await, ErrorCode::Superseded),
+        }
+    }
+    assert_eq!(holders, 1);
 }
 
 #[tokio::test]

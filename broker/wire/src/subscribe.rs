@@ -8,6 +8,7 @@ use crate::frame::{DecodeError, FrameHead, FrameKind};
 use crate::ids::{Incarnation, Nanos, Offset, ShardId};
 use crate::limits::MAX_BATCH_RECORDS;
 use crate::name::StreamName;
+use crate::named::Generation;
 use crate::route::Owner;
 
 /// Where a subscription begins.
@@ -87,6 +88,9 @@ pub struct Subscribe {
     pub first_horizon: Offset,
     /// The highest horizon that it was told of, if that lies above its start and its first horizon; otherwise 0.
     pub horizon: Offset,
+    /// A named subscription that asks for a new generation takes its name over only from a generation below this one; 0 for no limit.
+    /// Brokers of 0.4.0 and older ignore it.
+    pub takeover_limit: Generation,
 }
 
 impl Subscribe {
@@ -107,6 +111,7 @@ impl Subscribe {
             filter: None,
             first_horizon: Offset::ZERO,
             horizon: Offset::ZERO,
+            takeover_limit: Generation(0),
         }
     }
 
@@ -141,6 +146,7 @@ impl Subscribe {
             filter: KeyFilter::decode_optional(&mut fields)?,
             first_horizon: offset_or_nothing(&mut fields, "first horizon")?,
             horizon: offset_or_nothing(&mut fields, "horizon")?,
+            takeover_limit: Generation(offset_or_nothing(&mut fields, "takeover limit")?.0),
         })
     }
 
@@ -168,17 +174,19 @@ impl Subscribe {
         out.put_u8(self.policy.map_or(0, SlowPolicy::to_wire));
         out.put_u64_le(self.window);
         out.put_u64_le(self.credit);
-        let has_horizon = self.first_horizon.max(self.horizon) > Offset::ZERO;
+        // The frame ends with the last of these numbers that is not 0.
+        let numbers = [self.first_horizon.0, self.horizon.0, self.takeover_limit.0];
+        let count = numbers
+            .iter()
+            .rposition(|number| *number > 0)
+            .map_or(0, |last| last + 1);
         match &self.filter {
             Some(filter) => filter.encode(out),
-            None if has_horizon => out.put_u8(0),
+            None if count > 0 => out.put_u8(0),
             None => {}
         }
-        if has_horizon {
-            out.put_u64_le(self.first_horizon.0);
-        }
-        if self.horizon > Offset::ZERO {
-            out.put_u64_le(self.horizon.0);
+        for number in &numbers[..count] {
+            out.put_u64_le(*number);
         }
     }
 }

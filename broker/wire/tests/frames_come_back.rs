@@ -245,26 +245,25 @@ fn subscribing() -> impl Strategy<Value = Frame> {
             any::<u128>(),
             option::of(policy()),
             any::<[u64; 2]>(),
-            any::<[Option<u64>; 2]>()
+            any::<[Option<u64>; 3]>()
         )
-            .prop_map(
-                |(stream, shard, start, life, policy, [window, credit], horizons)| {
-                    let [first_horizon, horizon] = horizons.map(|horizon| Offset(horizon.unwrap_or(0)));
-                    let (shard, incarnation) = (ShardId(shard), Incarnation(life));
-                    Frame::Subscribe(Subscribe {
-                        stream,
-                        shard,
-                        start,
-                        incarnation,
-                        policy,
-                        window,
-                        credit,
-                        filter: None,
-                        first_horizon,
-                        horizon,
-                    })
-                }
-            ),
+            .prop_map(|(stream, shard, start, life, policy, [window, credit], later)| {
+                let [first_horizon, horizon, takeover_limit] = later.map(Option::unwrap_or_default);
+                let (shard, incarnation) = (ShardId(shard), Incarnation(life));
+                Frame::Subscribe(Subscribe {
+                    stream,
+                    shard,
+                    start,
+                    incarnation,
+                    policy,
+                    window,
+                    credit,
+                    filter: None,
+                    first_horizon: Offset(first_horizon),
+                    horizon: Offset(horizon),
+                    takeover_limit: Generation(takeover_limit),
+                })
+            }),
         (any::<(u128, u64, u64, Option<u64>)>(), option::of(policy())).prop_map(
             |((life, from, window, end), policy)| {
                 Frame::Subscribed(Subscribed {

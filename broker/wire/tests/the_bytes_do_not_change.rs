@@ -108,6 +108,7 @@ const FROZEN: &[(&str, u32)] = &[
     ("skipped", 0xa0d83bfe),
     ("reserve", 0xcfe983de),
     ("reserved", 0x79a53f83),
+    ("subscribe-takeover", 0x4849d919),
 ];
 
 fn folder() -> PathBuf {

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use felix_wire::{
-    Commit, ErrorKind, FEATURE_NAMES, Frame, Generation, MAX_COMMIT_POSITIONS, Offset, ShardId, Subscribe,
-    SubscribeNamed, SubscribedNamed, SubscriptionName,
+    Commit, ErrorCode, ErrorFrame, ErrorKind, FEATURE_NAMES, Frame, Generation, MAX_COMMIT_POSITIONS, Offset,
+    ShardId, Subscribe, SubscribeNamed, SubscribedNamed, SubscriptionName,
 };
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -25,6 +25,8 @@ pub(super) struct Named {
 /// What the broker has confirmed.
 struct Confirmed {
     generation: Generation,
+    /// The generation that the name had when it was last asked for; 0 if none is known.
+    former_generation: Generation,
     /// The committed offset of each shard, once that has been open.
     positions: Vec<Option<Offset>>,
 }
@@ -33,21 +35,39 @@ impl Named {
     pub(super) fn new(name: SubscriptionName, shards: u32) -> Self {
         let confirmed = Mutex::new(Confirmed {
             generation: Generation::NEW,
+            former_generation: Generation(0),
             positions: vec![None; shards as usize],
         });
         Self { name, confirmed }
     }
 
     /// The frame that opens a shard. It repeats the last commit, which a broker that crashed may have lost.
-    pub(super) fn first_frame(&self, link: &Link, subscribe: Subscribe) -> Result<Frame, SubscribeError> {
+    pub(super) fn first_frame(&self, link: &Link, mut subscribe: Subscribe) -> Result<Frame, SubscribeError> {
         check_feature(link)?;
         let confirmed = self.lock();
+        if confirmed.generation == Generation::NEW {
+            // An attempt may arrive long after it was given up. With this limit it cannot take the name from a later one.
+            subscribe.takeover_limit = Generation(confirmed.former_generation.0.saturating_add(1));
+        }
         Ok(Frame::SubscribeNamed(SubscribeNamed {
             name: self.name.clone(),
             generation: confirmed.generation,
             committed: confirmed.positions[subscribe.shard.0 as usize],
             subscribe,
         }))
+    }
+
+    /// Raises the limit of the takeover if the broker has refused it for that limit, and returns whether it has. A subscription that
+    /// has got its generation never takes the name again.
+    pub(super) fn raise_takeover_limit(&self, error: &ErrorFrame) -> bool {
+        let mut confirmed = self.lock();
+        let is_outdated = error.code == ErrorCode::Superseded
+            && confirmed.generation == Generation::NEW
+            && error.detail > confirmed.former_generation.0;
+        if is_outdated {
+            confirmed.former_generation = Generation(error.detail);
+        }
+        is_outdated
     }
 
     /// Records that the broker has opened a shard.

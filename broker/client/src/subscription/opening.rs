@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use felix_wire::{
-    ErrorCode, Frame, Incarnation, KeyFilter, MAX_FRAME_BYTES, Offset, Owner, Partitioner, ShardId,
-    SlowPolicy, Start, StreamName, Subscribe, Subscribed,
+    ErrorCode, Frame, Generation, Incarnation, KeyFilter, MAX_FRAME_BYTES, Offset, Owner, Partitioner,
+    ShardId, SlowPolicy, Start, StreamName, Subscribe, Subscribed,
 };
 
 use super::filter;
@@ -83,6 +83,7 @@ impl SubscribeParams {
             filter: self.filter.clone(),
             first_horizon: cursor.requested_first_horizon(),
             horizon: cursor.later_horizon(),
+            takeover_limit: Generation(0),
         };
         let Some(named) = &self.named else {
             return Ok(Frame::Subscribe(subscribe));
@@ -215,12 +216,20 @@ async fn open_at(
     cursor: Cursor,
 ) -> Result<(Opened, Option<Owner>), OpenFailure> {
     let grant = params.grant(cursor);
-    let first = params
-        .first_frame(&link, shard, cursor, grant.limit())
-        .map_err(OpenFailure::Final)?;
-    let (send, recv) = link.open(&first).await?;
-    let mut reader = FrameReader::new(recv, MAX_FRAME_BYTES);
-    let mut subscribed = read_response(&mut reader, params, shard, params.named.as_ref()).await?;
+    let named = params.named.as_ref();
+    // The request is repeated only for the name's present generation, and for each takeover by another subscription meanwhile.
+    let (send, reader, response) = loop {
+        let first = params
+            .first_frame(&link, shard, cursor, grant.limit())
+            .map_err(OpenFailure::Final)?;
+        let (send, recv) = link.open(&first).await?;
+        let mut reader = FrameReader::new(recv, MAX_FRAME_BYTES);
+        match (reader.next().await?, named) {
+            (Frame::Error(error), Some(named)) if named.raise_takeover_limit(&error) => {}
+            (response, _) => break (send, reader, response),
+        }
+    };
+    let mut subscribed = take_response(response, params, shard, named).await?;
     if params.until_end && subscribed.end.is_none() {
         subscribed.end = Some(find_end(&link, params, shard, subscribed.incarnation).await?);
     }
@@ -249,20 +258,21 @@ async fn find_end(
         ..Subscribe::new(params.stream.clone(), shard, Start::Latest)
     });
     let (_send, recv) = link.open(&subscribe).await?;
-    let latest = read_response(&mut FrameReader::new(recv, MAX_FRAME_BYTES), params, shard, None).await?;
+    let mut reader = FrameReader::new(recv, MAX_FRAME_BYTES);
+    let latest = take_response(reader.next().await?, params, shard, None).await?;
     if latest.incarnation != incarnation {
         return Err(OpenFailure::Transient);
     }
     Ok(latest.from)
 }
 
-async fn read_response(
-    reader: &mut FrameReader,
+async fn take_response(
+    response: Frame,
     params: &SubscribeParams,
     shard: ShardId,
     named: Option<&Named>,
 ) -> Result<Subscribed, OpenFailure> {
-    match (reader.next().await?, named) {
+    match (response, named) {
         (Frame::Subscribed(subscribed), None) => Ok(subscribed),
         (Frame::SubscribedNamed(answer), Some(named)) => {
             named.opened(shard, &answer);

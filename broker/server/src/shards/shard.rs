@@ -35,6 +35,7 @@ pub(crate) use attached::Attached;
 pub(crate) use control_state::ControlStateError;
 pub(crate) use filter::RegisteredFilter;
 pub(crate) use groups::{GroupError, Membership};
+pub(crate) use named_subscriptions::Takeover;
 
 /// Within this number of ticks a leader that was replaced learns of it, or finds that it has no majority.
 const DEPOSED_WITHIN_TICKS: u32 = 18;

@@ -115,10 +115,10 @@ pub(super) async fn restore(
     let Some(mut claim) = claim else { return Ok(()) };
     claim.generation = claim.generation.max(generation);
     match first
-        .claim_subscription(name, Some(claim), Offset::ZERO.into(), context.clock.now())
+        .claim_subscription(name, claim, Offset::ZERO.into(), context.clock.now())
         .await
     {
-        Ok(_) | Err(ControlStateError::Refused(NameRefusal::Superseded)) => Ok(()),
+        Ok(()) | Err(ControlStateError::Refused(NameRefusal::Superseded)) => Ok(()),
         Err(error) => Err(error.into()),
     }
 }

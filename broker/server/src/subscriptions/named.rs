@@ -14,7 +14,7 @@ use crate::{
     peers::protocol::Request,
     shards::{
         lookup::{confirmed, find_location, find_shard},
-        shard::{ControlStateError, ShardHandle},
+        shard::{ControlStateError, ShardHandle, Takeover},
         streams::Stream,
     },
     subscriptions::context::SubscriptionContext,
@@ -70,11 +70,13 @@ impl Named {
         // A subscriber that reconnects writes nothing, so it can continue to read a log that has failed.
         let claim = match granted {
             Some(claim) if self.committed.is_some() && held == granted => claim,
-            Some(_) | None => {
+            Some(claim) => {
                 shard
-                    .claim_subscription(name, granted, start, context.clock.now())
-                    .await?
+                    .claim_subscription(name, claim, start, context.clock.now())
+                    .await?;
+                claim
             }
+            None => take_over(context, shard, name, request.takeover_limit, start).await?,
         };
         self.generation = claim.generation;
         let stored = shard.with_named_subscriptions(|names, _| names.first_horizon(name));
@@ -161,6 +163,27 @@ impl Named {
             created: Generation(created),
             generation,
         })
+    }
+}
+
+/// A refusal tells the subscriber the generation of the name, so that it can raise its limit.
+async fn take_over(
+    context: &SubscriptionContext,
+    first: &ShardHandle,
+    name: &SubscriptionName,
+    limit: Generation,
+    start: NameStart,
+) -> Result<Claim, RequestError> {
+    match first
+        .take_over_subscription(name, limit, start, context.clock.now())
+        .await?
+    {
+        Takeover::Done(claim) => Ok(claim),
+        Takeover::Refused(held) => {
+            let mut refused = RequestError::from(NameRefusal::Superseded);
+            refused.refusal.detail = held.0;
+            Err(refused)
+        }
     }
 }
 

@@ -16,8 +16,13 @@ HERE = Path(__file__).resolve().parent
 GOLDEN = Path(sys.argv[1]) if len(sys.argv) > 1 else HERE.parent / "golden"
 PAGE = (HERE.parents[3] / "docs/src/wire.md").read_text(encoding="utf-8")
 
-# Bytes of a frame that mean nothing where they stand: an entry's flags but the first, and an end that is not there.
-IGNORED: dict[str, list[int] | range] = {"acks": [9, 21, 33], "acks-duplicate": [9], "gap-former-life": range(15, 23)}
+# Bytes of a frame that mean nothing where they stand: an entry's flags but the first, and an end or a commit that is not there.
+IGNORED: dict[str, list[int] | range] = {
+    "acks": [9, 21, 33],
+    "acks-duplicate": [9],
+    "gap-former-life": range(15, 23),
+    "subscribe-takeover": range(24, 32),
+}
 
 
 def goldens() -> Iterator[tuple[str, bytes, Values]]:
@@ -64,8 +69,8 @@ def each_cut_is_refused() -> str:
     for name, data, values in goldens():
         # A body may end before its owner, or another field that came later.
         later: tuple[str, ...] = ("owner", "end", "filter", "first horizon", "horizon", "more", "answered", "knows ids")
-        later += ("deduplication window", "retention in seconds")
-        older = [{key: values[key] for key in values if key not in later[kept:]} for kept in range(len(later))]
+        later += ("deduplication window", "retention in seconds", "takeover limit")
+        older = [without(values, later[kept:]) for kept in range(len(later))]
         allowed = [None, *(fields for fields in older if fields != values)]
         for length in range(len(data)):
             assert read(data[:length]) is None, f"{name}: its first {length} bytes are taken for the whole"
@@ -77,11 +82,16 @@ def each_cut_is_refused() -> str:
     return f"cut files at {cuts} places"
 
 
+def without(values: Values, keys: tuple[str, ...]) -> Values:
+    """The values of a frame that lacks these fields, also in the frame that is its rest."""
+    return {key: without(value, keys) if key == "rest" else value for key, value in values.items() if key not in keys}
+
+
 def what_later_versions_add_is_passed_over() -> None:
     for name, data, values in goldens():
         if values["frame"] not in ("publish", "acks", "deliver", "jobs", "reply", "skipped"):
             # Where the owner, the end or the filter is missing, an empty one stands before later fields.
-            added = bytes(23) + b"new"
+            added = bytes(25) + b"new"
             longer = data[:2] + (len(data) - 6 + len(added)).to_bytes(4, "little") + data[6:] + added
             assert read(longer) == values, f"{name}: a field at its end is not passed over"
     assert read(bytes.fromhex("3f00 00000000")) is None, "an unknown kind that must be understood"

@@ -160,6 +160,7 @@ def _subscribe(body: Fields) -> Values:
         | _filter_or_nothing(body)
         | _offset_or_nothing(body, "first horizon")
         | _offset_or_nothing(body, "horizon")
+        | _offset_or_nothing(body, "takeover limit")
     )
 
 

@@ -321,6 +321,15 @@ fn named() -> Vec<(&'static str, Frame)> {
             ..Subscribe::new(stream(), ShardId(2), Start::Offset(Offset(1000)))
         },
     };
+    let takeover = SubscribeNamed {
+        name: name.clone(),
+        generation: Generation::NEW,
+        committed: None,
+        subscribe: Subscribe {
+            takeover_limit: Generation(78),
+            ..Subscribe::new(stream(), ShardId(0), Start::Latest)
+        },
+    };
     let subscribed = SubscribedNamed {
         generation,
         subscribed: Subscribed {
@@ -342,6 +351,7 @@ fn named() -> Vec<(&'static str, Frame)> {
     };
     vec![
         ("subscribe-named", Frame::SubscribeNamed(subscribe)),
+        ("subscribe-takeover", Frame::SubscribeNamed(takeover)),
         ("subscribed-named", Frame::SubscribedNamed(subscribed)),
         ("commit", Frame::Commit(commit)),
         ("committed", Frame::Committed),

@@ -298,6 +298,9 @@ pub(crate) fn subscribe(subscribe: &Subscribe) -> Value {
     if subscribe.horizon.0 > 0 {
         values["horizon"] = subscribe.horizon.0.into();
     }
+    if subscribe.takeover_limit.0 > 0 {
+        values["takeover limit"] = subscribe.takeover_limit.0.into();
+    }
     values
 }
 

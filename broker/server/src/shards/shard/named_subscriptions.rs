@@ -11,6 +11,13 @@ use super::{
 /// The control batch for a change, or `None` if nothing has to change.
 type Prepared = Result<Option<IncomingBatch>, ControlStateError>;
 
+/// The outcome of a request for a new generation.
+pub(crate) enum Takeover {
+    Done(Claim),
+    /// This generation holds the name, and does not lie below the request's limit.
+    Refused(Generation),
+}
+
 impl ShardHandle {
     /// Reads the named subscriptions and the shard's tail. Once the term is over, there are none and the tail is 0.
     pub(crate) fn with_named_subscriptions<T>(
@@ -47,30 +54,55 @@ impl ShardHandle {
         }
     }
 
-    /// Gives a named subscription to the claim that shard 0 has `granted`, or in shard 0 to a new claim. If the subscription is new,
-    /// it begins at `start`.
+    /// Gives a named subscription to a claim that shard 0 has issued. If the subscription is new, it begins at `start`.
     pub(crate) async fn claim_subscription(
         &self,
         name: &SubscriptionName,
-        granted: Option<Claim>,
+        claim: Claim,
         start: NameStart,
         now: Nanos,
-    ) -> Result<Claim, ControlStateError> {
-        let mut taken = granted;
+    ) -> Result<(), ControlStateError> {
+        let prepare = |core: &Shard| {
+            self.check_memory_for(core.names(), name)?;
+            Ok(core.names().prepare_claim(name, claim, start, now)?)
+        };
+        self.change_holder(prepare, now).await
+    }
+
+    /// Gives a named subscription to a new claim, in shard 0; see [`NamedSubscriptions::check_takeover`] for the `limit`. A refusal
+    /// waits for the sync too: after a crash, a generation that was not synced could be issued again, below the subscriber's next limit.
+    pub(crate) async fn take_over_subscription(
+        &self,
+        name: &SubscriptionName,
+        limit: Generation,
+        start: NameStart,
+        now: Nanos,
+    ) -> Result<Takeover, ControlStateError> {
+        let mut outcome = None;
         let prepare = |core: &Shard| {
             let names = core.names();
-            if names.claim(name).is_none() && !self.slot.memory.fits_control_state(NAMED_SUBSCRIPTION_BYTES) {
-                return Err(ControlStateError::NoMemory);
+            if names.check_takeover(name, limit).is_err() {
+                outcome = names.claim(name).map(|held| Takeover::Refused(held.generation));
+                return Ok(None);
             }
-            if let Some(claim) = granted {
-                return Ok(names.prepare_claim(name, claim, start, now)?);
-            }
+            self.check_memory_for(names, name)?;
             let (claim, batch) = names.prepare_takeover(name, core.end(), start, now)?;
-            taken = Some(claim);
+            outcome = Some(Takeover::Done(claim));
             Ok(batch)
         };
         self.change_holder(prepare, now).await?;
-        Ok(taken.ok_or(NameRefusal::Unknown)?)
+        Ok(outcome.ok_or(NameRefusal::Unknown)?)
+    }
+
+    fn check_memory_for(
+        &self,
+        names: &NamedSubscriptions,
+        name: &SubscriptionName,
+    ) -> Result<(), ControlStateError> {
+        if names.claim(name).is_none() && !self.slot.memory.fits_control_state(NAMED_SUBSCRIPTION_BYTES) {
+            return Err(ControlStateError::NoMemory);
+        }
+        Ok(())
     }
 
     /// Deletes the named subscription that the generation `created` has made, if the shard still has it.
