@@ -15,7 +15,7 @@ use std::{
 use felix_core::{Backlog, UnfinishedSnapshot};
 use felix_log::ShardState;
 use felix_wire::Incarnation;
-use tokio::{sync::Notify, time::timeout};
+use tokio::time::timeout;
 
 use crate::{
     shards::{
@@ -59,14 +59,10 @@ struct Compactor<'a> {
 
 /// Never completes.
 pub(crate) async fn run(context: &SubscriptionContext, memory: &MemoryAccount) {
-    let signals = CreditSignals {
-        low: Notify::new(),
-        used_up: context.metrics.log.compaction.throttled.clone(),
-    };
     let mut compactor = Compactor {
         context,
         memory,
-        signals: Arc::new(signals),
+        signals: Arc::clone(context.catalogue.streams().storage().credit_signals()),
         shards: HashMap::new(),
         measured_at: Instant::now(),
         free_bytes: 0,
@@ -135,6 +131,7 @@ impl Compactor<'_> {
             now: Instant::now(),
             free_bytes: self.free_bytes,
             lacks_space: self.is_nearly_full || is_log_full || shard.followers_lack_space(),
+            has_outgrown_space: is_log_full && !self.is_nearly_full,
             has_damaged_snapshot: shard.has_damaged_snapshot(),
             records_end: shard.records_end(),
             closed_bytes: log.map_or(0, |log| log.bytes_below(shard.tail())),
@@ -260,10 +257,11 @@ impl CompactedShard {
     }
 
     fn set_credit(&self, signals: &Arc<CreditSignals>) {
-        if self.schedule.limits_publishers() {
-            self.shard.follow_backlog(self.backlog.as_ref(), signals);
-        } else {
+        // A log that is still being opened cannot be measured, and keeps the credit with which its term has begun.
+        if !self.schedule.limits_publishers() {
             self.shard.follow_backlog(None, signals);
+        } else if self.backlog.is_some() || self.shard.has_low_credit() {
+            self.shard.follow_backlog(self.backlog.as_ref(), signals);
         }
     }
 }

@@ -106,44 +106,60 @@ impl ProgressMeter {
 
 /// The bytes that publishers may add to a compacted shard before they have to wait. A batch may overdraw it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PublishCredit(i64);
+pub struct PublishCredit {
+    bytes: i64,
+    is_measured: bool,
+}
 
 impl Default for PublishCredit {
     fn default() -> Self {
-        Self(RESERVE_BYTES)
+        Self {
+            bytes: RESERVE_BYTES,
+            is_measured: false,
+        }
     }
 }
 
 impl PublishCredit {
     /// Follows a new measurement. Beyond the limit of the backlog only [grants](Self::grant) add credit.
+    ///
+    /// The first measurement also shows how much of the reserve publishers have used in earlier terms. Otherwise each restart during
+    /// a round would let the log grow by another reserve.
     pub fn follow(&mut self, backlog: &Backlog) {
-        self.0 = match backlog.limit().checked_sub(backlog.bytes) {
-            Some(room) => RESERVE_BYTES.saturating_add_unsigned(room),
-            None => self.0.min(RESERVE_BYTES),
+        let limit = backlog.limit();
+        self.bytes = if backlog.bytes <= limit {
+            RESERVE_BYTES.saturating_add_unsigned(limit - backlog.bytes)
+        } else if self.is_measured {
+            self.bytes.min(RESERVE_BYTES)
+        } else {
+            RESERVE_BYTES
+                .saturating_sub_unsigned(backlog.bytes - limit)
+                .max(0)
         };
+        self.is_measured = true;
     }
 
     /// A batch of `bytes` was appended.
     pub const fn spend(&mut self, bytes: u64) {
-        self.0 = self.0.saturating_sub_unsigned(bytes);
+        self.bytes = self.bytes.saturating_sub_unsigned(bytes);
     }
 
     /// A round of any shard has made `bytes` of [progress](super::Round::take). This is one of `shards` whose credit [is low](Self::is_low).
     pub fn grant(&mut self, bytes: u64, shards: usize) {
         let share = bytes.div_ceil(READ_PER_CREDIT * shards as u64);
-        self.0 = self
-            .0
-            .max(self.0.saturating_add_unsigned(share).min(RESERVE_BYTES));
+        self.bytes = self
+            .bytes
+            .max(self.bytes.saturating_add_unsigned(share).min(RESERVE_BYTES));
     }
 
     /// Whether the shard's backlog has passed its limit, and publishers draw on the reserve.
     pub const fn is_low(self) -> bool {
-        self.0 < RESERVE_BYTES
+        self.bytes < RESERVE_BYTES
     }
 
     /// Whether publishers have to wait.
     pub const fn is_used_up(self) -> bool {
-        self.0 <= 0
+        self.bytes <= 0
     }
 }
 
@@ -246,6 +262,20 @@ mod tests {
                 );
                 shards[compacted].1 -= below_horizon;
             }
+        }
+    }
+
+    #[test]
+    fn a_new_term_gets_only_what_is_left_of_the_reserve() {
+        for (backlog_mib, credit_mib) in [(0, 9), (1, 8), (6, 3), (9, 0), (100, 0)] {
+            let mut credit = PublishCredit::default();
+            credit.follow(&backlog(backlog_mib * MIB, 0));
+            assert_eq!(flood(&mut credit), credit_mib * MIB);
+            credit.grant(1, 1);
+            assert!(
+                !credit.is_used_up(),
+                "publishers are stopped, and not slowed down"
+            );
         }
     }
 

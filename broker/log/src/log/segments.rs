@@ -142,6 +142,12 @@ impl Segments {
         self.bytes - later.map(|segment| segment.bytes).sum::<u64>()
     }
 
+    /// An upper bound for the bytes from `offset` on.
+    pub(crate) fn max_bytes_from(&self, offset: Offset) -> u64 {
+        let in_segment = self.find(offset, None).map_or(0, |range| range.from.position);
+        (self.bytes - self.bytes_below(offset)).saturating_sub(in_segment)
+    }
+
     pub(crate) fn damaged(&self) -> &[Range<Offset>] {
         &self.damaged
     }

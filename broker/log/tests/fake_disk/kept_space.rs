@@ -119,6 +119,35 @@ impl Disk {
         }
     }
 
+    /// Appends records to the first log until it refuses them, and returns their bytes.
+    fn flood(&self) -> u64 {
+        let (log, mut bytes) = (&self.shards[0].1, 0);
+        // The log does not look into a batch.
+        let batch = IncomingBatch::control(Nanos(1), b"record", &[7; 1000]).unwrap();
+        loop {
+            let batch = batch.clone().stamp(&Stamp {
+                incarnation: Incarnation(1),
+                base_offset: log.status().offsets.end,
+                append_time: self.broker.machine.wall_time(),
+                ..Stamp::default()
+            });
+            match log.reserve(batch.len(), BatchKind::Records) {
+                Ok(reserved) => {
+                    bytes += batch.len() as u64;
+                    reserved.append(batch);
+                }
+                Err(ReserveError::Pending) => {}
+                Err(ReserveError::Full | ReserveError::Failed) => return bytes,
+            }
+            self.broker.settle();
+        }
+    }
+
+    fn free(&self) -> u64 {
+        let state = self.broker.machine.state();
+        state.capacity - state.files.used()
+    }
+
     /// A volume on which the first log has written its next snapshot into the space that was kept for it.
     fn with_parts() -> Self {
         let disk = Self::with_free(5 * MARGIN / 2);
@@ -155,6 +184,22 @@ fn a_snapshot_that_does_not_fit_stops_only_its_own_log_until_it_is_written() {
     disk.shards[0].1.postpone_snapshot(Offset(7), 10 * MARGIN);
     assert!(!disk.takes(0, BatchKind::Records) && disk.takes(1, BatchKind::Records));
     disk.shards[0].0.horizon.store(7, Relaxed);
+    assert!(disk.takes(0, BatchKind::Records));
+}
+
+#[test]
+fn a_log_leaves_space_for_live_data_that_has_outgrown_its_last_snapshot() {
+    let disk = Disk::with_free(3 * MARGIN);
+    let bytes = disk.flood();
+    assert!(
+        bytes > MARGIN / 2 && disk.free() > bytes + 3 * MARGIN / 4,
+        "{bytes} bytes leave {}",
+        disk.free()
+    );
+    assert!(disk.takes(0, BatchKind::Deletions) && disk.takes(1, BatchKind::Records));
+
+    let (state, log) = &disk.shards[0];
+    state.horizon.store(log.status().offsets.end.0, Relaxed);
     assert!(disk.takes(0, BatchKind::Records));
 }
 

@@ -21,6 +21,8 @@ pub(super) struct Observed {
     pub(super) free_bytes: u64,
     /// Whether this volume, or those of the followers, have hardly any space for records.
     pub(super) lacks_space: bool,
+    /// Whether the log refuses records although the volume has space for those of others. A snapshot of its backlog might not fit.
+    pub(super) has_outgrown_space: bool,
     pub(super) has_damaged_snapshot: bool,
     pub(super) records_end: Offset,
     /// The bytes of the log without its last segment, which retention cannot remove.
@@ -57,7 +59,8 @@ impl Schedule {
                 observed.records_end > last.records_end || observed.closed_bytes > last.closed_bytes;
             has_more && observed.now >= time
         });
-        let comes_early = observed.lacks_space && backlog.may_free_space() && has_changed;
+        let may_help = observed.has_outgrown_space || (observed.lacks_space && backlog.may_free_space());
+        let comes_early = may_help && has_changed;
         backlog.needs_round() || observed.has_damaged_snapshot || comes_early
     }
 
@@ -134,6 +137,7 @@ mod tests {
             now: Instant::now(),
             free_bytes: 100,
             lacks_space: true,
+            has_outgrown_space: false,
             has_damaged_snapshot: false,
             records_end: Offset(5),
             closed_bytes: 0,
@@ -161,6 +165,19 @@ mod tests {
         assert!(schedule.needs_round(&SMALL, &later(observed, 2)));
         observed.lacks_space = false;
         assert!(!schedule.needs_round(&SMALL, &later(observed, 2)));
+    }
+
+    #[test]
+    fn a_log_that_has_outgrown_its_space_gets_an_early_round_also_beside_its_history() {
+        let with_history = Backlog {
+            history_bytes: 1,
+            ..SMALL
+        };
+        let observed = Observed {
+            has_outgrown_space: true,
+            ..full()
+        };
+        assert!(Schedule::default().needs_round(&with_history, &observed));
     }
 
     #[test]

@@ -26,7 +26,7 @@ use felix_wire::{Incarnation, Offset, ShardId};
 use crate::{
     base::fatal,
     peers::replication::Listener,
-    shards::{backend::quorum::Assignment, storage::parse},
+    shards::{backend::quorum::Assignment, slot::CreditSignals, storage::parse},
 };
 pub(crate) use active::ActiveReplicas;
 pub(crate) use context::ReplicaContext;
@@ -116,6 +116,7 @@ impl LocalReplicas {
         catalogue: &Catalogue,
         prepared: u64,
         volume: &Volume,
+        credit_signals: &Arc<CreditSignals>,
         floor: impl Fn(ShardKey) -> Offset,
     ) {
         let (broker, mut named) = (self.context.broker, BTreeSet::new());
@@ -143,7 +144,14 @@ impl LocalReplicas {
                             name: ShardRef::new(name, stream, number),
                             floor: floor(key),
                         };
-                        self.add(LocalReplica::open(self, volume, shard, &stream.spec, assignment));
+                        self.add(LocalReplica::open(
+                            self,
+                            volume,
+                            credit_signals,
+                            shard,
+                            &stream.spec,
+                            assignment,
+                        ));
                     }
                 }
             }

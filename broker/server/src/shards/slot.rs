@@ -97,7 +97,7 @@ impl ShardSlot {
     /// The slot of a memory stream's shard. No slot may be locked meanwhile.
     pub(super) fn in_memory(config: ShardConfig, memory: ShardMemory) -> Arc<Self> {
         let backend = Backend::Memory(MemoryBackend::new(config));
-        let slot = Arc::new(Self::new(backend, None, false, memory));
+        let slot = Arc::new(Self::new(backend, None, None, memory));
         slot.memory.register(Arc::<Self>::downgrade(&slot));
         slot
     }
@@ -105,6 +105,7 @@ impl ShardSlot {
     /// Makes a slot with its log, and starts to open the log. No slot may be locked meanwhile.
     pub(super) fn with_log(
         volume: &Volume,
+        credit_signals: &Arc<CreditSignals>,
         (key, spec): (ShardKey, &StreamSpec),
         memory: ShardMemory,
         backend: impl FnOnce(Arc<ShardLog>, &Weak<Self>) -> Backend,
@@ -113,7 +114,8 @@ impl ShardSlot {
         let slot = Arc::new_cyclic(|slot: &Weak<Self>| {
             let log = made.insert(volume.log(key, retention(spec), slot.clone()));
             let backend = backend(Arc::clone(log), slot);
-            Self::new(backend, Some(Arc::clone(log)), spec.compaction.is_some(), memory)
+            let credit_signals = spec.compaction.is_some().then(|| Arc::clone(credit_signals));
+            Self::new(backend, Some(Arc::clone(log)), credit_signals, memory)
         });
         let log = made.expect("new_cyclic has run the closure");
         slot.memory.register(Arc::<Self>::downgrade(&slot));
@@ -122,8 +124,15 @@ impl ShardSlot {
         (slot, log)
     }
 
-    fn new(backend: Backend, log: Option<Arc<ShardLog>>, is_compacted: bool, memory: ShardMemory) -> Self {
-        let mut state = State::new(backend);
+    /// Only a compacted shard has `credit_signals`.
+    fn new(
+        backend: Backend,
+        log: Option<Arc<ShardLog>>,
+        credit_signals: Option<Arc<CreditSignals>>,
+        memory: ShardMemory,
+    ) -> Self {
+        let is_compacted = credit_signals.is_some();
+        let mut state = State::new(backend, credit_signals);
         // The window of ids counts before it has an id.
         state.count(&memory);
         Self {

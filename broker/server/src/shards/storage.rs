@@ -15,10 +15,11 @@ use felix_catalogue::{Catalogue, ShardEntry, StreamEntry};
 use felix_log::{Machine, RealMachine, ShardKey, Sizes, Space, Volume, VolumeConfig};
 use felix_wire::{Incarnation, ShardId};
 use tokio::{
-    sync::{oneshot, watch},
+    sync::{Notify, oneshot, watch},
     task::spawn_blocking,
 };
 
+use super::slot::CreditSignals;
 use crate::base::{
     data_dir::{LOGS, NAMES_LOGGED, damage, restores::Restores},
     metrics::LogMetrics,
@@ -31,6 +32,7 @@ pub(crate) struct Storage {
     /// Bytes that the journal may take while it is emptied.
     journal_memory: u64,
     metrics: Arc<LogMetrics>,
+    credit_signals: Arc<CreditSignals>,
     volume: OnceLock<(Volume, Sizes)>,
     /// Held while the volume is made, so that there are never two.
     opening: Mutex<()>,
@@ -43,6 +45,10 @@ impl Storage {
         Self {
             data_dir: data_dir.to_owned(),
             journal_memory,
+            credit_signals: Arc::new(CreditSignals {
+                low: Notify::new(),
+                used_up: metrics.compaction.throttled.clone(),
+            }),
             metrics,
             volume: OnceLock::new(),
             opening: Mutex::default(),
@@ -61,6 +67,11 @@ impl Storage {
     /// `None` as long as no durable stream has needed it.
     pub(crate) fn volume(&self) -> Option<&Volume> {
         self.volume.get().map(|(volume, _)| volume)
+    }
+
+    /// The signals that all compacted shards on the volume share.
+    pub(crate) const fn credit_signals(&self) -> &Arc<CreditSignals> {
+        &self.credit_signals
     }
 
     /// The size and free space of the file system, or zeros if they are unknown.

@@ -143,6 +143,7 @@ impl LiveStreams {
             }
         }
         let mut abandoned = 0;
+        let credit_signals = self.storage.credit_signals();
         for (name, entry) in catalogue.streams() {
             let Ok(name) = StreamName::in_catalogue(name) else {
                 tracing::error!(name, "the catalogue names a stream that cannot be served");
@@ -159,14 +160,16 @@ impl LiveStreams {
                     .storage
                     .volume()
                     .filter(|_| shard.placed <= prepared)
-                    .map(Logs::On),
+                    .map(|volume| Logs::On(volume, credit_signals)),
             };
             stream.change_spec(&entry.spec);
             abandoned += stream.follow(entry, logs, &self.memory);
         }
         drop(live);
         if let Some((replicas, volume)) = self.replicas().zip(self.storage.volume()) {
-            replicas.follow(catalogue, prepared, volume, |key| self.storage.floor(key));
+            replicas.follow(catalogue, prepared, volume, credit_signals, |key| {
+                self.storage.floor(key)
+            });
         }
         abandoned
     }

@@ -3,6 +3,7 @@
 //! | batch | leaves free |
 //! |---|---|
 //! | records | the margin, and the [space for compaction](crate::files::kept_space) |
+//! | records of a compacted log | also enough for a snapshot in which each record above the horizon has a new key |
 //! | deletions, and records that a leader has accepted | half of the margin |
 //! | parts of a snapshot | an eighth of the margin. A round plans to leave a quarter, because its followers may have less space |
 //! | other control batches | nothing |
@@ -12,9 +13,13 @@ use std::{io, sync::Arc};
 use felix_wire::Offset;
 
 use super::{BatchKind, ShardLog, Shared};
+use crate::log::segments::Segments;
 
 /// Parts count as the next snapshot until none has come for this many ticks. Their round may have been given up.
 const PART_TIMEOUT_TICKS: u32 = 10;
+/// Live data is expected to grow to at most the volume divided by this. The manual plans a quarter. Without this limit, a flood on
+/// such a volume would be refused in each round, and not only slowed down.
+const MAX_LIVE_PART: u64 = 3;
 
 /// What a compacted log knows of its next snapshot.
 #[derive(Debug, Default)]
@@ -23,6 +28,8 @@ pub(super) struct NextSnapshot {
     postponed: Option<(Offset, u64)>,
     /// Whether a round is writing into the space that records may not use.
     is_urgent: bool,
+    /// The horizon of the last snapshot; `None` unless the log is compacted.
+    horizon: Option<Offset>,
     /// The size of the last snapshot. The next one is expected to be as large.
     expected_bytes: u64,
     /// The bytes of the parts since retention has run for the last snapshot. They have taken the space that was kept for them, and
@@ -37,6 +44,20 @@ impl NextSnapshot {
     /// The space that records have to leave for it.
     const fn missing_bytes(&self) -> u64 {
         self.expected_bytes.saturating_sub(self.written_bytes)
+    }
+
+    /// The space that the log's own records have to leave for it. The live data may have grown by all that lies above the horizon.
+    /// The history below the horizon counts as free, because retention removes it without a snapshot.
+    fn max_missing_bytes(&self, segments: &Segments, volume: u64) -> u64 {
+        let Some(horizon) = self.horizon else { return 0 };
+        let max_live_bytes = segments
+            .max_bytes_from(horizon)
+            .saturating_sub(self.written_bytes)
+            .min(volume / MAX_LIVE_PART);
+        let postponed = self.postponed.map_or(0, |(_, bytes)| bytes);
+        max_live_bytes
+            .saturating_sub(self.written_bytes + segments.bytes_below(horizon))
+            .max(postponed)
     }
 }
 
@@ -149,6 +170,7 @@ impl ShardLog {
         let horizon = listener.removal_limit();
         let expected_bytes = listener.snapshot_bytes();
         let next = &mut self.shared().next_snapshot;
+        next.horizon = Some(horizon);
         next.expected_bytes = expected_bytes;
         next.postponed.take_if(|(wanted, _)| *wanted <= horizon);
         self.disk.kept.set_snapshot(self.key, next.missing_bytes());
@@ -199,14 +221,52 @@ impl ShardLog {
         let (space, margin) = (self.disk.machine.space(&self.disk.root)?, self.disk.sizes.margin);
         let kept = self.disk.kept.bytes(space.size);
         let shared = self.shared();
-        let postponed = shared.next_snapshot.postponed.map_or(0, |(_, bytes)| bytes);
+        let own_snapshot = shared
+            .next_snapshot
+            .max_missing_bytes(&shared.segments, space.size);
         let left_free = match kind {
             _ if shared.is_learner => 2 * margin + kept,
-            BatchKind::Records => margin + kept.max(postponed),
+            BatchKind::Records => margin + kept.max(own_snapshot),
             BatchKind::Deletions | BatchKind::Replicated => margin / 2,
             BatchKind::Snapshot => margin / 8,
             BatchKind::Control => 0,
         };
         Ok(space.free >= bytes + left_free)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::{
+        formats::end::End,
+        log::{retention::Age, segments::Segment},
+    };
+
+    #[test]
+    fn live_data_may_grow_to_a_third_of_the_volume_and_parts_and_history_count_as_free() {
+        let segment = |base, bytes| Segment {
+            base: Offset(base),
+            bytes,
+            first: Age::zero(Duration::ZERO),
+            age: Age::zero(Duration::ZERO),
+            has_exact_age: true,
+        };
+        let segments = Segments::new(vec![segment(0, 10), segment(5, 90)], End::default());
+        let missing = |horizon: Option<u64>, written_bytes, volume| {
+            let next = NextSnapshot {
+                horizon: horizon.map(Offset),
+                written_bytes,
+                ..NextSnapshot::default()
+            };
+            next.max_missing_bytes(&segments, volume)
+        };
+        assert_eq!(missing(None, 0, 1000), 0);
+        assert_eq!(missing(Some(0), 0, 1000), 100);
+        assert_eq!(missing(Some(0), 0, 150), 50);
+        assert_eq!(missing(Some(0), 20, 1000), 60);
+        assert_eq!(missing(Some(5), 0, 1000), 80);
     }
 }

@@ -16,7 +16,7 @@ use crate::shards::{
     },
     memory_account::{Holder, Shortages},
     shard::ShardHandle,
-    slot::{ShardSlot, limits},
+    slot::{CreditSignals, ShardSlot, limits},
 };
 
 pub(crate) struct LocalReplica {
@@ -39,6 +39,7 @@ impl LocalReplica {
     pub(super) fn open(
         replicas: &LocalReplicas,
         volume: &Volume,
+        credit_signals: &Arc<CreditSignals>,
         ReplicaShard { key, name, floor }: ReplicaShard,
         spec: &StreamSpec,
         assignment: Assignment,
@@ -60,7 +61,7 @@ impl LocalReplica {
             now: context.clock.now(),
         };
         let memory = context.memory.for_shard_of(&name.stream);
-        let (slot, log) = ShardSlot::with_log(volume, (key, spec), memory, |log, slot| {
+        let (slot, log) = ShardSlot::with_log(volume, credit_signals, (key, spec), memory, |log, slot| {
             let host = BrokerHost {
                 key,
                 name: name.clone(),

@@ -235,6 +235,15 @@ fn work(volume: &Volume) {
 
 /// A durable shard with one batch that is not synced yet, and the mailbox of its publisher.
 fn unsynced(volume: &Volume, memory: &MemoryAccount) -> (Arc<ShardHandle>, Arc<Mailbox>) {
+    unsynced_with(volume, memory, &StreamSpec::default(), &Arc::default())
+}
+
+fn unsynced_with(
+    volume: &Volume,
+    memory: &MemoryAccount,
+    spec: &StreamSpec,
+    signals: &Arc<CreditSignals>,
+) -> (Arc<ShardHandle>, Arc<Mailbox>) {
     let key = ShardKey {
         incarnation: config().incarnation,
         shard: config().shard,
@@ -243,7 +252,8 @@ fn unsynced(volume: &Volume, memory: &MemoryAccount) -> (Arc<ShardHandle>, Arc<M
     let backend = |log, _: &_| Backend::Durable(DurableBackend::new(config(), log));
     let (slot, _) = ShardSlot::with_log(
         volume,
-        (key, &StreamSpec::default()),
+        signals,
+        (key, spec),
         memory.for_shard_of("orders"),
         backend,
     );
@@ -254,6 +264,19 @@ fn unsynced(volume: &Volume, memory: &MemoryAccount) -> (Arc<ShardHandle>, Arc<M
         work(volume);
     }
     (durable, mailbox)
+}
+
+#[test]
+fn the_first_batch_of_a_compacted_shard_spends_credit_and_asks_for_a_measurement() {
+    let (directory, memory) = (tempfile::tempdir().unwrap(), MemoryAccount::new(1 << 20));
+    let spec = StreamSpec {
+        compaction: Some(felix_catalogue::Compaction::default()),
+        ..StreamSpec::default()
+    };
+    let signals = Arc::default();
+    let volume = volume(&directory);
+    let (shard, _) = unsynced_with(&volume, &memory, &spec, &signals);
+    assert!(shard.has_low_credit() && pin!(signals.low.notified()).enable());
 }
 
 #[test]

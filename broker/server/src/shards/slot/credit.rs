@@ -7,9 +7,9 @@ use prometheus_client::metrics::counter::Counter;
 use tokio::sync::Notify;
 
 /// What the compacted shards of a broker tell its task of compaction.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct CreditSignals {
-    /// A credit has become low, so a round is due.
+    /// A credit has become low, so a round is due, or a new term has got its first batch and has to be measured.
     pub(crate) low: Notify,
     /// How often a credit was used up.
     pub(crate) used_up: Counter,

@@ -10,7 +10,7 @@ use felix_core::{ConsumerId, Effect, FilterId, ID_BYTES, PublisherId};
 use felix_wire::SubscriptionName;
 use tokio::sync::Notify;
 
-use super::{Caller, Credit, Ended, Leadership};
+use super::{Caller, Credit, CreditSignals, Ended, Leadership};
 use crate::shards::{
     backend::Backend,
     disk_reads::ReadState,
@@ -36,8 +36,10 @@ pub(super) struct State {
     pub(super) ring_bytes: u64,
     /// `None` unless the stream has a rate limit.
     pub(super) bucket: Option<TokenBucket>,
-    /// `None` unless this broker compacts the shard, and can do so now.
+    /// Each term of a compacted shard begins with one. It is `None` while the shard cannot be compacted.
     pub(super) credit: Option<Credit>,
+    /// `None` unless the shard is compacted.
+    credit_signals: Option<Arc<CreditSignals>>,
     pub(super) counted: Counted,
 }
 
@@ -63,7 +65,7 @@ pub(super) struct WakeUps {
 }
 
 impl State {
-    pub(super) fn new(backend: Backend) -> Self {
+    pub(super) fn new(backend: Backend, credit_signals: Option<Arc<CreditSignals>>) -> Self {
         let mut state = Self {
             ring_bytes: backend.core().config().ring_bytes,
             backend,
@@ -74,6 +76,7 @@ impl State {
             group_readers: BTreeMap::new(),
             bucket: None,
             credit: None,
+            credit_signals,
             counted: Counted::default(),
         };
         state.follow_term(&mut WakeUps::default());
@@ -127,7 +130,7 @@ impl State {
         self.filters.clear();
         self.members.clear();
         self.group_readers.clear();
-        self.credit = None;
+        self.credit = self.credit_signals.as_ref().map(Credit::new);
         self.leadership = term.map(|term| {
             self.backend.client_access().set_ring_bytes(self.ring_bytes);
             let ended = OnceLock::new();

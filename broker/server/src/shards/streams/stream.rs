@@ -25,7 +25,7 @@ use crate::{
         memory_account::{Holder, MemoryAccount, ShardMemory},
         replicas::{LocalReplica, LocalReplicas},
         shard::ShardHandle,
-        slot::{ShardSlot, limits},
+        slot::{CreditSignals, ShardSlot, limits},
     },
 };
 
@@ -72,19 +72,19 @@ pub(crate) struct ShardLocation {
 #[derive(Clone, Copy)]
 pub(super) enum Logs<'a> {
     InMemory,
-    On(&'a Volume),
+    On(&'a Volume, &'a Arc<CreditSignals>),
 }
 
 impl Logs<'_> {
     const fn reached(self) -> Reached {
         match self {
             Self::InMemory => Reached::InMemory,
-            Self::On(_) => Reached::Synced,
+            Self::On(..) => Reached::Synced,
         }
     }
 
     fn open_slot(self, config: ShardConfig, spec: &StreamSpec, memory: ShardMemory) -> Arc<ShardSlot> {
-        let Self::On(volume) = self else {
+        let Self::On(volume, credit_signals) = self else {
             let slot = ShardSlot::in_memory(config, memory);
             slot.set_rate_limit(spec);
             return slot;
@@ -94,7 +94,7 @@ impl Logs<'_> {
             shard: config.shard,
         };
         let backend = |log, _: &_| Backend::Durable(DurableBackend::new(config, log));
-        ShardSlot::with_log(volume, (key, spec), memory, backend).0
+        ShardSlot::with_log(volume, credit_signals, (key, spec), memory, backend).0
     }
 }
 
