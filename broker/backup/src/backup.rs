@@ -17,9 +17,9 @@ use crate::{
     Cluster, Error, Store,
     cluster::RETRY_PAUSE,
     format::manifest::{Manifest, Writer},
-    plan::writer::{self, Due},
+    plan::writer::{self, DueMaintenance},
 };
-use previous::Previous;
+use previous::PreviousBackup;
 use source::{Brokers, Source};
 use streams::Streams;
 
@@ -107,13 +107,13 @@ async fn attempt(
     done: &mut BackedUp,
 ) -> Result<BTreeMap<String, Error>, Error> {
     let identity = source.identity().await?;
-    let mut previous = Previous::find(store, &identity).await?;
+    let mut previous = PreviousBackup::find(store, &identity).await?;
     for damaged in previous.damaged.drain(..) {
         done.failures.push(("the last backup".to_owned(), damaged));
     }
     let last = previous.manifest.as_ref();
     let clock_offset = clock_offset(source).await?;
-    let mut due = Due::at(source.now() + clock_offset, last, options.keep);
+    let mut due = DueMaintenance::at(source.now() + clock_offset, last, options.keep);
     due.pruning |= !previous.is_finished;
     due.healing |= options.heals;
     let streams = Streams {

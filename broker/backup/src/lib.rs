@@ -20,7 +20,7 @@ pub use cluster::Cluster;
 pub use error::Error;
 pub use forget::forget;
 pub use plan::{
-    choice::{Choice, Refusal, Wanted},
+    choice::{BackupSelector, Choice, Refusal},
     history::{Backups, History},
 };
 pub use read::{Verified, history, verify};

@@ -239,12 +239,12 @@ impl Store {
     ) -> Result<T, Error> {
         let mut first_failure = None;
         loop {
-            let (needs, objects) = self.connection.current()?;
+            let (requirements, objects) = self.connection.current()?;
             let failure = match attempt(&*objects).await {
                 Ok(done) => return Ok(done),
                 Err(failure) => failure,
             };
-            if self.connection.needs() != needs {
+            if self.connection.requirements() != requirements {
                 continue;
             }
             // A folder that is full or cannot be written stays so.

@@ -4,7 +4,9 @@ pub(crate) mod restore;
 
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
-use felix_backup::{BackupOptions, Backups, Cluster, Error, History, Location, Refusal, Store, Wanted};
+use felix_backup::{
+    BackupOptions, BackupSelector, Backups, Cluster, Error, History, Location, Refusal, Store,
+};
 use felix_latency::units;
 use jiff::Timestamp;
 use serde_json::json;
@@ -178,7 +180,7 @@ async fn verify(store: &Store, options: Options) -> Result<Vec<String>, Failure>
         }));
     }
     let mut warnings = Vec::new();
-    if let Err(Refusal::Several(candidates)) = history.choose(Wanted::default(), &BTreeMap::new()) {
+    if let Err(Refusal::Several(candidates)) = history.choose(BackupSelector::default(), &BTreeMap::new()) {
         warnings.push(format!(
             "unless `backup forget` removes what is not needed, a restore will say: {}",
             several(&candidates)

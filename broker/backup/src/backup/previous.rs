@@ -13,7 +13,7 @@ use crate::{
 
 /// What the store has when a run begins.
 #[derive(Default)]
-pub(super) struct Previous {
+pub(super) struct PreviousBackup {
     /// The last manifest of this cluster.
     pub(super) manifest: Option<Manifest>,
     /// The id of this cluster in its last manifest that has one.
@@ -27,7 +27,7 @@ pub(super) struct Previous {
     markers: Vec<String>,
 }
 
-impl Previous {
+impl PreviousBackup {
     pub(super) async fn find(store: &Store, identity: &Identity) -> Result<Self, Error> {
         let mut previous = Self {
             markers: store.manifest_names(LATEST_FOLDER, None).await?,

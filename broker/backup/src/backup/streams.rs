@@ -48,7 +48,7 @@ pub(super) struct Streams<'a, S> {
 }
 
 /// The backup of one stream while it is made.
-struct Draft<'a> {
+struct StreamBackup<'a> {
     entry: Entry,
     previous: Option<&'a Entry>,
     /// `None` if they could not be read.
@@ -69,31 +69,31 @@ impl<'a, S: Source> Streams<'a, S> {
         let listed = self.source.streams().await?;
         let read = stream::iter(&listed).map(|stream| self.source.offsets(stream));
         let offsets: Vec<_> = read.buffered(STREAMS_AT_ONCE).collect().await;
-        let mut drafts = Vec::new();
+        let mut backups = Vec::new();
         for (stream, offsets) in listed.iter().zip(offsets) {
             let consumers = consumers.remove(&stream.incarnation);
             let consumers = consumers.unwrap_or_else(|| Ok(Consumers::default()));
-            drafts.push(self.draft(stream, outcome.time, consumers, offsets));
+            backups.push(self.begin(stream, outcome.time, consumers, offsets));
         }
-        for (index, number, copied) in self.copy(&drafts).await {
-            let draft = &mut drafts[index];
-            let gap = draft.take_copy(number, copied);
+        for (index, number, copied) in self.copy(&backups).await {
+            let backup = &mut backups[index];
+            let gap = backup.take_copy(number, copied);
             outcome
                 .gaps
-                .extend(gap.map(|gap| (draft.entry.name.clone(), gap)));
+                .extend(gap.map(|gap| (backup.entry.name.clone(), gap)));
         }
-        let is_complete = drafts.iter().all(|draft| draft.failure.is_none());
+        let is_complete = backups.iter().all(|backup| backup.failure.is_none());
         if !is_complete {
             let left = self.source.streams().await.unwrap_or(listed);
             let exists = |entry: &Entry| left.iter().any(|stream| stream.incarnation == entry.incarnation);
-            drafts.retain(|draft| draft.failure.is_none() || exists(&draft.entry));
+            backups.retain(|backup| backup.failure.is_none() || exists(&backup.entry));
         }
-        for mut draft in drafts {
-            match draft.failure.take() {
-                Some(failure) => drop(outcome.failures.insert(draft.entry.name.clone(), failure)),
+        for mut backup in backups {
+            match backup.failure.take() {
+                Some(failure) => drop(outcome.failures.insert(backup.entry.name.clone(), failure)),
                 None => outcome.complete += 1,
             }
-            outcome.entries.extend(draft.finish(is_complete));
+            outcome.entries.extend(backup.finish(is_complete));
         }
         Ok(outcome)
     }
@@ -108,14 +108,14 @@ impl<'a, S: Source> Streams<'a, S> {
         Ok(reads.buffer_unordered(STREAMS_AT_ONCE).collect().await)
     }
 
-    fn draft(
+    fn begin(
         &self,
         stream: &Stream<Value>,
         time: Timestamp,
         consumers: Result<Consumers, Error>,
         offsets: Result<Vec<Option<Range<u64>>>, Error>,
-    ) -> Draft<'a> {
-        let mut draft = Draft {
+    ) -> StreamBackup<'a> {
+        let mut backup = StreamBackup {
             entry: Entry {
                 name: stream.name.clone(),
                 incarnation: stream.incarnation.clone(),
@@ -133,31 +133,31 @@ impl<'a, S: Source> Streams<'a, S> {
             failure: None,
         };
         let steady_time = self.previous.map_or(time, |previous| previous.clock().min(time));
-        for (number, kept) in draft.note(offsets).into_iter().flatten().enumerate() {
-            let shard = match draft.note(kept.ok_or_else(|| unavailable(number))) {
+        for (number, kept) in backup.note(offsets).into_iter().flatten().enumerate() {
+            let shard = match backup.note(kept.ok_or_else(|| unavailable(number))) {
                 Some(kept) => {
-                    draft.available.push(number);
-                    entry::shard(&draft.entry, kept, draft.previous_shard(number), steady_time)
+                    backup.available.push(number);
+                    entry::shard(&backup.entry, kept, backup.previous_shard(number), steady_time)
                 }
-                None => draft.failed_shard(number),
+                None => backup.failed_shard(number),
             };
-            draft.entry.shards.push(shard);
+            backup.entry.shards.push(shard);
         }
-        draft.consumers = draft.note(consumers);
-        draft
+        backup.consumers = backup.note(consumers);
+        backup
     }
 
-    /// Returns the index of each draft and the number of each shard with its result.
-    async fn copy(&self, drafts: &[Draft<'_>]) -> Vec<(usize, usize, Result<Copied, Error>)> {
+    /// Returns the index of each stream and the number of each shard with its result.
+    async fn copy(&self, backups: &[StreamBackup<'_>]) -> Vec<(usize, usize, Result<Copied, Error>)> {
         let mut shards = Vec::new();
-        for (index, draft) in drafts.iter().enumerate() {
-            shards.extend(draft.available.iter().map(|number| (index, *number)));
+        for (index, backup) in backups.iter().enumerate() {
+            shards.extend(backup.available.iter().map(|number| (index, *number)));
         }
         let copy = async |(index, number): (usize, usize)| {
             let task = Task {
-                entry: &drafts[index].entry,
+                entry: &backups[index].entry,
                 number,
-                previous: drafts[index].previous_shard(number),
+                previous: backups[index].previous_shard(number),
                 heals: self.heals,
             };
             (index, number, self.source.copy(self.store, task).await)
@@ -167,7 +167,7 @@ impl<'a, S: Source> Streams<'a, S> {
     }
 }
 
-impl<'a> Draft<'a> {
+impl<'a> StreamBackup<'a> {
     /// Keeps the first error.
     fn note<T>(&mut self, result: Result<T, Error>) -> Option<T> {
         match result {

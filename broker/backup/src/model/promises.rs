@@ -8,7 +8,7 @@ use super::{
     cluster::{FakeStream, NAMES, Record},
     world::{Upload, World},
 };
-use crate::{BackedUp, Backups, Choice, Wanted, format::manifest};
+use crate::{BackedUp, BackupSelector, Backups, Choice, format::manifest};
 
 /// The time of a backup is this exact if the local clock is wrong.
 const SLACK: Duration = Duration::from_secs(3);
@@ -73,11 +73,11 @@ impl World {
     }
 
     /// A restore has failed although the user has chosen where asked to.
-    pub(super) fn check_refusal(&self, wanted: Wanted<'_>, until: Option<Timestamp>) {
-        if until.is_some() || wanted.writer.is_some() {
+    pub(super) fn check_refusal(&self, selector: BackupSelector<'_>, until: Option<Timestamp>) {
+        if until.is_some() || selector.writer.is_some() {
             return;
         }
-        match wanted.stream {
+        match selector.stream {
             Some(name) => assert!(
                 self.owed_by_name(name).is_empty(),
                 "a named stream can be restored"
@@ -107,13 +107,13 @@ impl World {
         &mut self,
         choice: &Choice<'_>,
         uploads: &[Upload],
-        (wanted, until): (Wanted<'_>, Option<Timestamp>),
+        (selector, until): (BackupSelector<'_>, Option<Timestamp>),
         into: Option<usize>,
     ) {
         if until.is_some() && self.has_wrong_times {
             return;
         }
-        let has_chosen = wanted.writer.is_some() || wanted.incarnation.is_some();
+        let has_chosen = selector.writer.is_some() || selector.incarnation.is_some();
         for upload in uploads {
             let origin = self.clusters.streams.borrow()[upload.origin].clone();
             let records = upload.records();
@@ -146,7 +146,7 @@ impl World {
             self.counts.restores_of_lost_records += usize::from(until.is_none() && !owed.is_subset(&live));
         }
         self.check_work(uploads);
-        if wanted.stream.is_none() && !has_chosen && until.is_none() {
+        if selector.stream.is_none() && !has_chosen && until.is_none() {
             let tried = choice.restores.iter().chain(&choice.blocked);
             let tried = Vec::from_iter(tried.map(|backups| backups.name()));
             for name in NAMES.iter().filter(|name| !tried.contains(name)) {

@@ -8,7 +8,7 @@ use std::{
 use jiff::{SignedDuration, Timestamp};
 
 use super::cluster::{self, Clusters, EPOCH, FakeStream, Log, NAMES, Record, Run, SHARDS};
-use crate::{BackupOptions, Backups, History, Refusal, Store, Wanted, backup, format::manifest};
+use crate::{BackupOptions, BackupSelector, Backups, History, Refusal, Store, backup, format::manifest};
 
 const STEPS: usize = 80;
 const HOUR: u64 = 3600;
@@ -315,26 +315,26 @@ impl World {
             let stream = &self.clusters.streams.borrow()[index];
             present.insert(stream.name.to_owned(), stream.incarnation.clone());
         }
-        let mut wanted = Wanted::default();
+        let mut selector = BackupSelector::default();
         let name = self.clusters.pick(&NAMES);
         if !present.contains_key(name) && self.clusters.one_in(3) {
-            wanted.stream = Some(name);
+            selector.stream = Some(name);
         }
-        let mut choice = history.choose(wanted, &present);
+        let mut choice = history.choose(selector, &present);
         if let Err(Refusal::Several(candidates)) = &choice {
             self.counts.forks += 1;
             self.check_fork(candidates);
             let chosen = self.clusters.pick(candidates);
-            match wanted.stream {
-                Some(_) => wanted.incarnation = Some(chosen.incarnation()),
-                None => wanted.writer = Some(&chosen.writer),
+            match selector.stream {
+                Some(_) => selector.incarnation = Some(chosen.incarnation()),
+                None => selector.writer = Some(&chosen.writer),
             }
-            choice = history.choose(wanted, &present);
+            choice = history.choose(selector, &present);
         }
-        let what = format!("{wanted:?} until {until:?} into {into:?}");
+        let what = format!("{selector:?} until {until:?} into {into:?}");
         let Ok(choice) = choice else {
             self.say(0, &format!("cannot restore {what}"));
-            return self.check_refusal(wanted, until);
+            return self.check_refusal(selector, until);
         };
         let taken = Vec::from_iter(choice.restores.iter().map(|backups| backups.incarnation()));
         self.say(0, &format!("restores {what}: {taken:?}, {:?}", choice.notes));
@@ -342,7 +342,7 @@ impl World {
         for backups in &choice.restores {
             uploads.extend(self.upload(&history, backups, until).await);
         }
-        self.check_restore(&choice, &uploads, (wanted, until), into);
+        self.check_restore(&choice, &uploads, (selector, until), into);
         for upload in uploads {
             if let Some(cluster) = into {
                 self.finish_restore(cluster, upload, &history);

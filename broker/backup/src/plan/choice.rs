@@ -12,7 +12,7 @@ use crate::format::{manifest::Shard, origin};
 
 /// What the user has asked for. Ids may be abbreviated.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Wanted<'a> {
+pub struct BackupSelector<'a> {
     /// Only the stream of this name, also if it was deleted.
     pub stream: Option<&'a str>,
     /// Only the backups of this writer.
@@ -48,15 +48,15 @@ impl History {
     /// See [`Refusal`].
     pub fn choose(
         &self,
-        wanted: Wanted<'_>,
+        selector: BackupSelector<'_>,
         present: &BTreeMap<String, String>,
     ) -> Result<Choice<'_>, Refusal<'_>> {
-        let writer = wanted
+        let writer = selector
             .writer
             .map(|beginning| self.writer(beginning))
             .transpose()?;
-        if let Some(name) = wanted.stream {
-            return self.choose_one(name, writer, wanted.incarnation);
+        if let Some(name) = selector.stream {
+            return self.choose_one(name, writer, selector.incarnation);
         }
         let mut choice = Choice::default();
         let mut undecided = Vec::new();
@@ -298,7 +298,7 @@ mod tests {
         for entries in runs {
             history.add(Manifest::new("c".into(), Timestamp::UNIX_EPOCH, entries.to_vec()));
         }
-        let choice = history.choose(Wanted::default(), &BTreeMap::new()).ok()?;
+        let choice = history.choose(BackupSelector::default(), &BTreeMap::new()).ok()?;
         Some(
             choice
                 .restores
@@ -332,7 +332,7 @@ mod tests {
         history.add(Manifest::new("c".into(), backed_up.time, vec![backed_up.clone()]));
         for (existing, warns) in [(whole, false), (earlier, true), (backed_up.incarnation, true)] {
             let present = [("orders".to_owned(), existing)].into();
-            let notes = history.choose(Wanted::default(), &present).unwrap().notes;
+            let notes = history.choose(BackupSelector::default(), &present).unwrap().notes;
             assert_eq!(notes.iter().any(|note| note.contains("may lack")), warns);
         }
     }

@@ -51,12 +51,12 @@ pub(crate) fn clock_offset(local: Range<Timestamp>, time: Timestamp) -> SignedDu
 
 /// What is due in a run.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Due {
+pub(crate) struct DueMaintenance {
     pub(crate) pruning: bool,
     pub(crate) healing: bool,
 }
 
-impl Due {
+impl DueMaintenance {
     pub(crate) fn at(now: Timestamp, previous: Option<&Manifest>, keep: Duration) -> Self {
         let writer = previous.and_then(|previous| previous.writer.as_ref());
         let pruning_interval = MAINTENANCE_INTERVAL.min(keep / PRUNINGS_PER_KEEP);
@@ -73,7 +73,7 @@ pub(crate) fn next(
     previous: Option<&Manifest>,
     others: BTreeMap<String, Timestamp>,
     now: Timestamp,
-    due: Due,
+    due: DueMaintenance,
 ) -> Writer {
     let mut writer = match previous.and_then(|previous| previous.writer.clone()) {
         Some(mut writer) => {

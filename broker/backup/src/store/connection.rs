@@ -27,7 +27,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(2);
 
 /// What an S3 bucket has shown by its refusals. Each field changes at most once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Needs {
+pub(super) struct StoreRequirements {
     /// It wins over `AWS_REGION`, which EKS sets to the region of its own cluster.
     region: Option<String>,
     /// Object Lock demands a checksum with each object, and some other servers refuse one.
@@ -40,7 +40,7 @@ pub(super) struct Connection {
     http: Http,
     needs_checksums: AtomicBool,
     /// The client, and what it was built for.
-    client: Mutex<(Needs, Arc<dyn ObjectStore>)>,
+    client: Mutex<(StoreRequirements, Arc<dyn ObjectStore>)>,
 }
 
 impl Connection {
@@ -48,23 +48,23 @@ impl Connection {
         // It fails only if there is one already.
         Arc::unwrap_or_clone(felix_tls::provider()).install_default().ok();
         let http = Http::from_env()?;
-        let client = build(location, timeout, &http, &Needs::default())?;
+        let client = build(location, timeout, &http, &StoreRequirements::default())?;
         Ok(Self {
             location: location.clone(),
             timeout,
             http,
             needs_checksums: AtomicBool::new(false),
-            client: Mutex::new((Needs::default(), client)),
+            client: Mutex::new((StoreRequirements::default(), client)),
         })
     }
 
     /// A client for all that the bucket is known to need.
-    pub(super) fn current(&self) -> Result<(Needs, Arc<dyn ObjectStore>), Error> {
+    pub(super) fn current(&self) -> Result<(StoreRequirements, Arc<dyn ObjectStore>), Error> {
         let mut client = self.client.lock().unwrap_or_else(PoisonError::into_inner);
-        let needs = self.needs();
-        if client.0 != needs {
-            let objects = build(&self.location, self.timeout, &self.http, &needs)?;
-            *client = (needs, objects);
+        let requirements = self.requirements();
+        if client.0 != requirements {
+            let objects = build(&self.location, self.timeout, &self.http, &requirements)?;
+            *client = (requirements, objects);
         }
         Ok(client.clone())
     }
@@ -74,8 +74,8 @@ impl Connection {
         self.client.lock().unwrap().1 = Arc::new(object_store::memory::InMemory::new());
     }
 
-    pub(super) fn needs(&self) -> Needs {
-        Needs {
+    pub(super) fn requirements(&self) -> StoreRequirements {
+        StoreRequirements {
             region: self.http.region(),
             checksums: self.needs_checksums.load(Relaxed),
         }
@@ -92,9 +92,9 @@ fn build(
     location: &Location,
     timeout: Duration,
     http: &Http,
-    needs: &Needs,
+    requirements: &StoreRequirements,
 ) -> Result<Arc<dyn ObjectStore>, Error> {
-    try_build(location, timeout, http.clone(), needs).map_err(|error| {
+    try_build(location, timeout, http.clone(), requirements).map_err(|error| {
         Error::Permanent(format!(
             "{location} cannot be used: {error}; {}",
             location.service.remedy()
@@ -106,7 +106,7 @@ fn try_build(
     location: &Location,
     timeout: Duration,
     http: Http,
-    needs: &Needs,
+    requirements: &StoreRequirements,
 ) -> object_store::Result<Arc<dyn ObjectStore>> {
     let retry = RetryConfig {
         retry_timeout: timeout,
@@ -124,12 +124,12 @@ fn try_build(
                 .with_bucket_name(&location.bucket)
                 .with_http_connector(http)
                 .with_retry(retry);
-            if let Some(region) = &needs.region {
+            if let Some(region) = &requirements.region {
                 // The credentials still come from this region's token service. A private network may reach no other.
                 let credentials = Arc::clone(builder.clone().build()?.credentials());
                 builder = builder.with_credentials(credentials).with_region(region);
             }
-            if needs.checksums {
+            if requirements.checksums {
                 builder = builder.with_checksum_algorithm(Checksum::SHA256);
             }
             Arc::new(builder.build()?)

@@ -1,7 +1,7 @@
 //! `felix restore`: chooses the streams, and reports on each.
 
 use felix_backup::{
-    Backups, Cluster, Error, History, Location, Refusal, RestoreOptions, Restored, Store, Wanted,
+    BackupSelector, Backups, Cluster, Error, History, Location, Refusal, RestoreOptions, Restored, Store,
 };
 use serde_json::json;
 
@@ -27,12 +27,12 @@ pub(crate) async fn run(
             "{what}; put an intact version back, or take the other backups with --skip-damaged"
         )));
     }
-    let wanted = Wanted {
+    let selector = BackupSelector {
         stream: flags.stream.as_deref(),
         writer: flags.writer.as_deref(),
         incarnation: flags.incarnation.as_deref(),
     };
-    let (chosen, mut failures) = stop.guard(choose((&cluster, &store), &history, wanted)).await?;
+    let (chosen, mut failures) = stop.guard(choose((&cluster, &store), &history, selector)).await?;
     let changes = RestoreOptions {
         name: flags.name,
         until: flags.until,
@@ -63,12 +63,12 @@ pub(crate) async fn run(
 async fn choose<'a>(
     (cluster, store): (&Cluster, &Store),
     history: &'a History,
-    wanted: Wanted<'_>,
+    selector: BackupSelector<'_>,
 ) -> Result<(Vec<&'a Backups>, Vec<Failure>), Failure> {
     let streams = cluster.streams().await?.into_iter();
     let present = streams.map(|stream| (stream.name, stream.incarnation)).collect();
     let choice = history
-        .choose(wanted, &present)
+        .choose(selector, &present)
         .map_err(|refusal| match refusal {
             Refusal::Several(candidates) => Failure::permanent(several(&candidates)),
             Refusal::Missing(message) => Failure::permanent(message),
