@@ -155,7 +155,7 @@ async fn prune_before(
     for (oldest, floor) in pruning.floors() {
         for (number, (former, shard)) in oldest.shards.iter().zip(&floor.shards).enumerate() {
             // 0.4.0 followed a lost volume, whose records a later manifest may have again.
-            let may_hide_loss = is_of_0_4_0 && offsets::is_jump(0, shard.first);
+            let may_hide_loss = is_of_0_4_0 && offsets::has_jumped(0, shard.first);
             if former.first < shard.first && !may_hide_loss {
                 shards.push((floor.folder(number), shard.first));
             }

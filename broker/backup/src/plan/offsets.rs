@@ -4,15 +4,17 @@ use std::ops::Range;
 
 /// A durable shard jumps to the next multiple of this.
 const OFFSETS_PER_EPOCH: u64 = 1_000_000_000_000_000;
-/// Half the jump of a quorum shard. No shard takes so many records between two backups.
-const JUMP: u64 = 1 << 35;
+/// No shard takes so many records between two backups. A quorum shard skips twice as many offsets.
+const MAX_RECORDS_BETWEEN_BACKUPS: u64 = 1 << 35;
 
-/// From this many offsets without a record on, brokers take them for a jump.
-const SHORTEST_HOLE: u64 = felix_admin::SHORTEST_JUMP / 2;
+/// Whether these offsets, which have no record, are a jump. This is the rule of the brokers.
+const fn is_jump(from: u64, to: u64) -> bool {
+    to.saturating_sub(from) >= felix_admin::SHORTEST_JUMP / 2
+}
 
-/// Whether a shard has jumped between these two offsets.
-pub(crate) const fn is_jump(from: u64, to: u64) -> bool {
-    to.saturating_sub(from) >= JUMP
+/// Whether a shard must have jumped between these two offsets, however many records it has taken.
+pub(crate) const fn has_jumped(from: u64, to: u64) -> bool {
+    is_jump(from.saturating_add(MAX_RECORDS_BETWEEN_BACKUPS), to)
 }
 
 /// Whether a quorum shard can get from one offset to the other. It stays in its offset epoch.
@@ -30,7 +32,7 @@ pub(crate) fn skipped(end: u64, highest_end: u64) -> Option<Range<u64>> {
 /// because a broker of 0.4.0 fills all other offsets with control batches.
 pub(crate) fn jump_in(hole: Range<u64>, is_compacted: bool) -> Option<Range<u64>> {
     // Compaction leaves holes of any length.
-    let is_jump_from = |offset| !is_compacted && hole.end.saturating_sub(offset) >= SHORTEST_HOLE;
+    let is_jump_from = |offset| !is_compacted && is_jump(offset, hole.end);
     let epoch = hole.end - hole.end % OFFSETS_PER_EPOCH;
     if is_jump_from(hole.start.max(epoch)) {
         return Some(hole);
@@ -44,6 +46,14 @@ mod tests {
     use super::*;
 
     const EPOCH: u64 = OFFSETS_PER_EPOCH;
+    /// That of a quorum shard.
+    const JUMP: u64 = 1 << 36;
+
+    #[test]
+    fn a_busy_day_is_no_jump() {
+        assert!(!has_jumped(3, 100_000 * 86_400));
+        assert!(has_jumped(3, JUMP) && has_jumped(3, EPOCH));
+    }
 
     #[test]
     fn a_long_hole_has_a_jump_that_ends_where_an_epoch_begins() {
