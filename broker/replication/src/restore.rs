@@ -17,6 +17,8 @@ use crate::log_state::LogState;
 const TERM: Term = Term(1);
 /// Maximum number of offsets of former control batches that one batch takes.
 const MAX_SKIPPED: u64 = 4096;
+/// How many offset jumps of a backup are noted. The catalogue stores them for each shard, and a stream gets one with each restore.
+const MAX_JUMPS: usize = 32;
 
 /// Why a backup cannot become a log.
 #[derive(Debug, thiserror::Error)]
@@ -52,6 +54,8 @@ pub struct FinishedLog {
     pub end: Offset,
     /// The offset after the last one that compaction may have emptied; 0 if the backup has no snapshot.
     pub compacted_below: Offset,
+    /// Where its last offset jumps begin, in rising order.
+    pub jumps_from: Vec<Offset>,
 }
 
 /// A log that is being restored.
@@ -67,6 +71,9 @@ pub struct RestoredLog {
     /// Whether the last batch of the backup was part of a snapshot.
     is_in_snapshot: bool,
     compacted_below: Offset,
+    /// The offset after the last batch that is no loss batch.
+    filled_to: Option<Offset>,
+    jumps_from: Vec<Offset>,
 }
 
 impl RestoredLog {
@@ -81,6 +88,8 @@ impl RestoredLog {
             id_window: IdWindow(0),
             is_in_snapshot: false,
             compacted_below: Offset::ZERO,
+            filled_to: None,
+            jumps_from: Vec::new(),
         };
         log.skip_to(first);
         log
@@ -146,6 +155,7 @@ impl RestoredLog {
             summary: self.state.summary(self.state.applied.offset),
             end: self.state.applied.offset,
             compacted_below: self.compacted_below,
+            jumps_from: self.jumps_from,
         })
     }
 
@@ -167,6 +177,21 @@ impl RestoredLog {
                 self.compacted_below = offset;
             }
             expected = offset.plus(1);
+        }
+    }
+
+    /// Notes the jump before the next batch, if there is one.
+    fn note_jump(&mut self, batch: &Batch) {
+        if batch.is_loss() {
+            return;
+        }
+        if let Some(from) = self.filled_to.replace(batch.next_offset())
+            && is_offset_jump(from, batch.base_offset())
+        {
+            if self.jumps_from.len() == MAX_JUMPS {
+                self.jumps_from.remove(0);
+            }
+            self.jumps_from.push(from);
         }
     }
 
@@ -232,6 +257,7 @@ impl RestoredLog {
         } else {
             self.state.state.apply_id(&batch);
         }
+        self.note_jump(&batch);
         let index = self.state.applied.index + 1;
         self.state.jump_to(End::after(&batch, index));
         self.has_batches = true;
@@ -312,6 +338,26 @@ mod tests {
                 assert!(is_loss && offsets.end - offsets.start >= MIN_OFFSET_JUMP);
             }
         }
+    }
+
+    #[test]
+    fn the_beginnings_of_the_last_jumps_are_noted() {
+        let epoch = 10_u64.pow(15);
+        let (mut log, sink) = (
+            RestoredLog::new(KEY, false, Offset::ZERO),
+            &mut |_: Batch, _: u64| Ok(()),
+        );
+        let starts = Vec::from_iter((0..=MAX_JUMPS as u64).map(|number| Offset(number * epoch + 3)));
+        for start in &starts {
+            log.fill_to(*start, Nanos(1), sink).unwrap();
+            // Damage right before a jump is one gap with it in a snapshot.
+            log.append_gap(*start..start.plus(2), sink).unwrap();
+            log.append_gap(start.plus(2)..start.plus(epoch - 3), sink)
+                .unwrap();
+        }
+        let end = log.state.applied.offset;
+        let finished = log.finish((end, &Positions::default()), Nanos(1), sink);
+        assert_eq!(finished.unwrap().jumps_from, starts[1..]);
     }
 
     #[test]

@@ -5,10 +5,15 @@
 //! `log-2` has a direct segment with the offsets 2 to 5. Retention has removed those before.
 //! `restored-1` comes from a backup whose last object was missing. A named subscription stands at that gap. Another restore is unfinished.
 //! `restored-2` has the restored offsets 0 and 1, of which the name `billing` has had the first, and one record after its jump.
+//! `restored-3` was restored three times, and has one record before each jump and one after the last.
 //! `restored-compacted` comes from `backup-compacted`, and has no snapshot yet.
 //! `ids-1` has the ids `a` and `b` in its state file, and `c` in the log behind that.
 
-use std::{fs, path::Path, process::Command};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use crate::groups::workers::{next_job, number_and_attempt};
 use crate::support::{
@@ -36,13 +41,14 @@ pub(crate) fn copy(sample: &str) -> TempDir {
     directory
 }
 
-fn remove_state_file(directory: &Path) {
+fn log_folder(directory: &Path) -> PathBuf {
     let entries = fs::read_dir(directory.join("logs")).unwrap();
-    let folder = entries
-        .map(|entry| entry.unwrap().path())
-        .find(|path| path.is_dir())
-        .unwrap();
-    fs::remove_file(folder.join("state")).unwrap();
+    let mut paths = entries.map(|entry| entry.unwrap().path());
+    paths.find(|path| path.is_dir()).unwrap()
+}
+
+fn remove_state_file(directory: &Path) {
+    fs::remove_file(log_folder(directory).join("state")).unwrap();
 }
 
 async fn has_records_producer_and_name(directory: &Path) {
@@ -208,6 +214,26 @@ async fn the_jump_of_a_restored_log_is_found_with_and_without_its_state_file() {
         let names = get("/api/v1/streams/orders/subscriptions").await;
         let lag = names["subscriptions"][0]["lag"].as_u64().unwrap();
         assert!((1..10).contains(&lag), "{sample}: {names}");
+    }
+}
+
+/// The log takes the offsets of a missing segment for a part of the next jump. Only the catalogue knows where that begins.
+#[tokio::test]
+async fn a_segment_that_is_missing_before_any_jump_is_a_gap() {
+    for missing in [None, Some(1), Some(2)] {
+        let directory = copy("restored-3");
+        if let Some(epoch) = missing {
+            let segment = format!("{:020}.log", epoch * 10_u64.pow(15));
+            fs::remove_file(log_folder(directory.path()).join(segment)).unwrap();
+        }
+        let broker = process::start(directory.path(), None).await;
+        let client = broker.client().await;
+        let subscription = client.subscribe(STREAM).start(Start::Earliest).open();
+        let mut subscription = within(subscription).await.unwrap();
+        for epoch in 0..4 {
+            let is_gap = matches!(next(&mut subscription).await, Delivery::Gap(_));
+            assert_eq!(is_gap, missing == Some(epoch), "{missing:?}");
+        }
     }
 }
 

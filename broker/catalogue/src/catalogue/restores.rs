@@ -19,7 +19,7 @@ pub struct Restore {
 }
 
 /// What the catalogue keeps about the restore of one shard. It tells the restore from a loss.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct RestoredShard {
     /// When its upload was complete, in milliseconds since 1970.
@@ -29,6 +29,9 @@ pub struct RestoredShard {
     /// The offset at which the restore's own jump begins. The log cannot tell that once it has lost the batches before it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub jump_from: u64,
+    /// The same for the last jumps that the backup had, in rising order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier_jumps_from: Vec<u64>,
     /// The [`super::ShardEntry::losses`] with which the shard has begun.
     pub losses: u32,
     /// In a compacted shard, the backup may lack deletions below this offset, because they had expired.
@@ -39,7 +42,7 @@ pub struct RestoredShard {
 impl StreamEntry {
     /// When the stream was restored from a backup, in milliseconds since 1970.
     pub fn restored_at_ms(&self) -> Option<u64> {
-        let restored = self.shards.iter().filter_map(|shard| shard.restored);
+        let restored = self.shards.iter().filter_map(|shard| shard.restored.as_ref());
         restored.map(|restored| restored.at_ms).max()
     }
 }

@@ -51,7 +51,7 @@ impl ShardEntry {
 
     /// The [`Self::losses`] without those that stand for its restore from a backup.
     pub fn losses_since_restore(&self) -> u32 {
-        let of_restore = self.restored.map_or(0, |restored| restored.losses);
+        let of_restore = self.restored.as_ref().map_or(0, |restored| restored.losses);
         self.losses.saturating_sub(of_restore)
     }
 

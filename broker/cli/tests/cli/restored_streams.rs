@@ -1,10 +1,11 @@
 //! A restored stream is an ordinary stream: its counts and lags are right, and only consumers from before the restore get its gap.
 
+use felix_client::{Delivery, Start};
 use serde_json::json;
 
 use crate::{
     backup::Backups,
-    support::{Broker, Ended},
+    support::{Broker, Ended, in_time},
 };
 
 async fn run(broker: &Broker, line: &str) -> Ended {
@@ -87,4 +88,21 @@ async fn the_backup_of_a_restored_stream_has_a_gap_that_later_readers_do_not_get
     assert!(ended.text.contains(" 1 gap"), "{}", ended.text);
     run(&broker, "publish again e").await;
     assert_eq!(tail(&broker, "again --exit").await, "a b c d e");
+}
+
+/// Its backup stores only the gaps that it gets.
+#[tokio::test]
+async fn felix_of_0_4_0_gets_the_gap_that_its_backup_needs() {
+    let broker = restored().await;
+    for (agent, expected) in [("felix/0.4.0", true), ("felix-client/0.4.0", false)] {
+        let client = in_time(broker.client().agent(agent).connect()).await.unwrap();
+        let subscription = client.subscribe("copy").start(Start::Offset(0)).open();
+        let mut subscription = in_time(subscription).await.unwrap();
+        let mut gaps = Vec::new();
+        for _ in 0..4 {
+            let delivery = in_time(subscription.next()).await.unwrap().unwrap();
+            gaps.push(matches!(delivery, Delivery::Gap(_)));
+        }
+        assert_eq!(gaps, [false, false, false, expected], "{agent}");
+    }
 }

@@ -210,6 +210,11 @@ impl Session {
         policy.mode() != Mode::Token || who.is_ok_and(|who| policy.denial(who, stream, action).is_none())
     }
 
+    /// The client's program and version.
+    pub(crate) fn agent(&self) -> &str {
+        &self.agent
+    }
+
     /// Whose token the client has shown.
     pub(crate) fn owner(&self) -> Option<String> {
         self.lock().token.checked.owner()

@@ -37,6 +37,7 @@ use crate::{
     shards::{memory_account::Batches, shard::ShardHandle},
     subscriptions::{
         cursor::{Cursor, ReadCredit},
+        disasters::may_be_backup_of_0_4,
         filter::Filter,
         named::{self, Named},
     },
@@ -152,7 +153,13 @@ async fn open_and_serve(
         subscriptions.upgrade_gate.check(Feature::Filters)?;
         check_partitioner(&stream, filter, caller.features)?;
     }
-    let (cursor, terms) = Cursor::open(subscriptions, &stream, &shard, request, named.as_mut()).await?;
+    let (mut cursor, terms) = Cursor::open(subscriptions, &stream, &shard, request, named.as_mut()).await?;
+    if named.is_none()
+        && may_be_backup_of_0_4(caller.session.agent(), request)
+        && let Some(cursor) = cursor.in_log()
+    {
+        cursor.set_older_than_restore(|| true);
+    }
     let filter = open_filter(context, &shard, (&cursor, terms.from), request)?;
     let counters = stream.counters().of_lane(caller.connection.lane.index);
     // A subscription keeps only its own shard in memory, not all shards of a deleted stream.

@@ -77,7 +77,9 @@ pub(crate) async fn receive(
     service.current().restore(&at.stream, &at.incarnation)?;
     let (_arrival, mut restored) = written?;
     restored.at_ms = service.clock().now().0 / 1_000_000;
-    service.change(|next| next.complete_upload(at, restored)).await?;
+    service
+        .change(|next| next.complete_upload(at, restored.clone()))
+        .await?;
     Ok(())
 }
 

@@ -16,24 +16,31 @@ use crate::shards::shard::ShardHandle;
 const RETURN_TIME: Duration = Duration::from_secs(3600);
 
 /// The restore of the shard that `request` names, unless the shard has been lost since.
-fn restore_of(stream: &StreamEntry, request: &Subscribe) -> Option<RestoredShard> {
+fn restore_of<'a>(stream: &'a StreamEntry, request: &Subscribe) -> Option<&'a RestoredShard> {
     let shard = stream.shards.get(request.shard.0 as usize)?;
     if shard.losses_since_restore() > 0 {
         return None;
     }
-    shard.restored
+    shard.restored.as_ref()
 }
 
 /// How a reader that is younger than the restore of its shard passes that. `None` if the shard was not restored.
 pub(super) fn restore_gaps(context: &SubscriptionContext, request: &Subscribe) -> Option<RestoreGaps> {
     let catalogue = context.catalogue.current();
     let restored = restore_of(catalogue.streams().get(request.stream.as_str())?, request)?;
+    let jumps_from = restored.earlier_jumps_from.iter().chain([&restored.jump_from]);
     Some(RestoreGaps {
         end: Offset(restored.end),
-        jump_from: Offset(restored.jump_from),
+        jumps_from: jumps_from.copied().map(Offset).collect(),
         expired_below: Offset(restored.expired_below),
         is_reader_older: false,
     })
+}
+
+/// Whether an unnamed subscription may be that of `felix backup` of release 0.4.0. It needs a gap at the jump of a restore, because
+/// a restore by 0.4.0 writes a control record for each other offset without a record, until the volume is full.
+pub(crate) fn may_be_backup_of_0_4(agent: &str, request: &Subscribe) -> bool {
+    agent.starts_with("felix/0.4.") && matches!(request.start, Start::Offset(_))
 }
 
 /// Where a new named subscription or group begins in place of `latest`, if the shard was restored recently. That is the last

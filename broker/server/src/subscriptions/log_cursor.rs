@@ -300,7 +300,7 @@ impl<'a> LogCursor<'a> {
         }
         for delivery in out.iter().filter(|_| self.is_counted) {
             if let Delivery::Gap(gap) = delivery
-                && !self.restore.is_some_and(|restore| restore.is_jump(gap))
+                && !self.restore.as_ref().is_some_and(|restore| restore.is_jump(gap))
             {
                 self.context.metrics.log.observe_snapshot_gap(gap.reason);
             }

@@ -58,7 +58,11 @@ pub(super) fn lost_below(
                 .last()
                 .map_or(Offset::ZERO, |range| range.end);
             let epoch = start_of_offset_epoch(shard.tail());
-            if entry.restored.is_some_and(|restored| restored.end == epoch.0) {
+            if entry
+                .restored
+                .as_ref()
+                .is_some_and(|restored| restored.end == epoch.0)
+            {
                 return damaged_to;
             }
             epoch.max(damaged_to)

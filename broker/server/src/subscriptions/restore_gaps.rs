@@ -12,12 +12,12 @@ use felix_wire::{Gap, GapReason, Lost, Offset};
 use crate::shards::jumps::Jumps;
 
 /// The restore of a shard, as it concerns one reader.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(super) struct RestoreGaps {
     /// See [`felix_catalogue::RestoredShard::end`].
     pub(super) end: Offset,
-    /// See [`felix_catalogue::RestoredShard::jump_from`].
-    pub(super) jump_from: Offset,
+    /// Where the jumps begin. See [`felix_catalogue::RestoredShard::jump_from`].
+    pub(super) jumps_from: Vec<Offset>,
     /// See [`felix_catalogue::RestoredShard::expired_below`].
     pub(super) expired_below: Offset,
     pub(super) is_reader_older: bool,
@@ -27,7 +27,8 @@ impl RestoreGaps {
     /// Whether the restore has made this gap, and not damage.
     pub(super) fn is_jump(&self, gap: &Gap) -> bool {
         let is_skipped = |to| to <= self.end && is_offset_jump(gap.from, to);
-        let has_lost_batches = gap.from < self.jump_from && gap.to > Some(self.jump_from);
+        let begins_inside = |from: &Offset| gap.from < *from && gap.to > Some(*from);
+        let has_lost_batches = self.jumps_from.iter().any(begins_inside);
         gap.reason == GapReason::Damaged && gap.to.is_some_and(is_skipped) && !has_lost_batches
     }
 
@@ -125,7 +126,7 @@ mod tests {
     fn applied(is_reader_older: bool, from: u64, mut deliveries: Vec<Delivery>) -> Vec<Delivery> {
         let gaps = RestoreGaps {
             end: Offset(END),
-            jump_from: Offset(10),
+            jumps_from: vec![Offset(10)],
             expired_below: Offset(5),
             is_reader_older,
         };
@@ -153,7 +154,7 @@ mod tests {
     fn a_missing_segment_before_the_jump_is_a_gap_although_the_log_takes_it_for_a_jump() {
         let gaps = RestoreGaps {
             end: Offset(END),
-            jump_from: Offset(10),
+            jumps_from: vec![Offset(10)],
             expired_below: Offset::ZERO,
             is_reader_older: false,
         };

@@ -76,6 +76,7 @@ impl<'a> Writer<'a> {
         self.files.finish(log.summary)?;
         let mut restored = RestoredShard {
             jump_from: log.end.0,
+            earlier_jumps_from: log.jumps_from.iter().map(|offset| offset.0).collect(),
             ..RestoredShard::default()
         };
         if let Some(epoch) = self.next_epoch {
