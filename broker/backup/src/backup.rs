@@ -17,7 +17,7 @@ use crate::{
     Cluster, Error, Store,
     cluster::RETRY_PAUSE,
     format::manifest::{Manifest, Writer},
-    plan::writer::{self, DueMaintenance},
+    plan::writer::{self, DueMaintenance, ManifestAges},
 };
 use previous::PreviousBackup;
 use source::{Brokers, Source};
@@ -142,7 +142,11 @@ async fn attempt(
     }
     if due.pruning {
         let now = writer::pruning_time(outcome.time - clock_offset.max(SignedDuration::ZERO), last);
-        if let Err(error) = prune::prune(store, &manifest, now, options.keep).await {
+        let pruned = async {
+            let ages = ManifestAges::at(&name, source.manifest_times(store).await?);
+            prune::prune(store, &manifest, &ages, now, options.keep).await
+        };
+        if let Err(error) = pruned.await {
             // Without the marker, the next run prunes again.
             done.failures.push(("pruning".to_owned(), error));
             return Ok(outcome.failures);

@@ -1,4 +1,4 @@
-//! Backups of durable and quorum streams in an object store. `docs/src/backup.md` has the format, and `DESIGN.md` the reasons.
+//! Backups of durable and quorum streams in an object store. `docs/src/backup-format.md` has the format, and `DESIGN.md` the reasons.
 //!
 //! [`back_up`] reads the streams as a subscriber, and writes a manifest last. [`restore`] uploads each shard through the admin API.
 //! The modules below `format` and `plan` are pure.
@@ -24,5 +24,5 @@ pub use plan::{
     history::{Backups, History},
 };
 pub use read::{Verified, history, verify};
-pub use restore::{RestoreOptions, Restored, is_restored, restore};
+pub use restore::{RestoreOptions, Restored, is_restored, lacking, restore};
 pub use store::{Location, Store};

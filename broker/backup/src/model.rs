@@ -15,7 +15,7 @@ use world::{Counts, World};
 
 const DEFAULT_SEEDS: u64 = 40;
 /// The short form also runs these, each of which has once found a fault.
-const FORMER_FAILURES: [u64; 3] = [189, 768, 826];
+const FORMER_FAILURES: [u64; 4] = [66, 189, 768, 826];
 
 fn seeds() -> Vec<u64> {
     let Ok(text) = env::var("FELIX_SEEDS") else {

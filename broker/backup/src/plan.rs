@@ -3,10 +3,12 @@
 pub(crate) mod choice;
 pub(crate) mod coverage;
 pub(crate) mod entry;
+mod existing;
 pub(crate) mod full_copy;
 pub(crate) mod history;
 pub(crate) mod listing;
 pub(crate) mod offsets;
+pub(crate) mod origins;
 pub(crate) mod point;
 pub(crate) mod pruning;
 pub(crate) mod writer;

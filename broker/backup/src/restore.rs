@@ -14,10 +14,10 @@ use crate::{
     Backups, Cluster, Error, History, Store,
     cluster::RETRY_PAUSE,
     format::manifest::Entry,
-    plan::{history::spec_of, point::Point},
+    plan::{history::spec_of, origins::Section, point::Point},
     read::{Content, contents},
 };
-use shard::ShardUpload;
+use shard::{ShardUpload, Uploaded};
 
 /// How many shards are uploaded at once.
 const AT_ONCE: usize = 2;
@@ -73,6 +73,7 @@ pub async fn restore(
 ) -> Result<Option<Restored>, Error> {
     let Point {
         entry,
+        sections,
         cut,
         time,
         mut notes,
@@ -104,17 +105,17 @@ pub async fn restore(
     let origin = history.origin_tag(backups)?;
     let mut interrupted = pin!(interrupted);
     let mut attempts = 0;
-    let (records, gaps) = loop {
+    let uploaded = loop {
         attempts += 1;
         let restore = cluster
             .retry(async || admin.begin_restore_from(name, origin, &request).await)
             .await?;
         let filled = tokio::select! {
-            filled = fill((cluster, store), &entry, options, (&request, &restore)) => filled.map(Some),
+            filled = fill((cluster, store), &entry, &sections, options, (&request, &restore)) => filled.map(Some),
             () = &mut interrupted => Ok(None),
         };
-        if let Ok(Some(counts)) = filled {
-            break counts;
+        if let Ok(Some(uploaded)) = filled {
+            break uploaded;
         }
         // If this fails too, the next restore of the name takes over.
         admin.cancel_restore(name, Some(&restore.incarnation)).await.ok();
@@ -123,12 +124,20 @@ pub async fn restore(
             return filled.map(|_| None);
         }
     };
+    for (number, shard) in uploaded.iter().enumerate() {
+        if shard.damaged > 0 {
+            notes.push(format!(
+                "shard {number} has a gap for each damaged or missing object: {} in all",
+                shard.damaged
+            ));
+        }
+    }
     Ok(Some(Restored {
         is_served: wait_until_served(cluster, name, is_quorum(&request.spec)).await,
         name: name.to_owned(),
         time,
-        records,
-        gaps,
+        records: uploaded.iter().map(|shard| shard.records).sum(),
+        gaps: uploaded.iter().map(|shard| shard.gaps).sum(),
         notes,
     }))
 }
@@ -198,6 +207,23 @@ pub async fn is_restored(
     Ok(false)
 }
 
+/// Says why the cluster's stream of this name may lack records of these backups, from which it comes.
+///
+/// # Errors
+/// The cluster fails.
+pub async fn lacking(
+    cluster: &Cluster,
+    history: &History,
+    backups: &Backups,
+) -> Result<Option<String>, Error> {
+    let (admin, name) = (&cluster.admin, backups.name());
+    let Some(found) = cluster.retry(async || admin.stream(name).await).await? else {
+        return Ok(Some("it has been deleted meanwhile".to_owned()));
+    };
+    let shards = cluster.retry(async || admin.shards(name).await).await?.shards;
+    Ok(history.lacking(backups, &found.stream, &shards))
+}
+
 /// The spec of the restored stream, whose newest records have this `age`. It adds to the `notes` what it changes.
 fn spec(
     entry: &Entry,
@@ -237,18 +263,20 @@ fn is_quorum(spec: &Value) -> bool {
     spec["class"] == json!(StreamClass::Quorum)
 }
 
-/// Returns the numbers of records and gaps.
+/// Uploads all shards, and finishes the restore.
 async fn fill(
     (cluster, store): (&Cluster, &Store),
     entry: &Entry,
+    sections: &[Vec<Section>],
     options: &RestoreOptions,
     (request, restore): (&BeginRestore<Value>, &Restore),
-) -> Result<(u64, u64), Error> {
+) -> Result<Vec<Uploaded>, Error> {
     let upload = async |number: usize| {
         let upload = ShardUpload {
             cluster,
             store,
             entry,
+            sections: &sections[number],
             number,
             options,
             highest_end: is_quorum(&request.spec).then(|| request.ends[number]),
@@ -269,8 +297,7 @@ async fn fill(
     cluster
         .retry(async || cluster.admin.finish_restore(restore).await)
         .await?;
-    let sum = |(records, gaps), shard: &shard::Uploaded| (records + shard.records, gaps + shard.gaps);
-    Ok(uploaded.iter().fold((0, 0), sum))
+    Ok(uploaded)
 }
 
 #[cfg(test)]

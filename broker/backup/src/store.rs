@@ -6,14 +6,15 @@ mod http;
 mod location;
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use object_store::{ObjectStore, ObjectStoreExt as _, path::Path};
+use jiff::Timestamp;
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _, path::Path};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
@@ -87,13 +88,27 @@ impl Store {
         self.manifest_names(manifest::FOLDER, None).await
     }
 
+    /// When each manifest was written, by the clock of the store.
+    pub(crate) async fn manifest_times(&self) -> Result<BTreeMap<String, Timestamp>, Error> {
+        let parse = |name: &str, meta: &ObjectMeta| {
+            manifest::time_of(name)?;
+            let written = Timestamp::from_millisecond(meta.last_modified.timestamp_millis());
+            Some((name.to_owned(), written.unwrap_or_default()))
+        };
+        Ok(self
+            .list(manifest::FOLDER, None, parse)
+            .await?
+            .into_iter()
+            .collect())
+    }
+
     /// The sorted names of manifests in a folder, as far as they follow `after`.
     pub(crate) async fn manifest_names(
         &self,
         folder: &str,
         after: Option<&str>,
     ) -> Result<Vec<String>, Error> {
-        let parse = |name: &str, _| manifest::time_of(name).map(|_| name.to_owned());
+        let parse = |name: &str, _: &ObjectMeta| manifest::time_of(name).map(|_| name.to_owned());
         let mut names = self.list(folder, after, parse).await?;
         names.retain(|name| Some(name.as_str()) > after);
         names.sort_unstable();
@@ -121,7 +136,8 @@ impl Store {
     /// Those that begin at `offset` or later. The store does not list the others.
     pub(crate) async fn objects_from(&self, folder: &str, offset: u64) -> Result<Vec<Object>, Error> {
         let after = (offset > 0).then(|| Object::name_before(offset));
-        let mut objects = self.list(folder, after.as_deref(), Object::parse).await?;
+        let parse = |name: &str, meta: &ObjectMeta| Object::parse(name, meta.size);
+        let mut objects = self.list(folder, after.as_deref(), parse).await?;
         objects.retain(|object| object.offsets.start >= offset);
         objects.sort_unstable_by_key(|object| object.offsets.start);
         Ok(objects)
@@ -208,7 +224,7 @@ impl Store {
         &self,
         folder: &str,
         after: Option<&str>,
-        parse: impl Fn(&str, u64) -> Option<T>,
+        parse: impl Fn(&str, &ObjectMeta) -> Option<T>,
     ) -> Result<Vec<T>, Error> {
         let folder = self.path(folder);
         let found = self.call(async |objects| {
@@ -219,7 +235,7 @@ impl Store {
             };
             while let Some(meta) = self.in_time(listed.try_next()).await? {
                 if meta.location.parent().as_ref() == Some(&folder) {
-                    found.extend(meta.location.filename().and_then(|name| parse(name, meta.size)));
+                    found.extend(meta.location.filename().and_then(|name| parse(name, &meta)));
                 }
             }
             Ok(found)

@@ -198,6 +198,12 @@ async fn forget(store: &Store, (name, incarnation): (&str, &str), options: Optio
             "there is no backup of a stream {name} with this incarnation; `backup list` shows what can be restored"
         ))
     })?;
+    if let Some(dependent) = history.dependents(backups).last() {
+        return Err(Failure::permanent(format!(
+            "only this backup has the records that {} was restored with; restore that stream anew and back it up, and then forget its old backups first",
+            describe(dependent)
+        )));
+    }
     felix_backup::forget(store, backups).await?;
     let json = json!({ "name": name, "incarnation": backups.incarnation(), "deleted": true });
     output::result(

@@ -3,6 +3,7 @@
 use std::{
     io::{self, IsTerminal},
     num::NonZero,
+    path::PathBuf,
     thread,
     time::Duration,
 };
@@ -57,6 +58,9 @@ enum Task {
         url: Location,
         #[command(flatten)]
         flags: Restore,
+        /// After a success, write what was left out or changed to this file, one note a line
+        #[arg(long, value_name = "FILE", env = "FELIX_WARNINGS_FILE")]
+        warnings_file: Option<PathBuf>,
     },
     /// Run the command that kubectl felix sends to standard input
     #[command(hide = true)]
@@ -134,8 +138,12 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
                 .await
                 .map(|()| Exit::Done);
         }
-        Task::Restore { url, flags } => {
-            return backup::restore::run((url, flags), &connection, options, stop)
+        Task::Restore {
+            url,
+            flags,
+            warnings_file,
+        } => {
+            return backup::restore::run((url, flags), warnings_file.as_deref(), &connection, options, stop)
                 .await
                 .map(|()| Exit::Done);
         }

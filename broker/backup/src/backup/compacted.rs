@@ -1,11 +1,15 @@
 //! Backs up one shard of a compacted stream: as a full copy, to which later runs add every record that has come since.
 
+use std::ops::Range;
+
+use bytes::Bytes;
+
 use super::shard::{Copied, Reads, ShardCopy};
 use crate::{
     Error,
     format::{
         manifest::{FullCopy, Shard},
-        object::Object,
+        object::{Filling, Object},
     },
     plan::{coverage, full_copy},
 };
@@ -42,15 +46,12 @@ impl ShardCopy<'_> {
         if ranges.iter().any(|offsets| offsets.start < previous.horizon()) {
             return Ok(None);
         }
-        let mut copied = Copied {
-            shard: Shard {
-                bytes: previous.bytes,
-                last_batch: previous.last_batch,
-                full_copy: previous.full_copy,
-                ..self.entry.shards[self.number]
-            },
-            missed: None,
-        };
+        let mut copied = Copied::of(Shard {
+            bytes: previous.bytes,
+            last_batch: previous.last_batch,
+            full_copy: previous.full_copy,
+            ..self.entry.shards[self.number]
+        });
         let reads = Reads {
             folder: &folder,
             ranges,
@@ -68,49 +69,77 @@ impl ShardCopy<'_> {
             }),
             ..self.entry.shards[self.number]
         };
-        let mut copied = Copied { shard, missed: None };
-        // Compaction has removed none of the records that were lost with a volume, so each copy takes them over.
-        let lost = shard.loss.zip(previous);
-        let objects = match lost {
-            Some((loss, previous)) => self.take_over(previous, loss.end, folder).await?,
-            None => Vec::new(),
-        };
+        let mut copied = Copied::of(shard);
         let reads = Reads {
             folder,
-            ranges: Vec::from_iter(Some(lost.map_or(0, |(loss, _)| loss.end)..shard.end)),
+            ranges: Vec::from_iter(Some(0..shard.end)),
             is_full_copy: true,
         };
-        self.copy(reads, objects, &mut copied).await?;
+        self.copy(reads, Vec::new(), &mut copied).await?;
         if copied.missed.is_some() {
             return Err(Error::Transient(format!(
                 "a deletion of shard {} has expired while the shard was copied; the next run starts over. If this repeats, raise deletionRetention",
                 self.number
             )));
         }
+        if let Some(previous) = previous {
+            self.take_over(previous, folder, &mut copied).await?;
+        }
         if let Some(copy) = &mut copied.shard.full_copy {
             copy.bytes = copied.shard.bytes;
-            copy.horizon = copy
-                .horizon
-                .max(lost.map_or(0, |(_, previous)| previous.horizon()));
         }
         Ok(copied)
     }
 
-    /// Copies the objects of `previous` for the offsets below `end` into `folder`, and returns them.
-    async fn take_over(&self, previous: &Shard, end: u64, folder: &str) -> Result<Vec<Object>, Error> {
+    /// Fills the gaps of a new copy in `folder` with the records of the `previous` one. Damage or a lost volume has taken them from the
+    /// shard, and compaction has not removed them. Records at other offsets stay out, because their keys may have been deleted.
+    async fn take_over(&self, previous: &Shard, folder: &str, copied: &mut Copied) -> Result<(), Error> {
+        if copied.lost.is_empty() {
+            return Ok(());
+        }
         let id = previous.full_copy.map(|copy| copy.id);
         let former = self.entry.folder_of(self.number, id);
         let objects = self.store.objects(&former).await?;
-        let mut taken = Vec::new();
-        for object in coverage::cover(&objects, 0..end)
-            .into_iter()
-            .filter_map(|(_, object)| object)
-        {
-            if let Some(bytes) = self.store.get(&former, &object.name()).await? {
-                self.store.put(folder, &object.name(), bytes).await?;
-                taken.push(object.clone());
+        let mut taken_bytes = 0;
+        for lost in &copied.lost {
+            for (offsets, object) in coverage::cover(&objects, lost.start..lost.end.min(previous.end)) {
+                if let Some(object) = object.filter(|object| !object.is_gap)
+                    && let Some((part, bytes)) = self.part_of(&former, object, offsets).await?
+                {
+                    self.store.put(folder, &part.name(), bytes).await?;
+                    taken_bytes += part.bytes;
+                }
             }
         }
-        Ok(taken)
+        let shard = &mut copied.shard;
+        if taken_bytes > 0
+            && let Some(copy) = &mut shard.full_copy
+        {
+            copy.has_lost_records = true;
+            copy.horizon = copy.horizon.max(previous.horizon());
+            shard.bytes += taken_bytes;
+            shard.last_batch = shard.last_batch.max(previous.last_batch);
+        }
+        Ok(())
+    }
+
+    /// An object with the records that `object` has at these offsets. `None` if it has been removed.
+    async fn part_of(
+        &self,
+        folder: &str,
+        object: &Object,
+        offsets: Range<u64>,
+    ) -> Result<Option<(Object, Bytes)>, Error> {
+        let Some(bytes) = self.store.get(folder, &object.name()).await? else {
+            return Ok(None);
+        };
+        let batches = object.decode((&self.entry.incarnation, self.number), bytes);
+        let batches =
+            batches.ok_or_else(|| Error::Damaged(format!("{folder}/{} is damaged", object.name())))?;
+        let mut filling = Filling::new(offsets.start);
+        for batch in &batches {
+            filling.push_below(batch, offsets.end);
+        }
+        Ok(filling.seal(offsets.end))
     }
 }

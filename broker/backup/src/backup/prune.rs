@@ -12,7 +12,7 @@ use crate::{
         origin,
     },
     history,
-    plan::{offsets, pruning::Pruning},
+    plan::{offsets, pruning::Pruning, writer::ManifestAges},
 };
 
 /// A full copy that no manifest has after this time is that of a run that was killed.
@@ -27,16 +27,22 @@ const SHARDS_AT_ONCE: usize = 8;
 pub(super) async fn prune(
     store: &Store,
     newest: &Manifest,
+    ages: &ManifestAges,
     now: Timestamp,
     keep: Duration,
 ) -> Result<(), Error> {
     let Ok(oldest_kept) = now.checked_sub(keep) else {
         return Ok(());
     };
-    let names = store.manifests().await?;
+    let names = ages.names();
     let own = newest.writer.as_ref().map_or("", |writer| &writer.id);
     let earlier = candidates(&names, own, newest.time);
-    let (expired, kept) = earlier.split_at(count_expired(store, &earlier, own, oldest_kept..now).await?);
+    let count = count_expired(store, &earlier, own, oldest_kept..now).await?;
+    // What pruning has kept of an earlier manifest was written later, so the last old one decides.
+    let last_old = earlier[..count]
+        .iter()
+        .rposition(|name| ages.is_older(name, keep));
+    let (expired, kept) = earlier.split_at(last_old.map_or(0, |index| index + 1));
     if !expired.is_empty()
         && let Some(next) = oldest_of_writer(store, kept, newest).await?
     {
@@ -44,9 +50,11 @@ pub(super) async fn prune(
     }
     let mut last_names = BTreeMap::from_iter(names.iter().map(|name| (writer_of(name), name)));
     last_names.remove(own);
-    let silent_since = now.checked_sub(keep.max(SILENCE_OF_LOST)).ok();
+    let silence = keep.max(SILENCE_OF_LOST);
+    let silent_since = now.checked_sub(silence).ok();
     for (writer, name) in last_names {
         if manifest::time_of(name) < silent_since
+            && ages.is_older(name, silence)
             && let Some(last) = store.manifest(name).await?
             && goes_on_with(newest, &last)
         {

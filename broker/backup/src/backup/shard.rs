@@ -35,6 +35,18 @@ pub(crate) struct Copied {
     pub(crate) shard: Shard,
     /// Offsets that retention has removed although the backup has earlier ones.
     pub(crate) missed: Option<Range<u64>>,
+    /// The offsets for which a full copy has got a gap, in rising order.
+    pub(crate) lost: Vec<Range<u64>>,
+}
+
+impl Copied {
+    pub(crate) const fn of(shard: Shard) -> Self {
+        Self {
+            shard,
+            missed: None,
+            lost: Vec::new(),
+        }
+    }
 }
 
 /// What a copy reads, and where it goes.
@@ -49,7 +61,7 @@ impl ShardCopy<'_> {
     /// `previous` is the shard in the last manifest.
     pub(super) async fn run(&self, previous: Option<&Shard>) -> Result<Copied, Error> {
         let (shard, folder) = (self.entry.shards[self.number], self.entry.folder(self.number));
-        let mut copied = Copied { shard, missed: None };
+        let mut copied = Copied::of(shard);
         if let Some(previous) = previous {
             self.check_continues(previous).await?;
             copied.shard.last_batch = previous.last_batch;
@@ -197,10 +209,8 @@ impl ShardCopy<'_> {
                     if lost.is_empty() {
                         break;
                     }
-                    // A full copy after a lost volume has the earlier offsets from the copy before it.
-                    let lost = lost.start.max(offsets.start)..lost.end;
-                    if lost.is_empty() {
-                        continue;
+                    if is_full_copy {
+                        copied.lost.push(lost.clone());
                     }
                     if gap.reason == GapReason::NotKept {
                         copied.missed = Some(lost.clone());

@@ -56,6 +56,10 @@ pub(crate) trait Source {
     /// The committed offsets that each shard has. `None` for one that is unavailable.
     async fn offsets(&self, stream: &Stream<Value>) -> Result<Vec<Option<Range<u64>>>, Error>;
     async fn copy(&self, store: &Store, task: Task<'_>) -> Result<Copied, Error>;
+    /// See [`Store::manifest_times`]. The model test fakes this clock too.
+    async fn manifest_times(&self, store: &Store) -> Result<BTreeMap<String, Timestamp>, Error> {
+        store.manifest_times().await
+    }
 }
 
 pub(super) struct Brokers<'a> {

@@ -132,12 +132,21 @@ impl<'a, S: Source> Streams<'a, S> {
             available: Vec::new(),
             failure: None,
         };
-        let steady_time = self.previous.map_or(time, |previous| previous.clock().min(time));
+        // What removes records by their age needs both clocks and the run before to agree.
+        let earlier_time = time - self.clock_offset.max(SignedDuration::ZERO);
+        let steady_time = self
+            .previous
+            .map_or(earlier_time, |previous| previous.clock().min(earlier_time));
         for (number, kept) in backup.note(offsets).into_iter().flatten().enumerate() {
             let shard = match backup.note(kept.ok_or_else(|| unavailable(number))) {
                 Some(kept) => {
                     backup.available.push(number);
-                    entry::shard(&backup.entry, kept, backup.previous_shard(number), steady_time)
+                    let previous = backup.previous_shard(number);
+                    let mut shard = entry::shard(&backup.entry, kept, previous, steady_time);
+                    if previous.is_none() && stream.losses.is_none() {
+                        shard.first_copied = Some(0);
+                    }
+                    shard
                 }
                 None => backup.failed_shard(number),
             };

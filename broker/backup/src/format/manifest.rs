@@ -83,7 +83,8 @@ pub(crate) struct Shard {
     /// Set for a compacted stream, whose `first` is 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) full_copy: Option<FullCopy>,
-    /// Where the first object with records began that a backup of the shard has ever had.
+    /// Where the first object with records began that a backup of the shard has ever had. It is 0 if the stream had lost no volume
+    /// before the shard's first backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) first_copied: Option<u64>,
     /// Set while the backup has records that the shard has lost.
@@ -116,6 +117,9 @@ pub(crate) struct FullCopy {
     pub(crate) horizon: u64,
     /// Its size without what later runs have added.
     pub(crate) bytes: u64,
+    /// Whether it has taken records that the shard has lost from the copy before it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_lost_records: bool,
 }
 
 impl FullCopy {
@@ -130,6 +134,11 @@ impl Shard {
     pub(crate) fn last_time(&self) -> Timestamp {
         let nanoseconds = self.last_batch.map_or(0, |last| last.append_time);
         Timestamp::from_nanosecond(nanoseconds.into()).unwrap_or_default()
+    }
+
+    /// Whether the backup has records that the shard has lost.
+    pub(crate) fn has_lost_records(&self) -> bool {
+        self.loss.is_some() || self.full_copy.is_some_and(|copy| copy.has_lost_records)
     }
 
     /// From this offset on the backup has every record.

@@ -95,15 +95,20 @@ impl Filling {
 
     /// Adds what `batch` has after the last one. They overlap if a reader has changed to another snapshot.
     pub(crate) fn push(&mut self, batch: &Batch) {
-        if batch.base_offset().0 >= self.next {
+        self.push_below(batch, u64::MAX);
+    }
+
+    /// Like [`Self::push`], but without the records from the offset `end` on.
+    pub(crate) fn push_below(&mut self, batch: &Batch, end: u64) {
+        if batch.base_offset().0 >= self.next && batch.next_offset().0 <= end {
             return self.push_whole(batch);
         }
         let offset_of = |record: &Record<'_>| record.offset(batch.base_offset());
-        let from = Offset(self.next);
+        let offsets = Offset(self.next)..Offset(end);
         let mut records = batch
             .records()
             .flatten()
-            .filter(|record| offset_of(record) >= from)
+            .filter(|record| offsets.contains(&offset_of(record)))
             .peekable();
         while let Some(first) = records.next() {
             let mut rest = SparseBuilder::new(offset_of(&first));
@@ -194,23 +199,23 @@ mod tests {
     }
 
     #[test]
-    fn an_object_has_each_offset_once_if_batches_overlap() {
+    fn an_object_has_each_of_its_offsets_once_if_batches_overlap() {
         let sample = batch(0);
         let record = sample.records().next().unwrap().unwrap();
         let mut filling = Filling::new(2);
-        for offsets in [[1, 2, 5], [2, 5, 8]] {
+        for offsets in [[1, 2, 5], [2, 5, 8], [8, 9, 10], [11, 12, 13]] {
             let mut sparse = SparseBuilder::new(Offset(offsets[0]));
             assert!(offsets.iter().all(|offset| sparse.push(Offset(*offset), &record)));
-            filling.push(&sparse.seal(Offset(offsets[2] + 1), &sample.stamp()).unwrap());
+            filling.push_below(&sparse.seal(Offset(offsets[2] + 1), &sample.stamp()).unwrap(), 10);
         }
-        let (object, bytes) = filling.seal(9).unwrap();
+        let (object, bytes) = filling.seal(10).unwrap();
         let batches = object.decode((&Incarnation(7).to_string(), 0), bytes).unwrap();
         let offsets = batches.iter().flat_map(|batch| {
             batch
                 .records()
                 .map(|record| record.unwrap().offset(batch.base_offset()).0)
         });
-        assert_eq!(Vec::from_iter(offsets), [2, 5, 8]);
+        assert_eq!(Vec::from_iter(offsets), [2, 5, 8, 9]);
     }
 
     #[test]

@@ -25,5 +25,10 @@ pub(crate) fn is_from(incarnation: &str, origin: &Entry) -> bool {
 
 /// Whether the stream with this incarnation was restored with all records of `newest`, while that was its origin's newest backup.
 pub(crate) fn continues(incarnation: &str, newest: &Entry) -> bool {
-    is_from(incarnation, newest) && incarnation.ends_with(&format!("{:016x}", tag(newest, newest.time)))
+    is_from(incarnation, newest) && has_tag(incarnation, tag(newest, newest.time))
+}
+
+/// Whether this is the second half of the incarnation.
+pub(crate) fn has_tag(incarnation: &str, tag: u64) -> bool {
+    incarnation.ends_with(&format!("{tag:016x}"))
 }

@@ -19,11 +19,8 @@ use crate::{
         shard::Copied,
         source::{Consumers, Source, Task, unavailable},
     },
-    format::{
-        manifest::{BatchId, Entry},
-        object::Object,
-    },
-    plan::{coverage, writer::Identity},
+    format::{manifest::BatchId, object::Object},
+    plan::{coverage, origins::Section, point::Point, writer::Identity},
 };
 
 /// A worker reads the first stream, publishes a result to the second one, and then commits.
@@ -56,12 +53,29 @@ pub(super) struct FakeStream {
     pub(super) retention_seconds: u64,
     pub(super) logs: [Log; SHARDS],
     pub(super) is_deleted: bool,
+    /// How many volumes it has lost.
+    pub(super) losses: u64,
     /// The records that it was restored with.
     pub(super) inherited: Option<BTreeSet<Record>>,
     /// The records that its backups were given.
     pub(super) given: BTreeSet<Record>,
     /// The time of each of its backups, and its retention then.
     pub(super) backups: Vec<(Timestamp, u64)>,
+}
+
+impl FakeStream {
+    /// As the admin API shows it.
+    pub(super) fn describe<S: Default>(&self, spec: S) -> Stream<S> {
+        Stream {
+            name: self.name.to_owned(),
+            incarnation: self.incarnation.clone(),
+            spec,
+            created_at: self.created.to_string(),
+            losses: (self.losses > 0).then_some(self.losses),
+            restored_at: self.inherited.as_ref().map(|_| self.created.to_string()),
+            ..Stream::default()
+        }
+    }
 }
 
 /// The worker's result for one job.
@@ -80,6 +94,8 @@ pub(super) struct Clusters {
     now: Cell<Timestamp>,
     pub(super) streams: RefCell<Vec<FakeStream>>,
     pub(super) work: RefCell<Vec<Work>>,
+    /// The true time at which each manifest was written, also if it has been pruned.
+    pub(super) written: RefCell<BTreeMap<String, Timestamp>>,
 }
 
 impl Clusters {
@@ -90,6 +106,7 @@ impl Clusters {
             now: Cell::new("2026-05-04T00:00Z".parse().unwrap()),
             streams: RefCell::default(),
             work: RefCell::default(),
+            written: RefCell::default(),
         }
     }
 
@@ -129,6 +146,20 @@ impl Clusters {
             .iter()
             .position(|stream| stream.incarnation == incarnation)
             .unwrap()
+    }
+
+    /// The manifests of the store with their true times. Those that are new were written just now.
+    pub(super) async fn manifest_times(&self, store: &Store) -> BTreeMap<String, Timestamp> {
+        let mut times = BTreeMap::new();
+        for name in store.manifests().await.unwrap() {
+            let time = *self
+                .written
+                .borrow_mut()
+                .entry(name.clone())
+                .or_insert(self.now.get());
+            times.insert(name, time);
+        }
+        times
     }
 
     /// Returns the record's offset.
@@ -202,13 +233,7 @@ impl Source for Run<'_> {
         let describe = |index: usize| {
             let stream = &self.clusters.streams.borrow()[index];
             let retention = json!({ "ageSeconds": stream.retention_seconds });
-            Stream {
-                name: stream.name.to_owned(),
-                incarnation: stream.incarnation.clone(),
-                spec: json!({ "class": "durable", "shards": SHARDS, "retention": retention }),
-                created_at: stream.created.to_string(),
-                ..Stream::default()
-            }
+            stream.describe(json!({ "class": "durable", "shards": SHARDS, "retention": retention }))
         };
         let found = NAMES
             .iter()
@@ -264,7 +289,11 @@ impl Source for Run<'_> {
         shard.last_batch = last.or_else(|| task.previous?.last_batch);
         let given = log.records.range(..shard.end).map(|(_, record)| record);
         self.clusters.streams.borrow_mut()[index].given.extend(given);
-        Ok(Copied { shard, missed: None })
+        Ok(Copied::of(shard))
+    }
+
+    async fn manifest_times(&self, store: &Store) -> Result<BTreeMap<String, Timestamp>, Error> {
+        Ok(self.clusters.manifest_times(store).await)
     }
 }
 
@@ -292,32 +321,41 @@ async fn put(store: &Store, folder: &str, log: &Log, offsets: Range<u64>) -> Res
 }
 
 /// The log that a restore uploads.
-pub(super) async fn read(store: &Store, entry: &Entry, number: usize, cut: Option<Timestamp>) -> Log {
-    let (shard, folder) = (entry.shards[number], entry.folder(number));
-    let objects = store.objects(&folder).await.unwrap();
+pub(super) async fn read(store: &Store, point: &Point, number: usize) -> Log {
+    let shard = point.entry.shards[number];
     let mut log = Log {
         offsets: shard.first..shard.end,
         ..Log::default()
     };
-    for (offsets, object) in coverage::cover(&objects, shard.first..shard.end) {
-        let object = object.expect("the store has an object for each offset of a backup");
-        if object.is_gap {
-            continue;
-        }
-        let bytes = store.get(&folder, &object.name()).await.unwrap().unwrap();
-        for mut stored in bytes[PADDING..].chunks(16) {
-            let offset = stored.get_u64();
-            let record = Timestamp::from_microsecond(stored.get_i64()).unwrap();
-            if !offsets.contains(&offset) {
-                continue;
-            } else if cut.is_some_and(|cut| record > cut) {
+    for section in &point.sections[number] {
+        for (offset, record) in read_section(store, section).await {
+            if point.cut.is_some_and(|cut| record > cut) {
                 log.offsets.end = log.offsets.end.min(offset);
             } else {
                 log.records.insert(offset, record);
             }
         }
     }
-    let positions = entry.subscriptions.get(WORKER);
+    let positions = point.entry.subscriptions.get(WORKER);
     log.position = positions.map(|positions| positions[number].min(log.offsets.end));
     log
+}
+
+async fn read_section(store: &Store, section: &Section) -> BTreeMap<u64, Record> {
+    let objects = store.objects(&section.folder).await.unwrap();
+    let mut records = BTreeMap::new();
+    for (offsets, object) in coverage::cover(&objects, section.offsets.clone()) {
+        let object = object.expect("the store has an object for each offset of a backup");
+        if object.is_gap {
+            continue;
+        }
+        let bytes = store.get(&section.folder, &object.name()).await.unwrap().unwrap();
+        for mut stored in bytes[PADDING..].chunks(16) {
+            let offset = stored.get_u64();
+            if offsets.contains(&offset) {
+                records.insert(offset, Timestamp::from_microsecond(stored.get_i64()).unwrap());
+            }
+        }
+    }
+    records
 }

@@ -2,13 +2,14 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use felix_admin::StreamSpec;
 use jiff::Timestamp;
 
 use super::{
     cluster::{FakeStream, NAMES, Record},
     world::{Upload, World},
 };
-use crate::{BackedUp, BackupSelector, Backups, Choice, format::manifest};
+use crate::{BackedUp, BackupSelector, Backups, Choice, History, format::manifest};
 
 /// The time of a backup is this exact if the local clock is wrong.
 const SLACK: Duration = Duration::from_secs(3);
@@ -37,15 +38,17 @@ impl World {
                 .any(|name| Some(manifest::writer_of(name)) == site.writer.as_deref());
             let is_silent = site.last_run + Duration::from_hours(7 * 24) < now + SLACK;
             assert!(
-                !is_pruned || is_silent || self.has_wrong_times,
+                !is_pruned || is_silent,
                 "no run prunes the backups of the running cluster {index}"
             );
         }
-        for time in pruned.iter().filter_map(|name| manifest::time_of(name)) {
-            assert!(
-                time + self.keep < now + SLACK || self.has_wrong_times,
-                "a wrong clock prunes nothing"
-            );
+        let written = self.clusters.written.borrow();
+        for name in pruned {
+            // Pruning writes what it keeps of a manifest under a name with another checksum.
+            let (run, _) = name.rsplit_once('-').unwrap();
+            let versions = written.iter().filter(|(other, _)| other.starts_with(run));
+            let time = versions.map(|(_, time)| *time).min().unwrap();
+            assert!(time + self.keep < now + SLACK, "a wrong clock prunes nothing");
         }
     }
 
@@ -142,6 +145,7 @@ impl World {
             }
             let live = BTreeSet::from_iter(origin.logs.iter().flat_map(|log| log.records.values().copied()));
             self.counts.restores += 1;
+            self.counts.restores_with_origin += usize::from(upload.is_joined);
             self.counts.restores_to_a_time += usize::from(until.is_some());
             self.counts.restores_of_lost_records += usize::from(until.is_none() && !owed.is_subset(&live));
         }
@@ -165,6 +169,39 @@ impl World {
             }
         }
         self.check_is_deleted(name);
+    }
+
+    /// A restore succeeds only if the `existing` stream has all that its backups were given.
+    pub(super) fn check_present(
+        &mut self,
+        history: &History,
+        backups: &Backups,
+        existing: &str,
+        until: Option<Timestamp>,
+    ) {
+        let find = |incarnation| self.clusters.streams.borrow()[self.clusters.index_of(incarnation)].clone();
+        let (existing, backed_up) = (find(existing), find(backups.incarnation()));
+        let shards = existing.logs.each_ref().map(|log| felix_admin::Shard {
+            next_offset: log.offsets.end,
+            ..felix_admin::Shard::default()
+        });
+        if history
+            .lacking(backups, &existing.describe(StreamSpec::default()), &shards)
+            .is_some()
+        {
+            self.counts.incomplete_streams += 1;
+        } else if until.is_none() || (!self.has_wrong_times && history.point(backups).is_ok()) {
+            let mut missing = self.owed(&backed_up, None);
+            missing.retain(|record| until.is_none_or(|until| *record <= until));
+            for record in existing.logs.iter().flat_map(|log| log.records.values()) {
+                missing.remove(record);
+            }
+            assert!(
+                missing.is_empty(),
+                "{} stays, and lacks {missing:?}",
+                existing.name
+            );
+        }
     }
 
     /// Each job has its result, or comes again.

@@ -22,6 +22,10 @@ pub(super) struct Counts {
     pub(super) restores_of_lost_records: usize,
     /// Restores that have followed a line to a stream that was restored itself.
     pub(super) restores_of_restored: usize,
+    /// Restores that have taken records from the backup of a stream's origin.
+    pub(super) restores_with_origin: usize,
+    /// Existing streams that have failed a restore, because they may lack records.
+    pub(super) incomplete_streams: usize,
     pub(super) forks: usize,
     pub(super) pruned_manifests: usize,
     pub(super) warnings_of_other_writers: usize,
@@ -34,6 +38,8 @@ impl Counts {
             self.restores_to_a_time,
             self.restores_of_lost_records,
             self.restores_of_restored,
+            self.restores_with_origin,
+            self.incomplete_streams,
             self.forks,
             self.pruned_manifests,
             self.warnings_of_other_writers,
@@ -58,6 +64,8 @@ pub(super) struct Upload {
     pub(super) origin: usize,
     pub(super) logs: [Log; SHARDS],
     pub(super) retention_seconds: u64,
+    /// Whether a shard has records from the backups of several streams.
+    pub(super) is_joined: bool,
 }
 
 impl Upload {
@@ -203,6 +211,7 @@ impl World {
                     offsets: start..start,
                     ..Log::default()
                 };
+                stream.losses += 1;
                 "loses its volume"
             }
         };
@@ -283,7 +292,7 @@ impl World {
             is_settled: run.broker_error.is_zero() && done.failures.is_empty(),
         };
         let mut pruned = before;
-        let after = self.store.manifests().await.unwrap();
+        let after = Vec::from_iter(self.clusters.manifest_times(&self.store).await.into_keys());
         pruned.retain(|name| !after.contains(name));
         self.check_run(cluster, &done, &pruned);
         let name = after
@@ -343,6 +352,9 @@ impl World {
             uploads.extend(self.upload(&history, backups, until).await);
         }
         self.check_restore(&choice, &uploads, (selector, until), into);
+        for backups in &choice.present {
+            self.check_present(&history, backups, &present[backups.name()], until);
+        }
         for upload in uploads {
             if let Some(cluster) = into {
                 self.finish_restore(cluster, upload, &history);
@@ -357,11 +369,12 @@ impl World {
         };
         let mut logs = <[Log; SHARDS]>::default();
         for (number, log) in logs.iter_mut().enumerate() {
-            *log = cluster::read(&self.store, &point.entry, number, point.cut).await;
+            *log = cluster::read(&self.store, &point, number).await;
         }
         Some(Upload {
             origin: self.clusters.index_of(backups.incarnation()),
             logs,
+            is_joined: point.sections.iter().any(|sections| sections.len() > 1),
             retention_seconds: point.entry.retention_age()?,
         })
     }

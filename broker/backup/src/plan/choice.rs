@@ -28,6 +28,8 @@ pub struct Choice<'a> {
     pub restores: Vec<&'a Backups>,
     /// The streams whose name the cluster has given to another one, as far as its incarnation tells.
     pub blocked: Vec<&'a Backups>,
+    /// The streams that the cluster has, or has restored before. They are sorted by name.
+    pub present: Vec<&'a Backups>,
     /// What is left out, and why.
     pub notes: Vec<String>,
 }
@@ -70,22 +72,19 @@ impl History {
             };
             let existing = present.get(name);
             let origin = existing.and_then(|incarnation| self.origin_of(incarnation));
-            let is_there = |backups: &Backups| {
-                existing.is_some_and(|existing| existing == backups.incarnation())
-                    || origin.is_some_and(|origin| origin.incarnation() == backups.incarnation())
+            let is_origin = |backups: &Backups| {
+                origin.is_some_and(|origin| origin.incarnation() == backups.incarnation())
             };
-            let stays = format!("stream {name} is there, and stays as it is");
+            let is_there = |backups: &Backups| {
+                existing.is_some_and(|existing| existing == backups.incarnation()) || is_origin(backups)
+            };
             match candidates[..] {
                 [] => {
                     let note = format!("stream {name} is left out, because only another writer has it");
                     choice.notes.push(note);
                     continue;
                 }
-                [only] if is_there(only) => {
-                    choice.notes.push(stays);
-                    let lacking = existing.and_then(|existing| self.lacking(existing, only));
-                    choice.notes.extend(lacking);
-                }
+                [only] if is_there(only) => choice.present.push(only),
                 _ if candidates.iter().all(|candidate| candidate.is_deleted) => {
                     let note = format!("stream {name} was deleted; name it to restore it");
                     choice.notes.push(note);
@@ -94,7 +93,15 @@ impl History {
                 [only] if existing.is_some() => choice.blocked.push(only),
                 [only] => choice.restores.push(only),
                 // An earlier restore has made the choice.
-                _ if origin.is_some_and(|origin| origin.name() == name) => choice.notes.push(stays),
+                _ if candidates.iter().copied().any(is_origin) => {
+                    for candidate in &candidates {
+                        if is_there(candidate) {
+                            choice.present.push(candidate);
+                        } else {
+                            choice.notes.push(candidate.left_out_note());
+                        }
+                    }
+                }
                 _ => undecided.extend(&candidates),
             }
             has_any = true;
@@ -134,7 +141,7 @@ impl History {
             [only] => Ok(Choice {
                 notes: self.left_out(&streams, only),
                 restores: meant,
-                blocked: Vec::new(),
+                ..Choice::default()
             }),
             _ => Err(Refusal::Several(meant)),
         }
@@ -176,11 +183,11 @@ impl History {
         let mut last = streams.to_vec();
         last.retain(|stream| !streams.iter().any(|other| self.replaces(other, stream)));
         let running = Vec::from_iter(last.iter().copied().filter(|stream| !stream.is_deleted));
-        last.retain(|stream| !running.iter().any(|other| stream.is_obsolete_beside(other)));
+        last.retain(|stream| !running.iter().any(|other| self.is_obsolete_beside(stream, other)));
         // A new cluster creates its streams empty, and may have backed them up already.
         let (mut candidates, empty): (Vec<_>, Vec<_>) = last.iter().copied().partition(|stream| {
             let is_origin = |other: &&Backups| origin::is_from(other.incarnation(), &stream.newest);
-            stream.has_had_records() || last.iter().any(is_origin)
+            self.has_had_records(stream) || last.iter().any(is_origin)
         });
         if !candidates.iter().any(|stream| is_named || !stream.is_deleted) {
             let newest = empty.into_iter();
@@ -191,7 +198,11 @@ impl History {
 
     /// Whether `later` has taken the place of `earlier`, so that no restore needs that unless the user asks for it.
     fn replaces(&self, later: &Backups, earlier: &Backups) -> bool {
-        if origin::is_from(later.incarnation(), &earlier.newest) && later.has_lost_records_of(earlier) {
+        if origin::is_from(later.incarnation(), &earlier.newest)
+            && !self
+                .lost_shards(later, &self.joined(later), &self.joined(earlier))
+                .is_empty()
+        {
             return false;
         }
         let is_successor = later.writer == earlier.writer && later.order > earlier.order;
@@ -200,21 +211,15 @@ impl History {
         origin::continues(later.incarnation(), &earlier.newest) || is_chosen
     }
 
-    /// A note if the cluster's stream with this incarnation may lack records of the `backups` that it comes from.
-    fn lacking(&self, incarnation: &str, backups: &Backups) -> Option<String> {
-        let newest = &backups.newest;
-        let reason = if incarnation == backups.incarnation() {
-            newest.shards.iter().find_map(|shard| shard.loss)?;
-            "has lost a volume"
-        } else if self.until.is_none() && !origin::continues(incarnation, newest) {
-            "was restored as of an earlier time"
-        } else {
-            return None;
-        };
-        Some(format!(
-            "stream {} {reason}, and may lack records of its backup of {}; to get them, delete it and restore it, or name it and restore it with --as",
-            newest.name, newest.time
-        ))
+    fn has_had_records(&self, stream: &Backups) -> bool {
+        let has_had = |shard: &Shard| shard.bytes > 0 || shard.last_batch.is_some();
+        self.joined(stream).shards.iter().any(has_had)
+    }
+
+    /// Whether `stream` is deleted, and retention would have removed all its records by the time of the other's last backups.
+    fn is_obsolete_beside(&self, stream: &Backups, other: &Backups) -> bool {
+        let has_expired = |shard: &Shard| stream.newest.has_expired(shard.last_time(), other.steady_time);
+        stream.is_deleted && self.joined(stream).shards.iter().all(has_expired)
     }
 
     /// A note for each stream with records that is neither `taken` nor among those whose line it goes on with.
@@ -227,47 +232,19 @@ impl History {
         let others = streams
             .iter()
             .filter(|stream| stream.bytes() > 0 && !line.contains(&stream.incarnation()));
-        let note = |other: &&Backups| {
-            format!(
-                "another stream {} is left out, whose last backup is of {} by writer {}; name it with --incarnation {:.8} to restore it",
-                other.name(),
-                other.newest.time,
-                other.writer,
-                other.incarnation()
-            )
-        };
-        others.map(note).collect()
+        others.map(|other| other.left_out_note()).collect()
     }
 }
 
 impl Backups {
-    fn has_had_records(&self) -> bool {
-        let has_had = |shard: &Shard| shard.bytes > 0 || shard.last_batch.is_some();
-        self.newest.shards.iter().any(has_had)
-    }
-
-    /// Whether it is deleted, and retention would have removed all its records by the time of the other's last backups.
-    fn is_obsolete_beside(&self, other: &Self) -> bool {
-        let has_expired = |shard: &Shard| self.newest.has_expired(shard.last_time(), other.steady_time);
-        self.is_deleted && self.newest.shards.iter().all(has_expired)
-    }
-
-    /// Whether a shard of this restored stream has lost its volume before its first backup, or has never been backed up. Then only
-    /// the origin's backup has those records.
-    fn has_lost_records_of(&self, origin: &Self) -> bool {
-        let entry = &self.newest;
-        let has_lost = |(own, former): (&Shard, &Shard)| {
-            // Retention removes whole segments, so a full shard has less than its limit.
-            let is_full = entry
-                .retention_bytes()
-                .is_some_and(|limit| own.bytes >= limit / 2);
-            let has_had_them = own.first_copied.is_some_and(|first| first < former.end);
-            former.bytes > 0
-                && !has_had_them
-                && !is_full
-                && !entry.has_expired(former.last_time(), self.steady_time)
-        };
-        entry.shards.iter().zip(&origin.newest.shards).any(has_lost)
+    fn left_out_note(&self) -> String {
+        format!(
+            "another stream {} is left out, whose last backup is of {} by writer {}; name it with --incarnation {:.8} to restore it",
+            self.name(),
+            self.newest.time,
+            self.writer,
+            self.incarnation()
+        )
     }
 }
 
@@ -276,7 +253,7 @@ mod tests {
     use jiff::Timestamp;
 
     use super::*;
-    use crate::format::manifest::{Entry, Loss, Manifest};
+    use crate::format::manifest::{Entry, Manifest};
 
     /// A stream whose incarnation repeats `digit`.
     fn entry(name: &str, digit: char, end: u64) -> Entry {
@@ -313,28 +290,6 @@ mod tests {
         let old = [entry("orders", 'a', 9)];
         assert_eq!(taken(&[&old, &[], &[entry("orders", 'b', 0)]]).unwrap(), "a");
         assert_eq!(taken(&[&old, &[entry("orders", 'b', 1)]]), None);
-    }
-
-    #[test]
-    fn it_says_when_a_stream_that_stays_may_lack_records() {
-        let mut backed_up = entry("orders", 'a', 9);
-        let restored = |second| {
-            let time = Timestamp::from_second(second).unwrap();
-            format!("{:016x}{:016x}", 1, origin::tag(&backed_up, time))
-        };
-        let (whole, earlier) = (restored(0), restored(-1));
-        backed_up.shards[0].loss = Some(Loss {
-            end: 5,
-            bytes: 5,
-            time: backed_up.time,
-        });
-        let mut history = History::new(None);
-        history.add(Manifest::new("c".into(), backed_up.time, vec![backed_up.clone()]));
-        for (existing, warns) in [(whole, false), (earlier, true), (backed_up.incarnation, true)] {
-            let present = [("orders".to_owned(), existing)].into();
-            let notes = history.choose(BackupSelector::default(), &present).unwrap().notes;
-            assert_eq!(notes.iter().any(|note| note.contains("may lack")), warns);
-        }
     }
 
     #[test]

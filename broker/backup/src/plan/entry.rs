@@ -79,34 +79,32 @@ pub(crate) fn carry_over(entry: &mut Entry, previous: &Entry) {
 /// unless the run `is_complete`, because a shard that has failed may have the results of any consumer's work. And a consumer that was
 /// moved past lost records has to get them when they are restored.
 pub(crate) fn hold_back_positions(entry: &mut Entry, previous: Option<&Entry>, is_complete: bool) {
-    let shards = &entry.shards;
-    let is_before_loss = |number: usize, position: u64| {
-        let loss = shards.get(number).and_then(|shard| shard.loss);
-        loss.is_some_and(|loss| position < loss.end)
-    };
-    let hold_back = |positions: &mut [u64], earlier: Option<&Vec<u64>>| {
-        for (number, (position, shard)) in positions.iter_mut().zip(shards).enumerate() {
-            let earlier = earlier.and_then(|earlier| earlier.get(number).copied());
-            if !is_complete || earlier.is_some_and(|earlier| is_before_loss(number, earlier)) {
-                *position = earlier.unwrap_or(shard.first).min(*position);
-            }
-        }
-    };
-    for (name, positions) in &mut entry.subscriptions {
-        hold_back(
-            positions,
-            previous.and_then(|previous| previous.subscriptions.get(name)),
-        );
+    if !is_complete {
+        let firsts = Vec::from_iter(entry.shards.iter().map(|shard| shard.first));
+        move_back(entry, previous, |number, earlier| {
+            Some(earlier.unwrap_or(firsts[number]))
+        });
     }
-    for (name, group) in &mut entry.groups {
-        let earlier = previous.and_then(|previous| previous.groups.get(name));
-        hold_back(&mut group.positions, earlier.map(|group| &group.positions));
+    if let Some(previous) = previous {
+        let lost_ends = entry
+            .shards
+            .iter()
+            .map(|shard| shard.loss.map_or(0, |loss| loss.end));
+        let lost_ends = Vec::from_iter(lost_ends);
+        hold_back_before(entry, previous, &lost_ends);
     }
-    let Some(previous) = previous else { return };
+}
+
+/// Gives each consumer its position in `previous` where that is among the lost offsets. `lost_ends` has their end for each shard.
+pub(super) fn hold_back_before(entry: &mut Entry, previous: &Entry, lost_ends: &[u64]) {
+    move_back(entry, Some(previous), |number, earlier| {
+        earlier.filter(|earlier| *earlier < lost_ends[number])
+    });
     let has_work = |positions: &[u64]| {
-        (0..)
-            .zip(positions)
-            .any(|(number, at)| is_before_loss(number, *at))
+        positions
+            .iter()
+            .zip(lost_ends)
+            .any(|(position, end)| position < end)
     };
     keep_lost(&mut entry.subscriptions, &previous.subscriptions, |positions| {
         has_work(positions)
@@ -114,6 +112,28 @@ pub(crate) fn hold_back_positions(entry: &mut Entry, previous: Option<&Entry>, i
     keep_lost(&mut entry.groups, &previous.groups, |group| {
         has_work(&group.positions)
     });
+}
+
+/// Lowers each position to its `limit`, which gets the number of the shard and the consumer's position in `previous`.
+fn move_back(entry: &mut Entry, previous: Option<&Entry>, limit: impl Fn(usize, Option<u64>) -> Option<u64>) {
+    let shards = entry.shards.len();
+    let lower = |positions: &mut [u64], earlier: Option<&Vec<u64>>| {
+        for (number, position) in positions.iter_mut().enumerate().take(shards) {
+            if let Some(limit) = limit(number, earlier.and_then(|earlier| earlier.get(number).copied())) {
+                *position = limit.min(*position);
+            }
+        }
+    };
+    for (name, positions) in &mut entry.subscriptions {
+        lower(
+            positions,
+            previous.and_then(|previous| previous.subscriptions.get(name)),
+        );
+    }
+    for (name, group) in &mut entry.groups {
+        let earlier = previous.and_then(|previous| previous.groups.get(name));
+        lower(&mut group.positions, earlier.map(|group| &group.positions));
+    }
 }
 
 /// Keeps the consumers that were lost with a volume. They never become more than they were, which is within the brokers' limit.

@@ -47,6 +47,7 @@ mod tests {
                     id: 7,
                     horizon: 10,
                     bytes: 4 << 20,
+                    has_lost_records: false,
                 }),
                 ..Shard::default()
             };

@@ -18,7 +18,7 @@ use crate::{
     },
 };
 
-/// The backups in a store, as far as they matter for a restore up to one time. Its size grows only with the number of full copies.
+/// The backups in a store, as far as they matter for a restore up to one time. It keeps only a few entries of each stream.
 #[derive(Debug)]
 pub struct History {
     pub(super) until: Option<Timestamp>,
@@ -48,6 +48,10 @@ pub struct Backups {
     pub(super) before: Option<Entry>,
     /// The first one after it that has all records up to that time, or else the newest.
     pub(super) after: Option<Entry>,
+    /// The [tags](origin::tag) of those that have all records up to the time of the restore.
+    pub(super) complete_tags: BTreeSet<u64>,
+    /// With a time of the restore, the tags of those that have no later record.
+    pub(super) past_tags: BTreeSet<u64>,
     /// By shard, the lowest offset that any of them has.
     firsts: BTreeMap<usize, u64>,
     /// By shard and id, the last backup with each full copy of a compacted stream.
@@ -100,6 +104,8 @@ impl History {
                 newest: entry.clone(),
                 before: None,
                 after: None,
+                complete_tags: BTreeSet::new(),
+                past_tags: BTreeSet::new(),
                 firsts: BTreeMap::new(),
                 full_copies: BTreeMap::new(),
             });
@@ -165,11 +171,13 @@ impl History {
     }
 
     /// For each shard of `restored`, the highest offset in a backup of any stream that has had its name or the new one, or that was
-    /// restored from such a stream. A quorum shard stays in its offset epoch, so it cannot meet the offsets of a later one.
+    /// restored from such a stream, and in that of its origin. A quorum shard stays in its offset epoch, so it cannot meet the offsets of a later one.
     pub(crate) fn highest_ends(&self, restored: &Backups, name: &str, is_quorum: bool) -> Vec<u64> {
         let has_name = |backups: &Backups| [name, restored.name()].contains(&backups.name());
         let related = Vec::from_iter(self.by_incarnation.values().filter(|backups| {
-            has_name(backups) || self.origin_of(backups.incarnation()).is_some_and(has_name)
+            has_name(backups)
+                || origin::is_from(restored.incarnation(), &backups.newest)
+                || self.origin_of(backups.incarnation()).is_some_and(has_name)
         }));
         let highest = |(number, own): (usize, &Shard)| {
             let shards = related.iter().filter_map(|other| other.newest.shards.get(number));
@@ -206,7 +214,17 @@ impl Backups {
             self.oldest_time = self.oldest_time.min(entry.time);
             self.steady_time = self.newest.time.min(entry.time);
         }
+        let mut shards = entry.shards.iter().zip(&self.newest.shards);
+        let has_new_records = shards.any(|(shard, last)| shard.last_batch != last.last_batch);
+        if has_new_records && until.is_none_or(|until| self.newest.complete_time() < until) {
+            self.complete_tags.clear();
+        }
+        let tag = origin::tag(&entry, entry.time);
+        self.complete_tags.insert(tag);
         if let Some(until) = until {
+            if entry.shards.iter().all(|shard| shard.last_time() <= until) {
+                self.past_tags.insert(tag);
+            }
             let has_all = |after: &Entry| after.complete_time() > until;
             // A run whose clock was behind is no backup of an earlier time.
             if entry.time <= until

@@ -17,6 +17,11 @@ pub(crate) const fn has_jumped(from: u64, to: u64) -> bool {
     is_jump(from.saturating_add(MAX_RECORDS_BETWEEN_BACKUPS), to)
 }
 
+/// Whether a durable shard may have jumped to this offset.
+pub(crate) const fn begins_epoch(offset: u64) -> bool {
+    offset.is_multiple_of(OFFSETS_PER_EPOCH)
+}
+
 /// Whether a quorum shard can get from one offset to the other. It stays in its offset epoch.
 pub(crate) const fn is_same_epoch(one: u64, other: u64) -> bool {
     one / OFFSETS_PER_EPOCH == other / OFFSETS_PER_EPOCH

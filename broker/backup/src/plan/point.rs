@@ -2,7 +2,10 @@
 
 use jiff::Timestamp;
 
-use super::history::{Backups, History};
+use super::{
+    history::{Backups, History},
+    origins::Section,
+};
 use crate::{
     Error,
     format::{
@@ -15,6 +18,8 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Point {
     pub(crate) entry: Entry,
+    /// For each shard, where its objects are.
+    pub(crate) sections: Vec<Vec<Section>>,
     /// Records that were appended after this time are left out.
     pub(crate) cut: Option<Timestamp>,
     /// It has all that was acknowledged before this time.
@@ -36,17 +41,30 @@ impl History {
                 ..Point::whole(&backups.newest)
             },
         };
+        point.sections = self.join(backups, &mut point.entry);
+        if let Some(origin) = self.origin_of(backups.incarnation()) {
+            for number in self.lost_shards(backups, &point.entry, &self.joined(origin)) {
+                point.notes.push(format!(
+                    "shard {number} may lack the records that it was restored with; restore stream {} with --incarnation {:.8} to get them",
+                    origin.name(),
+                    origin.incarnation()
+                ));
+            }
+        }
         for (number, shard) in point.entry.shards.iter().enumerate() {
             if let Some(time) = shard.as_of.filter(|time| point.cut.is_none_or(|cut| *time < cut)) {
                 point.notes.push(format!(
                     "shard {number} has only its records up to {time}, because it has failed in later backups"
                 ));
             }
-            if let Some(loss) = shard.loss {
-                let mut note = format!(
-                    "shard {number} has the records that it had lost by {}, and consumers that had not finished them go on there",
-                    loss.time
-                );
+            if shard.has_lost_records() {
+                let mut note = match shard.loss {
+                    Some(loss) => format!(
+                        "shard {number} has the records that it had lost by {}, and consumers that had not finished them go on there",
+                        loss.time
+                    ),
+                    None => format!("shard {number} has the records that it had lost by damage"),
+                };
                 if !point.entry.spec["compaction"]["deletionRetentionSeconds"].is_null() {
                     note += "; a key among them is back if its later deletion has expired";
                 }
@@ -75,6 +93,7 @@ impl Point {
     fn whole(entry: &Entry) -> Self {
         Self {
             entry: entry.clone(),
+            sections: Vec::new(),
             cut: None,
             time: entry.complete_time(),
             notes: Vec::new(),
@@ -136,6 +155,7 @@ fn between(before: Option<&Entry>, until: Timestamp, after: &Entry) -> Result<Po
     Ok(Point {
         time: until.min(entry.complete_time()),
         entry,
+        sections: Vec::new(),
         cut: Some(until),
         notes,
     })
@@ -188,7 +208,7 @@ mod tests {
             entry.shards[0].full_copy = Some(FullCopy {
                 id: horizon,
                 horizon,
-                bytes: 0,
+                ..FullCopy::default()
             });
             entry
         });

@@ -118,6 +118,36 @@ pub(crate) fn pruning_time(now: Timestamp, previous: Option<&Manifest>) -> Times
     limit.map_or(now, |limit| limit.min(now))
 }
 
+/// The age of each manifest by the clock of the store. Brokers and `felix` may share a wrong clock, so pruning also asks this one.
+pub(crate) struct ManifestAges {
+    now: Timestamp,
+    written: BTreeMap<String, Timestamp>,
+}
+
+impl ManifestAges {
+    /// The ages at the time when the manifest `newest` was written.
+    pub(crate) fn at(newest: &str, written: BTreeMap<String, Timestamp>) -> Self {
+        Self {
+            now: written.get(newest).copied().unwrap_or_default(),
+            written,
+        }
+    }
+
+    /// The names of all manifests, from the oldest on.
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.written.keys().cloned().collect()
+    }
+
+    /// Whether the manifest of this name is at least this old. Some stores tell their time in whole seconds.
+    pub(crate) fn is_older(&self, name: &str, age: Duration) -> bool {
+        let own_age = self
+            .written
+            .get(name)
+            .map(|written| self.now.duration_since(*written) + CLOCK_TOLERANCE);
+        own_age.is_some_and(|own_age| own_age.is_positive() && own_age.unsigned_abs() >= age)
+    }
+}
+
 /// A time in the future was that of a wrong clock, and must not put anything off.
 fn distance(one: Timestamp, other: Timestamp) -> Duration {
     one.duration_since(other).unsigned_abs()

@@ -4,7 +4,7 @@ use std::{cell::Cell, mem, ops::Range, pin::pin};
 
 use bytes::Bytes;
 use felix_admin::{GroupKind, Piece, Restore, ShardEnd, Upload};
-use futures::TryStreamExt as _;
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep, timeout},
@@ -14,7 +14,7 @@ use crate::{
     Cluster, Error, RestoreOptions, Store,
     cluster::RETRY_PAUSE,
     format::{manifest::Entry, object::Object},
-    plan::{coverage, offsets},
+    plan::{coverage, offsets, origins::Section},
     read::{Content, contents},
 };
 
@@ -27,6 +27,7 @@ pub(super) struct ShardUpload<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) store: &'a Store,
     pub(super) entry: &'a Entry,
+    pub(super) sections: &'a [Section],
     pub(super) number: usize,
     pub(super) options: &'a RestoreOptions,
     /// For a quorum shard, the highest offset in any backup. Brokers move a durable shard past that by themselves.
@@ -39,12 +40,17 @@ pub(super) struct Uploaded {
     pub(super) end: u64,
     pub(super) records: u64,
     pub(super) gaps: u64,
+    /// The number of damaged or missing objects that have become gaps.
+    pub(super) damaged: u64,
 }
 
 impl ShardUpload<'_> {
     /// An upload that fails at a broker begins again. It may take hours, so the timeout counts anew when one has got further than all before.
     pub(super) async fn run(&self, restore: &Restore) -> Result<Uploaded, Error> {
-        let objects = self.store.objects(&self.entry.folder(self.number)).await?;
+        let mut objects = Vec::new();
+        for section in self.sections {
+            objects.push(self.store.objects(&section.folder).await?);
+        }
         let mut furthest = 0;
         let mut failing_since = None;
         loop {
@@ -67,13 +73,14 @@ impl ShardUpload<'_> {
     async fn attempt(
         &self,
         restore: &Restore,
-        objects: &[Object],
+        objects: &[Vec<Object>],
         sent_bytes: &Cell<usize>,
     ) -> Result<Uploaded, Error> {
-        let shard = self.entry.shards[self.number];
+        let sections = self.sections.iter().zip(objects);
+        let sizes = sections.map(|(section, objects)| coverage::bytes(objects, section.offsets.clone()));
         let upload = Upload {
-            first: shard.first,
-            bytes: coverage::bytes(objects, shard.first..shard.end),
+            first: self.entry.shards[self.number].first,
+            bytes: sizes.sum(),
         };
         let (sender, receiver) = mpsc::channel(2);
         let mut response = pin!(self.cluster.admin.upload_shard(
@@ -99,7 +106,7 @@ impl ShardUpload<'_> {
     /// It ends early if the request has. Its response then has the error.
     async fn send(
         &self,
-        objects: &[Object],
+        objects: &[Vec<Object>],
         sender: mpsc::Sender<Bytes>,
         sent_bytes: &Cell<usize>,
     ) -> Result<Uploaded, Error> {
@@ -117,13 +124,7 @@ impl ShardUpload<'_> {
             .options
             .until
             .map_or(i128::MAX, |until| until.as_nanosecond());
-        let folder = self.entry.folder(self.number);
-        let mut contents = pin!(contents(
-            (self.store, &folder),
-            (&self.entry.incarnation, self.number),
-            objects,
-            shard.first..shard.end
-        ));
+        let mut contents = pin!(self.contents(objects));
         let mut gap_end = None;
         let mut pieces_end = shard.first;
         'parts: while let Some((offsets, content)) = contents.try_next().await? {
@@ -133,6 +134,7 @@ impl ShardUpload<'_> {
                     self.encode_jump(pieces_end..offsets.start, &mut chunk);
                     Piece::Gap(offsets.clone()).encode(&mut chunk);
                     pieces_end = offsets.end;
+                    uploaded.damaged += u64::from(matches!(content, Content::Damaged(_)));
                     // The offset jump of a quorum shard is stored as 16 gaps in a row.
                     uploaded.gaps += u64::from(gap_end != Some(offsets.start));
                     gap_end = Some(offsets.end);
@@ -170,6 +172,28 @@ impl ShardUpload<'_> {
         Piece::End(last).encode(&mut chunk);
         flush(&mut chunk).await?;
         Ok(uploaded)
+    }
+
+    /// What the sections have, given the `objects` of each. The offsets between two sections are a gap.
+    fn contents<'a>(
+        &'a self,
+        objects: &'a [Vec<Object>],
+    ) -> impl Stream<Item = Result<(Range<u64>, Content), Error>> + 'a {
+        let mut end = self.entry.shards[self.number].first;
+        let mut parts = Vec::new();
+        for (section, objects) in self.sections.iter().zip(objects) {
+            let offsets = section.offsets.clone();
+            let gap = (end < offsets.start).then_some(Ok((end..offsets.start, Content::Gap)));
+            end = offsets.end;
+            let owner = (section.incarnation.as_str(), self.number);
+            parts.push(stream::iter(gap).chain(contents(
+                (self.store, &section.folder),
+                owner,
+                objects,
+                offsets,
+            )));
+        }
+        stream::iter(parts).flatten()
     }
 
     /// In a backup by 0.4.0, the jump of a restore may lie within an object.

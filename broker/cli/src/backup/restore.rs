@@ -1,11 +1,13 @@
 //! `felix restore`: chooses the streams, and reports on each.
 
+use std::{collections::BTreeSet, path::Path};
+
 use felix_backup::{
     BackupSelector, Backups, Cluster, Error, History, Location, Refusal, RestoreOptions, Restored, Store,
 };
 use serde_json::json;
 
-use super::{cluster, conclude, counted, describe, history, open, several, with_progress};
+use super::{cluster, conclude, counted, describe, history, open, save_warnings, several, with_progress};
 use crate::{
     command::{Options, backup::Restore},
     connection::Connection,
@@ -14,25 +16,50 @@ use crate::{
     stop::Stop,
 };
 
+/// The remedy if an existing stream is in the way.
+const MAKE_ROOM: &str = "delete it, or name the stream and restore it with --as";
+
+/// What the command has to tell beside its results.
+#[derive(Default)]
+struct Findings {
+    /// What is left out or changed.
+    notes: Vec<String>,
+    failures: Vec<Failure>,
+}
+
+impl Findings {
+    fn note(&mut self, note: String) {
+        output::note(&note);
+        self.notes.push(note);
+    }
+
+    fn fail(&mut self, backups: &Backups, failure: Failure) {
+        self.failures.push(failure.context(&describe(backups)));
+    }
+}
+
 pub(crate) async fn run(
     (url, flags): (Location, Restore),
+    warnings_file: Option<&Path>,
     connection: &Connection,
     options: Options,
     stop: &Stop,
 ) -> Result<(), Failure> {
     let (store, cluster) = (open(url, options)?, cluster(connection, options)?);
     let history = stop.guard(history(&store, flags.until)).await?;
-    if let Some(what) = history.damaged.first().filter(|_| !flags.skip_damaged) {
-        return Err(Failure::permanent(format!(
-            "{what}; put an intact version back, or take the other backups with --skip-damaged"
-        )));
+    let mut findings = Findings::default();
+    if let Some(what) = history.damaged.first() {
+        if !flags.skip_damaged {
+            return Err(Failure::permanent(format!(
+                "{what}; put an intact version back, or take the other backups with --skip-damaged"
+            )));
+        }
+        let count = counted(history.damaged.len() as u64, "damaged manifest");
+        findings.note(format!("{count} left out: {what}"));
     }
-    let selector = BackupSelector {
-        stream: flags.stream.as_deref(),
-        writer: flags.writer.as_deref(),
-        incarnation: flags.incarnation.as_deref(),
-    };
-    let (chosen, mut failures) = stop.guard(choose((&cluster, &store), &history, selector)).await?;
+    let chosen = stop
+        .guard(choose((&cluster, &store), &history, &flags, &mut findings))
+        .await?;
     let changes = RestoreOptions {
         name: flags.name,
         until: flags.until,
@@ -50,42 +77,75 @@ pub(crate) async fn run(
             () = stop.requested_twice() => Ok(None),
         };
         match restored {
-            Ok(Some(restored)) => report(&restored, backups, options).await?,
+            Ok(Some(restored)) => report(&restored, backups, options, &mut findings).await?,
             Ok(None) => return Err(Failure::interrupted()),
-            Err(error) => failures.push(explain(error).context(&what)),
+            Err(error) => findings.fail(backups, explain(error)),
         }
     }
-    conclude(failures)
+    conclude(findings.failures)?;
+    save_warnings(warnings_file, &findings.notes).await
 }
 
-/// The streams to restore, and the failures of those whose name is taken. It says what it leaves out. A stream that was restored
-/// before is no failure, so the command can be repeated.
+/// The streams to restore. An existing stream that has all records of its backup is no failure, so the command can be repeated.
 async fn choose<'a>(
     (cluster, store): (&Cluster, &Store),
     history: &'a History,
-    selector: BackupSelector<'_>,
-) -> Result<(Vec<&'a Backups>, Vec<Failure>), Failure> {
+    flags: &Restore,
+    findings: &mut Findings,
+) -> Result<Vec<&'a Backups>, Failure> {
+    let selector = BackupSelector {
+        stream: flags.stream.as_deref(),
+        writer: flags.writer.as_deref(),
+        incarnation: flags.incarnation.as_deref(),
+    };
     let streams = cluster.streams().await?.into_iter();
-    let present = streams.map(|stream| (stream.name, stream.incarnation)).collect();
+    let incarnations = streams.map(|stream| (stream.name, stream.incarnation)).collect();
     let choice = history
-        .choose(selector, &present)
+        .choose(selector, &incarnations)
         .map_err(|refusal| match refusal {
             Refusal::Several(candidates) => Failure::permanent(several(&candidates)),
             Refusal::Missing(message) => Failure::permanent(message),
         })?;
-    choice.notes.iter().for_each(|note| output::note(note));
-    let mut failures = Vec::new();
+    for note in choice.notes {
+        findings.note(note);
+    }
+    let mut present = choice.present;
     for backups in choice.blocked {
         match felix_backup::is_restored((cluster, store), history, backups).await {
-            Ok(true) => output::note(&format!("stream {} is there, and stays as it is", backups.name())),
+            Ok(true) => present.push(backups),
             Ok(false) => {
-                let message = "a stream of this name exists, and was not restored from this backup; delete it, or name the stream and restore it with --as";
-                failures.push(Failure::permanent(message).context(&describe(backups)));
+                let message = format!(
+                    "a stream of this name exists, and was not restored from this backup; {MAKE_ROOM}"
+                );
+                findings.fail(backups, Failure::permanent(message));
             }
-            Err(error) => failures.push(explain(error).context(&describe(backups))),
+            Err(error) => findings.fail(backups, explain(error)),
         }
     }
-    Ok((choice.restores, failures))
+    for name in BTreeSet::from_iter(present.iter().map(|backups| backups.name())) {
+        output::note(&format!("stream {name} is there, and stays as it is"));
+    }
+    for backups in present {
+        if history.may_have_later_records(&incarnations[backups.name()], backups) {
+            let message = format!(
+                "it was restored as of another time, and may have records from after --until; {MAKE_ROOM}"
+            );
+            findings.fail(backups, Failure::permanent(message));
+            continue;
+        }
+        match felix_backup::lacking(cluster, history, backups).await {
+            Ok(None) => {}
+            Ok(Some(reason)) if flags.allow_incomplete => {
+                findings.note(format!("stream {}: {reason}", backups.name()))
+            }
+            Ok(Some(reason)) => {
+                let message = format!("{reason}; {MAKE_ROOM}, or accept it with --allow-incomplete");
+                findings.fail(backups, Failure::permanent(message));
+            }
+            Err(error) => findings.fail(backups, explain(error)),
+        }
+    }
+    Ok(choice.restores)
 }
 
 fn explain(error: Error) -> Failure {
@@ -105,7 +165,12 @@ fn explain(error: Error) -> Failure {
     }
 }
 
-async fn report(restored: &Restored, backups: &Backups, options: Options) -> Result<(), Failure> {
+async fn report(
+    restored: &Restored,
+    backups: &Backups,
+    options: Options,
+    findings: &mut Findings,
+) -> Result<(), Failure> {
     let Restored {
         name,
         time,
@@ -124,7 +189,7 @@ async fn report(restored: &Restored, backups: &Backups, options: Options) -> Res
     });
     output::result(&text, &json, options.json).await?;
     for note in &restored.notes {
-        output::note(&format!("stream {name}: {note}"));
+        findings.note(format!("stream {name}: {note}"));
     }
     if !restored.is_served {
         output::note(&format!(

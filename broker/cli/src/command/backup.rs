@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::{
     Args, Subcommand,
-    builder::{PossibleValuesParser, TypedValueParser as _},
+    builder::{BoolishValueParser, PossibleValuesParser, TypedValueParser as _},
 };
 use felix_admin::StreamClass;
 use felix_backup::Location;
@@ -82,6 +82,9 @@ pub(crate) struct Restore {
     /// Restore a gap in place of each object that is damaged or missing
     #[arg(long)]
     pub(crate) skip_damaged: bool,
+    /// Succeed although an existing stream may lack records of its backup, as when it was restored from an earlier one
+    #[arg(long, env = "FELIX_ALLOW_INCOMPLETE", value_parser = BoolishValueParser::new())]
+    pub(crate) allow_incomplete: bool,
 }
 
 impl Restore {
@@ -106,7 +109,14 @@ impl Restore {
             .into_iter()
             .filter_map(|(flag, value)| Some(format!("--{flag}={}", value?)));
         let skip = self.skip_damaged.then(|| "--skip-damaged".to_owned());
-        self.stream.iter().cloned().chain(flags).chain(skip).collect()
+        let allow = self.allow_incomplete.then(|| "--allow-incomplete".to_owned());
+        self.stream
+            .iter()
+            .cloned()
+            .chain(flags)
+            .chain(skip)
+            .chain(allow)
+            .collect()
     }
 }
 

@@ -72,6 +72,44 @@ async fn a_stream_with_another_history_fails_the_restore() {
 }
 
 #[tokio::test]
+async fn a_stale_drill_fails_the_restore_unless_the_user_accepts_it() {
+    let (real, drill, backups) = (Broker::start().await, without_streams().await, Backups::new());
+    real.felix("publish payments one").ends(0).await;
+    backups.run(&real, "backup URL", 0).await;
+    backups.run(&drill, "restore URL", 0).await;
+    let time = backups.run(&real, "backup URL --json", 0).await.json()[0]["time"].clone();
+    backups.run(&drill, "restore URL", 0).await.without("may lack");
+
+    real.felix("publish payments two").ends(0).await;
+    backups.run(&real, "backup URL", 0).await;
+    backups
+        .run(&drill, "restore URL", 1)
+        .await
+        .noted("--allow-incomplete");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let line = format!(
+        "restore URL --allow-incomplete --warnings-file {}",
+        file.path().display()
+    );
+    backups.run(&drill, &line, 0).await.noted("may lack records");
+    let warnings = std::fs::read_to_string(file.path()).unwrap();
+    assert!(warnings.starts_with("stream payments: it was restored as of an earlier time"));
+    let line = format!("restore URL --until {}", time.as_str().unwrap());
+    backups.run(&drill, &line, 0).await.without("may lack");
+
+    let late = without_streams().await;
+    backups.run(&late, "restore URL", 0).await;
+    backups.run(&late, &line, 1).await.noted("after --until");
+
+    // The line forks once the drill has written to the store.
+    backups.run(&drill, "backup URL", 0).await;
+    backups
+        .run(&drill, "restore URL", 1)
+        .await
+        .noted("may lack records");
+}
+
+#[tokio::test]
 async fn the_listed_time_restores_its_backup() {
     let (broker, backups) = (Broker::start().await, Backups::new());
     broker.felix("publish payments one two").ends(0).await;

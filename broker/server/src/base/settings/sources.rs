@@ -140,11 +140,12 @@ fn build(given: &BTreeMap<&'static str, Given>) -> Result<Settings, SettingsErro
 const BUILD_VARIABLES: [&str; 3] = ["FELIX_CACHE", "FELIX_COMMIT", "FELIX_KUBE_BIN"];
 
 /// What the program `felix` reads, which is often run in the same shell as a broker.
-const CLIENT_VARIABLES: [&str; 13] = [
+const CLIENT_VARIABLES: [&str; 14] = [
     "FELIX_ADDRESS",
     "FELIX_ADMIN_API",
     "FELIX_ADMIN_API_CA",
     "FELIX_ADMIN_API_TOKEN_FILE",
+    "FELIX_ALLOW_INCOMPLETE",
     "FELIX_CA",
     "FELIX_KEEP_ALIVE",
     "FELIX_SERVER_NAME",

@@ -1,0 +1,202 @@
+//! Decides whether a stream that a restore leaves as it is may differ from its backup.
+
+use felix_admin::Stream;
+use jiff::Timestamp;
+
+use super::{
+    history::{Backups, History},
+    offsets,
+};
+use crate::format::{manifest::Shard, origin};
+
+impl History {
+    /// Says why `existing` may lack records that a restore of `backups` would give. It is the backed-up stream or was restored from
+    /// that, and has these `shards`.
+    pub(crate) fn lacking(
+        &self,
+        backups: &Backups,
+        existing: &Stream,
+        shards: &[felix_admin::Shard],
+    ) -> Option<String> {
+        let entry = self.point(backups).ok()?.entry;
+        let mut with_records = entry
+            .shards
+            .iter()
+            .zip(shards)
+            .filter(|(backed_up, _)| backed_up.bytes > 0);
+        let is_own = existing.incarnation == backups.incarnation();
+        // An earlier backup may not know of the loss yet, and a later one may have given it up.
+        let newest = self.joined(backups);
+        let keeps_lost_records = entry
+            .shards
+            .iter()
+            .chain(&newest.shards)
+            .any(Shard::has_lost_records);
+        let has_lost = |(backed_up, shard): (&Shard, &felix_admin::Shard)| {
+            let mut damaged = shard.damaged.iter();
+            let has_lost_volume = if is_own {
+                keeps_lost_records || offsets::has_jumped(backed_up.end, shard.next_offset)
+            } else {
+                // A restore by 0.4.0 counts as a loss.
+                existing.restored_at.is_some() && existing.losses.is_some()
+            };
+            has_lost_volume || damaged.any(|range| range.from < backed_up.end && range.to > backed_up.first)
+        };
+        let is_older = if origin::is_from(&existing.incarnation, &entry) {
+            !self.was_restored_in_full(&existing.incarnation, backups)
+        } else {
+            // A restore by 0.4.0 does not name its backup, but cannot have taken later records.
+            let created_at = existing.created_at.parse().unwrap_or(Timestamp::MAX);
+            let is_missed =
+                |shard: &Shard| self.until.unwrap_or(Timestamp::MAX).min(shard.last_time()) > created_at;
+            !is_own && entry.shards.iter().any(is_missed)
+        };
+        let reason = if with_records.any(has_lost) {
+            "has lost a volume or is damaged"
+        } else if is_older && entry.bytes() > 0 {
+            "was restored as of an earlier time"
+        } else {
+            return None;
+        };
+        Some(format!(
+            "it {reason}, and may lack records of its backup of {}",
+            entry.time
+        ))
+    }
+
+    /// Whether the stream with this incarnation was restored from `backups`, and may have got records from after the time of this restore.
+    pub fn may_have_later_records(&self, incarnation: &str, backups: &Backups) -> bool {
+        let (Some(until), newest) = (self.until, &backups.newest) else {
+            return false;
+        };
+        let cut = origin::tag(newest, until);
+        let mut tags = backups.past_tags.iter().chain([&cut]);
+        origin::is_from(incarnation, newest)
+            && newest.shards.iter().any(|shard| shard.last_time() > until)
+            && !tags.any(|tag| origin::has_tag(incarnation, *tag))
+    }
+
+    /// Whether the stream with this incarnation was restored with all records that a restore of `backups` gives now.
+    fn was_restored_in_full(&self, incarnation: &str, backups: &Backups) -> bool {
+        let until = self.until.map(|until| origin::tag(&backups.newest, until));
+        let mut tags = backups.complete_tags.iter().chain(&until);
+        tags.any(|tag| origin::has_tag(incarnation, *tag))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use felix_admin::OffsetRange;
+
+    use super::*;
+    use crate::format::manifest::{BatchId, Entry, Manifest};
+
+    const EPOCH: u64 = 1_000_000_000_000_000;
+
+    fn at(second: u64) -> Timestamp {
+        Timestamp::from_second(second as i64).unwrap()
+    }
+
+    /// The backup at this second, whose last record is of the second `last`.
+    fn entry(second: u64, last: u64) -> Entry {
+        Entry {
+            incarnation: "a".repeat(32),
+            time: at(second),
+            shards: vec![Shard {
+                end: last + 1,
+                bytes: last,
+                last_batch: Some(BatchId {
+                    offset: last,
+                    append_time: last * 1_000_000_000,
+                }),
+                ..Shard::default()
+            }],
+            ..Entry::default()
+        }
+    }
+
+    /// The backups are of the seconds 10, 20 and 30, and the last record is of the second 15.
+    fn history(until: Option<u64>) -> History {
+        let mut history = History::new(until.map(at));
+        for entry in [entry(10, 5), entry(20, 15), entry(30, 15)] {
+            history.add(Manifest::new("c".into(), entry.time, vec![entry]));
+        }
+        history
+    }
+
+    fn lacks(until: Option<u64>, existing: &Stream, shard: felix_admin::Shard) -> bool {
+        let history = history(until);
+        history.lacking(history.all()[0], existing, &[shard]).is_some()
+    }
+
+    fn restored_as_of(second: u64) -> Stream {
+        Stream {
+            incarnation: format!("{:032x}", origin::tag(&entry(0, 0), at(second))),
+            restored_at: Some(String::new()),
+            ..Stream::default()
+        }
+    }
+
+    #[test]
+    fn only_later_records_make_a_restored_stream_stale() {
+        for (second, until, expected) in [
+            (10, None, true),
+            (12, None, true),
+            (20, None, false),
+            (30, None, false),
+            (10, Some(10), false),
+            (12, Some(12), false),
+            (20, Some(12), false),
+            (10, Some(17), true),
+        ] {
+            let found = lacks(until, &restored_as_of(second), felix_admin::Shard::default());
+            assert_eq!(found, expected, "{second}, {until:?}");
+        }
+        for (second, expected) in [(12, true), (22, false)] {
+            let by_0_4_0 = Stream {
+                created_at: at(second).to_string(),
+                ..Stream::default()
+            };
+            assert_eq!(lacks(None, &by_0_4_0, felix_admin::Shard::default()), expected);
+        }
+    }
+
+    #[test]
+    fn a_stream_that_was_restored_to_another_time_may_have_later_records() {
+        for (second, until, expected) in [
+            (10, 12, false),
+            (12, 12, false),
+            (14, 12, true),
+            (20, 12, true),
+            (30, 17, false),
+        ] {
+            let (history, existing) = (history(Some(until)), restored_as_of(second));
+            let found = history.may_have_later_records(&existing.incarnation, history.all()[0]);
+            assert_eq!(found, expected, "{second}, {until}");
+        }
+    }
+
+    #[test]
+    fn a_loss_counts_before_any_backup_has_noticed_it() {
+        let own = Stream {
+            incarnation: "a".repeat(32),
+            ..Stream::default()
+        };
+        for (next_offset, damaged_from, expected) in [(99, 50, false), (99, 7, true), (EPOCH, 50, true)] {
+            let shard = felix_admin::Shard {
+                next_offset,
+                damaged: vec![OffsetRange {
+                    from: damaged_from,
+                    to: 60,
+                }],
+                ..felix_admin::Shard::default()
+            };
+            assert_eq!(lacks(None, &own, shard), expected);
+        }
+        let lost = Stream {
+            losses: Some(1),
+            ..restored_as_of(30)
+        };
+        assert!(lacks(None, &lost, felix_admin::Shard::default()));
+    }
+}

@@ -1,0 +1,223 @@
+//! Joins the backup of a restored stream with that of its origin.
+//!
+//! A restored shard may lose its volume before its first backup, or fail in all runs. Only the origin's backup has its older records
+//! then. That backup stays, because it is the newest of its stream.
+
+use std::ops::Range;
+
+use super::{
+    entry::hold_back_before,
+    history::{Backups, History},
+    offsets,
+};
+use crate::format::{
+    manifest::{Entry, Loss},
+    origin,
+};
+
+/// Offsets of a shard whose objects are in one folder.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Section {
+    /// That of the stream whose backup has them.
+    pub(crate) incarnation: String,
+    pub(crate) folder: String,
+    pub(crate) offsets: Range<u64>,
+}
+
+impl History {
+    /// Adds to an `entry` of `backups` what only its origin has. Returns the sections of each shard, in the order of their offsets.
+    pub(super) fn join(&self, backups: &Backups, entry: &mut Entry) -> Vec<Vec<Section>> {
+        let own = (0..entry.shards.len()).map(|number| vec![section(entry, number)]);
+        let mut sections = Vec::from_iter(own);
+        // Of any other backup of the origin, nobody knows how much the restore has taken.
+        let origin = self.origin_of(backups.incarnation());
+        let Some(origin) = origin.filter(|origin| origin::continues(backups.incarnation(), &origin.newest))
+        else {
+            return sections;
+        };
+        let mut former = origin.newest.clone();
+        let former_sections = self.join(origin, &mut former);
+        if (0..entry.shards.len()).any(|number| entry.copied(number).is_none()) {
+            // No run has read the positions of all shards.
+            entry.subscriptions.extend(former.subscriptions.clone());
+            entry.groups.extend(former.groups.clone());
+        }
+        let mut lost_ends = vec![0; entry.shards.len()];
+        for number in self.lost_shards(backups, entry, &former) {
+            let own = entry.shards[number];
+            // 0.4.0 does not record where the records of a compacted shard begin.
+            if entry.is_compacted() && own.first_copied.is_none() && own.bytes > 0 {
+                continue;
+            }
+            prepend(entry, number, &former);
+            lost_ends[number] = former.shards[number].end;
+            let later = Section {
+                offsets: own.first.max(lost_ends[number])..entry.shards[number].end,
+                ..section(entry, number)
+            };
+            sections[number] = [&former_sections[number][..], &[later]].concat();
+        }
+        hold_back_before(entry, &former, &lost_ends);
+        sections
+    }
+
+    /// The newest of `backups`, with what only its origin has.
+    pub(super) fn joined(&self, backups: &Backups) -> Entry {
+        let mut entry = backups.newest.clone();
+        self.join(backups, &mut entry);
+        entry
+    }
+
+    /// The shards of an `entry` of `backups` that have never had the records of the `former` stream, although no retention has removed them.
+    pub(super) fn lost_shards(&self, backups: &Backups, entry: &Entry, former: &Entry) -> Vec<usize> {
+        let now = self
+            .until
+            .map_or(backups.steady_time, |until| until.min(backups.steady_time));
+        let mut lost = Vec::new();
+        for (number, (own, former)) in entry.shards.iter().zip(&former.shards).enumerate() {
+            let has_had_them = match own.first_copied {
+                Some(first) => first < former.end,
+                None => !entry.is_compacted() && own.bytes > 0 && own.first < former.end,
+            };
+            // A shard that has lost its volume begins with an epoch, until retention removes its oldest records.
+            let has_removed_later_ones = (own.first >= former.end && !offsets::begins_epoch(own.first))
+                || own.first_copied.is_some_and(|first| first < own.first);
+            let is_full = entry.retention_bytes().is_some_and(|limit| own.bytes >= limit);
+            let are_removed = has_removed_later_ones || is_full || entry.has_expired(former.last_time(), now);
+            if former.bytes > 0 && !has_had_them && !are_removed {
+                lost.push(number);
+            }
+        }
+        lost
+    }
+
+    /// The streams whose newest backup has records only together with these `backups`.
+    pub fn dependents(&self, backups: &Backups) -> Vec<&Backups> {
+        let mut dependents = self.all();
+        dependents.retain(|other| {
+            let sections = self.join(other, &mut other.newest.clone());
+            let mut inherited = sections.iter().flat_map(|sections| sections.iter().rev().skip(1));
+            inherited.any(|section| section.incarnation == backups.incarnation())
+        });
+        dependents
+    }
+}
+
+fn section(entry: &Entry, number: usize) -> Section {
+    let shard = &entry.shards[number];
+    Section {
+        incarnation: entry.incarnation.clone(),
+        folder: entry.folder(number),
+        offsets: shard.first..shard.end,
+    }
+}
+
+/// Makes a shard of `entry` begin with that of the `former` stream.
+fn prepend(entry: &mut Entry, number: usize, former: &Entry) {
+    let former = &former.shards[number];
+    let is_copied = entry.copied(number).is_some();
+    let shard = &mut entry.shards[number];
+    shard.first = former.first;
+    shard.first_copied = Some(former.first);
+    shard.end = shard.end.max(former.end);
+    shard.bytes += former.bytes;
+    shard.last_batch = shard.last_batch.max(former.last_batch);
+    if is_copied {
+        shard.loss.get_or_insert(Loss {
+            end: former.end,
+            bytes: former.bytes,
+            time: entry.time,
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use jiff::Timestamp;
+    use serde_json::json;
+
+    use super::*;
+    use crate::{
+        BackupSelector,
+        format::manifest::{Manifest, Shard},
+    };
+
+    const EPOCH: u64 = 1_000_000_000_000_000;
+
+    fn shard(offsets: Range<u64>, first_copied: u64) -> Shard {
+        Shard {
+            first: offsets.start,
+            end: offsets.end,
+            bytes: offsets.end - offsets.start,
+            first_copied: Some(first_copied),
+            ..Shard::default()
+        }
+    }
+
+    /// A stream with the offsets 2 to 9, and then these shards, each in a stream that was restored from the one before.
+    fn line(shards: &[Shard]) -> History {
+        let mut entry = Entry {
+            name: "orders".into(),
+            incarnation: "a".repeat(32),
+            spec: json!({ "class": "durable" }),
+            shards: vec![shard(2..9, 0)],
+            subscriptions: [("behind".into(), vec![4]), ("finished".into(), vec![9])].into(),
+            ..Entry::default()
+        };
+        let mut history = History::new(None);
+        history.add(Manifest::new("c".into(), entry.time, vec![entry.clone()]));
+        for (digit, shard) in (1..).zip(shards) {
+            let tag = origin::tag(&entry, entry.time);
+            entry.incarnation = format!("{}{tag:016x}", digit.to_string().repeat(16));
+            entry.shards = vec![*shard];
+            entry.subscriptions = [("finished".into(), vec![shard.end])].into();
+            history.add(Manifest::new("c".into(), entry.time, vec![entry.clone()]));
+        }
+        history
+    }
+
+    /// The offsets of each section that a restore takes, and the positions.
+    fn restored(shards: &[Shard]) -> (Vec<(u64, u64)>, Vec<u64>) {
+        let history = line(shards);
+        let choice = history.choose(BackupSelector::default(), &BTreeMap::new());
+        let point = history.point(choice.unwrap().restores[0]).unwrap();
+        let sections = point.sections[0].iter();
+        let offsets = sections.map(|section| (section.offsets.start, section.offsets.end));
+        let positions = point.entry.subscriptions.values().map(|positions| positions[0]);
+        (offsets.collect(), positions.collect())
+    }
+
+    #[test]
+    fn the_origins_have_what_was_lost_before_the_first_backup() {
+        let lost = [2, 4].map(|epoch| shard(epoch * EPOCH..epoch * EPOCH + 1, epoch * EPOCH));
+        let expected = vec![(2, 9), (2 * EPOCH, 2 * EPOCH + 1), (4 * EPOCH, 4 * EPOCH + 1)];
+        assert_eq!(restored(&lost), (expected, vec![4, 4 * EPOCH + 1]));
+        let history = line(&lost);
+        let dependents = history
+            .all()
+            .into_iter()
+            .map(|backups| history.dependents(backups).len());
+        assert!(dependents.eq([2, 1, 0]));
+    }
+
+    #[test]
+    fn the_origin_has_the_records_and_positions_of_a_shard_that_was_never_copied() {
+        let failed = Shard {
+            as_of: Some(Timestamp::UNIX_EPOCH),
+            ..Shard::default()
+        };
+        assert_eq!(restored(&[failed]), (vec![(2, 9), (9, 9)], vec![4, 9]));
+    }
+
+    #[test]
+    fn what_retention_has_removed_does_not_come_back() {
+        for removed in [
+            shard(EPOCH..EPOCH + 9, 0),
+            shard(2 * EPOCH + 5..2 * EPOCH + 9, 2 * EPOCH + 5),
+        ] {
+            assert_eq!(restored(&[removed]).0, [(removed.first, removed.end)]);
+        }
+    }
+}
