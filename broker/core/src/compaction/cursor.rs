@@ -28,6 +28,8 @@ pub struct SnapshotCursor {
     wants_snapshot: bool,
     /// The lowest offset at which the reader has fallen back to the full history.
     fell_back_at: Option<Offset>,
+    /// The offset after the last damaged part that it has met. Once that part is replaced, the log has only a gap in its place.
+    damaged_end: Offset,
     /// The offsets that it reads in the full history, although they lie below the horizon.
     history_start: Offset,
     history_end: Offset,
@@ -55,6 +57,7 @@ impl SnapshotCursor {
         is_new_at_zero: true,
         wants_snapshot: true,
         fell_back_at: None,
+        damaged_end: Offset::ZERO,
         history_start: Offset::ZERO,
         history_end: Offset::ZERO,
         log_start: Offset::ZERO,
@@ -113,7 +116,7 @@ impl SnapshotCursor {
         if next == Offset::ZERO && self.is_new_at_zero && (self.wants_snapshot || !is_in_log) {
             self.first_horizon = snapshot.horizon;
         }
-        if is_in_log && next >= self.first_horizon {
+        if is_in_log && next >= self.first_horizon.max(self.damaged_end) {
             return Plan::Log;
         }
         self.plan_in(snapshot, next)
@@ -176,8 +179,8 @@ impl SnapshotCursor {
 
     /// `None` if the reader falls back.
     fn of_part(&mut self, snapshot: &Snapshot, next: Offset, stored: Option<&Batch>) -> Option<Delivery> {
-        let offsets = snapshot.part_from(next).map(|part| part.offsets.clone());
-        let offsets = offsets.unwrap_or(next..snapshot.horizon);
+        let part = snapshot.part_from(next);
+        let offsets = part.map_or(next..snapshot.horizon, |part| part.offsets.clone());
         let expired = self.expired_from(snapshot, next);
         let end = expired.map_or(offsets.end, |expired| expired.min(offsets.end));
         let is_expected = |batch: &Batch| (batch.base_offset()..batch.next_offset()) == offsets;
@@ -190,6 +193,7 @@ impl SnapshotCursor {
             None => {
                 self.is_new_at_zero = false;
                 self.fell_back_at = Some(self.fell_back_at.map_or(next, |former| former.min(next)));
+                self.damaged_end = self.damaged_end.max(part.map_or(next, |part| part.at.plus(1)));
                 self.history_start = next;
                 self.history_end = match expired {
                     Some(_) => end,

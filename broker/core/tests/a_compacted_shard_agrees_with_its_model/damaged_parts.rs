@@ -104,3 +104,21 @@ fn a_damaged_list_of_parts_is_no_gap_while_the_state_file_has_it() {
         world.run_round();
     }
 }
+
+#[test]
+fn a_reader_that_has_fallen_back_does_not_meet_the_part_again_after_it_is_replaced() {
+    let mut world = World::new(1000, 140, false);
+    add_round(&mut world, &[Vec::from_iter((0..4).map(|key| (key, false)))]);
+    world.damaged = Some(parts(&world)[0]);
+    let mut reader = Reader::late_joiner();
+    while reader.next < world.snapshot().horizon() {
+        world.poll(&mut reader);
+    }
+    add_round(&mut world, &[]);
+    while reader.next < world.shard.tail() {
+        let next = reader.next;
+        world.poll(&mut reader);
+        assert!(reader.next > next, "it reads the damaged batch at {next:?}");
+    }
+    assert_eq!((reader.table.len(), reader.gaps), (4, Vec::new()));
+}
