@@ -21,8 +21,8 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    command::Options,
-    connection::{CONNECT_TIMEOUT, RESPONSE_TIMEOUT},
+    command::{Listed, Options},
+    connection::{CONNECT_TIMEOUT, Connection, RESPONSE_TIMEOUT},
     exit::{Exit, Failure},
 };
 
@@ -54,6 +54,18 @@ impl Conflicts {
         sleep(self.longest_pause.mul_f64(rand::random())).await;
         self.longest_pause = CONFLICT_PAUSES.1.min(2 * self.longest_pause);
         true
+    }
+}
+
+/// `felix streams list` and `felix groups list`. Released versions take the word for a name, so a stream of that name comes first.
+pub(crate) async fn list(listed: Listed, connection: &Connection, options: Options) -> Result<(), Failure> {
+    const NAME: &str = "list";
+    let stream = get(&connection.admin(options)?, &paths::stream(NAME)).await?;
+    match (listed, stream) {
+        (Listed::Streams, None) => streams::list(connection, options).await,
+        (Listed::Streams, Some(_)) => streams::show(NAME, connection, options).await,
+        (Listed::Groups, None) => groups::list_all(connection, options).await,
+        (Listed::Groups, Some(_)) => groups::list(NAME, connection, options).await,
     }
 }
 

@@ -71,6 +71,8 @@ pub(crate) enum Command {
     Groups(String),
     /// Lists the consumer groups of all streams.
     AllGroups,
+    /// `streams list` or `groups list`, where the word may also be the name of a stream.
+    List(Listed),
     ResetGroup(ResetGroup),
     Redrive(Redrive),
     DeleteGroup(DeleteGroup),
@@ -78,6 +80,13 @@ pub(crate) enum Command {
     Clients,
     Limits(ClusterLimits),
     Bench(Bench),
+}
+
+/// What [`Command::List`] lists.
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+pub(crate) enum Listed {
+    Streams,
+    Groups,
 }
 
 #[derive(Args, Debug, Deserialize, Serialize)]

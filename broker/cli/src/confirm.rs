@@ -88,6 +88,7 @@ fn unconfirmed_action(command: &Command) -> Option<String> {
         | Command::Subscriptions(_)
         | Command::Groups(_)
         | Command::AllGroups
+        | Command::List(_)
         | Command::Redrive(_)
         | Command::Brokers
         | Command::Clients

@@ -153,6 +153,7 @@ async fn execute(request: Request, flags: Flags, stop: &Stop) -> Result<Exit, Fa
         | Command::DeleteSubscription(_)
         | Command::Groups(_)
         | Command::AllGroups
+        | Command::List(_)
         | Command::ResetGroup(_)
         | Command::Redrive(_)
         | Command::DeleteGroup(_)

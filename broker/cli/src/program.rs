@@ -16,7 +16,8 @@ use felix_backup::Location;
 
 use crate::{
     admin::{
-        brokers, clients, groups, limits, redrive, reset, stream_changes, streams, subscriptions, update,
+        self, brokers, clients, groups, limits, redrive, reset, stream_changes, streams, subscriptions,
+        update,
     },
     backup, bench,
     command::{
@@ -205,6 +206,7 @@ async fn execute(
         }
         Command::Groups(stream) => stop.guard(groups::list(&stream, &connection, options)).await?,
         Command::AllGroups => stop.guard(groups::list_all(&connection, options)).await?,
+        Command::List(listed) => stop.guard(admin::list(listed, &connection, options)).await?,
         Command::ResetGroup(flags) => stop.guard(groups::reset(&flags, &connection, options)).await?,
         Command::Redrive(flags) => redrive::run(&flags, &connection, options, stop).await?,
         Command::DeleteGroup(flags) => stop.guard(groups::delete(&flags, &connection, options)).await?,

@@ -6,8 +6,8 @@ use clap::{Args, Subcommand};
 
 use super::{
     Bench, ClusterLimits, Command, CreateStream, DeleteGroup, DeleteStream, DeleteSubscription, LimitStream,
-    Publish, Redrive, Reply, ResetGroup, ResetSubscription, SendRequest, ShowTable, Tail, UpdateStream,
-    values,
+    Listed, Publish, Redrive, Reply, ResetGroup, ResetSubscription, SendRequest, ShowTable, Tail,
+    UpdateStream, values,
 };
 use crate::{completions::Shell, exit::Failure};
 
@@ -96,7 +96,8 @@ enum SubscriptionChange {
     /// List the named subscriptions of a stream with their lag
     List {
         /// Name of the stream
-        #[arg(value_parser = values::stream)]
+        // Without a name, the word is itself the name of a stream.
+        #[arg(value_parser = values::stream, default_value = "list", hide_default_value = true)]
         stream: String,
     },
     /// Move a named subscription to other offsets. A program that uses it is disconnected
@@ -159,7 +160,8 @@ impl CommandLine {
             }
             Self::Reply(reply) => Command::Reply(reply),
             Self::Streams(Streams { name, change }) => match (name, change) {
-                (None, None | Some(StreamChange::List)) => Command::Streams,
+                (None, None) => Command::Streams,
+                (None, Some(StreamChange::List)) => Command::List(Listed::Streams),
                 (Some(name), None) => Command::Shards(name),
                 (None, Some(StreamChange::Create(flags))) => Command::CreateStream(flags),
                 (None, Some(StreamChange::Update(flags))) => Command::UpdateStream(flags),
@@ -184,8 +186,10 @@ impl CommandLine {
                 }
             },
             Self::Groups(Groups { stream, change }) => match (stream, change) {
-                (stream, None) | (None, Some(GroupChange::List { stream })) => {
-                    stream.map_or(Command::AllGroups, Command::Groups)
+                (None, None) => Command::AllGroups,
+                (None, Some(GroupChange::List { stream: None })) => Command::List(Listed::Groups),
+                (Some(stream), None) | (None, Some(GroupChange::List { stream: Some(stream) })) => {
+                    Command::Groups(stream)
                 }
                 (None, Some(GroupChange::Reset(flags))) => Command::ResetGroup(flags),
                 (None, Some(GroupChange::Redrive(flags))) => Command::Redrive(flags),

@@ -86,6 +86,7 @@ impl Identity {
             | Command::DeleteSubscription(_)
             | Command::Groups(_)
             | Command::AllGroups
+            | Command::List(_)
             | Command::ResetGroup(_)
             | Command::DeleteGroup(_)
             | Command::Brokers

@@ -131,6 +131,19 @@ async fn without_a_stream_the_groups_of_all_streams_are_listed() {
 }
 
 #[tokio::test]
+async fn a_stream_that_is_named_list_is_shown_by_that_word() {
+    let broker = Broker::start().await;
+    broker.felix("streams create list --class durable").ends(0).await;
+    for command in ["groups", "subscriptions"] {
+        let line = format!("{command} list");
+        assert_eq!(broker.felix(&line).ends(0).await.rows(1), ["NAME"]);
+    }
+    let shown = broker.felix("streams list --json").ends(0).await.json();
+    assert_eq!(shown.len(), 1);
+    assert_eq!(shown[0]["name"], "list");
+}
+
+#[tokio::test]
 async fn a_stream_with_only_the_state_of_its_readers_counts_no_records() {
     let broker = Broker::start().await;
     let client = in_time(broker.client().connect()).await.unwrap();
