@@ -96,7 +96,7 @@ async fn felix_of_0_4_0_gets_the_gap_that_its_backup_needs() {
     let broker = restored().await;
     for (agent, expected) in [("felix/0.4.0", true), ("felix-client/0.4.0", false)] {
         let client = in_time(broker.client().agent(agent).connect()).await.unwrap();
-        let subscription = client.subscribe("copy").start(Start::Offset(0)).open();
+        let subscription = client.subscribe("copy").start(Start::Earliest).open();
         let mut subscription = in_time(subscription).await.unwrap();
         let mut gaps = Vec::new();
         for _ in 0..4 {

@@ -155,10 +155,10 @@ async fn open_and_serve(
     }
     let (mut cursor, terms) = Cursor::open(subscriptions, &stream, &shard, request, named.as_mut()).await?;
     if named.is_none()
-        && may_be_backup_of_0_4(caller.session.agent(), request)
+        && may_be_backup_of_0_4(caller.session.agent())
         && let Some(cursor) = cursor.in_log()
     {
-        cursor.set_older_than_restore(|| true);
+        cursor.report_jumps();
     }
     let filter = open_filter(context, &shard, (&cursor, terms.from), request)?;
     let counters = stream.counters().of_lane(caller.connection.lane.index);

@@ -37,10 +37,10 @@ pub(super) fn restore_gaps(context: &SubscriptionContext, request: &Subscribe) -
     })
 }
 
-/// Whether an unnamed subscription may be that of `felix backup` of release 0.4.0. It needs a gap at the jump of a restore, because
-/// a restore by 0.4.0 writes a control record for each other offset without a record, until the volume is full.
-pub(crate) fn may_be_backup_of_0_4(agent: &str, request: &Subscribe) -> bool {
-    agent.starts_with("felix/0.4.") && matches!(request.start, Start::Offset(_))
+/// Whether an unnamed subscription of this program may be that of `felix backup` of release 0.4.0. It needs a gap at the jump of a
+/// restore, because a restore by 0.4.0 fills all other offsets without a record with control batches, until the volume is full.
+pub(crate) fn may_be_backup_of_0_4(agent: &str) -> bool {
+    agent.starts_with("felix/0.4.")
 }
 
 /// Where a new named subscription or group begins in place of `latest`, if the shard was restored recently. That is the last

@@ -123,6 +123,11 @@ impl<'a> LogCursor<'a> {
         }
     }
 
+    /// Gives the reader a gap at each jump, also if it is younger than the restore of its shard.
+    pub(crate) fn report_jumps(&mut self) {
+        self.restore.take_if(|restore| !restore.is_reader_older);
+    }
+
     /// A cursor with which the broker reads for itself. It counts in no metric of subscriptions.
     pub(crate) fn internal(
         context: &'a SubscriptionContext,
