@@ -22,6 +22,8 @@ pub(super) struct Cluster {
     pub(super) uid: String,
     /// The pod whose admin API is asked: a ready one, if there is any.
     pub(super) admin_pod: String,
+    /// `spec.replicas`.
+    pub(super) replicas: u64,
     /// `spec.commonLabels`, which an admission policy may demand of each object.
     pub(super) labels: Map<String, Value>,
     /// Whether its brokers refuse clients without a token.
@@ -68,6 +70,7 @@ impl Cluster {
             namespace,
             uid,
             admin_pod,
+            replicas: all[index]["spec"]["replicas"].as_u64().unwrap_or(1),
             labels: all[index]["spec"]["commonLabels"]
                 .as_object()
                 .cloned()
@@ -80,6 +83,11 @@ impl Cluster {
     /// The name of its Service for clients. It is in the brokers' certificate, and is the audience of tokens.
     pub(super) fn host(&self) -> String {
         format!("{}.{}.svc", self.name, self.namespace)
+    }
+
+    /// The address of the admin API of the broker in this pod.
+    pub(super) fn admin_api(&self, pod: &str) -> String {
+        format!("{pod}.{}-brokers.{}.svc:8443", self.name, self.namespace)
     }
 
     pub(super) async fn ca_pem(&self, kubectl: &Kubectl) -> Result<String, Failure> {

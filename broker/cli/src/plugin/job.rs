@@ -192,16 +192,10 @@ pub(super) fn build(cluster: &Cluster, broker: &Broker, identity: &Identity) -> 
 }
 
 fn pod(cluster: &Cluster, broker: &Broker, identity: &Identity) -> Value {
-    let Cluster {
-        name,
-        namespace,
-        admin_pod,
-        ..
-    } = cluster;
     let host = cluster.host();
     let mut variables = vec![
         json!({ "name": "FELIX_ADDRESS", "value": format!("{host}:5000") }),
-        json!({ "name": "FELIX_ADMIN_API", "value": format!("{admin_pod}.{name}-brokers.{namespace}.svc:8443") }),
+        json!({ "name": "FELIX_ADMIN_API", "value": cluster.admin_api(&cluster.admin_pod) }),
         json!({ "name": "FELIX_CA", "value": "/etc/felix/ca.crt" }),
     ];
     // The certificate comes from an annotation, because its ConfigMap cannot be mounted in another namespace.
@@ -212,7 +206,7 @@ fn pod(cluster: &Cluster, broker: &Broker, identity: &Identity) -> Value {
         cas.push(json!({ "path": "admin-ca.crt", "fieldRef": { "fieldPath": "metadata.annotations['felix.dev/admin-ca']" } }));
     }
     let mut sources = vec![json!({ "downwardAPI": { "items": cas } })];
-    for (variable, source) in identity.tokens(name, &host) {
+    for (variable, source) in identity.tokens(&cluster.name, &host) {
         variables.push(variable);
         sources.push(source);
     }
@@ -273,6 +267,7 @@ mod tests {
                 labels: [("cost-centre".to_owned(), json!("7"))].into_iter().collect(),
                 requires_token: false,
                 why_no_backups: None,
+                replicas: 1,
             },
             &broker,
             identity,

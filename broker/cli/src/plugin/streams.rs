@@ -92,23 +92,25 @@ pub(super) async fn delete(
         if let Some(found) = on_brokers(kubectl, cluster, stream, options).await? {
             return Err(not_ours(cluster, &found).context(&missing));
         }
-        return match cancel_restore(kubectl, cluster, stream, options).await {
-            Ok(()) => stream_changes::report_deleted(stream, options).await,
-            Err(failure) if failure.exit == Exit::Final => Err(Failure::permanent(format!(
+        if !cancel_restore(kubectl, cluster, stream, options).await? {
+            return Err(Failure::permanent(format!(
                 "{missing}, and the brokers have no such stream"
-            ))),
-            Err(failure) => Err(failure),
-        };
+            )));
+        }
+        return stream_changes::report_deleted(stream, options).await;
     };
     let name = text(&object["metadata"]["name"]);
     // The operator deletes a stream only for its owner, and a FelixStream that is not ready may not be that.
-    if !is_ready(object)
-        && let Some(found) = on_brokers(kubectl, cluster, stream, options).await?
-        && found["owner"] != format!("FelixStream/{}/{name}", cluster.namespace)
-    {
-        return Err(
-            not_ours(cluster, &found).context(&format!("the FelixStream {name} does not own its stream"))
-        );
+    if !is_ready(object) {
+        match on_brokers(kubectl, cluster, stream, options).await? {
+            Some(found) if found["owner"] != format!("FelixStream/{}/{name}", cluster.namespace) => {
+                let whose = format!("the FelixStream {name} does not own its stream");
+                return Err(not_ours(cluster, &found).context(&whose));
+            }
+            Some(_) => {}
+            // The FelixStream may be waiting for a name that a restore has taken.
+            None => _ = cancel_restore(kubectl, cluster, stream, options).await?,
+        }
     }
     // With the default, `Retain`, the records would stay on the broker.
     let policy = json!({ "spec": { "deletionPolicy": "Delete" } }).to_string();
@@ -192,20 +194,22 @@ async fn on_brokers(
     })
 }
 
-/// A restore that was killed has left the name taken, although the brokers list no such stream.
+/// A restore that was killed has left the name taken, although the brokers list no such stream. Returns whether there was one.
 async fn cancel_restore(
     kubectl: &Kubectl,
     cluster: &Cluster,
     name: &str,
     options: Options,
-) -> Result<(), Failure> {
+) -> Result<bool, Failure> {
     let command = Command::DeleteStream(DeleteStream {
         name: name.to_owned(),
         yes: true,
     });
-    as_admin(kubectl, cluster, &Request { command, options })
-        .await
-        .map(drop)
+    match as_admin(kubectl, cluster, &Request { command, options }).await {
+        Ok(_) => Ok(true),
+        Err(failure) if failure.exit == Exit::Final => Ok(false),
+        Err(failure) => Err(failure),
+    }
 }
 
 /// Runs a command in the pod with the admin token, and returns its output.

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::Source;
 use crate::{
     exit::Failure,
-    json::text,
+    json::{items, text},
     plugin::{
         cluster::Cluster,
         job::{self, Identity, JOB_HASH_LABEL, PROGRAM},
@@ -23,6 +23,9 @@ const OF_ONE_JOB: [&str; 5] = [
     "job-name",
     JOB_HASH_LABEL,
 ];
+
+/// The variable that lets the Job of a recovery be repeated. A restore by hand has a flag for that.
+const OF_THE_RECOVERY: &str = "FELIX_ALLOW_INCOMPLETE";
 
 /// A pod template, and the URL that its `felix` gets.
 pub(super) struct Template {
@@ -56,7 +59,7 @@ impl Template {
         known.extend(recovery.map(|job| Self::new(&job["spec"]["template"])));
         if known.is_empty() && source.from.is_some() {
             let job = job::build(cluster, &cluster.broker(kubectl).await?, &Identity::Admin);
-            known.push(Self::of_plugin(&job.object));
+            known.push(Self::of_plugin(cluster, &job.object));
         }
         Self::choose(known, source).ok_or_else(|| {
             Failure::permanent(format!(
@@ -89,9 +92,25 @@ impl Template {
             },
         };
         if let Some(name) = &source.secret {
-            chosen.pod["spec"]["containers"][0]["envFrom"] = json!([{ "secretRef": { "name": name } }]);
+            chosen.use_secret(name);
         }
         Some(chosen)
+    }
+
+    /// In Kubernetes `env` wins over `envFrom`, so the endpoint of the cluster's own store would win over that of the Secret. A later
+    /// entry of `env` wins over an earlier one, and is skipped if the Secret lacks its key.
+    fn use_secret(&mut self, secret: &str) {
+        let mut variables = items(&self.container()["env"]).to_vec();
+        for variable in items(&self.container()["env"]) {
+            let name = text(&variable["name"]);
+            if !name.starts_with("FELIX_") && !name.starts_with("SSL_CERT_") {
+                let key = json!({ "name": secret, "key": name, "optional": true });
+                variables.push(json!({ "name": name, "valueFrom": { "secretKeyRef": key } }));
+            }
+        }
+        let container = &mut self.pod["spec"]["containers"][0];
+        container["env"] = json!(variables);
+        container["envFrom"] = json!([{ "secretRef": { "name": secret } }]);
     }
 
     async fn of_backup(kubectl: &Kubectl, cluster: &Cluster) -> Result<Option<Self>, Failure> {
@@ -99,12 +118,20 @@ impl Template {
         Ok(cron_job.map(|cron_job| Self::new(&cron_job["spec"]["jobTemplate"]["spec"]["template"])))
     }
 
-    /// The pod of other commands only waits, and has too little memory for a restore.
-    fn of_plugin(job: &Value) -> Self {
+    /// The pod of other commands only waits, and has too little memory for a restore. It also knows only one broker, which may be
+    /// replaced meanwhile.
+    fn of_plugin(cluster: &Cluster, job: &Value) -> Self {
         let mut template = Self::new(&job["spec"]["template"]);
         let container = &mut template.pod["spec"]["containers"][0];
         container["command"] = json!([PROGRAM]);
         container["resources"]["limits"]["memory"] = json!("384Mi");
+        let pods = (0..cluster.replicas.max(1)).map(|ordinal| format!("{}-broker-{ordinal}", cluster.name));
+        let admin_apis = Vec::from_iter(pods.map(|pod| cluster.admin_api(&pod))).join(",");
+        for variable in container["env"].as_array_mut().into_iter().flatten() {
+            if variable["name"] == "FELIX_ADMIN_API" {
+                variable["value"] = json!(admin_apis);
+            }
+        }
         template
     }
 
@@ -113,6 +140,9 @@ impl Template {
         let mut pod = pod.clone();
         if let Some(labels) = pod["metadata"]["labels"].as_object_mut() {
             labels.retain(|key, _| !OF_ONE_JOB.contains(&key.as_str()));
+        }
+        if let Some(variables) = pod["spec"]["containers"][0]["env"].as_array_mut() {
+            variables.retain(|variable| variable["name"] != OF_THE_RECOVERY);
         }
         Self { pod, url }
     }
@@ -148,6 +178,48 @@ mod tests {
             chosen.url,
             text(&chosen.container()["envFrom"][0]["secretRef"]["name"])
         )
+    }
+
+    fn with_variables(variables: &[(&str, &str)]) -> Value {
+        let variables = variables
+            .iter()
+            .map(|(name, value)| json!({ "name": name, "value": value }));
+        json!({ "spec": { "containers": [{ "env": Vec::from_iter(variables) }] } })
+    }
+
+    #[test]
+    fn a_named_secret_wins_over_the_variables_of_the_spec() {
+        let pod = with_variables(&[
+            ("AWS_ENDPOINT_URL", "own"),
+            ("FELIX_CA", "ca.crt"),
+            (OF_THE_RECOVERY, "true"),
+        ]);
+        let mut template = Template::new(&pod);
+        template.use_secret("other");
+        let key = json!({ "name": "other", "key": "AWS_ENDPOINT_URL", "optional": true });
+        assert_eq!(
+            template.container()["env"],
+            json!([
+                { "name": "AWS_ENDPOINT_URL", "value": "own" },
+                { "name": "FELIX_CA", "value": "ca.crt" },
+                { "name": "AWS_ENDPOINT_URL", "valueFrom": { "secretKeyRef": key } },
+            ])
+        );
+    }
+
+    #[test]
+    fn a_restore_in_a_cluster_without_a_store_knows_all_brokers() {
+        let cluster = Cluster {
+            name: "a".to_owned(),
+            namespace: "n".to_owned(),
+            replicas: 2,
+            ..Cluster::default()
+        };
+        let job = json!({ "spec": { "template": with_variables(&[("FELIX_ADMIN_API", "one")]) } });
+        assert_eq!(
+            Template::of_plugin(&cluster, &job).container()["env"][0]["value"],
+            "a-broker-0.a-brokers.n.svc:8443,a-broker-1.a-brokers.n.svc:8443"
+        );
     }
 
     #[test]
