@@ -87,7 +87,7 @@ pub(super) async fn observe(context: &Context, cluster: &ValidatedCluster) -> Re
         let cron_jobs = context.api(names.namespace());
         found.cron_job = get_owned(&cron_jobs, &names.backup(), &cluster.owner).await?;
         found.verification = get_owned(&cron_jobs, &names.verification(), &cluster.owner).await?;
-    } else if !cluster.is_recovering() {
+    } else if cluster.recovery.is_none() {
         return Ok(found);
     }
     let selector =

@@ -42,6 +42,22 @@ impl Reports {
         brokers.find(|broker| broker.udp_buffers.receive.is_clamped() || broker.udp_buffers.send.is_clamped())
     }
 
+    /// The name of a stream whose restore runs, or was abandoned.
+    pub(crate) fn unfinished_restore(&self) -> Option<&str> {
+        self.streams.as_ref()?.restoring.first().map(String::as_str)
+    }
+
+    /// The sentences to add to a message about a drain, if a restore may hold it up. The brokers do not say where its shards are.
+    pub(crate) fn note_on_drain(&self) -> String {
+        let Some(name) = self.unfinished_restore() else {
+            return String::new();
+        };
+        format!(
+            ". Stream {name} is being restored, and a broker with one of its shards cannot leave before that has ended. If no Job restores \
+             it any more, cancel it with `kubectl felix streams delete {name}`"
+        )
+    }
+
     /// Whether the spec sets a buffer size that a broker does not get.
     pub(crate) fn lacks_buffers(&self, cluster: &ValidatedCluster) -> bool {
         cluster.udp_buffers != UdpBufferSpec::default() && self.clamped().is_some()

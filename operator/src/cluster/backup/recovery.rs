@@ -5,7 +5,7 @@
 
 use felix_crds::{FelixCluster, RecoveryPhase};
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::{batch::v1::Job, core::v1::PersistentVolumeClaim};
 use kube::ResourceExt;
 
 use super::{
@@ -19,6 +19,7 @@ use crate::{
         state::ClusterState,
         status::{READY, RECOVERING},
         validated::{Recovery, ValidatedCluster},
+        volumes::storage::is_terminating,
     },
     k8s::names::{CLUSTER_ID_LABEL, RECOVERY, TEMPLATE_HASH},
 };
@@ -62,13 +63,19 @@ pub(crate) const fn annotation(phase: RecoveryPhase) -> &'static str {
     }
 }
 
-/// Whether no broker can have run yet. Claims that a user has created in advance lack the label.
+/// Whether the brokers will begin on empty volumes. Pods and claims that are being deleted do not count, since they linger on dead nodes.
 fn is_new(observed: &Observed) -> bool {
     let workload = &observed.workload;
-    let mut claims = workload.claims.iter();
+    // A claim that a user has created in advance never gets the label. Only the CA then tells that a cluster has run on it.
+    let has_data = |claim: &PersistentVolumeClaim| {
+        !is_terminating(claim) && (claim.labels().contains_key(CLUSTER_ID_LABEL) || observed.ca.is_some())
+    };
     workload.stateful_set.is_none()
-        && workload.pods.is_empty()
-        && !claims.any(|claim| claim.labels().contains_key(CLUSTER_ID_LABEL))
+        && workload
+            .pods
+            .iter()
+            .all(|pod| pod.metadata.deletion_timestamp.is_some())
+        && !workload.claims.iter().any(has_data)
 }
 
 /// Whether the FelixStreams of a cluster must not create or adopt streams. They also wait until the phase is decided.
@@ -83,6 +90,11 @@ pub(crate) fn run<'a>(cluster: &ValidatedCluster, state: &'a ClusterState) -> Op
     runs.find(|run| {
         run.job.name_any() == cluster.names.recovery() && is_owned_by(&run.job, Some(&cluster.owner.uid))
     })
+}
+
+/// Whether the Job restores what the spec asks for now. Other changes, such as more brokers, are no reason to interrupt it.
+pub(crate) fn is_as_wanted(run: &Run, recovery: &Recovery) -> bool {
+    run.arguments() == build::backup::recovery_arguments(&recovery.spec)
 }
 
 /// The version of a broker whose image has a `felix` that lacks a flag of this recovery.
@@ -108,8 +120,9 @@ pub(crate) fn next<'a>(
     }
     let recovery = cluster.recovery.as_ref()?;
     let Some(run) = run(cluster, state) else {
-        return (waits_only_for_it(object) && too_old(recovery, state).is_none())
-            .then_some(RecoveryStep::Start);
+        // The restore that a killed Job has left holds up a drain, and so the cluster may not become ready before the next Job.
+        let may_start = waits_only_for_it(object) || state.reports.unfinished_restore().is_some();
+        return (may_start && too_old(recovery, state).is_none()).then_some(RecoveryStep::Start);
     };
     let wanted = build::backup::recovery(cluster, recovery);
     let is_outdated = run.job.annotations().get(TEMPLATE_HASH) != wanted.annotations().get(TEMPLATE_HASH);
@@ -118,7 +131,7 @@ pub(crate) fn next<'a>(
         RunState::Failed { time, is_final, .. } => {
             is_outdated || (!is_final && now.duration_since(*time) >= RETRY_PAUSE)
         }
-        RunState::Running | RunState::Succeeded { .. } => false,
+        RunState::Running | RunState::Succeeded { .. } => !is_as_wanted(run, recovery),
     };
     is_replaced.then_some(RecoveryStep::Replace(&run.job))
 }

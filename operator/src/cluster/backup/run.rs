@@ -82,6 +82,12 @@ impl Run {
 
     /// Whether the arguments of its `felix` begin with these.
     pub(crate) fn runs(&self, command: &[&str]) -> bool {
+        let first = self.arguments().get(..command.len());
+        first.is_some_and(|first| first == command)
+    }
+
+    /// The arguments of its `felix`.
+    pub(crate) fn arguments(&self) -> &[String] {
         let pod = self
             .job
             .spec
@@ -89,8 +95,7 @@ impl Run {
             .and_then(|spec| spec.template.spec.as_ref());
         let mut containers = pod.into_iter().flat_map(|pod| &pod.containers);
         let felix = containers.find(|container| container.name == CLI_CONTAINER);
-        let arguments = felix.and_then(|felix| felix.args.as_ref()?.get(..command.len()));
-        arguments.is_some_and(|arguments| arguments == command)
+        felix.and_then(|felix| felix.args.as_deref()).unwrap_or_default()
     }
 
     /// Whether its `felix` has not begun, and still may.

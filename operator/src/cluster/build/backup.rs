@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use felix_crds::{AccessRule, Right, StoreSpec};
+use felix_crds::{AccessRule, RecoverySpec, Right, StoreSpec};
 use k8s_openapi::{
     api::{
         batch::v1::{CronJob, CronJobSpec, Job, JobSpec, JobTemplateSpec},
@@ -51,6 +51,8 @@ struct Task<'a> {
     account: String,
     /// `kubectl felix` takes the URL from these.
     arguments: Vec<String>,
+    /// Variables beside those that every command gets.
+    variables: &'a [(&'a str, &'a str)],
     deadline_seconds: Option<i64>,
 }
 
@@ -87,6 +89,7 @@ pub(crate) fn backups(cluster: &ValidatedCluster, backup: &Backup) -> CronJob {
             spec.store.url.clone(),
             format!("--keep={}d", spec.keep_days),
         ],
+        variables: &[],
         deadline_seconds: Some(BACKUP_DEADLINE_SECONDS),
     };
     cron_job(cluster, cluster.names.backup(), &spec.schedule, &task)
@@ -100,6 +103,7 @@ pub(crate) fn verifications(cluster: &ValidatedCluster, backup: &Backup) -> Cron
         resources: &backup.resources,
         account: cluster.names.backup(),
         arguments: vec!["backup".to_owned(), "verify".to_owned(), spec.store.url.clone()],
+        variables: &[],
         deadline_seconds: Some(VERIFY_DEADLINE_SECONDS),
     };
     cron_job(
@@ -110,9 +114,8 @@ pub(crate) fn verifications(cluster: &ValidatedCluster, backup: &Backup) -> Cron
     )
 }
 
-/// The Job that restores all streams.
-pub(crate) fn recovery(cluster: &ValidatedCluster, recovery: &Recovery) -> Job {
-    let spec = &recovery.spec;
+/// The arguments of the `felix` that carries out this recovery.
+pub(crate) fn recovery_arguments(spec: &RecoverySpec) -> Vec<String> {
     let mut arguments = vec!["restore".to_owned(), spec.store.url.clone()];
     arguments.extend(spec.until.as_ref().map(|time| format!("--until={time}")));
     arguments.extend(spec.writer.as_ref().map(|id| format!("--writer={id}")));
@@ -121,11 +124,18 @@ pub(crate) fn recovery(cluster: &ValidatedCluster, recovery: &Recovery) -> Job {
             .map(|seconds| format!("--retention-age={seconds}s")),
     );
     arguments.extend(spec.skip_damaged.then(|| "--skip-damaged".to_owned()));
+    arguments
+}
+
+/// The Job that restores all streams.
+pub(crate) fn recovery(cluster: &ValidatedCluster, recovery: &Recovery) -> Job {
     let task = Task {
-        store: &spec.store,
+        store: &recovery.spec.store,
         resources: &recovery.resources,
         account: cluster.names.recovery(),
-        arguments,
+        arguments: recovery_arguments(&recovery.spec),
+        // In a drill the source gets newer backups all the time. A repeated Job must keep the streams that an earlier one has restored.
+        variables: &[("FELIX_ALLOW_INCOMPLETE", "true")],
         deadline_seconds: None,
     };
     let JobTemplateSpec { metadata, spec } = job(cluster, &task);
@@ -240,7 +250,7 @@ fn container(cluster: &ValidatedCluster, task: &Task<'_>) -> Container {
         image_pull_policy: broker.image_pull_policy,
         command: Some(vec!["/usr/local/bin/felix".to_owned()]),
         args: Some(task.arguments.clone()),
-        env: Some(variables(cluster, task.store)),
+        env: Some(variables(cluster, task)),
         env_from: task
             .store
             .secret_name
@@ -263,8 +273,8 @@ fn container(cluster: &ValidatedCluster, task: &Task<'_>) -> Container {
     }
 }
 
-fn variables(cluster: &ValidatedCluster, store: &StoreSpec) -> Vec<EnvVar> {
-    let names = &cluster.names;
+fn variables(cluster: &ValidatedCluster, task: &Task<'_>) -> Vec<EnvVar> {
+    let (names, store) = (&cluster.names, task.store);
     let admin_apis = (0..cluster.replicas.max(1))
         .map(|ordinal| format!("{}:{ADMIN_PORT}", names.pod_host(&names.pod(ordinal))));
     // The issuer of an own certificate must not vouch for where the admin token goes.
@@ -283,6 +293,9 @@ fn variables(cluster: &ValidatedCluster, store: &StoreSpec) -> Vec<EnvVar> {
         // The operator may not read logs, but it sees this file in the pod's status.
         ("FELIX_WARNINGS_FILE", "/dev/termination-log".to_owned()),
     ]);
+    for (name, value) in task.variables {
+        all.insert(*name, (*value).to_owned());
+    }
     if store.ca_config_map.is_some() {
         // Unlike FELIX_STORE_CA, these also work with 0.4.0. The folder keeps the public CAs trusted.
         all.insert("SSL_CERT_FILE", format!("{FOLDER}/{STORE_CA}"));

@@ -130,14 +130,14 @@ pub(super) fn findings(
             "backups begin when the recovery is complete",
         )
     } else {
-        backed_up(&wanted.spec, &record, now)
+        backed_up(cluster, &wanted.spec, &record, now)
     };
     let mut findings = vec![backed_up];
     findings.extend(verified(&wanted.spec, &record.runs));
     findings
 }
 
-fn backed_up(spec: &BackupSpec, record: &Record, now: &str) -> Finding {
+fn backed_up(cluster: &ValidatedCluster, spec: &BackupSpec, record: &Record, now: &str) -> Finding {
     let (max_age, limit) = max_age(spec);
     let state = match &record.last_time {
         Some(last) => format!("the last good backup is from {last}"),
@@ -156,6 +156,8 @@ fn backed_up(spec: &BackupSpec, record: &Record, now: &str) -> Finding {
     {
         let cause = if spec.suspend {
             "spec.backup.suspend is true".to_owned()
+        } else if cluster.replicas == 0 {
+            "No backup runs while spec.replicas is 0".to_owned()
         } else if has_failed {
             format!("The last run has failed. {message}")
         } else {

@@ -165,10 +165,21 @@ fn without_majority(cluster: &ValidatedCluster, state: &ClusterState) -> Finding
         return Finding::unknown(BROKERS_CONNECTED, "Starting", "no broker runs at present");
     }
     if views.all_wait(cluster) {
+        let ca = cluster.names.ca();
+        // A cluster that finds its claims is not new, and would skip its recovery.
+        let if_lost = if cluster.backup.is_some() || cluster.recovery.is_some() {
+            format!(
+                "To begin from the backups, delete this FelixCluster, then its claims and the Secret {ca} (its CA), and apply the \
+                 FelixCluster again with spec.recovery"
+            )
+        } else {
+            format!(
+                "To begin anew, delete this FelixCluster, then the Secret {ca} (its CA), and apply the FelixCluster again"
+            )
+        };
         let message = format!(
             "this cluster was bootstrapped before, but none of its volumes belongs to a member. Bring the volumes back; their disks \
-             may not be mounted. To begin anew, delete this FelixCluster, then the Secret {} (its CA), and apply the FelixCluster again",
-            cluster.names.ca()
+             may not be mounted. {if_lost}"
         );
         return Finding::no(BROKERS_CONNECTED, "VolumesEmpty", message);
     }

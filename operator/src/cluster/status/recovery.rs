@@ -16,13 +16,14 @@ const RECOVERED: &str = "Recovered";
 
 /// The phase to store. The next reconcile then opens the Services and resumes the backups.
 pub(super) fn phase(cluster: &ValidatedCluster, state: &ClusterState) -> Option<RecoveryPhase> {
-    let phase = cluster.recovery.as_ref()?.phase;
-    let has_succeeded =
-        recovery::run(cluster, state).is_some_and(|run| matches!(run.state, RunState::Succeeded { .. }));
+    let wanted = cluster.recovery.as_ref()?;
+    let has_succeeded = recovery::run(cluster, state).is_some_and(|run| {
+        matches!(run.state, RunState::Succeeded { .. }) && recovery::is_as_wanted(run, wanted)
+    });
     Some(if has_succeeded {
         RecoveryPhase::Complete
     } else {
-        phase
+        wanted.phase
     })
 }
 
@@ -31,13 +32,7 @@ pub(super) fn add(findings: &mut Vec<Finding>, cluster: &ValidatedCluster, state
     let Some(wanted) = &cluster.recovery else { return };
     let recovered = match wanted.phase {
         RecoveryPhase::Pending => pending(cluster, wanted, state),
-        RecoveryPhase::Complete => {
-            let message = format!(
-                "the recovery is complete, and does not run again. The log of Job {} says what it has restored",
-                cluster.names.recovery()
-            );
-            Finding::yes(RECOVERED, "Complete", message)
-        }
+        RecoveryPhase::Complete => complete(cluster, wanted, state),
         RecoveryPhase::Skipped => Finding::unknown(
             RECOVERED,
             "Skipped",
@@ -64,6 +59,43 @@ pub(super) fn add(findings: &mut Vec<Finding>, cluster: &ValidatedCluster, state
         }
     }
     findings.push(recovered);
+}
+
+fn complete(cluster: &ValidatedCluster, wanted: &Recovery, state: &ClusterState) -> Finding {
+    let mut sentences = vec!["the recovery is complete, and does not run again".to_owned()];
+    let spec = &wanted.spec;
+    let choices = [
+        ("until", spec.until.is_some()),
+        ("writer", spec.writer.is_some()),
+        ("retentionAge", spec.retention_age.is_some()),
+        ("skipDamaged", spec.skip_damaged),
+    ];
+    let chosen = Vec::from_iter(
+        choices
+            .iter()
+            .filter(|(_, is_set)| *is_set)
+            .map(|(field, _)| *field),
+    );
+    if !chosen.is_empty() {
+        sentences.push(format!(
+            "Remove {} from spec.recovery, or the recovery from the next disaster does the same",
+            chosen.join(" and ")
+        ));
+    }
+    if let Some(run) = recovery::run(cluster, state) {
+        sentences.push(format!(
+            "The log of Job {} says what it has restored",
+            cluster.names.recovery()
+        ));
+        if let RunState::Succeeded {
+            warning: Some(warning),
+            ..
+        } = &run.state
+        {
+            sentences.push(format!("It has left out or changed something: {warning}"));
+        }
+    }
+    Finding::yes(RECOVERED, "Complete", sentences.join(". "))
 }
 
 fn pending(cluster: &ValidatedCluster, wanted: &Recovery, state: &ClusterState) -> Finding {

@@ -133,8 +133,9 @@ fn scaling_down(cluster: &ValidatedCluster, state: &ClusterState) -> Option<(&'s
         (Some(member), None) => (
             "ScalingDown",
             format!(
-                "pod {} stops once its shards have moved to the others. {way_back}",
-                member.name
+                "pod {} stops once its shards have moved to the others{}. {way_back}",
+                member.name,
+                state.reports.note_on_drain()
             ),
         ),
     })

@@ -246,6 +246,17 @@ async fn a_suspension_starts_nothing_and_is_not_forgotten() {
 }
 
 #[tokio::test]
+async fn a_stopped_cluster_says_why_its_backup_is_stale() {
+    let lab = backing_up().await;
+    lab.run_job(CRON_JOB, 61, 0, "").await;
+    let mut stopped = with_backup(json!({}));
+    stopped["replicas"] = json!(0);
+    lab.edit(CLUSTER, "/spec", stopped);
+    lab.settle().await;
+    lab.assert_says(KIND, "False Stale", "spec.replicas is 0");
+}
+
+#[tokio::test]
 async fn a_job_on_a_dead_node_makes_way_and_a_failed_one_keeps_its_log() {
     for cron_job in [CRON_JOB, VERIFICATION] {
         let lab = backing_up().await;

@@ -208,6 +208,17 @@ async fn the_bootstrap_is_remembered_when_the_volumes_and_one_of_its_records_are
     three.lab.settle().await;
     assert_eq!(three.reported(), "VolumesEmpty VolumesEmpty");
     assert!(three.changes().is_empty());
+
+    // With its claims, the cluster would not count as new, and would skip its recovery.
+    let mut cluster = three.lab.api.get(CLUSTER).unwrap();
+    cluster["spec"]["backup"] = json!({ "url": "s3://bucket/felix" });
+    three.lab.api.put(CLUSTER, cluster);
+    three.lab.settle().await;
+    three.lab.assert_says(
+        "Ready",
+        "False VolumesEmpty",
+        "then its claims and the Secret demo-ca",
+    );
 }
 
 #[tokio::test]

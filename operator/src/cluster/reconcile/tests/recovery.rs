@@ -2,6 +2,7 @@
 
 use super::{
     backup::{CRON_JOB, exit, job_path},
+    maintenance::model::Model,
     *,
 };
 
@@ -54,12 +55,16 @@ impl Lab {
 
     /// Deletes the FelixCluster, which leaves its claim and its CA, and creates it again.
     async fn recreate(&self) {
+        self.replace_object();
+        self.serve().await;
+    }
+
+    fn replace_object(&self) {
         let mut again = self.api.remove(CLUSTER).unwrap();
         self.api.collect_garbage();
         again["metadata"]["uid"] = json!(format!("{}-again", again["metadata"]["uid"].as_str().unwrap()));
         again["status"] = Value::Null;
         self.api.put(CLUSTER, again);
-        self.serve().await;
     }
 }
 
@@ -85,6 +90,14 @@ async fn clients_and_backups_wait_until_the_job_has_succeeded() {
     );
     assert!(!lab.is_open());
     assert_eq!(lab.take_events("Warning"), Vec::<String>::new());
+
+    let variables = lab.recovery_job("/spec/template/spec/containers/0/env");
+    assert!(
+        variables
+            .as_array()
+            .unwrap()
+            .contains(&json!({ "name": "FELIX_ALLOW_INCOMPLETE", "value": "true" }))
+    );
 
     let template = lab.api.get(STATEFUL_SET).unwrap()["spec"]["template"].take();
     lab.set_job(JOB, &exit(0, ""), Some(("Complete", 0)));
@@ -144,6 +157,101 @@ async fn a_cluster_that_exists_is_left_alone() {
     lab.api.remove(CA);
     lab.recreate().await;
     check();
+}
+
+#[tokio::test]
+async fn a_cluster_on_claims_that_were_created_in_advance_is_recovered_once() {
+    let lab = lab(&recovering());
+    let claim = json!({ "metadata": { "name": "data-demo-broker-0", "namespace": "ns" } });
+    lab.api.put(CLAIM, claim.clone());
+    lab.serve().await;
+    lab.set_job(JOB, &exit(0, ""), Some(("Complete", 0)));
+    lab.settle().await;
+    lab.api.put(CLAIM, claim);
+    lab.replace_object();
+    lab.api.remove(POD);
+    lab.settle().await;
+    assert_eq!(lab.state(KIND), "True Complete");
+}
+
+#[tokio::test]
+async fn a_pod_and_a_claim_that_linger_on_a_dead_node_do_not_prevent_it() {
+    let lab = restoring().await;
+    lab.set_job(JOB, &exit(0, ""), Some(("Complete", 0)));
+    lab.settle().await;
+    let lingering = [POD, CLAIM].map(|path| (path, lab.api.get(path).unwrap()));
+    lab.replace_object();
+    lab.api.remove(CA);
+    for (path, mut object) in lingering {
+        object["metadata"]["deletionTimestamp"] = json!("2020-01-01T00:00:00Z");
+        lab.api.put(path, object);
+    }
+    lab.settle().await;
+    assert_eq!(lab.state(KIND), "False WaitingForBrokers");
+    lab.api.remove(POD);
+    lab.api.remove(CLAIM);
+    lab.serve().await;
+    assert!(lab.has_job(JOB) && !lab.is_open());
+}
+
+#[tokio::test]
+async fn a_job_that_restores_something_else_than_the_spec_says_is_replaced() {
+    for (state, condition) in [
+        (json!({ "running": {} }), None),
+        (exit(0, ""), Some(("Complete", 0))),
+    ] {
+        let lab = restoring().await;
+        let (first, mut changed) = (lab.recovery_job("/metadata/uid"), recovering());
+        lab.set_job(JOB, &json!({ "running": {} }), None);
+        changed["recovery"]["secretName"] = json!("other");
+        lab.edit(CLUSTER, "/spec", changed.clone());
+        lab.settle().await;
+        assert_eq!(lab.recovery_job("/metadata/uid"), first);
+
+        lab.set_job(JOB, &state, condition);
+        changed["recovery"]["until"] = json!("2026-05-04T12:00:00Z");
+        lab.edit(CLUSTER, "/spec", changed);
+        lab.settle().await;
+        assert_eq!(
+            lab.recovery_job("/spec/template/spec/containers/0/args/2"),
+            "--until=2026-05-04T12:00:00Z"
+        );
+        assert!(!lab.is_open());
+    }
+}
+
+#[tokio::test]
+async fn its_end_says_what_was_left_out_and_which_fields_to_remove() {
+    let mut spec = recovering();
+    spec["backup"] = Value::Null;
+    spec["recovery"]["until"] = json!("2026-05-04T12:00:00Z");
+    let lab = lab(&spec);
+    lab.serve().await;
+    lab.set_job(JOB, &exit(0, "stream clicks was deleted"), Some(("Complete", 0)));
+    lab.settle().await;
+    lab.assert_says(KIND, "True Complete", "Remove until from spec.recovery");
+    lab.assert_says(KIND, "True Complete", "stream clicks was deleted");
+    lab.edit(CLUSTER, "/spec/recovery", recovering()["recovery"].take());
+    lab.settle().await;
+    assert_eq!(lab.state(KIND), "True Complete");
+    assert!(lab.has_job(JOB) && !lab.condition(KIND).message.contains("Remove"));
+}
+
+#[tokio::test]
+async fn a_killed_job_is_repeated_although_its_restore_holds_up_a_scale_down() {
+    let model = Model::of(4).await;
+    let lab = &model.lab;
+    model.scale(3);
+    let mut cluster = lab.api.get(CLUSTER).unwrap();
+    cluster["spec"]["recovery"] = recovering()["recovery"].take();
+    cluster["status"]["recovery"] = json!("Pending");
+    lab.api.put(CLUSTER, cluster);
+    lab.settle().await;
+    assert_eq!(lab.state("Ready"), "False ScalingDown");
+    assert!(!lab.has_job(JOB));
+    model.brokers().restoring = vec!["orders"];
+    lab.settle().await;
+    assert!(lab.has_job(JOB));
 }
 
 #[tokio::test]

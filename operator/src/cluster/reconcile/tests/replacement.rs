@@ -416,3 +416,23 @@ async fn a_refusal_of_the_brokers_is_reported() {
             .ends_with("stream orders needs it")
     );
 }
+
+#[tokio::test]
+async fn a_drain_names_the_restore_that_may_hold_it_up() {
+    let advice = "`kubectl felix streams delete orders`";
+    let model = cluster_of(4).await;
+    let start = snapshot(&model);
+    model.brokers().restoring = vec!["orders"];
+    mark(&model, 0, "true");
+    model.lab.settle().await;
+    model.lab.assert_says("Replacing", "True Draining", advice);
+
+    start();
+    model.brokers().restoring = vec!["orders"];
+    model.scale(3);
+    model.lab.settle().await;
+    model.lab.assert_says("Ready", "False ScalingDown", advice);
+    model.brokers().restoring.clear();
+    model.lab.settle().await;
+    assert!(!model.lab.condition("Ready").message.contains("restore"));
+}

@@ -298,7 +298,10 @@ impl Case<'_> {
             None => Finding::yes(
                 REPLACING,
                 "Draining",
-                format!("pod {pod} gives its shards to the other brokers"),
+                format!(
+                    "pod {pod} gives its shards to the other brokers{}",
+                    self.state.reports.note_on_drain()
+                ),
             ),
         };
         let change = change.map(|change| MemberChange {

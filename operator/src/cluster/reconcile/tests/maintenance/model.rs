@@ -46,6 +46,8 @@ pub(crate) struct Brokers {
     pub(crate) is_old: bool,
     /// Whether a broker that is no longer a member has logs, and is therefore refused.
     pub(crate) removed_keep_logs: bool,
+    /// The streams whose restore has not ended.
+    pub(crate) restoring: Vec<&'static str>,
     /// The changes of members and the restarts.
     pub(crate) history: Vec<String>,
 }
@@ -132,6 +134,7 @@ impl Brokers {
             _ if self.mute == Some(asked.ordinal) => (500, json!({})),
             "/api/v1/broker" => (200, self.info(asked.ordinal)),
             "/api/v1/authentication" => (200, json!({ "spec": { "type": "none" } })),
+            "/api/v1/streams" => (200, json!({ "streams": [], "restoring": self.restoring })),
             "/api/v1/cluster/may-stop" => (200, json!({ "mayStop": self.may_stop(asked.ordinal) })),
             _ => (200, self.view(asked.ordinal)),
         }
