@@ -15,6 +15,7 @@ mod publish;
 mod requests;
 mod shards;
 mod subscribe;
+mod table;
 
 fn main() -> Result<(), Box<dyn Error>> {
     match env::args().nth(1).as_deref() {
@@ -30,6 +31,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         Some("requests") => requests::main(),
         Some("shards") => shards::main(),
         Some("subscribe") => subscribe::main(),
+        Some("table") => table::main(),
         _ => Err("name a program in examples/guides/src, as in: cargo run -p guides publish".into()),
     }
 }
