@@ -7,6 +7,8 @@ from pages import Options
 ANYTHING = "..."
 # What bash says when it notices that a process in the background was killed.
 JOB_NOTICE = re.compile(r".*line \d+: +\d+ (Killed|Terminated)\b.*")
+# What a backup or a restore says every few seconds, and so only on a slow machine.
+PROGRESS = re.compile(r"felix: .* in \d+ s so far")
 
 
 def agrees(shown: str, printed: str, options: Options) -> bool:
@@ -19,7 +21,7 @@ def agrees(shown: str, printed: str, options: Options) -> bool:
 def comparable_lines(text: str, options: Options) -> list[str]:
     lines = []
     for line in text.splitlines():
-        if JOB_NOTICE.fullmatch(line):
+        if JOB_NOTICE.fullmatch(line) or PROGRESS.fullmatch(line):
             continue
         for pattern in options.varies:
             line = re.sub(pattern, "<varies>", line)

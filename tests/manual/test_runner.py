@@ -47,6 +47,7 @@ def test_a_comment_that_would_have_no_effect_is_refused(page: str) -> None:
     ("shown", "printed", "options", "expected"),
     [
         ("a b\n\nc", "a   b\nc\n", Options(), True),
+        ("a", "felix: stream orders: 3 kB in 5 s so far\na", Options(), True),
         ("a", "a\nb", Options(), False),
         ("a\nb", "b\na", Options(), False),
         ("a\nb", "b\na", Options(in_any_order=True), True),
