@@ -17,8 +17,8 @@ use crate::log::segments::Segments;
 
 /// Parts count as the next snapshot until none has come for this many ticks. Their round may have been given up.
 const PART_TIMEOUT_TICKS: u32 = 10;
-/// Live data is expected to grow to at most the volume divided by this. The manual plans a quarter. Without this limit, a flood on
-/// such a volume would be refused in each round, and not only slowed down.
+/// Live data is expected to grow to at most this part of the space that its log has or can take. The manual plans a quarter.
+/// Without this limit, a flood on such a volume would be refused in each round, and not only slowed down.
 const MAX_LIVE_PART: u64 = 3;
 
 /// What a compacted log knows of its next snapshot.
@@ -47,17 +47,19 @@ impl NextSnapshot {
     }
 
     /// The space that the log's own records have to leave for it. The live data may have grown by all that lies above the horizon.
-    /// The history below the horizon counts as free, because retention removes it without a snapshot.
-    fn max_missing_bytes(&self, segments: &Segments, volume: u64) -> u64 {
+    fn max_missing_bytes(&self, segments: &Segments, free: u64) -> u64 {
         let Some(horizon) = self.horizon else { return 0 };
+        let postponed = self.postponed.map_or(0, |(_, bytes)| bytes);
+        // Retention removes the history below the horizon without a snapshot. Beside such history, the backlog may be many times
+        // the live data, and the volume is not planned for a snapshot of that size.
+        if segments.bytes_below(horizon) > 0 {
+            return postponed;
+        }
         let max_live_bytes = segments
             .max_bytes_from(horizon)
             .saturating_sub(self.written_bytes)
-            .min(volume / MAX_LIVE_PART);
-        let postponed = self.postponed.map_or(0, |(_, bytes)| bytes);
-        max_live_bytes
-            .saturating_sub(self.written_bytes + segments.bytes_below(horizon))
-            .max(postponed)
+            .min((segments.bytes() + free) / MAX_LIVE_PART);
+        max_live_bytes.saturating_sub(self.written_bytes).max(postponed)
     }
 }
 
@@ -223,7 +225,7 @@ impl ShardLog {
         let shared = self.shared();
         let own_snapshot = shared
             .next_snapshot
-            .max_missing_bytes(&shared.segments, space.size);
+            .max_missing_bytes(&shared.segments, space.free);
         let left_free = match kind {
             _ if shared.is_learner => 2 * margin + kept,
             BatchKind::Records => margin + kept.max(own_snapshot),
@@ -246,7 +248,7 @@ mod tests {
     };
 
     #[test]
-    fn live_data_may_grow_to_a_third_of_the_volume_and_parts_and_history_count_as_free() {
+    fn live_data_may_grow_to_a_third_of_the_space_of_a_log_without_older_history() {
         let segment = |base, bytes| Segment {
             base: Offset(base),
             bytes,
@@ -255,18 +257,18 @@ mod tests {
             has_exact_age: true,
         };
         let segments = Segments::new(vec![segment(0, 10), segment(5, 90)], End::default());
-        let missing = |horizon: Option<u64>, written_bytes, volume| {
+        let missing = |horizon: Option<u64>, written_bytes, free| {
             let next = NextSnapshot {
                 horizon: horizon.map(Offset),
                 written_bytes,
                 ..NextSnapshot::default()
             };
-            next.max_missing_bytes(&segments, volume)
+            next.max_missing_bytes(&segments, free)
         };
         assert_eq!(missing(None, 0, 1000), 0);
         assert_eq!(missing(Some(0), 0, 1000), 100);
-        assert_eq!(missing(Some(0), 0, 150), 50);
+        assert_eq!(missing(Some(0), 0, 50), 50);
         assert_eq!(missing(Some(0), 20, 1000), 60);
-        assert_eq!(missing(Some(5), 0, 1000), 80);
+        assert_eq!(missing(Some(5), 0, 1000), 0);
     }
 }
