@@ -2,6 +2,8 @@
 # The pinned tools for Python, in a virtual environment in the cache.
 
 export PYTHONPYCACHEPREFIX=$cache/python/bytecode
+# With that prefix, Python ignores the bytecode of its standard library. Unless it may write its own, it compiles it at each start.
+unset PYTHONDONTWRITEBYTECODE
 
 # need_python: sets $python_tools to the folder of their programs, and $pytest to that command. The environment is renamed when it
 # is complete, which breaks the first line of its scripts; start those with `python -m`.
