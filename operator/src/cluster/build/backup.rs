@@ -129,13 +129,20 @@ pub(crate) fn recovery_arguments(spec: &RecoverySpec) -> Vec<String> {
 
 /// The Job that restores all streams.
 pub(crate) fn recovery(cluster: &ValidatedCluster, recovery: &Recovery) -> Job {
+    // In a drill the source gets newer backups all the time, so a repeated Job must keep the streams that an earlier one has restored.
+    // After a disaster such a stream lacks records, for example because spec.recovery.until was too early.
+    let is_drill = cluster.backup.as_ref().is_none_or(|backup| backup.spec.suspend);
+    let variables: &[(&str, &str)] = if is_drill {
+        &[("FELIX_ALLOW_INCOMPLETE", "true")]
+    } else {
+        &[]
+    };
     let task = Task {
         store: &recovery.spec.store,
         resources: &recovery.resources,
         account: cluster.names.recovery(),
         arguments: recovery_arguments(&recovery.spec),
-        // In a drill the source gets newer backups all the time. A repeated Job must keep the streams that an earlier one has restored.
-        variables: &[("FELIX_ALLOW_INCOMPLETE", "true")],
+        variables,
         deadline_seconds: None,
     };
     let JobTemplateSpec { metadata, spec } = job(cluster, &task);

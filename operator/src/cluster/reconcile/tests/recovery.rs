@@ -91,14 +91,6 @@ async fn clients_and_backups_wait_until_the_job_has_succeeded() {
     assert!(!lab.is_open());
     assert_eq!(lab.take_events("Warning"), Vec::<String>::new());
 
-    let variables = lab.recovery_job("/spec/template/spec/containers/0/env");
-    assert!(
-        variables
-            .as_array()
-            .unwrap()
-            .contains(&json!({ "name": "FELIX_ALLOW_INCOMPLETE", "value": "true" }))
-    );
-
     let template = lab.api.get(STATEFUL_SET).unwrap()["spec"]["template"].take();
     lab.set_job(JOB, &exit(0, ""), Some(("Complete", 0)));
     lab.settle().await;
@@ -217,6 +209,23 @@ async fn a_job_that_restores_something_else_than_the_spec_says_is_replaced() {
             "--until=2026-05-04T12:00:00Z"
         );
         assert!(!lab.is_open());
+    }
+}
+
+#[tokio::test]
+async fn only_a_drill_keeps_a_stream_that_lacks_records() {
+    for (backup, is_drill) in [
+        (json!({ "url": "s3://bucket/felix" }), false),
+        (json!({ "url": "s3://bucket/felix", "suspend": true }), true),
+        (Value::Null, true),
+    ] {
+        let mut spec = recovering();
+        spec["backup"] = backup;
+        let lab = lab(&spec);
+        lab.serve().await;
+        let variables = lab.recovery_job("/spec/template/spec/containers/0/env");
+        let allowed = json!({ "name": "FELIX_ALLOW_INCOMPLETE", "value": "true" });
+        assert_eq!(variables.as_array().unwrap().contains(&allowed), is_drill);
     }
 }
 
