@@ -45,6 +45,11 @@ pub(crate) fn phase(observed: &Observed) -> RecoveryPhase {
     if in_status == Some(RecoveryPhase::Complete) {
         return RecoveryPhase::Complete;
     }
+    // The volumes of a stopped or paused cluster may be exchanged for snapshots. It can then lack all claims and its StatefulSet.
+    let spec = &observed.cluster.spec;
+    if in_status == Some(RecoveryPhase::Skipped) && (spec.replicas == 0 || spec.paused) {
+        return RecoveryPhase::Skipped;
+    }
     if is_new(observed) {
         return RecoveryPhase::Pending;
     }

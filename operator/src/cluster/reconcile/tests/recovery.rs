@@ -152,6 +152,21 @@ async fn a_cluster_that_exists_is_left_alone() {
 }
 
 #[tokio::test]
+async fn a_stopped_cluster_whose_claims_are_exchanged_is_not_new() {
+    let lab = lab(&spec());
+    lab.serve().await;
+    let mut stopped = recovering();
+    stopped["replicas"] = json!(0);
+    lab.edit(CLUSTER, "/spec", stopped);
+    lab.settle().await;
+    for path in [POD, CLAIM, STATEFUL_SET] {
+        lab.api.remove(path);
+    }
+    lab.settle().await;
+    assert_eq!(lab.state(KIND), "Unknown Skipped");
+}
+
+#[tokio::test]
 async fn a_cluster_on_claims_that_were_created_in_advance_is_recovered_once() {
     let lab = lab(&recovering());
     let claim = json!({ "metadata": { "name": "data-demo-broker-0", "namespace": "ns" } });
