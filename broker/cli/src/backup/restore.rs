@@ -1,6 +1,9 @@
 //! `felix restore`: chooses the streams, and reports on each.
 
-use std::{collections::BTreeSet, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use felix_backup::{
     BackupSelector, Backups, Cluster, Error, History, Location, Refusal, RestoreOptions, Restored, Store,
@@ -99,7 +102,8 @@ async fn choose<'a>(
         incarnation: flags.incarnation.as_deref(),
     };
     let streams = cluster.streams().await?.into_iter();
-    let incarnations = streams.map(|stream| (stream.name, stream.incarnation)).collect();
+    let incarnations: BTreeMap<String, String> =
+        streams.map(|stream| (stream.name, stream.incarnation)).collect();
     let choice = history
         .choose(selector, &incarnations)
         .map_err(|refusal| match refusal {
@@ -108,6 +112,19 @@ async fn choose<'a>(
         })?;
     for note in choice.notes {
         findings.note(note);
+    }
+    if flags.stream.is_none() {
+        // A stream that was created after --until is not chosen, but an earlier run may have restored it.
+        for (name, incarnation) in &incarnations {
+            let mut chosen = choice.present.iter().chain(&choice.blocked);
+            if let Some(origin) = history.origin_of(incarnation)
+                && origin.name() == name.as_str()
+                && !chosen.any(|backups| backups.name() == name.as_str())
+                && history.may_have_later_records(incarnation, origin)
+            {
+                findings.fail(origin, has_later_records());
+            }
+        }
     }
     let mut present = choice.present;
     for backups in choice.blocked {
@@ -127,10 +144,7 @@ async fn choose<'a>(
     }
     for backups in present {
         if history.may_have_later_records(&incarnations[backups.name()], backups) {
-            let message = format!(
-                "it was restored as of another time, and may have records from after --until; {MAKE_ROOM}"
-            );
-            findings.fail(backups, Failure::permanent(message));
+            findings.fail(backups, has_later_records());
             continue;
         }
         match felix_backup::lacking(cluster, history, backups).await {
@@ -146,6 +160,12 @@ async fn choose<'a>(
         }
     }
     Ok(choice.restores)
+}
+
+fn has_later_records() -> Failure {
+    Failure::permanent(format!(
+        "it was restored as of another time, and may have records from after --until; {MAKE_ROOM}"
+    ))
 }
 
 fn explain(error: Error) -> Failure {

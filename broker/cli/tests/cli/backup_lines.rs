@@ -110,6 +110,21 @@ async fn a_stale_drill_fails_the_restore_unless_the_user_accepts_it() {
 }
 
 #[tokio::test]
+async fn a_restored_stream_that_was_created_after_until_fails_the_restore() {
+    let (old, new, backups) = (Broker::start().await, without_streams().await, Backups::new());
+    old.felix("publish payments one").ends(0).await;
+    let time = backups.run(&old, "backup URL --json", 0).await.json()[0]["time"].clone();
+    old.felix("streams create refunds --class durable").ends(0).await;
+    old.felix("publish refunds two").ends(0).await;
+    backups.run(&old, "backup URL", 0).await;
+    backups.run(&new, "restore URL", 0).await;
+    let line = format!("restore URL --until {}", time.as_str().unwrap());
+    backups.run(&new, &line, 1).await.noted("stream refunds (");
+    new.felix("streams delete refunds --yes").ends(0).await;
+    backups.run(&new, &line, 0).await;
+}
+
+#[tokio::test]
 async fn the_listed_time_restores_its_backup() {
     let (broker, backups) = (Broker::start().await, Backups::new());
     broker.felix("publish payments one two").ends(0).await;
