@@ -74,7 +74,7 @@ const EXAMPLES: &[(In, &str, &str, &str)] = &[
 
 /// Parses the arguments of this process. If they ask for help, this prints it and ends the process.
 pub(crate) fn try_parse<Arguments: Parser>() -> Result<Arguments, clap::Error> {
-    Arguments::try_parse().map_err(|error| {
+    Arguments::try_parse().inspect_err(|error| {
         use ErrorKind::{DisplayHelp, DisplayHelpOnMissingArgumentOrSubcommand};
         if matches!(
             error.kind(),
@@ -83,7 +83,6 @@ pub(crate) fn try_parse<Arguments: Parser>() -> Result<Arguments, clap::Error> {
         {
             help.exit();
         }
-        error
     })
 }
 
