@@ -156,7 +156,7 @@ impl Clusters {
                 .written
                 .borrow_mut()
                 .entry(name.clone())
-                .or_insert(self.now.get());
+                .or_insert_with(|| self.now.get());
             times.insert(name, time);
         }
         times
