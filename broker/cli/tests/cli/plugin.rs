@@ -124,16 +124,7 @@ async fn streams_are_created_and_deleted_through_their_felixstream() {
 #[tokio::test]
 async fn deleting_a_stream_cancels_its_restore_with_or_without_a_felixstream() {
     let broker = Broker::start().await;
-    let timeout = std::time::Duration::from_secs(120);
-    let config = felix_admin::Config {
-        address: &broker.0.admin_addr().to_string(),
-        server_name: "localhost",
-        ca_pem: broker.0.ca_pem(),
-        token: broker.0.admin_token(),
-        connect_timeout: timeout,
-        request_timeout: timeout,
-    };
-    let api = felix_admin::Client::new(config).unwrap();
+    let api = broker.admin_api();
     let request = felix_admin::BeginRestore {
         spec: serde_json::json!({ "class": "durable" }),
         default_retention_bytes: None,

@@ -188,21 +188,13 @@ async fn a_deletion_needs_a_confirmation() {
 #[tokio::test]
 async fn a_stream_of_the_operator_is_not_deleted_behind_its_back() {
     let broker = Broker::start().await;
-    let timeout = std::time::Duration::from_secs(120);
-    let api = felix_admin::Client::new(felix_admin::Config {
-        address: &broker.0.admin_addr().to_string(),
-        server_name: "localhost",
-        ca_pem: broker.0.ca_pem(),
-        token: broker.0.admin_token(),
-        connect_timeout: timeout,
-        request_timeout: timeout,
-    });
+    let api = broker.admin_api();
     let request = felix_admin::PutStream {
         owner: "FelixStream/shop/audit".into(),
         catalogue_version: None,
         spec: json!({}),
     };
-    api.unwrap().put_stream("audit", &request).await.unwrap();
+    api.put_stream("audit", &request).await.unwrap();
     broker
         .felix("streams delete audit -y")
         .ends(1)

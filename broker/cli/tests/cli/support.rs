@@ -108,6 +108,19 @@ impl Broker {
             .kill_on_drop(true);
         command
     }
+
+    pub(crate) fn admin_api(&self) -> felix_admin::Client {
+        let timeout = Duration::from_secs(120);
+        let config = felix_admin::Config {
+            address: &self.0.admin_addr().to_string(),
+            server_name: "localhost",
+            ca_pem: self.0.ca_pem(),
+            token: self.0.admin_token(),
+            connect_timeout: timeout,
+            request_timeout: timeout,
+        };
+        felix_admin::Client::new(config).unwrap()
+    }
 }
 
 /// Both ways to run a command, for what must hold for each.
