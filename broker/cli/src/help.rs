@@ -13,7 +13,7 @@ const USUAL_CONNECTION: &str = "Connection (`felix --help` lists all of these fl
 
 /// Which program has an example.
 #[derive(Clone, Copy, PartialEq)]
-enum In {
+enum ShownIn {
     Both,
     Felix,
     Plugin,
@@ -21,55 +21,55 @@ enum In {
 
 /// Each example with the command in whose help it stands, and what it does. A command also shows those of its subcommands.
 #[rustfmt::skip]
-const EXAMPLES: &[(In, &str, &str, &str)] = &[
-    (In::Both, "", "Create a stream that keeps its records on disk", "streams create orders --class durable"),
-    (In::Both, "", "Publish a record", "publish orders two-beers --key table-4"),
-    (In::Both, "", "Print the stored records, and then each new one", "tail orders --from earliest"),
-    (In::Both, "", "Show the flags and examples of a command", "help tail"),
-    (In::Both, "publish", "Publish one record with a key and a header", "publish orders two-beers --key table-4 --header waiter=7"),
-    (In::Both, "publish", "Publish each line of a file, with the text before the first colon as its key", "publish orders -K : <orders.txt"),
-    (In::Both, "publish", "Publish a whole file as one record", "publish photos --raw <cat.jpg"),
-    (In::Both, "tail", "Print new records until Ctrl-C", "tail orders"),
-    (In::Both, "tail", "Print the records of the last ten minutes with their details, and end", "tail orders --from 10m --exit --verbose"),
-    (In::Both, "tail", "Share the records with the other members of a consumer group", "tail orders --group billing"),
-    (In::Both, "table", "Print the latest value of each key", "table menu"),
-    (In::Both, "table", "Print the latest value of one key", "table menu beer"),
-    (In::Both, "table", "Print all values as JSON, and then each change", "table menu --follow --json"),
-    (In::Both, "request", "Wait for a responder, send it a request, and print the reply", "request prices beer --wait"),
-    (In::Both, "reply", "Reply to each request with 4.20", "reply prices 4.20"),
-    (In::Both, "streams", "Show the shards of a stream", "streams orders"),
-    (In::Both, "streams list", "List all streams", "streams list"),
-    (In::Both, "streams create", "Create a stream that keeps its records on disk for 30 days", "streams create payments --class durable --shards 4 --retention-age 30d"),
-    (In::Both, "streams create", "Create a stream that keeps the latest value of each key", "streams create menu --class durable --compacted"),
-    (In::Felix, "streams update", "Keep at most 10 GiB in each shard", "streams update payments --retention-bytes 10Gi"),
-    (In::Felix, "streams limit", "Accept at most 10 MiB a second in each shard", "streams limit payments --publish-bytes-per-second 10Mi"),
-    (In::Both, "streams delete", "Delete a stream without being asked", "streams delete payments --yes"),
-    (In::Both, "subscriptions list", "List the named subscriptions of a stream", "subscriptions list orders"),
-    (In::Both, "subscriptions reset", "Let a subscription read the last two hours again", "subscriptions reset orders archive --to 2h"),
-    (In::Both, "subscriptions delete", "Delete a subscription", "subscriptions delete orders archive"),
-    (In::Both, "groups", "List the groups of all streams", "groups"),
-    (In::Both, "groups list", "List the groups of one stream", "groups list orders"),
-    (In::Both, "groups reset", "Let a group process all stored records again", "groups reset orders billing --to earliest"),
-    (In::Both, "groups redrive", "Let a group try its dead letters again", "groups redrive orders billing --dead-letters failed-orders"),
-    (In::Both, "groups delete", "Delete a group", "groups delete orders billing"),
-    (In::Both, "brokers", "List the brokers", "brokers"),
-    (In::Both, "clients", "List the clients with all their details", "clients --json"),
-    (In::Both, "limits", "Show the limits", "limits"),
-    (In::Felix, "limits", "Keep at most 10 GiB in each shard of new streams", "limits --default-retention-bytes 10Gi"),
-    (In::Both, "bench", "Measure with a temporary stream", "bench"),
-    (In::Plugin, "bench", "Measure, and save the results as a page", "bench --output report.html"),
-    (In::Both, "hash-password", "Print the hash of the password in a file", "hash-password <password.txt"),
-    (In::Both, "completions", "Save the completions for bash, to be read with `source`", "completions bash >felix.bash"),
-    (In::Felix, "backup", "Back up all durable and quorum streams to a bucket", "backup s3://my-backups/felix"),
-    (In::Felix, "backup list", "Show what can be restored", "backup list s3://my-backups/felix"),
-    (In::Felix, "backup verify", "Check that all backups can be read", "backup verify s3://my-backups/felix"),
-    (In::Felix, "restore", "Restore all streams", "restore s3://my-backups/felix"),
-    (In::Felix, "restore", "Restore a copy of one stream as it was two hours ago", "restore s3://my-backups/felix orders --as old-orders --until 2h"),
-    (In::Plugin, "backup", "Make a backup now", "backup"),
-    (In::Plugin, "backup list", "Show what can be restored", "backup list"),
-    (In::Plugin, "restore", "Restore a copy of one stream as it was two hours ago", "restore orders --as old-orders --until 2h"),
-    (In::Plugin, "port-forward", "Let programs on this machine connect to 127.0.0.1:5000", "port-forward --port 5000"),
-    (In::Plugin, "replace", "Move a broker to a new volume", "replace demo-broker-0"),
+const EXAMPLES: &[(ShownIn, &str, &str, &str)] = &[
+    (ShownIn::Both, "", "Create a stream that keeps its records on disk", "streams create orders --class durable"),
+    (ShownIn::Both, "", "Publish a record", "publish orders two-beers --key table-4"),
+    (ShownIn::Both, "", "Print the stored records, and then each new one", "tail orders --from earliest"),
+    (ShownIn::Both, "", "Show the flags and examples of a command", "help tail"),
+    (ShownIn::Both, "publish", "Publish one record with a key and a header", "publish orders two-beers --key table-4 --header waiter=7"),
+    (ShownIn::Both, "publish", "Publish each line of a file, with the text before the first colon as its key", "publish orders -K : <orders.txt"),
+    (ShownIn::Both, "publish", "Publish a whole file as one record", "publish photos --raw <cat.jpg"),
+    (ShownIn::Both, "tail", "Print new records until Ctrl-C", "tail orders"),
+    (ShownIn::Both, "tail", "Print the records of the last ten minutes with their details, and end", "tail orders --from 10m --exit --verbose"),
+    (ShownIn::Both, "tail", "Share the records with the other members of a consumer group", "tail orders --group billing"),
+    (ShownIn::Both, "table", "Print the latest value of each key", "table menu"),
+    (ShownIn::Both, "table", "Print the latest value of one key", "table menu beer"),
+    (ShownIn::Both, "table", "Print all values as JSON, and then each change", "table menu --follow --json"),
+    (ShownIn::Both, "request", "Wait for a responder, send it a request, and print the reply", "request prices beer --wait"),
+    (ShownIn::Both, "reply", "Reply to each request with 4.20", "reply prices 4.20"),
+    (ShownIn::Both, "streams", "Show the shards of a stream", "streams orders"),
+    (ShownIn::Both, "streams list", "List all streams", "streams list"),
+    (ShownIn::Both, "streams create", "Create a stream that keeps its records on disk for 30 days", "streams create payments --class durable --shards 4 --retention-age 30d"),
+    (ShownIn::Both, "streams create", "Create a stream that keeps the latest value of each key", "streams create menu --class durable --compacted"),
+    (ShownIn::Felix, "streams update", "Keep at most 10 GiB in each shard", "streams update payments --retention-bytes 10Gi"),
+    (ShownIn::Felix, "streams limit", "Accept at most 10 MiB a second in each shard", "streams limit payments --publish-bytes-per-second 10Mi"),
+    (ShownIn::Both, "streams delete", "Delete a stream without being asked", "streams delete payments --yes"),
+    (ShownIn::Both, "subscriptions list", "List the named subscriptions of a stream", "subscriptions list orders"),
+    (ShownIn::Both, "subscriptions reset", "Let a subscription read the last two hours again", "subscriptions reset orders archive --to 2h"),
+    (ShownIn::Both, "subscriptions delete", "Delete a subscription", "subscriptions delete orders archive"),
+    (ShownIn::Both, "groups", "List the groups of all streams", "groups"),
+    (ShownIn::Both, "groups list", "List the groups of one stream", "groups list orders"),
+    (ShownIn::Both, "groups reset", "Let a group process all stored records again", "groups reset orders billing --to earliest"),
+    (ShownIn::Both, "groups redrive", "Let a group try its dead letters again", "groups redrive orders billing --dead-letters failed-orders"),
+    (ShownIn::Both, "groups delete", "Delete a group", "groups delete orders billing"),
+    (ShownIn::Both, "brokers", "List the brokers", "brokers"),
+    (ShownIn::Both, "clients", "List the clients with all their details", "clients --json"),
+    (ShownIn::Both, "limits", "Show the limits", "limits"),
+    (ShownIn::Felix, "limits", "Keep at most 10 GiB in each shard of new streams", "limits --default-retention-bytes 10Gi"),
+    (ShownIn::Both, "bench", "Measure with a temporary stream", "bench"),
+    (ShownIn::Plugin, "bench", "Measure, and save the results as a page", "bench --output report.html"),
+    (ShownIn::Both, "hash-password", "Print the hash of the password in a file", "hash-password <password.txt"),
+    (ShownIn::Both, "completions", "Save the completions for bash, to be read with `source`", "completions bash >felix.bash"),
+    (ShownIn::Felix, "backup", "Back up all durable and quorum streams to a bucket", "backup s3://my-backups/felix"),
+    (ShownIn::Felix, "backup list", "Show what can be restored", "backup list s3://my-backups/felix"),
+    (ShownIn::Felix, "backup verify", "Check that all backups can be read", "backup verify s3://my-backups/felix"),
+    (ShownIn::Felix, "restore", "Restore all streams", "restore s3://my-backups/felix"),
+    (ShownIn::Felix, "restore", "Restore a copy of one stream as it was two hours ago", "restore s3://my-backups/felix orders --as old-orders --until 2h"),
+    (ShownIn::Plugin, "backup", "Make a backup now", "backup"),
+    (ShownIn::Plugin, "backup list", "Show what can be restored", "backup list"),
+    (ShownIn::Plugin, "restore", "Restore a copy of one stream as it was two hours ago", "restore orders --as old-orders --until 2h"),
+    (ShownIn::Plugin, "port-forward", "Let programs on this machine connect to 127.0.0.1:5000", "port-forward --port 5000"),
+    (ShownIn::Plugin, "replace", "Move a broker to a new volume", "replace demo-broker-0"),
 ];
 
 /// Parses the arguments of this process. If they ask for help, this prints it and ends the process.
@@ -91,9 +91,9 @@ fn complete(mut program: Command) -> Command {
     // This copies the global flags into each command.
     program.build();
     let which = if program.get_name() == "felix" {
-        In::Felix
+        ShownIn::Felix
     } else {
-        In::Plugin
+        ShownIn::Plugin
     };
     let after_help = format!("{}\n{}", examples(which, ""), exit::HELP);
     program
@@ -101,7 +101,7 @@ fn complete(mut program: Command) -> Command {
         .mut_subcommands(|command| complete_command(command, which, ""))
 }
 
-fn complete_command(mut command: Command, program: In, parent: &str) -> Command {
+fn complete_command(mut command: Command, program: ShownIn, parent: &str) -> Command {
     let path = format!("{parent} {}", command.get_name()).trim_start().to_owned();
     let examples = examples(program, &path);
     if !examples.is_empty() {
@@ -119,8 +119,8 @@ fn complete_command(mut command: Command, program: In, parent: &str) -> Command 
 }
 
 /// The section with the examples of the command at `path`. It is empty if there are none.
-fn examples(program: In, path: &str) -> String {
-    let name = if program == In::Plugin {
+fn examples(program: ShownIn, path: &str) -> String {
+    let name = if program == ShownIn::Plugin {
         "kubectl felix"
     } else {
         "felix"
@@ -128,7 +128,7 @@ fn examples(program: In, path: &str) -> String {
     let mut section = String::new();
     for &(of, command, purpose, line) in EXAMPLES {
         let is_below = command.split_once(' ').is_some_and(|(parent, _)| parent == path);
-        if (command == path || is_below) && (of == In::Both || of == program) {
+        if (command == path || is_below) && (of == ShownIn::Both || of == program) {
             section += if section.is_empty() { "Examples:\n" } else { "\n" };
             section += &format!("  # {purpose}\n  {name} {line}\n");
         }
@@ -143,17 +143,20 @@ mod tests {
     use super::*;
     use crate::{plugin, program};
 
-    fn programs() -> [(In, Command); 2] {
+    fn programs() -> [(ShownIn, Command); 2] {
         [
-            (In::Felix, complete(program::Arguments::command())),
-            (In::Plugin, complete(plugin::Arguments::command())),
+            (ShownIn::Felix, complete(program::Arguments::command())),
+            (ShownIn::Plugin, complete(plugin::Arguments::command())),
         ]
     }
 
     #[test]
     fn each_example_is_accepted() {
         for (which, program) in programs() {
-            for (_, _, _, line) in EXAMPLES.iter().filter(|(of, ..)| [In::Both, which].contains(of)) {
+            for (_, _, _, line) in EXAMPLES
+                .iter()
+                .filter(|(of, ..)| [ShownIn::Both, which].contains(of))
+            {
                 let words = line.split(' ').filter(|word| !word.starts_with(['<', '>']));
                 let parsed = program
                     .clone()
@@ -170,7 +173,7 @@ mod tests {
         for (which, mut program) in programs() {
             let help = program.render_help().to_string();
             assert!(help.contains("Examples:"), "{help}");
-            assert_eq!(help.contains("--keep-alive"), which == In::Felix, "{help}");
+            assert_eq!(help.contains("--keep-alive"), which == ShownIn::Felix, "{help}");
             let commands = program.get_subcommands_mut();
             for command in commands.filter(|command| !command.is_hide_set() && command.get_name() != "help") {
                 let help = command.render_help().to_string();
@@ -178,7 +181,7 @@ mod tests {
                     help.contains("Examples:") && !help.contains("--keep-alive"),
                     "{help}"
                 );
-                assert_eq!(help.contains("--address"), which == In::Felix, "{help}");
+                assert_eq!(help.contains("--address"), which == ShownIn::Felix, "{help}");
             }
         }
     }

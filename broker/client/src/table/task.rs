@@ -25,19 +25,19 @@ pub(super) struct Source {
 }
 
 /// Entries that are caught up, and the subscription that continues them.
-pub(super) struct Built {
+pub(super) struct CaughtUpTable {
     pub(super) entries: Entries,
     pub(super) gaps: Vec<Gap>,
     pub(super) subscription: Subscription,
 }
 
 /// Why the table stops reading a subscription.
-enum Stopped {
+enum StopReason {
     StartOver,
     Failed(TableError),
 }
 
-impl<E: Into<TableError>> From<E> for Stopped {
+impl<E: Into<TableError>> From<E> for StopReason {
     fn from(error: E) -> Self {
         Self::Failed(error.into())
     }
@@ -45,23 +45,23 @@ impl<E: Into<TableError>> From<E> for Stopped {
 
 impl Source {
     /// Reads the stream from its start, until one reading is complete.
-    pub(super) async fn build(&self, phase: Phase) -> Result<Built, TableError> {
+    pub(super) async fn build(&self, phase: Phase) -> Result<CaughtUpTable, TableError> {
         let mut pauses = Backoff::default();
         loop {
             match self.build_once(phase, pauses.failures().saturating_add(1)).await {
                 Ok(built) => return Ok(built),
-                Err(Stopped::StartOver) => sleep(pauses.next_pause(rand::random())).await,
-                Err(Stopped::Failed(error)) => return Err(error),
+                Err(StopReason::StartOver) => sleep(pauses.next_pause(rand::random())).await,
+                Err(StopReason::Failed(error)) => return Err(error),
             }
         }
     }
 
-    async fn build_once(&self, phase: Phase, attempt: u32) -> Result<Built, Stopped> {
+    async fn build_once(&self, phase: Phase, attempt: u32) -> Result<CaughtUpTable, StopReason> {
         let mut subscription = match self.subscribe.clone().open().await {
             Ok(subscription) => subscription,
             Err(error) => {
                 self.handle_error(phase, error, attempt)?;
-                return Err(Stopped::StartOver);
+                return Err(StopReason::StartOver);
             }
         };
         check_compacted(&subscription)?;
@@ -79,7 +79,7 @@ impl Source {
                     }
                 }
                 Ok(None) if subscription.is_caught_up()? => {
-                    return Ok(Built {
+                    return Ok(CaughtUpTable {
                         entries,
                         gaps,
                         subscription,
@@ -97,8 +97,8 @@ impl Source {
         loop {
             match self.follow(&mut subscription, shared).await {
                 Ok(()) => consume_budget().await,
-                Err(Stopped::Failed(error)) => return error,
-                Err(Stopped::StartOver) => {
+                Err(StopReason::Failed(error)) => return error,
+                Err(StopReason::StartOver) => {
                     // Left unread, the former subscription would hold its credit.
                     drop(subscription);
                     shared.lock().begin_rebuild();
@@ -114,7 +114,7 @@ impl Source {
     }
 
     /// Handles the next delivery. The records of a batch are applied under one lock, so readers see all of them or none.
-    async fn follow(&self, subscription: &mut Subscription, shared: &Shared) -> Result<(), Stopped> {
+    async fn follow(&self, subscription: &mut Subscription, shared: &Shared) -> Result<(), StopReason> {
         match subscription.next_batch().await {
             Ok(Some(BatchDelivery::Batch(batch))) => {
                 Ok(shared.update(|state| for_each_record(&batch, |key, value| state.apply(key, value)))?)
@@ -125,7 +125,7 @@ impl Source {
         }
     }
 
-    fn handle_gap(&self, phase: Phase, gap: Gap, attempt: u32) -> Result<(), Stopped> {
+    fn handle_gap(&self, phase: Phase, gap: Gap, attempt: u32) -> Result<(), StopReason> {
         let stream = &self.subscribe.stream;
         match recovery::after_gap(phase, &gap, attempt) {
             Next::ReadOn => {
@@ -134,13 +134,13 @@ impl Source {
             }
             Next::StartOver => {
                 tracing::warn!(stream, %gap, "the table reads its stream again after a gap");
-                Err(Stopped::StartOver)
+                Err(StopReason::StartOver)
             }
             Next::Fail => Err(TableError::RepeatedGaps { last: gap }.into()),
         }
     }
 
-    fn handle_error(&self, phase: Phase, error: SubscribeError, attempt: u32) -> Result<(), Stopped> {
+    fn handle_error(&self, phase: Phase, error: SubscribeError, attempt: u32) -> Result<(), StopReason> {
         let stream = &self.subscribe.stream;
         match recovery::after_error(phase, &error, attempt) {
             Next::ReadOn => {
@@ -152,7 +152,7 @@ impl Source {
                     stream,
                     "the table reads its stream again, because that was created anew"
                 );
-                Err(Stopped::StartOver)
+                Err(StopReason::StartOver)
             }
             Next::Fail => Err(error.into()),
         }
