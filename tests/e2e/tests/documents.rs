@@ -109,12 +109,12 @@ fn the_paths_that_architecture_names_exist() {
 }
 
 #[test]
-fn the_quick_start_shows_the_first_program() {
-    let page = fs::read_to_string(root().join("docs/src/quick-start.md")).unwrap();
+fn the_manual_shows_the_first_program() {
+    let page = fs::read_to_string(root().join("docs/src/connect.md")).unwrap();
     let program = fs::read_to_string(root().join("examples/hello/src/main.rs")).unwrap();
     assert!(
         page.contains(&program),
-        "copy examples/hello/src/main.rs to docs/src/quick-start.md"
+        "copy examples/hello/src/main.rs to docs/src/connect.md"
     );
 }
 

@@ -69,7 +69,7 @@ impl Summary {
         let lines = self.lines_not_stored.union(&self.lines_unknown);
         (!lines.is_empty() && !lines.is_all()).then(|| {
             format!(
-                "--id-prefix numbers records by their position, so never send a part of the input; give the whole input again, with --lines {lines}"
+                "to send only those lines, give the whole input again and add --lines {lines}. Do not cut the input: the ids are made from the positions in it"
             )
         })
     }

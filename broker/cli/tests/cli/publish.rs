@@ -303,7 +303,7 @@ async fn lines_that_are_sent_again_keep_their_ids() {
         failed
             .ends(1)
             .await
-            .noted("the whole input again, with --lines 3-\n");
+            .noted("the whole input again and add --lines 3-. ");
         let rest = run(&broker, &format!("{line} --lines 3-"))
             .fed(format!("{a}\n\n{b}\n{c}\n"))
             .await;
