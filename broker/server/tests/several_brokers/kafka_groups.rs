@@ -173,13 +173,18 @@ async fn a_commit_outlives_its_batch_also_at_a_replica_that_has_missed_the_reten
     let (behind, path) = ((first + 1) % 3, format!("streams/{HOME}/shards"));
     site.stop(behind).await;
     (member.group.0, member.metadata) = ("flood".into(), "m".repeat(4096).into());
-    let flood = async || {
-        if member.commit_repeated(1, 100).await.is_err() {
+    let is_removed = |offset: &Option<u64>| *offset > Some(20);
+    let first_offset = async || site.get(first, &path).await["shards"][0]["firstOffset"].as_u64();
+    // The flood is bounded by its size, since its time depends on the machine. It may write four times the retention.
+    for _ in 0..160 {
+        while member.commit_repeated(1, 100).await.is_err() {
             resume(&site, first, &mut member).await;
         }
-        site.get(first, &path).await["shards"][0]["firstOffset"].as_u64()
-    };
-    until(flood, |offset| *offset > Some(20)).await;
+        if is_removed(&first_offset().await) {
+            break;
+        }
+    }
+    until(first_offset, is_removed).await;
     start(&mut site, behind).await;
     site.until_fully_replicated().await;
     assert_eq!(
