@@ -64,10 +64,11 @@ async fn records_take_udp_without_an_election_while_tcp_stalls_or_is_closed() {
     let cluster = Proxied::with_three_brokers(Tcp::Passes).await;
     let site = &cluster.site;
     let load = quorum_load(site).await;
-    until_all_links(site, true).await;
     let changes = changes_of_leader(site).await;
     for fault in [Tcp::Stalls, Tcp::IsClosed] {
+        // A link may also fall back because the machine has stalled. So both links are seen on TCP after the counter is read.
         let fallbacks = site.metric(0, FALLBACKS).await;
+        until_all_links(site, true).await;
         cluster.set_tcp(fault);
         let pause = longest_pause(&load).await;
         println!("TCP {fault:?}: {pause:.2?} without acks");

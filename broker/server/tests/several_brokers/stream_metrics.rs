@@ -36,7 +36,13 @@ async fn publish_and_receive(site: &Site, stream: &str, records: u64) {
     let stored = send(&publisher(&client, stream).await, 0..records, VALUE_BYTES).await;
     receive_all(&mut from_the_start(&client, stream).await, stored).await;
     let group = client.subscribe(stream).group("billing").start(Start::Earliest);
-    let member = open(group.session_timeout(TIMEOUT).ack_timeout(TIMEOUT)).await;
+    let member = open(
+        group
+            .session_timeout(TIMEOUT)
+            .ack_timeout(TIMEOUT)
+            .max_in_flight(1),
+    )
+    .await;
     for _ in 0..records {
         next_job(&member).await.ack();
     }
@@ -76,9 +82,12 @@ async fn the_metrics_of_each_class_agree_with_the_load_and_end_with_the_stream()
         until(
             counted,
             |&([published, bytes_in, delivered, bytes_out, stored], is_disturbed)| {
-                let agrees = (published, delivered) == (records, 2 * records)
+                // A member that stalls gives its one prefetched job back, and gets it again. Forwarding would add two thirds.
+                let deliveries = 2 * records..2 * records + records / 4;
+                let agrees = published == records
+                    && deliveries.contains(&delivered)
                     && is_size_of(records, bytes_in)
-                    && is_size_of(2 * records, bytes_out)
+                    && is_size_of(delivered, bytes_out)
                     && is_size_of(records, stored);
                 agrees || (is_disturbed && published <= records)
             },
