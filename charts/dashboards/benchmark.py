@@ -1,10 +1,11 @@
 """The results of FelixBenchmarks: the latency matrix, each run beside the one before, and the sweeps."""
 
+from grafana_foundation_sdk.builders.common import TableSortByFieldState
 from grafana_foundation_sdk.builders.dashboard import Row
 from grafana_foundation_sdk.models import units
 
 from layout import Layout, variable, with_all
-from panels import Column, Panel, bars, colours, curves, figures, graph, tile
+from panels import Column, Panel, bars, colours, curves, figures, graph, listing, tile
 from promql import selector
 
 LATENCY = "felix_benchmark_delivery_latency_seconds"
@@ -27,8 +28,9 @@ def build() -> Layout:
     ]
     description = "Results of FelixBenchmarks, exported by the operator for as long as the benchmark object exists."
     layout = Layout("felix-benchmark", "Benchmarks", description, [with_all(choice) for choice in variables])
+    layout.line(3, *outcomes(), *tiles())
+    layout.line(5, runs())
     layout.heading(Row("Latency matrix"))
-    layout.line(4, *tiles())
     layout.line(12, latency_bars("p50"), latency_bars("p99"))
     layout.line(10, matrix())
     layout.line(10, beside_the_run_before())
@@ -69,6 +71,33 @@ def with_bytes(query: str) -> str:
     return (
         f'label_replace(label_replace({query}, "bytes", "$1", "payload", "(.*)"), "bytes", "32", "payload", "[12]?[0-9]|3[01]")'
     )
+
+
+def condition(*matchers: str) -> str:
+    """Conditions of the chosen benchmarks. A run that has failed may have no other metric."""
+    return selector("felix_resource_condition", 'kind="FelixBenchmark"', 'name=~"$benchmark"', *matchers)
+
+
+def outcomes() -> list[Panel]:
+    def runs_that_are(name: str) -> str:
+        chosen_condition = f'condition="{name}"'
+        true, known = condition(chosen_condition, 'status="True"'), condition(chosen_condition)
+        return f"sum(max by (namespace, name) ({true} or 0 * {known}))"
+
+    failed = tile("Failed", "Benchmarks that have failed. The table below has the reason.", {"runs": runs_that_are("Failed")})
+    return [
+        tile("Complete", "Benchmarks that have ended, and passed all their checks.", {"runs": runs_that_are("Complete")}),
+        failed.thresholds(colours("green", red=1)),
+    ]
+
+
+def runs() -> Panel:
+    return listing(
+        "Runs that have ended",
+        "The outcome of each benchmark, and its reason. kubectl describe felixbenchmark shows the whole message.",
+        {"condition": "Outcome", "reason": "Reason", "namespace": "Namespace", "name": "Benchmark", "felix_cluster": "Cluster"},
+        condition('status="True"'),
+    ).sort_by([TableSortByFieldState().display_name("Outcome").desc(True)])
 
 
 def tiles() -> list[Panel]:

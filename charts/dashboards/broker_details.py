@@ -2,6 +2,7 @@
 
 from grafana_foundation_sdk.models import units
 
+import conditions
 from layout import Layout, cluster_variables
 from panels import Column, Panel, Series, figures, graph
 from promql import increase, of_brokers, rate, recent
@@ -12,17 +13,20 @@ QUANTILES = {"p50": 0.5, "p99": 0.99, "p999": 0.999}
 
 
 def build() -> Layout:
-    description = "Each broker's replication, traffic, latency, memory, network, lanes, disk and access checks."
+    description = "Each broker's replication, traffic, Kafka clients, memory, network, disk, compaction, backups and access."
     layout = Layout("felix-broker-details", "Brokers", description, cluster_variables())
     layout.line(5, versions())
     layout.section("Several brokers", *membership())
     layout.section("Quorum streams", *replication())
     layout.section("Publish", *publish())
     layout.section("Deliver", *deliver())
+    layout.section("Kafka's clients", *kafka())
     layout.section("Memory", *memory())
     layout.section("Network", *network())
     layout.section("Lanes", *lanes())
     layout.section("Durable streams", *storage())
+    layout.section("Compaction", *compaction())
+    layout.section("Backups", *conditions.backups())
     layout.section("Tokens and rights", *access())
     return layout
 
@@ -173,22 +177,57 @@ def deliver() -> list[Panel]:
     return [
         graph(
             "Records delivered",
-            "Records handed to subscriptions; one record counts once for each subscription.",
+            "Records sent to subscriptions, groups and Kafka's consumers. A record counts once for each of them.",
             {POD: rate_of("felix_subscribe_records_total")},
             units.RecordsPerSecond,
         ),
         graph(
             "Bytes delivered",
-            "Bytes handed to subscriptions.",
+            "Bytes of these records, headers included.",
             {POD: rate_of("felix_subscribe_bytes_total")},
             units.BytesPerSecondSI,
         ),
         graph(
             "Time to deliver",
-            "Time at the broker from storing a batch to its first byte handed to QUIC for a subscription. No value while "
-            "nothing is delivered.",
+            "Time at the broker from storing a batch to sending it to a subscription or a Kafka consumer. A reader counts once "
+            "it has caught up, so backups and replays do not. No value while nothing is delivered.",
             quantiles("felix_delivery_seconds", "p50", "p99", "p999"),
             units.Seconds,
+        ),
+        graph(
+            "Publishers and subscriptions",
+            "Those of Felix's clients that are open. Each counts once for each of its shards.",
+            {"publishers " + POD: value_of("felix_publishers"), "subscriptions " + POD: value_of("felix_subscriptions")},
+        ),
+    ]
+
+
+def kafka() -> list[Panel]:
+    def total(counter: str, labels: str) -> str:
+        return f"sum by ({labels}) ({rate(of_brokers(counter))})"
+
+    return [
+        graph(
+            "Kafka connections",
+            "Open connections of Kafka's clients. Their records count in the panels above, with those of Felix's clients.",
+            {POD: value_of("felix_kafka_connections")},
+        ),
+        graph(
+            "Kafka requests",
+            "Requests of Kafka's clients to all chosen brokers, by their API.",
+            {"{{api}}": total("felix_kafka_requests_total", "api")},
+            units.RequestsPerSecond,
+        ).no_value("no request"),
+        graph(
+            "Kafka errors",
+            "Errors for partitions, connections that a broker has closed, and gaps that consumers have passed without being "
+            "told. Errors about the leader are normal after a failover.",
+            {
+                "{{api}}: {{error}}": total("felix_kafka_errors_total", "api, error"),
+                "closed: {{reason}}": total("felix_kafka_closed_connections_total", "reason"),
+                "gap: {{reason}}": total("felix_kafka_gaps_total", "reason"),
+            },
+            units.CountsPerSecond,
         ),
     ]
 
@@ -214,6 +253,12 @@ def memory() -> list[Panel]:
             {"{{share}}": f"min by (share) ({budget})"},
             units.BytesIEC,
         ),
+        graph(
+            "Short of memory",
+            "Part of the time in which a broker refused or delayed work for want of memory, in the broker where that is most.",
+            {"{{kind}}": f"max by (kind) ({rate(of_brokers('felix_memory_short_seconds_total'))})"},
+            units.PercentUnit,
+        ).max(1),
     ]
 
 
@@ -345,6 +390,41 @@ def storage() -> list[Panel]:
             "Records that subscribers did not get because they were no longer kept, or damaged.",
             {"{{reason}} " + POD: rate_of("felix_subscribe_skipped_total", "reason")},
             units.RecordsPerSecond,
+        ),
+    ]
+
+
+def compaction() -> list[Panel]:
+    return [
+        graph(
+            "Snapshots and backlog",
+            "Bytes in the snapshots of the compacted shards that each broker leads, and in the records after them. A backlog "
+            "that keeps growing means that compaction does not keep up.",
+            {
+                "snapshots " + POD: value_of("felix_compaction_snapshot_bytes"),
+                "backlog " + POD: value_of("felix_compaction_backlog_bytes"),
+            },
+            units.BytesIEC,
+        ),
+        graph(
+            "Bytes written by compaction",
+            "Each round of compaction writes a new snapshot of its shard.",
+            {POD: rate_of("felix_compaction_written_bytes_total")},
+            units.BytesPerSecondSI,
+        ),
+        graph(
+            "Rounds of compaction",
+            "Rounds that have written a snapshot, and rounds that have failed, mostly for lack of space.",
+            {
+                "written " + POD: increase_of("felix_compaction_rounds_total"),
+                "failed " + POD: increase_of("felix_compaction_failures_total"),
+            },
+        ),
+        graph(
+            "Publishers slowed down",
+            "How often the publishers of a shard had to wait for compaction.",
+            {POD: rate_of("felix_compaction_throttled_total")},
+            units.CountsPerSecond,
         ),
     ]
 

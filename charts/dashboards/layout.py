@@ -70,10 +70,10 @@ class Layout:
         )
         self._ids = count(1)
 
-    def line(self, height: int, *panels: Panel) -> None:
-        """Adds panels of equal width side by side."""
-        for panel in panels:
-            self.dashboard.with_panel(panel.id(next(self._ids)).height(height).span(COLUMNS // len(panels)))
+    def line(self, height: int, *panels: Panel, widths: Sequence[int] = ()) -> None:
+        """Adds panels side by side. Without `widths` in columns of the grid, they are equally wide."""
+        for panel, width in zip(panels, widths or [COLUMNS // len(panels)] * len(panels), strict=True):
+            self.dashboard.with_panel(panel.id(next(self._ids)).height(height).span(width))
 
     def heading(self, row: Row) -> None:
         """Begins a part that can be folded."""

@@ -4,10 +4,11 @@ from grafana_foundation_sdk.builders import common, stat, table, timeseries
 from grafana_foundation_sdk.models import units
 from grafana_foundation_sdk.models.dashboard import DynamicConfigValue
 
+import conditions
 import stream
 from layout import Layout, cluster_variables
-from panels import Column, colours, figures, graph, list_legend, tile
-from promql import by_stream, of_brokers, of_clusters, rate, recent, selector, with_cluster
+from panels import Column, colours, figures, graph, list_legend, tile, with_widths
+from promql import by_stream, in_last_hour, of_brokers, of_clusters, rate, recent, selector, with_cluster
 
 # Series in a panel that ranks streams or subscribers.
 TOP = 10
@@ -16,10 +17,11 @@ TOP = 10
 def build() -> Layout:
     # Releases have had this uid since they had only one dashboard for brokers.
     layout = Layout("felix-broker", "Overview", "Health and traffic of FelixClusters.", cluster_variables())
-    layout.line(4, *availability(), *risks())
+    layout.line(3, *availability(), data_at_risk(), conditions.count_of_failing())
+    layout.line(3, conditions.count_of_backups(), *backlogs(), stream.dropped_records(of_brokers))
     layout.line(3, *warnings(), *counts())
-    layout.line(7, *(panel.legend(list_legend()) for panel in traffic()))
-    layout.line(7, busiest_streams(), *(panel.legend(list_legend()) for panel in subscribers()))
+    layout.line(6, *(panel.legend(list_legend()) for panel in [*traffic(), records_dropped()]))
+    layout.line(6, conditions.failing(), busiest_streams(), largest_lags().legend(list_legend()), widths=[8, 9, 7])
     return layout
 
 
@@ -72,33 +74,35 @@ def availability() -> list[stat.Panel]:
     ]
 
 
-def risks() -> list[stat.Panel]:
+def data_at_risk() -> stat.Panel:
     stopped = now("felix_log_shards", 'state=~"failed|unreadable"')
     at_risk = tile(
         "Data at risk",
         "Quorum shards with fewer than three current replicas, as in each restart, and logs of shards that are damaged, failed "
         "or unreadable.",
         {
-            "under-replicated": f"sum({now('felix_quorum_shards_short_of_copies')})",
+            "lack a replica": f"sum({now('felix_quorum_shards_short_of_copies')})",
             "damaged": f"sum({stopped} or {now('felix_log_damaged_shards')} or 0 * {now('felix_ready')})",
         },
     )
+    return own_colours(at_risk.thresholds(colours("green", red=1)), "lack a replica", "orange")
+
+
+def backlogs() -> list[stat.Panel]:
     used = f"1 - {now('felix_volume_free_bytes')} / {now('felix_volume_size_bytes')}"
     return [
-        own_colours(at_risk.thresholds(colours("green", red=1)), "under-replicated", "orange"),
         tile(
             "Fullest volume",
-            "Used part of the fullest volume that holds logs. A full volume refuses records.",
+            "Used part of the fullest volume that holds logs. A full volume refuses records. No data without logs.",
             {"used": f"max({used} and on (namespace, pod) {now('felix_log_bytes')})"},
             units.PercentUnit,
-        )
-        .thresholds(colours("green", orange=0.85, red=0.95))
-        .no_value("no logs"),
+        ).thresholds(colours("green", orange=0.85, red=0.95)),
         tile(
             "Replica lag",
             "Maximum number of records that a follower lacks in one quorum shard.",
             {"records": f"max({now('felix_replication_lag_records')})"},
         ).thresholds(colours("green", orange=10_000)),
+        stream.group_lag(of_brokers),
         stream.subscriber_lag(of_brokers),
     ]
 
@@ -116,12 +120,11 @@ def warnings() -> list[stat.Panel]:
             "FelixStreams whose condition Ready does not hold, from the operator. The condition says why.",
             {"not ready": f"sum{unready_streams}"},
         ).thresholds(colours("green", red=1)),
-        stream.dropped_records(of_brokers),
         tile(
             "UDP drops, 1 h",
             "Packets that the kernel dropped in the last hour because a broker's receive buffer was full. QUIC sends them again. "
             "See the brokers' details.",
-            {"packets": f"sum(increase({of_brokers('felix_udp_receive_dropped_packets_total')}[1h]))"},
+            {"packets": in_last_hour(of_brokers("felix_udp_receive_dropped_packets_total"))},
         ).thresholds(colours("green", yellow=1)),
         tile(
             "Certificate expires in",
@@ -137,12 +140,9 @@ def counts() -> list[stat.Panel]:
     return [
         tile("Streams", "Streams in the catalogues of the chosen clusters.", {"streams": f"sum({streams})"}),
         tile(
-            "Connections", "Open QUIC connections over all chosen brokers.", {"connections": f"sum({now('felix_connections')})"}
-        ),
-        tile(
-            "Subscriptions",
-            "Open subscriptions over all chosen brokers.",
-            {"subscriptions": f"sum({now('felix_subscriptions')})"},
+            "Connections",
+            "Open connections of Felix's clients and of Kafka's, over all chosen brokers.",
+            {"Felix": f"sum({now('felix_connections')})", "Kafka": f"sum({now('felix_kafka_connections')})"},
         ),
     ]
 
@@ -157,7 +157,7 @@ def traffic() -> list[timeseries.Panel]:
     return [
         graph(
             "Records",
-            "Records of all chosen clusters. A record is delivered once for each subscription.",
+            "Records of all chosen clusters, from Felix's clients and Kafka's. A record is delivered once for each reader.",
             {"published": total("felix_publish_records_total"), "delivered": total("felix_subscribe_records_total")},
             units.RecordsPerSecond,
         ),
@@ -169,7 +169,8 @@ def traffic() -> list[timeseries.Panel]:
         ),
         graph(
             "Latency at the brokers, p99",
-            "Time from receiving a batch to its acknowledgement, and from storing it to its delivery. No value without traffic.",
+            "Time from receiving a batch to its acknowledgement, and from storing it to its delivery to a subscription or a "
+            "Kafka consumer. A reader counts once it has caught up, so backups and replays do not. No value without traffic.",
             {"acknowledge": p99("felix_publish_ack_seconds"), "deliver": p99("felix_delivery_seconds")},
             units.Seconds,
         ),
@@ -181,7 +182,7 @@ def busiest_streams() -> table.Panel:
     busiest = f"topk({TOP}, {published} + {delivered})"
     line = "var-namespace=${__data.fields.Namespace}&var-cluster=${__data.fields.Cluster}&var-stream=${__data.fields.Stream}"
     link = {"title": "Open this stream", "url": f"/d/{stream.UID}?${{datasource:queryparam}}&{line}&${{__url_time_range}}"}
-    return (
+    panel = (
         figures(
             "Busiest streams",
             f"The {TOP} streams that publish and deliver the most bytes now. A name leads to the stream's dashboard.",
@@ -191,29 +192,32 @@ def busiest_streams() -> table.Panel:
                 Column("Delivered", units.BytesPerSecondSI, f"{delivered} and {busiest}"),
             ],
         )
-        .min_width(90)
+        .filterable(False)
         .sort_by([common.TableSortByFieldState().display_name("Published").desc(True)])
         .override_by_name("Stream", [DynamicConfigValue("links", [link])])
     )
+    return with_widths(panel, Cluster=80, Namespace=105, Published=110, Delivered=110)
 
 
-def subscribers() -> list[timeseries.Panel]:
-    def largest(query: str, label: str) -> str:
-        return f"topk({TOP}, {by_stream(query, label)})"
+def largest(query: str, label: str) -> str:
+    return f"topk({TOP}, {by_stream(query, label)})"
 
-    return [
-        graph(
-            "Largest lags",
-            f"Records that the {TOP} slowest named subscriptions and the {TOP} slowest groups have yet to commit or acknowledge.",
-            {
-                "{{name}} on " + stream.NAME: largest(of_brokers("felix_subscription_lag_records"), "name"),
-                "group {{group}} on " + stream.NAME: largest(of_brokers("felix_group_lag_records"), "group"),
-            },
-        ).no_value("no named subscription or group"),
-        graph(
-            "Records dropped",
-            f"Records that slow subscriptions were not given, for the {TOP} streams and policies that drop most.",
-            {"{{policy}} " + stream.NAME: largest(rate(of_brokers("felix_subscribe_dropped_total")), "policy")},
-            units.RecordsPerSecond,
-        ).no_value("no subscription"),
-    ]
+
+def largest_lags() -> timeseries.Panel:
+    return graph(
+        "Largest lags",
+        f"Records that the {TOP} slowest named subscriptions and the {TOP} slowest groups have yet to commit or acknowledge.",
+        {
+            "{{name}} on " + stream.NAME: largest(of_brokers("felix_subscription_lag_records"), "name"),
+            "group {{group}} on " + stream.NAME: largest(of_brokers("felix_group_lag_records"), "group"),
+        },
+    ).no_value("no named subscription or group")
+
+
+def records_dropped() -> timeseries.Panel:
+    return graph(
+        "Records dropped",
+        f"Records that slow subscriptions were not given, for the {TOP} streams and policies that drop most.",
+        {"{{policy}} " + stream.NAME: largest(rate(of_brokers("felix_subscribe_dropped_total")), "policy")},
+        units.RecordsPerSecond,
+    ).no_value("no subscriber of a memory stream")

@@ -9,15 +9,21 @@ from grafana_foundation_sdk.builders.dashboard import FieldColor, ThresholdsConf
 from grafana_foundation_sdk.models import common as options
 from grafana_foundation_sdk.models import units
 from grafana_foundation_sdk.models.dashboard import (
+    DashboardSpecialValueMapOptions,
     DataTransformerConfig,
     DynamicConfigValue,
     FieldColorModeId,
+    SpecialValueMap,
+    SpecialValueMatch,
     Threshold,
     ThresholdsMode,
+    ValueMappingResult,
 )
 from grafana_foundation_sdk.models.prometheus import PromQueryFormat, QueryEditorMode
 
 DATA_SOURCE = options.DataSourceRef(type_val="prometheus", uid="${datasource}")
+# The colour of a tile without data, on a dark and on a light background.
+GREY = "#8e8e8e"
 
 Panel = barchart.Panel | stat.Panel | table.Panel | timeseries.Panel | trend.Panel
 AnyPanel = TypeVar("AnyPanel", barchart.Panel, stat.Panel, table.Panel, timeseries.Panel, trend.Panel)
@@ -42,14 +48,20 @@ def colours(base: str, **from_value: float) -> ThresholdsConfig:
 
 def tile(title: str, description: str, series: Series, unit: str = units.Short) -> stat.Panel:
     """The present value of each series."""
+    # Without this mapping, Grafana gives a missing value the colour of the lowest threshold, which is mostly green.
+    missing = DashboardSpecialValueMapOptions(SpecialValueMatch.NULL_AND_NAN, ValueMappingResult(text="no data", color=GREY))
     return (
         _described(stat.Panel(), title, description, unit)
         .targets([_query(index, query).legend_format(legend).instant() for index, (legend, query) in enumerate(series.items())])
         .color_scheme(FieldColor().mode(FieldColorModeId.THRESHOLDS))
         .thresholds(colours("text"))
-        .no_value("no data")
+        .mappings([SpecialValueMap(missing)])
+        # Grafana would shrink a long legend until it cannot be read, and fill the tile with a single digit.
+        .text(common.VizTextDisplayOptions().title_size(12).value_size(28))
+        .wide_layout(False)
+        .justify_mode(options.BigValueJustifyMode.CENTER)
         .graph_mode(options.BigValueGraphMode.NONE)
-        .orientation(options.VizOrientation.AUTO)
+        .orientation(options.VizOrientation.VERTICAL)
         .reduce_options(common.ReduceDataOptions().calcs(["lastNotNull"]))
     )
 
@@ -82,6 +94,24 @@ def figures(title: str, description: str, labels: Mapping[str, str], columns: Se
     for column in columns:
         panel.override_by_name(column.title, [DynamicConfigValue("unit", column.unit)])
     return panel
+
+
+def listing(title: str, description: str, labels: Mapping[str, str], query: str) -> table.Panel:
+    """A table with a line for each series, and without its value. `labels` maps each label to the title of its column."""
+    order = {name: index for index, name in enumerate(labels)}
+    hidden = {"Time": True, "Value": True}
+    return (
+        _described(table.Panel(), title, description, units.NoUnit)
+        .with_target(_table_query(0, f"max by ({', '.join(labels)}) ({query})"))
+        .with_transformation(_transform("organize", excludeByName=hidden, indexByName=order, renameByName=labels))
+    )
+
+
+def with_widths(panel: table.Panel, **pixels: int) -> table.Panel:
+    """Sets the widths of columns, by their titles. The other columns share the rest."""
+    for title, width in pixels.items():
+        panel.override_by_name(title, [DynamicConfigValue("custom.width", width)])
+    return panel.min_width(80)
 
 
 def bars(title: str, description: str, query: str, unit: str, order: Sequence[str]) -> barchart.Panel:

@@ -38,6 +38,12 @@ def increase(series: str) -> str:
     return f"increase({series}[$__rate_interval])"
 
 
+def in_last_hour(series: str) -> str:
+    """The increase of all these counters. It is 0 if brokers have none of them, and has no value while no broker is scraped."""
+    scraped = recent(of_brokers("felix_ready"))
+    return f"sum(increase({series}[1h]) or 0 * {scraped}) and on () {scraped}"
+
+
 def by_stream(query: str, *labels: str, aggregation: str = "sum") -> str:
     """Combines the brokers' series of each stream. Streams of different clusters may have the same name."""
     return f"{aggregation} by ({', '.join(['namespace', 'felix_cluster', 'stream', *labels])}) ({with_cluster(query)})"

@@ -7,7 +7,7 @@ from grafana_foundation_sdk.models import units
 
 from layout import Layout, cluster_variables, variable
 from panels import Panel, colours, graph, tile
-from promql import by_stream, of_brokers, rate, recent
+from promql import by_stream, in_last_hour, of_brokers, rate, recent
 
 UID = "felix-stream"
 # A stream in a legend.
@@ -19,14 +19,16 @@ TOP = 20
 def build() -> Layout:
     # Brokers before 0.4.0 have only the last two.
     names = '__name__=~"felix_stream_stored_bytes|felix_subscribe_dropped_total|felix_log_bytes"'
-    # The sum of the other streams would be sorted first, and so be chosen.
-    named = of_brokers("", names + ', stream!="_others"')
+    # The sum of the other streams, or the offsets of Kafka's groups, would be sorted first, and so be chosen.
+    named = of_brokers("", names + ', stream!~"_others|__kafka_groups"')
     variables = [*cluster_variables(), variable("stream", "Stream, or several to compare them", named, "stream")]
     layout = Layout(UID, "Stream", "Traffic, storage, subscriptions and consumer groups of a stream.", variables)
-    layout.line(4, *tiles())
+    layout.line(3, *rate_tiles())
+    layout.line(3, *tiles())
     layout.section("Traffic and storage", *traffic())
     layout.section("Subscriptions", *subscriptions())
     layout.section("Consumer groups", *groups())
+    layout.section("Delayed jobs, ids and memory", *state())
     return layout
 
 
@@ -40,32 +42,42 @@ def rates(what: str) -> dict[str, str]:
 
 
 def subscriber_lag(select: Callable[[str], str]) -> stat.Panel:
-    return (
-        tile(
-            "Subscriber lag",
-            "Maximum number of records beyond the committed offset of a named subscription, over all shards of its stream.",
-            {"records": f"max({by_stream(recent(select('felix_subscription_lag_records')), 'name')})"},
-        )
-        .thresholds(colours("green", orange=10_000))
-        .no_value("no names")
-    )
+    return tile(
+        "Subscriber lag",
+        "Maximum number of records beyond the committed offset of a named subscription, over all shards of its stream. No data "
+        "without named subscriptions.",
+        {"records": f"max({by_stream(recent(select('felix_subscription_lag_records')), 'name')})"},
+    ).thresholds(colours("green", orange=10_000))
+
+
+def group_lag(select: Callable[[str], str]) -> stat.Panel:
+    return tile(
+        "Group lag",
+        "Maximum number of records that a group has yet to acknowledge, Kafka's groups included. No data without groups.",
+        {"records": f"max({by_stream(recent(select('felix_group_lag_records')), 'group')})"},
+    ).thresholds(colours("green", orange=10_000))
 
 
 def dropped_records(select: Callable[[str], str]) -> stat.Panel:
     return tile(
         "Records dropped, 1 h",
         "Records that subscriptions were not given in the last hour. Each is also reported to its subscriber as a gap.",
-        {"dropped": f"sum(increase({select('felix_subscribe_dropped_total')}[1h]))"},
+        {"dropped": in_last_hour(select("felix_subscribe_dropped_total"))},
     ).thresholds(colours("green", red=1))
 
 
-def tiles() -> list[Panel]:
+def rate_tiles() -> list[Panel]:
     def totals(what: str) -> dict[str, str]:
         return {way: f"sum({query})" for way, query in rates(what).items()}
 
     return [
         tile("Records", "A record is delivered once for each subscription and group.", totals("records"), units.RecordsPerSecond),
         tile("Bytes", "Bytes of these records, headers included.", totals("bytes"), units.BytesPerSecondSI),
+    ]
+
+
+def tiles() -> list[Panel]:
+    return [
         tile(
             "Stored",
             "Bytes that the stream keeps now, without those of followers.",
@@ -74,13 +86,7 @@ def tiles() -> list[Panel]:
         ),
         dropped_records(of_stream),
         subscriber_lag(of_stream),
-        tile(
-            "Group lag",
-            "Maximum number of records that a group has yet to acknowledge.",
-            {"records": f"max({by_stream(recent(of_stream('felix_group_lag_records')), 'group')})"},
-        )
-        .thresholds(colours("green", orange=10_000))
-        .no_value("no group"),
+        group_lag(of_stream),
     ]
 
 
@@ -135,7 +141,7 @@ def subscriptions() -> list[Panel]:
             "Records that slow subscriptions were not given, by policy. Gaps still open count too.",
             {"{{policy}} " + NAME: by_stream(rate(of_stream("felix_subscribe_dropped_total")), "policy")},
             units.RecordsPerSecond,
-        ).no_value("no subscription"),
+        ).no_value("no subscriber of a memory stream"),
     ]
 
 
@@ -168,3 +174,26 @@ def groups() -> list[Panel]:
         ),
     ]
     return [panel.no_value("no group") for panel in panels]
+
+
+def state() -> list[Panel]:
+    return [
+        graph(
+            "Delayed jobs",
+            f"Jobs that wait for their time, for the {TOP} groups that have most. They do not count as lag.",
+            {"{{group}} on " + NAME: f"topk({TOP}, {by_stream(of_stream('felix_group_postponed_records'), 'group')})"},
+        ).no_value("no group"),
+        graph(
+            "Age of the oldest id",
+            "A record that is sent again within this time is stored once. The line is the lowest of the stream's shards.",
+            {NAME: by_stream(of_stream("felix_stream_oldest_id_age_seconds"), aggregation="min")},
+            units.Seconds,
+        ).no_value("no record has an id"),
+        graph(
+            "Memory by kind",
+            "Memory for records, groups, postponed jobs and ids, on the broker where it is most. Each broker reports the ten "
+            "streams that hold the most of each kind.",
+            {"{{kind}} " + NAME: by_stream(of_stream("felix_stream_memory_bytes"), "kind", aggregation="max")},
+            units.BytesIEC,
+        ).no_value("not among the largest"),
+    ]

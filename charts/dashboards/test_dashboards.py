@@ -9,8 +9,10 @@ import pytest
 from grafana_foundation_sdk.models import units
 from grafana_foundation_sdk.models.dashboard import Dashboard, GridPos
 
+import conditions
 from generate import FOLDER, files
 from layout import COLUMNS
+from panels import GREY
 
 TEXTS = {path.name: path.read_text() for path in sorted(FOLDER.iterdir())}
 # A line of the grid takes 38 pixels. A browser on a screen of 1,080 leaves some 820 beside its own bars and Grafana's.
@@ -58,6 +60,41 @@ def test_the_overview_fits_one_screen() -> None:
     assert max(place.y + place.h for _, place in places("broker.json")) <= SCREEN_LINES
 
 
+def panels(name: str, kind: str) -> list[dict[str, Any]]:
+    return [panel for panel in json.loads(TEXTS[name])["panels"] if panel["type"] == kind]
+
+
+@each_dashboard
+def test_a_tile_without_data_is_grey(name: str) -> None:
+    grey = {"type": "special", "options": {"match": "null+nan", "result": {"text": "no data", "color": GREY}}}
+    for tile in panels(name, "stat"):
+        assert grey in tile["fieldConfig"]["defaults"]["mappings"], tile["title"]
+
+
+def test_no_tile_of_the_overview_outlasts_the_scrapes() -> None:
+    """A count over the last hour would otherwise stay a green 0 for an hour after the last scrape."""
+    for tile in panels("broker.json", "stat"):
+        for target in tile["targets"]:
+            assert "count_over_time(" in target["expr"], tile["title"]
+
+
+def test_the_overview_ignores_no_reason_of_a_condition_that_the_alert_reports() -> None:
+    alerts = (FOLDER.parent / "alerts.yaml").read_text()
+    [of_alert] = re.findall(r'felix_resource_condition\{status="False".*reason!~"([^"]+)"', alerts)
+    assert set(conditions.INTENDED.split("|")) <= set(of_alert.split("|"))
+
+
+def test_the_first_choice_of_a_stream_is_none_of_the_brokers_own() -> None:
+    [choice] = (each for each in json.loads(TEXTS["stream.json"])["templating"]["list"] if each["name"] == "stream")
+    [left_out] = re.findall(r'stream!~"([^"]+)"', choice["definition"])
+    assert all(re.fullmatch(left_out, stream) for stream in ("_others", "__kafka_groups"))
+
+
+@pytest.mark.parametrize("feature", ["backup", "compaction", "group_postponed", "kafka", "resource_condition"])
+def test_each_feature_has_a_panel(feature: str) -> None:
+    assert any(f"felix_{feature}" in text for text in TEXTS.values())
+
+
 def fitting_units(query: str) -> set[str]:
     """The units that the name of a query's first metric allows."""
     metric = re.findall(r"(felix_\w+)\{", query)[0]
@@ -86,6 +123,8 @@ def test_units_fit_the_metrics(name: str) -> None:
     panels: list[dict[str, Any]] = json.loads(TEXTS[name])["panels"]
     for panel in (panel for panel in panels if panel["type"] != "row"):
         queries = [target["expr"] for target in panel["targets"]]
+        if panel["type"] == "table" and "Value" in panel["transformations"][-1]["options"]["excludeByName"]:
+            continue  # It shows only labels.
         if panel["type"] == "table":
             settings = [setting for override in panel["fieldConfig"]["overrides"] for setting in override["properties"]]
             shown = [setting["value"] for setting in settings if setting["id"] == "unit"]
@@ -125,7 +164,7 @@ def test_the_link_of_a_stream_sets_variables_that_exist_from_columns_that_exist(
     target = read("stream.json")
     assert url.startswith(f"/d/{target.uid}?")
     assert set(re.findall(r"var-(\w+)=", url)) | {"datasource"} == {choice.name for choice in target.templating.list_val or []}
-    [table] = (panel for panel in json.loads(TEXTS["broker.json"])["panels"] if panel["type"] == "table")
+    [table] = (panel for panel in json.loads(TEXTS["broker.json"])["panels"] if panel["title"] == "Busiest streams")
     titles = json.dumps(table["transformations"])
     for column in re.findall(r"__data\.fields\.(\w+)", url):
         assert f'"{column}"' in titles

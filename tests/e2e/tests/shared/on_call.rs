@@ -113,7 +113,7 @@ async fn first_row_shows(prometheus: &Prometheus<'_>, missing: f64, restarting: 
         ("Brokers away: restarting", exactly(restarting)),
         // Each broker has one shard of `invoices`.
         ("Shards offline: offline", exactly(away)),
-        ("Data at risk: under-replicated", exactly(away * QUORUM_SHARDS)),
+        ("Data at risk: lack a replica", exactly(away * QUORUM_SHARDS)),
         ("Data at risk: damaged", exactly(0.0)),
         ("Fullest volume: used", 0.0..=1.0),
         // A replica that is away lacks what its leader has written since.

@@ -66,8 +66,7 @@ fn a_benchmark_in_a_restricted_namespace_says_the_same_everywhere() -> Result<()
         check_alert_for_dropped_packets(&prometheus).await?;
         check_alert_for_short_memory(&prometheus).await?;
         let traffic = tokio::spawn(traffic(client));
-        // The scenario `benchmarks` runs a sweep, and checks its panels.
-        let asked = check_dashboards(&prometheus, |query| !query.contains("$sweep")).await;
+        let asked = check_dashboards(&prometheus, has_data_here).await;
         ensure!(
             !traffic.is_finished(),
             "the traffic behind the dashboards broke off: {:?}",
@@ -77,6 +76,21 @@ fn a_benchmark_in_a_restricted_namespace_says_the_same_everywhere() -> Result<()
         eprintln!("whole-path: {} queries of dashboards found samples", asked?);
         Ok(())
     })
+}
+
+/// The scenario `benchmarks` checks the panels of sweeps. `dev/check/dashboards-drawn` checks those of backups, Kafka's clients, ids
+/// and failing conditions.
+fn has_data_here(query: &str) -> bool {
+    let elsewhere = [
+        "$sweep",
+        "BackedUp",
+        "felix_backup_",
+        "felix_kafka_requests_total",
+        "felix_kafka_errors_total",
+        "felix_kafka_closed_connections_total",
+        "felix_stream_oldest_id_age_seconds",
+    ];
+    !elsewhere.iter().any(|part| query.contains(part))
 }
 
 async fn check_info(prometheus: &Prometheus<'_>) -> Result<()> {
