@@ -41,16 +41,16 @@ pub struct Shard {
     /// The offsets from `first_offset` on that jumps have skipped. They have no records. Brokers before 0.5.0 do not report them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub jumps: Vec<OffsetRange>,
-    /// Whether it is known to have no record, although it has offsets. Brokers before 0.5.0 do not report this.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub only_control_batches: bool,
+    /// The number of its records, if the broker has counted them. It does so for a small log. Brokers before 0.5.0 do not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub records: Option<u64>,
 }
 
 impl Shard {
-    /// An upper limit for the number of its records: its offsets, less those that jumps have skipped.
+    /// An upper limit for the number of its records: their count, or else its offsets, less those that jumps have skipped.
     pub fn max_records(&self) -> u64 {
-        if self.only_control_batches {
-            return 0;
+        if let Some(records) = self.records {
+            return records;
         }
         let skipped = self.jumps.iter().map(|jump| jump.to.saturating_sub(jump.from));
         skipped.fold(

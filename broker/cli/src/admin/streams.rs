@@ -174,26 +174,37 @@ fn stream_row(stream: &Stream, shards: &[Shard], now: Timestamp) -> Vec<String> 
     if shards.is_empty() {
         return row;
     }
-    let sum = |field: fn(&Shard) -> u64| shards.iter().map(field).fold(0, u64::saturating_add);
-    let offsets = sum(Shard::max_records);
-    let records = match stream.spec.class {
-        StreamClass::Memory => offsets.to_string(),
-        _ if has_no_records(shards) => "0".to_owned(),
-        // Brokers before 0.5.0 do not say which offsets a jump has skipped.
-        _ if stream.losses.is_some() && shards.iter().any(may_hide_jump) => "-".to_owned(),
-        // A snapshot has records below the log's first offset.
-        _ if stream.spec.compaction.is_some() => "-".to_owned(),
-        // Committed offsets, the state of groups and elections take offsets too.
-        StreamClass::Durable | StreamClass::Quorum | StreamClass::Unknown(_) => table::at_most(offsets),
-    };
     row.extend([
-        records,
-        units::memory(sum(|shard| shard.bytes)),
+        records(stream, shards),
+        units::memory(sum(shards, |shard| shard.bytes)),
         oldest(shards, now),
         state(shards),
     ]);
     row.extend(replicas_and_leaders(shards).into_iter().flatten());
     row
+}
+
+fn sum(shards: &[Shard], field: fn(&Shard) -> u64) -> u64 {
+    shards.iter().map(field).fold(0, u64::saturating_add)
+}
+
+/// The number of records, an upper limit for it, or `-` if neither is known.
+fn records(stream: &Stream, shards: &[Shard]) -> String {
+    let has_offsets = |shard: &Shard| matches!(shard.state.as_str(), "open" | "full" | "failed");
+    let is_exact = |shard: &Shard| shard.records.is_some() || shard.max_records() == 0;
+    let max_records = sum(shards, Shard::max_records);
+    match stream.spec.class {
+        _ if !shards.iter().all(has_offsets) => "-".to_owned(),
+        StreamClass::Memory => max_records.to_string(),
+        _ if has_no_records(shards) => "0".to_owned(),
+        // A snapshot has records below the log's first offset.
+        _ if stream.spec.compaction.is_some() => "-".to_owned(),
+        _ if shards.iter().all(is_exact) => max_records.to_string(),
+        // Brokers before 0.5.0 do not say which offsets a jump has skipped.
+        _ if stream.losses.is_some() && shards.iter().any(may_hide_jump) => "-".to_owned(),
+        // Committed offsets, the state of groups and elections take offsets too.
+        StreamClass::Durable | StreamClass::Quorum | StreamClass::Unknown(_) => table::at_most(max_records),
+    }
 }
 
 fn may_hide_jump(shard: &Shard) -> bool {
@@ -221,7 +232,7 @@ fn shard_row(shard: &Shard, now: Timestamp) -> Vec<String> {
 fn oldest(shards: &[Shard], now: Timestamp) -> String {
     let oldest = shards
         .iter()
-        .filter(|shard| !shard.only_control_batches)
+        .filter(|shard| shard.records != Some(0))
         .filter_map(|shard| shard.oldest_record.as_ref()?.parse::<Timestamp>().ok())
         .min();
     let age = oldest.map(|time| table::age(now.duration_since(time).as_secs().try_into().unwrap_or(0)));
@@ -270,10 +281,10 @@ mod tests {
     }
 
     #[test]
-    fn only_a_memory_stream_has_an_exact_count_of_records() {
+    fn the_offsets_of_a_log_that_was_not_counted_are_an_upper_limit() {
         for (class, records) in [("memory", "3"), ("durable", "<=3"), ("quorum", "<=3")] {
             let stream = typed(&json!({"spec": {"class": class}})).unwrap();
-            let shards = [shard(json!({"firstOffset": 2, "nextOffset": 5}))];
+            let shards = [shard(json!({"state": "open", "firstOffset": 2, "nextOffset": 5}))];
             assert_eq!(stream_row(&stream, &shards, Timestamp::UNIX_EPOCH)[3], records);
         }
     }

@@ -14,7 +14,7 @@ async fn streams_are_listed_with_what_they_keep() {
             [
                 "NAME CLASS SHARDS RECORDS",
                 "orders memory 1 0",
-                "payments durable 1 <=2"
+                "payments durable 1 2"
             ]
         );
         assert_eq!(

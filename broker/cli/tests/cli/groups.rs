@@ -158,5 +158,9 @@ async fn a_stream_with_only_the_state_of_its_readers_counts_no_records() {
     assert!(rows("groups payments", 4).await[1].ends_with(" 0"));
     assert_eq!(rows("subscriptions list payments", 2).await[1], "archive 0");
     broker.felix("publish payments a").ends(0).await;
+    assert_eq!(rows("streams list", 4).await[2], "payments durable 1 1");
+    // The broker does not count a large log.
+    let large = ("x".repeat(100_000) + "\n").repeat(4);
+    broker.felix("publish payments").fed(large).await.ends(0).await;
     assert!(rows("streams list", 4).await[2].contains(" <="));
 }

@@ -43,12 +43,9 @@ async fn counts_and_lags_leave_out_the_jump() {
     let stream = &run(&broker, "streams copy --json").await.json()[0];
     assert!(stream["losses"].is_null() && stream["restoredAt"].is_string());
     assert_eq!(stream["shards"][0]["jumps"][0]["to"], json!(10_u64.pow(15)));
-    // The numbers are upper limits, because control batches take offsets too.
-    for (line, row, least) in [
-        ("streams", "copy", 4),
-        ("subscriptions copy", "audit", 3),
-        ("groups copy", "billing", 3),
-    ] {
+    assert_eq!(run(&broker, "streams").await.rows(4)[1], "copy durable 1 4");
+    // The lags are upper limits, because control batches take offsets too.
+    for (line, row, least) in [("subscriptions copy", "audit", 3), ("groups copy", "billing", 3)] {
         let text = run(&broker, line).await.text;
         let row = text.lines().find(|line| line.starts_with(row)).unwrap();
         let cell = row.split(' ').find_map(|cell| cell.strip_prefix("<=")).unwrap();

@@ -8,7 +8,7 @@ use axum::{
 };
 use felix_admin::{OffsetRange, Placement, Shard, ShardList};
 use felix_log::{Read, Reader, is_offset_jump};
-use felix_wire::{Batch, Nanos, Offset};
+use felix_wire::{Nanos, Offset};
 
 use super::{Api, error::ApiError, peers::request_all_peers};
 use crate::{
@@ -17,9 +17,11 @@ use crate::{
     shards::{shard::ShardHandle, streams::Stream},
 };
 
-/// The search for a shard's first record makes at most this many reads of this size. Most shards have one in the first read.
-const MAX_SEARCH_READS: usize = 32;
-const SEARCH_READ_BYTES: usize = 16 << 10;
+/// The records of a log up to this size are counted. A larger log is only read up to its first record, to see whether it has any.
+const MAX_COUNTED_BYTES: u64 = 256 << 10;
+/// A count makes at most this many reads of this size.
+const MAX_COUNT_READS: usize = 32;
+const COUNT_READ_BYTES: usize = 16 << 10;
 
 /// One for each shard. `None` without peers, or if the stream was deleted meanwhile.
 fn placements(broker: &AdminContext, stream: &Stream) -> Option<Vec<Placement>> {
@@ -82,7 +84,7 @@ pub(super) async fn local(broker: &AdminContext, stream: &Stream) -> ShardList {
             .await
             .and_then(|time| jiff::Timestamp::from_nanosecond(time.0.into()).ok());
         let status = shard.status();
-        let only_control_batches = has_only_control_batches(broker, &shard, status.offsets.clone()).await;
+        let records = count_records(broker, &shard, status.offsets.clone(), status.bytes).await;
         shards.push(Shard {
             shard: number,
             state: status.state.name().to_owned(),
@@ -94,7 +96,7 @@ pub(super) async fn local(broker: &AdminContext, stream: &Stream) -> ShardList {
             oldest_record: oldest.map(|time| time.to_string()),
             damaged: describe_ranges(&status.damaged),
             jumps: describe_ranges(shard.jumps().ranges()),
-            only_control_batches,
+            records,
         });
     }
     ShardList { shards }
@@ -122,42 +124,50 @@ async fn oldest_time(broker: &AdminContext, shard: &ShardHandle) -> Option<Nanos
         .ok()?
 }
 
-/// Whether these offsets of the shard are known to have no record. Elections, groups and named subscriptions take offsets too.
-async fn has_only_control_batches(
+/// The number of records at these offsets of a log of `bytes`, if a few reads can tell. Elections, groups and named subscriptions take
+/// offsets too.
+async fn count_records(
     broker: &AdminContext,
     shard: &ShardHandle,
     offsets: Range<Offset>,
-) -> bool {
-    let Some(log) = shard.disk_log() else {
-        return false;
-    };
+    bytes: u64,
+) -> Option<u64> {
+    let log = shard.disk_log()?;
     // A compacted shard begins before its log, and has the records in between in its snapshot.
     if offsets.is_empty() || offsets.start < log.first_offset() {
-        return false;
+        return None;
     }
     let mut reader = Reader::new(Arc::clone(log));
-    let search = broker
+    let count = broker
         .disk_reads
-        .search(move || reads_only_control_batches(&mut reader, offsets));
-    search.await.unwrap_or(false)
+        .search(move || count_in_log(&mut reader, offsets, bytes));
+    count.await.ok()?
 }
 
-fn reads_only_control_batches(reader: &mut Reader, offsets: Range<Offset>) -> io::Result<bool> {
+fn count_in_log(reader: &mut Reader, offsets: Range<Offset>, bytes: u64) -> io::Result<Option<u64>> {
     let mut next = offsets.start;
-    for _ in 0..MAX_SEARCH_READS {
-        next = match reader.read(next, SEARCH_READ_BYTES)? {
-            Read::Batches(batches) if batches.iter().all(Batch::is_control) => {
-                batches.last().map_or(next, Batch::next_offset)
+    let mut records = 0;
+    for _ in 0..MAX_COUNT_READS {
+        match reader.read(next, COUNT_READ_BYTES)? {
+            Read::Batches(batches) => {
+                for batch in batches.iter().filter(|batch| batch.base_offset() < offsets.end) {
+                    if !batch.is_control() {
+                        records += u64::from(batch.record_count());
+                    }
+                    next = batch.next_offset();
+                }
             }
             Read::Gap(gap) => match gap.to {
-                Some(to) if is_offset_jump(gap.from, to) => to,
-                Some(_) | None => return Ok(false),
+                Some(to) if is_offset_jump(gap.from, to) => next = to,
+                Some(_) | None => return Ok(None),
             },
-            Read::Batches(_) => return Ok(false),
-        };
+        }
         if next >= offsets.end {
-            return Ok(true);
+            return Ok(Some(records));
+        }
+        if records > 0 && bytes > MAX_COUNTED_BYTES {
+            break;
         }
     }
-    Ok(false)
+    Ok(None)
 }
