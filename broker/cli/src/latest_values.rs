@@ -33,6 +33,7 @@ pub(crate) async fn run(
             json: options.json,
             unwritten: Vec::new(),
             noted_gaps: Vec::new(),
+            was_following: true,
         };
         printer.run(&table, stop).await
     };
@@ -62,6 +63,7 @@ struct Printer<'a> {
     json: bool,
     unwritten: Vec<u8>,
     noted_gaps: Vec<Gap>,
+    was_following: bool,
 }
 
 impl Printer<'_> {
@@ -73,8 +75,13 @@ impl Printer<'_> {
             if let Some(key) = &self.flags.key
                 && entries.is_empty()
             {
+                let reason = if self.noted_gaps.is_empty() {
+                    "it was never published, or it was deleted"
+                } else {
+                    "it may have been among the lost records"
+                };
                 return Err(Failure::permanent(format!(
-                    "the key {} has no value: it was never published, or it was deleted",
+                    "the key {} has no value: {reason}",
                     key.display()
                 )));
             }
@@ -97,11 +104,15 @@ impl Printer<'_> {
                 .guard(async { Ok(timeout(POLL_INTERVAL, changes.next()).await) })
                 .await?;
             self.note_gaps(table);
-            let Ok(next) = waited else { continue };
+            let Ok(next) = waited else {
+                self.note_following(table);
+                continue;
+            };
             let mut next = next?;
             if next.is_none() {
                 return Ok(());
             }
+            self.note_following(table);
             while let Some(change) = next.take() {
                 self.add(&change.key, change.value.as_deref());
                 if self.unwritten.len() < WRITE_BYTES {
@@ -121,6 +132,21 @@ impl Printer<'_> {
             output::note(&format::gap(gap));
         }
         self.noted_gaps = gaps;
+    }
+
+    /// Reports when the table stops following its stream, and when it follows again.
+    fn note_following(&mut self, table: &Table) {
+        let is_following = table.is_following();
+        if mem::replace(&mut self.was_following, is_following) == is_following {
+            return;
+        }
+        output::note(if is_following {
+            "the table follows the stream again"
+        } else if table.is_rebuilding() {
+            "the values may be outdated, because there was a gap; reading the stream again"
+        } else {
+            "the values may be outdated, because a shard of the stream cannot be read; trying again"
+        });
     }
 
     /// Adds the line of a key. A deleted key has no value.

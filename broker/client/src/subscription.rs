@@ -66,6 +66,8 @@ pub struct SubscribeBuilder {
     pub(crate) policy: Option<SlowPolicy>,
     pub(crate) window: u64,
     pub(crate) until_end: bool,
+    /// See [`SubscribeParams::reports_rollback`].
+    pub(crate) reports_rollback: bool,
 }
 
 impl SubscribeBuilder {
@@ -81,6 +83,7 @@ impl SubscribeBuilder {
             policy: None,
             window: 0,
             until_end: false,
+            reports_rollback: false,
         }
     }
 
@@ -190,6 +193,7 @@ impl SubscribeBuilder {
             policy: self.policy,
             window: self.window,
             until_end: self.until_end,
+            reports_rollback: self.reports_rollback,
             delivery_timeout,
             links: links.clone(),
         });
@@ -355,7 +359,14 @@ impl Subscription {
     /// # }
     /// ```
     pub async fn next_batch(&mut self) -> Result<Option<BatchDelivery>, SubscribeError> {
-        poll_fn(|cx| self.poll_with(cx, Inbox::next_batch)).await
+        poll_fn(|cx| self.poll_next_batch(cx)).await
+    }
+
+    pub(crate) fn poll_next_batch(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Option<BatchDelivery>, SubscribeError>> {
+        self.poll_with(cx, Inbox::next_batch)
     }
 
     /// The next batch or gap that is already buffered.
@@ -416,6 +427,11 @@ impl Subscription {
             self.failed = Some(error.clone());
         }
         committed
+    }
+
+    /// Whether a broker served each of its shards when it was last polled.
+    pub(crate) fn are_all_shards_open(&self) -> bool {
+        self.shards.iter().all(ShardReader::is_open)
     }
 
     /// Whether the stream is a durable or a quorum stream.

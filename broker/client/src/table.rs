@@ -36,7 +36,10 @@ pub struct TableBuilder {
 impl TableBuilder {
     pub(crate) fn new(client: &Client, stream: &str) -> Self {
         Self {
-            subscribe: client.subscribe(stream).start(Start::Earliest),
+            subscribe: SubscribeBuilder {
+                reports_rollback: true,
+                ..client.subscribe(stream).start(Start::Earliest)
+            },
             max_bytes: DEFAULT_MAX_BYTES,
             max_queued_bytes: DEFAULT_MAX_QUEUED_BYTES,
         }
@@ -108,7 +111,8 @@ impl Shared {
 }
 
 /// The latest value of each key of a compacted stream, in this program's memory. A task keeps it current, also through restarts and
-/// failovers of brokers. While no broker can be reached, it has the last known values.
+/// failovers of brokers. While no broker can be reached, it has the last known values, and
+/// [`is_following`](Self::is_following) is false.
 ///
 /// After a gap, the table reads the stream again. It keeps its former values meanwhile, and then takes all new ones at once.
 /// Once it has ended, each read fails with the reason, so a table that no longer follows its stream is never taken for a current one.
@@ -167,6 +171,13 @@ impl Table {
         let snapshot = state.entries()?.to_vec();
         let queue = state.open_queue()?;
         Ok((snapshot, Changes::new(self.clone(), queue)))
+    }
+
+    /// Whether it gets the new records of all shards. While it does not, its values may be outdated: a broker cannot be reached, the
+    /// stream or the right to it is missing, or the table is rebuilding or has ended. A broker that dies without a word is noticed
+    /// only after a timeout.
+    pub fn is_following(&self) -> bool {
+        self.shared.lock().is_following()
     }
 
     /// Whether it is reading the stream again after a gap. It has the values from before the gap meanwhile.

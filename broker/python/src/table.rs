@@ -74,6 +74,11 @@ impl Table {
         Ok((to_dict(py, &snapshot)?, self.wrap(changes)?))
     }
 
+    fn is_following(&self) -> PyResult<bool> {
+        let (table, _) = self.0.get()?;
+        Ok(table.is_following())
+    }
+
     fn is_rebuilding(&self) -> PyResult<bool> {
         let (table, _) = self.0.get()?;
         Ok(table.is_rebuilding())

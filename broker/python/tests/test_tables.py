@@ -1,6 +1,7 @@
 """Tables follow a compacted stream, through restarts and gaps, within their limits."""
 
 import asyncio
+import shutil
 from itertools import islice
 
 import felix
@@ -43,12 +44,30 @@ def test_it_opens_complete_and_follows_through_a_restart(broker: Broker, client:
 @pytest.mark.parametrize("shards", [3, 2])
 def test_keys_that_are_gone_after_a_gap_are_reported_as_deleted(broker: Broker, client: felix.Client, shards: int) -> None:
     create_menu(broker, beer="4", wine="7")
-    prices, changes = client.table("menu").watch()
+    menu = client.table("menu")
+    prices, changes = menu.watch()
     assert prices == {b"beer": b"4", b"wine": b"7"}
+    assert menu.is_following
     broker.admin().delete_stream("menu")
+    until(lambda: not menu.is_following)
     create_menu(broker, shards, tea="2")
     assert list(islice(changes, 2)) == [Change(b"beer", None, b"4", after_gap=True), Change(b"wine", None, b"7", after_gap=True)]
     assert changes.receive().key == b"tea"
+
+
+def test_it_is_rebuilt_if_the_broker_returns_with_older_data(broker: Broker, client: felix.Client) -> None:
+    create_menu(broker, shards=1, beer="4")
+    data = broker.folder / "felix-data"
+    broker.kill()
+    older = shutil.copytree(data, broker.folder / "older")
+    broker.start()
+    client.publisher("menu").publish("7", key="wine")
+    changes = client.table("menu").changes()
+    broker.kill()
+    shutil.rmtree(data)
+    older.rename(data)
+    broker.start()
+    assert changes.receive() == Change(b"wine", None, b"7", after_gap=True)
 
 
 def test_its_limits_end_the_changes_or_the_table(broker: Broker, client: felix.Client) -> None:

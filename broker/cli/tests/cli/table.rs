@@ -49,6 +49,11 @@ async fn it_follows_the_changes() {
     let deleting = broker.felix("publish menu --from-json").fed(DELETE_TEA).await;
     deleting.ends(0).await;
     assert_eq!(following.line().await, "tea\t(deleted)");
+    broker.felix("streams delete menu --yes").ends(0).await;
+    following.await_note("may be outdated").await;
+    let spec = json!({ "class": "durable", "compaction": {} });
+    broker.stream("menu", spec).await;
+    following.await_note("follows the stream again").await;
     following.ctrl_c();
     following.ends(130).await;
 }

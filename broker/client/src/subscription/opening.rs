@@ -33,6 +33,9 @@ pub(super) struct SubscribeParams {
     pub(super) policy: Option<SlowPolicy>,
     pub(super) window: u64,
     pub(super) until_end: bool,
+    /// Whether it is an error that a shard ends before the position at which it is reopened, as it does on an older copy of its
+    /// volume. Otherwise the subscription waits until the shard has reached that position.
+    pub(super) reports_rollback: bool,
     /// How long the stream or the right to it may be missing before the subscription ends.
     pub(super) delivery_timeout: Duration,
     pub(super) links: Arc<Links>,
@@ -146,6 +149,10 @@ pub(super) async fn open_again(
                 code: code @ ErrorCode::LogFailed,
                 message,
             }) => return Err(SubscribeError::Refused { code, message }),
+            Err(OpenFailure::Broker {
+                code: code @ ErrorCode::StartBeyondEnd,
+                message,
+            }) if params.reports_rollback => return Err(SubscribeError::Refused { code, message }),
             // A restart of the leader causes no error. If it stays unavailable, the user has to learn of that.
             Err(OpenFailure::Broker {
                 code: code @ ErrorCode::NotLeader,

@@ -126,6 +126,10 @@ impl ShardReader {
         self.cursor.horizon()
     }
 
+    pub(super) fn is_open(&self) -> bool {
+        matches!(self.state, State::Open(_))
+    }
+
     pub(super) fn is_finished(&self) -> bool {
         matches!(self.state, State::Finished)
     }

@@ -1,6 +1,6 @@
 //! Decides what a table does after a gap or an error of its subscription. It is pure.
 
-use felix_wire::{ErrorKind, GapReason};
+use felix_wire::{ErrorCode, ErrorKind, GapReason};
 
 use crate::error::SubscribeError;
 use crate::record::Gap;
@@ -43,7 +43,15 @@ pub(super) fn after_gap(phase: Phase, gap: &Gap, attempt: u32) -> Next {
 
 /// See [`after_gap`] for `attempt`.
 pub(super) fn after_error(phase: Phase, error: &SubscribeError, attempt: u32) -> Next {
-    if matches!(error, SubscribeError::ShardsChanged { .. }) {
+    let is_another_log = matches!(
+        error,
+        SubscribeError::ShardsChanged { .. }
+            | SubscribeError::Refused {
+                code: ErrorCode::StartBeyondEnd,
+                ..
+            }
+    );
+    if is_another_log {
         return start_over(phase, attempt);
     }
     let is_transient =
@@ -65,7 +73,7 @@ fn start_over(phase: Phase, attempt: u32) -> Next {
 
 #[cfg(test)]
 mod tests {
-    use felix_wire::{ErrorCode, Lost};
+    use felix_wire::Lost;
 
     use super::Next::{Fail, ReadOn, StartOver};
     use super::*;
@@ -111,6 +119,7 @@ mod tests {
             (refused(ErrorCode::LogFailed), [Fail, ReadOn, ReadOn]),
             (SubscribeError::CannotCatchUp { shard: 0 }, [Fail, ReadOn, ReadOn]),
             (SubscribeError::ShardsChanged { shards: 2 }, [StartOver; 3]),
+            (refused(ErrorCode::StartBeyondEnd), [StartOver; 3]),
             (refused(ErrorCode::UnknownStream), [Fail; 3]),
             (refused(ErrorCode::Forbidden), [Fail; 3]),
         ] {

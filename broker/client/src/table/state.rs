@@ -16,6 +16,7 @@ pub(super) struct State {
     entries: Result<Entries, TableError>,
     gaps: Vec<Gap>,
     is_rebuilding: bool,
+    are_all_shards_open: bool,
     queues: BTreeMap<QueueId, Queue>,
     next_queue: u64,
     max_queued_bytes: u64,
@@ -80,6 +81,7 @@ impl State {
             entries: Ok(entries),
             gaps,
             is_rebuilding: false,
+            are_all_shards_open: true,
             queues: BTreeMap::new(),
             next_queue: 0,
             max_queued_bytes,
@@ -96,6 +98,14 @@ impl State {
 
     pub(super) fn is_rebuilding(&self) -> bool {
         self.is_rebuilding && self.entries.is_ok()
+    }
+
+    pub(super) fn is_following(&self) -> bool {
+        self.are_all_shards_open && !self.is_rebuilding && self.entries.is_ok()
+    }
+
+    pub(super) fn set_all_shards_open(&mut self, are_open: bool) {
+        self.are_all_shards_open = are_open;
     }
 
     /// Applies a record; see [`Entries::apply`]. An error ends the table at once, so that nobody sees a part of a batch.
@@ -126,6 +136,7 @@ impl State {
         *entries = rebuilt;
         self.gaps = gaps;
         self.is_rebuilding = false;
+        self.are_all_shards_open = true;
     }
 
     /// Frees the entries. The first reason stays.

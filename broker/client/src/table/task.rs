@@ -1,5 +1,6 @@
 //! Reads a table's stream: from the start until it is caught up, and then each new batch. [`recovery`] decides when it starts over.
 
+use std::future::poll_fn;
 use std::sync::Arc;
 
 use tokio::task::coop::consume_budget;
@@ -115,7 +116,15 @@ impl Source {
 
     /// Handles the next delivery. The records of a batch are applied under one lock, so readers see all of them or none.
     async fn follow(&self, subscription: &mut Subscription, shared: &Shared) -> Result<(), StopReason> {
-        match subscription.next_batch().await {
+        // A subscription opens its shards again without an error, so only its state shows that one is missing.
+        let next = poll_fn(|cx| {
+            let polled = subscription.poll_next_batch(cx);
+            shared
+                .lock()
+                .set_all_shards_open(subscription.are_all_shards_open());
+            polled
+        });
+        match next.await {
             Ok(Some(BatchDelivery::Batch(batch))) => {
                 Ok(shared.update(|state| for_each_record(&batch, |key, value| state.apply(key, value)))?)
             }
@@ -150,7 +159,7 @@ impl Source {
             Next::StartOver => {
                 tracing::warn!(
                     stream,
-                    "the table reads its stream again, because that was created anew"
+                    "the table reads its stream again, because that was created anew or restored"
                 );
                 Err(StopReason::StartOver)
             }

@@ -48,6 +48,11 @@ class BaseTable(Mapping[bytes, bytes]):
         return self.snapshot().items()
 
     @property
+    def is_following(self) -> bool:
+        """Whether it gets the new records of all shards. While it does not, its values may be outdated."""
+        return self._native.is_following()
+
+    @property
     def is_rebuilding(self) -> bool:
         """Whether it is reading the stream again after a gap. It has the values from before the gap meanwhile."""
         return self._native.is_rebuilding()
