@@ -15,6 +15,7 @@ mod compacted_streams;
 mod compaction_settings;
 mod connections_are_shared_evenly;
 mod connections_stay_on_their_lane;
+mod delivery_latency;
 mod durable_streams;
 mod groups;
 mod groups_are_administered;

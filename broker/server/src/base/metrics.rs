@@ -67,7 +67,7 @@ impl Metrics {
         self.publish_ack.observe(nanoseconds);
     }
 
-    /// Batches were handed to QUIC for a subscription, `nanoseconds` after the oldest of them was stored.
+    /// Batches were sent, `nanoseconds` after the oldest of them was stored. Only a reader that has once caught up gives that time.
     pub(crate) fn observe_delivered(&self, records: u64, bytes: u64, nanoseconds: Option<u64>) {
         self.subscribe_records.inc_by(records);
         self.subscribe_bytes.inc_by(bytes);

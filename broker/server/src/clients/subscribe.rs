@@ -192,6 +192,7 @@ async fn open_and_serve(
         credit: (request.credit > 0).then_some(request.credit),
         sent: 0,
         writing: false,
+        has_caught_up: terms.from >= shard.tail(),
         deliveries: Vec::new(),
     };
     grant.show(Detail::Subscription(Arc::clone(&subscription.progress)));
@@ -229,6 +230,8 @@ struct Subscription<'a> {
     sent: u64,
     /// A write is under way, so the QUIC stream may be in the middle of a frame.
     writing: bool,
+    /// It has once reached the end of the shard. Until then, the age of its records says nothing about latency.
+    has_caught_up: bool,
     /// Kept for its allocation.
     deliveries: Vec<Delivery>,
 }
@@ -328,6 +331,8 @@ impl Subscription<'_> {
         }
         let source = self.cursor.poll(credit, &mut self.deliveries).await?;
         if self.deliveries.is_empty() {
+            // The log also has nothing while a damaged batch waits for its repair.
+            self.has_caught_up |= source == Source::Ring;
             return Ok(None);
         }
         let write = Write::of(&mut self.deliveries, source);
@@ -372,9 +377,10 @@ impl Subscription<'_> {
         if let Some(next) = write.next {
             self.progress.advance(next);
         }
-        let latency = write
-            .oldest
-            .map(|oldest| self.context.clock.now().0.saturating_sub(oldest.0));
+        let latency = match write.oldest {
+            Some(oldest) if self.has_caught_up => Some(self.context.clock.now().0.saturating_sub(oldest.0)),
+            Some(_) | None => None,
+        };
         self.context
             .metrics
             .observe_delivered(write.records, write.bytes, latency);

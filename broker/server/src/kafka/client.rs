@@ -9,7 +9,7 @@ use felix_access::Credential;
 use felix_kafka::{ErrorCode, Refusal};
 use felix_wire::{Incarnation, StreamName};
 
-use super::{context::KafkaContext, produce::Publishers};
+use super::{context::KafkaContext, fetch::CaughtUp, produce::Publishers};
 use crate::{
     auth::{
         link::{Link, Socket},
@@ -40,6 +40,7 @@ pub(super) struct Client {
     /// The `client.id` of its first request.
     pub(super) id: String,
     pub(super) publishers: Publishers,
+    pub(super) caught_up: CaughtUp,
     /// A right is checked at its first use, and from then on by the session's review, as over QUIC.
     grants: Mutex<HashMap<(Incarnation, Action), Granted>>,
 }
@@ -73,6 +74,7 @@ impl Client {
             session,
             id,
             publishers: Publishers::default(),
+            caught_up: CaughtUp::default(),
             grants: Mutex::default(),
         })
     }

@@ -1,5 +1,6 @@
-//! Fetch: reads the partitions in turn, and waits until there are enough records or the time is up. Nothing outlives the request.
+//! Fetch: reads the partitions in turn, and waits until there are enough records or the time is up. No cursor outlives the request.
 
+mod caught_up;
 mod reading;
 
 use std::{future::poll_fn, task::Poll, time::Duration};
@@ -15,6 +16,7 @@ use tokio::time::{self, Instant};
 
 use super::{client::Client, partition::Partition};
 use crate::auth::policy::Action;
+pub(super) use caught_up::CaughtUp;
 use reading::{Reading, Room};
 
 /// The longest wait for records, whatever the client asks for.

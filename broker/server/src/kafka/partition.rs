@@ -5,7 +5,7 @@ use std::{ops::Range, sync::Arc};
 use felix_core::Delivery;
 use felix_kafka::{ErrorCode, NANOS_PER_MILLI, Refusal, is_of_former_incarnation, memory_base};
 use felix_log::OFFSET_JUMP;
-use felix_wire::{Batch, Offset, ShardId, SlowPolicy, Start, Subscribe};
+use felix_wire::{Batch, Incarnation, Offset, ShardId, SlowPolicy, Start, Subscribe};
 use tokio::time::{self, Instant};
 
 use super::client::Client;
@@ -51,6 +51,11 @@ impl Partition {
             })?
             .map_err(|reason| Refusal::new(ErrorCode::KafkaStorageError, reason))?;
         Ok(Self { stream, id, shard })
+    }
+
+    /// Tells it from all other partitions, also from those of a former stream with the same name.
+    pub(super) fn key(&self) -> (Incarnation, ShardId) {
+        (self.stream.incarnation(), self.id)
     }
 
     /// What Kafka's offsets are above Felix's.

@@ -28,9 +28,9 @@ metrics! {
         "Times that a stream's rate limit has delayed a publisher or refused a batch";
     PUBLISH_RECORDS = "counter" "felix_publish_records_total" [""] "Records stored";
     PUBLISH_BYTES = "counter" "felix_publish_bytes_total" [""] "Bytes stored, headers included";
-    SUBSCRIBE_RECORDS = "counter" "felix_subscribe_records_total" [""] "Records sent to subscriptions";
+    SUBSCRIBE_RECORDS = "counter" "felix_subscribe_records_total" [""] "Records sent to subscriptions, groups and Kafka's consumers";
     SUBSCRIBE_BYTES = "counter" "felix_subscribe_bytes_total" [""]
-        "Bytes sent to subscriptions, headers included";
+        "Bytes of these records, headers included";
     STREAM_PUBLISHED_RECORDS = "counter" "felix_stream_published_records_total" ["stream"]
         "Records that a stream has stored and acknowledged";
     STREAM_PUBLISHED_BYTES = "counter" "felix_stream_published_bytes_total" ["stream"]
@@ -46,10 +46,10 @@ metrics! {
     PUBLISH_ACK = "histogram" "felix_publish_ack_seconds" [""]
         "Time from receiving a batch to sending its acknowledgement";
     DELIVERY = "histogram" "felix_delivery_seconds" [""]
-        "Time from storing a batch to sending it from memory, one observation for each write to a subscription";
+        "Time from storing a batch to sending it to a subscription or Kafka consumer that has once reached the end of the shard";
     SHED_REQUESTS = "counter" "felix_requests_shed_total" [""]
         "Requests that failed because their responders could not have answered them in time";
-    CONNECTIONS = "gauge" "felix_connections" [""] "Client connections";
+    CONNECTIONS = "gauge" "felix_connections" [""] "Connections of Felix's clients. Those of Kafka's clients are in felix_kafka_connections";
     TRANSPORT_CONNECTIONS = "gauge" "felix_transport_connections" ["transport"]
         "Client connections by transport: udp or tcp. Those that other brokers forward count as udp";
     CONNECTIONS_REFUSED = "counter" "felix_connections_refused_total" [""]

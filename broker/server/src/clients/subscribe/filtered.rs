@@ -53,6 +53,7 @@ impl Subscription<'_> {
             .poll(&mut self.cursor, credit, &mut self.deliveries)
             .await?;
         if polled.items.is_empty() && polled.read_bytes == 0 {
+            self.has_caught_up |= polled.source == Source::Ring;
             return Ok(None);
         }
         let is_parked = filter.is_parked();
@@ -71,6 +72,7 @@ impl Subscription<'_> {
             self.write(send, write, polled.source).await?;
         }
         if is_parked {
+            self.has_caught_up = true;
             task::consume_budget().await;
         } else {
             // Neither credit nor flow control stops a subscription that filters a backlog in which nothing matches.

@@ -28,7 +28,7 @@ pub(super) struct Write {
     pub(super) deliver_bytes: u64,
     pub(super) records: u64,
     pub(super) bytes: u64,
-    /// When the first batch was stored. `None` for batches from the disk, whose age says nothing about latency.
+    /// When the first batch with records was stored.
     pub(super) oldest: Option<Nanos>,
     /// The offset after the last delivery.
     pub(super) next: Option<Offset>,
@@ -91,9 +91,7 @@ impl Write {
     #[inline]
     fn add_records(&mut self, range: Range<Offset>, matches: Matches, source: Source, joined: &mut BytesMut) {
         let (batch, bytes) = (&matches.batch, matches.batch.len() as u64);
-        if source == Source::Ring {
-            self.oldest.get_or_insert_with(|| batch.append_time());
-        }
+        self.oldest.get_or_insert_with(|| batch.append_time());
         self.records += matches.records;
         self.bytes += bytes;
         let before = joined.len();

@@ -8,7 +8,7 @@ use felix_kafka::{
     messages::fetch::{FetchPartition, Fetched},
 };
 use felix_log::{Conversion, Read, is_offset_jump};
-use felix_wire::{Batch, GapReason, Offset, Start};
+use felix_wire::{Batch, GapReason, Nanos, Offset, Start};
 use tokio::sync::futures::Notified;
 
 use crate::{
@@ -42,6 +42,10 @@ pub(super) struct Reading<'a> {
     offsets: Range<i64>,
     records: Vec<u8>,
     record_count: u64,
+    /// The consumer has once reached the end of the partition, and has not changed its position since.
+    has_caught_up: bool,
+    /// When the first batch was stored that it gets after that.
+    oldest: Option<Nanos>,
     /// There are more records than the response takes.
     is_full: bool,
     _held: Option<HeldByWrite<'a>>,
@@ -53,6 +57,8 @@ impl<'a> Reading<'a> {
         asked: FetchPartition,
         partition: Result<&'a Partition, ErrorCode>,
     ) -> Self {
+        let has_caught_up =
+            partition.is_ok_and(|partition| client.caught_up.take(partition.key()) == Some(asked.offset));
         Self {
             client,
             asked,
@@ -61,6 +67,8 @@ impl<'a> Reading<'a> {
             offsets: -1..-1,
             records: Vec::new(),
             record_count: 0,
+            has_caught_up,
+            oldest: None,
             is_full: false,
             _held: None,
         }
@@ -189,6 +197,7 @@ impl<'a> Reading<'a> {
     /// No record follows. Any other high watermark would show a lag that never ends.
     fn end_here(&mut self) {
         self.offsets = self.offsets.start.min(self.next)..self.next;
+        self.has_caught_up = true;
     }
 
     /// Appends a batch, unless the records would then exceed `limit`. `gap` lies before it.
@@ -217,6 +226,9 @@ impl<'a> Reading<'a> {
         };
         if let Some(reason) = gap {
             self.report_gap(partition, reason, partition.to_kafka(offsets.start));
+        }
+        if self.has_caught_up {
+            self.oldest.get_or_insert_with(|| batch.append_time());
         }
         self.record_count += u64::from(count);
         self.next = partition.to_kafka(offsets.end);
@@ -259,13 +271,16 @@ impl<'a> Reading<'a> {
     }
 
     pub(super) fn finish(self) -> Fetched {
+        if let (Ok(partition), true) = (self.partition, self.has_caught_up) {
+            self.client.caught_up.insert(partition.key(), self.next);
+        }
         if let (Ok(partition), 1..) = (self.partition, self.record_count) {
             let (records, bytes) = (self.record_count, self.bytes() as u64);
-            self.client
-                .context
-                .clients
-                .metrics
-                .observe_delivered(records, bytes, None);
+            let clients = &self.client.context.clients;
+            let latency = self
+                .oldest
+                .map(|oldest| clients.clock.now().0.saturating_sub(oldest.0));
+            clients.metrics.observe_delivered(records, bytes, latency);
             partition
                 .stream
                 .counters()
