@@ -63,6 +63,28 @@ async fn the_former_values_stay_until_the_rebuild_is_complete() {
 }
 
 #[tokio::test]
+async fn a_table_says_when_it_does_not_follow_its_stream() {
+    let broker = broker(2).await;
+    let client = broker.client().await;
+    publish(&client, &[("beer", "4")]).await;
+    let table = client.table(STREAM).open().await.unwrap();
+    assert!(table.is_following());
+
+    broker.close_to_subscribers(Some(ErrorCode::NotLeader));
+    broker.drop_connections();
+    while table.is_following() {
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(text(&table), "beer=4");
+    broker.close_to_subscribers(None);
+    while !table.is_following() {
+        tokio::task::yield_now().await;
+    }
+    table.close();
+    assert!(!table.is_following());
+}
+
+#[tokio::test]
 async fn a_table_ends_with_its_runtime() {
     let broker = broker(2).await;
     let builder = broker.builder();

@@ -281,11 +281,22 @@ mod tests {
     }
 
     #[test]
-    fn the_offsets_of_a_log_that_was_not_counted_are_an_upper_limit() {
-        for (class, records) in [("memory", "3"), ("durable", "<=3"), ("quorum", "<=3")] {
+    fn records_are_exact_only_if_those_of_each_shard_are_known() {
+        let uncounted = json!({"state": "open", "firstOffset": 2, "nextOffset": 5});
+        let counted = json!({"state": "full", "nextOffset": 5, "records": 1});
+        let empty = json!({"state": "open"});
+        let waiting = json!({"state": "waiting"});
+        for (class, shards, expected) in [
+            ("memory", [&uncounted, &empty], "3"),
+            ("durable", [&uncounted, &empty], "<=3"),
+            ("quorum", [&uncounted, &counted], "<=4"),
+            ("quorum", [&counted, &empty], "1"),
+            ("durable", [&counted, &waiting], "-"),
+            ("memory", [&uncounted, &waiting], "-"),
+        ] {
             let stream = typed(&json!({"spec": {"class": class}})).unwrap();
-            let shards = [shard(json!({"state": "open", "firstOffset": 2, "nextOffset": 5}))];
-            assert_eq!(stream_row(&stream, &shards, Timestamp::UNIX_EPOCH)[3], records);
+            let shards = shards.map(|json| shard(json.clone()));
+            assert_eq!(records(&stream, &shards), expected, "{class} {shards:?}");
         }
     }
 }
