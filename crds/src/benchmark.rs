@@ -59,7 +59,7 @@ use crate::{
 ))]
 #[x_kube(validation = Rule::new(
     "has(self.sweep) == has(oldSelf.sweep) && has(self.scheduling) == has(oldSelf.scheduling)"
-).message("sweep and scheduling cannot be added or removed: make another FelixBenchmark instead"))]
+).message("sweep and scheduling cannot be added or removed: create another FelixBenchmark instead"))]
 #[x_kube(validation = Rule::new("self.pods == 1 || !has(self.sweep) || !(self.sweep.name in ['requests', 'work'])").message(
     "spec.pods: set it to 1; in the sweeps requests and work, both ends of a record must be in one pod"
 ))]
@@ -69,51 +69,51 @@ use crate::{
 pub struct FelixBenchmarkSpec {
     /// The FelixCluster to measure, in the same namespace. It cannot change.
     #[x_kube(validation = Rule::new("self == oldSelf").message(
-        "clusterRef cannot change: make another FelixBenchmark instead"
+        "clusterRef cannot change: create another FelixBenchmark instead"
     ))]
     pub cluster_ref: ClusterReference,
     /// The FelixStream to use, in the same namespace. Its class is the one that is measured. It cannot change.
     #[x_kube(validation = Rule::new("self == oldSelf").message(
-        "streamRef cannot change: make another FelixBenchmark instead"
+        "streamRef cannot change: create another FelixBenchmark instead"
     ))]
     pub stream_ref: StreamReference,
     /// The latency matrix: a preset or rows of your own. Set either latency or sweep. It cannot change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new(unchanged::latency()).message(
-        "latency cannot change: make another FelixBenchmark instead"
+        "latency cannot change: create another FelixBenchmark instead"
     ))]
     pub latency: Option<LatencySpec>,
     /// A sweep to run in place of the latency matrix. It measures Felix alone, on the one stream. It cannot change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
-        "sweep cannot change: make another FelixBenchmark instead"
+        "sweep cannot change: create another FelixBenchmark instead"
     ))]
     pub sweep: Option<SweepSpec>,
     /// How often each row or point is measured. The status has the medians. It cannot change.
     #[serde(default = "one")]
     #[schemars(range(min = 1, max = 10))]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
-        "trials cannot change: make another FelixBenchmark instead"
+        "trials cannot change: create another FelixBenchmark instead"
     ))]
     pub trials: i32,
     /// Number of load pods, which share the publishers and subscribers of each row. It cannot change.
     #[serde(default = "one")]
     #[schemars(range(min = 1, max = 64))]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
-        "pods cannot change: make another FelixBenchmark instead"
+        "pods cannot change: create another FelixBenchmark instead"
     ))]
     pub pods: i32,
     /// How the load pods connect. auto is UDP, and TCP if UDP does not answer. It cannot change.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
-        "transport cannot change: make another FelixBenchmark instead"
+        "transport cannot change: create another FelixBenchmark instead"
     ))]
     pub transport: BenchmarkTransport,
     /// Where the load pods may run. By default they have the brokers' node selector, tolerations and required node affinity. They
     /// always prefer nodes without a broker and without another load pod. It cannot change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new(unchanged::scheduling()).message(
-        "scheduling cannot change: make another FelixBenchmark instead"
+        "scheduling cannot change: create another FelixBenchmark instead"
     ))]
     #[x_kube(validation = Rule::new("!has(self.spread)").message(
         "scheduling.spread is only for brokers: leave it out, since load pods always prefer different nodes"
@@ -122,13 +122,13 @@ pub struct FelixBenchmarkSpec {
     /// Timeout for the run, for example 1h30m. 30m by default. It cannot change.
     #[serde(default = "half_an_hour")]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
-        "deadline cannot change: make another FelixBenchmark instead"
+        "deadline cannot change: create another FelixBenchmark instead"
     ))]
     pub deadline: DurationText,
     /// CPU and memory of each load pod, with the defaults of a broker. It cannot change.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
-        "resources cannot change: make another FelixBenchmark instead"
+        "resources cannot change: create another FelixBenchmark instead"
     ))]
     pub resources: ResourceSpec,
     /// While this is true, the Job is stopped. A run that had begun starts over.

@@ -187,7 +187,7 @@ pub struct FelixClusterSpec {
     /// (status.defaultImage).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<ImageSpec>,
-    /// A release that the brokers must be able to roll back to, such as 0.3.0. They then write no newer formats. Set it before or
+    /// The version of a release that the brokers must be able to roll back to. They then write no newer formats. Set it before or
     /// with an upgrade, and remove it when you trust the new version. A change restarts the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]

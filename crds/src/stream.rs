@@ -75,31 +75,31 @@ use crate::{
     "slowSubscriber: leave it out with class durable or quorum; slow subscribers read from the disk and lose nothing that retention keeps"
 ))]
 #[x_kube(validation = Rule::new("self.class != 'memory' || !has(self.retention)").message(
-    "retention: leave it out, or make a stream with class durable or quorum; a memory stream keeps what fits into ringBytes"
+    "retention: leave it out, or create a stream with class durable or quorum; a memory stream keeps what fits into ringBytes"
 ))]
 #[x_kube(validation = Rule::new("has(self.streamName) == has(oldSelf.streamName)").message(
-    "streamName cannot be added or removed later: make another FelixStream instead"
+    "streamName cannot be added or removed later: create another FelixStream instead"
 ))]
 #[x_kube(validation = Rule::new(
     "(has(self.partitioner) && self.partitioner == 'kafka') == (has(oldSelf.partitioner) && oldSelf.partitioner == 'kafka')"
 ).message(
-    "partitioner cannot change: keys would move between shards; make another FelixStream instead"
+    "partitioner cannot change: keys would move between shards; create another FelixStream instead"
 ))]
 #[x_kube(validation = Rule::new("self.class != 'memory' || !has(self.compacted) || !self.compacted").message(
-    "compacted: leave it out, or make a stream with class durable or quorum"
+    "compacted: leave it out, or create a stream with class durable or quorum"
 ))]
 #[x_kube(validation = Rule::new("!has(self.deletionRetention) || (has(self.compacted) && self.compacted)").message(
-    "deletionRetention: leave it out, or make a stream with compacted: true"
+    "deletionRetention: leave it out, or create a stream with compacted: true"
 ))]
 #[x_kube(validation = Rule::new(
     "(has(self.compacted) && self.compacted) == (has(oldSelf.compacted) && oldSelf.compacted)"
 ).message(
-    "compacted cannot change: make another FelixStream instead"
+    "compacted cannot change: create another FelixStream instead"
 ))]
 pub struct FelixStreamSpec {
     /// The FelixCluster that holds the stream, in the same namespace. It cannot change.
     #[x_kube(validation = Rule::new("self == oldSelf").message(
-        "clusterRef cannot change: make another FelixStream instead"
+        "clusterRef cannot change: create another FelixStream instead"
     ))]
     pub cluster_ref: ClusterReference,
     /// Name of the stream for clients: up to 253 letters, digits, `_`, `.` and `-`, with a letter or digit at both
@@ -110,7 +110,7 @@ pub struct FelixStreamSpec {
         "streamName: use 1 to 253 ASCII letters, digits, '_', '.' and '-', with a letter or a digit at both ends"
     ))]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
-        "streamName cannot change: make another FelixStream instead"
+        "streamName cannot change: create another FelixStream instead"
     ))]
     pub stream_name: Option<String>,
     /// Durability of an acknowledged record. memory (the default): it is lost when the broker stops. durable: it is synced to the
@@ -118,14 +118,14 @@ pub struct FelixStreamSpec {
     /// cluster needs 3 brokers or more. It cannot change.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
-        "class cannot change: make another FelixStream instead"
+        "class cannot change: create another FelixStream instead"
     ))]
     pub class: StreamClass,
     /// Number of shards (partitions), among which records are divided by their keys. 1 by default. It cannot change.
     #[serde(default = "one")]
     #[schemars(range(min = 1, max = 64))]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
-        "shards cannot change: records would move between shards; make another FelixStream instead"
+        "shards cannot change: records would move between shards; create another FelixStream instead"
     ))]
     pub shards: i32,
     /// With kafka, Kafka's producers may send records with keys to several shards. felix by default. It cannot change.

@@ -597,7 +597,7 @@ spec:
                   rule: self.type == 'LoadBalancer' || !(has(self.className) || has(self.sourceRanges))
               holdFormatsAt:
                 description: |-
-                  A release that the brokers must be able to roll back to, such as 0.3.0. They then write no newer formats. Set it before or
+                  The version of a release that the brokers must be able to roll back to. They then write no newer formats. Set it before or
                   with an upgrade, and remove it when you trust the new version. A change restarts the brokers.
                 maxLength: 16
                 type: string
@@ -1196,7 +1196,7 @@ spec:
                     - message: 'url: write s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX, with letters, digits and -._'
                       rule: self.matches('^(s3|gs|az)://[-a-zA-Z0-9._]+(/[-a-zA-Z0-9._/]*)?$')
                   writer:
-                    description: Chooses between the backups of several clusters. If that is needed, condition Recovered lists them. It needs brokers of 0.5.0.
+                    description: Chooses between the backups of several clusters. If that is needed, condition Recovered lists them.
                     maxLength: 64
                     type: string
                     x-kubernetes-validations:

@@ -89,7 +89,7 @@ pub(crate) async fn run(
     }
     if !failed.is_empty() && done.streams > 0 {
         done.warn(
-            "the positions of all consumers stay as in the last backup in which no stream has failed"
+            "the positions of consumers are not updated; they stay as in the last backup in which no stream failed"
                 .to_owned(),
         );
     }
@@ -179,7 +179,8 @@ fn warnings(manifest: &Manifest, writer: &Writer, clock_offset: SignedDuration) 
             "behind"
         };
         warnings.push(format!(
-            "this machine's clock is about {:#} {direction} that of the brokers, whose time the backup has; set the clocks",
+            "this machine's clock is about {:#} {direction} that of the brokers; the backup uses the brokers' time, but correct the \
+             clocks",
             clock_offset.abs()
         ));
     }

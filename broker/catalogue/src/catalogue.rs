@@ -177,7 +177,7 @@ pub enum ChangeError {
     #[error("there is no such stream")]
     NotFound,
     /// The catalogue is full.
-    #[error("the catalogue holds {MAX_STREAMS} streams, its limit; delete some first")]
+    #[error("the catalogue has reached its limit of {MAX_STREAMS} streams; delete some first")]
     Full,
     /// The change sets a limit, which 0.2.0 could not read. It succeeds after [`Catalogue::finalize_upgrade`].
     #[error("limits need all brokers at 0.3.0 or later, without held formats; finish the upgrade")]

@@ -137,7 +137,7 @@ impl Client {
             if Instant::now() + pause >= until {
                 break;
             }
-            tracing::debug!(%error, "waiting for what is not there yet");
+            tracing::debug!(%error, "waiting for a broker or a stream that is not available yet");
             sleep(pause).await;
             let Ok(next) = timeout_at(until, attempt()).await else {
                 break;

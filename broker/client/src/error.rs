@@ -346,11 +346,11 @@ pub enum PublishError {
     #[error("a requester's timeout must not be 0; set how long it waits for a reply, or leave it at 10 s")]
     ZeroTimeout,
     /// The broker's version does not support requests.
-    #[error("the broker does not know requests; upgrade it")]
+    #[error("the broker does not support requests; upgrade it")]
     RequestsUnsupported,
     /// The version of the shard's leader does not support records with an id.
     #[error(
-        "the broker does not know records with an id; upgrade it, and set the stream's deduplicationWindow"
+        "the broker does not support records with an id; upgrade it, and set the stream's deduplicationWindow"
     )]
     IdsUnsupported,
 }
@@ -369,6 +369,11 @@ fn refusal(code: ErrorCode, detail: u64) -> String {
     if code == ErrorCode::BeyondRetention {
         return format!(
             "{code}: deliver_at is not within the stream's retention of {detail} s; give an earlier time, or raise retention.age."
+        );
+    }
+    if code == ErrorCode::RateLimited && detail > 0 {
+        return format!(
+            "the broker refused: {code}: the shard has reached its stream's rate limit of {detail} bytes a second; slow down, or raise publishBytesPerSecond."
         );
     }
     let meaning = if code == ErrorCode::UnknownStream {
@@ -489,7 +494,7 @@ pub enum SubscribeError {
     #[error("only a named subscription can commit; open it with name(), or save its position() yourself")]
     NotNamed,
     /// The broker's version does not support named subscriptions.
-    #[error("the broker does not know named subscriptions; upgrade it, or use position() and resume()")]
+    #[error("the broker does not support named subscriptions; upgrade it, or use position() and resume()")]
     NamesUnsupported,
     /// The subscription was given both a name and a shard.
     #[error("a named subscription reads all shards; leave out either name() or shard()")]
@@ -506,7 +511,7 @@ pub enum SubscribeError {
         shard: u32,
     },
     /// The broker's version does not support keys and prefixes.
-    #[error("the broker does not know key filters; upgrade it, or subscribe without keys and prefixes")]
+    #[error("the broker does not support key filters; upgrade it, or subscribe without keys and prefixes")]
     FiltersUnsupported,
     /// The version of a shard's leader does not tell where the shard ends.
     #[error(
@@ -620,6 +625,7 @@ mod tests {
         let refused = |code, detail| format!("{:?}", PublishError::Refused { code, detail });
         assert!(refused(ErrorCode::UnknownStream, 0).contains("ready_timeout"));
         assert!(refused(ErrorCode::BatchTooLarge, 77).contains("77"));
+        assert!(refused(ErrorCode::RateLimited, 1024).contains("rate limit of 1024 bytes a second"));
         assert!(!refused(ErrorCode::Forbidden, 0).contains("detail"));
     }
 

@@ -29,7 +29,7 @@ pub enum AttachError {
         end: Offset,
     },
     /// The shard has the maximum number of cursors.
-    #[error("the shard has {limit} subscriptions, as many as it may")]
+    #[error("the shard has reached its limit of {limit} subscriptions")]
     TooMany {
         /// The maximum.
         limit: usize,

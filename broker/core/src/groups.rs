@@ -161,11 +161,12 @@ pub enum GroupRefusal {
     #[error("the group was deleted; open a new member to create it again")]
     Unknown,
     /// The stream has the maximum number of groups.
-    #[error("the stream has {MAX_GROUPS} groups, as many as it may; delete one with `felix groups`")]
+    #[error("the stream has reached its limit of {MAX_GROUPS} groups; delete one with `felix groups`")]
     TooManyGroups,
     /// The group has the maximum number of members, or the shard that of cursors.
     #[error(
-        "the group has {MAX_MEMBERS} members, or the shard as many subscriptions as it may; use fewer members, with more tasks in each"
+        "the group has reached its limit of {MAX_MEMBERS} members, or the shard its limit of subscriptions; use fewer members, with \
+         more tasks in each"
     )]
     TooManyMembers,
     /// The group is of this other kind.

@@ -43,7 +43,7 @@ pub enum NameRefusal {
     Unknown,
     /// The stream has the maximum number of named subscriptions.
     #[error(
-        "the stream has {MAX_NAMED_SUBSCRIPTIONS} names, as many as it may; delete one with the admin API"
+        "the stream has reached its limit of {MAX_NAMED_SUBSCRIPTIONS} named subscriptions; delete one with the admin API"
     )]
     TooMany,
     /// An offset commit covers records that nobody can have read.

@@ -104,7 +104,7 @@ pub struct RecoverySpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "bounds::time")]
     pub until: Option<String>,
-    /// Chooses between the backups of several clusters. If that is needed, condition Recovered lists them. It needs brokers of 0.5.0.
+    /// Chooses between the backups of several clusters. If that is needed, condition Recovered lists them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     #[x_kube(validation = Rule::new("self.matches('^[-a-zA-Z0-9]+$')").message(

@@ -158,7 +158,7 @@ impl BenchmarkReconciler {
         Ok(Progress::new(
             BenchmarkPhase::Pending,
             "JobCreated",
-            format!("Job {} was made", run.name),
+            format!("Job {} was created", run.name),
         ))
     }
 

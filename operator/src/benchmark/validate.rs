@@ -182,7 +182,7 @@ fn check_class(benchmark: &FelixBenchmark, stream: &FelixStream) -> Result<(), P
     let sweep = benchmark.spec.sweep.as_ref();
     if sweep.is_some_and(|sweep| sweep.name == "requests") && stream.spec.class != StreamClass::Memory {
         return Err(invalid(format!(
-            "spec.streamRef: the sweep requests needs a stream of class memory, and FelixStream {} is none",
+            "spec.streamRef: the sweep requests needs a stream of class memory, and FelixStream {} has another class",
             stream.name_any()
         )));
     }
@@ -223,7 +223,7 @@ fn ready_cluster<'a>(name: &str, cluster: Option<&'a FelixCluster>) -> Result<&'
     let Some(cluster) = cluster else {
         return Err(pending(
             "ClusterMissing",
-            format!("there is no FelixCluster {name} in this namespace: make it"),
+            format!("there is no FelixCluster {name} in this namespace: create it"),
         ));
     };
     let status = cluster.status.as_ref();
@@ -243,7 +243,7 @@ fn ready_stream(benchmark: &FelixBenchmark, stream: Option<&FelixStream>) -> Res
     let Some(stream) = stream else {
         return Err(pending(
             "StreamMissing",
-            format!("there is no FelixStream {name} in this namespace: make it"),
+            format!("there is no FelixStream {name} in this namespace: create it"),
         ));
     };
     if stream.spec.cluster_ref != benchmark.spec.cluster_ref {

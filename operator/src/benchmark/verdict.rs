@@ -85,7 +85,7 @@ pub(crate) fn progress(evidence: &Evidence<'_>) -> Progress {
     let Some(job) = evidence.job else {
         return Progress::failed(
             "JobDeleted",
-            "the Job was deleted before its results were in; make another FelixBenchmark to run again",
+            "the Job was deleted before it had stored its results; create another FelixBenchmark to run again",
         );
     };
     let complete = condition(job, "Complete");
@@ -117,7 +117,7 @@ fn completed(summary: Option<&Result<Summary, SummaryError>>) -> Progress {
             BenchmarkPhase::Succeeded,
             "ChecksPassed",
             format!(
-                "every record of every row ({}) arrived, unchanged and once",
+                "all records of all rows ({}) arrived exactly once and unchanged",
                 summary.rows.len()
             ),
         ),
@@ -125,7 +125,7 @@ fn completed(summary: Option<&Result<Summary, SummaryError>>) -> Progress {
         Some(Err(error)) => Progress::failed("ResultsUnreadable", error.to_string()),
         None => Progress::failed(
             "ResultsMissing",
-            "the Job ended well but left no summary in its ConfigMap",
+            "the Job succeeded, but left no summary in its ConfigMap",
         ),
     }
 }
@@ -165,8 +165,8 @@ fn checks_failed(summary: &Summary) -> Progress {
     }
     if first.dropped > 0 {
         message.push_str(
-            ". Nothing is dropped where readers keep up, a memory stream has slowSubscriber.allowBlock, or the retention of a \
-             durable stream keeps a whole row",
+            ". Records are dropped when subscribers do not keep up. To avoid that, set slowSubscriber.allowBlock on a memory \
+             stream, or give a durable stream a retention that holds all records of a row",
         );
     }
     Progress::failed("ChecksFailed", message)
@@ -290,7 +290,7 @@ fn under_way(job: &Job, evidence: &Evidence<'_>) -> Progress {
         return Progress::new(
             BenchmarkPhase::Running,
             "Ending",
-            "the pods end, and then their Job",
+            "waiting for the pods and their Job to end",
         );
     }
     let waiting = evidence
@@ -323,7 +323,7 @@ fn not_running(pod: &Pod, now: Timestamp) -> Option<Progress> {
         let timed_out =
             pods::scheduled_at(pod).is_some_and(|since| now.duration_since(since) >= IMAGE_PULL_TIMEOUT);
         if never || (not_yet && timed_out) {
-            let message = format!("the benchmark's image cannot be had: {message}");
+            let message = format!("the benchmark's image cannot be pulled: {message}");
             return Some(Progress::failed("ImageMissing", message));
         }
         return pending("Starting", message);

@@ -193,7 +193,7 @@ impl SharedBroker {
                     .map(|stream| (stream.name.clone(), stream))
                     .collect(),
                 Err(error) => {
-                    tracing::debug!(%error, "the streams were not listed; each is asked for by name");
+                    tracing::debug!(%error, "the streams could not be listed, so each is requested by name");
                     BTreeMap::new()
                 }
             };

@@ -65,8 +65,8 @@ impl Troubles {
     fn intact(&self) -> Finding {
         if let Some(shards) = &self.damaged {
             let message = format!(
-                "stored records of {shards} are damaged. Subscribers get a gap in their place, and all other records. Check the \
-                 disk. This condition ends when retention has deleted the damaged records"
+                "stored records of {shards} are damaged. Subscribers get a gap in place of these records, and still get all others. \
+                 Check the disk. This condition ends when retention has deleted the damaged records"
             );
             return Finding::no(LOGS_INTACT, "Damaged", message);
         }

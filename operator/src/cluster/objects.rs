@@ -147,7 +147,7 @@ async fn correct_storage(
             if let Some(stateful_set) = &observed.workload.stateful_set {
                 delete_if_same_uid(&api, stateful_set, PropagationPolicy::Orphan).await?;
             }
-            "the StatefulSet is made again for another class or size of volumes".to_owned()
+            "the StatefulSet is recreated, because the class or size of its volumes has changed".to_owned()
         }
         Correction::DeleteUnbound(claims) => {
             delete_waiting_pods(context, observed).await?;
@@ -155,7 +155,7 @@ async fn correct_storage(
             for claim in &claims {
                 delete_unchanged(&api, claim, PropagationPolicy::Background).await?;
             }
-            "claims without a volume are made again for another class or size".to_owned()
+            "claims without a volume are recreated, because their class or size has changed".to_owned()
         }
         Correction::Wait(message) | Correction::Foreign(message) => message,
     };
@@ -227,13 +227,14 @@ async fn publish_events(context: &Context, observed: &Observed, made: material::
         .as_ref()
         .is_none_or(|status| status.cluster_id.is_none());
     if made.ca && !first {
-        let note = "made a new CA; the condition CaReplaced tells until when copies of the bundle have to be renewed";
+        let note =
+            "created a new CA; condition CaReplaced says by when all copies of the CA bundle must be renewed";
         context.events.warning(cluster, "CaMade", note).await;
     }
     if made.server && !first {
         context
             .events
-            .normal(cluster, "CertificateMade", "made a new server certificate")
+            .normal(cluster, "CertificateMade", "created a new server certificate")
             .await;
     }
 }

@@ -170,7 +170,7 @@ pub(crate) fn refused(observed: &Observed, obstacle: &Obstacle, now: &str) -> Fe
     let progressing = Finding::no(
         PROGRESSING,
         obstacle.reason,
-        "until the object is changed, nothing is done but to renew the server certificate",
+        "until the FelixCluster is corrected, the operator only renews the server certificate",
     );
     not_kept(
         &observed.cluster,
@@ -230,7 +230,7 @@ fn retrying(obstacle: &Obstacle) -> Finding {
     Finding::yes(
         PROGRESSING,
         obstacle.reason,
-        format!("it is tried again: {}", obstacle.message),
+        format!("the operator tries again: {}", obstacle.message),
     )
 }
 
@@ -280,7 +280,8 @@ fn blocker(
         return Some(Finding::no(READY, obstacle.reason, &obstacle.message));
     }
     if held_back {
-        let message = "the brokers are not as the spec says: set spec.paused to false to carry it out";
+        let message =
+            "the brokers do not match the spec: set spec.paused to false, so that the operator applies it";
         return Some(Finding::no(READY, "Paused", message));
     }
     if cluster.replicas == 0 {
@@ -308,7 +309,7 @@ fn readiness(cluster: &ValidatedCluster, state: &ClusterState, health: &Health) 
             return Finding::no(
                 READY,
                 "Updating",
-                format!("pod {} is restarted to take the change", pod.name_any()),
+                format!("pod {} is restarting to apply the change", pod.name_any()),
             );
         }
         RestartStep::Wait(why) => return diagnose(cluster, state, why),
@@ -330,7 +331,7 @@ fn progress(observed: &Observed, state: &ClusterState, health: &Health, change: 
         return Finding::no(
             PROGRESSING,
             "Paused",
-            "spec.paused is true: nothing is written but this status",
+            "spec.paused is true, so the operator only updates this status",
         );
     }
     if let Some(obstacle) = &state.obstacle {
@@ -350,13 +351,13 @@ fn progress(observed: &Observed, state: &ClusterState, health: &Health, change: 
         RestartStep::Restart(pod) => Finding::yes(
             PROGRESSING,
             "Restarting",
-            format!("pod {} is restarted", pod.name_any()),
+            format!("pod {} is restarting", pod.name_any()),
         ),
         RestartStep::Wait(why) => Finding::yes(PROGRESSING, "Waiting", why),
         RestartStep::Settled if all_serve(state) => match change {
             Change::Postponed => Finding::no(PROGRESSING, "PendingRestart", pending_restart(observed)),
             Change::Nothing | Change::Wanted => {
-                Finding::no(PROGRESSING, "Settled", "everything is as it is written")
+                Finding::no(PROGRESSING, "Settled", "the cluster matches its spec")
             }
         },
         RestartStep::Settled => Finding::yes(PROGRESSING, "Starting", "a pod is starting"),
@@ -366,8 +367,8 @@ fn progress(observed: &Observed, state: &ClusterState, health: &Health, change: 
 fn pending_restart(observed: &Observed) -> String {
     let names = &observed.names;
     format!(
-        "everything is as it is written. This version of the operator makes the pods of brokers in another way; they get \
-         that when a change of the spec restarts them. To restart them now, which empties their memory streams: kubectl \
+        "the cluster matches its spec. This version of the operator configures the brokers' pods differently. They get the new \
+         configuration when a change of the spec restarts them. To restart them now, which empties their memory streams: kubectl \
          annotate felixcluster {} --namespace {} --overwrite {RESTARTED_AT}=\"$(date)\"",
         names.cluster(),
         names.namespace(),
@@ -399,8 +400,8 @@ fn udp_buffers(cluster: &ValidatedCluster, reports: &Reports) -> Finding {
     let buffers = &broker.udp_buffers;
     if cluster.udp_buffers == UdpBufferSpec::default() {
         let message = format!(
-            "nobody asks for a size, so the brokers take what the node grants: {} bytes to receive and {} to send in pod {}. If bursts \
-             cost throughput, set spec.udpBuffers and raise the node's limits",
+            "spec.udpBuffers is not set, so the brokers use what the node grants: {} bytes to receive and {} to send in pod {}. If \
+             bursts cost throughput, set spec.udpBuffers and raise the node's limits",
             buffers.receive.granted_bytes, buffers.send.granted_bytes, broker.pod,
         );
         return Finding::yes(UDP_BUFFERS_GRANTED, "NodeDefault", message);
@@ -410,11 +411,11 @@ fn udp_buffers(cluster: &ValidatedCluster, reports: &Reports) -> Finding {
         Some(max) => {
             format!("the node tuner stops at {max}: raise the chart's nodeTuner.maxBytes, or ask for less")
         }
-        None => "the chart's nodeTuner does".to_owned(),
+        None => "the chart's nodeTuner can do that".to_owned(),
     };
     let message = format!(
-        "pod {} asked for {} bytes to receive and was granted {}, asked for {} bytes to send and was granted {}. Raise \
-         net.core.rmem_max to {} and net.core.wmem_max to {} on its node ({tuner}), then the brokers take them without \
+        "pod {} asked for {} bytes to receive and was granted {}. It asked for {} bytes to send and was granted {}. Raise \
+         net.core.rmem_max to {} and net.core.wmem_max to {} on its node ({tuner}). The brokers then get the larger buffers without \
          a restart",
         broker.pod,
         buffers.receive.asked_bytes,

@@ -59,7 +59,7 @@ pub(crate) enum ApplyError {
         object: String,
     },
     /// The object is terminating. It is recreated once it is gone.
-    #[error("{object} is being deleted and is made again when it is gone")]
+    #[error("{object} is being deleted, and will be created again when it is gone")]
     Terminating {
         /// Kind and name.
         object: String,

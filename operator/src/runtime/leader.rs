@@ -64,7 +64,9 @@ enum Renewal {
 
 /// The error for a lost Lease.
 #[derive(Debug, thiserror::Error)]
-#[error("the Lease {lease} is gone, another's, or could not be renewed for {RENEW_DEADLINE:?}")]
+#[error(
+    "the Lease {lease} is gone, belongs to another operator, or could not be renewed for {RENEW_DEADLINE:?}"
+)]
 pub(crate) struct Lost {
     lease: String,
 }

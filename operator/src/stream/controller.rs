@@ -158,7 +158,8 @@ impl StreamReconciler {
         }
         let is_enforced = enforces_rules(shared, found.as_ref()).await?;
         if found.is_none() && !is_enforced && shared.authentication.kind != AuthenticationKind::None {
-            let why = "its broker gets no new stream before it checks tokens; the condition Ready there says why it does not";
+            let why = "the operator creates no new stream until its broker checks tokens; the condition Ready there says why it \
+                does not yet";
             return Ok(not_ready(stream, why));
         }
         if found.is_none()
@@ -244,8 +245,8 @@ impl StreamReconciler {
             Progress::Done => Ok(Action::await_change()),
             Progress::Waiting(why) => {
                 let message = format!(
-                    "the broker of FelixCluster {} cannot be asked to delete the stream: {why}. The object goes once it \
-                     can be, or with its FelixCluster",
+                    "the broker of FelixCluster {} cannot be asked to delete the stream: {why}. The FelixStream is removed once the \
+                     broker responds, or when its FelixCluster is deleted",
                     stream.spec.cluster_ref.name
                 );
                 self.write_status(stream, &Outcome::Terminating(message)).await?;
@@ -438,8 +439,8 @@ fn cannot_change(stream: &FelixStream, refusal: &ErrorBody, held: &StreamSpec) -
         &stream_name(stream),
     );
     format!(
-        "the broker keeps the stream of a deleted FelixStream of this name, with {field}: {value}, which cannot change. To keep that \
-         stream, choose another streamName here. To delete it with its records, so that this one is made: {delete}"
+        "the broker keeps the stream of a deleted FelixStream of this name, with {field}: {value}, which cannot change. To keep \
+         that stream, choose another streamName here. To delete it with its records, so that this one can be created: {delete}"
     )
 }
 
@@ -452,8 +453,9 @@ fn ready(stream: &FelixStream, wanted: &ValidatedStream, held: Stream, broker: &
     let memory = broker.memory.filter(|_| wanted.class == StreamClass::Memory);
     let too_much = memory.filter(|memory| asked > *memory).map(|memory| {
         format!(
-            "{} shards that keep {} bytes each are more than the {memory} bytes of memory that a broker of this cluster has for \
-             everything: records go earlier. Lower spec.ringBytes to at most {}, or raise resources.limits.memory of the FelixCluster",
+            "{} shards with rings of {} bytes each need more than the {memory} bytes of memory that a broker of this cluster has in \
+             total, so the rings will keep fewer records. Lower spec.ringBytes to at most {}, or raise resources.limits.memory of \
+             the FelixCluster",
             shards_each,
             stream.spec.ring_bytes,
             memory / shards_each.max(1),

@@ -33,7 +33,9 @@ pub(super) fn troubles(stream: &FelixStream, storage: &Storage<Vec<usize>>) -> V
 /// The message about shards that wait for a broker that is down, if there are any.
 pub(super) fn waiting(stream: &FelixStream, numbers: &[usize]) -> Option<String> {
     let until = match stream.spec.class {
-        StreamClass::Memory => "it is back, or a majority of the brokers has begun them anew elsewhere",
+        StreamClass::Memory => {
+            "it is back, or until a majority of the brokers has restarted them empty on another broker"
+        }
         StreamClass::Durable => "it is back",
         StreamClass::Quorum => "two of their three replicas are connected and have elected a leader",
     };

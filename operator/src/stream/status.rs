@@ -100,7 +100,7 @@ impl Outcome {
                 "Ready",
                 "ClusterMissing",
                 format!(
-                    "there is no FelixCluster {cluster} in this namespace: make it, or correct spec.clusterRef"
+                    "there is no FelixCluster {cluster} in this namespace: create it, or correct spec.clusterRef"
                 ),
             ),
             Self::ClusterNotReady(message) => Finding::no("Ready", "ClusterNotReady", message.as_str()),
@@ -108,7 +108,7 @@ impl Outcome {
                 "Ready",
                 "NameTaken",
                 format!(
-                    "stream {name} belongs to {owner}, which was first: choose another streamName, or delete that one"
+                    "stream {name} already belongs to {owner}: choose another streamName, or delete that owner"
                 ),
             ),
             Self::BrokerTooOld => Finding::no(
@@ -120,8 +120,8 @@ impl Outcome {
             Self::TooFewBrokers => Finding::no(
                 "Ready",
                 "TooFewBrokers",
-                "spec.class: a quorum stream keeps its replicas on three brokers. Set spec.replicas of the FelixCluster to 3 or more, or \
-                 make a stream with class durable",
+                "spec.class: a quorum stream keeps its replicas on three brokers. Set spec.replicas of the FelixCluster to 3 or \
+                 more, or create a stream with class durable",
             ),
             Self::Refused(message) => Finding::no("Ready", "Refused", message.as_str()),
             Self::Terminating(message) => Finding::no("Ready", "Leaving", message.as_str()),

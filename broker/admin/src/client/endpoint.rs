@@ -111,8 +111,9 @@ impl Endpoint {
     pub(super) fn decode<T: DeserializeOwned>(&self, (status, body): (u16, Bytes)) -> Result<T, Error> {
         if !(200..300).contains(&status) {
             let body = serde_json::from_slice(&body).unwrap_or_else(|_| ErrorBody {
-                message: "the answer is no error of the admin API; check that this is the admin port"
-                    .to_owned(),
+                message:
+                    "the response is not an error message of the admin API; check that this is the admin port"
+                        .to_owned(),
                 ..ErrorBody::default()
             });
             return Err(Error::Rejected {

@@ -183,7 +183,7 @@ impl Brokers<'_> {
         let position = subscription.open().await?.position();
         if !position.to_string().starts_with(&stream.incarnation) {
             return Err(Error::Permanent(
-                "the clients' port has another stream of this name than the admin API; give the addresses of one cluster".to_owned(),
+                "the clients' port and the admin API have different streams of this name; give the addresses of one cluster".to_owned(),
             ));
         }
         Ok(position.offsets().collect())

@@ -66,7 +66,7 @@ impl History {
                     None => format!("shard {number} has the records that it had lost by damage"),
                 };
                 if !point.entry.spec["compaction"]["deletionRetentionSeconds"].is_null() {
-                    note += "; a key among them is back if its later deletion has expired";
+                    note += "; a deleted key among them reappears if its deletion has expired";
                 }
                 point.notes.push(note);
             }

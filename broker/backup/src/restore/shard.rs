@@ -225,7 +225,7 @@ impl ShardUpload<'_> {
     fn stalled(&self) -> Error {
         let (number, timeout) = (self.number, self.cluster.timeout);
         Error::Transient(format!(
-            "the broker has taken nothing of shard {number} for {timeout:?}; check it and its disk"
+            "the broker has accepted no data of shard {number} for {timeout:?}; check it and its disk"
         ))
     }
 }

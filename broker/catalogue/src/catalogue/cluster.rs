@@ -189,7 +189,7 @@ impl Catalogue {
             "this id was used before; move the data directory aside, so that the broker joins as a new one"
                 .to_owned()
         } else if cluster.members.values().filter(|member| !member.silent).count() >= MAX_BROKERS {
-            format!("the cluster has {MAX_BROKERS} brokers, its limit; stop this one")
+            format!("the cluster has reached its limit of {MAX_BROKERS} brokers; stop this one")
         } else if cluster.members.len() >= MAX_MEMBERS {
             format!("the cluster lists {MAX_MEMBERS} brokers; remove those that are gone")
         } else {

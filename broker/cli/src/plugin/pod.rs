@@ -127,7 +127,7 @@ fn has_started(pod: &Value) -> Result<bool, Failure> {
         .concat();
     if message.contains("no such file") {
         return Err(Failure::permanent(
-            "the broker's image is too old to hold felix; set spec.image of the FelixCluster to a newer one",
+            "the broker's image is too old to contain the program felix; set spec.image of the FelixCluster to a newer one",
         ));
     }
     if pod["status"]["phase"] == "Failed" || text(&waiting["reason"]).contains("Image") {

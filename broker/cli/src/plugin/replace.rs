@@ -128,7 +128,7 @@ impl Progress {
                 "{pod} has no claim, and no other broker has one"
             ))),
             Some(pod) => Err(Failure::usage(format!(
-                "{pod} is no broker with a claim; choose from {}",
+                "{pod} is not a broker with a claim; choose from {}",
                 known.join(", ")
             ))),
             None => Ok(()),
@@ -187,7 +187,7 @@ async fn follow(kubectl: &Kubectl, cluster: &Cluster, once: bool, options: Optio
                 }
                 if !progress.marked().is_empty() && FINAL_REASONS.contains(&text(&json["reason"])) {
                     return Err(Failure::retry(
-                        "the marks stay, and the operator goes on when the spec allows it",
+                        "the marks stay, and the operator continues when the spec allows it",
                     ));
                 }
             }
@@ -197,7 +197,7 @@ async fn follow(kubectl: &Kubectl, cluster: &Cluster, once: bool, options: Optio
         }
         if options.timeout.is_some_and(|timeout| began.elapsed() >= timeout) {
             return Err(Failure::retry(
-                "the replacement is not over yet; `kubectl felix replace` shows how it goes on",
+                "the replacement is not over yet; `kubectl felix replace` shows its progress",
             ));
         }
         sleep(POLL_INTERVAL).await;
@@ -216,7 +216,7 @@ async fn cancel(
     for claim in progress.claims.iter().filter(is_meant) {
         if claim.is_deleted {
             output::note(&format!(
-                "the claim of {} is already deleted, so its replacement goes on",
+                "the claim of {} is already deleted, so its replacement continues",
                 claim.pod
             ));
         } else {

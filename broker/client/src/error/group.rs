@@ -60,7 +60,7 @@ pub enum GroupError {
         error: Box<PublishError>,
     },
     /// The broker's version does not support this kind of group.
-    #[error("the broker does not know consumer groups and responders; upgrade it")]
+    #[error("the broker does not support consumer groups and responders; upgrade it")]
     Unsupported,
     /// The member has closed before a broker confirmed all its acks.
     #[error("the brokers did not confirm all acks within {waited:?}: their records may be delivered again")]

@@ -26,7 +26,8 @@ pub(super) enum Reason {
     )]
     NotUpgraded,
     #[error(
-        "the group has as many postponed jobs in this shard as fit the broker's memory; publish the record again with deliver_at, which waits on disk, and ack this job"
+        "the broker has no memory for more postponed jobs of this group in this shard; publish the record again with deliver_at, \
+         which waits on disk, and ack this job"
     )]
     TooManyPostponed,
     #[error("until is more than 49 days away; give an earlier time, and postpone the job again then")]

@@ -187,7 +187,7 @@ fn open_or_replace(disk: &Disk, shard: ShardKey, base: Offset) -> io::Result<Arc
     if markers::first_offset(&names).is_none_or(|first| base < first) {
         return Err(io::ErrorKind::NotFound.into());
     }
-    tracing::error!(%shard, offset = base.0, "a segment is missing, and gets back what the journal has of it");
+    tracing::error!(%shard, offset = base.0, "a segment is missing; those of its records that are in the journal are restored");
     let segment = disk.open_segment(shard, base, Access::Create)?;
     disk.sync_folder(shard).map(|()| segment)
 }

@@ -47,10 +47,12 @@ impl fmt::Display for FileDamage {
             Fault::Damaged => f.write_str("damaged"),
         }?;
         f.write_str(match self.possible_loss {
-            PossibleLoss::Nothing => "; nothing is lost, and a start makes the file again",
-            PossibleLoss::HardStates => "; no record is lost, but a start has every replica on this volume rebuilt from its peers",
+            PossibleLoss::Nothing => "; nothing is lost, and the broker creates the file again when it starts",
+            PossibleLoss::HardStates => "; no record is lost, but when the broker starts, every replica on this volume is rebuilt \
+                from its peers",
             PossibleLoss::Records => {
-                "; the newest records of any shard may be lost, so a start gives every durable shard a gap, and has every replica on this volume rebuilt from its peers"
+                "; the newest records of any shard may be lost, so when the broker starts, every durable shard gets a gap, and \
+                 every replica on this volume is rebuilt from its peers"
             }
         })
     }

@@ -115,7 +115,7 @@ impl VolumeWorker {
                 Ok(file) => self.journal.add_empty(disk, file),
                 Err(error) if is_resource_exhausted(&error) => return,
                 Err(error) => {
-                    tracing::error!(name, %error, "a journal file cannot be made, so small commits are slower")
+                    tracing::error!(name, %error, "a journal file cannot be created, so small commits are slower")
                 }
             }
             self.missing_files.pop();

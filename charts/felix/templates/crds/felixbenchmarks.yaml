@@ -58,7 +58,7 @@ spec:
                 - name
                 type: object
                 x-kubernetes-validations:
-                - message: 'clusterRef cannot change: make another FelixBenchmark instead'
+                - message: 'clusterRef cannot change: create another FelixBenchmark instead'
                   rule: self == oldSelf
               deadline:
                 default: 30m
@@ -69,7 +69,7 @@ spec:
                 x-kubernetes-validations:
                 - message: write a duration as hours, minutes and seconds, for example 1h30m, 20m or 45s
                   rule: self.matches('^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,6}s)?$')
-                - message: 'deadline cannot change: make another FelixBenchmark instead'
+                - message: 'deadline cannot change: create another FelixBenchmark instead'
                   rule: self == oldSelf
               latency:
                 description: 'The latency matrix: a preset or rows of your own. Set either latency or sweep. It cannot change.'
@@ -127,7 +127,7 @@ spec:
                 x-kubernetes-validations:
                 - message: 'latency: set either preset or rows'
                   rule: has(self.preset) != has(self.rows)
-                - message: 'latency cannot change: make another FelixBenchmark instead'
+                - message: 'latency cannot change: create another FelixBenchmark instead'
                   rule: 'has(self.preset) == has(oldSelf.preset) && (!has(self.preset) || self.preset == oldSelf.preset) && has(self.rows) == has(oldSelf.rows) && (!has(self.rows) || self.rows.map(r, [r.payloadBytes, r.fanout, r.batch, has(r.records) ? r.records : 5000, has(r.warmupRecords) ? r.warmupRecords : 500]) == oldSelf.rows.map(r, [r.payloadBytes, r.fanout, r.batch, has(r.records) ? r.records : 5000, has(r.warmupRecords) ? r.warmupRecords : 500]))'
               pods:
                 default: 1
@@ -137,7 +137,7 @@ spec:
                 minimum: 1.0
                 type: integer
                 x-kubernetes-validations:
-                - message: 'pods cannot change: make another FelixBenchmark instead'
+                - message: 'pods cannot change: create another FelixBenchmark instead'
                   rule: self == oldSelf
               resources:
                 default:
@@ -195,7 +195,7 @@ spec:
                   rule: '!has(self.requests) || !has(self.limits) || !has(self.requests.memory) || !has(self.limits.memory) || !(self.requests.memory != string(self.requests.memory) || isQuantity(self.requests.memory)) || !(self.limits.memory != string(self.limits.memory) || isQuantity(self.limits.memory)) || (self.requests.memory == string(self.requests.memory) ? quantity(self.requests.memory) : quantity(''0'').add(self.requests.memory)).compareTo((self.limits.memory == string(self.limits.memory) ? quantity(self.limits.memory) : quantity(''0'').add(self.limits.memory))) <= 0'
                 - message: 'resources: lower requests.cpu to at most limits.cpu'
                   rule: '!has(self.requests) || !has(self.limits) || !has(self.requests.cpu) || !has(self.limits.cpu) || !(self.requests.cpu != string(self.requests.cpu) || isQuantity(self.requests.cpu)) || !(self.limits.cpu != string(self.limits.cpu) || isQuantity(self.limits.cpu)) || (self.requests.cpu == string(self.requests.cpu) ? quantity(self.requests.cpu) : quantity(''0'').add(self.requests.cpu)).compareTo((self.limits.cpu == string(self.limits.cpu) ? quantity(self.limits.cpu) : quantity(''0'').add(self.limits.cpu))) <= 0'
-                - message: 'resources cannot change: make another FelixBenchmark instead'
+                - message: 'resources cannot change: create another FelixBenchmark instead'
                   rule: self == oldSelf
               scheduling:
                 description: |-
@@ -415,7 +415,7 @@ spec:
                     type: array
                 type: object
                 x-kubernetes-validations:
-                - message: 'scheduling cannot change: make another FelixBenchmark instead'
+                - message: 'scheduling cannot change: create another FelixBenchmark instead'
                   rule: 'has(self.nodeSelector) == has(oldSelf.nodeSelector) && (!has(self.nodeSelector) || self.nodeSelector == oldSelf.nodeSelector) && has(self.nodeAffinity) == has(oldSelf.nodeAffinity) && (!has(self.nodeAffinity) || self.nodeAffinity == oldSelf.nodeAffinity) && has(self.priorityClassName) == has(oldSelf.priorityClassName) && (!has(self.priorityClassName) || self.priorityClassName == oldSelf.priorityClassName) && has(self.tolerations) == has(oldSelf.tolerations) && (!has(self.tolerations) || self.tolerations.map(t, [has(t.key) ? t.key : '''', has(t.operator) ? t.operator : ''Equal'', has(t.value) ? t.value : '''', has(t.effect) ? t.effect : '''', has(t.tolerationSeconds) ? string(t.tolerationSeconds) : '''']) == oldSelf.tolerations.map(t, [has(t.key) ? t.key : '''', has(t.operator) ? t.operator : ''Equal'', has(t.value) ? t.value : '''', has(t.effect) ? t.effect : '''', has(t.tolerationSeconds) ? string(t.tolerationSeconds) : '''']))'
                 - message: 'scheduling.spread is only for brokers: leave it out, since load pods always prefer different nodes'
                   rule: '!has(self.spread)'
@@ -431,7 +431,7 @@ spec:
                 - name
                 type: object
                 x-kubernetes-validations:
-                - message: 'streamRef cannot change: make another FelixBenchmark instead'
+                - message: 'streamRef cannot change: create another FelixBenchmark instead'
                   rule: self == oldSelf
               suspend:
                 default: false
@@ -452,7 +452,7 @@ spec:
                 - name
                 type: object
                 x-kubernetes-validations:
-                - message: 'sweep cannot change: make another FelixBenchmark instead'
+                - message: 'sweep cannot change: create another FelixBenchmark instead'
                   rule: self == oldSelf
               transport:
                 default: auto
@@ -463,7 +463,7 @@ spec:
                 - tcp
                 type: string
                 x-kubernetes-validations:
-                - message: 'transport cannot change: make another FelixBenchmark instead'
+                - message: 'transport cannot change: create another FelixBenchmark instead'
                   rule: self == oldSelf
               trials:
                 default: 1
@@ -473,7 +473,7 @@ spec:
                 minimum: 1.0
                 type: integer
                 x-kubernetes-validations:
-                - message: 'trials cannot change: make another FelixBenchmark instead'
+                - message: 'trials cannot change: create another FelixBenchmark instead'
                   rule: self == oldSelf
             required:
             - clusterRef
@@ -482,7 +482,7 @@ spec:
             x-kubernetes-validations:
             - message: 'spec.latency and spec.sweep: set exactly one of them'
               rule: has(self.latency) != has(self.sweep)
-            - message: 'sweep and scheduling cannot be added or removed: make another FelixBenchmark instead'
+            - message: 'sweep and scheduling cannot be added or removed: create another FelixBenchmark instead'
               rule: has(self.sweep) == has(oldSelf.sweep) && has(self.scheduling) == has(oldSelf.scheduling)
             - message: 'spec.pods: set it to 1; in the sweeps requests and work, both ends of a record must be in one pod'
               rule: self.pods == 1 || !has(self.sweep) || !(self.sweep.name in ['requests', 'work'])

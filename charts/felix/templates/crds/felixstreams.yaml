@@ -115,7 +115,7 @@ spec:
                 - quorum
                 type: string
                 x-kubernetes-validations:
-                - message: 'class cannot change: make another FelixStream instead'
+                - message: 'class cannot change: create another FelixStream instead'
                   rule: self == oldSelf
               clusterRef:
                 description: The FelixCluster that holds the stream, in the same namespace. It cannot change.
@@ -129,7 +129,7 @@ spec:
                 - name
                 type: object
                 x-kubernetes-validations:
-                - message: 'clusterRef cannot change: make another FelixStream instead'
+                - message: 'clusterRef cannot change: create another FelixStream instead'
                   rule: self == oldSelf
               compacted:
                 description: |-
@@ -234,7 +234,7 @@ spec:
                 minimum: 1.0
                 type: integer
                 x-kubernetes-validations:
-                - message: 'shards cannot change: records would move between shards; make another FelixStream instead'
+                - message: 'shards cannot change: records would move between shards; create another FelixStream instead'
                   rule: self == oldSelf
               slowSubscriber:
                 default:
@@ -279,7 +279,7 @@ spec:
                 x-kubernetes-validations:
                 - message: 'streamName: use 1 to 253 ASCII letters, digits, ''_'', ''.'' and ''-'', with a letter or a digit at both ends'
                   rule: self.matches(r'^[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9])?$')
-                - message: 'streamName cannot change: make another FelixStream instead'
+                - message: 'streamName cannot change: create another FelixStream instead'
                   rule: self == oldSelf
             required:
             - clusterRef
@@ -289,17 +289,17 @@ spec:
               rule: 'self.class != ''memory'' || !(self.slowSubscriber.windowBytes != string(self.slowSubscriber.windowBytes) || isQuantity(self.slowSubscriber.windowBytes)) || !(self.ringBytes != string(self.ringBytes) || isQuantity(self.ringBytes)) || (self.slowSubscriber.windowBytes == string(self.slowSubscriber.windowBytes) ? quantity(self.slowSubscriber.windowBytes) : quantity(''0'').add(self.slowSubscriber.windowBytes)).compareTo((self.ringBytes == string(self.ringBytes) ? quantity(self.ringBytes) : quantity(''0'').add(self.ringBytes))) <= 0'
             - message: 'slowSubscriber: leave it out with class durable or quorum; slow subscribers read from the disk and lose nothing that retention keeps'
               rule: self.class == 'memory' || (self.slowSubscriber.policy == 'drop_new' && !self.slowSubscriber.allowBlock)
-            - message: 'retention: leave it out, or make a stream with class durable or quorum; a memory stream keeps what fits into ringBytes'
+            - message: 'retention: leave it out, or create a stream with class durable or quorum; a memory stream keeps what fits into ringBytes'
               rule: self.class != 'memory' || !has(self.retention)
-            - message: 'streamName cannot be added or removed later: make another FelixStream instead'
+            - message: 'streamName cannot be added or removed later: create another FelixStream instead'
               rule: has(self.streamName) == has(oldSelf.streamName)
-            - message: 'partitioner cannot change: keys would move between shards; make another FelixStream instead'
+            - message: 'partitioner cannot change: keys would move between shards; create another FelixStream instead'
               rule: (has(self.partitioner) && self.partitioner == 'kafka') == (has(oldSelf.partitioner) && oldSelf.partitioner == 'kafka')
-            - message: 'compacted: leave it out, or make a stream with class durable or quorum'
+            - message: 'compacted: leave it out, or create a stream with class durable or quorum'
               rule: self.class != 'memory' || !has(self.compacted) || !self.compacted
-            - message: 'deletionRetention: leave it out, or make a stream with compacted: true'
+            - message: 'deletionRetention: leave it out, or create a stream with compacted: true'
               rule: '!has(self.deletionRetention) || (has(self.compacted) && self.compacted)'
-            - message: 'compacted cannot change: make another FelixStream instead'
+            - message: 'compacted cannot change: create another FelixStream instead'
               rule: (has(self.compacted) && self.compacted) == (has(oldSelf.compacted) && oldSelf.compacted)
           status:
             description: Observed state of a stream.

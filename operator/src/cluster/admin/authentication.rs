@@ -128,7 +128,11 @@ async fn push(
     } else {
         rules_of_streams(context, &cluster.names, broker).await?
     };
-    tracing::info!(cluster = cluster.names.cluster(), ?mode, "putting keys and rules");
+    tracing::info!(
+        cluster = cluster.names.cluster(),
+        ?mode,
+        "sending keys and rules to the broker"
+    );
     let mut request = PutAuthentication {
         catalogue_version: None,
         spec,

@@ -46,21 +46,21 @@ pub(crate) fn finding(spec: &FelixClusterSpec, state: &ClusterState) -> Option<F
     let no = |reason, message: &str| Finding::no(LIMITS_APPLIED, reason, message);
     let has_identities = spec.authentication.kind == AuthenticationKind::Token;
     Some(match (held, &state.outcomes.limits_refusal) {
-        (None, _) => Finding::unknown(LIMITS_APPLIED, "NoAnswer", "no broker can be asked at present"),
+        (None, _) => Finding::unknown(LIMITS_APPLIED, "NoAnswer", "no broker responds at present"),
         (Some(None), _) => no(
             "BrokerTooOld",
             "spec.limits needs brokers of 0.3.0: upgrade the brokers with spec.image, or remove the field",
         ),
         (Some(Some(_)), Some(refusal)) => no(
             "Refused",
-            &format!("the brokers have not taken spec.limits: {refusal}"),
+            &format!("the brokers have refused spec.limits: {refusal}"),
         ),
         (Some(Some(held)), None) if held != wanted => {
             no("Paused", "the brokers get spec.limits once spec.paused is false")
         }
         (Some(Some(_)), None) if wanted.connections_per_identity.is_some() && !has_identities => no(
             "NoIdentities",
-            "limits.connectionsPerIdentity refuses nobody while clients need no token: set authentication.type to Token",
+            "limits.connectionsPerIdentity has no effect while clients need no token: set authentication.type to Token",
         ),
         (Some(Some(_)), None) => Finding::yes(LIMITS_APPLIED, "Applied", "the brokers apply spec.limits"),
     })

@@ -142,7 +142,7 @@ pub(crate) async fn change_members(
                 continue;
             }
             Err(error) => {
-                tracing::info!(broker = member.id, ?change, %error, "a change of members is tried again later")
+                tracing::info!(broker = member.id, ?change, %error, "a change of the membership has failed, and will be retried")
             }
             Ok(()) => publish_event(context, observed, member).await,
         }
@@ -164,7 +164,7 @@ async fn publish_event(context: &Context, observed: &Observed, member: &MemberCh
         ),
         Change::Forget => (
             "BrokerForgotten",
-            "is forgotten, because the pod has a new volume",
+            "is removed from the cluster, because the pod has a new volume",
         ),
         Change::RebuildReplicas => (
             "BrokerAwaited",
@@ -172,7 +172,7 @@ async fn publish_event(context: &Context, observed: &Observed, member: &MemberCh
         ),
         Change::Replace => (
             "BrokerReplaced",
-            "is replaced, because the pod has another volume. Its quorum replicas are rebuilt, and any durable shards begin anew",
+            "is replaced, because the pod has another volume. Its quorum replicas are rebuilt, and any durable shards start empty",
         ),
     };
     let note = format!("broker {} of pod {} {what}", member.id, member.pod);

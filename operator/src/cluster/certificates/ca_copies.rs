@@ -169,14 +169,16 @@ fn explain(names: &ClusterNames, namespace: &str, error: ApplyError) -> Obstacle
             (
                 "Forbidden",
                 format!(
-                    "see that it exists, and set the chart's {grant} ({})",
+                    "check that it exists, and set the chart's {grant} ({})",
                     message(source)
                 ),
             )
         }
         ApplyError::Taken { object } => (
             "NameTaken",
-            format!("its {object} is not this cluster's copy; delete it to get one"),
+            format!(
+                "its {object} is not this cluster's copy; delete it, so that the operator can create the copy"
+            ),
         ),
         ApplyError::Api { .. }
         | ApplyError::Terminating { .. }

@@ -123,7 +123,7 @@ pub(crate) fn finding(observed: &Observed, now: &str) -> Option<Finding> {
             );
         }
         Step::Trusting => "step 1 of 3: all brokers have to trust the new CA",
-        Step::Switching => "step 2 of 3: all brokers have to show a certificate from the new CA",
+        Step::Switching => "step 2 of 3: all brokers have to present a certificate from the new CA",
         Step::Withdrawing => "step 3 of 3: all brokers have to stop trusting the old CA",
     };
     let (reason, obstacle) = lagging_broker(observed, &authority, &step)
@@ -143,8 +143,8 @@ fn explain(step: &Step, pod: &str, broker: &BrokerTrust) -> (&'static str, Strin
         BrokerTrust::Answered { .. } if is_stuck(step, broker) => (
             "BrokerTooOld",
             format!(
-                ". The image of pod {pod} is too old to end the links that were made under the old CA. Set spec.image to a \
-                 newer one"
+                ". The image of pod {pod} is too old to close the connections between brokers that still use the old CA. Set \
+                 spec.image to a newer one"
             ),
         ),
         BrokerTrust::Answered { .. } => (

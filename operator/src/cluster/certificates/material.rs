@@ -85,7 +85,7 @@ pub(crate) struct Made {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MaterialError {
     /// The library has refused, for example because of an invalid name.
-    #[error("cannot make a certificate: {0}")]
+    #[error("cannot create a certificate: {0}")]
     Certificate(#[from] rcgen::Error),
     /// The system gave no random numbers.
     #[error("the system gave no random numbers")]

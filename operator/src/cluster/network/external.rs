@@ -126,7 +126,7 @@ fn why_none(spec: &ExternalSpec, service: Option<&Service>, applied: &Applied) -
     let stays_load_balancer =
         spec.kind == ExternalKind::LoadBalancer && live.type_.as_deref() == Some("LoadBalancer");
     (stays_load_balancer && has_other_class)
-        .then_some("the Service is made again for another spec.external.className")
+        .then_some("the Service is recreated, because spec.external.className has changed")
 }
 
 /// The admin API presents the managed certificate, as the port for clients does. The request goes to the pod, not to `host`.

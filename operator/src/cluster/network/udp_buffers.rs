@@ -56,7 +56,7 @@ pub(crate) async fn sync(context: Arc<Context>, stop: CancellationToken) {
             Ok(())
         };
         if let Err(error) = &written {
-            tracing::warn!(%error, "the largest UDP buffers were not written");
+            tracing::warn!(%error, "the largest requested size of UDP buffers was not written");
         }
         let again = if written.is_ok() { context.resync } else { RETRY };
         tokio::select! {
@@ -102,7 +102,7 @@ fn follow(api: Api<Guarded<FelixCluster>>) -> (Store<Guarded<FelixCluster>>, Cha
             Err(watcher::Error::InitialListFailed(error))
                 if is_forbidden(&error) && !std::mem::replace(&mut listed, true) =>
             {
-                tracing::warn!(%error, "FelixClusters that cannot be listed do not count");
+                tracing::warn!(%error, "some FelixClusters cannot be listed, so their UDP buffers are ignored");
                 Some(Ok(Change::FirstList))
             }
             Err(error) => Some(Err(error)),

@@ -120,7 +120,7 @@ async fn replace_marked_volume(
 async fn restart_pod(context: &Context, observed: &Observed, pod: &Pod) -> Result<(), kube::Error> {
     let api: Api<Pod> = context.api(observed.names.namespace());
     delete_if_same_uid(&api, pod, PropagationPolicy::Background).await?;
-    let note = format!("restarted pod {} to take the change", pod.name_any());
+    let note = format!("restarted pod {} to apply the change", pod.name_any());
     context
         .events
         .normal(&observed.cluster, "PodRestarted", note)

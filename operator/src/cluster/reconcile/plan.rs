@@ -291,17 +291,19 @@ fn next_restart(inputs: Inputs<'_>, state: &ClusterState, replaced: &Phase) -> R
     }
     let authentication = state.outcomes.authentication.as_ref();
     let checks_tokens = authentication.is_some_and(|applied| applied.mode != Mode::None);
-    let why =
-        if checks_tokens && !cluster.has_peers() && cluster.authentication.kind == AuthenticationKind::None {
-            // The restart may bring an older image, which can only read the catalogue of a single broker without authentication.
-            "the broker is restarted once it is open; see condition AuthenticationApplied"
-        } else if inputs.observed.cluster.spec.paused {
-            "the next pod is restarted once spec.paused is false"
-        } else if !inputs.applied.has_stateful_set {
-            "the next pod is restarted once the StatefulSet is applied"
-        } else {
-            return step;
-        };
+    let why = if checks_tokens
+        && !cluster.has_peers()
+        && cluster.authentication.kind == AuthenticationKind::None
+    {
+        // The restart may bring an older image, which can only read the catalogue of a single broker without authentication.
+        "the broker is restarted once it has stopped asking for tokens; see condition AuthenticationApplied"
+    } else if inputs.observed.cluster.spec.paused {
+        "the next pod is restarted once spec.paused is false"
+    } else if !inputs.applied.has_stateful_set {
+        "the next pod is restarted once the StatefulSet is applied"
+    } else {
+        return step;
+    };
     RestartStep::Wait(why.to_owned())
 }
 

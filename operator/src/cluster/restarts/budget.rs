@@ -86,7 +86,7 @@ async fn is_forbidding(context: &Context, cluster: &ValidatedCluster) -> Result<
 
 fn explain(why: &str) -> String {
     format!(
-        "the PodDisruptionBudget cannot have maxUnavailable: 0 ({why}). Restarts go on and reserve its one eviction. At other times \
-         a drain can evict a broker while another catches up, which pauses quorum shards"
+        "the PodDisruptionBudget cannot have maxUnavailable: 0 ({why}). Restarts still work: each reserves the one eviction that \
+         the budget allows. At other times a drain can evict a broker while another catches up, which pauses quorum shards"
     )
 }

@@ -62,7 +62,7 @@ pub(super) fn finding(
         }
         (Some(_), _) => {
             let message = format!(
-                "the broker has its keys and rules; pods ask for a token with the audience {}",
+                "the broker has its keys and rules; client pods need a token with the audience {}",
                 cluster.names.audience()
             );
             Finding::yes(AUTHENTICATION_APPLIED, "Applied", message)
@@ -120,7 +120,7 @@ fn explain(trouble: &Trouble, names: &ClusterNames) -> (&'static str, String) {
             ),
         ),
         Trouble::KeysUnreadable { failure, refuses_all_pods } => {
-            let effect = if *refuses_all_pods { "no pod gets in" } else { "the broker gets no new ones" };
+            let effect = if *refuses_all_pods { "no pod can authenticate" } else { "the broker gets no new keys" };
             let message = format!(
                 "the API server's signing keys cannot be read, so {effect}: {failure}. The operator's ServiceAccount needs the \
                  ClusterRole system:service-account-issuer-discovery, and the API server an HTTPS address as --service-account-issuer"
@@ -130,8 +130,9 @@ fn explain(trouble: &Trouble, names: &ClusterNames) -> (&'static str, String) {
         Trouble::CaMissing { index, config_map } => (
             "CaMissing",
             format!(
-                "spec.authentication.issuers[{index}].caConfigMap: make a ConfigMap {config_map} in this namespace whose key ca.crt \
-                 holds certificates in PEM, at most {MAX_CA_BYTES} bytes. Until then the issuer keeps its former CA, or is left out"
+                "spec.authentication.issuers[{index}].caConfigMap: create a ConfigMap {config_map} in this namespace whose key \
+                 ca.crt holds certificates in PEM, at most {MAX_CA_BYTES} bytes. Until then the issuer keeps its former CA, or is \
+                 left out"
             ),
         ),
         Trouble::NoPassword { index, why } => {
@@ -151,7 +152,7 @@ fn explain_password(why: &NoPassword) -> (&'static str, String) {
         NoPassword::Missing { secret, key } => (
             "PasswordMissing",
             format!(
-                "make a Secret {secret} in this namespace with the key {key}. Until then the user is refused"
+                "create a Secret {secret} in this namespace with the key {key}. Until then the user is refused"
             ),
         ),
         NoPassword::Invalid(why) => (

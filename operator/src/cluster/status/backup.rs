@@ -231,7 +231,7 @@ fn verified(spec: &BackupSpec, runs: &BackupStatus) -> Option<Finding> {
         Finding::yes(BACKUP_VERIFIED, "Intact", message)
     } else {
         let message = format!(
-            "the verification of {} has failed; when the cause is mended, run `kubectl felix backup verify`. {}",
+            "the verification of {} has failed; remove the cause, and then run `kubectl felix backup verify`. {}",
             last.time,
             last.message.as_deref().unwrap_or_default()
         );

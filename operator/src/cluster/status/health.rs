@@ -184,7 +184,7 @@ impl Health {
             (Some(pod), _) => format!("pod {pod} is restarting"),
             (None, RestartStep::Restart(pod)) => format!("pod {} is restarting", pod.name_any()),
             (None, RestartStep::Wait(why)) => why.clone(),
-            (None, RestartStep::Settled) => "the last one catches up".to_owned(),
+            (None, RestartStep::Settled) => "the last broker is catching up".to_owned(),
         };
         format!("{restarted} of {} restarted; {step}", self.wanted)
     }
@@ -314,7 +314,7 @@ pub(super) fn by_pods(cluster: &FelixCluster, workload: Option<&Workload>, obsta
 }
 
 fn stopped() -> Finding {
-    Finding::no(AVAILABLE, STOPPED, "no broker is to run")
+    Finding::no(AVAILABLE, STOPPED, "the cluster is stopped")
 }
 
 fn available(is_up: bool, reason: &'static str, message: String) -> Finding {

@@ -21,7 +21,7 @@ pub(super) fn findings(observed: &Observed, reports: &Reports) -> Vec<Finding> {
     if reports.storage.is_empty() {
         let unanswered = reports.brokers.is_empty() || reports.failure.is_some();
         if unanswered && observed.cluster.status.as_ref().is_some_and(has_log_conditions) {
-            let unknown = |kind| Finding::unknown(kind, "NoAnswer", "no broker can be asked at present");
+            let unknown = |kind| Finding::unknown(kind, "NoAnswer", "no broker responds at present");
             return vec![unknown(STORAGE_WRITABLE), unknown(LOGS_INTACT)];
         }
         return Vec::new();

@@ -31,7 +31,7 @@ pub(super) const SEVERE: [&str; 5] = [
 /// The remedy for a pod that runs on another directory than before.
 const BRING_BACK: &str = "Bring that volume back: check what is mounted at its path on the node, and then delete the pod, but not its claim";
 /// Where the manual has the procedures.
-const MANUAL: &str = "see \"Lost volumes\" in \"Operations\" in the manual";
+const MANUAL: &str = "see \"Lost volumes\" on the page \"Recovery\" of the manual";
 
 /// The condition, unless there is one broker or none.
 pub(super) fn finding(
@@ -68,8 +68,8 @@ pub(super) fn readiness(
 ) -> Finding {
     if observed.cluster.spec.replicas < cluster.final_replicas {
         let message = format!(
-            "spec.replicas: set it to {} or more, or to 0 to stop the cluster. So many brokers go on running, because several cannot \
-             become one again",
+            "spec.replicas: set it to {} or more, or to 0 to stop the cluster. That number of brokers keeps running, because a \
+             cluster of several brokers cannot shrink to one",
             cluster.final_replicas
         );
         return Finding::no(READY, "TooFewReplicas", message);
@@ -117,9 +117,9 @@ fn refused_volume(cluster: &ValidatedCluster, state: &ClusterState) -> Option<Fi
     let problem = problem.trim_end_matches('.');
     let message = if let Some(needed) = needed {
         format!(
-            "pod {pod} runs on a volume that the other brokers refuse. Its broker {} ran on another, which has the only copy of \
-             durable shards: a disk that is not mounted, or the directory below a disk that is. {BRING_BACK}. Deleting claim {claim} \
-             gives those shards up; {MANUAL}",
+            "pod {pod} runs on a volume that the other brokers refuse. Its broker {} ran on another volume, which has the only copy \
+             of durable shards. Either that disk is not mounted, or a disk is now mounted over that directory. {BRING_BACK}. \
+             Deleting claim {claim} gives those shards up; {MANUAL}",
             needed.id
         )
     } else if majority.is_none_or(|majority| majority.shards_without_leader > 0) {
@@ -184,9 +184,9 @@ fn without_majority(cluster: &ValidatedCluster, state: &ClusterState) -> Finding
         return Finding::no(BROKERS_CONNECTED, "VolumesEmpty", message);
     }
     let message = format!(
-        "no majority of the brokers is connected. Those that are ready serve their memory and durable shards, but no other becomes ready, and \
-         streams and rules cannot change. Bring the missing pods back with their volumes, check that the disks are mounted, and let the \
-         pods reach each other at UDP port {PEER_PORT}. If the volumes are lost, {MANUAL}"
+        "no majority of the brokers is connected. The brokers that are ready serve their memory and durable shards, but no other \
+         broker can become ready, and streams and rules cannot change. Bring the missing pods back with their volumes, check that \
+         the disks are mounted, and let the pods reach each other at UDP port {PEER_PORT}. If the volumes are lost, {MANUAL}"
     );
     Finding::no(BROKERS_CONNECTED, "NoMajority", message)
 }
@@ -208,8 +208,8 @@ fn with_majority(
         });
         let away: Vec<_> = away.iter().map(|name| workload::with_node(name, pods)).collect();
         let message = format!(
-            "the cluster serves without {}. Quorum shards go on with their other replicas, durable shards there wait, and memory \
-             shards begin anew on other brokers. {advice}",
+            "the cluster serves without {}. Quorum shards go on with their other replicas, the durable shards of the missing \
+             brokers wait, and their memory shards start empty on other brokers. {advice}",
             away.join(", ")
         );
         return Finding::no(BROKERS_CONNECTED, "BrokerAway", message);
@@ -257,13 +257,13 @@ fn after_loss(lost: &Member, view: &ClusterView, views: &Views, consent: LossCon
     let (id, command) = (&lost.id, consent.command(lost));
     if consent.is_missing_for(lost) {
         format!(
-            "The volume of its former broker {id} has the only copy of durable shards, whose clients wait. {BRING_BACK}. If it is \
-             lost, give their records up for good: {command}"
+            "The volume of its former broker {id} has the only copy of durable shards, so the clients of these shards wait. \
+             {BRING_BACK}. If it is lost, give their records up for good: {command}"
         )
     } else if view.has_lost_most() && !consent.lists(lost) {
         format!(
-            "So have half of the pods or more, and the operator does not give up that much by itself. Former broker {id} ran on \
-             another. {BRING_BACK}. If it is lost, give it up: {command}"
+            "At least half of the pods have new volumes, and the operator does not give up that many by itself. Former broker {id} \
+             ran on another volume. {BRING_BACK}. If it is lost, give it up: {command}"
         )
     } else if let Some(refusal) = views.refusal(Change::Replace) {
         format!("Its former broker is not replaced yet: {refusal}. Bring the former volume back, or {MANUAL}")

@@ -41,8 +41,8 @@ pub(super) fn finding(observed: &Observed, state: &ClusterState, now: OffsetDate
         Some(expires) if own.expiry().is_some_and(|end| end < now) => (
             "Expired",
             format!(
-                "The last good certificate expired at {expires}. Only clients that trust the managed CA, as those with ConfigMap {} \
-                 do, can connect",
+                "The last good certificate expired at {expires}. Only clients that trust the managed CA can connect, such as those \
+                 that use ConfigMap {}",
                 observed.names.ca()
             ),
         ),
@@ -52,7 +52,7 @@ pub(super) fn finding(observed: &Observed, state: &ClusterState, now: OffsetDate
         ),
         None => (
             reason,
-            "The brokers show the managed certificate meanwhile".to_owned(),
+            "The brokers present the managed certificate meanwhile".to_owned(),
         ),
     };
     let message = format!("spec.tls.secretName: Secret {secret} {obstacle}. {meanwhile}");
@@ -62,7 +62,10 @@ pub(super) fn finding(observed: &Observed, state: &ClusterState, now: OffsetDate
 /// Why a good certificate has not been copied.
 fn waiting(observed: &Observed, own: &OwnCertificate, good: &Checked) -> (&'static str, String) {
     match (own.published_at(&good.ca), grace_period(observed)) {
-        (None, _) => ("Pending", "is taken next, unless spec.paused is true".to_owned()),
+        (None, _) => (
+            "Pending",
+            "will be used next, unless spec.paused is true".to_owned(),
+        ),
         (Some(_), Err(error)) => (
             "InvalidDelay",
             format!("waits for a valid {REPLACE_CA_DELAY}: {error}"),
@@ -70,7 +73,7 @@ fn waiting(observed: &Observed, own: &OwnCertificate, good: &Checked) -> (&'stat
         (Some(since), Ok(period)) => {
             let (bundle, until) = (observed.names.ca(), timestamp(since.saturating_add(period)));
             let message = format!(
-                "has a new CA, which is now in ConfigMap {bundle}. Clients have until {until} to learn of it"
+                "has a new CA, which is now in ConfigMap {bundle}. Clients have until {until} to load it"
             );
             ("WaitingForClients", message)
         }

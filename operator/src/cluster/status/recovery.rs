@@ -51,7 +51,7 @@ pub(super) fn add(findings: &mut Vec<Finding>, cluster: &ValidatedCluster, state
                 *finding = Finding::no(
                     AVAILABLE,
                     RECOVERING,
-                    "the brokers run, but their Services lead to none before the recovery is complete",
+                    "the brokers run, but their Services route no client to them until the recovery is complete",
                 );
             } else if finding.kind == PROGRESSING && finding.reason == "Settled" {
                 *finding = Finding::yes(PROGRESSING, RECOVERING, "see condition Recovered");
@@ -78,7 +78,7 @@ fn complete(cluster: &ValidatedCluster, wanted: &Recovery, state: &ClusterState)
     );
     if !chosen.is_empty() {
         sentences.push(format!(
-            "Remove {} from spec.recovery, or the recovery from the next disaster does the same",
+            "Remove {} from spec.recovery, or it also applies to the recovery from the next disaster",
             chosen.join(" and ")
         ));
     }

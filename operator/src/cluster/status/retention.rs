@@ -19,7 +19,7 @@ pub(super) fn finding(
 ) -> Option<Finding> {
     let Some(list) = &state.reports.streams else {
         let mut before = object.status.iter().flat_map(|status| &status.conditions);
-        let unknown = Finding::unknown(RETENTION_FITS, "NoAnswer", "no broker can be asked at present");
+        let unknown = Finding::unknown(RETENTION_FITS, "NoAnswer", "no broker responds at present");
         return before
             .any(|condition| condition.kind == RETENTION_FITS)
             .then_some(unknown);
@@ -49,7 +49,7 @@ fn fits(streams: &[Stream], brokers: u32, volume: u64) -> Option<Finding> {
         "may take {} MiB of the {} MiB that a broker's volume has for logs{}",
         needed.div_ceil(MIB),
         usable / MIB,
-        compacted.map_or("", |_| ", beside the keys of compacted streams")
+        compacted.map_or("", |_| ", not counting the latest values of compacted streams")
     );
     let unlimited: Vec<_> = with_logs()
         .filter(|stream| stream.retention_bytes().is_none())
@@ -57,7 +57,7 @@ fn fits(streams: &[Stream], brokers: u32, volume: u64) -> Option<Finding> {
         .collect();
     let named = (!unlimited.is_empty()).then(|| {
         format!(
-            "streams without retention.bytes may fill the volume, which stops all others; set it for {}",
+            "streams without retention.bytes may fill the volume, which stops all other streams on it; set it for {}",
             names(&unlimited)
         )
     });

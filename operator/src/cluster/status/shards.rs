@@ -27,11 +27,11 @@ pub(super) fn replicated(state: &ClusterState) -> Option<Finding> {
     }
     Some(if view.shards_without_leader > 0 {
         let message = "some quorum shards have no leader, and serve nobody until two of their three replicas are connected. Their \
-                       FelixStreams name them, and condition BrokersConnected says who is missing";
+            FelixStreams name them, and condition BrokersConnected says which brokers are missing";
         Finding::no(SHARDS_REPLICATED, "NoLeader", message)
     } else if view.shards_under_replicated > 0 {
-        let message = "some quorum shards serve with two replicas, because the third is away or catches up. If this lasts, see the \
-                       conditions BrokersConnected and StorageWritable";
+        let message = "some quorum shards serve with two replicas, because the third is down or is catching up. If this lasts, see \
+            the conditions BrokersConnected and StorageWritable";
         Finding::no(SHARDS_REPLICATED, "TooFewCopies", message)
     } else if view.has_majority() {
         Finding::yes(

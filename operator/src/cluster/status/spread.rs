@@ -13,7 +13,8 @@ use crate::{
 };
 
 const SPREAD: &str = "Spread";
-const STAYS: &str = "A broker whose volume is tied to its node or zone moves only with a new volume, and Required would leave its pod pending";
+const STAYS: &str = "A broker whose volume is tied to its node or zone can move only with a new volume. With Required, its pod \
+    would stay pending";
 
 /// The condition, if there are several brokers. It never affects Ready.
 pub(super) fn finding(cluster: &ValidatedCluster, state: &ClusterState) -> Option<Finding> {

@@ -62,7 +62,9 @@ fn trouble(
         return Some(Finding::no(STORAGE_BOUND, "Lost", message));
     }
     if is_terminating(claim) {
-        let message = format!("claim {name} is being deleted: it goes, with its data, when its pod goes");
+        let message = format!(
+            "claim {name} is being deleted: it will be removed with its data when its pod is deleted"
+        );
         return Some(Finding::yes(STORAGE_BOUND, "Leaving", message));
     }
     if let Some(difference) = other_class(claim, &cluster.storage) {
@@ -83,7 +85,7 @@ fn trouble(
             Some(Finding::yes(STORAGE_BOUND, "Growing", message))
         }
         Size::Short { has } => {
-            let keeps = format!("claim {name} keeps {has} bytes, spec.storage.size asks for {wanted}");
+            let keeps = format!("claim {name} keeps {has} bytes, but spec.storage.size asks for {wanted}");
             let refusal = state
                 .outcomes
                 .growth_refusals
@@ -96,7 +98,7 @@ fn trouble(
                 None => Finding::yes(
                     STORAGE_BOUND,
                     "Differs",
-                    format!("{keeps}; it is not asked for yet"),
+                    format!("{keeps}; the operator has not requested the new size yet"),
                 ),
             })
         }
@@ -127,8 +129,8 @@ fn unbound(claim: &str, state: &ClusterState) -> Finding {
             STORAGE_BOUND,
             "UnknownStorageClass",
             format!(
-                "claim {claim} waits for StorageClass {class:?}, which does not exist: correct spec.storage.className or \
-                 make the class.{event_quote}"
+                "claim {claim} waits for StorageClass {class:?}, which does not exist: correct spec.storage.className or create the \
+                 class.{event_quote}"
             ),
         ),
         None => Finding::no(

@@ -129,7 +129,7 @@ fn a_serving_cluster() {
 fn clamped_buffers_are_reported_with_the_remedy_and_do_not_matter_for_ready() {
     let mut state = serving();
     state.reports.brokers = vec![broker((8_388_608, 212_992), (8_388_608, 4_194_304))];
-    let reported = "asked for 8388608 bytes to receive and was granted 212992, asked for 8388608 bytes to send and was \
+    let reported = "asked for 8388608 bytes to receive and was granted 212992. It asked for 8388608 bytes to send and was \
                 granted 4194304. Raise net.core.rmem_max to 8388608";
     expect(&state, "UdpBuffersGranted", False, "Clamped", reported);
     expect(&state, "Ready", True, "Serving", "");
@@ -206,7 +206,7 @@ fn a_bound_volume_that_is_too_small_is_reported_and_serves() {
     let mut state = serving();
     let claim = &mut state.workload.claims[0];
     claim.status.as_mut().unwrap().capacity = serde_json::from_value(json!({ "storage": "512Mi" })).unwrap();
-    let sizes = "keeps 536870912 bytes, spec.storage.size asks for 1073741824";
+    let sizes = "keeps 536870912 bytes, but spec.storage.size asks for 1073741824";
     expect(&state, "StorageBound", True, "Differs", sizes);
     state.outcomes.growth_refusals = vec![Refusal {
         claim: "data-demo-broker-0".to_owned(),
@@ -240,7 +240,7 @@ fn a_volume_that_is_lost_or_about_to_go_is_reported() {
     let mut state = serving();
     state.workload.claims[0].metadata.deletion_timestamp =
         Some(serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap());
-    expect(&state, "StorageBound", True, "Leaving", "when its pod goes");
+    expect(&state, "StorageBound", True, "Leaving", "when its pod is deleted");
     expect(&state, "Ready", True, "Serving", "");
 }
 

@@ -21,7 +21,7 @@ pub(super) fn diagnose(cluster: &ValidatedCluster, state: &ClusterState, why: &s
             .map(|e| format!(" Kubernetes says: {e}"))
             .unwrap_or_default();
         let message = format!(
-            "StatefulSet {} has not made every pod yet.{event_quote}",
+            "StatefulSet {} has not created all pods yet.{event_quote}",
             cluster.names.broker()
         );
         return Finding::no(READY, "NoPod", message);

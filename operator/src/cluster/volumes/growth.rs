@@ -115,7 +115,9 @@ pub(crate) async fn grow(
             let size = ByteQuantity::new(least.to_string()).canonical();
             match patch_size(context, claim, &size.unwrap_or_else(|_| least.to_string())).await? {
                 Ok(asked) => *claim = asked,
-                Err(why) => tracing::warn!(claim = %claim.name_any(), why, "a growth was not taken back"),
+                Err(why) => {
+                    tracing::warn!(claim = %claim.name_any(), why, "the requested size of a claim could not be lowered again")
+                }
             }
         }
         let short = matches!(size(claim, cluster.storage.size_bytes), Size::Short { .. });
@@ -157,23 +159,22 @@ async fn expand(
         .unwrap_or_default();
     if name.is_empty() {
         return Ok(Err(
-            "a volume without a StorageClass has nobody to make it larger".to_owned(),
+            "a volume without a StorageClass cannot be expanded".to_owned()
         ));
     }
     match class(context, &name).await? {
         Class::Missing => Ok(Err(format!(
-            "its StorageClass {name:?} does not exist any more: make it again"
+            "its StorageClass {name:?} does not exist any more: create it again"
         ))),
         Class::Found(class) if class.allow_volume_expansion != Some(true) => Ok(Err(format!(
-            "its StorageClass {name:?} does not allow it: if its driver can make volumes larger, set \
-             allowVolumeExpansion: true there"
+            "its StorageClass {name:?} does not allow it: if its driver can expand volumes, set allowVolumeExpansion: true there"
         ))),
         Class::Found(_) => patch_size(context, claim, size).await,
         // The operator is not allowed to read classes here, so it cannot see whether the class has changed.
         Class::Hidden if refused_before => Ok(Err(format!(
-            "the API server has refused it: set allowVolumeExpansion: true in its StorageClass {name:?} if its driver \
-             can make volumes larger, see that no quota is in the way, then make spec.storage.size a little larger: \
-             only a changed spec is tried again"
+            "the API server has refused it: set allowVolumeExpansion: true in its StorageClass {name:?} if its driver can expand \
+             volumes, and check the quotas. Then raise spec.storage.size a little, because the operator tries again only after a \
+             change of the spec"
         ))),
         Class::Hidden => patch_size(context, claim, size).await,
     }

@@ -35,7 +35,8 @@ pub(crate) fn requested(observed: &Observed) -> Result<Option<u32>, String> {
     let running = live.filter(|live| live.replicas != Some(0) && observed.cluster.spec.replicas != 0);
     if running.is_some_and(|live| in_template(&live.template) < Some(number)) {
         return Err(format!(
-            "annotation {RESTORES}: it can only be raised while the cluster is stopped; set spec.replicas to 0 and then back, or take the change back"
+            "annotation {RESTORES}: it can only be raised while the cluster is stopped; set spec.replicas to 0 and raise it again \
+             afterwards, or undo the change of the annotation"
         ));
     }
     Ok(Some(number))

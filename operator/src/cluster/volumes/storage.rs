@@ -154,7 +154,7 @@ pub(crate) fn other_class(claim: &PersistentVolumeClaim, wanted: &StorageRequest
     let class = wanted.class.as_ref().filter(|class| has != Some(*class))?;
     let has = has.map(String::as_str).unwrap_or_default();
     Some(format!(
-        "it keeps class {has:?}, spec.storage.className {class:?} is for new volumes only"
+        "it keeps class {has:?}, because spec.storage.className {class:?} is for new volumes only"
     ))
 }
 

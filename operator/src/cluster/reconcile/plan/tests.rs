@@ -258,7 +258,11 @@ fn a_restart_waits_for_the_stateful_set_and_for_a_single_broker_to_be_open() {
     assert!(case.restart().unwrap().ends_with("the StatefulSet is applied"));
     case.applied.has_stateful_set = true;
     case.authenticates(Mode::Token, None);
-    assert!(case.restart().unwrap().contains("once it is open"));
+    assert!(
+        case.restart()
+            .unwrap()
+            .contains("once it has stopped asking for tokens")
+    );
     case.cluster.authentication.kind = AuthenticationKind::Token;
     assert_eq!(case.restart().unwrap(), "demo-broker-0");
 }

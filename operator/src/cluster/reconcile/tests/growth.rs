@@ -132,11 +132,7 @@ async fn who_may_not_read_classes_asks_once_for_each_spec_and_reports_the_refusa
         0,
         "a refused request is not sent again and again"
     );
-    assert!(
-        storage_bound(&lab)
-            .1
-            .contains("make spec.storage.size a little larger")
-    );
+    assert!(storage_bound(&lab).1.contains("raise spec.storage.size a little"));
     lab.edit(CLUSTER, "/metadata/generation", json!(3));
     lab.reconcile().await.unwrap();
     assert_eq!(claim_writes(&lab), 1);

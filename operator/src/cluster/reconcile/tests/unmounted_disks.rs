@@ -197,7 +197,7 @@ async fn the_disk_of_a_replaced_broker_returns_and_the_advice_keeps_what_its_suc
     assert_unready(
         &model,
         "VolumeRefused",
-        "Its broker 3 ran on another, which has the only copy",
+        "Its broker 3 ran on another volume, which has the only copy",
     );
     assert_unready(&model, "VolumeRefused", "but not its claim");
 

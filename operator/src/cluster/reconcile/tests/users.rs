@@ -82,7 +82,7 @@ async fn a_wrong_secret_revokes_its_user_and_an_unreadable_one_does_not() {
     served.lab.api.refuse_no_more();
 
     for (content, reason, words) in [
-        (None, "PasswordMissing", "make a Secret beat"),
+        (None, "PasswordMissing", "create a Secret beat"),
         (Some(("pass", FIRST)), "PasswordMissing", "with the key password"),
         (
             Some(("password", "hunter2")),

@@ -24,7 +24,7 @@ use crate::{
 /// Whether the operator can replace a lost volume by itself.
 const REPLACEABLE: &str = "VolumesReplaceable";
 /// The remedy where the operator does not act.
-const BY_HAND: &str = "see \"Lost volumes\" in \"Operations\" in the manual";
+const BY_HAND: &str = "see \"Lost volumes\" on the page \"Recovery\" of the manual";
 /// The reason while the time `after` runs.
 const WAITING: &str = "Waiting";
 const DEGRADED: &str = "ClusterDegraded";
@@ -219,7 +219,7 @@ impl Case<'_> {
             Vacancy::Found => {}
             Vacancy::Absent => {
                 return Err(no_vacancy(
-                    "no node that takes the pod has a free PersistentVolume of its class and size. Bring the node back, or add one",
+                    "no node on which the pod may run has a free PersistentVolume of its class and size. Bring the node back, or add one",
                 ));
             }
             Vacancy::Forbidden => {
@@ -354,7 +354,7 @@ impl Case<'_> {
         match due {
             Some(due) if due <= now => Ok(()),
             Some(due) => Err(waiting(format!(
-                "Its claim is deleted at {} if the pod then has somewhere to go, unless the node returns",
+                "Its claim is deleted at {} unless the node returns, provided that another node then has a volume for the pod",
                 time_stamp(due)
             ))),
             None => Err(waiting(format!(

@@ -155,7 +155,7 @@ fn check_validity(fields: &Parsed, end: OffsetDateTime, now: OffsetDateTime) -> 
     }
     if now < fields.not_before {
         let message = format!(
-            "is valid only from {}, and is taken then",
+            "is valid only from {}, and will be used from then on",
             timestamp(fields.not_before)
         );
         return Err(refusal("NotYetValid", message));
