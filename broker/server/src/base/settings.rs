@@ -83,9 +83,9 @@ settings! {
     /// ID of the cluster. A data directory of another cluster is refused. Unset: the ID of the data directory, or a
     /// random one for a new directory.
     cluster_id: Option<String> = None;
-    /// Release that must stay able to read the data directory and to join the cluster, such as 0.2.0. Set it before an
-    /// upgrade, and remove it when you trust the new version. The variable HOLD_FELIX_FORMATS_AT sets it too, and
-    /// 0.2.0 ignores that one. Unset: the broker writes its newest formats.
+    /// Version of the release that must stay able to read the data directory and to join the cluster. Set it before an
+    /// upgrade, and remove it when you trust the new version. The variable HOLD_FELIX_FORMATS_AT sets it too.
+    /// Unset: the broker writes its newest formats.
     hold_formats_at: Option<Release> = None;
     /// Number of the latest restore from a backup, 1 to 100. A start with a higher number than the data directory has
     /// seen makes all offsets jump, as felix-broker restored does. Unset: the volume was not restored.
@@ -117,7 +117,7 @@ settings! {
     /// PEM file with a second certificate chain, for the clients that ask for one of its names. Peers and the admin API
     /// never get it. Once it has expired, clients get tls_cert if that has the name too. Clients that are sent to this
     /// broker check the name that they connected with, in place of advertised_tls_name. The variable EXTRA_FELIX_TLS_CERT
-    /// sets it too, and 0.2.0 ignores that one.
+    /// sets it too.
     extra_tls_cert: Option<PathBuf> = None;
     /// PEM file with the private key of extra_tls_cert. The variable EXTRA_FELIX_TLS_KEY sets it too.
     extra_tls_key: Option<PathBuf> = None;
@@ -140,8 +140,8 @@ settings! {
     advertised_tls_name: Option<String> = None;
     /// Name of this broker in the lists and messages of its cluster. Unset: the host name.
     broker_name: Option<String> = None;
-    /// Zone or rack of a broker with peers, such as eu-west-1a. Replicas and votes are spread over zones. It ends the
-    /// possibility of a rollback to 0.2.0. Unset: the zone in the catalogue stays, if there is one.
+    /// Zone or rack of a broker with peers, such as eu-west-1a. Replicas and votes are spread over zones.
+    /// Unset: the zone in the catalogue stays, if there is one.
     zone: Option<String> = None;
     /// Bytes per second that this broker sends to replicas that catch up and to shards that move, beyond what is newly
     /// published.
@@ -152,8 +152,7 @@ settings! {
     lanes: Option<u32> = None;
     /// Time in microseconds for which a lane keeps polling its sockets after a packet, instead of sleeping; at most 10000.
     /// 200 lowers the latency of records that follow each other within that time, and keeps the lane's core busy
-    /// meanwhile. The variable BUSY_POLL_FELIX_US sets it too, and 0.2.0 ignores that one. Unset or 0: an idle lane sleeps at
-    /// once.
+    /// meanwhile. The variable BUSY_POLL_FELIX_US sets it too. Unset or 0: an idle lane sleeps at once.
     busy_poll_us: Option<u32> = None;
     /// UDP receive buffer to ask for, for each socket; the kernel may use twice as much memory. A metric shows what it
     /// granted.
