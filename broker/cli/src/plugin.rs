@@ -10,6 +10,7 @@ mod pod;
 mod port_forward;
 mod replace;
 mod streams;
+mod target;
 
 use std::io::{self, IsTerminal};
 
@@ -27,6 +28,7 @@ use job::{Account, Identity};
 use kubectl::Kubectl;
 use port_forward::PortForward;
 use replace::Replace;
+use target::Target;
 
 /// Runs felix in a pod beside a FelixCluster
 #[derive(Parser)]
@@ -159,25 +161,21 @@ async fn execute(request: Request, flags: Flags, stop: &Stop) -> Result<Exit, Fa
         | Command::DeleteGroup(_)
         | Command::Brokers
         | Command::Limits(_)
-        | Command::Clients => return run_in_pod(kubectl, &cluster, &identity, &request, stop).await,
+        | Command::Clients => return run_in_pod(&kubectl, &cluster, &identity, &request, stop).await,
     }
     Ok(Exit::Done)
 }
 
 async fn run_in_pod(
-    kubectl: Kubectl,
+    kubectl: &Kubectl,
     cluster: &Cluster,
     identity: &Identity,
     request: &Request,
     stop: &Stop,
 ) -> Result<Exit, Failure> {
-    let found = stop.guard(async {
-        let job = job::build(cluster, &cluster.broker(&kubectl).await?, identity);
-        let kubectl = kubectl.in_namespace(&job.namespace);
-        Ok((pod::find_or_start(&kubectl, job, request.options).await?, kubectl))
-    });
-    match found.await {
-        Ok((pod, kubectl)) => exec::run(&kubectl, &pod, request, stop).await,
+    let prepared = stop.guard(Target::prepare(kubectl, cluster, identity, request.options));
+    match prepared.await {
+        Ok(target) => exec::run(&target, request, stop).await,
         Err(failure) => not_started(request, failure).await,
     }
 }

@@ -20,8 +20,8 @@ pub(super) struct Cluster {
     pub(super) name: String,
     pub(super) namespace: String,
     pub(super) uid: String,
-    /// The pod whose admin API is asked: a ready one, if there is any.
-    pub(super) admin_pod: String,
+    /// Whether the `felix` in its image is known to take more than one address in `--admin-api`.
+    pub(super) takes_several_admin_apis: bool,
     /// `spec.replicas`.
     pub(super) replicas: u64,
     /// `spec.commonLabels`, which an admission policy may demand of each object.
@@ -63,13 +63,11 @@ impl Cluster {
         })?;
         let [name, namespace, uid] =
             ["name", "namespace", "uid"].map(|field| text(&all[index]["metadata"][field]).to_owned());
-        let ready = all[index]["status"]["brokers"][0]["pod"].as_str();
-        let admin_pod = ready.map_or_else(|| format!("{name}-broker-0"), str::to_owned);
         Ok(Self {
             name,
             namespace,
             uid,
-            admin_pod,
+            takes_several_admin_apis: takes_several_admin_apis(&all[index]),
             replicas: all[index]["spec"]["replicas"].as_u64().unwrap_or(1),
             labels: all[index]["spec"]["commonLabels"]
                 .as_object()
@@ -126,6 +124,19 @@ impl Cluster {
     }
 }
 
+/// `felix` takes several addresses since 0.4.0. During a rollback, its image has the held release before any broker reports that.
+fn takes_several_admin_apis(cluster: &Value) -> bool {
+    let is_older = |release: &Value| {
+        ["0.1.", "0.2.", "0.3."]
+            .iter()
+            .any(|old| text(release).starts_with(old))
+    };
+    let brokers = items(&cluster["status"]["brokers"]);
+    !brokers.is_empty()
+        && !brokers.iter().any(|broker| is_older(&broker["version"]))
+        && !is_older(&cluster["spec"]["holdFormatsAt"])
+}
+
 fn why_no_backups(cluster: &Value) -> Option<&'static str> {
     let phase = cluster["status"]["recovery"].as_str();
     if cluster["spec"]["backup"]["suspend"] == true {
@@ -147,7 +158,7 @@ async fn none_here(kubectl: &Kubectl) -> Failure {
     let advice = match everywhere {
         Err(_) => "choose another with --namespace".to_owned(),
         Ok(found) if items(&found["items"]).is_empty() => {
-            "no other has one either; check --context".to_owned()
+            "no other namespace has one either; check --context".to_owned()
         }
         Ok(found) => {
             let clusters = items(&found["items"]).iter();
@@ -177,6 +188,25 @@ mod tests {
         ] {
             let cluster = serde_json::json!({ "spec": { "backup": { "suspend": suspend }, "recovery": {} }, "status": { "recovery": phase } });
             assert_eq!(why_no_backups(&cluster).is_none(), may_write, "{cluster}");
+        }
+    }
+
+    #[test]
+    fn a_felix_that_may_be_older_gets_only_one_admin_api() {
+        for (versions, held, takes_several) in [
+            (&["0.4.0", "0.5.0"][..], Some("0.4.0"), true),
+            (&["0.10.0"][..], None, true),
+            (&["0.5.0", "0.3.0"][..], None, false),
+            (&["0.5.0"][..], Some("0.3.0"), false),
+            (&[][..], None, false),
+        ] {
+            let brokers = versions
+                .iter()
+                .map(|version| serde_json::json!({ "version": version }));
+            let brokers = Vec::from_iter(brokers);
+            let cluster =
+                serde_json::json!({ "spec": { "holdFormatsAt": held }, "status": { "brokers": brokers } });
+            assert_eq!(takes_several_admin_apis(&cluster), takes_several, "{cluster}");
         }
     }
 

@@ -11,7 +11,8 @@ use tokio::{
 
 use super::{
     job::{CONTAINER, PROGRAM},
-    kubectl::{Kubectl, cannot_run},
+    kubectl::cannot_run,
+    target::Target,
 };
 use crate::{
     command::{Command, Request},
@@ -22,13 +23,8 @@ use crate::{
     stop::Stop,
 };
 
-pub(super) async fn run(
-    kubectl: &Kubectl,
-    pod: &str,
-    request: &Request,
-    stop: &Stop,
-) -> Result<Exit, Failure> {
-    let (mut child, stdin, stdout, stderr) = start(kubectl, pod)?;
+pub(super) async fn run(target: &Target, request: &Request, stop: &Stop) -> Result<Exit, Failure> {
+    let (mut child, stdin, stdout, stderr) = start(target)?;
     let publishes = matches!(request.command, Command::Publish(_));
     let writes = publishes || matches!(request.command, Command::ResetSubscription(_));
     let unwanted = Notify::new();
@@ -62,8 +58,8 @@ pub(super) async fn run(
 }
 
 /// Runs a command that takes no input, and returns its output instead of printing it.
-pub(super) async fn capture(kubectl: &Kubectl, pod: &str, request: &Request) -> Result<Vec<u8>, Failure> {
-    let (mut child, mut stdin, mut stdout, stderr) = start(kubectl, pod)?;
+pub(super) async fn capture(target: &Target, request: &Request) -> Result<Vec<u8>, Failure> {
+    let (mut child, mut stdin, mut stdout, stderr) = start(target)?;
     // If the write fails, the command has ended and says why. `stdin` stays open, since closing it stops the command.
     stdin.write_all(&relay::first_frame(request)).await.ok();
     let mut printed = Vec::new();
@@ -77,17 +73,20 @@ pub(super) async fn capture(kubectl: &Kubectl, pod: &str, request: &Request) -> 
     ))
 }
 
-fn start(kubectl: &Kubectl, pod: &str) -> Result<(Child, ChildStdin, ChildStdout, ChildStderr), Failure> {
-    let mut command = kubectl.command(&[
+fn start(target: &Target) -> Result<(Child, ChildStdin, ChildStdout, ChildStderr), Failure> {
+    let mut command = target.kubectl.command(&[
         "exec",
         "--stdin",
-        pod,
+        &target.pod,
         "--container",
         CONTAINER,
         "--",
         PROGRAM,
         "relay",
     ]);
+    if let Some(addresses) = &target.admin_apis {
+        command.arg(format!("--admin-api={addresses}"));
+    }
     // In a process group of its own kubectl outlives Ctrl-C, and can still deliver the summary of what was acknowledged.
     let mut child = command.process_group(0).spawn().map_err(cannot_run)?;
     let (Some(stdin), Some(stdout), Some(stderr)) =

@@ -195,7 +195,6 @@ fn pod(cluster: &Cluster, broker: &Broker, identity: &Identity) -> Value {
     let host = cluster.host();
     let mut variables = vec![
         json!({ "name": "FELIX_ADDRESS", "value": format!("{host}:5000") }),
-        json!({ "name": "FELIX_ADMIN_API", "value": cluster.admin_api(&cluster.admin_pod) }),
         json!({ "name": "FELIX_CA", "value": "/etc/felix/ca.crt" }),
     ];
     // The certificate comes from an annotation, because its ConfigMap cannot be mounted in another namespace.
@@ -247,7 +246,7 @@ mod tests {
     use super::*;
 
     fn job(identity: &Identity) -> Job {
-        let [name, namespace, uid, admin_pod] = ["demo", "felix", "1", "demo-broker-0"].map(str::to_owned);
+        let [name, namespace, uid] = ["demo", "felix", "1"].map(str::to_owned);
         let broker = Broker {
             pod: json!({
                 "volumes": [{ "secret": "demo-admin-token" }],
@@ -263,7 +262,7 @@ mod tests {
                 name,
                 namespace,
                 uid,
-                admin_pod,
+                takes_several_admin_apis: true,
                 labels: [("cost-centre".to_owned(), json!("7"))].into_iter().collect(),
                 requires_token: false,
                 why_no_backups: None,
@@ -298,12 +297,12 @@ mod tests {
         );
         assert_eq!(sources[1]["secret"]["name"], "demo-admin-token");
         assert_eq!(
-            variables[3],
+            variables[2],
             json!({ "name": "FELIX_ADMIN_API_TOKEN_FILE", "value": "/etc/felix/token" })
         );
         assert_eq!(sources[2]["serviceAccountToken"]["path"], "client-token");
         assert_eq!(
-            variables[4],
+            variables[3],
             json!({ "name": "FELIX_TOKEN_FILE", "value": "/etc/felix/client-token" })
         );
     }

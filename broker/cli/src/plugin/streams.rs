@@ -4,13 +4,7 @@ use felix_admin::{Compaction, Retention, StreamSpec};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::{
-    cluster::Cluster,
-    exec,
-    job::{self, Identity},
-    kubectl::Kubectl,
-    pod::{self, POLL_INTERVAL},
-};
+use super::{cluster::Cluster, exec, job::Identity, kubectl::Kubectl, pod::POLL_INTERVAL, target::Target};
 use crate::{
     admin::stream_changes,
     command::{Command, CreateStream, DeleteStream, Options, Request, values},
@@ -214,9 +208,8 @@ async fn cancel_restore(
 
 /// Runs a command in the pod with the admin token, and returns its output.
 async fn as_admin(kubectl: &Kubectl, cluster: &Cluster, request: &Request) -> Result<Vec<u8>, Failure> {
-    let job = job::build(cluster, &cluster.broker(kubectl).await?, &Identity::Admin);
-    let pod = pod::find_or_start(kubectl, job, request.options).await?;
-    exec::capture(kubectl, &pod, request).await
+    let target = Target::prepare(kubectl, cluster, &Identity::Admin, request.options).await?;
+    exec::capture(&target, request).await
 }
 
 /// The refusal to touch a stream on the brokers that belongs to somebody else, or to nobody.

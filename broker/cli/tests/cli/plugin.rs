@@ -19,6 +19,26 @@ async fn a_pod_on_a_dead_node_is_replaced_by_one_on_another() {
 }
 
 #[tokio::test]
+async fn a_command_passes_over_brokers_that_terminate_or_refuse_connections() {
+    let broker = Broker::start().await;
+    let file = |name: &str| broker.0.data_dir().join(name);
+    // A socket that is bound but does not listen refuses connections, and keeps its port.
+    let refusing = tokio::net::TcpSocket::new_v4().unwrap();
+    refusing.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    std::fs::write(file("refusing"), refusing.local_addr().unwrap().to_string()).unwrap();
+
+    let listed = broker.plugin("streams --context restart").ends(0).await;
+    assert!(listed.text.contains("payments"), "{}", listed.text);
+    assert_eq!(
+        std::fs::read_to_string(file("admin-api")).unwrap(),
+        "--admin-api=demo-broker-1.demo-brokers.felix.svc:8443,demo-broker-2.demo-brokers.felix.svc:8443\n"
+    );
+    // This command asks the brokers on the plugin's own behalf.
+    let refused = broker.plugin("streams create orders --context restart");
+    refused.ends(1).await.noted("a stream orders that belongs to");
+}
+
+#[tokio::test]
 async fn a_namespace_without_a_cluster_is_named_beside_one_that_has_it() {
     let broker = Broker::start().await;
     for (flag, tried) in [("", "shop"), (" -n other", "other")] {

@@ -118,8 +118,8 @@ impl Template {
         Ok(cron_job.map(|cron_job| Self::new(&cron_job["spec"]["jobTemplate"]["spec"]["template"])))
     }
 
-    /// The pod of other commands only waits, and has too little memory for a restore. It also knows only one broker, which may be
-    /// replaced meanwhile.
+    /// The pod of other commands only waits, and has too little memory for a restore. It also has no address of the admin API,
+    /// because each command brings its own.
     fn of_plugin(cluster: &Cluster, job: &Value) -> Self {
         let mut template = Self::new(&job["spec"]["template"]);
         let container = &mut template.pod["spec"]["containers"][0];
@@ -127,10 +127,8 @@ impl Template {
         container["resources"]["limits"]["memory"] = json!("384Mi");
         let pods = (0..cluster.replicas.max(1)).map(|ordinal| format!("{}-broker-{ordinal}", cluster.name));
         let admin_apis = Vec::from_iter(pods.map(|pod| cluster.admin_api(&pod))).join(",");
-        for variable in container["env"].as_array_mut().into_iter().flatten() {
-            if variable["name"] == "FELIX_ADMIN_API" {
-                variable["value"] = json!(admin_apis);
-            }
+        if let Some(variables) = container["env"].as_array_mut() {
+            variables.push(json!({ "name": "FELIX_ADMIN_API", "value": admin_apis }));
         }
         template
     }
@@ -215,7 +213,7 @@ mod tests {
             replicas: 2,
             ..Cluster::default()
         };
-        let job = json!({ "spec": { "template": with_variables(&[("FELIX_ADMIN_API", "one")]) } });
+        let job = json!({ "spec": { "template": with_variables(&[]) } });
         assert_eq!(
             Template::of_plugin(&cluster, &job).container()["env"][0]["value"],
             "a-broker-0.a-brokers.n.svc:8443,a-broker-1.a-brokers.n.svc:8443"

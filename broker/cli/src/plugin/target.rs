@@ -1,0 +1,115 @@
+//! Where a command runs: the pod with `felix`, and the brokers whose admin API it may ask.
+
+use serde_json::Value;
+
+use super::{
+    cluster::Cluster,
+    job::{self, Identity},
+    kubectl::Kubectl,
+    pod,
+};
+use crate::{
+    command::Options,
+    exit::Failure,
+    json::{items, text},
+};
+
+pub(super) struct Target {
+    /// It has the pod's namespace.
+    pub(super) kubectl: Kubectl,
+    pub(super) pod: String,
+    /// The value of `--admin-api`, if the pod has the admin token. `felix` uses the first address whose broker serves.
+    pub(super) admin_apis: Option<String>,
+}
+
+impl Target {
+    /// The brokers are chosen last, and for each command anew: the pod may take minutes to start, and later commands share it.
+    pub(super) async fn prepare(
+        kubectl: &Kubectl,
+        cluster: &Cluster,
+        identity: &Identity,
+        options: Options,
+    ) -> Result<Self, Failure> {
+        let job = job::build(cluster, &cluster.broker(kubectl).await?, identity);
+        let kubectl = kubectl.clone().in_namespace(&job.namespace);
+        let pod = pod::find_or_start(&kubectl, job, options).await?;
+        let admin_apis = match identity {
+            Identity::Client(_) => None,
+            Identity::Admin | Identity::AdminAndClient(_) => {
+                let selector = format!(
+                    "app.kubernetes.io/name=felix,app.kubernetes.io/component=broker,felix.dev/cluster={}",
+                    cluster.name
+                );
+                let brokers = kubectl.get(&["pods", "--selector", &selector]).await?;
+                Some(admin_apis(cluster, items(&brokers["items"])))
+            }
+        };
+        Ok(Self {
+            kubectl,
+            pod,
+            admin_apis,
+        })
+    }
+}
+
+/// Ready brokers come first. The others follow, because a broker that is not ready can still say what is wrong. A terminating broker
+/// may stop in the middle of a command, so it is asked only if there is no other.
+fn admin_apis(cluster: &Cluster, pods: &[Value]) -> String {
+    let mut pods = Vec::from_iter(pods);
+    if !pods.iter().all(|pod| is_terminating(pod)) {
+        pods.retain(|pod| !is_terminating(pod));
+    }
+    pods.sort_by_key(|pod| !is_ready(pod));
+    if !cluster.takes_several_admin_apis {
+        pods.truncate(1);
+    }
+    if pods.is_empty() {
+        return cluster.admin_api(&format!("{}-broker-0", cluster.name));
+    }
+    let names = pods.iter().map(|pod| text(&pod["metadata"]["name"]));
+    Vec::from_iter(names.map(|name| cluster.admin_api(name))).join(",")
+}
+
+fn is_terminating(pod: &Value) -> bool {
+    !pod["metadata"]["deletionTimestamp"].is_null()
+}
+
+fn is_ready(pod: &Value) -> bool {
+    let mut conditions = items(&pod["status"]["conditions"]).iter();
+    conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// The names of the chosen brokers. Each pod is named after its state.
+    fn chosen(names: &[&str], takes_several_admin_apis: bool) -> String {
+        let pods = names.iter().map(|name| {
+            let deleted = (*name == "terminating").then_some("2026-01-01T00:00:00Z");
+            let ready = if *name == "unready" { "False" } else { "True" };
+            json!({
+                "metadata": { "name": name, "deletionTimestamp": deleted },
+                "status": { "conditions": [{ "type": "Ready", "status": ready }] },
+            })
+        });
+        let cluster = Cluster {
+            name: "demo".into(),
+            namespace: "felix".into(),
+            takes_several_admin_apis,
+            ..Cluster::default()
+        };
+        admin_apis(&cluster, &Vec::from_iter(pods)).replace(".demo-brokers.felix.svc:8443", "")
+    }
+
+    #[test]
+    fn ready_brokers_are_asked_first_and_a_terminating_one_only_if_it_is_alone() {
+        let all = ["terminating", "unready", "ready"];
+        assert_eq!(chosen(&all, true), "ready,unready");
+        assert_eq!(chosen(&all, false), "ready");
+        assert_eq!(chosen(&all[..1], true), "terminating");
+        assert_eq!(chosen(&[], true), "demo-broker-0");
+    }
+}
