@@ -90,6 +90,7 @@ operator:
   #   metrics:
   #     - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}
   nodeSelector: {}
+  # The pod leaves a failed node after 10 s, unless an entry names the taint node.kubernetes.io/not-ready or unreachable.
   tolerations: []
   affinity: {}
   priorityClassName: ""

@@ -127,10 +127,21 @@ spec:
               drop: [ALL]
       nodeSelector:
         {{- toYaml (merge (deepCopy .Values.operator.nodeSelector) (dict "kubernetes.io/os" "linux")) | nindent 8 }}
-      {{- with .Values.operator.tolerations }}
       tolerations:
+        {{- $named := list }}
+        {{- range .Values.operator.tolerations }}{{ $named = append $named .key }}{{ end }}
+        {{- /* Kubernetes would leave the pod on a dead node for five minutes. These come first, because the first match counts. */}}
+        {{- range $taint := list "node.kubernetes.io/not-ready" "node.kubernetes.io/unreachable" }}
+        {{- if not (has $taint $named) }}
+        - key: {{ $taint }}
+          operator: Exists
+          effect: NoExecute
+          tolerationSeconds: 10
+        {{- end }}
+        {{- end }}
+        {{- with .Values.operator.tolerations }}
         {{- toYaml . | nindent 8 }}
-      {{- end }}
+        {{- end }}
       {{- with .Values.operator.affinity }}
       affinity:
         {{- toYaml . | nindent 8 }}

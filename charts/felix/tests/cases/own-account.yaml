@@ -10,7 +10,7 @@ operator:
   podLabels: {team: brokers}
   podAnnotations: {example.com/note: "yes"}
   nodeSelector: {kubernetes.io/os: linux}
-  tolerations: [{key: dedicated, operator: Exists}]
+  tolerations: [{key: dedicated, operator: Exists}, {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 60}]
   affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchExpressions: [{key: pool, operator: In, values: [system]}]}]}}}
   priorityClassName: system-cluster-critical
 dashboards: {enabled: false}
