@@ -30,6 +30,11 @@ use crate::k8s::{
 /// The label by which a pod is traced to its FelixBenchmark.
 pub(crate) const BENCHMARK_LABEL: &str = "felix.dev/benchmark";
 
+/// The label that tells the Jobs of benchmarks from the other Jobs of a cluster.
+pub(crate) const COMPONENT_LABEL: &str = "app.kubernetes.io/component";
+/// The value of that label.
+pub(crate) const COMPONENT: &str = "benchmark";
+
 /// Where the Job serves its progress as metrics.
 const METRICS_PORT: u16 = 8080;
 
@@ -89,7 +94,7 @@ fn labels(run: &ValidatedRun) -> BTreeMap<String, String> {
     let mut labels = run.common_labels.clone();
     labels.extend(string_map([
         ("app.kubernetes.io/name", "felix"),
-        ("app.kubernetes.io/component", "benchmark"),
+        (COMPONENT_LABEL, COMPONENT),
         ("app.kubernetes.io/instance", &run.benchmark),
         (MANAGED_BY_LABEL, FIELD_MANAGER),
         (CLUSTER_LABEL, &run.cluster),

@@ -10,15 +10,17 @@ use k8s_openapi::{
 use kube::{
     Resource, ResourceExt,
     api::{Patch, PatchParams, PropagationPolicy},
-    runtime::controller::Action,
+    runtime::{controller::Action, reflector::Store},
 };
 use serde_json::json;
+use tokio::sync::{Mutex, MutexGuard};
 
 use super::{
     build::build,
     observed::{self, Run},
     pods,
     status::{Findings, status},
+    turn,
     validate::{Defaults, run_name, validate},
     verdict::{self, Evidence, Progress},
 };
@@ -26,7 +28,9 @@ use crate::{
     k8s::{
         api_error::is_not_found,
         apply::{Desired, apply, delete_unchanged},
+        jobs::{has_ended, is_suspended},
         names::FIELD_MANAGER,
+        stores::Guarded,
     },
     runtime::{
         context::Context,
@@ -43,7 +47,11 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Reconciles FelixBenchmarks.
 pub(crate) struct BenchmarkReconciler {
     /// The client and the settings.
-    pub(crate) context: Arc<Context>,
+    context: Arc<Context>,
+    /// The controller's cache. It may be late, so only the Jobs say which benchmark runs.
+    benchmarks: Store<Guarded<FelixBenchmark>>,
+    /// Held from reading the Jobs until the next one is started, because benchmarks are reconciled concurrently.
+    starting: Mutex<()>,
 }
 
 impl Reconciler for BenchmarkReconciler {
@@ -53,11 +61,20 @@ impl Reconciler for BenchmarkReconciler {
     async fn reconcile(&self, benchmark: Arc<FelixBenchmark>) -> Result<Action, ReconcileError> {
         let benchmark = &*benchmark;
         let report = |obstacle| self.report(benchmark, obstacle);
-        reporting(&self.context, benchmark, self.steps(benchmark), report).await
+        // The future is boxed, because its copies would overflow the stack in a build without optimisation.
+        reporting(&self.context, benchmark, Box::pin(self.steps(benchmark)), report).await
     }
 }
 
 impl BenchmarkReconciler {
+    pub(crate) fn new(context: Arc<Context>, benchmarks: Store<Guarded<FelixBenchmark>>) -> Self {
+        Self {
+            context,
+            benchmarks,
+            starting: Mutex::new(()),
+        }
+    }
+
     async fn steps(&self, benchmark: &FelixBenchmark) -> Result<Action, ReconcileError> {
         // The garbage collector deletes the objects of a run, through their owner references.
         if benchmark.metadata.deletion_timestamp.is_some() {
@@ -78,14 +95,15 @@ impl BenchmarkReconciler {
                 self.begin(benchmark).await?
             }
             job => {
-                failures.record(self.follow_suspend(benchmark, &run).await)?;
-                verdict::progress(&Evidence {
+                let waiting = failures.record(self.follow_suspend(benchmark, &run).await)?;
+                let evidence = Evidence {
                     job: job.as_ref(),
                     pods: &run.pods,
                     brokers: &run.brokers,
                     summary: run.summary.as_ref(),
                     now: Timestamp::now(),
-                })
+                };
+                waiting.flatten().unwrap_or_else(|| verdict::progress(&evidence))
             }
         };
         let obstacle = failures.obstacle(None).filter(|_| !progress.phase.is_final());
@@ -134,6 +152,18 @@ impl BenchmarkReconciler {
         }))
     }
 
+    /// The right to start or resume the Job of a benchmark, or else why it waits.
+    async fn take_turn(
+        &self,
+        benchmark: &FelixBenchmark,
+    ) -> Result<Result<MutexGuard<'_, ()>, Progress>, kube::Error> {
+        let guard = self.starting.lock().await;
+        let jobs = observed::jobs(&self.context, benchmark).await?;
+        let cached = self.benchmarks.state();
+        let all = Vec::from_iter(cached.iter().filter_map(|object| object.0.as_ref().ok()));
+        Ok(turn::wait(benchmark, &all, &jobs).map_or(Ok(guard), Err))
+    }
+
     /// Creates the objects of a run. The Job comes last, so that its pods find their ServiceAccount, Role and ConfigMap.
     async fn begin(&self, benchmark: &FelixBenchmark) -> Result<Progress, ReconcileError> {
         let found = observed::found(&self.context, benchmark).await?;
@@ -144,6 +174,12 @@ impl BenchmarkReconciler {
         let run = match validate(benchmark, &found, &defaults) {
             Ok(run) => run,
             Err(progress) => return Ok(progress),
+        };
+        let _turn = match self.take_turn(benchmark).await? {
+            Ok(turn) => Some(turn),
+            // A suspended Job has no pods. It takes its turn when it is resumed.
+            Err(_) if run.suspend => None,
+            Err(waiting) => return Ok(waiting),
         };
         let objects = build(&run);
         for desired in [
@@ -162,20 +198,27 @@ impl BenchmarkReconciler {
         ))
     }
 
-    /// Updates `suspend`, the only field of the Job that follows the spec after the run has begun.
-    async fn follow_suspend(&self, benchmark: &FelixBenchmark, run: &Run) -> Result<(), ReconcileError> {
-        let Some(job) = &run.job else { return Ok(()) };
-        let held = job
-            .spec
-            .as_ref()
-            .and_then(|spec| spec.suspend)
-            .unwrap_or_default();
-        if held == benchmark.spec.suspend || has_ended(job) {
-            return Ok(());
+    /// Updates `suspend`, the only field of the Job that follows the spec after the run has begun. Returns why a run that is to
+    /// be resumed waits.
+    async fn follow_suspend(
+        &self,
+        benchmark: &FelixBenchmark,
+        run: &Run,
+    ) -> Result<Option<Progress>, ReconcileError> {
+        let Some(job) = &run.job else { return Ok(None) };
+        if is_suspended(job) == benchmark.spec.suspend || has_ended(job) {
+            return Ok(None);
         }
-        if held && !self.forget_attempt(benchmark, run).await? {
-            return Ok(());
-        }
+        let _turn = if benchmark.spec.suspend {
+            None
+        } else if self.forget_attempt(benchmark, run).await? {
+            match self.take_turn(benchmark).await? {
+                Ok(turn) => Some(turn),
+                Err(waiting) => return Ok(Some(waiting)),
+            }
+        } else {
+            return Ok(None);
+        };
         let api = self
             .context
             .api::<Job>(&benchmark.namespace().unwrap_or_default());
@@ -185,7 +228,7 @@ impl BenchmarkReconciler {
             ..PatchParams::default()
         };
         api.patch(&job.name_any(), &params, &Patch::Merge(&body)).await?;
-        Ok(())
+        Ok(None)
     }
 
     /// Deletes the results of a suspended attempt, so that they are not taken for those of the next one. Returns false while one
@@ -276,17 +319,9 @@ fn is_over(benchmark: &FelixBenchmark) -> bool {
     phase.is_some_and(BenchmarkPhase::is_final)
 }
 
-/// Whether the Job is complete or has failed.
-fn has_ended(job: &Job) -> bool {
-    let conditions = job.status.as_ref().and_then(|status| status.conditions.as_ref());
-    let ends = |c: &k8s_openapi::api::batch::v1::JobCondition| {
-        matches!(c.type_.as_str(), "Complete" | "Failed") && c.status == "True"
-    };
-    conditions.is_some_and(|conditions| conditions.iter().any(ends))
-}
-
 #[cfg(test)]
 mod tests {
+    use kube::runtime::{reflector, watcher};
     use serde_json::Value;
 
     use super::{super::summary::tests::document, *};
@@ -337,13 +372,88 @@ mod tests {
         api.take_writes()
     }
 
-    async fn reconcile(api: &FakeApi, seen: Value) -> Result<Action, ReconcileError> {
+    /// A new operator, whose cache has the benchmarks as they are now.
+    fn reconciler(api: &FakeApi) -> BenchmarkReconciler {
         let context = testing::context(api, "felix-operator run --operator-namespace=ns");
-        let reconciler = BenchmarkReconciler {
-            context: Arc::new(context),
-        };
+        let (store, mut writer) = reflector::store::<Guarded<FelixBenchmark>>();
+        for object in api.all().into_values() {
+            if object["kind"] == "FelixBenchmark" {
+                writer.apply_watcher_event(&watcher::Event::Apply(serde_json::from_value(object).unwrap()));
+            }
+        }
+        BenchmarkReconciler::new(Arc::new(context), store)
+    }
+
+    async fn reconcile(api: &FakeApi, seen: Value) -> Result<Action, ReconcileError> {
         let seen = serde_json::from_value(seen).unwrap();
-        reconciler.reconcile(Arc::new(seen)).await
+        reconciler(api).reconcile(Arc::new(seen)).await
+    }
+
+    /// The benchmarks b1, b2 and b3, which were applied together.
+    fn three_benchmarks() -> (FakeApi, [String; 3]) {
+        let api = FakeApi::default();
+        put_what_it_names(&api);
+        let paths = [1, 2, 3].map(|number| {
+            let path = format!("{PATH}{number}");
+            let mut object = benchmark(&number.to_string(), &json!({}));
+            object["metadata"]["name"] = json!(format!("b{number}"));
+            api.put(&path, object);
+            path
+        });
+        (api, paths)
+    }
+
+    /// The names of the Jobs that are not suspended.
+    fn active_jobs(api: &FakeApi) -> Vec<Value> {
+        let jobs = api.all().into_values();
+        let active = jobs.filter(|job| job["kind"] == "Job" && job["spec"]["suspend"] == false);
+        active.map(|job| job["metadata"]["name"].clone()).collect()
+    }
+
+    #[tokio::test]
+    async fn of_benchmarks_that_are_reconciled_at_once_only_one_starts() {
+        let (api, paths) = three_benchmarks();
+        let reconciler = reconciler(&api);
+        let seen = paths.map(|path| Arc::new(serde_json::from_value(api.get(&path).unwrap()).unwrap()));
+        let all = seen.into_iter().map(|seen| Box::pin(reconciler.reconcile(seen)));
+        futures::future::try_join_all(all).await.unwrap();
+        assert_eq!(active_jobs(&api).len(), 1);
+    }
+
+    #[tokio::test]
+    async fn benchmarks_take_turns_across_restarts_suspension_and_deletion() {
+        let (api, [first, second, third]) = three_benchmarks();
+        let step = async |path: &str| {
+            reconcile(&api, api.get(path).unwrap()).await.unwrap();
+            api.get(path).unwrap()["status"]["message"].to_string()
+        };
+        let suspend = |path: &str, value: bool| {
+            let mut object = api.get(path).unwrap();
+            object["spec"]["suspend"] = json!(value);
+            api.put(path, object);
+        };
+        // The operator has crashed between the Job and the status.
+        let without_status = api.get(&first).unwrap();
+        step(&first).await;
+        api.put(&first, without_status);
+        for path in [&third, &second] {
+            assert!(step(path).await.contains("waits for FelixBenchmark b1,"));
+        }
+        assert_eq!(active_jobs(&api), ["b1-1"]);
+
+        suspend(&first, true);
+        step(&first).await;
+        assert!(step(&third).await.contains("waits for FelixBenchmark b2,"));
+        step(&second).await;
+        suspend(&first, false);
+        assert!(step(&first).await.contains("waits for FelixBenchmark b2,"));
+        assert_eq!(active_jobs(&api), ["b2-2"]);
+
+        api.remove(&second);
+        api.collect_garbage();
+        assert!(step(&third).await.contains("waits for FelixBenchmark b1,"));
+        step(&first).await;
+        assert_eq!(active_jobs(&api), ["b1-1"]);
     }
 
     #[tokio::test]

@@ -7,6 +7,7 @@ mod observed;
 mod pods;
 mod status;
 mod summary;
+mod turn;
 mod validate;
 mod verdict;
 mod watch;

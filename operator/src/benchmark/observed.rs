@@ -8,12 +8,13 @@ use k8s_openapi::api::{
 use kube::{ResourceExt, api::ListParams};
 
 use super::{
+    build::{COMPONENT, COMPONENT_LABEL},
     pods,
     summary::{SUMMARY_KEY, Summary, SummaryError},
     validate::{Found, run_name},
 };
 use crate::{
-    k8s::names::{ClusterNames, selector_text},
+    k8s::names::{CLUSTER_LABEL, ClusterNames, selector_text},
     runtime::context::Context,
 };
 
@@ -65,6 +66,16 @@ pub(crate) async fn run(context: &Context, benchmark: &FelixBenchmark) -> Result
         brokers,
         summary,
     })
+}
+
+/// Reads the Jobs of all benchmarks that measure the same cluster.
+pub(crate) async fn jobs(context: &Context, benchmark: &FelixBenchmark) -> Result<Vec<Job>, kube::Error> {
+    let cluster = &benchmark.spec.cluster_ref.name;
+    let selector = ListParams::default().labels(&format!(
+        "{CLUSTER_LABEL}={cluster},{COMPONENT_LABEL}={COMPONENT}"
+    ));
+    let api = context.api::<Job>(&benchmark.namespace().unwrap_or_default());
+    Ok(api.list(&selector).await?.items)
 }
 
 async fn brokers(context: &Context, benchmark: &FelixBenchmark) -> Result<Vec<Pod>, kube::Error> {

@@ -15,7 +15,7 @@ use super::{
     summary::{Summary, SummaryError, lost_pod},
 };
 use crate::k8s::{
-    jobs::{condition, since},
+    jobs::{condition, is_suspended, since},
     names::BROKER_CONTAINER,
 };
 
@@ -94,7 +94,7 @@ pub(crate) fn progress(evidence: &Evidence<'_>) -> Progress {
         (evidence.now.duration_since(since(target)?) >= STOP_TIMEOUT).then_some(target)
     });
     let end = complete.or(failure);
-    if end.is_none() && job.spec.as_ref().and_then(|spec| spec.suspend) == Some(true) {
+    if end.is_none() && is_suspended(job) {
         return Progress::new(
             BenchmarkPhase::Suspended,
             "Suspended",

@@ -15,9 +15,9 @@ use kube::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{build::BENCHMARK_LABEL, controller::BenchmarkReconciler};
+use super::{build::BENCHMARK_LABEL, controller::BenchmarkReconciler, turn};
 use crate::{
-    k8s::stores::Guarded,
+    k8s::{names::CLUSTER_LABEL, stores::Guarded},
     runtime::{
         context::{Context, WatchTarget},
         controllers::{self, watch},
@@ -36,9 +36,7 @@ pub(crate) async fn check_access(context: &Context, target: &WatchTarget) -> Res
 pub(crate) async fn run(context: Arc<Context>, target: &WatchTarget, stop: CancellationToken) {
     let controller = controller(&context, target);
     context.metrics.results.0.add(controller.store());
-    let reconciler = BenchmarkReconciler {
-        context: context.clone(),
-    };
+    let reconciler = BenchmarkReconciler::new(context.clone(), controller.store());
     controllers::run(controller, reconciler, context, stop).await;
 }
 
@@ -46,10 +44,19 @@ pub(crate) async fn run(context: Arc<Context>, target: &WatchTarget, stop: Cance
 fn controller(context: &Context, target: &WatchTarget) -> Controller<Guarded<FelixBenchmark>> {
     let controller = Controller::new(context.api_in(target), watcher::Config::default());
     let (by_stream, by_cluster) = (controller.store(), controller.store());
-    let controller = watch(
-        controller,
+    let by_job = controller.store();
+    let controller = controller.watches(
         context.api_in::<PartialObjectMeta<Job>>(target),
-        of_run,
+        controllers::ours(),
+        move |job| {
+            // A Job that ends, is suspended or is deleted gives up its turn.
+            let cluster = job.labels().get(CLUSTER_LABEL);
+            let mut affected = waiting(&by_job, job.namespace(), |b| {
+                turn::is_waiting(b) && Some(&b.spec.cluster_ref.name) == cluster
+            });
+            affected.extend(of_run(&job));
+            affected
+        },
     );
     let controller = watch(
         controller,

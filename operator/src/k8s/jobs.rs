@@ -14,6 +14,16 @@ pub(crate) fn condition<'a>(job: &'a Job, kind: &str) -> Option<&'a JobCondition
     conditions.iter().find(|c| c.type_ == kind && c.status == "True")
 }
 
+/// Whether the Job is complete or has failed.
+pub(crate) fn has_ended(job: &Job) -> bool {
+    condition(job, "Complete").is_some() || condition(job, "Failed").is_some()
+}
+
+/// Whether the Job's spec keeps its pods from running.
+pub(crate) fn is_suspended(job: &Job) -> bool {
+    job.spec.as_ref().and_then(|spec| spec.suspend) == Some(true)
+}
+
 /// Since when a condition holds.
 pub(crate) fn since(condition: &JobCondition) -> Option<Timestamp> {
     condition.last_transition_time.as_ref().map(|time| time.0)

@@ -3,7 +3,7 @@
 use std::{path::Path, process::Stdio};
 
 use serde_json::{Value, json};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::{
     cluster::Cluster,
@@ -63,14 +63,31 @@ pub(super) async fn run(
     ended
 }
 
+/// Returns the status, and prints meanwhile what the run waits for. The wait for its turn does not count towards the timeout, because
+/// the deadlines of the other benchmarks bound it.
+async fn await_start(kubectl: &Kubectl, name: &str) -> Result<Value, Failure> {
+    let mut deadline = Instant::now() + START_TIMEOUT;
+    let mut reported = Value::Null;
+    while Instant::now() < deadline {
+        let status = next_status(kubectl, name).await?;
+        if ["Running", "Succeeded", "Failed"].contains(&text(&status["phase"])) {
+            return Ok(status);
+        }
+        if status["reason"] == "WaitingForTurn" {
+            deadline = Instant::now() + START_TIMEOUT;
+        }
+        if status["phase"] == "Pending" && status["message"] != reported {
+            reported = status["message"].clone();
+            output::note(text(&reported));
+        }
+    }
+    Err(Failure::retry(format!(
+        "the benchmark did not start within {START_TIMEOUT:?}"
+    )))
+}
+
 async fn follow(kubectl: &Kubectl, name: &str, json: bool, page: Option<&Path>) -> Result<(), Failure> {
-    let started = timeout(
-        START_TIMEOUT,
-        await_phase(kubectl, name, &["Running", "Succeeded", "Failed"]),
-    )
-    .await;
-    let status = started
-        .map_err(|_| Failure::retry(format!("the benchmark did not start within {START_TIMEOUT:?}")))??;
+    let status = await_start(kubectl, name).await?;
     if !json && let Some(job) = status["jobName"].as_str() {
         let mut logs = kubectl.command(&["logs", "--follow", &format!("job/{job}")]);
         logs.stdout(Stdio::inherit())
@@ -80,7 +97,7 @@ async fn follow(kubectl: &Kubectl, name: &str, json: bool, page: Option<&Path>) 
             .map_err(cannot_run)?;
     }
     // The deadline of the FelixBenchmark bounds this wait.
-    let status = await_phase(kubectl, name, &["Succeeded", "Failed"]).await?;
+    let status = await_end(kubectl, name).await?;
     if json {
         output::write(
             items(&status["rows"])
@@ -122,18 +139,17 @@ async fn save_page(kubectl: &Kubectl, status: &Value, path: &Path) -> Result<(),
     Ok(())
 }
 
-/// Returns the status, and prints meanwhile what a pending run waits for.
-async fn await_phase(kubectl: &Kubectl, name: &str, phases: &[&str]) -> Result<Value, Failure> {
-    let mut reported = Value::Null;
+/// Returns the final status.
+async fn await_end(kubectl: &Kubectl, name: &str) -> Result<Value, Failure> {
     loop {
-        sleep(POLL_INTERVAL * 4).await;
-        let status = kubectl.get(&[BENCHMARKS, name]).await?["status"].clone();
-        if phases.contains(&text(&status["phase"])) {
+        let status = next_status(kubectl, name).await?;
+        if ["Succeeded", "Failed"].contains(&text(&status["phase"])) {
             return Ok(status);
         }
-        if status["phase"] == "Pending" && status["message"] != reported {
-            reported = status["message"].clone();
-            output::note(text(&reported));
-        }
     }
+}
+
+async fn next_status(kubectl: &Kubectl, name: &str) -> Result<Value, Failure> {
+    sleep(POLL_INTERVAL * 4).await;
+    Ok(kubectl.get(&[BENCHMARKS, name]).await?["status"].clone())
 }

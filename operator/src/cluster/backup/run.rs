@@ -8,7 +8,7 @@ use k8s_openapi::api::{
 use kube::{Resource, ResourceExt};
 
 use crate::k8s::{
-    jobs::{condition, container, evicted, since, terminated},
+    jobs::{condition, container, evicted, has_ended, since, terminated},
     names::CLI_CONTAINER,
 };
 
@@ -105,7 +105,7 @@ impl Run {
 
     /// Whether Kubernetes counts the Job as ended, so that it holds up no other.
     pub(crate) fn has_ended(&self) -> bool {
-        condition(&self.job, "Complete").is_some() || condition(&self.job, "Failed").is_some()
+        has_ended(&self.job)
     }
 }
 
