@@ -24,5 +24,5 @@ pub use plan::{
     history::{Backups, History},
 };
 pub use read::{Verified, history, verify};
-pub use restore::{RestoreOptions, Restored, is_restored, lacking, restore};
+pub use restore::{RestoreOptions, Restored, earlier_notes, is_restored, lacking, restore};
 pub use store::{Location, Store};

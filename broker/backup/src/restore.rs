@@ -14,7 +14,11 @@ use crate::{
     Backups, Cluster, Error, History, Store,
     cluster::RETRY_PAUSE,
     format::manifest::Entry,
-    plan::{history::spec_of, origins::Section, point::Point},
+    plan::{
+        history::{parse_spec, spec_of},
+        origins::Section,
+        point::Point,
+    },
     read::{Content, contents},
 };
 use shard::{ShardUpload, Uploaded};
@@ -86,16 +90,12 @@ pub async fn restore(
     // Retention goes by the clock of the brokers.
     let now = cluster.time().await?.unwrap_or_else(Timestamp::now);
     let age = now.duration_since(time).try_into().unwrap_or_default();
-    let mut spec = spec(&entry, options, age, &mut notes)?;
-    let is_open = cluster.retry(async || admin.broker().await).await?.authentication == Some(Mode::None);
-    if is_open
-        && spec
-            .as_object_mut()
-            .and_then(|spec| spec.remove("access"))
-            .is_some()
-    {
-        notes.push("it has lost its access rules, because this cluster checks no tokens".to_owned());
+    let mut spec = spec(&entry, options, age)?;
+    let is_open = checks_no_tokens(cluster).await?;
+    if is_open && let Some(fields) = spec.as_object_mut() {
+        fields.remove("access");
     }
+    notes.extend(changes(&entry, &spec, is_open)?);
     let name = options.name.as_deref().unwrap_or(&entry.name);
     let request = BeginRestore {
         ends: history.highest_ends(backups, name, is_quorum(&spec)),
@@ -124,14 +124,7 @@ pub async fn restore(
             return filled.map(|_| None);
         }
     };
-    for (number, shard) in uploaded.iter().enumerate() {
-        if shard.damaged > 0 {
-            notes.push(format!(
-                "shard {number} has a gap for each damaged or missing object: {} in all",
-                shard.damaged
-            ));
-        }
-    }
+    notes.extend(damage_notes(uploaded.iter().map(|shard| shard.damaged)));
     Ok(Some(Restored {
         is_served: wait_until_served(cluster, name, is_quorum(&request.spec)).await,
         name: name.to_owned(),
@@ -224,21 +217,104 @@ pub async fn lacking(
     Ok(history.lacking(backups, &found.stream, &shards))
 }
 
-/// The spec of the restored stream, whose newest records have this `age`. It adds to the `notes` what it changes.
-fn spec(
-    entry: &Entry,
-    options: &RestoreOptions,
-    age: Duration,
-    notes: &mut Vec<String>,
-) -> Result<Value, Error> {
+/// What the restore of the cluster's stream of this name has left out or changed. It is derived again, because the output of a
+/// restore that was killed is lost. With `skip_damaged`, that reads all objects of the backup.
+///
+/// # Errors
+/// The cluster or the store fails.
+pub async fn earlier_notes(
+    (cluster, store): (&Cluster, &Store),
+    history: &History,
+    backups: &Backups,
+    skip_damaged: bool,
+) -> Result<Vec<String>, Error> {
+    let (admin, name) = (&cluster.admin, backups.name());
+    let Some(found) = cluster.retry(async || admin.stream(name).await).await? else {
+        return Ok(Vec::new());
+    };
+    if found.stream.incarnation == backups.incarnation() {
+        return Ok(Vec::new());
+    }
+    // No restore has this result, so the stream comes from one with other flags.
+    let Ok(mut point) = history.point(backups) else {
+        return Ok(Vec::new());
+    };
+    let is_open = checks_no_tokens(cluster).await?;
+    point
+        .notes
+        .extend(changes(&point.entry, &json!(found.stream.spec), is_open)?);
+    if skip_damaged {
+        let mut damaged = Vec::new();
+        for (number, sections) in point.sections.iter().enumerate() {
+            damaged.push(count_damaged(store, number, sections).await?);
+        }
+        point.notes.extend(damage_notes(damaged));
+    }
+    Ok(point.notes)
+}
+
+async fn count_damaged(store: &Store, shard: usize, sections: &[Section]) -> Result<u64, Error> {
+    let mut count = 0;
+    for section in sections {
+        let objects = store.objects(&section.folder).await?;
+        let owner = (section.incarnation.as_str(), shard);
+        let mut parts = pin!(contents(
+            (store, &section.folder),
+            owner,
+            &objects,
+            section.offsets.clone()
+        ));
+        while let Some((_, content)) = parts.try_next().await? {
+            count += u64::from(matches!(content, Content::Damaged(_)));
+        }
+    }
+    Ok(count)
+}
+
+async fn checks_no_tokens(cluster: &Cluster) -> Result<bool, Error> {
+    let broker = cluster.retry(async || cluster.admin.broker().await).await?;
+    Ok(broker.authentication == Some(Mode::None))
+}
+
+/// A note for each shard that has damaged objects, given the number of them in each.
+fn damage_notes(damaged: impl IntoIterator<Item = u64>) -> impl Iterator<Item = String> {
+    let shards = damaged.into_iter().enumerate().filter(|(_, count)| *count > 0);
+    shards.map(|(number, count)| {
+        format!("shard {number} has a gap for each damaged or missing object: {count} in all")
+    })
+}
+
+/// A note for each way in which a restore can make the `spec` of a stream differ from that of its backup.
+fn changes(entry: &Entry, spec: &Value, is_open: bool) -> Result<Vec<String>, Error> {
+    let (backed_up, restored) = (spec_of(entry)?, parse_spec(spec)?);
+    let mut notes = Vec::new();
+    if restored.retention_age() != backed_up.retention_age() {
+        notes.push(format!(
+            "its retention is {} s in place of {} s; set that in any FelixStream too",
+            restored.retention_age(),
+            backed_up.retention_age()
+        ));
+    }
+    if restored.class != backed_up.class {
+        notes.push(format!(
+            "its class is {} in place of {}",
+            json!(restored.class),
+            json!(backed_up.class)
+        ));
+    }
+    if is_open && entry.spec.get("access").is_some() && spec.get("access").is_none() {
+        notes.push("it has lost its access rules, because this cluster checks no tokens".to_owned());
+    }
+    Ok(notes)
+}
+
+/// The spec of the restored stream, whose newest records have this `age`.
+fn spec(entry: &Entry, options: &RestoreOptions, age: Duration) -> Result<Value, Error> {
     let (mut spec, backed_up) = (entry.spec.clone(), spec_of(entry)?);
     let mut retention = backed_up.retention_age();
     if let Some(seconds) = options.retention_age
         && (seconds > retention || (seconds < retention && options.may_shorten_retention))
     {
-        notes.push(format!(
-            "its retention is {seconds} s in place of {retention} s; set that in any FelixStream too"
-        ));
         spec["retention"]["ageSeconds"] = seconds.into();
         retention = seconds;
     }
@@ -248,12 +324,7 @@ fn spec(
             "the backup is older than the stream's retention, which would remove all its records at once; add --retention-age {days}d, and raise it in any FelixStream too"
         )));
     }
-    if let Some(class) = options.class.as_ref().filter(|class| **class != backed_up.class) {
-        notes.push(format!(
-            "its class is {} in place of {}",
-            json!(class),
-            json!(backed_up.class)
-        ));
+    if let Some(class) = &options.class {
         spec["class"] = json!(class);
     }
     Ok(spec)
@@ -317,8 +388,8 @@ mod tests {
                 may_shorten_retention,
                 ..RestoreOptions::default()
             };
-            let mut notes = Vec::new();
-            let spec = spec(&entry, &options, Duration::ZERO, &mut notes).unwrap();
+            let spec = spec(&entry, &options, Duration::ZERO).unwrap();
+            let notes = changes(&entry, &spec, false).unwrap();
             assert_eq!(spec["retention"]["ageSeconds"], expected);
             assert_eq!(notes.len(), usize::from(expected != 100));
         }

@@ -104,6 +104,7 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
         authentication: spec.authentication.clone(),
         backup: backup(spec)?,
         recovery: recovery(observed)?,
+        user_claim_uid: recovery::user_claim_uid(observed),
         external: spec.external.clone(),
         kafka: spec.kafka,
         certificate_names: certificate_names(observed, defaults.cluster_domain.as_deref()),

@@ -43,6 +43,8 @@ pub(crate) struct ValidatedCluster {
     pub(crate) external: Option<ExternalSpec>,
     pub(crate) backup: Option<Backup>,
     pub(crate) recovery: Option<Recovery>,
+    /// The uid of the first broker's claim, if a user has created it.
+    pub(crate) user_claim_uid: Option<String>,
     pub(crate) kafka: Option<KafkaSpec>,
     /// Every name that the server certificate carries.
     pub(crate) certificate_names: Vec<String>,

@@ -53,6 +53,8 @@ pub(crate) const ACCEPT_LOSS: &str = "felix.dev/accept-loss";
 pub(crate) const MIN_REPLICAS: &str = "felix.dev/min-replicas";
 /// On the CA's Secret: how far `spec.recovery` is.
 pub(crate) const RECOVERY: &str = "felix.dev/recovery";
+/// On the CA's Secret: the uid of the first broker's claim, if a user has created that claim.
+pub(crate) const CLAIM_UID: &str = "felix.dev/claim-uid";
 /// A label that no pod has. The Services for clients select it until a recovery is complete.
 pub(crate) const AWAITS_RECOVERY_LABEL: &str = "felix.dev/awaits-recovery";
 /// Selects the Jobs that use an object store, and their pods.

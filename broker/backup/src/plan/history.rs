@@ -293,7 +293,11 @@ impl Backups {
 }
 
 pub(crate) fn spec_of(entry: &Entry) -> Result<StreamSpec, Error> {
-    StreamSpec::deserialize(&entry.spec).map_err(|error| {
+    parse_spec(&entry.spec)
+}
+
+pub(crate) fn parse_spec(spec: &serde_json::Value) -> Result<StreamSpec, Error> {
+    StreamSpec::deserialize(spec).map_err(|error| {
         Error::Permanent(format!(
             "the spec in the backup cannot be read: {error}; use the felix that wrote it"
         ))

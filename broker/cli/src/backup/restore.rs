@@ -5,6 +5,7 @@ use std::{
     path::Path,
 };
 
+use felix_admin::Stream;
 use felix_backup::{
     BackupSelector, Backups, Cluster, Error, History, Location, Refusal, RestoreOptions, Restored, Store,
 };
@@ -101,9 +102,11 @@ async fn choose<'a>(
         writer: flags.writer.as_deref(),
         incarnation: flags.incarnation.as_deref(),
     };
-    let streams = cluster.streams().await?.into_iter();
-    let incarnations: BTreeMap<String, String> =
-        streams.map(|stream| (stream.name, stream.incarnation)).collect();
+    let streams = cluster.streams().await?;
+    let incarnations: BTreeMap<String, String> = streams
+        .iter()
+        .map(|stream| (stream.name.clone(), stream.incarnation.clone()))
+        .collect();
     let choice = history
         .choose(selector, &incarnations)
         .map_err(|refusal| match refusal {
@@ -114,15 +117,10 @@ async fn choose<'a>(
         findings.note(note);
     }
     if flags.stream.is_none() {
-        // A stream that was created after --until is not chosen, but an earlier run may have restored it.
-        for (name, incarnation) in &incarnations {
+        for stream in &streams {
             let mut chosen = choice.present.iter().chain(&choice.blocked);
-            if let Some(origin) = history.origin_of(incarnation)
-                && origin.name() == name.as_str()
-                && !chosen.any(|backups| backups.name() == name.as_str())
-                && history.may_have_later_records(incarnation, origin)
-            {
-                findings.fail(origin, has_later_records());
+            if !chosen.any(|backups| backups.name() == stream.name) {
+                check_unchosen(stream, history, flags, findings);
             }
         }
     }
@@ -156,10 +154,57 @@ async fn choose<'a>(
                 let message = format!("{reason}; {MAKE_ROOM}, or accept it with --allow-incomplete");
                 findings.fail(backups, Failure::permanent(message));
             }
+            Err(error) => {
+                findings.fail(backups, explain(error));
+                continue;
+            }
+        }
+        match felix_backup::earlier_notes((cluster, store), history, backups, flags.skip_damaged).await {
+            Ok(notes) => {
+                for note in notes {
+                    findings.note(format!("stream {}: {note}", backups.name()));
+                }
+            }
             Err(error) => findings.fail(backups, explain(error)),
         }
     }
     Ok(choice.restores)
+}
+
+/// Reports a stream that this restore does not choose, if an earlier one with another URL or other flags has brought it.
+fn check_unchosen(stream: &Stream, history: &History, flags: &Restore, findings: &mut Findings) {
+    let (name, incarnation) = (stream.name.as_str(), stream.incarnation.as_str());
+    let origin = history.origin_of(incarnation);
+    if let Some(origin) = origin
+        && origin.name() == name
+        && history.may_have_later_records(incarnation, origin)
+    {
+        findings.fail(origin, has_later_records());
+        return;
+    }
+    let is_restored = origin.is_some() || stream.restored_at.is_some();
+    if !is_restored || history.find(name, incarnation).is_some() {
+        return;
+    }
+    let writer = flags.writer.as_deref().unwrap_or_default();
+    let source = match origin {
+        None => "a backup that is not in this store",
+        Some(origin) if !origin.writer.starts_with(writer) => "a backup of another writer",
+        Some(_) => {
+            findings.note(format!(
+                "stream {name} was restored earlier, and stays although this restore would not create it"
+            ));
+            return;
+        }
+    };
+    let fact = format!("stream {name} was restored from {source}");
+    if flags.exclusive {
+        findings.failures.push(Failure::permanent(format!(
+            "{fact}; delete it, and restore again"
+        )));
+    } else {
+        findings.note(format!("{fact}, and stays as it is"));
+    }
 }
 
 fn has_later_records() -> Failure {

@@ -85,6 +85,9 @@ pub(crate) struct Restore {
     /// Succeed although an existing stream may lack records of its backup, as when it was restored from an earlier one
     #[arg(long, env = "FELIX_ALLOW_INCOMPLETE", value_parser = BoolishValueParser::new())]
     pub(crate) allow_incomplete: bool,
+    /// Fail if the cluster has a stream that was restored from another store, or from another writer than --writer
+    #[arg(long, env = "FELIX_RESTORE_EXCLUSIVE", value_parser = BoolishValueParser::new())]
+    pub(crate) exclusive: bool,
 }
 
 impl Restore {
@@ -110,12 +113,14 @@ impl Restore {
             .filter_map(|(flag, value)| Some(format!("--{flag}={}", value?)));
         let skip = self.skip_damaged.then(|| "--skip-damaged".to_owned());
         let allow = self.allow_incomplete.then(|| "--allow-incomplete".to_owned());
+        let exclusive = self.exclusive.then(|| "--exclusive".to_owned());
         self.stream
             .iter()
             .cloned()
             .chain(flags)
             .chain(skip)
             .chain(allow)
+            .chain(exclusive)
             .collect()
     }
 }

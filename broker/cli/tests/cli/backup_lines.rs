@@ -125,6 +125,58 @@ async fn a_restored_stream_that_was_created_after_until_fails_the_restore() {
 }
 
 #[tokio::test]
+async fn a_stream_from_another_store_or_writer_is_named_or_fails_the_restore() {
+    let (wrong, right, new) = (
+        without_streams().await,
+        Broker::start().await,
+        without_streams().await,
+    );
+    let (of_wrong, of_right) = (Backups::new(), Backups::new());
+    wrong.felix("streams create drafts --class durable").ends(0).await;
+    wrong.felix("publish drafts one").ends(0).await;
+    right.felix("publish payments two").ends(0).await;
+    of_wrong.run(&wrong, "backup URL", 0).await;
+    let writer = of_right.run(&right, "backup URL --json", 0).await.json()[0]["writer"].clone();
+    of_wrong.run(&new, "restore URL --exclusive", 0).await;
+    for (line, code) in [("restore URL", 0), ("restore URL --exclusive", 1)] {
+        let run = of_right.run(&new, line, code).await;
+        run.noted("stream drafts was restored from a backup that is not in this store");
+    }
+    of_right.run(&wrong, "backup URL", 0).await;
+    let line = format!("restore URL --exclusive --writer {}", writer.as_str().unwrap());
+    let run = of_right.run(&new, &line, 1).await;
+    run.noted("stream drafts was restored from a backup of another writer");
+    new.felix("streams delete drafts --yes").ends(0).await;
+    of_right.run(&new, &line, 0).await;
+}
+
+#[tokio::test]
+async fn a_repeated_restore_says_again_what_the_first_has_left_out_or_changed() {
+    let (old, new, backups) = (Broker::start().await, without_streams().await, Backups::new());
+    for value in ["one", "two"] {
+        old.felix(&format!("publish payments {value}")).ends(0).await;
+        backups.run(&old, "backup URL", 0).await;
+    }
+    std::fs::remove_file(&backups.files(".batches")[0]).unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let line = format!(
+        "restore URL --skip-damaged --retention-age 300d --warnings-file {}",
+        file.path().display()
+    );
+    let warnings = async |broker: &Broker| {
+        backups.run(broker, &line, 0).await;
+        std::fs::read_to_string(file.path()).unwrap()
+    };
+    let first = warnings(&new).await;
+    assert!(
+        first.contains("its retention is") && first.contains("has a gap"),
+        "{first}"
+    );
+    assert_eq!(warnings(&new).await, first);
+    assert_eq!(warnings(&old).await, "");
+}
+
+#[tokio::test]
 async fn the_listed_time_restores_its_backup() {
     let (broker, backups) = (Broker::start().await, Backups::new());
     broker.felix("publish payments one two").ends(0).await;

@@ -21,7 +21,7 @@ use crate::{
         validated::{Recovery, ValidatedCluster},
         volumes::storage::is_terminating,
     },
-    k8s::names::{CLUSTER_ID_LABEL, RECOVERY, TEMPLATE_HASH},
+    k8s::names::{CLAIM_UID, CLUSTER_ID_LABEL, RECOVERY, TEMPLATE_HASH},
 };
 
 /// The pause before a Job is repeated that may succeed later.
@@ -71,16 +71,42 @@ pub(crate) const fn annotation(phase: RecoveryPhase) -> &'static str {
 /// Whether the brokers will begin on empty volumes. Pods and claims that are being deleted do not count, since they linger on dead nodes.
 fn is_new(observed: &Observed) -> bool {
     let workload = &observed.workload;
-    // A claim that a user has created in advance never gets the label. Only the CA then tells that a cluster has run on it.
-    let has_data = |claim: &PersistentVolumeClaim| {
-        !is_terminating(claim) && (claim.labels().contains_key(CLUSTER_ID_LABEL) || observed.ca.is_some())
-    };
     workload.stateful_set.is_none()
         && workload
             .pods
             .iter()
             .all(|pod| pod.metadata.deletion_timestamp.is_some())
-        && !workload.claims.iter().any(has_data)
+        && !workload.claims.iter().any(|claim| has_data(claim, observed))
+}
+
+/// A claim that a user has created never gets the label. It has data if the CA says that the cluster has run on it, or if it is filled
+/// from a snapshot. The CA alone proves nothing, since it may have outlived the former claims.
+fn has_data(claim: &PersistentVolumeClaim, observed: &Observed) -> bool {
+    if is_terminating(claim) {
+        return false;
+    }
+    if claim.labels().contains_key(CLUSTER_ID_LABEL) {
+        return true;
+    }
+    let Some(ca) = &observed.ca else { return false };
+    let is_copy = claim
+        .spec
+        .as_ref()
+        .is_some_and(|spec| spec.data_source.is_some() || spec.data_source_ref.is_some());
+    is_copy
+        || ca
+            .annotations()
+            .get(CLAIM_UID)
+            .is_some_and(|uid| claim.metadata.uid.as_ref() == Some(uid))
+}
+
+/// The uid to store on the CA's Secret: that of the first broker's claim, if a user has created it.
+pub(crate) fn user_claim_uid(observed: &Observed) -> Option<String> {
+    let claim = observed.workload.claim(&observed.names.claim(0))?;
+    if claim.labels().contains_key(CLUSTER_ID_LABEL) {
+        return None;
+    }
+    claim.uid()
 }
 
 /// Whether the FelixStreams of a cluster must not create or adopt streams. They also wait until the phase is decided.

@@ -132,17 +132,17 @@ pub(crate) fn recovery(cluster: &ValidatedCluster, recovery: &Recovery) -> Job {
     // In a drill the source gets newer backups all the time, so a repeated Job must keep the streams that an earlier one has restored.
     // After a disaster such a stream lacks records, for example because spec.recovery.until was too early.
     let is_drill = cluster.backup.as_ref().is_none_or(|backup| backup.spec.suspend);
-    let variables: &[(&str, &str)] = if is_drill {
-        &[("FELIX_ALLOW_INCOMPLETE", "true")]
-    } else {
-        &[]
-    };
+    // An earlier Job may have had another URL or writer.
+    let mut variables = vec![("FELIX_RESTORE_EXCLUSIVE", "true")];
+    if is_drill {
+        variables.push(("FELIX_ALLOW_INCOMPLETE", "true"));
+    }
     let task = Task {
         store: &recovery.spec.store,
         resources: &recovery.resources,
         account: cluster.names.recovery(),
         arguments: recovery_arguments(&recovery.spec),
-        variables,
+        variables: &variables,
         deadline_seconds: None,
     };
     let JobTemplateSpec { metadata, spec } = job(cluster, &task);

@@ -11,7 +11,9 @@ use k8s_openapi::{
 use super::metadata::{owned, retained, with_common};
 use crate::{
     cluster::{backup::recovery, certificates::material::Material, validated::ValidatedCluster},
-    k8s::names::{COPIED_FROM_LABEL, FIELD_MANAGER, MANAGED_BY_LABEL, MIN_REPLICAS, RECOVERY, string_map},
+    k8s::names::{
+        CLAIM_UID, COPIED_FROM_LABEL, FIELD_MANAGER, MANAGED_BY_LABEL, MIN_REPLICAS, RECOVERY, string_map,
+    },
 };
 
 /// The CA with its key, and all CAs of the bundle. No pod of the cluster mounts it.
@@ -20,6 +22,10 @@ pub(super) fn ca(cluster: &ValidatedCluster, material: &Material) -> Secret {
     if let Some(count) = cluster.min_replicas {
         let annotations = metadata.annotations.get_or_insert_default();
         annotations.insert(MIN_REPLICAS.to_owned(), count.to_string());
+    }
+    if let Some(uid) = &cluster.user_claim_uid {
+        let annotations = metadata.annotations.get_or_insert_default();
+        annotations.insert(CLAIM_UID.to_owned(), uid.clone());
     }
     if let Some(wanted) = &cluster.recovery {
         let annotations = metadata.annotations.get_or_insert_default();

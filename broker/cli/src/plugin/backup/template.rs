@@ -24,8 +24,8 @@ const OF_ONE_JOB: [&str; 5] = [
     JOB_HASH_LABEL,
 ];
 
-/// The variable that lets the Job of a recovery be repeated. A restore by hand has a flag for that.
-const OF_THE_RECOVERY: &str = "FELIX_ALLOW_INCOMPLETE";
+/// The variables that say what a repeated Job of a recovery accepts. A restore by hand has flags for that.
+const OF_THE_RECOVERY: [&str; 2] = ["FELIX_ALLOW_INCOMPLETE", "FELIX_RESTORE_EXCLUSIVE"];
 
 /// A pod template, and the URL that its `felix` gets.
 pub(super) struct Template {
@@ -140,7 +140,7 @@ impl Template {
             labels.retain(|key, _| !OF_ONE_JOB.contains(&key.as_str()));
         }
         if let Some(variables) = pod["spec"]["containers"][0]["env"].as_array_mut() {
-            variables.retain(|variable| variable["name"] != OF_THE_RECOVERY);
+            variables.retain(|variable| OF_THE_RECOVERY.iter().all(|name| variable["name"] != *name));
         }
         Self { pod, url }
     }
@@ -190,7 +190,8 @@ mod tests {
         let pod = with_variables(&[
             ("AWS_ENDPOINT_URL", "own"),
             ("FELIX_CA", "ca.crt"),
-            (OF_THE_RECOVERY, "true"),
+            (OF_THE_RECOVERY[0], "true"),
+            (OF_THE_RECOVERY[1], "true"),
         ]);
         let mut template = Template::new(&pod);
         template.use_secret("other");

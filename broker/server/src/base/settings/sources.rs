@@ -140,7 +140,7 @@ fn build(given: &BTreeMap<&'static str, Given>) -> Result<Settings, SettingsErro
 const BUILD_VARIABLES: [&str; 3] = ["FELIX_CACHE", "FELIX_COMMIT", "FELIX_KUBE_BIN"];
 
 /// What the program `felix` reads, which is often run in the same shell as a broker.
-const CLIENT_VARIABLES: [&str; 14] = [
+const CLIENT_VARIABLES: [&str; 15] = [
     "FELIX_ADDRESS",
     "FELIX_ADMIN_API",
     "FELIX_ADMIN_API_CA",
@@ -148,6 +148,7 @@ const CLIENT_VARIABLES: [&str; 14] = [
     "FELIX_ALLOW_INCOMPLETE",
     "FELIX_CA",
     "FELIX_KEEP_ALIVE",
+    "FELIX_RESTORE_EXCLUSIVE",
     "FELIX_SERVER_NAME",
     "FELIX_STORE_CA",
     "FELIX_SYSTEM_CAS",

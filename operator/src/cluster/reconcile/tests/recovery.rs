@@ -167,18 +167,27 @@ async fn a_stopped_cluster_whose_claims_are_exchanged_is_not_new() {
 }
 
 #[tokio::test]
-async fn a_cluster_on_claims_that_were_created_in_advance_is_recovered_once() {
-    let lab = lab(&recovering());
-    let claim = json!({ "metadata": { "name": "data-demo-broker-0", "namespace": "ns" } });
-    lab.api.put(CLAIM, claim.clone());
-    lab.serve().await;
-    lab.set_job(JOB, &exit(0, ""), Some(("Complete", 0)));
-    lab.settle().await;
-    lab.api.put(CLAIM, claim);
-    lab.replace_object();
-    lab.api.remove(POD);
-    lab.settle().await;
-    assert_eq!(lab.state(KIND), "True Complete");
+async fn a_cluster_on_claims_that_were_created_in_advance_is_recovered_once_for_each_empty_claim() {
+    let claim = |uid: &str, spec: Value| json!({ "metadata": { "name": "data-demo-broker-0", "namespace": "ns", "uid": uid }, "spec": spec });
+    let snapshot = json!({ "dataSource": { "kind": "VolumeSnapshot", "name": "s" } });
+    for (next, state) in [
+        (claim("first", json!({})), "True Complete"),
+        (claim("second", snapshot), "True Complete"),
+        (claim("second", json!({})), "False WaitingForBrokers"),
+    ] {
+        let lab = lab(&recovering());
+        lab.api.put(CLAIM, claim("first", json!({})));
+        lab.serve().await;
+        lab.api.put(CLAIM, claim("first", json!({})));
+        lab.set_job(JOB, &exit(0, ""), Some(("Complete", 0)));
+        lab.settle().await;
+        lab.replace_object();
+        lab.api.remove(POD);
+        lab.api.put(CLAIM, next);
+        lab.settle().await;
+        assert_eq!(lab.state(KIND), state);
+        assert_eq!(lab.is_open(), state == "True Complete");
+    }
 }
 
 #[tokio::test]
@@ -241,6 +250,8 @@ async fn only_a_drill_keeps_a_stream_that_lacks_records() {
         let variables = lab.recovery_job("/spec/template/spec/containers/0/env");
         let allowed = json!({ "name": "FELIX_ALLOW_INCOMPLETE", "value": "true" });
         assert_eq!(variables.as_array().unwrap().contains(&allowed), is_drill);
+        let exclusive = json!({ "name": "FELIX_RESTORE_EXCLUSIVE", "value": "true" });
+        assert!(variables.as_array().unwrap().contains(&exclusive));
     }
 }
 
