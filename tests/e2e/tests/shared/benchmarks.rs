@@ -67,6 +67,36 @@ fn two_pods_run_a_sweep_and_each_failure_has_its_reason() -> Result<()> {
     })
 }
 
+#[test]
+fn three_benchmarks_that_are_applied_together_take_turns() -> Result<()> {
+    scenario("turns", async |space| {
+        space.install_operator(&[]).await?;
+        let memory = json!({ "slowSubscriber": { "allowBlock": true } });
+        let streams = [stream("orders", "demo", &memory)];
+        space
+            .ready_cluster(&cluster("demo", &json!({})), &streams)
+            .await?;
+        let row = json!({ "payloadBytes": 0, "fanout": 1, "batch": 1, "records": 200, "warmupRecords": 0 });
+        let spec = json!({ "latency": { "rows": [row] }, "trials": 1 });
+        let names = ["first", "second", "third"];
+        for name in names {
+            space
+                .apply(Kind::Benchmark, &benchmark(name, "demo", "orders", &spec))
+                .await?;
+        }
+        let mut times = Vec::new();
+        for name in names {
+            let status = ends_with(space, name, "Succeeded", "ChecksPassed").await?;
+            times.push(["startTime", "completionTime"].map(|field| status[field].to_string()));
+        }
+        // These times sort as texts.
+        times.sort();
+        eprintln!("turns: {times:?}");
+        ensure!(times.concat().is_sorted(), "the runs overlap: {times:?}");
+        Ok(())
+    })
+}
+
 async fn sweep(space: &Space) -> Result<()> {
     start(space, "sweep", json!({ "sweep": { "name": "fan-in" } })).await?;
     let status = ends_with(space, "sweep", "Succeeded", "ChecksPassed").await?;
