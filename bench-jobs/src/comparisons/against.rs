@@ -48,7 +48,7 @@ impl Against {
             Target::RelayEnds => Self::named("relay-ends", "a relay with Felix clients"),
             Target::Nats => NATS,
             Target::NatsPlain => Self::named("nats-plain", "core NATS without TLS")
-                .differs("Without TLS, NATS does not encrypt either. Felix always does."),
+                .differs("Felix always encrypts, and NATS without TLS does not."),
             Target::ZmqIpc => Self::named("zmq-ipc", "libzmq over Unix sockets"),
             Target::ZmqTcp => Self::named("zmq-tcp", "libzmq over TCP"),
             Target::Channels => Self::named("channels", "channels in one process"),

@@ -97,7 +97,7 @@ fn the_answer_names_class_and_brokers_and_its_figures_have_their_spread() {
         "**On a quorum stream with three brokers, Felix has a median latency as low as 30.0 µs and delivers up to 1,000 records/s or 256 kB/s.**",
         "| Lowest median latency | 30.0 µs (20.0–90.0 µs) | Records of 256 B, one at a time, to 1 subscriber. |",
         "| Most data per second | 256 kB/s | Records of 256 B, in batches of 64, to 1 subscriber. |",
-        "All 4 trials passed",
+        "The figures come from all 4 trials, in which",
     ];
     assert_says(&text(&rows(lines)), &expected);
 }
@@ -193,6 +193,7 @@ fn invalid_and_failed_trials_are_in_no_figure_and_are_told() {
     assert_eq!(point.y.unwrap().full_text(), "200/s (100–300/s)");
     assert_eq!(point.marks.words(), ["warning", "failed run"]);
     let told = [
+        "The figures come from 2 of 4 trials",
         "1 of 4 trials failed",
         "left out of figures and charts: 1 of 4",
         "| failed in 1 of 4, invalid in 1 of 4: 7 lost; too late; a busy machine |",
@@ -276,10 +277,14 @@ fn each_system_has_a_bar_at_its_own_best_point_with_its_promises() {
 #[test]
 fn a_comparison_is_ahead_only_if_its_whole_interval_is_on_the_better_side() {
     for (unit, interval, standing) in [
-        ("perSecond", [1.5, 2.0, 2.5], "Felix is ahead: "),
-        ("nanoseconds", [1.5, 2.0, 2.5], "Felix is behind: "),
-        ("nanoseconds", [0.4, 0.5, 0.6], "Felix is ahead: "),
-        ("perSecond", [0.9, 2.0, 2.5], "No difference seen: "),
+        ("perSecond", [1.5, 2.0, 2.5], "Better than JetStream: "),
+        ("nanoseconds", [1.5, 2.0, 2.5], "Worse than JetStream: "),
+        ("nanoseconds", [0.4, 0.5, 0.6], "Better than JetStream: "),
+        (
+            "perSecond",
+            [0.9, 2.0, 2.5],
+            "No clear difference from JetStream: ",
+        ),
     ] {
         let page = html::page(&latest(&[Line::Comparison(comparison(unit, interval).into())]));
         let spread = format!("{:.2}–{:.2}×", interval[0], interval[2]);
@@ -288,6 +293,7 @@ fn a_comparison_is_ahead_only_if_its_whole_interval_is_on_the_better_side() {
             &[
                 standing,
                 &spread,
+                "Throughput against JetStream: ",
                 "It syncs later.",
                 "On a durable stream with one broker",
             ],
@@ -423,7 +429,7 @@ fn the_short_form_leads_with_nats_without_tls_names_its_wins_and_links_its_table
     let page = markdown::document(&short, &folders);
     let expected = [
         "**1 KiB: Felix delivers 2.00 MB/s, which is 0.70× (0.60–0.80×) the throughput of core NATS without TLS.**",
-        "## Where NATS wins\n\n- 1 KiB: 0.70× the throughput of core NATS without TLS\n\n",
+        "## Comparisons that NATS clearly wins\n\n- 1 KiB: 0.70× the throughput of core NATS without TLS\n\n",
         "(f/comparison-felix-and-nats.csv)",
     ];
     assert_says(&page, &expected);

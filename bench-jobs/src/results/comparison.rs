@@ -113,7 +113,7 @@ impl ComparisonLine {
 }
 
 impl Section {
-    /// Its heading. The manual links to the anchors of these.
+    /// Its heading. The names of the CSV files and charts in the manual follow from it.
     pub(crate) const fn title(self) -> &'static str {
         match self {
             Self::Memory => "Felix and NATS",

@@ -95,10 +95,7 @@ fn bar((line, suffix): Compared<'_>, names_mtu: bool, explains: bool) -> Bar {
         Some(measured) => {
             let (colour, standing) = Standing::of(line.unit, measured).colour_and_words();
             let [felix, other] = [measured.felix, measured.other].map(|value| unit(line.unit).text(value));
-            (
-                colour,
-                format!("{standing}: {felix} against {other} of {against}."),
-            )
+            (colour, format!("{standing} {against}: {felix} against {other}."))
         }
         None => (
             4,
@@ -114,7 +111,12 @@ fn bar((line, suffix): Compared<'_>, names_mtu: bool, explains: bool) -> Bar {
         .chain(line.differs.clone().filter(|_| explains))
         .chain(warnings);
     Bar {
-        label: format!("{}: {}{mtu}{suffix}", capitalized(&line.figure), line.workload),
+        label: format!(
+            "{} against {}: {}{mtu}{suffix}",
+            capitalized(&line.figure),
+            line.against,
+            line.workload
+        ),
         remark: sentences.collect::<Vec<_>>().join(" "),
         colour,
         figure: line.measured.as_ref().map(ratio),
@@ -151,10 +153,10 @@ impl Standing {
 
     const fn colour_and_words(self) -> (usize, &'static str) {
         match self {
-            Self::OnePair => (4, "One pair only"),
-            Self::Even => (4, "No difference seen"),
-            Self::Ahead => (0, "Felix is ahead"),
-            Self::Behind => (1, "Felix is behind"),
+            Self::OnePair => (4, "One pair only with"),
+            Self::Even => (4, "No clear difference from"),
+            Self::Ahead => (0, "Better than"),
+            Self::Behind => (1, "Worse than"),
         }
     }
 }

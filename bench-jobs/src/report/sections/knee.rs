@@ -21,7 +21,7 @@ pub(super) fn blocks(sweeps: &[SweepRun<'_>]) -> Vec<Block> {
         let knee = Knee::of(System::Felix, &sweep_run.points);
         if knee.sustained.or(knee.backlog).is_some() {
             let sentence = format!(
-                "The knee of Felix lies {} ({}). Below it, at least 97 % of the demanded deliveries arrive.",
+                "The knee of Felix lies {} ({}). Up to that rate, the subscribers keep up. Above it, records are late but not lost.",
                 knee.words(),
                 Sweep::Rate.fixed()
             );

@@ -41,15 +41,16 @@ pub(super) fn blocks(runs: &Runs<'_>, note: Option<&str>) -> Vec<Block> {
     let mut blocks = Vec::from_iter(note.map(|note| Block::Text(note.into())));
     let mut notice =
         |holds: bool, tone, text: String| blocks.extend(holds.then_some(Block::Notice(tone, text)));
-    let passed = if all == 1 {
-        "The trial".into()
-    } else {
-        format!("All {all} trials")
+    let usable = outcomes.usable();
+    let counted = match (usable, all) {
+        (1, 1) => "one trial".into(),
+        _ if usable == all => format!("all {all} trials"),
+        _ => format!("{usable} of {all} trials"),
     };
     let text = format!(
-        "{passed} passed the checks: every record arrived once and unchanged, and in order where that is promised."
+        "The figures come from {counted}, in which every record arrived once and unchanged, and in order where that is promised."
     );
-    notice(all > 0 && failed == 0, Tone::Good, text);
+    notice(usable > 0, Tone::Good, text);
     let text = format!("{failed} of {all} trials failed, and have no figures. The tables say why.");
     notice(failed > 0, Tone::Bad, text);
     let text = format!("Comparisons that could not be measured: {unmeasured}.");

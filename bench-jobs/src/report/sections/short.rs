@@ -1,4 +1,4 @@
-//! The short form of a report, for the manual: charts and a few sentences, with the ratios first. All tables are folded. Pure.
+//! The short form of a report: charts and a few sentences, with the ratios first. All tables are folded. Pure.
 
 use super::comparisons::{self, Standing, ratio, unit};
 use super::trials::capitalized;
@@ -33,7 +33,7 @@ pub(in crate::report) fn report(runs: &Runs<'_>, note: Option<&str>) -> Report {
         .map(|lines| section(lines[0].section.title(), ratios(lines)));
     let mut sections = Vec::from_iter(compared);
     sections.extend([
-        section("Where NATS wins", vec![defeats(&lines)]),
+        section("Comparisons that NATS clearly wins", vec![defeats(&lines)]),
         section("The knee", shortened(knee::blocks(&sweep_runs))),
         section("Sweeps", shortened(sweeps::blocks(&sweep_runs))),
         section("The matrix", shortened(matrix::blocks(&matrices))),
