@@ -1,4 +1,4 @@
-"""Results as Markdown: the section of the page of figures, and the whole report. Pure."""
+"""The report of a comparison, as Markdown. Pure."""
 
 from itertools import product
 
@@ -24,18 +24,13 @@ ACK: Figure = "ack_p50_microseconds"
 KAFKAS = (KAFKA_SYNCED, KAFKA_DEFAULT)
 TITLES: dict[Figure, str] = {RATE: "MB/s", ACK: "ack, µs", "ack_p99_microseconds": "ack p99, µs", CPU: "brokers' CPU, s/GB"}
 
-# The rows of the section for each number of brokers: the side of Felix, the figure, the label, and its name in a sentence.
-ROWS: tuple[tuple[str, Figure, str, str], ...] = (
-    (FELIX, RATE, "{brokers}: MB/s", "throughput"),
-    (FELIX_UDP, RATE, "over UDP", "UDP throughput"),
-    (FELIX, ACK, "ack, µs", "latency"),
-    (FELIX, CPU, "CPU, s/GB", "CPU"),
+# The ratios for each number of brokers: the side of Felix, the figure and the label.
+ROWS: tuple[tuple[str, Figure, str], ...] = (
+    (FELIX, RATE, "{brokers}: MB/s"),
+    (FELIX_UDP, RATE, "over UDP"),
+    (FELIX, ACK, "ack, µs"),
+    (FELIX, CPU, "CPU, s/GB"),
 )
-
-
-def section(results: Results) -> str:
-    """Has no figure if the results must not be published."""
-    return paragraphs("## Beside Kafka", *verdict(results), *([] if results.refusals() else published(results)))
 
 
 def report(results: Results) -> str:
@@ -47,7 +42,7 @@ def report(results: Results) -> str:
         f"Felix {setup.felix} and Kafka {setup.kafka} with {setup.java}, on {setup.machine}.{baseline} "
         f"Medians of {setup.rounds} rounds, with their ranges. A ratio is taken in each round.",
         *(figures_table(results, brokers) for brokers in BROKERS),
-        *([ratios_table(results)[0]] if results.has(FELIX) else []),
+        *([ratios_table(results)] if results.has(FELIX) else []),
         *(f"{sentence} The target is 1.5×." for sentence in listener_sentence(results)),
         *([targets_table(results)] if setup.baseline else []),
         jit_table(results),
@@ -61,21 +56,7 @@ def verdict(results: Results) -> list[str]:
     return trial + (["**This comparison is not valid:**", bullets(refusals)] if refusals else [])
 
 
-def published(results: Results) -> list[str]:
-    setup = results.setup
-    if not results.has(FELIX):
-        return listener_sentence(results)
-    return [
-        f"Felix {setup.felix} over TCP, and [warm Kafka {setup.kafka}](measurements.md#kafka-at-its-best): records of 1 KiB, "
-        f"medians and ranges of up to {setup.rounds} rounds. Felix always encrypts and syncs. "
-        "Kafka waits for three replicas, Felix for two.",
-        *ratios_table(results),
-        *listener_sentence(results),
-    ]
-
-
 def listener_sentence(results: Results) -> list[str]:
-    """It names its commit, so that it can stand beside the table of another measurement."""
     if not results.has(FELIX_LISTENER):
         return []
     one, three = (
@@ -86,11 +67,10 @@ def listener_sentence(results: Results) -> list[str]:
     return [f"{client} has {one} the throughput of {KAFKA_SYNCED} on one broker, and {three} on three."]
 
 
-def ratios_table(results: Results) -> tuple[str, str]:
-    """Returns the table, and the sentence that says where Kafka wins."""
+def ratios_table(results: Results) -> str:
+    """A ratio is bold if Kafka is better."""
     rows = []
-    wins: dict[str, list[str]] = {kafka: [] for kafka in KAFKAS}
-    for brokers, (side, figure, label, name) in product(BROKERS, ROWS):
+    for brokers, (side, figure, label) in product(BROKERS, ROWS):
         felix = results.series(side, brokers, figure)
         row = [label.format(brokers=f"**{brokers_text(brokers).capitalize()}**"), median_text(felix)]
         for kafka in KAFKAS:
@@ -98,12 +78,8 @@ def ratios_table(results: Results) -> tuple[str, str]:
             spread = ratio(felix, theirs)
             kafka_wins = spread is not None and (spread.median < 1 if figure == RATE else spread.median > 1)
             row += [median_text(theirs), f"**{ratio_text(spread)}**" if kafka_wins else ratio_text(spread)]
-            if kafka_wins and name not in wins[kafka]:
-                wins[kafka].append(name)
         rows.append(row)
-    told = [f"{kafka.removeprefix('Kafka ')} in {listed(names)}" for kafka, names in wins.items() if names]
-    sentence = f"**Kafka wins** the bold ratios: {'; '.join(told)}." if told else "Kafka wins in none of these."
-    return table(["", "Felix", KAFKA_SYNCED, "Ratio", KAFKA_DEFAULT, "Ratio"], rows), sentence
+    return table(["", "Felix", KAFKA_SYNCED, "Ratio", KAFKA_DEFAULT, "Ratio"], rows)
 
 
 def figures_table(results: Results, brokers: int) -> str:
@@ -175,10 +151,6 @@ def spread_text(spread: Spread | None, unit: str = "") -> str:
 
 def ratio_text(spread: Spread | None) -> str:
     return spread_text(spread, "×")
-
-
-def listed(names: list[str]) -> str:
-    return " and ".join(filter(None, [", ".join(names[:-1]), names[-1]]))
 
 
 def table(header: list[str], rows: list[list[str]]) -> str:

@@ -58,7 +58,7 @@ def read_options() -> argparse.Namespace:
     sides.add_argument("--only-listener", action="store_true")
     parser.add_argument("--warm-up", type=float)
     parser.add_argument("--data-dir", type=Path, default=Path("/var/tmp"))
-    for form in ("tiny", "long"):
+    for form in ("tiny", "short", "long"):
         parser.add_argument(f"--{form}", dest="form", action="store_const", const=form, default="default")
     options = parser.parse_args()
     for flag, folder in (("--programs", options.programs), ("--baseline", options.baseline)):

@@ -34,6 +34,8 @@ class Form:
 
 FORMS = {
     "tiny": Form(1, {"throughput": Times(0.5, 1), "latency": Times(0.2, 0.5)}, 0, 1, Times(0, 0.1), 1),
+    # Without single records, for which Kafka takes longest to warm up.
+    "short": Form(3, {"throughput": Times(0.5, 1)}, 260, 2, Times(0.2, 0.5), 8),
     "default": Form(5, {"throughput": Times(0.5, 1.5), "latency": Times(0.3, 0.8)}, 300, 2, Times(0.3, 0.8), 5),
     "long": Form(15, {"throughput": Times(1, 5), "latency": Times(0.5, 2)}, 1200, 5, Times(0.5, 2), 5),
 }

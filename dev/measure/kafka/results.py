@@ -20,7 +20,7 @@ FELIX_UDP = "Felix over UDP"
 FELIX_LISTENER = "Felix with Kafka's client"
 BASELINE = "the baseline over TCP"
 KAFKA_SYNCED = "Kafka with TLS and fsync"
-KAFKA_DEFAULT = "Kafka as it comes"
+KAFKA_DEFAULT = "Kafka with default settings"
 
 # A run is cold if the JIT's threads had more than this share of the brokers' processor time.
 JIT_SHARE_MAX = 0.1
@@ -104,15 +104,17 @@ class Results:
         return {n: s.figures[figure] for n, s in samples if s.failure is None and (self.is_trial() or not s.is_cold())}
 
     def refusals(self) -> list[str]:
-        """Why these results must not be published."""
-        reasons = []
-        for side, brokers, load in sorted({(run.side, run.brokers, run.load) for run in self.runs}):
-            samples = self.samples(side, brokers, load).values()
-            name = f"{side}, {brokers_text(brokers)}, {load}"
-            reasons += [f"{name}: a run failed: {sample.failure}" for sample in samples if sample.failure is not None]
-            cold = sum(sample.is_cold() for sample in samples)
-            if 2 * cold >= len(samples) and not self.is_trial():
-                reasons.append(f"{name}: cold in {cold} of {len(samples)} runs; give it more time with --warm-up")
+        """Why some of these results must not be published."""
+        measured = sorted({(run.side, run.brokers, run.load) for run in self.runs})
+        return [reason for side, brokers, load in measured for reason in self.refusals_of(side, brokers, load)]
+
+    def refusals_of(self, side: str, brokers: int, load: Load) -> list[str]:
+        samples = self.samples(side, brokers, load).values()
+        name = f"{side}, {brokers_text(brokers)}, {load}"
+        reasons = [f"{name}: a run failed: {sample.failure}" for sample in samples if sample.failure is not None]
+        cold = sum(sample.is_cold() for sample in samples)
+        if cold and 2 * cold >= len(samples) and not self.is_trial():
+            reasons.append(f"{name}: cold in {cold} of {len(samples)} runs; give it more time with --warm-up")
         return reasons
 
 

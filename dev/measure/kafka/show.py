@@ -15,7 +15,7 @@ def main(arguments: list[str]) -> int:
         results = Results.from_json(Path(path).read_text())
     except (OSError, ValueError, KeyError, TypeError) as error:
         sys.exit(f"compare: {flag} needs a file that --results has written, and {path} is none: {error}")
-    print(markdown.section(results) if flag == "--section" else markdown.report(results), end="")
+    print(markdown.report(results), end="")
     return 1 if results.refusals() else 0
 
 

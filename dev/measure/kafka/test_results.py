@@ -4,7 +4,7 @@ from dataclasses import replace
 from itertools import product
 
 import markdown
-from plan import BROKERS, LOADS, WAYS, best_way, first_warm, is_warm
+from plan import BROKERS, FORMS, LOADS, WAYS, best_way, first_warm, is_warm
 from results import (
     BASELINE,
     FELIX,
@@ -64,63 +64,53 @@ def test_a_ratio_is_the_median_of_pairs_and_not_the_ratio_of_medians() -> None:
     assert ratio({0: 1}, {1: 1}) is None
 
 
-def test_the_section_has_its_commit_the_promises_and_the_ratios() -> None:
-    section = markdown.section(made_up())
-    assert "Felix 0.4.0 (0123456789ab)" in section
-    assert "Kafka waits for three replicas, Felix for two." in section
-    assert "| **One broker**: MB/s | 300 | 150 | 2.00× (2.00–2.00×) | 400 | **0.75× (0.75–0.75×)** |" in section
-    assert "| ack, µs | 300 | 900 | 0.33× (0.33–0.33×) | 250 | **1.20× (1.20–1.20×)** |" in section
-    assert "| CPU, s/GB | 6.00 | 18.0 | 0.33× (0.33–0.33×) | 8.00 | 0.75× (0.75–0.75×) |" in section
-    assert section.endswith("the bold ratios: as it comes in throughput, UDP throughput and latency.\n")
-
-
-def test_the_section_is_short_even_if_kafka_wins_everywhere() -> None:
-    fast = {1: (900, 1, 100), 3: (900, 1, 100)}
-    section = markdown.section(made_up(FIGURES | {KAFKA_SYNCED: fast, KAFKA_DEFAULT: fast}))
-    assert "with TLS and fsync in throughput, UDP throughput, latency and CPU; as it comes in" in section
-    assert len(section.split()) <= 220
-
-
-def test_the_section_says_if_kafka_wins_nowhere() -> None:
-    section = markdown.section(made_up(FIGURES | {KAFKA_DEFAULT: FIGURES[KAFKA_SYNCED]}))
-    assert section.endswith("Kafka wins in none of these.\n")
+def test_the_report_has_its_commit_and_the_ratios() -> None:
+    report = markdown.report(made_up())
+    assert "Felix 0.4.0 (0123456789ab)" in report
+    assert "| **One broker**: MB/s | 300 | 150 | 2.00× (2.00–2.00×) | 400 | **0.75× (0.75–0.75×)** |" in report
+    assert "| ack, µs | 300 | 900 | 0.33× (0.33–0.33×) | 250 | **1.20× (1.20–1.20×)** |" in report
+    assert "| CPU, s/GB | 6.00 | 18.0 | 0.33× (0.33–0.33×) | 8.00 | 0.75× (0.75–0.75×) |" in report
 
 
 def test_the_listener_is_compared_with_the_kafka_that_promises_the_same() -> None:
     listener = {FELIX_LISTENER: {1: (240, 3, 400), 3: (70, 9, 900)}}
     sentence = "(0123456789ab) has 1.60× (1.60–1.60×) the throughput of Kafka with TLS and fsync on one broker, and 1.40× (1.40"
-    assert sentence in markdown.section(made_up(FIGURES | listener))
+    assert sentence in markdown.report(made_up(FIGURES | listener))
     alone = made_up(listener | {KAFKA_SYNCED: FIGURES[KAFKA_SYNCED]})
     alone = replace(alone, setup=replace(alone.setup, baseline=None))
-    for text in (markdown.section(alone), markdown.report(alone)):
-        assert sentence in text
-        assert KAFKA_DEFAULT not in text
+    assert sentence in markdown.report(alone)
+    assert KAFKA_DEFAULT not in markdown.report(alone)
 
 
 def test_cold_runs_are_left_out() -> None:
     results = with_sample(KAFKA_SYNCED, {0, 1}, COLD)
     assert results.refusals() == []
-    assert markdown.section(results) == markdown.section(made_up())
+    assert markdown.ratios_table(results) == markdown.ratios_table(made_up())
     assert "| Kafka with TLS and fsync, three brokers, latency | 1.00 (1.00–20.0) | 2 |" in markdown.report(results)
 
 
-def test_no_figure_is_published_if_kafka_was_mostly_cold() -> None:
-    section = markdown.section(with_sample(KAFKA_SYNCED, {0, 1, 4}, COLD))
-    assert "Kafka with TLS and fsync, three brokers, latency: cold in 3 of 5 runs" in section
-    assert "|" not in section
+def test_results_are_refused_if_kafka_was_mostly_cold() -> None:
+    report = markdown.report(with_sample(KAFKA_SYNCED, {0, 1, 4}, COLD))
+    assert "not valid:**\n\n- Kafka with TLS and fsync, three brokers, latency: cold in 3 of 5 runs" in report
 
 
-def test_no_figure_is_published_after_one_failed_run() -> None:
+def test_results_are_refused_after_one_failed_run() -> None:
     results = with_sample(FELIX, {2}, Sample(failure="a record is lost"))
-    assert "|" not in markdown.section(results)
-    assert "Felix over TCP, three brokers, latency: a run failed: a record is lost" in markdown.report(results)
+    assert results.refusals() == ["Felix over TCP, three brokers, latency: a run failed: a record is lost"]
 
 
 def test_the_tiny_form_shows_cold_runs_and_says_that_they_mean_nothing() -> None:
     results = with_sample(KAFKA_SYNCED, set(range(5)), COLD)
-    section = markdown.section(replace(results, setup=replace(results.setup, form="tiny")))
-    assert "mean nothing" in section
-    assert "| ack, µs | 500 | 50,000 |" in section
+    report = markdown.report(replace(results, setup=replace(results.setup, form="tiny")))
+    assert "mean nothing" in report
+    assert "| ack, µs | 500 | 50,000 |" in report
+
+
+def test_the_short_form_has_a_report_without_single_records() -> None:
+    results = made_up()
+    report = markdown.report(replace(results, runs=[run for run in results.runs if run.load in FORMS["short"].times]))
+    assert "| ack, µs | – | – | – | – | – |" in report
+    assert "not valid" not in report
 
 
 def test_a_baseline_adds_the_targets() -> None:

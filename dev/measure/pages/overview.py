@@ -1,0 +1,222 @@
+"""The main page of figures: the machine, a summary, where others win, and all comparisons. Pure."""
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+import disk
+import matrix
+import sweeps
+from comparisons import Comparison
+from measured import ARCHIVE, Measured, cell
+from method import NOT_MEASURED, machine
+from plan import FORMS
+from text import amount, bullets, capitalized, listed, paragraphs, quoted, ratio_text, span, table
+
+UDP = "layout2/1to1-1024/nats"
+TCP = "layout2/1to1-1024/nats/tcp"
+KAFKA = "kafka/synced/3/tcp"
+
+# The comparisons in which both sides encrypt, and in which both sync or neither does.
+SUMMARY = {
+    UDP: "in memory, records of 1 KiB, over UDP (the default)",
+    TCP: "in memory, records of 1 KiB, over TCP",
+    "durable/jetstream/batches": "on one disk, records of 4 KiB, over UDP",
+    "quorum/jetstream/batches": "three replicas, records of 4 KiB, over UDP",
+    KAFKA: "three replicas, records of 1 KiB, over TCP",
+    "patterns/work/8": "work queue in memory, 8 workers, records of 256 B, over UDP",
+}
+
+# The title of each section, the name of its CSV file, and how its sides differ.
+SECTIONS = {
+    "memory": (
+        "Memory streams",
+        "felix-and-nats",
+        """Felix always encrypts, and acknowledges every record. Core NATS acknowledges nothing, and encrypts only in the
+rows that say so. *Packed* means that the program itself puts 64 records into one NATS message, and splits them again.""",
+    ),
+    "durable": (
+        "Durable streams",
+        "durable-streams",
+        "Felix and JetStream both encrypt, and sync before each acknowledgement. The rates count records.",
+    ),
+    "quorum": (
+        "Quorum streams",
+        "quorum-streams",
+        "Each side has three replicas, which encrypt and sync. They share one disk, so they write each record to it three times.",
+    ),
+    "weaker-promise": (
+        "Where NATS guarantees less",
+        "where-nats-promises-less",
+        "By default, JetStream acknowledges first and syncs every two minutes. Felix has no such mode, and waits for the disk.",
+    ),
+    "patterns": (
+        "Work queues and requests",
+        "groups-keys-and-requests",
+        """All is in memory. The workers of both sides acknowledge each record. Felix's client sends these acknowledgements
+together, and JetStream gets a message for each.""",
+    ),
+    "transports": (
+        "UDP and TCP",
+        "udp-and-tcp",
+        """Both sides are Felix, and the first uses TCP. A program between clients and broker drops or delays IP packets,
+which also limits the throughput.""",
+    ),
+    "cluster": (
+        "Three brokers against one",
+        "three-brokers-against-one",
+        "Both sides are Felix. The three brokers share the same cores, so they can gain only where one broker leaves some idle.",
+    ),
+}
+
+# The other figures are rates whose workload says what they count.
+NAMED_FIGURES = ("ns", "s/GB", "records")
+
+
+def summary(measured: Measured) -> list[Comparison]:
+    return [replace(one, workload=workload) for name, workload in SUMMARY.items() if (one := measured.comparison(name))]
+
+
+def page(measured: Measured) -> str:
+    return paragraphs(
+        "# Figures",
+        "This page compares the speed of Felix with that of NATS and Kafka.",
+        "## The machine",
+        machine(measured),
+        "## Summary",
+        """In each row, both sides encrypt. Where Felix syncs to the disk before it acknowledges, the other side does too.
+Felix publishes batches of 64 records. The other side is measured with several settings, and its best result counts. A rate
+such as 1,000/s counts records.""",
+        comparison_table(summary(measured)) or NOT_MEASURED,
+        how_to_read(measured),
+        "Three further pages have the other figures:",
+        bullets(further_pages(measured)),
+        "## Where others win",
+        defeats(measured),
+        *(section(measured, name) for name in SECTIONS),
+        "## Kafka",
+        kafka(measured),
+        "## The method",
+        method(measured),
+    )
+
+
+def label(one: Comparison) -> str:
+    return f"{one.figure}: {one.workload}" if one.unit in NAMED_FIGURES else one.workload
+
+
+def comparison_table(comparisons: Iterable[Comparison]) -> str:
+    def row(one: Comparison) -> list[str]:
+        verdict = "**worse**" if one.verdict() == "worse" else one.verdict()
+        ratio = ratio_text(one.ratio).replace(" ", f", {verdict}<br>")
+        return [label(one), amount(one.felix, one.unit), f"{amount(one.other, one.unit)}<br>{one.against}", ratio]
+
+    return table(["Workload", "Felix:", "Other side", "Ratio:"], map(row, comparisons))
+
+
+def how_to_read(measured: Measured) -> str:
+    pairs = [line["measured"]["pairs"] for line in measured.of_kind("comparison") if line["measured"]]
+    if not pairs:
+        return ""
+    return f"""The two sides take turns, and each *pair* of runs gives a ratio: Felix divided by the other side. The tables
+have the median of these ratios, so it can differ from the quotient of the two figures. **The runs are short: a ratio comes
+from {span(pairs)} pairs of {measured.setup["seconds"]} s.** Its 95 % confidence interval is in brackets, or for Kafka its
+range. The word beside it says
+whether Felix is better or worse, and is *unclear* if the interval includes 1."""
+
+
+def further_pages(measured: Measured) -> list[str]:
+    single = matrix.single_record(measured)
+    latency = f" A record of 1 KiB reaches one subscriber in {cell(single, 'p50')} at the median." if single else ""
+    durable = measured.comparison("disk-durable-batches")
+    limit = f" {disk.limit(durable)}" if durable else ""
+    return [
+        f"[Latency and throughput](figures-matrix.md) has Felix alone, for each size of record.{latency}",
+        "[Sweeps](figures-sweeps.md) varies the rate, the size and the number of clients, with NATS and libzmq beside Felix.",
+        f"[Felix and the disk](figures-disk.md) shows how near Felix comes to the disk's own rate.{limit}",
+    ]
+
+
+def defeats(measured: Measured) -> str:
+    lost = [one for one in measured.comparisons if one.is_with_another_broker() and one.advantage() < 1]
+    leads = [(sweep, sweeps.ahead_of_felix(measured, sweep)) for sweep in sweeps.WITH_PEERS]
+
+    def link(sweep: sweeps.Sweep) -> str:
+        return f"[{sweep.title}](figures-sweeps.md#{sweep.title.lower().replace(' ', '-')})"
+
+    of_nats = [
+        f"{link(sweep)}: {sweeps.lead_sentence(sweep, name, points)}"
+        for sweep, ahead in leads
+        for name, points in ahead.items()
+        if points and "libzmq" not in name
+    ]
+    of_libzmq = [link(sweep) for sweep, ahead in leads if any(points for name, points in ahead.items() if "libzmq" in name)]
+    return paragraphs(
+        "These are all comparisons on this page whose median is on the side of NATS or Kafka:" if lost else "",
+        comparison_table(lost) or "No comparison on this page has its median on the side of NATS or Kafka.",
+        paragraphs("NATS with TLS is also ahead in these sweeps:", bullets(of_nats)) if of_nats else "",
+        f"libzmq has no broker and does not encrypt. It is ahead of Felix at one point or more of {listed(of_libzmq)}."
+        if of_libzmq
+        else "",
+    )
+
+
+def section(measured: Measured, name: str) -> str:
+    title, file, differences = SECTIONS[name]
+    lines = [line for line in measured.of_kind("comparison") if line["section"] == name]
+    # Other pages link to the first.
+    if not lines and name != "memory":
+        return ""
+    # How evenly workers share is no ratio between two systems. The sweep of the work queue shows it.
+    compared = [one for one in measured.comparisons if one.section == name and one.unit != "records"]
+    failed = sorted({f"`{line['name']}`" for line in lines if line["failure"]})
+    warned = sum(bool(line["warnings"]) for line in lines)
+    return paragraphs(
+        f"## {title}",
+        differences,
+        measured.chart(f"comparison-{file}-rates", f"{title}: Felix divided by the other side") if name == "memory" else "",
+        comparison_table(compared) or NOT_MEASURED,
+        f"**A run has failed** in {listed(failed)}, so those figures are missing." if failed else "",
+        f"[comparison-{file}.csv](figures/comparison-{file}.csv) has the details"
+        + (f", and a warning for {warned} of these comparisons." if warned else ".")
+        if lines
+        else "",
+    )
+
+
+def kafka(measured: Measured) -> str:
+    results = measured.kafka
+    if not results:
+        return NOT_MEASURED
+    refusals = [capitalized(reason.partition("; give")[0]) for reason in results.refusals()]
+    return paragraphs(
+        f"""Kafka {results.setup.kafka} has one partition, and Felix one shard: a durable one on one broker, or a quorum
+shard on three. Records have 1 KiB. Felix always encrypts and syncs. Kafka with default settings does neither, and so
+[writes to memory](figures-disk.md#systems-that-do-not-sync). Kafka waits for three replicas and Felix for two, which
+favours Felix.""",
+        f"""Kafka's JVMs are [warmed up](measurements.md#kafka-at-its-best) first. A ratio is the median of up to
+{results.setup.rounds} pairs of runs, which last {span(times.window for times in FORMS[results.setup.form].times.values())}
+s. Its range is in brackets.""",
+        comparison_table(one for one in measured.comparisons if one.section == "kafka"),
+        paragraphs("These runs are not valid, so their rows are missing:", bullets(map(quoted, refusals))) if refusals else "",
+    )
+
+
+def method(measured: Measured) -> str:
+    setup = measured.setup
+    command = "make figures" if setup["form"] == "default" else f"dev/measure/figures --{setup['form']}"
+    return paragraphs(
+        f"`{command}` measured and wrote these pages. [Measurements](measurements.md) has the details.",
+        bullets(
+            [
+                f"**Packets have {int(setup['mtu']):,} bytes** on this page. Felix uses UDP, unless a workload says TCP.",
+                "**Every delivery is checked.** A run fails if a record is lost, duplicated, changed or out of order.",
+                f"**NATS {setup['nats']} gets [its fastest settings](measurements.md#nats-at-its-best).** With TLS it is "
+                "slow for small records, which favours Felix at 256 B and below.",
+                "**Where the clients are on one [lane](measurements.md#lanes)**, one thread of the broker serves both. "
+                "That favours Felix.",
+                "**Each comparison measures Felix anew**, so one workload can have "
+                "[two figures](measurements.md#why-similar-figures-differ).",
+                f"**The result of every run** is in [{ARCHIVE}](figures/{ARCHIVE}).",
+            ]
+        ),
+    )

@@ -1,0 +1,126 @@
+"""Tests that sentences agree with tables, on made-up results, and that the published pages agree with their results."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+import disk
+import excerpts
+import overview
+import sweeps
+import write
+from comparisons import Comparison, Line, of_disk, of_kafka
+from measured import ARCHIVE, Measured, Row, read
+from method import trials
+from results import KAFKA_SYNCED, Spread
+from test_results import COLD, made_up, with_sample
+from text import NO_BREAK, amount, factor
+
+CHECKOUT = Path(__file__).parents[3]
+SETUP = {"form": "short", "machine": "machine", "mtu": "1500", "seconds": "0.5", "disk_seconds": "1", "nats": "2", "fio": "3"}
+
+
+def compared(name: str, ratio: tuple[float, float, float], unit: str = "B/s") -> Comparison:
+    return Comparison(name, "memory", f"workload {name}", "figure", "core NATS", unit, 2e8, 1e8, Spread(*ratio), pairs=6)
+
+
+def requests(rates: dict[str, tuple[str, str]]) -> dict[str, list[Row]]:
+    rows = [
+        {
+            "System": system,
+            "Clients": clients,
+            "Records/s": rate,
+            "Records/s unit": "1/s",
+            "Result": "passed" if rate else "failed: x",
+        }
+        for system, of_system in rates.items()
+        for clients, rate in zip(("1", "20"), of_system, strict=True)
+    ]
+    return {"sweep-requests": rows}
+
+
+def plain(text: str) -> str:
+    return text.replace(NO_BREAK, " ")
+
+
+def test_numbers_have_three_digits_and_factors_two() -> None:
+    assert [amount(value, "B/s") for value in (356_777_984, 999.6e6)] == ["357 MB/s", "1.00 GB/s"]
+    assert [amount(value, "1/s") for value in (845_442, 6_498_432)] == ["845,000/s", "6.50 million/s"]
+    assert [factor(value) for value in (0.762, 0.997, 1.77, 10.08)] == ["0.76", "1.0", "1.8", "10"]
+
+
+@pytest.mark.parametrize(
+    ("ratio", "unit", "verdict"),
+    [
+        ((2, 1.5, 2.5), "B/s", "better"),
+        ((2, 1.5, 2.5), "ns", "worse"),
+        ((0.5, 0.4, 0.6), "s/GB", "better"),
+        ((2, 0.9, 2.5), "1/s", "unclear"),
+    ],
+)
+def test_a_side_wins_only_by_the_whole_interval(ratio: tuple[float, float, float], unit: str, verdict: str) -> None:
+    assert compared("a", ratio, unit).verdict() == verdict
+
+
+def test_each_trial_is_counted_once() -> None:
+    passed: Line = {"failure": None, "invalid": None, "warnings": []}
+    told = trials([passed, passed, passed | {"invalid": "late"}, passed | {"invalid": "late", "failure": "lost"}])
+    assert told.startswith("The figures come from 2 of 4 trials.")
+    assert "**1 failed**" in told
+    assert "1 was left out" in told
+    assert trials([passed, passed]).startswith("The figures come from all 2 trials.")
+
+
+def test_the_wins_of_others_include_unclear_ones_and_those_of_sweeps() -> None:
+    ratios = {"won": (2.0, 1.5, 2.5), "lost": (0.5, 0.4, 0.6), "close": (0.9, 0.7, 1.1)}
+    tables = requests({"Felix": ("10", "20"), "core NATS": ("9", "30"), "libzmq tcp": ("11", "")})
+    measured = Measured(SETUP, comparisons=[compared(*one) for one in ratios.items()], tables=tables)
+    told = plain(overview.defeats(measured))
+    assert "workload won" not in told
+    assert "| 0.50, **worse**<br>(0.40–0.60) |" in told
+    assert "| 0.90, unclear<br>(0.70–1.10) |" in told
+    assert "Core NATS has a higher rate of replies than Felix with 20 clients." in told
+    assert "With 20 clients, NATS answers more requests a second" in excerpts.defeats(measured)
+    page = plain(sweeps.page(measured))
+    assert "libzmq over TCP has a higher rate of replies than Felix with 1 client." in page
+    assert "| libzmq over TCP | 11.0/s | – (failed) |" in page
+
+
+def test_a_cold_kafka_loses_only_the_rows_that_it_spoils() -> None:
+    cold = with_sample(KAFKA_SYNCED, {0, 1, 4}, COLD)
+    assert {one.name for one in of_kafka(made_up())} - {one.name for one in of_kafka(cold)} == {"kafka/synced/3/ack"}
+    assert "three brokers, latency: cold in 3 of 5 runs`" in overview.kafka(Measured(SETUP, kafka=cold))
+
+
+def test_three_replicas_count_against_three_writers() -> None:
+    def pair(felix: float, fio: float) -> list[Line]:
+        return [{"a": {"figure": felix}, "b": {"figure": fio}}]
+
+    comparisons = [of_disk("disk-durable-batches", pair(288e6, 320e6)), of_disk("disk-quorum-batches", pair(98e6, 140e6))]
+    page = plain(disk.page(Measured(SETUP, comparisons=[*comparisons, *of_kafka(made_up())])))
+    assert "| 98.0 MB/s | 294 MB/s | 420 MB/s | 0.70 " in page
+    assert "90 % of what `fio` can sync, so the disk is its limit" in page
+    assert "70 % of what `fio` can sync, so the disk is not its only limit" in page
+    assert "writes 400 MB/s this way, which is more than the 320 MB/s" in page
+    assert "write 375 MB/s this way, which is less than the 420 MB/s" in page
+
+
+def test_the_readme_has_the_figures_of_the_summary() -> None:
+    one = replace(compared(overview.UDP, (1.77, 1.66, 1.92)), against="core NATS with TLS")
+    texts = write.documents(Measured(SETUP, comparisons=[one]), CHECKOUT)
+    assert "| 200 MB/s | 100 MB/s<br>core NATS with TLS | 1.77, better<br>" in plain(texts[CHECKOUT / "docs/src/figures.md"])
+    readme = plain(texts[CHECKOUT / "README.md"])
+    assert "| 200 MB/s | 100 MB/s, core NATS | **1.8** |" in readme
+    assert "Felix has 1.8 times the throughput of NATS. [Speed]" in readme
+
+
+def test_the_book_lists_each_page_once() -> None:
+    contents = write.documents(Measured(SETUP), CHECKOUT)[CHECKOUT / "docs/src/SUMMARY.md"]
+    assert [contents.count(f"({name}.md)") for name in write.PAGES] == [1, 1, 1, 1]
+
+
+@pytest.mark.skipif(not (CHECKOUT / "docs/src/figures" / ARCHIVE).exists(), reason="no results are published")
+def test_the_published_pages_are_those_of_the_published_results() -> None:
+    for path, text in write.documents(read(CHECKOUT / "docs/src/figures"), CHECKOUT).items():
+        assert path.read_text("utf-8") == text, "change dev/measure/pages, and run dev/measure/figures --rewrite"
