@@ -147,7 +147,7 @@ def matrix() -> Panel:
         "window. A payload below 32 bytes is sent as 32, which the benchmark needs to verify a record.",
         {**RUN, "class": "Class", "transport": "Transport", **ROW},
         [column._replace(query=with_class(of_rows(column.query))) for column in columns],
-    ).min_width(100)
+    ).filterable(False)
 
 
 def beside_the_run_before() -> Panel:
@@ -176,7 +176,7 @@ def beside_the_run_before() -> Panel:
             *compared("p99", units.Seconds, LATENCY, QUANTILES["p99"]),
             *compared("Delivered", units.RecordsPerSecond, DELIVERED),
         ],
-    ).min_width(100)
+    ).filterable(False)
 
 
 def sweep() -> list[Panel]:

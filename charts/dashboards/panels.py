@@ -93,6 +93,9 @@ def figures(title: str, description: str, labels: Mapping[str, str], columns: Se
     )
     for column in columns:
         panel.override_by_name(column.title, [DynamicConfigValue("unit", column.unit)])
+    # Grafana cuts a title rather than widen its column. A letter takes about 8 pixels.
+    for heading in titles.values():
+        panel.override_by_name(heading, [DynamicConfigValue("custom.minWidth", max(80, 8 * len(heading) + 28))])
     return panel
 
 
