@@ -1,0 +1,29 @@
+# Two short benchmarks, and one that fails before it has a result.
+apiVersion: felix.dev/v1alpha1
+kind: FelixBenchmark
+metadata: { name: matrix }
+spec:
+  clusterRef: { name: demo }
+  streamRef: { name: benchmark }
+  latency:
+    rows:
+      - { payloadBytes: 64, fanout: 1, batch: 1, records: 1000, warmupRecords: 100 }
+      - { payloadBytes: 1024, fanout: 10, batch: 1, records: 1000, warmupRecords: 100 }
+      - { payloadBytes: 1024, fanout: 10, batch: 64, records: 6400, warmupRecords: 640 }
+---
+apiVersion: felix.dev/v1alpha1
+kind: FelixBenchmark
+metadata: { name: fan-in }
+spec:
+  clusterRef: { name: demo }
+  streamRef: { name: benchmark }
+  sweep: { name: fan-in }
+---
+apiVersion: felix.dev/v1alpha1
+kind: FelixBenchmark
+metadata: { name: too-short }
+spec:
+  clusterRef: { name: demo }
+  streamRef: { name: benchmark }
+  deadline: 1s
+  latency: { preset: full }
