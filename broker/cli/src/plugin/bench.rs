@@ -1,6 +1,6 @@
 //! `kubectl felix bench`: creates a FelixBenchmark and shows its progress and results.
 
-use std::{path::Path, process::Stdio};
+use std::{path::Path, process::Stdio, time::Duration};
 
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -22,6 +22,8 @@ use crate::{
 };
 
 const BENCHMARKS: &str = "felixbenchmarks.felix.dev";
+/// How long a benchmark may wait for the others of its cluster.
+const TURN_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 
 pub(super) async fn run(
     kubectl: &Kubectl,
@@ -63,10 +65,10 @@ pub(super) async fn run(
     ended
 }
 
-/// Returns the status, and prints meanwhile what the run waits for. The wait for its turn does not count towards the timeout, because
-/// the deadlines of the other benchmarks bound it.
+/// Returns the status, and prints meanwhile what the run waits for. The wait for its turn has a longer timeout.
 async fn await_start(kubectl: &Kubectl, name: &str) -> Result<Value, Failure> {
-    let mut deadline = Instant::now() + START_TIMEOUT;
+    let began = Instant::now();
+    let mut deadline = began + START_TIMEOUT;
     let mut reported = Value::Null;
     while Instant::now() < deadline {
         let status = next_status(kubectl, name).await?;
@@ -74,7 +76,7 @@ async fn await_start(kubectl: &Kubectl, name: &str) -> Result<Value, Failure> {
             return Ok(status);
         }
         if status["reason"] == "WaitingForTurn" {
-            deadline = Instant::now() + START_TIMEOUT;
+            deadline = (Instant::now() + START_TIMEOUT).min(began + TURN_TIMEOUT);
         }
         if status["phase"] == "Pending" && status["message"] != reported {
             reported = status["message"].clone();
@@ -82,7 +84,8 @@ async fn await_start(kubectl: &Kubectl, name: &str) -> Result<Value, Failure> {
         }
     }
     Err(Failure::retry(format!(
-        "the benchmark did not start within {START_TIMEOUT:?}"
+        "the benchmark did not start within {} s",
+        began.elapsed().as_secs()
     )))
 }
 
