@@ -26,6 +26,23 @@ impl Cluster {
         Ok(self.retry(async || self.admin.streams().await).await?.streams)
     }
 
+    /// The names of the streams whose restore has begun and is not finished.
+    ///
+    /// # Errors
+    /// The cluster fails.
+    pub async fn restoring(&self) -> Result<Vec<String>, Error> {
+        Ok(self.retry(async || self.admin.streams().await).await?.restoring)
+    }
+
+    /// Cancels the restore of this name. The brokers remove its logs.
+    ///
+    /// # Errors
+    /// The cluster fails.
+    pub async fn cancel_restore(&self, name: &str) -> Result<(), Error> {
+        self.retry(async || self.admin.cancel_restore(name, None).await)
+            .await
+    }
+
     /// The time of a broker, in whole seconds. `None` if something on the way has removed it from the response.
     pub(crate) async fn time(&self) -> Result<Option<Timestamp>, Error> {
         let date = self.retry(async || self.admin.date().await).await?;

@@ -21,7 +21,7 @@ use crate::{
     },
     read::{Content, contents},
 };
-use shard::{ShardUpload, Uploaded};
+use shard::{ShardUpload, Uploaded, is_after};
 
 /// How many shards are uploaded at once.
 const AT_ONCE: usize = 2;
@@ -245,17 +245,18 @@ pub async fn earlier_notes(
         .extend(changes(&point.entry, &json!(found.stream.spec), is_open)?);
     if skip_damaged {
         let mut damaged = Vec::new();
-        for (number, sections) in point.sections.iter().enumerate() {
-            damaged.push(count_damaged(store, number, sections).await?);
+        for number in 0..point.sections.len() {
+            damaged.push(count_damaged(store, &point, number).await?);
         }
         point.notes.extend(damage_notes(damaged));
     }
     Ok(point.notes)
 }
 
-async fn count_damaged(store: &Store, shard: usize, sections: &[Section]) -> Result<u64, Error> {
+/// The damaged objects that the upload of this shard meets.
+async fn count_damaged(store: &Store, point: &Point, shard: usize) -> Result<u64, Error> {
     let mut count = 0;
-    for section in sections {
+    for section in &point.sections[shard] {
         let objects = store.objects(&section.folder).await?;
         let owner = (section.incarnation.as_str(), shard);
         let mut parts = pin!(contents(
@@ -265,7 +266,12 @@ async fn count_damaged(store: &Store, shard: usize, sections: &[Section]) -> Res
             section.offsets.clone()
         ));
         while let Some((_, content)) = parts.try_next().await? {
-            count += u64::from(matches!(content, Content::Damaged(_)));
+            let is_late = |batch| is_after(point.cut, &point.entry.shards[shard], batch);
+            match &content {
+                Content::Batches(batches) if batches.iter().any(is_late) => return Ok(count),
+                Content::Damaged(_) => count += 1,
+                Content::Batches(_) | Content::Gap => {}
+            }
         }
     }
     Ok(count)
@@ -280,7 +286,9 @@ async fn checks_no_tokens(cluster: &Cluster) -> Result<bool, Error> {
 fn damage_notes(damaged: impl IntoIterator<Item = u64>) -> impl Iterator<Item = String> {
     let shards = damaged.into_iter().enumerate().filter(|(_, count)| *count > 0);
     shards.map(|(number, count)| {
-        format!("shard {number} has a gap for each damaged or missing object: {count} in all")
+        format!(
+            "shard {number} has a gap for each damaged or missing object: {count} in all. If you repair the store, delete the stream and restore it again"
+        )
     })
 }
 

@@ -84,7 +84,15 @@ impl History {
                     choice.notes.push(note);
                     continue;
                 }
-                [only] if is_there(only) => choice.present.push(only),
+                [only] if is_there(only) => {
+                    if only.is_deleted {
+                        let note = format!(
+                            "stream {name} was deleted later, and stays because it was restored earlier"
+                        );
+                        choice.notes.push(note);
+                    }
+                    choice.present.push(only);
+                }
                 _ if candidates.iter().all(|candidate| candidate.is_deleted) => {
                     let note = format!("stream {name} was deleted; name it to restore it");
                     choice.notes.push(note);

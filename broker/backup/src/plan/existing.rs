@@ -49,7 +49,13 @@ impl History {
             let created_at = existing.created_at.parse().unwrap_or(Timestamp::MAX);
             let is_missed =
                 |shard: &Shard| self.until.unwrap_or(Timestamp::MAX).min(shard.last_time()) > created_at;
-            !is_own && entry.shards.iter().any(is_missed)
+            // It may also come from an earlier part of the same line, which another store has. It then ends before this backup.
+            let ends_earlier = |(backed_up, shard): (&Shard, &felix_admin::Shard)| {
+                let is_whole = self.until.is_none_or(|until| backed_up.last_time() <= until);
+                is_whole && backed_up.bytes > 0 && shard.state == "open" && shard.next_offset < backed_up.end
+            };
+            !is_own
+                && (entry.shards.iter().any(is_missed) || entry.shards.iter().zip(shards).any(ends_earlier))
         };
         let reason = if with_records.any(has_lost) {
             "has lost a volume or is damaged"
@@ -158,6 +164,26 @@ mod tests {
                 ..Stream::default()
             };
             assert_eq!(lacks(None, &by_0_4_0, felix_admin::Shard::default()), expected);
+        }
+    }
+
+    #[test]
+    fn a_stream_of_unknown_origin_must_reach_the_end_of_the_backup() {
+        let existing = Stream {
+            created_at: at(99).to_string(),
+            ..Stream::default()
+        };
+        for (until, next_offset, expected) in [(None, 15, true), (None, 16, false), (Some(12), 6, false)] {
+            let shard = felix_admin::Shard {
+                state: "open".to_owned(),
+                next_offset,
+                ..felix_admin::Shard::default()
+            };
+            assert_eq!(
+                lacks(until, &existing, shard),
+                expected,
+                "{until:?}, {next_offset}"
+            );
         }
     }
 

@@ -4,7 +4,9 @@ use std::{cell::Cell, mem, ops::Range, pin::pin};
 
 use bytes::Bytes;
 use felix_admin::{GroupKind, Piece, Restore, ShardEnd, Upload};
+use felix_wire::Batch;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use jiff::Timestamp;
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep, timeout},
@@ -13,7 +15,10 @@ use tokio::{
 use crate::{
     Cluster, Error, RestoreOptions, Store,
     cluster::RETRY_PAUSE,
-    format::{manifest::Entry, object::Object},
+    format::{
+        manifest::{Entry, Shard},
+        object::Object,
+    },
     plan::{coverage, offsets, origins::Section},
     read::{Content, contents},
 };
@@ -42,6 +47,12 @@ pub(super) struct Uploaded {
     pub(super) gaps: u64,
     /// The number of damaged or missing objects that have become gaps.
     pub(super) damaged: u64,
+}
+
+/// Whether a restore up to `until` ends before this batch. It never ends within the full copy of a compacted shard.
+pub(super) fn is_after(until: Option<Timestamp>, shard: &Shard, batch: &Batch) -> bool {
+    let is_later = until.is_some_and(|until| i128::from(batch.append_time().0) > until.as_nanosecond());
+    is_later && batch.base_offset().0 >= shard.horizon()
 }
 
 impl ShardUpload<'_> {
@@ -120,10 +131,6 @@ impl ShardUpload<'_> {
             let sent = timeout(self.cluster.timeout, sender.send(mem::take(chunk).into())).await;
             sent.map(|sent| sent.is_ok()).map_err(|_| self.stalled())
         };
-        let until = self
-            .options
-            .until
-            .map_or(i128::MAX, |until| until.as_nanosecond());
         let mut contents = pin!(self.contents(objects));
         let mut gap_end = None;
         let mut pieces_end = shard.first;
@@ -141,9 +148,7 @@ impl ShardUpload<'_> {
                 }
                 Content::Batches(batches) => {
                     for batch in batches {
-                        if i128::from(batch.append_time().0) > until
-                            && batch.base_offset().0 >= shard.horizon()
-                        {
+                        if is_after(self.options.until, &shard, &batch) {
                             uploaded.end = uploaded.end.max(shard.horizon());
                             break 'parts;
                         }

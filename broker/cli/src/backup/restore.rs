@@ -123,10 +123,17 @@ async fn choose<'a>(
                 check_unchosen(stream, history, flags, findings);
             }
         }
+        check_unfinished(cluster, &choice.restores, flags, findings).await?;
     }
     let mut present = choice.present;
     for backups in choice.blocked {
-        match felix_backup::is_restored((cluster, store), history, backups).await {
+        // Only a stream that 0.4.0 has restored does not name its backup. Its records show its line, but not its store.
+        let is_restored = if flags.exclusive {
+            Ok(false)
+        } else {
+            felix_backup::is_restored((cluster, store), history, backups).await
+        };
+        match is_restored {
             Ok(true) => present.push(backups),
             Ok(false) => {
                 let message = format!(
@@ -182,7 +189,9 @@ fn check_unchosen(stream: &Stream, history: &History, flags: &Restore, findings:
         findings.fail(origin, has_later_records());
         return;
     }
-    let is_restored = origin.is_some() || stream.restored_at.is_some();
+    // While the formats of 0.4.0 are held, a restore is recorded as a loss.
+    let may_be_restored = flags.exclusive && stream.losses.is_some();
+    let is_restored = origin.is_some() || stream.restored_at.is_some() || may_be_restored;
     if !is_restored || history.find(name, incarnation).is_some() {
         return;
     }
@@ -205,6 +214,27 @@ fn check_unchosen(stream: &Stream, history: &History, flags: &Restore, findings:
     } else {
         findings.note(format!("{fact}, and stays as it is"));
     }
+}
+
+/// A restore that was killed keeps its stream's name taken. Only a restore of the same name takes it over.
+async fn check_unfinished(
+    cluster: &Cluster,
+    chosen: &[&Backups],
+    flags: &Restore,
+    findings: &mut Findings,
+) -> Result<(), Failure> {
+    for name in cluster.restoring().await? {
+        if chosen.iter().any(|backups| backups.name() == name) {
+            continue;
+        }
+        if flags.exclusive {
+            cluster.cancel_restore(&name).await?;
+            findings.note(format!("the unfinished restore of stream {name} is cancelled, because this restore does not create it"));
+        } else {
+            findings.note(format!("another restore of stream {name} is not finished; if it no longer runs, cancel it with `streams delete {name}`"));
+        }
+    }
+    Ok(())
 }
 
 fn has_later_records() -> Failure {

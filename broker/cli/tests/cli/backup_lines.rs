@@ -151,6 +151,48 @@ async fn a_stream_from_another_store_or_writer_is_named_or_fails_the_restore() {
 }
 
 #[tokio::test]
+async fn a_stream_from_the_former_store_of_its_line_fails_the_restore() {
+    let (first, second, third) = (
+        Broker::start().await,
+        without_streams().await,
+        without_streams().await,
+    );
+    let (former, present) = (Backups::new(), Backups::new());
+    first.felix("publish payments one").ends(0).await;
+    former.run(&first, "backup URL", 0).await;
+    former.run(&second, "restore URL", 0).await;
+    second.felix("publish payments two").ends(0).await;
+    present.run(&second, "backup URL", 0).await;
+    former.run(&third, "restore URL", 0).await;
+    let run = present.run(&third, "restore URL", 1).await;
+    run.noted("may lack records of its backup");
+    let run = present
+        .run(&third, "restore URL --exclusive --allow-incomplete", 1)
+        .await;
+    run.noted("was not restored from this backup");
+}
+
+#[tokio::test]
+async fn an_unfinished_restore_of_another_stream_is_named_or_cancelled() {
+    let (old, new, backups) = (Broker::start().await, without_streams().await, Backups::new());
+    backups.run(&old, "backup URL", 0).await;
+    let request = felix_admin::BeginRestore {
+        spec: serde_json::json!({"class": "durable"}),
+        ends: vec![0],
+        default_retention_bytes: None,
+    };
+    new.admin_api()
+        .begin_restore_from("drafts", 1, &request)
+        .await
+        .unwrap();
+    let run = backups.run(&new, "restore URL", 0).await;
+    run.noted("another restore of stream drafts is not finished");
+    let run = backups.run(&new, "restore URL --exclusive", 0).await;
+    run.noted("the unfinished restore of stream drafts is cancelled");
+    new.felix("streams create drafts").ends(0).await;
+}
+
+#[tokio::test]
 async fn a_repeated_restore_says_again_what_the_first_has_left_out_or_changed() {
     let (old, new, backups) = (Broker::start().await, without_streams().await, Backups::new());
     for value in ["one", "two"] {
