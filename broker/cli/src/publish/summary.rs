@@ -204,7 +204,7 @@ mod tests {
             "2 records acknowledged (on disk), the last at offset 7 of shard 1; 4 not stored and 1 unknown, beginning with record 2"
         );
         summary.unsent_from(8, None);
-        assert!(summary.advice_for_ids().unwrap().ends_with("--lines 2-6,8-"));
+        assert!(summary.advice_for_ids().unwrap().contains("--lines 2-6,8-. "));
         assert_eq!(
             Vec::from_iter(summary.notes()),
             ["lines not stored: 2-4,6,8-", "lines unknown: 5"]
