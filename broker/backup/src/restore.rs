@@ -159,7 +159,7 @@ async fn wait_until_served(cluster: &Cluster, name: &str, is_quorum: bool) -> bo
 }
 
 /// Whether the cluster's stream of this name was restored from these backups, although its incarnation does not say so. That is the
-/// case if a broker or a `felix` of 0.4.0 has restored it. Its oldest record then has the offset and the time that it has in the backup.
+/// case if a broker of 0.4.0 has restored it. Its oldest record then has the offset and the time that it has in the backup.
 ///
 /// # Errors
 /// The cluster or the store fails.
@@ -172,12 +172,13 @@ pub async fn is_restored(
     let Some(found) = cluster.retry(async || admin.stream(name).await).await? else {
         return Ok(false);
     };
-    if history.origin_of(&found.stream.incarnation).is_some() {
+    // A broker that records a restore also stores its origin, and that is another backup or none.
+    if found.stream.restored_at.is_some() || history.origin_of(&found.stream.incarnation).is_some() {
         return Ok(false);
     }
     let entry = history.point(backups)?.entry;
     if entry.bytes() == 0 {
-        return Ok(found.stream.restored_at.is_some() || found.stream.losses.is_some());
+        return Ok(found.stream.losses.is_some());
     }
     let shards = cluster.retry(async || admin.shards(name).await).await?.shards;
     for (shard, backed_up) in shards.iter().zip(&entry.shards) {

@@ -135,12 +135,7 @@ async fn choose<'a>(
         };
         match is_restored {
             Ok(true) => present.push(backups),
-            Ok(false) => {
-                let message = format!(
-                    "a stream of this name exists, and was not restored from this backup; {MAKE_ROOM}"
-                );
-                findings.fail(backups, Failure::permanent(message));
-            }
+            Ok(false) => findings.fail(backups, is_in_the_way(&streams, backups.name())),
             Err(error) => findings.fail(backups, explain(error)),
         }
     }
@@ -235,6 +230,16 @@ async fn check_unfinished(
         }
     }
     Ok(())
+}
+
+fn is_in_the_way(streams: &[Stream], name: &str) -> Failure {
+    let existing = streams.iter().find(|stream| stream.name == name);
+    let fact = if existing.is_some_and(|stream| stream.restored_at.is_some() || stream.losses.is_some()) {
+        "does not record that it comes from this backup"
+    } else {
+        "was not restored from this backup"
+    };
+    Failure::permanent(format!("a stream of this name exists, and {fact}; {MAKE_ROOM}"))
 }
 
 fn has_later_records() -> Failure {

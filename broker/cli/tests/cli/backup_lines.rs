@@ -164,12 +164,10 @@ async fn a_stream_from_the_former_store_of_its_line_fails_the_restore() {
     second.felix("publish payments two").ends(0).await;
     present.run(&second, "backup URL", 0).await;
     former.run(&third, "restore URL", 0).await;
-    let run = present.run(&third, "restore URL", 1).await;
-    run.noted("may lack records of its backup");
-    let run = present
-        .run(&third, "restore URL --exclusive --allow-incomplete", 1)
-        .await;
-    run.noted("was not restored from this backup");
+    for line in ["restore URL", "restore URL --exclusive --allow-incomplete"] {
+        let run = present.run(&third, line, 1).await;
+        run.noted("does not record that it comes from this backup");
+    }
 }
 
 #[tokio::test]
