@@ -42,7 +42,7 @@ fn every_metric_of_operator_and_benchmark_is_in_the_manual() {
     let pages = fs::read_dir(root().join("docs/src")).unwrap();
     let manual: String = pages
         .map(|page| page.unwrap().path())
-        .filter(|path| path.is_file())
+        .filter(|path| path.extension().is_some_and(|extension| extension == "md"))
         .map(|path| fs::read_to_string(path).unwrap())
         .collect();
     for line in texts("metrics-operator.txt").concat().lines() {
