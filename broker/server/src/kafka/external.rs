@@ -13,6 +13,7 @@ use tokio::{io::AsyncReadExt, net::TcpStream};
 use super::{closed::Closed, context::KafkaContext};
 use crate::{
     base::{limiter::Limiter, settings::BOOTSTRAP_LABEL},
+    cluster::Cluster,
     peers::protocol::KafkaExternal,
 };
 use hello::Hello;
@@ -68,21 +69,35 @@ impl External {
             let hello = Box::new(accepted);
             return Ok(Route::Here { hello, relayed });
         };
-        let catalogue = cluster.catalogue();
-        let members = catalogue.members().keys();
-        let found = members
+        // A connection is relayed at most once, so that no wrong address can make a loop.
+        let relay = match relayed {
+            None => self.relay(cluster, host, address, &bytes).await,
+            Some(_) => Err(Closed::UnknownBroker(host.to_owned())),
+        };
+        if relay.is_err() {
+            // Clients try again after a reset. franz-go takes an orderly end within the handshake for a wrong setting, and gives up.
+            stream.set_zero_linger().ok();
+        }
+        relay.map(Route::Elsewhere)
+    }
+
+    async fn relay(
+        &self,
+        cluster: &Cluster,
+        host: &str,
+        client: SocketAddr,
+        hello: &[u8],
+    ) -> Result<Relay, Closed> {
+        let found = cluster
+            .catalogue()
+            .members()
+            .keys()
             .filter_map(|id| cluster.peers.kafka_external(*id))
             .find(|(port, _)| port.host == host);
-        drop(catalogue);
-        // A connection is relayed at most once, so that no wrong address can make a loop.
-        let Some((port, link)) = found.filter(|_| relayed.is_none()) else {
-            return Err(Closed::UnknownBroker(host.to_owned()));
-        };
+        let (port, link) = found.ok_or_else(|| Closed::UnknownBroker(host.to_owned()))?;
         let permit = self.relays.try_acquire().ok_or(Closed::TooManyRelays)?;
-        let relay = Relay::connect(&port, link, address, &bytes, permit).await;
-        relay
-            .map(Route::Elsewhere)
-            .map_err(|error| Closed::Unreachable(port.host, error))
+        let relay = Relay::connect(&port, link, client, hello, permit).await;
+        relay.map_err(|error| Closed::Unreachable(port.host, error))
     }
 }
 

@@ -167,7 +167,9 @@ async fn a_relayed_connection_ends_with_either_broker_and_no_broker_stands_in_fo
     let mut to_it = log_in(&cluster, 1, &name(0)).await;
     cluster.stop(0).await;
     assert!(through_it.is_closed().await && to_it.is_closed().await);
-    assert!(connect(&cluster, 1, &name(0)).await.is_err());
+    // franz-go tries again after a reset, but not after an orderly end.
+    let refused = connect(&cluster, 1, &name(0)).await.err().unwrap();
+    assert_eq!(refused.kind(), io::ErrorKind::ConnectionReset);
 
     // The new process has a new key.
     start_broker(&mut cluster, 0).await;

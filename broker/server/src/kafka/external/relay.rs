@@ -43,7 +43,7 @@ pub(in crate::kafka) struct Relay {
 }
 
 impl Relay {
-    /// Connects to a peer's external port, and sends the client's address and TLS hello.
+    /// Connects to a peer's external port, sends the client's address and TLS hello, and waits until the peer responds.
     pub(super) async fn connect(
         port: &KafkaExternal,
         link: Connection,
@@ -60,7 +60,10 @@ impl Relay {
             broker.set_nodelay(true)?;
             introduction::send(&mut broker, &port.key, client).await?;
             broker.write_all(hello).await?;
-            io::Result::Ok(broker)
+            if broker.peek(&mut [0]).await? == 0 {
+                return Err(io::Error::other("it has closed the connection"));
+            }
+            Ok(broker)
         };
         let connected = time::timeout(REQUEST_TIMEOUT, connecting).await;
         let broker = connected
