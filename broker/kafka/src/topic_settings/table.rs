@@ -98,6 +98,7 @@ const SETTINGS: &[Setting] = &[
     // Topics often allow far more than their records need. A refusal would stop MirrorMaker for all topics, while a record that is
     // too large is refused anyway, and its producer is told.
     row(MESSAGE_BYTES, Number(0), Ignored),
+    row("max.decompressed.message.bytes", Number(-1), Ignored),
     row("message.downconversion.enable", SWITCH, Ignored),
     row("message.format.version", Any, Ignored),
     // These protect Kafka's retention, which goes by the records' timestamps. Felix's goes by the time of the append.

@@ -95,6 +95,7 @@ fn every_setting_of_kafka_is_taken_with_its_default() {
         min.compaction.lag.ms=0 min.insync.replicas=1 preallocate=false remote.log.copy.disable=false
         remote.log.delete.on.disable=false remote.storage.enable=false retention.bytes=-1 retention.ms=604800000
         segment.bytes=1073741824 segment.index.bytes=10485760 segment.jitter.ms=0 segment.ms=604800000
+        max.decompressed.message.bytes=2147483639 remote.copy.lag.bytes=-1 remote.copy.lag.ms=0
         unclean.leader.election.enable=false confluent.tier.enable=true confluent.value.schema.validation=false";
     for policy in ["delete", "compact", "compact,delete"] {
         let topic = create(&format!("{all} cleanup.policy={policy}")).unwrap();
