@@ -19,7 +19,10 @@ TESTS = """
 
 # The tests that fail: what their output has, and why.
 FAILURES: dict[str, tuple[str, str]] = {
-    "TestIssueFetchLargerThanBrokerMaxReadBytes": ("unable to produce", "a topic's max.message.bytes does not raise the brokers' limit"),
+    "TestIssueFetchLargerThanBrokerMaxReadBytes": (
+        "unable to produce",
+        "a topic's max.message.bytes does not raise the brokers' limit",
+    ),
     "TestConsumeMaxDecompressBatchBytes": (
         "got err <nil>, want ErrDecompressTooLarge",
         "records are fetched without compression",
