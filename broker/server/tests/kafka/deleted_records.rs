@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use felix_broker::{EmbeddedBroker, settings::Settings};
-use felix_client::{Delivery, GapReason, Start};
+use felix_client::{Delivery, GapReason, GroupEvent, Start};
 use hyper::Method;
 use kafka_protocol::ResponseError;
 use serde_json::{Value, json};
@@ -128,6 +128,10 @@ async fn only_readers_that_have_missed_a_record_get_a_gap() {
     assert_eq!((gap.from, gap.to, gap.reason), (0, Some(5), GapReason::NotKept));
     assert!(is_last(next(&mut behind).await));
     assert_eq!(not_kept(&broker), Some(5));
+    let member = within(from(Start::Offset(2)).group("late").open()).await.unwrap();
+    let event = within(member.next()).await.unwrap();
+    assert!(matches!(event, Some(GroupEvent::Gap(gap)) if (gap.from, gap.to) == (2, Some(5))));
+    assert_eq!(not_kept(&broker), Some(8));
 }
 
 #[tokio::test]

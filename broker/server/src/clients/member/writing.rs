@@ -10,8 +10,9 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use felix_core::MemberOutput;
+use felix_log::Read;
 use felix_quic::SendStream;
-use felix_wire::{BatchHeader, ErrorCode, Frame, GroupKind, Retention, Subscribe};
+use felix_wire::{BatchHeader, ErrorCode, Frame, Gap, GapReason, GroupKind, Retention, Subscribe};
 use tokio::time::{self, Instant};
 
 use super::postponing::Announcement;
@@ -148,6 +149,14 @@ impl<'a> MemberWriter<'a> {
         }))
     }
 
+    /// A read of the log counts the gaps that it meets. The group makes those for deleted records without a read.
+    fn count_if_deleted(&self, gap: Gap) {
+        let deleted_below = self.membership.shard.deleted().below;
+        if gap.reason == GapReason::NotKept && gap.to.is_some_and(|to| to <= deleted_below) {
+            self.context.metrics.log.observe_read(&Read::Gap(gap));
+        }
+    }
+
     /// Cuts the records and writes all frames. Small batches are copied into one chunk, as for a subscription.
     async fn write_output(
         &mut self,
@@ -159,6 +168,9 @@ impl<'a> MemberWriter<'a> {
         let mut records = 0;
         let mut bytes = 0;
         for frame in output.into_frames() {
+            if let Frame::Gap(gap) = frame {
+                self.count_if_deleted(gap);
+            }
             let Frame::Jobs(jobs) = frame else {
                 frame.encode(&mut joined);
                 continue;
