@@ -41,7 +41,11 @@ pub(super) async fn served() -> Served {
             *put = asked.body;
         }
         let answer = match asked.path {
-            "/api/v1/broker" => broker_info(&put["spec"]["type"]),
+            "/api/v1/broker" => {
+                let mut info = broker_info(&put["spec"]["type"]);
+                info["version"] = json!(env!("CARGO_PKG_VERSION"));
+                info
+            }
             "/api/v1/authentication" => json!({ "spec": put["spec"] }),
             _ => json!({ "streams": [{
                 "name": "orders", "incarnation": "1", "owner": "FelixStream/ns/first",

@@ -76,8 +76,9 @@ async fn the_condition_waits_for_pods_and_service_and_names_what_an_own_certific
     lab.edit(POD, "/spec", template);
     lab.settle().await;
     assert!(lab.condition(KIND).message.contains("has no address yet"));
-    let balancer = json!({ "loadBalancer": { "ingress": [{ "hostname": HOST }] } });
-    lab.edit(SERVICE, "/status", balancer);
+    let mut service = lab.api.get(SERVICE).unwrap();
+    service["status"] = json!({ "loadBalancer": { "ingress": [{ "hostname": HOST }] } });
+    lab.api.put(SERVICE, service);
     lab.settle().await;
     assert_eq!(lab.state(KIND), "True Serving");
 
