@@ -2,6 +2,8 @@
 //!
 //! The routes that recover from disasters have no method, because only a person should call them.
 
+use std::collections::BTreeMap;
+
 use hyper::{Method, body::Bytes};
 use serde::{Serialize, de::IgnoredAny};
 use tokio::sync::mpsc;
@@ -151,6 +153,24 @@ impl Client {
         request: &BeginRestore<impl Serialize>,
     ) -> Result<Restore, Error> {
         let path = format!("{}?origin={origin}", paths::restore(name));
+        self.call_with(Method::PUT, &path, request).await
+    }
+
+    /// Like [`Self::begin_restore_from`], but Kafka's clients own the stream, which has these
+    /// [`topic_settings`](crate::Stream::topic_settings). They are in the query, which a broker before 0.5.0 ignores.
+    pub async fn begin_restore_of_topic(
+        &self,
+        name: &str,
+        origin: u64,
+        settings: &BTreeMap<String, String>,
+        request: &BeginRestore<impl Serialize>,
+    ) -> Result<Restore, Error> {
+        let settings = serde_json::json!(settings).to_string();
+        let path = format!(
+            "{}?origin={origin}&topicSettings={}",
+            paths::restore(name),
+            encode(&settings)
+        );
         self.call_with(Method::PUT, &path, request).await
     }
 

@@ -2,6 +2,8 @@
 //!
 //! The responses are generic over the spec. The broker puts in the catalogue's own type, and clients read a [`StreamSpec`].
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{Rule, Storage};
@@ -59,6 +61,9 @@ pub struct Stream<Spec: Default = StreamSpec> {
     /// The cluster's default at the stream's creation, while it applies in place of `spec.retention.bytes`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub default_retention_bytes: Option<u64>,
+    /// The settings that Kafka's clients have given it, and for which `spec` has no field.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub topic_settings: BTreeMap<String, String>,
     /// RFC 3339, UTC.
     pub created_at: String,
     /// The health of its logs, as lists of shard numbers. `None` for a memory stream.

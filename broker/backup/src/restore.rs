@@ -105,12 +105,21 @@ pub async fn restore(
         default_retention_bytes: entry.default_retention_bytes,
     };
     let origin = history.origin_tag(backups)?;
+    // A copy under another name is no topic that a client has created.
+    let topic_settings = entry.topic_settings.as_ref().filter(|_| name == entry.name);
     let mut interrupted = pin!(interrupted);
     let mut attempts = 0;
     let uploaded = loop {
         attempts += 1;
         let restore = cluster
-            .retry(async || admin.begin_restore_from(name, origin, &request).await)
+            .retry(async || match topic_settings {
+                Some(settings) => {
+                    admin
+                        .begin_restore_of_topic(name, origin, settings, &request)
+                        .await
+                }
+                None => admin.begin_restore_from(name, origin, &request).await,
+            })
             .await?;
         let filled = tokio::select! {
             filled = fill(cluster, store, &entry, &sections, options, &request, &restore) => filled.map(Some),

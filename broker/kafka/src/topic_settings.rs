@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 
 pub use cleanup::{Cleanup, MAX_AGE_SECONDS, MIN_AGE_SECONDS, MIN_RETENTION_BYTES};
 use table::{
-    COMPACT, COMPACT_AND_DELETE, DELETE, DELETION_MS, MAX_LAG_MS, MESSAGE_BYTES, MIN_LAG_MS, POLICY,
-    RETENTION_BYTES, RETENTION_MS, Setting, Treatment,
+    COMPACT, DELETE, DELETION_MS, MAX_LAG_MS, MESSAGE_BYTES, MIN_LAG_MS, POLICY, RETENTION_BYTES,
+    RETENTION_MS, Setting, Treatment,
 };
 
 use crate::{ErrorCode, Refusal};
@@ -67,13 +67,44 @@ pub struct StreamFacts {
 pub struct TopicSettings {
     /// What the stream's spec says.
     pub cleanup: Cleanup,
-    /// The settings for which the spec has no field. They are only described again.
+    /// The settings for which the spec has no field. Most are only described again; see [`protects_records`].
     pub remembered: BTreeMap<String, String>,
 }
 
 impl TopicSettings {
-    /// The settings after these changes. A new topic begins with [`Self::default`].
+    /// The settings of a new topic.
+    pub fn new(changes: &Changes, facts: &StreamFacts) -> Result<Self, Refusal> {
+        Self::default().apply_all(changes, facts, true)
+    }
+
+    /// The settings of an existing topic after these changes.
     pub fn changed(&self, changes: &Changes, facts: &StreamFacts) -> Result<Self, Refusal> {
+        self.apply_all(changes, facts, self.cleanup.is_compacted)
+    }
+
+    /// Like [`Self::changed`], but all other settings get their defaults.
+    pub fn replaced(&self, changes: &Changes, facts: &StreamFacts) -> Result<Self, Refusal> {
+        Self::default().apply_all(changes, facts, self.cleanup.is_compacted)
+    }
+
+    /// Whether the topic would be described with the same values if these `changes` gave it the settings `after`.
+    pub fn is_repeated_by(&self, after: &Self, changes: &Changes, facts: &StreamFacts) -> bool {
+        let sets_bytes = changes.iter().any(|(name, operation)| {
+            matches!(operation, Operation::Set(_))
+                && Setting::find(name).is_some_and(|setting| setting.name == RETENTION_BYTES)
+        });
+        let facts_after = StreamFacts {
+            default_retention_bytes: facts.default_retention_bytes.filter(|_| !sets_bytes),
+            ..*facts
+        };
+        let values = |settings: &Self, facts: &StreamFacts| {
+            let configs = settings.describe(facts).into_iter();
+            Vec::from_iter(configs.map(|config| (config.name, config.value)))
+        };
+        values(self, facts) == values(after, &facts_after)
+    }
+
+    fn apply_all(&self, changes: &Changes, facts: &StreamFacts, may_compact: bool) -> Result<Self, Refusal> {
         let before = self.values();
         let mut values = before.clone();
         for (name, operation) in changes {
@@ -82,9 +113,9 @@ impl TopicSettings {
         if values == before {
             return Ok(self.clone());
         }
-        let cleanup = Cleanup::from_values(&values)?;
+        let cleanup = Cleanup::from_values(&values, may_compact)?;
         values.retain(|name, value| match *name {
-            POLICY => value == COMPACT_AND_DELETE,
+            POLICY => value != COMPACT && value != DELETE,
             DELETION_MS => !cleanup.is_compacted,
             RETENTION_MS | RETENTION_BYTES => false,
             _ => true,
@@ -102,12 +133,22 @@ impl TopicSettings {
         let known = |(name, value): (&String, &String)| Some((Setting::find(name)?.name, value.clone()));
         let mut remembered: Values = self.remembered.iter().filter_map(known).collect();
         let values = self.cleanup.to_values(remembered.clone());
-        if Cleanup::from_values(&values) == Ok(self.cleanup) {
+        if Cleanup::from_values(&values, self.cleanup.is_compacted) == Ok(self.cleanup) {
             return values;
         }
         remembered.retain(|name, _| ![POLICY, MIN_LAG_MS, MAX_LAG_MS].contains(name));
         self.cleanup.to_values(remembered)
     }
+}
+
+/// Whether these remembered settings limit what a later change may remove. A topic that cannot store them has to be refused, because
+/// that change would then cut records which Kafka keeps.
+pub fn protects_records(remembered: &BTreeMap<String, String>) -> bool {
+    remembered.iter().any(|(name, value)| match name.as_str() {
+        POLICY => true,
+        MIN_LAG_MS => value != "0",
+        _ => false,
+    })
 }
 
 /// Whether the changes say which records the topic needs. The cluster's default size must not cut such a topic: the changelogs of

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use felix_admin::Storage;
+use felix_admin::{KAFKA_OWNER, Storage};
 use felix_crds::{ConditionStatus, FelixStream, FelixStreamStatus, Finding, merge};
 
 use super::logs;
-use crate::{brokers::log_conditions::with_warning, runtime::failure::Obstacle};
+use crate::{brokers::log_conditions::with_warning, k8s::names::DELETE_STREAMS, runtime::failure::Obstacle};
 
 /// Requeue time of a ready stream, to detect drift at the broker.
 const DRIFT_CHECK: Duration = Duration::from_secs(60);
@@ -104,6 +104,13 @@ impl Outcome {
                 ),
             ),
             Self::ClusterNotReady(message) => Finding::no("Ready", "ClusterNotReady", message.as_str()),
+            Self::NameTaken { name, owner } if owner == KAFKA_OWNER => Finding::no(
+                "Ready",
+                "NameTaken",
+                format!(
+                    "a Kafka client has created the topic {name}, perhaps automatically by using it: choose another streamName, or stop its clients and delete it with its records, by the annotation {DELETE_STREAMS}={name} on the FelixCluster"
+                ),
+            ),
             Self::NameTaken { name, owner } => Finding::no(
                 "Ready",
                 "NameTaken",
@@ -244,6 +251,16 @@ mod tests {
         assert_eq!(status.incarnation.as_deref(), Some("1"));
         assert_eq!(status.observed_generation, Some(3));
         assert_eq!(status.conditions[0].status, ConditionStatus::True);
+    }
+
+    #[test]
+    fn a_name_that_a_topic_has_taken_comes_with_the_way_out() {
+        let taken = Outcome::NameTaken {
+            name: "orders".to_owned(),
+            owner: KAFKA_OWNER.to_owned(),
+        };
+        let status = status(&FelixStreamStatus::default(), &taken, 1, "2026-01-01T00:00:00Z");
+        assert!(status.conditions[0].message.contains("delete-streams=orders"));
     }
 
     #[test]

@@ -123,6 +123,8 @@ impl<'a, S: Source> Streams<'a, S> {
                 time,
                 spec: stream.spec.clone(),
                 default_retention_bytes: stream.default_retention_bytes,
+                topic_settings: (stream.owner.as_deref() == Some(felix_admin::KAFKA_OWNER))
+                    .then(|| stream.topic_settings.clone()),
                 ..Entry::default()
             },
             previous: self

@@ -64,6 +64,9 @@ pub(crate) struct Entry {
     /// The spec as the admin API shows it, with the fields of newer brokers.
     pub(crate) spec: Value,
     pub(crate) default_retention_bytes: Option<u64>,
+    /// Set, though it may be empty, if Kafka's clients own the stream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) topic_settings: Option<BTreeMap<String, String>>,
     pub(crate) shards: Vec<Shard>,
     /// The committed offset in each shard.
     pub(crate) subscriptions: BTreeMap<String, Vec<u64>>,

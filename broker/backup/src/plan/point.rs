@@ -148,6 +148,7 @@ fn between(before: Option<&Entry>, until: Timestamp, after: &Entry) -> Result<Po
                 before.time, after.time
             ));
         }
+        entry.topic_settings.clone_from(&before.topic_settings);
     } else {
         notes.push(format!(
             "it has its spec of {}, and its consumers begin at the first record, because it has no older backup",

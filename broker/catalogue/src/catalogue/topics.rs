@@ -16,7 +16,7 @@ pub struct TopicExtras {
 
 impl Catalogue {
     /// Like [`Self::put_stream_avoiding`], for a topic. Until the upgrade to 0.5.0 is finalized, the extra settings are left out.
-    /// They are only described again, so the stream keeps the same records without them.
+    /// The caller refuses a topic whose records depend on them.
     ///
     /// # Errors
     /// See [`ChangeError`]; the document is then unchanged.
@@ -44,6 +44,30 @@ impl Catalogue {
             return Ok(PutOutcome::Changed);
         }
         Ok(outcome)
+    }
+
+    /// Gives a stream that is being restored the owner and the extra settings that it had as a topic. The settings wait for the
+    /// upgrade, as in [`Self::put_topic`].
+    ///
+    /// # Errors
+    /// The restore has ended.
+    pub fn restore_as_topic(
+        &mut self,
+        name: &str,
+        incarnation: &str,
+        owner: &str,
+        settings: &BTreeMap<String, String>,
+    ) -> Result<(), ChangeError> {
+        self.restore(name, incarnation)?;
+        let stores_settings = self.is_finalized(Release::V0_5);
+        if let Some(restore) = self.restores.get_mut(name) {
+            restore.stream.owner = Some(owner.to_owned());
+            if stores_settings {
+                restore.stream.topic_settings.clone_from(settings);
+            }
+        }
+        self.version += 1;
+        Ok(())
     }
 }
 

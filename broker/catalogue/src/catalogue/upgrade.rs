@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Catalogue, ChangeError, PutStream};
-use crate::{Release, Requirement};
+use crate::{Release, Requirement, StreamSpec};
 
 /// Maximum number of shards of a stream up to release 0.4.0.
 const MAX_SHARDS_OF_0_4: u16 = 64;
@@ -66,11 +66,18 @@ pub enum UpgradeError {
 impl PutStream<'_> {
     /// What the stream's name and spec require.
     pub(super) fn requirements(&self) -> Vec<Requirement> {
+        self.spec.requirements_with_name(self.name)
+    }
+}
+
+impl StreamSpec {
+    /// The upgrades that a stream with this spec and this name has to wait for.
+    pub fn requirements_with_name(&self, name: &str) -> Vec<Requirement> {
         let is_plain = |end: char| end.is_ascii_alphanumeric();
-        let is_older_name = (self.name.starts_with(is_plain) && self.name.ends_with(is_plain))
-            || INTERNAL_STREAMS_OF_0_4.contains(&self.name);
-        let mut requirements = self.spec.requirements();
-        requirements.extend((self.spec.shards > MAX_SHARDS_OF_0_4).then_some(MANY_SHARDS));
+        let is_older_name = (name.starts_with(is_plain) && name.ends_with(is_plain))
+            || INTERNAL_STREAMS_OF_0_4.contains(&name);
+        let mut requirements = self.requirements();
+        requirements.extend((self.shards > MAX_SHARDS_OF_0_4).then_some(MANY_SHARDS));
         requirements.extend((!is_older_name).then_some(PUNCTUATED_NAMES));
         requirements
     }

@@ -1,5 +1,7 @@
 //! A restored stream is an ordinary stream: its counts and lags are right, and only consumers from before the restore get its gap.
 
+use std::path::Path;
+
 use felix_client::{Delivery, Start};
 use serde_json::json;
 
@@ -104,4 +106,24 @@ async fn felix_of_0_4_0_gets_the_gap_that_its_backup_needs() {
         }
         assert_eq!(gaps, [false, false, false, expected], "{agent}");
     }
+}
+
+#[tokio::test]
+async fn a_topic_of_kafkas_clients_is_theirs_again_and_its_copy_is_not() {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/backup-topic");
+    let url = format!("file://{}", sample.canonicalize().unwrap().display());
+    let first = Broker::start().await;
+    run(&first, &format!("restore {url} --retention-age 36500d")).await;
+    let backups = Backups::new();
+    backups.run(&first, "backup URL", 0).await;
+    let second = Broker::start().await;
+    backups.run(&second, "restore URL windows", 0).await;
+    backups.run(&second, "restore URL windows --as copy", 0).await;
+    let topic = &run(&second, "streams windows --json").await.json()[0];
+    assert_eq!(topic["owner"], "kafka");
+    assert_eq!(
+        topic["topicSettings"],
+        json!({"cleanup.policy": "compact,delete", "segment.bytes": "52428800"})
+    );
+    assert!(run(&second, "streams copy --json").await.json()[0]["owner"].is_null());
 }

@@ -30,7 +30,7 @@ pub struct Cleanup {
     pub age_seconds: Option<u64>,
     /// How many bytes each shard keeps.
     pub bytes: Option<u64>,
-    /// For how long a compacted stream keeps a deletion.
+    /// For how long a compacted stream keeps a deletion after its append.
     pub deletion_seconds: Option<u64>,
 }
 
@@ -44,7 +44,8 @@ impl Cleanup {
         })
     }
 
-    pub(super) fn from_values(values: &Values) -> Result<Self, Refusal> {
+    /// `may_compact` is false for a stream that exists and is not compacted, because that cannot change.
+    pub(super) fn from_values(values: &Values, may_compact: bool) -> Result<Self, Refusal> {
         let age_seconds = seconds(values, RETENTION_MS).map(|age| age.max(MIN_AGE_SECONDS));
         let bytes = values
             .get(RETENTION_BYTES)
@@ -60,7 +61,9 @@ impl Cleanup {
             DELETE => Ok(uncompacted(age_seconds, bytes)),
             // Users set an unlimited age so that keys never expire, which compaction ensures. An unlimited history would fill the disk.
             COMPACT => Self::compacted(values, limited_age, bytes),
-            COMPACT_AND_DELETE if age_seconds == Some(MAX_AGE_SECONDS) => Self::compacted(values, None, None),
+            COMPACT_AND_DELETE if may_compact && age_seconds == Some(MAX_AGE_SECONDS) => {
+                Self::compacted(values, None, None)
+            }
             // The keys of a compacted stream never expire, so this one keeps all records for their age instead. Kafka counts
             // retention.bytes after compaction, so that limit would remove keys too early here.
             COMPACT_AND_DELETE => {
@@ -75,12 +78,11 @@ impl Cleanup {
 
     /// A compacted stream whose full history has these limits, unless the lags of compaction ask for others.
     fn compacted(values: &Values, age_seconds: Option<u64>, bytes: Option<u64>) -> Result<Self, Refusal> {
-        let deletion_seconds = seconds(values, DELETION_MS).filter(|seconds| *seconds < MAX_AGE_SECONDS);
         let mut cleanup = Self {
             is_compacted: true,
             age_seconds,
             bytes,
-            deletion_seconds: deletion_seconds.map(|seconds| seconds.max(1)),
+            deletion_seconds: None,
         };
         let min_lag = seconds(values, MIN_LAG_MS).unwrap_or(0);
         if min_lag > 0 {
@@ -96,6 +98,9 @@ impl Cleanup {
         {
             cleanup.age_seconds = Some(max_lag);
         }
+        // Kafka counts this time from the cleaning that removes the deleted value, and Felix from the append of the deletion.
+        let deletion_seconds = seconds(values, DELETION_MS).map(|seconds| seconds + cleanup.effective_age());
+        cleanup.deletion_seconds = deletion_seconds.filter(|seconds| *seconds < MAX_AGE_SECONDS);
         Ok(cleanup)
     }
 
@@ -115,7 +120,9 @@ impl Cleanup {
         }
         values.extend(age_seconds.map(|age| (RETENTION_MS, retention_ms(age))));
         values.extend(self.bytes.map(|bytes| (RETENTION_BYTES, bytes.to_string())));
-        let deletion_ms = self.deletion_seconds.map(|seconds| seconds * 1000);
+        let deletion_ms = self
+            .deletion_seconds
+            .map(|seconds| seconds.saturating_sub(self.effective_age()) * 1000);
         values.extend(deletion_ms.map(|millis| (DELETION_MS, millis.to_string())));
         values
     }

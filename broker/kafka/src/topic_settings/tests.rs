@@ -21,7 +21,7 @@ fn sets(text: &str) -> Changes {
 }
 
 fn create(text: &str) -> Result<TopicSettings, Refusal> {
-    TopicSettings::default().changed(&sets(text), &QUORUM)
+    TopicSettings::new(&sets(text), &QUORUM)
 }
 
 fn change(topic: &TopicSettings, name: &str, operation: Operation) -> Result<TopicSettings, Refusal> {
@@ -203,6 +203,75 @@ fn only_a_topic_that_says_nothing_of_its_records_gets_the_default_size() {
         ("retention.bytes=-1", true),
     ] {
         assert_eq!(states_retention(&sets(settings)), expected, "{settings}");
+    }
+}
+
+#[test]
+fn a_deletion_outlasts_the_history_by_its_retention() {
+    let mut topic = create("cleanup.policy=compact retention.ms=60000 delete.retention.ms=5000").unwrap();
+    assert_eq!(topic.cleanup.deletion_seconds, Some(65));
+    let longer = change(&topic, RETENTION_MS, Operation::Delete).unwrap();
+    assert_eq!(longer.cleanup.deletion_seconds, Some(3605));
+    // Release 0.4.0 has stored the setting itself.
+    for (stored, described) in [(DAY, 86_340_000), (5, 0)] {
+        topic.cleanup.deletion_seconds = Some(stored);
+        assert!(copied(&topic).contains(&format!("{DELETION_MS}={described} ")));
+    }
+}
+
+#[test]
+fn an_unlimited_age_leaves_a_stream_uncompacted() {
+    let topic = create("cleanup.policy=compact,delete retention.ms=90000").unwrap();
+    let unlimited = "cleanup.policy=compact,delete retention.ms=-1";
+    for apply in [TopicSettings::changed, TopicSettings::replaced] {
+        let raised = apply(&topic, &sets(unlimited), &QUORUM).unwrap();
+        assert!(!raised.cleanup.is_compacted);
+        assert_eq!(copied(&raised), unlimited);
+    }
+}
+
+#[test]
+fn an_empty_policy_survives_a_change_of_the_limits() {
+    let topic = create("cleanup.policy=").unwrap();
+    let limits = sets("retention.ms=120000 retention.bytes=2000000");
+    assert_eq!(topic.changed(&limits, &QUORUM), Ok(topic.clone()));
+    assert_eq!(copied(&topic), "cleanup.policy= retention.ms=-1");
+}
+
+#[test]
+fn only_settings_that_limit_a_later_change_have_to_be_stored() {
+    for (settings, expected) in [
+        ("cleanup.policy=compact,delete", true),
+        ("cleanup.policy=", true),
+        ("cleanup.policy=compact min.compaction.lag.ms=5", true),
+        ("cleanup.policy=compact min.compaction.lag.ms=0", false),
+        ("cleanup.policy=delete segment.bytes=52428800", false),
+    ] {
+        let remembered = create(settings).unwrap().remembered;
+        assert_eq!(protects_records(&remembered), expected, "{settings}");
+    }
+}
+
+#[test]
+fn described_values_are_a_repeat_even_if_they_are_defaults() {
+    let facts = StreamFacts {
+        default_retention_bytes: Some(2_000_000),
+        ..QUORUM
+    };
+    let topic = TopicSettings::default();
+    for (settings, expected) in [
+        ("retention.ms=604800000 cleanup.policy=delete", true),
+        ("retention.bytes=2000000", true),
+        ("retention.bytes=-1", false),
+        ("retention.ms=90000", false),
+    ] {
+        let changes = sets(settings);
+        let after = topic.changed(&changes, &facts).unwrap();
+        assert_eq!(
+            topic.is_repeated_by(&after, &changes, &facts),
+            expected,
+            "{settings}"
+        );
     }
 }
 

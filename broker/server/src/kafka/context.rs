@@ -1,9 +1,13 @@
 //! What all connections of Kafka's clients share.
 
-use std::{fmt::Display, sync::Arc};
+use std::{
+    fmt::Display,
+    sync::{Arc, OnceLock},
+};
 
 use felix_catalogue::StreamSpec;
 use felix_kafka::{ApiKey, BatchLimits, ErrorCode};
+use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 
 use crate::{
@@ -24,6 +28,8 @@ pub(crate) struct KafkaContext {
     pub(super) advertised: Option<String>,
     pub(super) coordinator: Arc<Coordinator>,
     pub(super) topics: TopicSwitches,
+    /// When an outage has first kept this broker from finalizing the upgrade for a packed header.
+    pub(super) packing_fails_since: OnceLock<Instant>,
 }
 
 /// What the broker's settings say about topics.
@@ -54,6 +60,7 @@ impl KafkaContext {
             advertised,
             coordinator,
             topics,
+            packing_fails_since: OnceLock::new(),
         }
     }
 

@@ -1,5 +1,6 @@
 //! Produce and InitProducerId. The batches of a request go to their shards at once, and its response waits for their acks.
 
+mod packing;
 mod publisher;
 mod refusals;
 
@@ -25,6 +26,7 @@ use crate::{
     service::{partition::Partition, publisher::Unfit},
     shards::streams::Stream,
 };
+use packing::Packing;
 pub(super) use publisher::Publishers;
 use publisher::{Publisher, Sent};
 pub(super) use refusals::Refusals;
@@ -144,9 +146,9 @@ impl Offer<'_> {
             .batch_limits(&publisher.partition.stream.spec());
         let mut converted = self.convert(&publisher, &batch, limits)?;
         if converted.is_packed
-            && let Err(refusal) = self
+            && let Packing::Unavailable(refusal) = self
                 .wait_for(self.allow_packing(), Some(converted.batch.len() as u64))
-                .await
+                .await?
         {
             drop(converted);
             limits.may_pack = false;
@@ -185,25 +187,20 @@ impl Offer<'_> {
     }
 
     /// Finalizes the upgrade, because a broker of 0.4.0 would not unpack the header for its consumers.
-    async fn allow_packing(self) -> Result<(), Refusal> {
+    async fn allow_packing(self) -> Result<Packing, Refusal> {
         let gate = &self.client.broker.upgrade_gate;
         // Boxed, so that the task of each connection stays small.
         let finalizing = Box::pin(gate.finalize_upgrade(Feature::PackedHeaders));
-        match time::timeout(FINALIZE_TIMEOUT, finalizing).await {
-            Ok(Ok(())) => Ok(()),
+        let error = match time::timeout(FINALIZE_TIMEOUT, finalizing).await {
+            Ok(Ok(())) => return Ok(Packing::Allowed),
             Ok(Err(error)) if error.refusal.code == felix_wire::ErrorCode::UpgradeInProgress => {
-                let message = format!(
-                    "{}; until then a record has at most 64 headers with names of 1 to 255 bytes, a key below 64 KiB, and a key or a value",
-                    error.message
-                );
-                Err(Refusal::new(ErrorCode::InvalidRecord, message))
+                return Ok(Packing::during_upgrade(&error.message));
             }
-            Ok(Err(error)) => Err(Refusal::new(ErrorCode::RequestTimedOut, error.message)),
-            Err(_) => Err(Refusal::new(
-                ErrorCode::RequestTimedOut,
-                "the first packed header changes the catalogue, which does not answer",
-            )),
-        }
+            Ok(Err(error)) => error.message,
+            Err(_) => "the first packed header changes the catalogue, which does not answer".into(),
+        };
+        let since = self.client.context.packing_fails_since.get_or_init(Instant::now);
+        Packing::during_outage(&error, since.elapsed())
     }
 
     /// Checks a batch, and finds its partition and publisher.

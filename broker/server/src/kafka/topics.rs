@@ -10,6 +10,7 @@ use felix_catalogue::{ChangeError, TopicExtras};
 use felix_kafka::{
     ApiKey, ErrorCode, Refusal,
     messages::delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse},
+    topic_settings::protects_records,
 };
 use felix_wire::StreamName;
 
@@ -81,22 +82,33 @@ pub(super) fn report(client: &Client, api: ApiKey, topic: &str, refusal: &Refusa
     }
 }
 
-/// Finalizes the upgrade that the extra settings need. While a broker is older or holds its formats, the topic does without them.
+/// Checks what [`allow_extras`] needs, and changes nothing.
+fn check_extras(client: &Client, extras: &TopicExtras) -> Result<(), Refusal> {
+    let checked = client.broker.upgrade_gate.check(Feature::TopicSettings);
+    checked.or_else(|error| do_without(extras, error))
+}
+
+/// Finalizes the upgrade to 0.5.0 if it can, also for a topic without extra settings. Kafka's clients need that sooner or later, and
+/// then a broker may be down.
 async fn allow_extras(client: &Client, extras: &TopicExtras) -> Result<(), Refusal> {
-    if extras.settings.is_empty() {
-        return Ok(());
-    }
-    match client
+    let finalized = client
         .broker
         .upgrade_gate
         .finalize_upgrade(Feature::TopicSettings)
-        .await
-    {
-        Err(error) if error.refusal.code != felix_wire::ErrorCode::UpgradeInProgress => {
-            Err(upgrade_refusal(error))
-        }
-        Ok(()) | Err(_) => Ok(()),
+        .await;
+    finalized.or_else(|error| do_without(extras, error))
+}
+
+/// A topic does without the extra settings that cannot be stored, unless its records depend on them.
+fn do_without(extras: &TopicExtras, error: RequestError) -> Result<(), Refusal> {
+    if !protects_records(&extras.settings) {
+        return Ok(());
     }
+    let Refusal { code, message, .. } = upgrade_refusal(error);
+    let message = format!(
+        "{message}; until then, leave out min.compaction.lag.ms, and set cleanup.policy to either compact or delete"
+    );
+    Err(Refusal::new(code, message))
 }
 
 /// A client retries unless a broker is too old.

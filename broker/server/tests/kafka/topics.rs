@@ -8,8 +8,8 @@ use futures::future::join_all;
 use kafka_protocol::{
     ResponseError,
     messages::{
-        AlterConfigsRequest, CreatePartitionsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
-        MetadataRequest, TopicName, alter_configs_request,
+        AlterConfigsRequest, CreatePartitionsRequest, CreateTopicsRequest, DescribeConfigsRequest,
+        IncrementalAlterConfigsRequest, MetadataRequest, TopicName, alter_configs_request,
         create_partitions_request::CreatePartitionsTopic,
         describe_configs_request::DescribeConfigsResource,
         incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
@@ -120,6 +120,7 @@ async fn settings_change_and_a_repeat_leaves_the_catalogue_alone() {
         (longer, Ok(())),
         (change("new", "flush.ms", DELETE, ""), Ok(())),
         (change(STREAM, "retention.ms", DELETE, ""), Ok(())),
+        (change(STREAM, "retention.ms", SET, "604800000"), Ok(())),
         (
             change(STREAM, "retention.ms", SET, "90000"),
             Err(ResponseError::PolicyViolation),
@@ -202,14 +203,45 @@ async fn a_topic_does_without_its_extra_settings_while_formats_are_held() {
     };
     let (_broker, kafka) = broker_of(hold, json!({})).await;
     let mut admin = Member::new(kafka, "");
-    let topic = configured(new_topic("new", 1, 1), "cleanup.policy", "compact,delete");
-    create(&mut admin, configured(topic, "retention.ms", "90000"))
-        .await
-        .unwrap();
+    let windows = configured(new_topic("windows", 1, 1), "cleanup.policy", "compact,delete");
+    let topics = vec![windows, new_topic("wide", 100, 1), new_topic("_schemas", 1, 1)];
+    let refused = ResponseError::PolicyViolation;
+    for validate_only in [true, false] {
+        let request = CreateTopicsRequest::default()
+            .with_topics(topics.clone())
+            .with_validate_only(validate_only);
+        let results = admin.call(&request).await.topics;
+        let codes = Vec::from_iter(results.iter().map(|topic| topic.error_code));
+        assert_eq!(codes, [refused.code(); 3]);
+    }
+    let topic = configured(new_topic("new", 1, 1), "retention.ms", "90000");
+    create(&mut admin, topic).await.unwrap();
+    let both = change("new", "cleanup.policy", APPEND, "compact");
+    assert_eq!(alter(&mut admin, both).await, Err(refused));
     alter(&mut admin, change("new", "segment.ms", SET, "5"))
         .await
         .unwrap();
     assert_eq!(settings(&mut admin, "new").await, ["retention.ms=90000"]);
+}
+
+#[tokio::test]
+async fn any_topic_finalizes_the_upgrade() {
+    let (broker, mut admin) = managed_broker().await;
+    create(&mut admin, new_topic("new", 1, 1)).await.unwrap();
+    assert_eq!(get(&broker, "broker").await["finalizedRelease"], "0.5.0");
+}
+
+#[tokio::test]
+async fn refused_names_do_not_use_up_the_automatic_creations() {
+    let hold = |settings: &mut felix_broker::settings::Settings| {
+        settings.kafka_auto_create_topics = Some(true);
+        settings.hold_formats_at = "0.4.0".parse().ok();
+    };
+    let (_broker, mut kafka) = broker_of(hold, json!({})).await;
+    let mut names = Vec::from_iter((10..26).map(|number| format!("_{number}")));
+    names.push("plain".to_owned());
+    let codes = ask_for(&mut kafka, &names, true).await;
+    assert_eq!(codes.iter().filter(|code| **code == 0).count(), 1);
 }
 
 #[tokio::test]

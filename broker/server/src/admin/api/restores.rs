@@ -1,6 +1,6 @@
 //! The routes that restore a stream: they begin, upload each shard, set the offsets of Kafka's groups, and finish or cancel.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use axum::{
     Json,
@@ -8,8 +8,9 @@ use axum::{
     extract::{Path, Query, State, rejection::QueryRejection},
     http::StatusCode,
 };
-use felix_admin::{BeginRestore, Restore, Upload};
+use felix_admin::{BeginRestore, KAFKA_OWNER, Restore, Upload};
 use felix_catalogue::{ShardRef, StreamSpec};
+use felix_kafka::topic_settings::protects_records;
 use felix_log::losses_before;
 use felix_wire::{Incarnation, Offset, StreamName};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -29,11 +30,16 @@ pub(super) const MAX_UPLOADS: usize = 3;
 /// How long a refused upload is still read. Closing a socket with unread bytes resets the connection, and the client would lose the
 /// response.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// All settings that a topic can have take less than half of this.
+const MAX_TOPIC_SETTINGS_BYTES: usize = 2048;
 
 #[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(super) struct BeginQuery {
     /// The second half of the incarnation. It identifies the backup from which the stream was restored.
     origin: Option<u64>,
+    /// A JSON object. With it, Kafka's clients own the stream.
+    topic_settings: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -55,6 +61,17 @@ fn incarnation(query: Result<Query<IncarnationQuery>, QueryRejection>) -> Result
     query?.0.incarnation.ok_or_else(missing)
 }
 
+fn parse_topic_settings(text: &str) -> Result<BTreeMap<String, String>, ApiError> {
+    let parsed = serde_json::from_str(text).ok();
+    parsed
+        .filter(|_| text.len() <= MAX_TOPIC_SETTINGS_BYTES)
+        .ok_or_else(|| {
+            let message =
+                format!("must be a JSON object of strings, with at most {MAX_TOPIC_SETTINGS_BYTES} bytes");
+            ApiError::invalid("topicSettings", message)
+        })
+}
+
 pub(super) async fn begin(
     State(api): State<Api>,
     Path(name): Path<String>,
@@ -62,7 +79,13 @@ pub(super) async fn begin(
     JsonBody(body): JsonBody<BeginRestore<StreamSpec>>,
 ) -> Result<Json<Restore>, ApiError> {
     StreamName::new(&name).map_err(|error| ApiError::invalid("name", error.to_string()))?;
-    let origin = query?.0.origin.unwrap_or_else(rand::random);
+    let Query(query) = query?;
+    let topic_settings = query
+        .topic_settings
+        .as_deref()
+        .map(parse_topic_settings)
+        .transpose()?;
+    let origin = query.origin.unwrap_or_else(rand::random);
     let incarnation = Incarnation((u128::from(rand::random::<u64>()) << 64) | u128::from(origin)).to_string();
     let epochs = Vec::from_iter(body.ends.iter().map(|end| losses_before(Offset(*end))));
     let new = NewStream {
@@ -82,6 +105,19 @@ pub(super) async fn begin(
         .finalize_upgrade(Feature::RestoredShards)
         .await
         .ok();
+    if let Some(settings) = topic_settings {
+        if protects_records(&settings) && !api.broker.upgrade_gate.is_finalized(Feature::TopicSettings) {
+            tracing::warn!(
+                stream = name,
+                "a restored topic gets no owner, because its settings cannot be stored before the upgrade to 0.5.0 is finalized"
+            );
+        } else {
+            let service = &api.broker.catalogue;
+            service
+                .change(|next| next.restore_as_topic(&name, &incarnation, KAFKA_OWNER, &settings))
+                .await?;
+        }
+    }
     tracing::info!(stream = name, "a restore begins");
     Ok(Json(Restore { name, incarnation }))
 }

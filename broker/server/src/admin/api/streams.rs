@@ -178,6 +178,7 @@ fn describe(
         owner: entry.owner.clone(),
         spec: entry.requested_spec(),
         default_retention_bytes: entry.default_retention_bytes,
+        topic_settings: entry.topic_settings.clone(),
         storage: entry
             .spec
             .class

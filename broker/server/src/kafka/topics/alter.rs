@@ -10,10 +10,10 @@ use felix_kafka::{
         },
         describe_configs::TOPIC,
     },
-    topic_settings::{Changes, TopicSettings},
+    topic_settings::Changes,
 };
 
-use super::{allow_extras, may_manage, refusal, report, settings};
+use super::{allow_extras, check_extras, may_manage, refusal, report, settings};
 use crate::{
     kafka::client::{Client, stream_name},
     service::streams,
@@ -69,10 +69,12 @@ async fn alter(
     let entry = entry.ok_or_else(|| refusal(ChangeError::NotFound.into()))?;
     let facts = settings::facts(client, &entry.spec, None);
     settings::warn_of_message_bytes(client, &name, &resource.changes, &facts);
-    let change = decide(entry)?;
-    let Some((_, extras)) = change.filter(|_| !validate_only) else {
+    let Some((_, extras)) = decide(entry)? else {
         return Ok(());
     };
+    if validate_only {
+        return check_extras(client, &extras);
+    }
     allow_extras(client, &extras).await?;
     let changed = streams::change_topic(broker, name.as_str(), KAFKA_OWNER, decide).await;
     if changed.map_err(refusal)?? == PutOutcome::Changed {
@@ -92,26 +94,38 @@ fn decide(
     let before = settings::read(entry);
     let facts = settings::facts(client, &entry.spec, entry.default_retention_bytes);
     let after = if api == ApiKey::AlterConfigs {
-        TopicSettings::default().changed(changes, &facts)?
+        before.replaced(changes, &facts)?
     } else {
         before.changed(changes, &facts)?
     };
+    if entry.owner.as_deref() != Some(KAFKA_OWNER) {
+        if before.is_repeated_by(&after, changes, &facts) {
+            return Ok(None);
+        }
+        return Err(owned_by_another(entry));
+    }
     let is_same = after == before;
     let (spec, extras) = settings::write(entry.requested_spec(), after, changes);
     let lifts_default = extras.lifts_default_retention && entry.default_retention_bytes.is_some();
     if is_same && !lifts_default {
         return Ok(None);
     }
-    if entry.owner.as_deref() != Some(KAFKA_OWNER) {
-        let owner = entry.owner.as_deref().unwrap_or("nobody");
-        let message = format!(
-            "the stream belongs to {owner}, and not to Kafka's clients; change its FelixStream, or use `felix streams update`"
-        );
-        return Err(Refusal::new(ErrorCode::PolicyViolation, message));
-    }
     if spec.compaction.is_some() != entry.spec.compaction.is_some() {
-        let message = "cleanup.policy: whether a topic keeps its keys for ever cannot change, which it does with `compact`, and with `compact,delete` and retention.ms=-1; create another topic";
+        let message = "cleanup.policy: whether a topic is compacted cannot change, which it is if it was created with `compact`, or with `compact,delete` and retention.ms=-1; create another topic";
         return Err(Refusal::new(ErrorCode::InvalidConfig, message));
     }
     Ok(Some((spec, extras)))
+}
+
+fn owned_by_another(entry: &StreamEntry) -> Refusal {
+    let message = match &entry.owner {
+        Some(owner) => format!(
+            "the stream belongs to {owner}, and not to Kafka's clients; change its FelixStream if it has one, and otherwise use `felix streams update`"
+        ),
+        // `felix streams update` would become its owner.
+        None => format!(
+            "the stream has no owner; to give it to Kafka's clients, PUT its spec with the owner `{KAFKA_OWNER}` to the admin API"
+        ),
+    };
+    Refusal::new(ErrorCode::PolicyViolation, message)
 }

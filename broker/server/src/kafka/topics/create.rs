@@ -1,5 +1,7 @@
 //! CreateTopics, the automatic creation of topics, and the refusal of CreatePartitions.
 
+use std::time::Duration;
+
 use felix_admin::KAFKA_OWNER;
 use felix_catalogue::{ChangeError, Partitioner, PutOutcome, REPLICATION_FACTOR, StreamClass, StreamSpec};
 use felix_kafka::{
@@ -11,8 +13,9 @@ use felix_kafka::{
     topic_settings::TopicSettings,
 };
 use felix_wire::StreamName;
+use tokio::time::Instant;
 
-use super::{allow_extras, is_open, may_manage, refusal, report, settings, upgrade_refusal};
+use super::{allow_extras, check_extras, is_open, may_manage, refusal, report, settings, upgrade_refusal};
 use crate::{
     auth::policy::Action,
     cluster::upgrade_gate::Feature,
@@ -28,6 +31,8 @@ const DEFAULT: i16 = -1;
 pub(in crate::kafka) const DEFAULT_PARTITIONS: u16 = 1;
 /// Each creation is a change of the catalogue, for which the response waits. Clients ask again for the other topics.
 const MAX_AUTOMATIC_PER_REQUEST: usize = 16;
+/// A refusal after this time ends the request's creations. Without a majority, each further topic would wait as long.
+const AUTOMATIC_PATIENCE: Duration = Duration::from_secs(2);
 /// No topic is created automatically in a cluster with this many streams. So half of the catalogue stays free for deliberate ones.
 const MAX_STREAMS_FOR_AUTOMATIC: usize = 5_000;
 
@@ -59,7 +64,8 @@ async fn create_requested(client: &Client, topic: &NewTopic, validate_only: bool
 /// Creates those of these topics that do not exist, with all defaults, as far as the client may.
 pub(in crate::kafka) async fn create_missing(client: &Client, topics: &[String]) {
     let names = topics.iter().filter_map(|topic| StreamName::new(topic).ok());
-    let mut attempts = 0;
+    let began = Instant::now();
+    let mut created = 0;
     for name in names {
         tokio::task::consume_budget().await;
         if exists(client, &name) {
@@ -75,13 +81,13 @@ pub(in crate::kafka) async fn create_missing(client: &Client, topics: &[String])
         }
         if let Err(refusal) = create_with_defaults(client, &name).await {
             report(client, ApiKey::Metadata, name.as_str(), &refusal);
-            // Without a majority, each further topic would wait as long.
-            if refusal.code == ErrorCode::RequestTimedOut {
+            if began.elapsed() >= AUTOMATIC_PATIENCE {
                 return;
             }
+            continue;
         }
-        attempts += 1;
-        if attempts == MAX_AUTOMATIC_PER_REQUEST {
+        created += 1;
+        if created == MAX_AUTOMATIC_PER_REQUEST {
             return;
         }
     }
@@ -112,17 +118,23 @@ async fn create(
 ) -> Result<(), Refusal> {
     let spec = placement(topic, default_replicas(client))?;
     let facts = settings::facts(client, &spec, None);
-    let asked = TopicSettings::default().changed(&topic.configs, &facts)?;
+    let asked = TopicSettings::new(&topic.configs, &facts)?;
     settings::warn_of_message_bytes(client, name, &topic.configs, &facts);
     let (spec, extras) = settings::write(spec, asked, &topic.configs);
     spec.check()
         .map_err(|error| refusal(ChangeError::Invalid(error).into()))?;
-    if validate_only {
-        return Ok(());
+    let gate = &client.broker.upgrade_gate;
+    gate.check(Feature::Kafka).map_err(upgrade_refusal)?;
+    for requirement in spec.requirements_with_name(name.as_str()) {
+        gate.check(requirement).map_err(upgrade_refusal)?;
     }
-    let finalized = client.broker.upgrade_gate.finalize_upgrade(Feature::Kafka).await;
-    finalized.map_err(upgrade_refusal)?;
+    if validate_only {
+        return check_extras(client, &extras);
+    }
     allow_extras(client, &extras).await?;
+    gate.finalize_upgrade(Feature::Kafka)
+        .await
+        .map_err(upgrade_refusal)?;
     let new = NewStream {
         name: name.as_str(),
         owner: KAFKA_OWNER,
