@@ -35,7 +35,12 @@ impl History {
             (Some(until), Some(before), _) if before.time == until && before.complete_time() == until => {
                 Point::whole(before)
             }
-            (Some(until), before, Some(after)) => between(before.as_ref(), until, after)?,
+            (Some(until), before, Some(after)) => between(
+                before.as_ref(),
+                until,
+                after,
+                self.origin_of(backups.incarnation()),
+            )?,
             (until, _, _) => Point {
                 cut: until,
                 ..Point::whole(&backups.newest)
@@ -105,11 +110,24 @@ impl Point {
 
 /// The records of the backup after `until`, with the positions and the spec of the one before. A consumer that only the later one
 /// knows begins at the first record.
-fn between(before: Option<&Entry>, until: Timestamp, after: &Entry) -> Result<Point, Error> {
+fn between(
+    before: Option<&Entry>,
+    until: Timestamp,
+    after: &Entry,
+    origin: Option<&Backups>,
+) -> Result<Point, Error> {
     let too_early = |reason: &str| {
+        let of_origin = origin.map(|origin| {
+            format!(
+                "to get the records that it was restored with, restore stream {} with --incarnation {:.8}, or else ",
+                origin.name(),
+                origin.incarnation()
+            )
+        });
         Error::Permanent(format!(
-            "{reason}, and its oldest backup is of {}; give that time or a later one to --until",
-            after.time
+            "{reason}, and its oldest backup is of {}; {}give that time or a later one to --until",
+            after.time,
+            of_origin.unwrap_or_default()
         ))
     };
     let mut entry = after.clone();
@@ -256,6 +274,22 @@ mod tests {
         assert!(point(5, &[oldest.clone()]).is_err());
         oldest.shards[0].first = 0;
         assert_eq!(point(5, &[oldest]).unwrap().entry.subscriptions["audit"], [0]);
+    }
+
+    #[test]
+    fn a_time_before_the_oldest_backup_of_a_restored_stream_names_its_origin() {
+        let mut former = entry(10);
+        former.incarnation = "a".repeat(32);
+        let mut restored = entry(30);
+        restored.incarnation = format!("{:032x}", origin::tag(&former, former.time));
+        let mut history = History::new(Some(at(20)));
+        for entry in [&former, &restored] {
+            history.add(Manifest::new("c".into(), entry.time, vec![entry.clone()]));
+        }
+        let mut all = history.all().into_iter();
+        let backups = all.find(|backups| backups.incarnation() == restored.incarnation);
+        let error = format!("{:?}", history.point(backups.unwrap()).unwrap_err());
+        assert!(error.contains("orders with --incarnation aaaaaaaa,"), "{error}");
     }
 
     #[test]
