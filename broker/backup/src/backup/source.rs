@@ -31,23 +31,6 @@ pub(crate) struct Consumers {
     pub(crate) groups: BTreeMap<String, (GroupKind, BTreeMap<usize, u64>)>,
 }
 
-/// What a shard has.
-pub(crate) struct Kept {
-    /// Its committed offsets.
-    pub(crate) offsets: Range<u64>,
-    /// Users have deleted the records below this offset.
-    pub(crate) deleted_below: u64,
-}
-
-impl Kept {
-    fn of(shard: &felix_admin::Shard, end: u64) -> Self {
-        Self {
-            offsets: shard.first_offset..end,
-            deleted_below: shard.deleted_below.unwrap_or(0),
-        }
-    }
-}
-
 /// A shard to copy: the offsets in `entry` that the store lacks.
 #[derive(Clone, Copy)]
 pub(crate) struct Task<'a> {
@@ -70,8 +53,8 @@ pub(crate) trait Source {
     /// The streams that have logs.
     async fn streams(&self) -> Result<Vec<Stream<Value>>, Error>;
     async fn consumers(&self, stream: &Stream<Value>) -> Result<Consumers, Error>;
-    /// What each shard has. `None` for one that is unavailable.
-    async fn offsets(&self, stream: &Stream<Value>) -> Result<Vec<Option<Kept>>, Error>;
+    /// The committed offsets of each shard. `None` for one that is unavailable.
+    async fn offsets(&self, stream: &Stream<Value>) -> Result<Vec<Option<Range<u64>>>, Error>;
     async fn copy(&self, store: &Store, task: Task<'_>) -> Result<Copied, Error>;
     /// See [`Store::manifest_times`]. The model test fakes this clock too.
     async fn manifest_times(&self, store: &Store) -> Result<BTreeMap<String, Timestamp>, Error> {
@@ -148,13 +131,13 @@ impl Source for Brokers<'_> {
         Ok(consumers)
     }
 
-    async fn offsets(&self, stream: &Stream<Value>) -> Result<Vec<Option<Kept>>, Error> {
+    async fn offsets(&self, stream: &Stream<Value>) -> Result<Vec<Option<Range<u64>>>, Error> {
         let shards = self.cluster.admin.shards(&stream.name).await?.shards;
         let is_served =
             |shard: &felix_admin::Shard| is_open(shard) && !stream.waiting_shards.contains(&shard.shard);
         if shards.iter().all(is_served) {
             let kept = shards.iter().zip(self.ends(stream, None).await?);
-            return Ok(kept.map(|(shard, end)| Some(Kept::of(shard, end))).collect());
+            return Ok(kept.map(|(shard, end)| Some(shard.first_offset..end)).collect());
         }
         let mut offsets = Vec::new();
         for shard in &shards {
@@ -163,7 +146,7 @@ impl Source for Brokers<'_> {
                 let ends = self.ends(stream, Some(shard.shard)).await?;
                 end = ends.get(shard.shard).copied();
             }
-            offsets.push(end.map(|end| Kept::of(shard, end)));
+            offsets.push(end.map(|end| shard.first_offset..end));
         }
         Ok(offsets)
     }

@@ -2,7 +2,7 @@
 //!
 //! A consumer publishes its results before it commits, to any stream. So no position may be newer than any stream's end.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
 use felix_admin::Stream;
 use futures::{StreamExt as _, stream};
@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::{
     shard::Copied,
-    source::{Consumers, Kept, Source, Task, unavailable},
+    source::{Consumers, Source, Task, unavailable},
 };
 use crate::{
     Error, Store,
@@ -113,7 +113,7 @@ impl<'a, S: Source> Streams<'a, S> {
         stream: &Stream<Value>,
         time: Timestamp,
         consumers: Result<Consumers, Error>,
-        offsets: Result<Vec<Option<Kept>>, Error>,
+        offsets: Result<Vec<Option<Range<u64>>>, Error>,
     ) -> StreamBackup<'a> {
         let mut backup = StreamBackup {
             entry: Entry {
@@ -144,8 +144,7 @@ impl<'a, S: Source> Streams<'a, S> {
                 Some(kept) => {
                     backup.available.push(number);
                     let previous = backup.previous_shard(number);
-                    let mut shard = entry::shard(&backup.entry, kept.offsets, previous, steady_time);
-                    entry::drop_deleted(&mut shard, kept.deleted_below);
+                    let mut shard = entry::shard(&backup.entry, kept, previous, steady_time);
                     if previous.is_none() && stream.losses.is_none() {
                         shard.first_copied = Some(0);
                     }

@@ -17,7 +17,7 @@ use crate::{
     Error, Store,
     backup::{
         shard::Copied,
-        source::{Consumers, Kept, Source, Task, unavailable},
+        source::{Consumers, Source, Task, unavailable},
     },
     format::{manifest::BatchId, object::Object},
     plan::{coverage, origins::Section, point::Point, writer::Identity},
@@ -41,8 +41,8 @@ pub(super) struct Log {
     /// That of the worker.
     pub(super) position: Option<u64>,
     pub(super) is_down: bool,
-    pub(super) deleted_below: u64,
-    /// The records that users have deleted, with those of lost volumes before them.
+    pub(super) follows_loss: bool,
+    /// The records that users have deleted.
     pub(super) deleted: Vec<Record>,
 }
 
@@ -263,13 +263,9 @@ impl Source for Run<'_> {
         Ok(consumers)
     }
 
-    async fn offsets(&self, stream: &Stream<Value>) -> Result<Vec<Option<Kept>>, Error> {
+    async fn offsets(&self, stream: &Stream<Value>) -> Result<Vec<Option<Range<u64>>>, Error> {
         let logs = self.logs(stream).into_iter();
-        let kept = |log: Log| Kept {
-            offsets: log.offsets,
-            deleted_below: log.deleted_below,
-        };
-        Ok(logs.map(|log| (!log.is_down).then(|| kept(log))).collect())
+        Ok(logs.map(|log| (!log.is_down).then_some(log.offsets)).collect())
     }
 
     async fn copy(&self, store: &Store, task: Task<'_>) -> Result<Copied, Error> {
@@ -302,7 +298,10 @@ impl Source for Run<'_> {
         let given = log.records.range(..shard.end).map(|(_, record)| record);
         let stream = &mut self.clusters.streams.borrow_mut()[index];
         stream.given.extend(given);
-        stream.deleted_in_backup.extend(&log.deleted);
+        // A backup that keeps lost records keeps all later ones too.
+        if !log.follows_loss {
+            stream.deleted_in_backup.extend(&log.deleted);
+        }
         Ok(Copied::of(shard))
     }
 

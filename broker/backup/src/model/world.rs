@@ -205,12 +205,14 @@ impl World {
             return;
         }
         let below = *self.clusters.pick(&Vec::from_iter(log.records.keys())) + 1;
-        log.deleted_below = below;
         log.offsets.start = below;
         let kept = log.records.split_off(&below);
         log.deleted
             .extend(mem::replace(&mut log.records, kept).into_values());
-        log.deleted.append(&mut stream.lost[shard]);
+        // Lost records stay in the stream's own backup. Those that only its origin has look as if they were deleted too.
+        let lost = stream.lost[shard].iter();
+        log.deleted
+            .extend(lost.filter(|record| !stream.given.contains(record)));
         let now = self.clusters.now();
         for record in &log.deleted {
             self.removed.entry(*record).or_insert(now);
@@ -245,6 +247,7 @@ impl World {
                 stream.lost[shard].extend(stream.logs[shard].records.values());
                 stream.logs[shard] = Log {
                     offsets: start..start,
+                    follows_loss: true,
                     ..Log::default()
                 };
                 stream.losses += 1;

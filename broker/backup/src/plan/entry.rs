@@ -9,8 +9,9 @@ use crate::format::manifest::{Entry, Loss, Shard};
 
 /// The offsets that the backup of a shard gets. `kept` are those that the shard has now, and `previous` is its last backup.
 ///
-/// The backup follows the shard's first offset, which retention moves. A lost volume moves it too, so the backup then keeps the lost
-/// records until retention would have removed them by `steady_time`.
+/// The backup follows the shard's first offset, which retention and deletions move. A lost volume moves it too, so the backup then keeps
+/// the lost records until retention would have removed them by `steady_time`. A deletion does not remove them, because the program that
+/// deletes what it has processed may never have seen them.
 pub(crate) fn shard(
     entry: &Entry,
     kept: Range<u64>,
@@ -47,12 +48,6 @@ pub(crate) fn shard(
         }
     }
     shard
-}
-
-/// Lets the backup of a shard begin after the records that users have deleted, also if it has kept those of a lost volume so far.
-pub(crate) fn drop_deleted(shard: &mut Shard, deleted_below: u64) {
-    shard.first = shard.first.max(deleted_below.min(shard.end));
-    shard.loss.take_if(|loss| loss.end <= deleted_below);
 }
 
 /// Completes an `entry` of release 0.4.0 with what a later release would have kept of the `previous` one. Release 0.4.0 dropped the
