@@ -117,3 +117,27 @@ async fn a_restore_keeps_records_deleted_unless_it_goes_back_to_an_earlier_time(
     assert_eq!(restored("latest", "").await, "ij");
     assert_eq!(letters(&broker, "payments").await, "ij");
 }
+
+#[tokio::test]
+async fn a_deletion_in_a_restored_stream_ends_before_the_offset_jump() {
+    let broker = Broker::start().await;
+    let backups = Backups::new();
+    publish_batch(&broker, "abc").await;
+    backups.run(&broker, "backup URL", 0).await;
+    for name in ["all", "before"] {
+        backups
+            .run(&broker, &format!("restore URL payments --as {name}"), 0)
+            .await;
+    }
+    for flags in [
+        "all --all".to_owned(),
+        format!("before --before {}", Timestamp::now()),
+    ] {
+        let deleted = run(&broker, &format!("streams delete-records --yes {flags}")).await;
+        assert!(
+            deleted.text.contains("now begins at offset 3,"),
+            "{}",
+            deleted.text
+        );
+    }
+}

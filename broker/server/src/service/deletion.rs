@@ -126,9 +126,24 @@ pub(crate) async fn delete(
     Ok(())
 }
 
-/// The deletion that ends with the last record among `offsets`. It leaves out the control batches after that record, because a reader
-/// that waits before them has missed nothing.
+/// The deletion that ends with the last record among `offsets`. It leaves out the control batches and the offset jumps after that
+/// record, because a reader that waits before them has missed nothing.
 async fn last_record(
+    context: &BrokerContext,
+    shard: &ShardHandle,
+    offsets: Range<Offset>,
+) -> Result<Option<Deleted>, RequestError> {
+    let (mut parts, last) = shard.jumps().split(offsets);
+    parts.push(last);
+    while let Some(part) = parts.pop() {
+        if let Some(deleted) = last_record_between_jumps(context, shard, part).await? {
+            return Ok(Some(deleted));
+        }
+    }
+    Ok(None)
+}
+
+async fn last_record_between_jumps(
     context: &BrokerContext,
     shard: &ShardHandle,
     mut offsets: Range<Offset>,
