@@ -13,6 +13,7 @@ pub(crate) mod memory_report;
 pub(crate) mod rate_limiter;
 pub(crate) mod replicas;
 mod replies;
+mod searched;
 pub(crate) mod shard;
 mod slot;
 pub(crate) mod space_warning;

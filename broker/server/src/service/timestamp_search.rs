@@ -13,6 +13,11 @@ const CREDIT: ReadCredit = ReadCredit {
     log: 256 << 10,
 };
 
+/// A search reads a log up to this size from its beginning, so it is exact there for any timestamps.
+const SMALL_LOG_BYTES: u64 = 8 << 20;
+/// In a larger log, a search assumes that no timestamp is further ahead of its append. Kafka 4 refuses such records by default.
+const MAX_NANOS_AHEAD: u64 = 3600 * 1_000_000_000;
+
 /// The offset and the timestamp of that record. The shard's index keeps what the search has read, also if the future is dropped. So a
 /// search that has timed out in a large log goes on from there when it is repeated.
 pub(crate) async fn find(
@@ -22,9 +27,17 @@ pub(crate) async fn find(
 ) -> Result<Option<(Offset, Nanos)>, RequestError> {
     let shard = &partition.shard;
     let offsets = partition.offsets()?;
-    shard.with_timestamps(|index| index.remove_below(offsets.start));
+    let mut start = offsets.start;
+    if shard
+        .disk_log()
+        .is_some_and(|log| log.status().bytes > SMALL_LOG_BYTES)
+    {
+        let appended = Nanos(wanted.0.saturating_sub(MAX_NANOS_AHEAD));
+        start = start.max(partition.cursor(context, Start::Time(appended)).await?.1);
+    }
+    shard.with_timestamps(|index| index.begin(offsets.start, start));
     let candidate_from = |from| shard.with_timestamps(|index| index.first_candidate(from, wanted));
-    let mut next = candidate_from(offsets.start);
+    let mut next = candidate_from(start);
     while next < offsets.end {
         let (mut cursor, mut position) = partition.cursor(context, Start::Offset(next)).await?;
         while position == next && next < offsets.end {

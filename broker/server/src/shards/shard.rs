@@ -13,9 +13,7 @@ mod table;
 use std::{sync::Arc, time::Duration};
 
 use felix_catalogue::StreamSpec;
-use felix_core::{
-    Admission, Dropped, Publish, PublisherId, RequestTime, Requester, Shard, TimestampIndex, UnreadBatch,
-};
+use felix_core::{Admission, Dropped, Publish, PublisherId, RequestTime, Requester, Shard, UnreadBatch};
 use felix_wire::{
     AckEntry, BatchHeader, ErrorCode, Incarnation, IncomingBatch, Nanos, Offset, OpenPublish, Origin,
     ProducerEpoch, ProducerId, Refusal, Sequence,
@@ -27,6 +25,7 @@ use crate::shards::{
     backend::Backend,
     memory_account::Holder,
     replies::Replies,
+    searched::Searched,
     slot::{Caller, Leadership, Locked, ShardSlot},
     token_bucket::RateLimited,
 };
@@ -341,7 +340,7 @@ impl ShardHandle {
     }
 
     /// Reads or extends the index for searches by timestamp.
-    pub(crate) fn with_timestamps<T>(&self, access: impl FnOnce(&mut TimestampIndex) -> T) -> T {
+    pub(crate) fn with_timestamps<T>(&self, access: impl FnOnce(&mut Searched) -> T) -> T {
         access(&mut self.slot.timestamps.lock())
     }
 

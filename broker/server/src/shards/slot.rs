@@ -20,7 +20,7 @@ use std::{
 use felix_catalogue::StreamSpec;
 use felix_core::{
     Admission, AttachError, ConsumerId, CursorId, FilterId, Limits, Publish, PublishCredit, PublisherId,
-    Shard, ShardConfig, TimestampIndex,
+    Shard, ShardConfig,
 };
 use felix_log::{Retention, ShardKey, ShardLog, Volume};
 use felix_wire::{AckEntry, IdWindow, Incarnation, KeyFilter, Nanos, SubscriptionName, Term};
@@ -33,6 +33,7 @@ use crate::{
         disk_reads::ReadState,
         mailbox::{Mailbox, wake},
         memory_account::ShardMemory,
+        searched::Searched,
         token_bucket::{RateLimited, TokenBucket},
     },
 };
@@ -90,7 +91,7 @@ pub(crate) struct ShardSlot {
     pub(super) signals: Signals,
     pub(super) memory: ShardMemory,
     /// It covers only committed records, so it holds in all terms.
-    pub(super) timestamps: parking_lot::Mutex<TimestampIndex>,
+    pub(super) timestamps: parking_lot::Mutex<Searched>,
     /// When the last batch was published, in nanoseconds since 1970.
     last_published: AtomicU64,
 }

@@ -63,3 +63,20 @@ async fn searches_after_a_restart_find_their_records_in_any_order() {
     }
     assert_eq!(kafka.offset(40).await, Ok(-1));
 }
+
+/// That the search misses the record from the future shows that it has not read the log.
+#[tokio::test]
+async fn a_search_in_a_large_log_skips_what_was_appended_an_hour_before_its_time() {
+    let (_broker, mut kafka) = broker_with(json!({"class": "durable"})).await;
+    for timestamp in 0..20 {
+        kafka
+            .produce(&with_timestamps(&[timestamp], 500_000))
+            .await
+            .unwrap();
+    }
+    let last = kafka.produce(&with_timestamps(&[FUTURE], 8)).await.unwrap();
+    let in_minutes = |minutes: i64| jiff::Timestamp::now().as_millisecond() + minutes * 60_000;
+    for (wanted, offset) in [(in_minutes(70), -1), (7, 7), (in_minutes(50), last)] {
+        assert_eq!(kafka.offset(wanted).await, Ok(offset), "{wanted}");
+    }
+}
