@@ -83,7 +83,9 @@ fn advice(largest: &Usage, log_bytes: u64, space: Space) -> String {
             "enlarge the volume, or lower the retention of the stream {stream} and, if that frees too little, delete some of its keys"
         )
     } else {
-        format!("enlarge the volume, or lower the retention of the stream {stream}")
+        format!(
+            "enlarge the volume, or lower the retention of the stream {stream}, or use `felix streams delete-records`"
+        )
     }
 }
 
@@ -102,7 +104,7 @@ mod tests {
             advice(&largest, bytes, Space { size: 100, free: 3 })
         };
         assert!(advise(10, true).starts_with("files other than the logs"));
-        assert!(advise(90, false).ends_with("the retention of the stream prices"));
+        assert!(advise(90, false).ends_with("the stream prices, or use `felix streams delete-records`"));
         assert!(advise(90, true).ends_with("delete some of its keys"));
     }
 }

@@ -124,3 +124,19 @@ async fn it_is_refused_while_formats_are_held() {
         "{refusal}"
     );
 }
+
+#[tokio::test]
+async fn a_shard_that_is_down_does_not_keep_the_others_from_deleting() {
+    let mut cluster = TestCluster::new().with_three_brokers().await;
+    cluster
+        .put_stream(0, STREAM, json!({"class": "durable", "shards": 3}))
+        .await;
+    let down = cluster.leaders(0, STREAM).await[0];
+    cluster.kill(down).await;
+    let api = cluster[(down + 1) % 3].api();
+    let path = "/api/v1/streams/orders/delete-records";
+    let (status, refusal) = api.call(Method::POST, path, Some(json!({"all": true}))).await;
+    let message = refusal["message"].as_str().unwrap();
+    assert!(status >= 500 && message.starts_with("shard 0: "), "{refusal}");
+    assert!(message.ends_with("the other shards are deleted"), "{refusal}");
+}

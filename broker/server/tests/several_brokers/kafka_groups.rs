@@ -354,3 +354,17 @@ async fn the_first_format_opens_from_its_state_file_and_from_its_batches() {
         assert!(!member.is_listed().await);
     }
 }
+
+#[tokio::test]
+async fn the_admin_api_deletes_no_records_of_the_groups() {
+    let (cluster, _, _member) = three_brokers_with_groups(TestCluster::new()).await;
+    let path = format!("streams/{HOME}/delete-records");
+    let (status, refusal) = cluster
+        .change(0, Method::POST, &path, Some(json!({"all": true})))
+        .await;
+    assert_eq!(
+        (status, refusal["code"].as_str()),
+        (409, Some("NotDeletable")),
+        "{refusal}"
+    );
+}

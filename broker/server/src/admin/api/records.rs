@@ -4,8 +4,9 @@ use axum::{
     Json,
     extract::{Path, State},
 };
-use felix_admin::DeletedRecords;
+use felix_admin::{DeletedRecords, FirstOffset};
 use felix_wire::{ErrorCode, ErrorKind, Nanos, ShardId};
+use futures::future::join_all;
 use jiff::Timestamp;
 
 use super::{Api, body::JsonBody, error::ApiError};
@@ -14,8 +15,11 @@ use crate::{
     cluster::upgrade_gate::Feature,
     peers::requests::{DeleteBefore, DeleteRecords},
     service::{deletion, peers::request_leader},
-    shards::lookup::find_location,
+    shards::{lookup::find_location, streams::Stream},
 };
+
+/// The deletions of this many shards share their syncs, and their wait for a broker that is down.
+const SHARDS_AT_ONCE: usize = 16;
 
 pub(super) async fn delete(
     State(api): State<Api>,
@@ -45,18 +49,39 @@ pub(super) async fn delete(
     };
     // An older peer would not understand the request, and would seem to be down.
     api.broker.upgrade_gate.check(Feature::DeletedRecords)?;
-    let mut shards = Vec::new();
-    for shard in numbers.clone() {
-        let request = DeleteRecords {
-            stream: name.clone(),
-            shard,
-            before,
-        };
-        let leader = find_location(&stream, ShardId(shard))?.broker;
-        let deleted = request_leader(&api.broker, leader, &request).await;
-        shards.push(deleted.map_err(|error| refusal(error, shard, shard > numbers.start))?);
+    let mut outcomes = Vec::new();
+    for some in Vec::from_iter(numbers).chunks(SHARDS_AT_ONCE) {
+        let deletions = some.iter().map(|shard| delete_in(&api, &stream, *shard, before));
+        outcomes.extend(some.iter().copied().zip(join_all(deletions).await));
     }
-    Ok(Json(DeletedRecords { shards }))
+    let mut shards = Vec::new();
+    let mut failures = Vec::new();
+    for (shard, outcome) in outcomes {
+        match outcome {
+            Ok(moved) => shards.push(moved),
+            Err(error) => failures.push((shard, error)),
+        }
+    }
+    let failed = Vec::from_iter(failures.iter().map(|(shard, _)| shard.to_string()));
+    match failures.into_iter().next() {
+        Some((_, error)) => Err(refusal(error, &failed, !shards.is_empty())),
+        None => Ok(Json(DeletedRecords { shards })),
+    }
+}
+
+async fn delete_in(
+    api: &Api,
+    stream: &Stream,
+    shard: u32,
+    before: DeleteBefore,
+) -> Result<FirstOffset, RequestError> {
+    let request = DeleteRecords {
+        stream: stream.name().to_string(),
+        shard,
+        before,
+    };
+    let leader = find_location(stream, ShardId(shard))?.broker;
+    request_leader(&api.broker, leader, &request).await
 }
 
 fn parse(body: &felix_admin::DeleteRecords, now: Nanos) -> Result<DeleteBefore, ApiError> {
@@ -87,14 +112,16 @@ fn parse(body: &felix_admin::DeleteRecords, now: Nanos) -> Result<DeleteBefore, 
     }
 }
 
-fn refusal(mut error: RequestError, shard: u32, follows_others: bool) -> ApiError {
+/// `error` is that of the first of the `failed` shards.
+fn refusal(mut error: RequestError, failed: &[String], have_others_succeeded: bool) -> ApiError {
     let code = error.refusal.code;
     if code == ErrorCode::StartBeyondEnd {
         return ApiError::invalid("beforeOffset", error.message);
     }
-    error.message = format!("shard {shard}: {}", error.message);
-    if follows_others {
-        error.message += ". The records of the shards before it are deleted";
+    let noun = if failed.len() == 1 { "shard" } else { "shards" };
+    error.message = format!("{noun} {}: {}", failed.join(", "), error.message);
+    if have_others_succeeded {
+        error.message += ". The records of the other shards are deleted";
     }
     if code.kind() == ErrorKind::DoNotRetry {
         return ApiError::conflict(code.name(), error.message);
