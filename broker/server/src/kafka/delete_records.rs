@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use felix_admin::KAFKA_OWNER;
 use felix_catalogue::StreamEntry;
 use felix_kafka::{
     ApiKey, ErrorCode, Refusal,
@@ -27,8 +28,6 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_TIMEOUT: Duration = Duration::from_secs(60);
 /// The deletions of this many partitions share their syncs.
 const PARTITIONS_AT_ONCE: usize = 16;
-/// The owner of each stream that the operator manages begins with this.
-const OPERATOR_OWNER: &str = "FelixStream/";
 
 pub(super) async fn delete_records(client: &Client, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
     let timeout = Duration::from_millis(request.timeout_ms.try_into().unwrap_or(0));
@@ -111,16 +110,15 @@ async fn delete(
     Ok(partition.to_kafka(partition.offsets()?.start.max(below)))
 }
 
-/// Refuses the stream of a FelixStream, also one that was kept on purpose when its FelixStream was deleted. A restored stream has no owner
-/// either, and its programs must be able to go on.
+/// Refuses a stream that Kafka's clients have not created. A restored stream may have no owner, and its programs must be able to go on.
 fn check_owner(client: &Client, topic: &str) -> Result<(), Refusal> {
-    let is_operators = |entry: &StreamEntry| match &entry.owner {
-        Some(owner) => owner.starts_with(OPERATOR_OWNER),
+    let is_foreign = |entry: &StreamEntry| match &entry.owner {
+        Some(owner) => owner != KAFKA_OWNER,
         None => entry.restored_at_ms().is_none(),
     };
     let catalogue = client.broker.catalogue.current();
-    if catalogue.streams().get(topic).is_some_and(is_operators) {
-        let message = "the stream belongs to a FelixStream, or was kept after one; use `kubectl felix streams delete-records`";
+    if catalogue.streams().get(topic).is_some_and(is_foreign) {
+        let message = "Kafka's clients have not created this stream; use `felix streams delete-records`";
         return Err(Refusal::new(ErrorCode::PolicyViolation, message));
     }
     Ok(())

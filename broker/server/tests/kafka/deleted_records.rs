@@ -9,11 +9,11 @@ use kafka_protocol::ResponseError;
 use serde_json::{Value, json};
 
 use super::{
-    client::{EARLIEST, Kafka, LATEST, batch, broker_of, broker_with, plaintext},
+    client::{EARLIEST, Kafka, LATEST, batch, broker_of, plaintext},
     offsets::{append_control_batch, not_kept},
 };
 use crate::{
-    authentication::setup::{api, get, put_stream, start, until},
+    authentication::setup::{api, get, start, until},
     groups::workers::next_job,
     stored_logs_open::copy,
     support::{STREAM, client_of, next, within},
@@ -32,6 +32,26 @@ async fn broker_in(directory: &Path) -> (EmbeddedBroker, Kafka) {
         config.data_dir = Some(directory.to_owned());
     })
     .await;
+    let kafka = Kafka::of(&broker).await;
+    (broker, kafka)
+}
+
+/// Creates the stream as one of Kafka's clients.
+async fn put_topic(broker: &EmbeddedBroker, spec: Value) {
+    let body = json!({"owner": "kafka", "spec": spec});
+    let (status, response) = api(broker)
+        .call(Method::PUT, "/api/v1/streams/orders", Some(body))
+        .await;
+    assert!(matches!(status, 200 | 201), "{response}");
+}
+
+async fn broker_with_topic(set: fn(&mut Settings), spec: Value) -> (EmbeddedBroker, Kafka) {
+    let broker = start(|config| {
+        plaintext(config);
+        set(&mut config.settings);
+    })
+    .await;
+    put_topic(&broker, spec).await;
     let kafka = Kafka::of(&broker).await;
     (broker, kafka)
 }
@@ -61,7 +81,7 @@ async fn begins_at_4(broker: &EmbeddedBroker, kafka: &mut Kafka) {
 async fn a_deletion_ends_within_a_batch_and_survives_a_restart() {
     let directory = tempfile::tempdir().unwrap();
     let (broker, mut kafka) = broker_in(directory.path()).await;
-    put_stream(&broker, json!({"class": "durable"})).await;
+    put_topic(&broker, json!({"class": "durable"})).await;
     kafka.produce(&batch(0..10, 8)).await.unwrap();
     assert_eq!(kafka.delete_records(4).await, Ok(4));
     for repeated in [4, 2, 0] {
@@ -97,7 +117,7 @@ async fn the_stored_sample_keeps_its_deletion_with_and_without_its_state_file() 
 
 #[tokio::test]
 async fn only_readers_that_have_missed_a_record_get_a_gap() {
-    let (broker, mut kafka) = broker_of(manage, json!({"class": "durable"})).await;
+    let (broker, mut kafka) = broker_with_topic(manage, json!({"class": "durable"})).await;
     kafka.produce(&batch(0..5, 8)).await.unwrap();
     let client = client_of(&broker).await;
     let from = |start| client.subscribe(STREAM).start(start);
@@ -136,7 +156,7 @@ async fn only_readers_that_have_missed_a_record_get_a_gap() {
 
 #[tokio::test]
 async fn deleting_up_to_the_high_watermark_frees_the_disk_and_leaves_an_idle_consumer_in_range() {
-    let (broker, mut kafka) = broker_of(manage, json!({"class": "durable"})).await;
+    let (broker, mut kafka) = broker_with_topic(manage, json!({"class": "durable"})).await;
     assert_eq!(kafka.delete_records(-1).await, Ok(0));
     kafka.produce(&batch(0..10, 10_000)).await.unwrap();
     assert_eq!(kafka.delete_records(-1).await, Ok(10));
@@ -155,26 +175,13 @@ async fn deleting_up_to_the_high_watermark_frees_the_disk_and_leaves_an_idle_con
 }
 
 #[tokio::test]
-async fn it_needs_the_right_and_a_plain_log_that_is_not_the_operators() {
+async fn it_needs_the_right_and_a_plain_log_that_clients_have_created() {
     let durable = json!({"class": "durable"});
-    let operators = broker_of(manage, durable.clone()).await;
-    let call = async |method, path: &str, body| {
-        api(&operators.0)
-            .call(method, &format!("/api/v1/{path}"), body)
-            .await
-            .0
-    };
-    let owner = get(&operators.0, "streams/orders").await["stream"]["owner"].take();
-    let release = format!("streams/orders/owner?owner={}", owner.as_str().unwrap());
-    assert_eq!(call(Method::DELETE, &release, None).await, 200);
-    let adoption = json!({"owner": "FelixStream/shop/orders", "spec": durable});
-    assert_eq!(call(Method::PUT, "streams/orders", Some(adoption)).await, 200);
-
     for (_broker, mut kafka) in [
-        operators,
-        broker_with(durable).await,
-        broker_of(manage, json!({"class": "memory"})).await,
-        broker_of(manage, json!({"class": "durable", "compaction": {}})).await,
+        broker_of(manage, durable.clone()).await,
+        broker_with_topic(|_| {}, durable).await,
+        broker_with_topic(manage, json!({"class": "memory"})).await,
+        broker_with_topic(manage, json!({"class": "durable", "compaction": {}})).await,
     ] {
         let mut records = batch(0..1, 8);
         records[0].key = Some("key".into());
