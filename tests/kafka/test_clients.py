@@ -1,8 +1,5 @@
 """Each client produces, shares a topic between two members, commits and resumes: with TLS alone, and with a token."""
 
-import base64
-import json
-import time
 from collections.abc import Iterator
 from operator import itemgetter
 from pathlib import Path
@@ -10,10 +7,10 @@ from pathlib import Path
 import pytest
 from confluent_kafka import ConsumerGroupState, KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from brokers import DEADLINE_SECONDS, Brokers, running, wait_for
 from clients import SHARDS, Driver, Member, felix_program, librdkafka_settings, tail
+from tokens import service_account_token
 
 QUICK = ["librdkafka", "aiokafka"]
 OTHERS = ["kafka-python", "java-3", "java-4", "franz-go", "sarama", "kafka-go", "kafkajs"]
@@ -55,18 +52,10 @@ def test_a_token_gives_access(client: str, closed: tuple[Brokers, str], tmp_path
 @pytest.fixture(scope="module")
 def closed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Brokers, str]]:
     """Brokers that check tokens, and one of the ServiceAccount shop/checkout."""
-
-    def encode(data: bytes) -> str:
-        return base64.urlsafe_b64encode(data).decode().rstrip("=")
-
-    key, issuer = Ed25519PrivateKey.generate(), "https://kubernetes.test"
-    claims = {"iss": issuer, "aud": ["felix"], "sub": "system:serviceaccount:shop:checkout", "exp": int(time.time()) + 7200}
-    signed = ".".join(encode(json.dumps(part).encode()) for part in ({"alg": "EdDSA", "kid": "1"}, claims))
-    public = {"kty": "OKP", "crv": "Ed25519", "kid": "1", "x": encode(key.public_key().public_bytes_raw())}
-    spec = {"type": "token", "kubernetes": {"issuer": issuer, "audience": "felix", "keys": [public]}}
+    token, kubernetes = service_account_token("shop", "checkout")
     with running(felix_program("felix-broker"), tmp_path_factory.mktemp("closed")) as brokers:
-        brokers.call("PUT", "authentication", {"spec": spec})
-        yield brokers, f"{signed}.{encode(key.sign(signed.encode()))}"
+        brokers.call("PUT", "authentication", {"spec": {"type": "token", "kubernetes": kubernetes}})
+        yield brokers, token
 
 
 def wait_for_two_members(driver: Driver, *members: Member) -> None:
