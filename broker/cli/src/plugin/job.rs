@@ -271,6 +271,7 @@ mod tests {
                 takes_several_admin_apis: true,
                 labels: [("cost-centre".to_owned(), json!("7"))].into_iter().collect(),
                 requires_token: false,
+                kafka: None,
                 why_no_backups: None,
                 replicas: 1,
             },
