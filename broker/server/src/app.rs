@@ -10,6 +10,7 @@ mod direct_segments;
 pub(crate) mod embedded;
 #[cfg(any(test, feature = "fuzzer"))]
 pub(crate) mod fuzz;
+mod handshake_queue;
 mod kafka_listener;
 pub(crate) mod maintenance;
 mod open_access;

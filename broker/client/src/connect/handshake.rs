@@ -87,7 +87,7 @@ impl Handshake<'_> {
             deadline,
         )
         .await
-        .unwrap_or_else(|| Err(self.dialer.timed_out()))
+        .unwrap_or_else(|| Err(self.dialer.timed_out(STEP_TIMEOUT)))
     }
 
     fn begin_udp(&self) -> Result<(Endpoint, Connecting), ConnectError> {

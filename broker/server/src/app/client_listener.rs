@@ -5,11 +5,15 @@ use std::{sync::Arc, time::Duration};
 
 use felix_access::Mode;
 use felix_quic::{Endpoint, Incoming};
-use tokio::time;
+use futures::FutureExt as _;
+use tokio::{
+    task,
+    time::{self, Instant},
+};
 use tracing::{Instrument as _, debug_span};
 
 use crate::{
-    app::broker::Broker,
+    app::{broker::Broker, handshake_queue::HandshakeQueue},
     auth::unauthenticated::Admission,
     base::{limiter::Permit, metrics::Limit, shutdown::Phase},
     clients::connection,
@@ -37,11 +41,31 @@ pub(super) struct Listener {
 
 impl Listener {
     /// Accepts clients until the endpoint is closed. During a shutdown new clients are refused, so that they need not wait for a timeout.
+    ///
+    /// One handshake begins in each turn of the lane's other tasks. So a crowd of new clients does not starve the established
+    /// ones, and the handshakes that have begun end in time.
     pub(super) async fn run(self) {
         // This reports the lane as lost however the loop ends, even by a panic.
         let _lost = self.broker.lane_lost.clone().drop_guard();
-        while let Some(incoming) = self.endpoint.accept().await {
-            self.admit(incoming);
+        let mut queue = HandshakeQueue::new();
+        loop {
+            let arrived = if queue.is_empty() {
+                Some(self.endpoint.accept().await)
+            } else {
+                self.endpoint.accept().now_or_never()
+            };
+            match arrived {
+                Some(Some(incoming)) => self.enqueue(incoming, &mut queue),
+                Some(None) => break,
+                None => {
+                    if let Some((incoming, handshake)) =
+                        queue.pop(Instant::now(), |(late, _)| self.ignore(late))
+                    {
+                        self.admit(incoming, handshake);
+                    }
+                    task::yield_now().await;
+                }
+            }
         }
         if !self.broker.context.stopping.has_reached(Phase::Leaving) {
             tracing::error!(
@@ -51,7 +75,7 @@ impl Listener {
         }
     }
 
-    fn admit(&self, incoming: Incoming) {
+    fn enqueue(&self, incoming: Incoming, queue: &mut HandshakeQueue<(Incoming, Permit)>) {
         if !takes_clients(&self.broker) {
             return incoming.refuse();
         }
@@ -65,11 +89,19 @@ impl Listener {
             self.broker.context.metrics.observe_limit(Limit::Retry);
             return incoming.retry();
         }
-        let Some(handshake) = handshakes.try_acquire() else {
-            // The client will retransmit its first packet.
-            self.broker.context.limits.record_refusal(Limit::Handshakes);
-            return incoming.ignore();
-        };
+        match handshakes.try_acquire() {
+            Some(handshake) => queue.push((incoming, handshake), Instant::now()),
+            None => self.ignore(incoming),
+        }
+    }
+
+    /// Drops a first packet. The client will retransmit it.
+    fn ignore(&self, incoming: Incoming) {
+        self.broker.context.limits.record_refusal(Limit::Handshakes);
+        incoming.ignore();
+    }
+
+    fn admit(&self, incoming: Incoming, handshake: Permit) {
         let address = incoming.remote_address().ip();
         let permits = &self.broker.connections.permits;
         let permit = if incoming.replaces_tcp() {

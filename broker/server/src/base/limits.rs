@@ -80,7 +80,7 @@ const fn advice(limit: Limit) -> &'static str {
     match limit {
         Limit::Retry => "clients have to validate their address with a QUIC Retry",
         Limit::Handshakes => {
-            "clients that connect have to try again; a larger memory_budget allows more at a time"
+            "clients that connect have to try again; if this lasts, give the broker more processor time, or a larger memory_budget"
         }
         Limit::Connections => {
             "clients are refused; raise max_connections, and memory_budget, which bounds it"
