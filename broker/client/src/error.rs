@@ -379,7 +379,7 @@ fn refusal(code: ErrorCode, detail: u64) -> String {
     let meaning = if code == ErrorCode::UnknownStream {
         "there is no stream of this name; create it, or let the client wait for it with ready_timeout."
     } else if code == ErrorCode::NotLeader {
-        "the shard's leader is unavailable; try again when it is back, or another one has taken over."
+        "the shard's leader is unavailable, or the broker has no room to forward this client to it; try again, and check that the client reaches all brokers."
     } else if code == ErrorCode::Forbidden {
         "this client may not publish to the stream, or there is no such stream; check the name, and add a rule for the client to the stream's access."
     } else {

@@ -8,6 +8,7 @@ use crate::backoff::Backoff;
 use crate::error::{ConnectError, MetadataError, SubscribeError};
 use crate::frames::ReadEnd;
 use crate::link::Links;
+use crate::route::OpenError;
 
 /// A subscription that has been open for this long is reopened without a pause when it ends.
 const STABLE_AFTER: Duration = Duration::from_secs(2);
@@ -55,6 +56,12 @@ pub(crate) enum OpenFailure {
 impl From<ConnectError> for OpenFailure {
     fn from(error: ConnectError) -> Self {
         Self::Final(error.into())
+    }
+}
+
+impl OpenError for OpenFailure {
+    fn is_not_leader(&self) -> bool {
+        matches!(self, Self::Broker { code, .. } if *code == ErrorCode::NotLeader)
     }
 }
 

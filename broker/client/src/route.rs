@@ -1,7 +1,8 @@
 //! Decides on which connection a shard is opened, and when it should move to another one. A *shortcut* is a direct connection to
 //! the shard's leader, which avoids forwarding.
 //!
-//! Any broker forwards requests for any shard, so routes are only hints, and may be out of date without harm.
+//! Any broker forwards requests for any shard, so routes are only hints, and may be out of date without harm. A broker that has no
+//! room to forward *redirects* the client: it announces the leaders, and refuses with `NotLeader`.
 
 mod table;
 
@@ -10,7 +11,6 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use felix_wire::{Metadata, Owner, ShardId, Term};
-use futures::FutureExt;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
@@ -26,6 +26,15 @@ pub(crate) const SHORTCUT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a shard stays on its current connection after opening it at its leader has failed.
 const STAY_TIME: Duration = Duration::from_secs(5);
+
+/// How long a first opening that was redirected waits for the connection to the leader.
+const REDIRECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Why an attempt to open a shard has failed.
+pub(crate) trait OpenError: From<ConnectError> {
+    /// Whether the broker has answered `NotLeader`.
+    fn is_not_leader(&self) -> bool;
+}
 
 /// The route on which a shard is open, if there may ever be a better one.
 #[derive(Clone)]
@@ -177,11 +186,12 @@ impl Route {
         attempt: impl Fn(Arc<Link>) -> F,
     ) -> Result<(T, Option<OpenRoute>), E>
     where
-        E: From<ConnectError>,
+        E: OpenError,
         F: Future<Output = Result<(T, Option<Owner>), E>>,
     {
         loop {
-            let before = self.watched.borrow().clone();
+            let mut updates = self.watched.subscribe();
+            let before = updates.borrow_and_update().clone();
             lock(&self.attempts).term = before.term;
             let (link, is_shortcut) = match self.shortcut() {
                 Some(link) => (link, true),
@@ -196,16 +206,34 @@ impl Route {
             match outcome {
                 Some(Ok((opened, leader))) => return Ok((opened, self.opened(&link, &before, leader))),
                 Some(Err(error)) if !is_shortcut => {
-                    // This broker may be unable to forward to the shard. Polling `reach` once starts a connection attempt to the
-                    // leader, if one is due.
-                    if let Some(leader) = self.leader() {
-                        self.links.reach(&leader).now_or_never();
+                    let Some(leader) = self.leader() else {
+                        return Err(error);
+                    };
+                    // This broker may be unable to forward to the shard.
+                    self.links.begin_to_reach(&leader, error.is_not_leader());
+                    let is_redirect = error.is_not_leader() && updates.has_changed().unwrap_or(false);
+                    if !is_redirect || !self.follow_redirect(&leader).await {
+                        return Err(error);
                     }
-                    return Err(error);
                 }
                 Some(Err(_)) | None => self.stay_away_from(before.leader),
             }
         }
+    }
+
+    /// Returns whether the shard can now be opened at its leader. A first opening waits for that connection, because its caller
+    /// would take the refusal for a shard without a leader, and begin without it. Later ones do not wait, since forwarding may
+    /// work again sooner.
+    async fn follow_redirect(&self, leader: &Owner) -> bool {
+        let has_opened = lock(&self.attempts).has_opened;
+        if !has_opened {
+            let mut watched = self.watched.subscribe();
+            tokio::select! {
+                _ = timeout(REDIRECT_TIMEOUT, self.links.until_attempt_ends(leader)) => {}
+                _ = watched.wait_for(|route| route.leader.as_ref() != Some(leader)) => {}
+            }
+        }
+        self.shortcut().is_some()
     }
 
     /// Returns when an attempt to open a quorum shard should be repeated on another connection.

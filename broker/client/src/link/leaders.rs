@@ -1,5 +1,5 @@
-//! The direct connections to the leaders of shards, in addition to the first link. They only save a hop, so they are made in the
-//! background, and no failure here reaches the user.
+//! The direct connections to the leaders of shards, in addition to the first link. Any broker forwards while it has room, so they
+//! are made in the background, and no failure here reaches the user.
 //!
 //! The broker behind the configured address gets a direct connection too, unless that address is its own. A load balancer may
 //! move a flow to another broker at any time, and the connection then falls silent.
@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use felix_wire::Owner;
+use futures::FutureExt;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Connected, Connector, Link, Links, Slot};
@@ -37,6 +38,8 @@ struct Entry {
     link: Option<Arc<Link>>,
     failures: Backoff,
     next_attempt: Instant,
+    /// When the next attempt is due for a client that is not forwarded. `None` during an attempt.
+    next_urgent_attempt: Option<Instant>,
 }
 
 impl Entry {
@@ -45,6 +48,7 @@ impl Entry {
             link: None,
             failures: Backoff::default(),
             next_attempt: now,
+            next_urgent_attempt: Some(now),
         }
     }
 
@@ -80,7 +84,22 @@ impl LeaderLinks {
             return Err(entry.next_attempt);
         }
         entry.next_attempt = now + LONGEST_ATTEMPT;
+        entry.next_urgent_attempt = None;
         Ok(())
+    }
+
+    /// Shortens the present pause to the usual backoff.
+    fn hurry(&mut self, leader: &Owner) {
+        if let Some(entry) = self.0.get_mut(leader)
+            && let Some(due) = entry.next_urgent_attempt
+        {
+            entry.next_attempt = due;
+        }
+    }
+
+    fn is_attempting(&self, leader: &Owner) -> bool {
+        let entry = self.0.get(leader);
+        entry.is_some_and(|entry| entry.next_urgent_attempt.is_none())
     }
 
     fn end_attempt(&mut self, leader: &Owner, link: Option<Arc<Link>>, now: Instant, random: f64) {
@@ -90,7 +109,9 @@ impl LeaderLinks {
         if link.is_some() {
             entry.failures.reset();
         }
-        entry.next_attempt = now + entry.failures.next_pause(random) * BACKOFF_FACTOR;
+        let pause = entry.failures.next_pause(random);
+        entry.next_attempt = now + pause * BACKOFF_FACTOR;
+        entry.next_urgent_attempt = Some(now + pause);
         if let Some(link) = link {
             // Store the link under the id from the welcome, because an attempt at whichever broker responds had no id.
             let reached = Owner {
@@ -138,6 +159,26 @@ impl Links {
     pub(crate) async fn reach(&self, leader: &Owner) {
         let find = || self.to_leader(leader).or_else(|| self.first_to(leader));
         self.connector.connect_until(leader, find).await;
+    }
+
+    /// Begins an attempt to reach this leader, if one is due. If the client has no other way there, the pauses between attempts
+    /// are short.
+    pub(crate) fn begin_to_reach(&self, leader: &Owner, is_only_way: bool) {
+        if is_only_way {
+            self.connector.lock().leaders.hurry(leader);
+        }
+        self.reach(leader).now_or_never();
+    }
+
+    /// Waits until no attempt to reach this leader is under way.
+    pub(crate) async fn until_attempt_ends(&self, leader: &Owner) {
+        loop {
+            let changed = self.connector.changed.notified();
+            if !self.connector.lock().leaders.is_attempting(leader) {
+                return;
+            }
+            changed.await;
+        }
     }
 
     /// Like [`Self::reach`], for a connection to the leader's own address.
@@ -282,6 +323,24 @@ mod tests {
             "{pauses:?}"
         );
         assert_eq!(pauses[9], Duration::from_secs(60));
+    }
+
+    #[test]
+    fn a_client_that_is_not_forwarded_pauses_briefly_and_makes_one_attempt_at_a_time() {
+        let mut leaders = LeaderLinks::default();
+        let mut now = Instant::now();
+        for _ in 0..20 {
+            leaders.begin_attempt(&leader(0), now).unwrap();
+            leaders.hurry(&leader(0));
+            assert!(leaders.is_attempting(&leader(0)));
+            leaders.begin_attempt(&leader(0), now).unwrap_err();
+            leaders.end_attempt(&leader(0), None, now, 1.0);
+            leaders.hurry(&leader(0));
+            assert!(!leaders.is_attempting(&leader(0)));
+            let next = leaders.begin_attempt(&leader(0), now).unwrap_err();
+            assert!(next - now <= Duration::from_secs(2));
+            now = next;
+        }
     }
 
     #[test]

@@ -21,7 +21,7 @@ use crate::error::{ConnectError, PublishError, is_missing};
 use crate::frames::{FrameReader, ReadEnd};
 use crate::link::Link;
 use crate::outbox::{LINGER_DIVISOR, Next};
-use crate::route::{Change, ChangeFuture, OpenRoute};
+use crate::route::{Change, ChangeFuture, OpenError, OpenRoute};
 
 /// Minimum pause after the broker has ended or refused a QUIC stream, before the next one is opened on the same connection.
 const REOPEN_PAUSE: Duration = Duration::from_millis(50);
@@ -44,6 +44,12 @@ pub(super) enum StreamEnd {
 impl From<ConnectError> for StreamEnd {
     fn from(error: ConnectError) -> Self {
         Self::Stopped(error.into())
+    }
+}
+
+impl OpenError for StreamEnd {
+    fn is_not_leader(&self) -> bool {
+        matches!(self, Self::Later(Some(PublishError::Refused { code, .. })) if *code == ErrorCode::NotLeader)
     }
 }
 

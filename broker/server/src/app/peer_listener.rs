@@ -182,7 +182,7 @@ impl Router {
             broker.context.limits.record_refusal(Limit::Connections);
             return Err(RequestError::new(
                 ErrorCode::Overloaded,
-                "the shard's broker has as many connections as it may",
+                "the shard's broker has as many connections as it may; raise max_connections and memory_budget",
             ));
         };
         let admission = broker.unauthenticated.exempt(address.ip(), permit);

@@ -85,6 +85,7 @@ pub(super) async fn handshake(
     });
     let written = send.write_chunk(encode(&welcome)).await;
     written.map_err(|error| RequestError::new(ErrorCode::ProtocolViolation, error.to_string()))?;
+    let routes = RouteUpdates::new(cluster, features);
     Ok(Control {
         relays: cluster.map(|cluster| {
             Arc::new(Relays::new(
@@ -93,11 +94,12 @@ pub(super) async fn handshake(
                 connection,
                 &session,
                 features,
+                routes.redirects.clone(),
             ))
         }),
         writer: Writer {
             send,
-            routes: RouteUpdates::new(cluster, features),
+            routes,
             has_sent_go_away: false,
         },
         reader,

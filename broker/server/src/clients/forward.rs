@@ -1,6 +1,7 @@
 //! Forwards a client's QUIC stream, as bytes, to the broker that leads its shard.
 
 mod boundaries;
+mod redirect;
 mod relay;
 
 use std::{future::poll_fn, sync::Arc, time::Duration};
@@ -11,6 +12,7 @@ use felix_wire::{ErrorCode, FRAME_HEAD_LEN, Frame, FrameHead, MAX_REQUEST_BYTES}
 use tokio::time;
 
 use boundaries::Boundaries;
+use redirect::redirect;
 use relay::Relay;
 pub(crate) use relay::Relays;
 
@@ -72,9 +74,16 @@ pub(crate) async fn forward_stream(
         first,
     } = forward;
     let what = format!("shard {} of stream {}", request.shard, request.stream);
-    let Some(((_relay, mut to_leader, mut from_leader), response)) =
-        Box::pin(open(relays, &mut leader, &what, first, request.feature)).await?
-    else {
+    let opening = Box::pin(async {
+        match open(relays, &mut leader, &what, first, request.feature).await {
+            Err(refused) if refused.refusal.code == ErrorCode::Overloaded => {
+                context.metrics.cluster.forward_refusals.inc();
+                Err(redirect(relays, &leader, request.stream, &what, &refused.message).await)
+            }
+            opened => opened,
+        }
+    });
+    let Some(((_relay, mut to_leader, mut from_leader), response)) = opening.await? else {
         return Ok(Forwarded::LeaderLost);
     };
     let _role_guard = client.begin(request.role);

@@ -2,6 +2,7 @@
 
 mod placement;
 mod quorum;
+mod redirects;
 
 use std::sync::Arc;
 
@@ -10,10 +11,13 @@ use felix_wire::{FEATURE_LEADERS, FEATURE_ROUTES, Frame, StreamClass};
 use crate::{cluster::Cluster, shards::streams::Stream};
 use placement::PlacementUpdates;
 use quorum::LeaderUpdates;
+pub(crate) use redirects::Redirects;
 
 pub(super) struct RouteUpdates {
     placements: PlacementUpdates,
     leaders: Option<LeaderUpdates>,
+    /// `None` for a client that does not take `routes`.
+    pub(super) redirects: Option<Arc<Redirects>>,
 }
 
 impl RouteUpdates {
@@ -22,6 +26,7 @@ impl RouteUpdates {
         Self {
             placements: PlacementUpdates::new(with(FEATURE_ROUTES).map(|cluster| cluster.watch())),
             leaders: with(FEATURE_LEADERS).map(LeaderUpdates::new),
+            redirects: with(FEATURE_ROUTES).map(|_| Arc::default()),
         }
     }
 
@@ -41,6 +46,7 @@ impl RouteUpdates {
         tokio::select! {
             Some(updates) = self.placements.next() => Some(updates),
             Some(updates) = async { self.leaders.as_mut()?.next().await } => Some(updates),
+            Some(streams) = async { Some(self.redirects.as_ref()?.take().await) } => Some(self.placements.all_of(&streams)),
             else => None,
         }
     }

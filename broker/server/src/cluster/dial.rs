@@ -10,14 +10,19 @@ use std::{
 use anyhow::Context;
 use felix_quic::{Connection, SendStream};
 use futures::{StreamExt, stream::FuturesUnordered};
-use tokio::{net, sync::mpsc, task::JoinSet, time};
+use tokio::{
+    net,
+    sync::{Semaphore, mpsc},
+    task::JoinSet,
+    time,
+};
 
 use super::Cluster;
 use crate::{
     base::fatal::essential,
     peers::{
         join_error::{JoinError, Source},
-        links::Link,
+        links::{Link, MAX_RELAY_HANDSHAKES},
         port::LINK_WINDOW,
         protocol::{
             self, CatalogueMessage, MAX_REQUEST_BYTES, Opening, PeerHello, REQUEST_TIMEOUT, RecordsOpening,
@@ -191,6 +196,7 @@ async fn run_link(cluster: &Cluster, other: &PeerHello, connection: Connection, 
         boot_id: other.boot_id,
         level: other.level,
         outbox,
+        relay_handshakes: Arc::new(Semaphore::new(MAX_RELAY_HANDSHAKES)),
     };
     let node_id = protocol::node_id_of(&other.contact.id);
     if let Err(first) = cluster.peers.add_link(node_id, link) {

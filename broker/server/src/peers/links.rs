@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeSet, HashMap},
     sync::{
-        Mutex, MutexGuard,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicU8, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -14,7 +14,7 @@ use felix_catalogue_raft::{RollbackDetector, SyncCounter};
 use felix_quic::{Connection, VarInt};
 use futures::future::join_all;
 use tokio::{
-    sync::{Notify, mpsc},
+    sync::{Notify, Semaphore, mpsc},
     time,
 };
 
@@ -26,6 +26,11 @@ use super::{
 };
 use crate::base::{fatal, request_error::RequestError};
 
+/// Maximum number of connections for forwarded clients that are being made to one peer at once. Their handshakes run on the threads
+/// that send both brokers' heartbeats, so those of a crowd would cause elections. Eight peers together stay below a port's limit of
+/// handshakes, which leaves room for links.
+pub(crate) const MAX_RELAY_HANDSHAKES: usize = 3;
+
 /// A connection that this broker has dialled. It carries everything that this broker sends to one peer, apart from forwarded clients,
 /// bulk transfers and the records that take TCP.
 #[derive(Clone)]
@@ -34,6 +39,8 @@ pub(crate) struct Link {
     pub(crate) boot_id: u64,
     pub(crate) level: u32,
     pub(crate) outbox: mpsc::Sender<Vec<u8>>,
+    /// Has [`MAX_RELAY_HANDSHAKES`] permits.
+    pub(crate) relay_handshakes: Arc<Semaphore>,
 }
 
 pub(crate) struct Peers {

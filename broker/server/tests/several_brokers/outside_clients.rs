@@ -1,6 +1,8 @@
 //! Measures how many clients a cluster takes if they cannot reach the leaders, as from outside of Kubernetes. The manual's page
 //! `outside.md` has the results.
 
+use std::time::Duration;
+
 use felix_client::{Client, Subscription};
 use serde_json::json;
 
@@ -16,7 +18,8 @@ async fn subscribe_until_refused(cluster: &TestCluster) -> Vec<(Client, Subscrip
     for broker in (0..3).cycle() {
         let builder = Client::builder(&cluster.address(broker, CLIENT_PORT).to_string())
             .ca_pem(cluster.ca.pem())
-            .server_name("localhost");
+            .server_name("localhost")
+            .delivery_timeout(Duration::from_secs(10));
         let client = within(builder.connect()).await.unwrap();
         match within(client.subscribe(STREAM).open()).await {
             Ok(subscription) => subscribers.push((client, subscription)),

@@ -14,7 +14,10 @@ use bytes::Bytes;
 use felix_quic::{Connection, ConnectionError, RecvStream, SendStream, VarInt};
 use felix_wire::{ErrorCode, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, MAX_HELLO_BYTES, RenewToken};
 use futures::future::join_all;
-use tokio::{sync::Mutex, time};
+use tokio::{
+    sync::Mutex,
+    time::{self, Instant},
+};
 
 use crate::{
     auth::session::Session,
@@ -22,10 +25,13 @@ use crate::{
         limiter::{Limiter, Permit},
         request_error::{RequestError, error_code},
     },
-    clients::refusal::encode,
+    clients::{refusal::encode, route_updates::Redirects},
     cluster::Cluster,
     context::ForwardLimits,
-    peers::protocol::{self, Opening, REQUEST_TIMEOUT, read_exactly},
+    peers::{
+        links::Link,
+        protocol::{self, Opening, REQUEST_TIMEOUT, read_exactly},
+    },
 };
 
 /// Bytes that a relay's connection takes in addition to its windows.
@@ -36,7 +42,10 @@ const MAX_WINDOW: usize = 4 << 20;
 const LINGER: Duration = Duration::from_secs(2);
 /// Idle timeout of a relay while memory is short.
 const SHORT_LINGER: Duration = Duration::from_millis(200);
-const MEMORY_TRIES: usize = 10;
+/// How long a client that cannot be redirected waits for the memory of a relay.
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a relay waits until its handshake may begin.
+const HANDSHAKE_QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The relay to one leader. It is locked while the relay connects.
 type Slot = Arc<Mutex<Weak<Relay>>>;
@@ -48,6 +57,8 @@ pub(crate) struct Relays {
     client: Connection,
     session: Arc<Session>,
     features: u64,
+    /// `None` for a client that does not connect to leaders.
+    pub(super) redirects: Option<Arc<Redirects>>,
     slots: parking_lot::Mutex<HashMap<u64, Slot>>,
 }
 
@@ -69,6 +80,7 @@ impl Relays {
         client: &Connection,
         session: &Arc<Session>,
         features: u64,
+        redirects: Option<Arc<Redirects>>,
     ) -> Self {
         Self {
             cluster: Arc::clone(cluster),
@@ -76,6 +88,7 @@ impl Relays {
             client: client.clone(),
             session: Arc::clone(session),
             features,
+            redirects,
             slots: parking_lot::Mutex::default(),
         }
     }
@@ -159,6 +172,7 @@ impl Relays {
             .await
             .ok_or_else(|| self.cluster.unreachable_error(leader, what))?;
         let slot = Arc::clone(self.slots.lock().entry(leader).or_default());
+        let began = Instant::now();
         let found = async {
             let mut slot = slot.lock().await;
             if let Some(relay) = slot
@@ -169,9 +183,7 @@ impl Relays {
                 return Some(Ok(relay));
             }
             // Boxed, so that the tasks of streams stay small.
-            let made = Box::pin(self.connect(leader, link.boot_id, &link.connection))
-                .await?
-                .map(Arc::new);
+            let made = Box::pin(self.connect(leader, &link, began)).await?.map(Arc::new);
             if let Ok(relay) = &made {
                 *slot = Arc::downgrade(relay);
                 tokio::spawn(Arc::clone(relay).linger(self.client.clone(), self.memory.clone()));
@@ -185,21 +197,21 @@ impl Relays {
             .ok_or_else(|| self.cluster.unreachable_error(leader, what))?
     }
 
-    /// Connects a new relay. `None` if the leader does not respond.
-    async fn connect(
-        &self,
-        leader: u64,
-        boot_id: u64,
-        link: &Connection,
-    ) -> Option<Result<Relay, RequestError>> {
-        let Some((memory, window)) = reserve(&self.memory).await else {
-            let message = "the broker has no memory to forward another client; let clients reach all brokers, or raise memory_budget";
-            return Some(Err(RequestError::new(ErrorCode::Overloaded, message)));
+    /// Connects a new relay for a request that `began` then. `None` if the leader does not respond.
+    async fn connect(&self, leader: u64, link: &Link, began: Instant) -> Option<Result<Relay, RequestError>> {
+        let overloaded = |message| Some(Err(RequestError::new(ErrorCode::Overloaded, message)));
+        let patience = self.redirects.as_ref().map_or(MEMORY_TIMEOUT, |_| Duration::ZERO);
+        let Some((memory, window)) = reserve(&self.memory, began + patience).await else {
+            return overloaded("the broker has no memory to forward another client; raise memory_budget");
+        };
+        let turn = time::timeout_at(began + HANDSHAKE_QUEUE_TIMEOUT, link.relay_handshakes.acquire());
+        let Ok(_turn) = turn.await else {
+            return overloaded("too many clients wait to be forwarded; try again");
         };
         let connection = self
             .cluster
             .port
-            .connect(link.remote_address(), window as u32)
+            .connect(link.connection.remote_address(), window as u32)
             .await
             .ok()?;
         let (mut opening, _) = connection.open_bi().await.ok()?;
@@ -215,7 +227,7 @@ impl Relays {
         let control = Mutex::new(connection.open_bi().await.ok()?);
         let relay = Relay {
             connection,
-            boot_id,
+            boot_id: link.boot_id,
             features: 0,
             control,
             was_used: AtomicBool::new(false),
@@ -238,22 +250,24 @@ impl Relays {
 pub(super) fn takes_no_stream(what: &str) -> RequestError {
     RequestError::new(
         ErrorCode::Overloaded,
-        format!("the broker of {what} takes no further stream now"),
+        format!("the broker of {what} takes no further stream now; try again"),
     )
 }
 
-/// Reserves the memory for a relay, and also returns the size of its window. It retries, because clients that connect to their
-/// leaders directly soon free their relays.
-async fn reserve(share: &Limiter) -> Option<(Permit, usize)> {
-    for _ in 0..MEMORY_TRIES {
+/// Reserves the memory for a relay, and also returns the size of its window. It retries until the deadline, because clients
+/// that connect to their leaders directly soon free their relays.
+async fn reserve(share: &Limiter, deadline: Instant) -> Option<(Permit, usize)> {
+    loop {
         // The first clients get large windows, and half of the memory is left for many with small ones.
         let window = ((share.limit() / 2).saturating_sub(share.count()) / 16).clamp(MIN_WINDOW, MAX_WINDOW);
         if let Some(memory) = share.try_acquire_many(CONNECTION_BYTES + 2 * window) {
             return Some((memory, window));
         }
+        if Instant::now() >= deadline {
+            return None;
+        }
         time::sleep(SHORT_LINGER).await;
     }
-    None
 }
 
 impl Relay {

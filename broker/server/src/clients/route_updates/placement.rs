@@ -1,4 +1,5 @@
-//! Route updates for memory and durable streams: tells a client when the catalogue moves their shards to another broker.
+//! Route updates for memory and durable streams: tells a client when the catalogue moves their shards to another broker, and
+//! where they are if it cannot be forwarded.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -47,30 +48,49 @@ impl PlacementUpdates {
         let catalogue = Arc::clone(&newest.borrow_and_update());
         let mut frames = Vec::new();
         self.streams.retain_mut(|(stream, sent_version)| {
-            let Some(entry) = catalogue.streams().get(stream.as_str()) else {
-                return false;
-            };
-            let moved: Vec<_> = (0..)
-                .zip(&entry.shards)
-                .filter(|(_, shard)| shard.incarnation_version > 0 && shard.placed > *sent_version)
-                .collect();
-            for (node_id, member) in catalogue.members() {
-                let shards: Vec<_> = moved
-                    .iter()
-                    .filter(|(_, shard)| shard.broker == *node_id)
-                    .map(|(number, _)| ShardId(*number))
-                    .collect();
-                if !shards.is_empty() {
-                    frames.push(Frame::Routes(Routes {
-                        stream: stream.clone(),
-                        owner: as_owner(&member.contact),
-                        shards,
-                    }));
-                }
-            }
-            *sent_version = catalogue.version();
-            true
+            let placed_after = std::mem::replace(sent_version, catalogue.version());
+            frames.extend(routes(&catalogue, stream, Some(placed_after)));
+            catalogue.streams().contains_key(stream.as_str())
         });
         Some(frames)
     }
+
+    /// The frames that name the leaders of all shards of these streams.
+    pub(super) fn all_of(&self, streams: &[StreamName]) -> Vec<Frame> {
+        let Some(newest) = &self.catalogue else {
+            return Vec::new();
+        };
+        let catalogue = Arc::clone(&newest.borrow());
+        let frames = streams.iter().flat_map(|stream| routes(&catalogue, stream, None));
+        frames.collect()
+    }
+}
+
+/// One frame for each broker that leads shards of the stream: of all, or of those that have moved after a version of the catalogue.
+fn routes(catalogue: &Catalogue, stream: &StreamName, moved_after: Option<u64>) -> Vec<Frame> {
+    let Some(entry) = catalogue.streams().get(stream.as_str()) else {
+        return Vec::new();
+    };
+    let wanted: Vec<_> = (0..)
+        .zip(&entry.shards)
+        .filter(|(_, shard)| {
+            moved_after.is_none_or(|version| shard.incarnation_version > 0 && shard.placed > version)
+        })
+        .collect();
+    let mut frames = Vec::new();
+    for (node_id, member) in catalogue.members() {
+        let shards: Vec<_> = wanted
+            .iter()
+            .filter(|(_, shard)| shard.broker == *node_id)
+            .map(|(number, _)| ShardId(*number))
+            .collect();
+        if !shards.is_empty() {
+            frames.push(Frame::Routes(Routes {
+                stream: stream.clone(),
+                owner: as_owner(&member.contact),
+                shards,
+            }));
+        }
+    }
+    frames
 }
