@@ -206,6 +206,15 @@ groups:
           runbook_url: docs/src/alerts.md#felixstreamslost
           summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has lost records of {{ $value }} streams
           description: A volume was probably lost or replaced. A backup may have the records. The condition RecordsKept of each FelixStream says how to accept the loss.
+      - alert: FelixConnectionsNearLimit
+        expr: max by (namespace, pod) (felix_connections_used_ratio) > 0.8
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: docs/src/alerts.md#felixconnectionsnearlimit
+          summary: '{{ $labels.pod }} in {{ $labels.namespace }} has {{ $value | humanizePercentage }} of the connections that it can take'
+          description: Run kubectl felix clients to look for a client that opens too many. If the load is real, raise the FelixCluster's memory limit or set config.manyConnections. Near 10,000 connections, raise config.maxConnections too.
       - alert: FelixClientsRefused
         expr: sum by (namespace, limit) (increase(felix_limit_refusals_total{limit!="retry"}[10m])) > 0
         for: 10m

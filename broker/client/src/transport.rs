@@ -12,7 +12,7 @@ use crate::error::ConnectError;
 /// How long `auto` waits for an answer over UDP before it tries TCP as well. It allows for one lost packet inside a data centre.
 const UDP_HEAD_START: Duration = Duration::from_millis(300);
 /// The head start of UDP once it has worked. It is then more likely that a restarted broker is busy with many
-/// handshakes than that UDP is blocked, and that broker has room for six times as many clients over UDP.
+/// handshakes than that UDP is blocked, and a client over UDP takes a third of that broker's memory for one over TCP.
 const KNOWN_UDP_HEAD_START: Duration = Duration::from_secs(2);
 
 /// What carries the QUIC packets of a client. Encryption, authentication and all guarantees are the same.

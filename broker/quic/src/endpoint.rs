@@ -3,6 +3,7 @@
 mod incoming;
 mod router;
 
+use std::convert::identity;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Instant;
@@ -12,6 +13,7 @@ use bytes::Bytes;
 use felix_udp::Socket;
 use quinn_proto::{ClientConfig, ConnectError, ConnectionError, EndpointConfig, ServerConfig, VarInt};
 use tokio::net::TcpStream;
+use tokio::net::tcp::OwnedWriteHalf;
 
 use crate::driver::{Driver, Receiver};
 use crate::transmit::Sender;
@@ -59,7 +61,7 @@ impl Endpoint {
     /// # Errors
     /// The system refuses an operation on the socket.
     pub fn tcp_client(stream: TcpStream) -> io::Result<Self> {
-        Self::over_tcp(stream, &[], None)
+        Self::over_tcp(stream, &[], None, identity)
     }
 
     /// Like [`Self::tcp_client`], for the side that [accepts](Self::accept) the connection.
@@ -67,16 +69,30 @@ impl Endpoint {
     /// # Errors
     /// The system refuses an operation on the socket.
     pub fn tcp_server(greeting: tcp::Greeting, config: Arc<ServerConfig>) -> io::Result<Self> {
-        Self::over_tcp(
-            TcpStream::from_std(greeting.stream)?,
-            &greeting.bytes,
-            Some(config),
-        )
+        Self::tcp_server_with(greeting, config, identity)
     }
 
-    fn over_tcp(stream: TcpStream, received: &[u8], server: Option<Arc<ServerConfig>>) -> io::Result<Self> {
+    /// Like [`Self::tcp_server`], with a sending half of the caller's own.
+    ///
+    /// # Errors
+    /// The system refuses an operation on the socket.
+    pub fn tcp_server_with<S: tcp::SendHalf + 'static>(
+        greeting: tcp::Greeting,
+        config: Arc<ServerConfig>,
+        wrap: impl FnOnce(OwnedWriteHalf) -> S,
+    ) -> io::Result<Self> {
+        let stream = TcpStream::from_std(greeting.stream)?;
+        Self::over_tcp(stream, &greeting.bytes, Some(config), wrap)
+    }
+
+    fn over_tcp<S: tcp::SendHalf + 'static>(
+        stream: TcpStream,
+        received: &[u8],
+        server: Option<Arc<ServerConfig>>,
+        wrap: impl FnOnce(OwnedWriteHalf) -> S,
+    ) -> io::Result<Self> {
         let address = stream.local_addr()?;
-        let (reader, writer) = tcp::split(stream, received)?;
+        let (reader, writer) = tcp::split(stream, received, wrap)?;
         // The key for stateless resets is random. With a shared one, a peer could ask here for the reset of another connection.
         let mut config = EndpointConfig::default();
         config

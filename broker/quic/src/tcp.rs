@@ -14,16 +14,12 @@ use std::sync::Arc;
 
 use quinn_proto::TransportConfig;
 
-pub use framing::{BadLength, Deframer, MAX_DATAGRAM_BYTES};
+pub use framing::{BadLength, Deframer, MAX_DATAGRAM_BYTES, RECEIVE_BUFFER_BYTES};
 pub use greeting::Greeting;
+pub use socket::{MAX_UNSENT_BYTES, SendHalf, try_send};
 pub(crate) use socket::{Reader, Writer, split};
 
 use crate::settings::ack_frequency;
-
-/// The most memory that a TCP connection takes beside its QUIC connection, in bytes: an incomplete datagram in each direction, and
-/// what the kernel has not sent yet.
-pub const BUFFER_BYTES: usize =
-    framing::RECEIVE_BUFFER_BYTES + socket::MAX_UNWRITTEN_BYTES + socket::MAX_UNSENT_BYTES as usize;
 
 /// The file descriptors of a TCP connection: its socket and its timer.
 pub const DESCRIPTORS: u64 = 2;

@@ -4,8 +4,11 @@ mod drops;
 pub(crate) mod lanes;
 pub(crate) mod mtu;
 pub(crate) mod reset_table;
+#[cfg(target_os = "linux")]
+mod socket_option;
 pub(crate) mod steering;
 pub(crate) mod tcp;
+pub(crate) mod tcp_buffers;
 pub(crate) mod transport;
 pub(crate) mod udp;
 pub(crate) mod windows;

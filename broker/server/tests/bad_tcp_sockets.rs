@@ -23,6 +23,8 @@ use crate::support::{
 };
 
 const USED: &str = "felix_memory_used_bytes{share=\"connections\"}";
+/// What the smallest budget allows.
+const SOCKETS: usize = 112;
 
 async fn good_client(broker: &EmbeddedBroker, transport: Transport) -> Client {
     let builder = builder(broker.addr(), broker.ca_pem()).transport(transport);
@@ -116,10 +118,9 @@ async fn silent_sockets_displace_each_other_and_lock_nobody_out() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn silent_sockets_do_not_take_the_last_memory() {
-    // This budget has room for 17 sockets.
     let broker = broker_of(|settings| settings.memory_budget = Some(Bytes(32 << 20)), |_| {}).await;
     let mut clients = Vec::new();
-    for _ in 0..12 {
+    for _ in 0..SOCKETS - 5 {
         clients.push(greeted(&Over(Transport::Tcp, &broker)).await);
     }
     let _silent = join_all((0..5).map(|_| TcpStream::connect(broker.addr()))).await;
@@ -131,8 +132,6 @@ async fn silent_sockets_do_not_take_the_last_memory() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sockets_beyond_the_budget_are_refused_until_one_leaves() {
-    /// What the smallest budget allows.
-    const SOCKETS: usize = 17;
     let broker = broker_of(|settings| settings.memory_budget = Some(Bytes(32 << 20)), |_| {}).await;
     let mut clients = Vec::new();
     for _ in 0..SOCKETS {
@@ -145,9 +144,9 @@ async fn sockets_beyond_the_budget_are_refused_until_one_leaves() {
         Some(1)
     );
     let budget = metric(&text, "felix_memory_budget_bytes{share=\"connections\"}").unwrap();
-    // A quarter of the share is for QUIC streams, and a quarter of the rest for clients over UDP.
-    assert!((budget / 2..=budget * 9 / 16).contains(&metric(&text, USED).unwrap()));
-    let over_udp = join_all((0..SOCKETS).map(|_| good_client(&broker, Transport::Udp))).await;
+    // A quarter of the share is for QUIC streams, and an eighth of the rest for clients over UDP.
+    assert!((budget / 2..=budget * 21 / 32).contains(&metric(&text, USED).unwrap()));
+    let over_udp = join_all((0..SOCKETS / 10).map(|_| good_client(&broker, Transport::Udp))).await;
     join_all(over_udp.iter().map(Client::close)).await;
     clients[0].1.close(0u32.into(), b"");
     publish(&good_client(&broker, Transport::Tcp).await, 0..1, 100).await;

@@ -149,7 +149,7 @@ async fn a_subscription_that_is_not_read_while_it_returns_to_udp_is_told_of_ever
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_returns_to_udp_although_the_broker_refuses_new_clients() {
-    // This budget has room for 17 clients over TCP, and some 30 over UDP beside them.
+    // This budget has room for some 130 clients.
     let broker = broker_of(|settings| settings.memory_budget = Some(Bytes(32 << 20)), |_| {}).await;
     let mut forward = PortForward::to(broker.addr()).await;
     let mut clients = vec![connect(forward.address, &broker, Transport::Auto).await];
@@ -158,7 +158,7 @@ async fn a_client_returns_to_udp_although_the_broker_refuses_new_clients() {
     }
     let mut crowd = JoinSet::new();
     let new_client = builder(broker.addr(), broker.ca_pem());
-    for _ in 0..50 {
+    for _ in 0..130 {
         crowd.spawn(new_client.clone().transport(Transport::Udp).connect());
     }
     let refused = "felix_limit_refusals_total{limit=\"connections\"}";

@@ -61,6 +61,9 @@ pub struct BrokerConfigSpec {
     #[serde(default = "ten_thousand")]
     #[schemars(range(min = 1, max = 1_000_000))]
     pub max_connections: i32,
+    /// Whether connections get half of the memory budget instead of 5/16. Rings then get 2/16 instead of 5/16. Off by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub many_connections: Option<bool>,
     /// How long a stopping broker lets subscribers read the stored records. 20 by default.
     #[serde(default = "twenty")]
     #[schemars(range(min = 1, max = 600))]
@@ -85,6 +88,7 @@ impl Default for BrokerConfigSpec {
             catch_up_bytes_per_second: None,
             max_record_bytes: one_mebibyte(),
             max_connections: ten_thousand(),
+            many_connections: None,
             drain_timeout_seconds: twenty(),
             log_format: LogFormat::default(),
             log_level: LogLevel::default(),

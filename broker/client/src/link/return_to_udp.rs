@@ -1,5 +1,5 @@
 //! Replaces a connection that `auto` has made over TCP with one over UDP, as soon as UDP works. Otherwise a moment without UDP
-//! would leave a broker with clients that take six times the memory.
+//! would leave a broker with clients that take three times the memory.
 //!
 //! Shards move to the new connection as they move to their leader, so nothing is lost. The former one is closed when it is unused.
 

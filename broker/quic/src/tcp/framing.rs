@@ -13,7 +13,7 @@ pub const MAX_DATAGRAM_BYTES: u16 = 65_000;
 /// The length of a datagram is a little-endian `u32`.
 pub(super) const LENGTH_BYTES: usize = 4;
 /// Size of a receive buffer. It is a little more than a datagram, because only a read that leaves space shows that the socket is empty.
-pub(super) const RECEIVE_BUFFER_BYTES: usize = 66 << 10;
+pub const RECEIVE_BUFFER_BYTES: usize = 66 << 10;
 /// Datagrams of fewer bytes are copied.
 const COPIED_BELOW: usize = 48 << 10;
 /// Maximum number of buffers that a thread keeps for reuse.

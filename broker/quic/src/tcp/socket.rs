@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, BufMut};
@@ -18,13 +18,56 @@ use super::framing::{Deframer, LENGTH_BYTES, MAX_DATAGRAM_BYTES, encode_length};
 use crate::lock;
 
 /// Maximum bytes that wait for space in the socket: the rest of one datagram, and the small ones with which a connection closes.
-pub(super) const MAX_UNWRITTEN_BYTES: usize = MAX_DATAGRAM_BYTES as usize + (2 << 10);
+const MAX_UNWRITTEN_BYTES: usize = MAX_DATAGRAM_BYTES as usize + (2 << 10);
 /// The socket counts as full when the kernel holds this many bytes that it has not sent. Further data waits in its QUIC stream, where
 /// it is in the budget, and where other streams can overtake it.
-pub(super) const MAX_UNSENT_BYTES: u32 = 128 << 10;
+pub const MAX_UNSENT_BYTES: u32 = 128 << 10;
+
+/// The sending half of a socket. A server implements this to size the socket's buffers by what passes through them.
+pub trait SendHalf: Send + Sync {
+    /// The socket.
+    fn stream(&self) -> &TcpStream;
+
+    /// Writes as much as the socket takes without waiting.
+    ///
+    /// # Errors
+    /// The socket takes nothing, or the connection has ended.
+    fn try_send(&self, slices: &[IoSlice<'_>]) -> io::Result<usize>;
+
+    /// Is told of the bytes that were read from the socket.
+    fn record_read(&self, _bytes: usize) {}
+}
+
+impl SendHalf for OwnedWriteHalf {
+    fn stream(&self) -> &TcpStream {
+        self.as_ref()
+    }
+
+    fn try_send(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        try_send(self.as_ref(), slices, 0)
+    }
+}
+
+/// Writes once without waiting, with further `flags` of `sendmsg`.
+///
+/// # Errors
+/// The socket takes nothing, or the connection has ended.
+pub fn try_send(stream: &TcpStream, slices: &[IoSlice<'_>], flags: i32) -> io::Result<usize> {
+    // A program that has not ignored SIGPIPE must survive a closed connection. Other systems set that on the socket.
+    #[cfg(target_os = "linux")]
+    let flags = flags | rustix::net::SendFlags::NOSIGNAL.bits().cast_signed();
+    // Linux refuses more slices.
+    let slices = &slices[..slices.len().min(1024)];
+    let send = || SockRef::from(stream).send_vectored_with_flags(slices, flags);
+    stream.try_io(Interest::WRITABLE, send)
+}
 
 /// Configures a socket and splits it. `received` is what was read from it already, which must be less than a datagram.
-pub(crate) fn split(stream: TcpStream, received: &[u8]) -> io::Result<(Reader, Writer)> {
+pub(crate) fn split<S: SendHalf + 'static>(
+    stream: TcpStream,
+    received: &[u8],
+    wrap: impl FnOnce(OwnedWriteHalf) -> S,
+) -> io::Result<(Reader, Writer)> {
     stream.set_nodelay(true)?;
     #[cfg(target_os = "linux")]
     {
@@ -40,8 +83,10 @@ pub(crate) fn split(stream: TcpStream, received: &[u8]) -> io::Result<(Reader, W
         .map_err(io::Error::other)?;
     let peer = stream.peer_addr()?;
     let (reading, writing) = stream.into_split();
+    let writing: Arc<dyn SendHalf> = Arc::new(wrap(writing));
     let reader = Reader {
         socket: reading,
+        send_half: Arc::clone(&writing),
         peer,
         deframer,
     };
@@ -55,6 +100,7 @@ pub(crate) fn split(stream: TcpStream, received: &[u8]) -> io::Result<(Reader, W
 /// The receiving half, which the driver owns.
 pub(crate) struct Reader {
     socket: OwnedReadHalf,
+    send_half: Arc<dyn SendHalf>,
     peer: SocketAddr,
     deframer: Deframer,
 }
@@ -84,7 +130,10 @@ impl Reader {
             ..TransportErrorCode::PROTOCOL_VIOLATION.into()
         })?;
         Poll::Ready(match ready!(read) {
-            Ok(1..) => Ok(()),
+            Ok(bytes @ 1..) => {
+                self.send_half.record_read(bytes);
+                Ok(())
+            }
             Err(error) if error.kind() == ErrorKind::TimedOut => Err(ConnectionError::TimedOut),
             Ok(0) | Err(_) => Err(ConnectionError::Reset),
         })
@@ -93,7 +142,7 @@ impl Reader {
 
 /// The sending half, which any thread may use.
 pub(crate) struct Writer {
-    socket: OwnedWriteHalf,
+    socket: Arc<dyn SendHalf>,
     /// What the socket has not taken yet. It has no capacity while it is empty.
     unwritten: Mutex<Vec<u8>>,
 }
@@ -122,7 +171,7 @@ impl Writer {
     pub(crate) fn poll_flush(&self, cx: &mut Context<'_>) -> bool {
         let mut unwritten = lock(&self.unwritten);
         while !unwritten.is_empty()
-            && matches!(self.socket.as_ref().poll_write_ready(cx), Poll::Ready(Ok(())))
+            && matches!(self.socket.stream().poll_write_ready(cx), Poll::Ready(Ok(())))
         {
             let written = self.write(&[IoSlice::new(&unwritten)]);
             if written == unwritten.len() {
@@ -137,19 +186,14 @@ impl Writer {
     /// Returns how many bytes are done with. After an error that is all of them: the reader reports the end of the connection, once
     /// it has read the peer's last datagrams, which may say why.
     fn write(&self, slices: &[IoSlice<'_>]) -> usize {
-        // A program that has not ignored SIGPIPE must survive a closed connection. Other systems set that on the socket.
-        #[cfg(target_os = "linux")]
-        const FLAGS: i32 = rustix::net::SendFlags::NOSIGNAL.bits().cast_signed();
-        #[cfg(not(target_os = "linux"))]
-        const FLAGS: i32 = 0;
-        let stream = self.socket.as_ref();
-        let send = || SockRef::from(stream).send_vectored_with_flags(slices, FLAGS);
-        match stream.try_io(Interest::WRITABLE, send) {
+        match self.socket.try_send(slices) {
             Ok(written) => written,
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => 0,
             Err(_) => {
                 // The reader must see an end, because the bytes after a gap would be misread.
-                SockRef::from(stream).shutdown(std::net::Shutdown::Both).ok();
+                SockRef::from(self.socket.stream())
+                    .shutdown(std::net::Shutdown::Both)
+                    .ok();
                 slices.iter().map(|slice| slice.len()).sum()
             }
         }

@@ -44,12 +44,14 @@ pub(crate) struct Scrape {
     pub(crate) ready: bool,
     pub(crate) connections: u64,
     pub(crate) connection_limit: u64,
+    pub(crate) connections_used_ratio: f64,
     pub(crate) subscriptions: u64,
     pub(crate) publishers: u64,
     pub(crate) streams: u64,
     pub(crate) catalogue_version: u64,
     pub(crate) ring_bytes: u64,
     pub(crate) memory: Vec<MemoryShare>,
+    pub(crate) socket_memory: Vec<MemoryShare>,
     pub(crate) stream_memory: Vec<StreamMemory>,
     pub(crate) buffers: Buffers,
     /// By port, the packets that the kernel has dropped.
@@ -143,6 +145,7 @@ impl Metrics {
         register(registry, &SHED_REQUESTS, self.shed_requests.clone());
         register(registry, &CONNECTIONS_REFUSED, self.connections_refused.clone());
         register(registry, &LOST_CLIENTS, self.lost_clients.clone());
+        register(registry, &STALLED_CLIENTS, self.stalled_clients.clone());
         let limited = Limit::ALL.map(|limit| ([("limit", limit.name())], self.limited[limit as usize].get()));
         register(registry, &LIMITED, counters(limited));
         let short =
@@ -184,6 +187,11 @@ fn register_broker(registry: &mut Registry, scrape: &Scrape) {
         gauges(transports.map(|(name, count)| ([("transport", name)], count))),
     );
     register(registry, &CONNECTION_LIMIT, gauge(scrape.connection_limit));
+    register(
+        registry,
+        &CONNECTIONS_USED,
+        ConstGauge::new(scrape.connections_used_ratio),
+    );
     register(registry, &SUBSCRIPTIONS, gauge(scrape.subscriptions));
     register(registry, &PUBLISHERS, gauge(scrape.publishers));
     register(registry, &STREAMS, gauge(scrape.streams));
@@ -212,6 +220,12 @@ fn register_memory(registry: &mut Registry, scrape: &Scrape) {
     };
     register(registry, &MEMORY_BUDGET, shares(|share| share.budget));
     register(registry, &MEMORY_USED, shares(|share| share.used));
+    let parts = |value: fn(&MemoryShare) -> u64| {
+        let parts = scrape.socket_memory.iter();
+        gauges(parts.map(|part| ([("part", part.name)], value(part))))
+    };
+    register(registry, &SOCKET_MEMORY_LIMIT, parts(|part| part.budget));
+    register(registry, &SOCKET_MEMORY_USED, parts(|part| part.used));
     let streams = scrape.stream_memory.iter().map(|held| {
         let labels = [
             ("stream", held.stream.clone()),
@@ -398,6 +412,12 @@ mod tests {
             ready: true,
             connections: 2,
             connection_limit: 10,
+            connections_used_ratio: 0.2,
+            socket_memory: vec![MemoryShare {
+                name: "large",
+                budget: 8,
+                used: 2,
+            }],
             subscriptions: 3,
             publishers: 4,
             streams: 5,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use felix_catalogue::Store;
+use rustix::process::{Resource, getrlimit};
 use tokio::{runtime::Handle, sync::watch};
 use tokio_util::sync::CancellationToken;
 
@@ -22,7 +23,7 @@ use crate::{
         clock::Clock,
         limiter::Limiter,
         limits::Limits,
-        memory::{Budget, InFlight},
+        memory::{self, Budget, InFlight},
         metrics::Metrics,
         session_clock::SessionClock,
         settings::Settings,
@@ -30,12 +31,13 @@ use crate::{
         tls::Certificates,
         warnings::Warnings,
     },
-    clients::connections::Connections,
+    clients::connections::{ConnectionPermits, Connections},
     cluster::{self, Cluster, ClusterParts, disk::Disk, upgrade_gate::UpgradeGate},
     context::{BrokerContext, ForwardLimits, MAX_PUBLISHERS, MAX_SUBSCRIPTIONS},
     net::{
         lanes,
         reset_table::ResetTable,
+        tcp_buffers::TcpBuffers,
         udp::{BufferHandle, Buffers},
     },
     peers::port::PeerPort,
@@ -92,22 +94,21 @@ pub(super) struct Basis {
 }
 
 impl Basis {
+    /// `udp_buffers` is the most memory that the sockets of all lanes take, in bytes.
     pub(super) fn new(
         settings: &Settings,
         prepared: &Prepared,
         stored_catalogue: StoredCatalogue,
         client_port: u16,
         kafka: Option<&KafkaPort>,
+        udp_buffers: u64,
     ) -> Result<Self, StartError> {
-        let memory = settings
-            .memory_budget
-            .map_or_else(Budget::of_this_process, |budget| budget.0);
         let metrics = Arc::<Metrics>::default();
         let applied = watch::Sender::default();
         let (stored, tls) = match stored_catalogue {
             StoredCatalogue::Alone(store) => {
                 return Ok(Self {
-                    budget: Budget::new(memory),
+                    budget: budget(settings, Budget::new, udp_buffers),
                     metrics,
                     store: Arc::new(store),
                     applied,
@@ -117,7 +118,7 @@ impl Basis {
             }
             StoredCatalogue::WithPeers(stored, tls) => (*stored, tls),
         };
-        let budget = Budget::with_peers(memory);
+        let budget = budget(settings, Budget::with_peers, udp_buffers);
         let port = PeerPort::open(settings, tls, &prepared.keys, prepared.sizes, budget.peers)?;
         let contact = cluster::contact(
             settings,
@@ -189,6 +190,21 @@ impl Basis {
         });
         LiveStreams::new(node_id, memory.clone(), Arc::new(storage)).with_replicas(replicas)
     }
+}
+
+/// The budget that the settings ask for, as `divide` divides it.
+fn budget(settings: &Settings, divide: fn(u64) -> Budget, udp_buffers: u64) -> Budget {
+    let total = settings
+        .memory_budget
+        .map_or_else(Budget::of_this_process, |budget| budget.0);
+    let mut budget = divide(total);
+    if settings.many_connections == Some(true) {
+        budget = budget.for_many_connections();
+    }
+    if let Some(limit) = memory::limit() {
+        budget.sockets = budget.sockets.within(limit.saturating_sub(total), udp_buffers);
+    }
+    budget
 }
 
 /// Of the peers' share of the budget, replication gets three eighths and forwarding four. The last eighth is for handshakes and for
@@ -280,11 +296,12 @@ impl Broker {
         access: AccessMetrics,
     ) -> Self {
         let budget = &context.budget;
-        let max_connections = max_connections(settings, budget);
+        let permits = connection_permits(settings, *budget);
+        let max_connections = permits.limit();
         let in_flight = InFlight::new(budget.in_flight);
         let handshakes = Limiter::new(budget.max_handshakes());
         let connections = Arc::new(Connections::new(
-            max_connections,
+            permits,
             lanes::bounded(lanes.len()),
             budget,
             in_flight.clone(),
@@ -305,6 +322,7 @@ impl Broker {
                 lanes: lanes.to_vec(),
                 certificates: Arc::clone(&prepared.certificates),
                 in_flight,
+                kafka_requests: InFlight::new(budget.sockets.requests),
                 handshakes: handshakes.clone(),
                 sizes: prepared.sizes,
                 client_sockets: Arc::downgrade(sockets),
@@ -331,21 +349,25 @@ fn usage(connections: &Connections, open_streams: usize) -> ConnectionUsage {
         quic: totals.quic,
         lanes: totals.lanes,
         limit: connections.permits.limit(),
+        used_ratio: connections.permits.used_ratio(),
         send,
         receive,
         memory: connections.permits.memory_used(open_streams),
+        sockets: connections.permits.socket_bytes(),
+        large_buffers: connections.permits.buffers.used(),
     }
 }
 
-fn max_connections(settings: &Settings, budget: &Budget) -> usize {
+fn connection_permits(settings: &Settings, budget: Budget) -> ConnectionPermits {
     let wanted = usize::try_from(settings.max_connections).unwrap_or(usize::MAX);
     let connections = wanted.min(budget.max_connections(0));
     if connections < wanted {
         tracing::info!(
             max_connections = wanted,
             memory_allows = connections,
-            "the memory budget allows fewer connections than max_connections"
+            "the memory budget allows fewer connections of Felix's clients than max_connections"
         );
     }
-    connections
+    let buffers = TcpBuffers::new(budget.sockets.large, settings.block_timeout_ms.0);
+    ConnectionPermits::new(wanted, budget, getrlimit(Resource::Nofile).current, buffers)
 }

@@ -1,4 +1,4 @@
-//! The ports for Kafka's clients. Their sockets take the same permits as those of QUIC over TCP, and go to the lanes in turn.
+//! The ports for Kafka's clients. Their sockets are admitted like those of QUIC over TCP, and go to the lanes in turn.
 
 use std::{
     net::{SocketAddr, TcpListener},
@@ -13,16 +13,17 @@ use crate::{
     app::{broker::Broker, start_error::StartError, tcp_listener::admit_socket},
     auth::unauthenticated::UnauthenticatedConnections,
     base::{
+        memory::SocketKind,
         settings::Settings,
         shutdown::Phase,
         tls::{self, Certificates},
     },
     kafka::{
         connection::{self, Accepted},
-        context::{KafkaContext, TopicSwitches},
+        context::{KafkaContext, RequestMemory, TopicSwitches},
         external::External,
     },
-    net::{tcp, transport::ConfigError, udp::BindError},
+    net::{tcp, tcp_buffers, transport::ConfigError, udp::BindError},
     peers::protocol::KafkaExternal,
 };
 
@@ -48,7 +49,8 @@ impl KafkaPort {
         let Some(asked) = settings.kafka_bind else {
             return Ok(None);
         };
-        let listener = tcp::listen(asked).map_err(|error| BindError::new("kafka_bind", asked, error))?;
+        let listener =
+            tcp::listen_for_clients(asked).map_err(|error| BindError::new("kafka_bind", asked, error))?;
         let address = listener.local_addr()?;
         let config = tls::kafka_config(certificates.clone()).map_err(ConfigError::from)?;
         let advertised = settings.kafka_address(address.port());
@@ -78,26 +80,39 @@ impl KafkaPort {
 
     /// Accepts clients until the broker begins to stop.
     pub(super) async fn listen(self, broker: Arc<Broker>) {
+        let kind = match self.tls {
+            Some(_) => SocketKind::KafkaTls,
+            None => SocketKind::KafkaPlaintext,
+        };
+        let memory = RequestMemory {
+            batches: broker.metrics_source.in_flight.clone(),
+            others: broker.metrics_source.kafka_requests.clone(),
+        };
         let context = Arc::new(KafkaContext::new(
             Arc::clone(&broker.context),
             Arc::clone(&broker.coordinator),
-            broker.metrics_source.in_flight.clone(),
+            memory,
             broker.handshakes.clone(),
             self.tls,
             self.advertised,
             self.topics,
         ));
-        let sockets = broker.connections.permits.tcp_limit();
-        let unauthenticated = UnauthenticatedConnections::new(sockets);
-        let serve = |listener, external| accept(listener, external, &broker, &context, &unauthenticated);
+        let permits = &broker.connections.permits;
+        let unauthenticated = UnauthenticatedConnections::new(permits.tcp_limit(kind));
+        let serve =
+            |listener, kind, external| accept(listener, kind, external, &broker, &context, &unauthenticated);
         let serve_external = async {
             match self.external {
-                Some((listener, port)) => serve(listener, Some(Arc::new(External::new(port, sockets)))).await,
+                Some((listener, port)) => {
+                    let kind = SocketKind::KafkaExternal;
+                    let external = External::new(port, permits.tcp_limit(kind));
+                    serve(listener, kind, Some(Arc::new(external))).await;
+                }
                 None => std::future::pending().await,
             }
         };
         tokio::select! {
-            () = serve(self.listener, None) => {}
+            () = serve(self.listener, kind, None) => {}
             () = serve_external => {}
             () = broker.context.stopping.reached(Phase::Leaving) => {}
         }
@@ -108,7 +123,8 @@ fn bind_external(settings: &Settings) -> Result<Option<(TcpListener, KafkaExtern
     let Some((asked, (host, port))) = settings.kafka_external_bind.zip(settings.kafka_external_name()) else {
         return Ok(None);
     };
-    let listener = tcp::listen(asked).map_err(|error| BindError::new("kafka_external_bind", asked, error))?;
+    let listener = tcp::listen_for_clients(asked)
+        .map_err(|error| BindError::new("kafka_external_bind", asked, error))?;
     let bound = listener.local_addr()?;
     tracing::info!(kafka_external = %bound, host, port, "the broker listens for Kafka's external clients");
     let key = rand::random();
@@ -125,6 +141,7 @@ fn bind_external(settings: &Settings) -> Result<Option<(TcpListener, KafkaExtern
 
 async fn accept(
     listener: TcpListener,
+    kind: SocketKind,
     external: Option<Arc<External>>,
     broker: &Broker,
     context: &Arc<KafkaContext>,
@@ -143,11 +160,11 @@ async fn accept(
         let Ok(stream) = stream.into_std().map_err(log) else {
             continue;
         };
-        if let Some((permit, admission)) = admit_socket(broker, unauthenticated, address) {
+        if let Some((permit, admission)) = admit_socket(broker, unauthenticated, address, kind) {
+            tcp_buffers::begin_small(&stream);
             let context = Arc::clone(context);
             let external = external.clone();
             runtime.spawn(async move {
-                let _permit = permit;
                 // This registers the socket with the lane's own runtime.
                 if let Ok(stream) = TcpStream::from_std(stream) {
                     connection::serve(
@@ -156,6 +173,7 @@ async fn accept(
                             stream,
                             address,
                             lane,
+                            permit,
                             admission,
                             external,
                         },

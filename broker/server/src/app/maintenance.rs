@@ -1,4 +1,4 @@
-//! The periodic tasks of a running broker: they enlarge UDP buffers, close dead connections, tick logs and groups, and reload changed files.
+//! The periodic tasks of a running broker: they size socket buffers, close dead connections, tick logs and groups, and reload changed files.
 
 use std::{
     fmt::Display,
@@ -62,6 +62,19 @@ pub(super) async fn buffers(broker: Arc<Broker>, handle: Arc<BufferHandle>, stop
             Err(error) => tracing::warn!(%error, "cannot ask for UDP buffers"),
         }
     }
+}
+
+/// Shrinks the buffers of TCP sockets while others want to grow.
+pub(super) async fn tcp_buffers(broker: Arc<Broker>, stop: CancellationToken) {
+    let on_stalled = |closed| {
+        broker.context.metrics.observe_stalled_clients(closed);
+        tracing::info!(
+            closed,
+            "connections of clients that read nothing were closed, because others need their buffers"
+        );
+    };
+    let sharing = broker.connections.permits.buffers.share(on_stalled);
+    stop.run_until_cancelled(sharing).await;
 }
 
 /// The interval between two polls for dead clients.

@@ -127,6 +127,7 @@ impl Server {
             stored_catalogue,
             addresses.quic.port(),
             kafka.as_ref(),
+            lanes::buffer_memory(port.lanes(), buffers),
         )?;
         let lanes = &lanes[..port.lanes()];
         let startup = Startup {
@@ -311,11 +312,15 @@ fn spawn_maintenance(
     buffers: &Arc<BufferHandle>,
     background: &Handle,
     stop: &CancellationToken,
-) -> [JoinHandle<()>; 7] {
+) -> [JoinHandle<()>; 8] {
     [
         background.spawn(essential(
             "UDP buffers",
             maintenance::buffers(Arc::clone(broker), Arc::clone(buffers), stop.clone()),
+        )),
+        background.spawn(essential(
+            "TCP buffers",
+            maintenance::tcp_buffers(Arc::clone(broker), stop.clone()),
         )),
         background.spawn(essential(
             "lost clients",

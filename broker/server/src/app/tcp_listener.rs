@@ -23,10 +23,12 @@ use crate::{
         client_listener::{CLOSE_TIMEOUT, Permits, handshake_and_serve, takes_clients},
     },
     auth::unauthenticated::{Admission, UnauthenticatedConnections},
-    base::{limiter::Permit, metrics::Limit},
+    base::{memory::SocketKind, metrics::Limit},
+    clients::connections::Lacking,
     net::{
         lanes::{self, Lane},
         tcp,
+        tcp_buffers::{self, SocketPermit},
     },
 };
 
@@ -57,10 +59,12 @@ impl TcpClients {
 
     /// Accepts clients until [`Self::close`]. A client that is refused sees its TCP connection end.
     pub(super) async fn accept(self, listener: TcpListener, broker: Arc<Broker>) {
-        let unauthenticated = UnauthenticatedConnections::new(broker.connections.permits.tcp_limit());
+        let unauthenticated =
+            UnauthenticatedConnections::new(broker.connections.permits.tcp_limit(SocketKind::Quic));
         let log = |error| tracing::debug!(%error, "a TCP connection was not accepted");
         while let Some((stream, peer)) = self.closed.run_until_cancelled(tcp::accept(&listener, log)).await {
             if let Some(client) = self.admit(&broker, &unauthenticated, peer) {
+                tcp_buffers::begin_small(&stream);
                 self.tasks.spawn(client.move_to_lane(stream));
             }
         }
@@ -72,14 +76,14 @@ impl TcpClients {
         unauthenticated: &UnauthenticatedConnections,
         peer: SocketAddr,
     ) -> Option<TcpClient> {
-        let (socket, admission) = admit_socket(broker, unauthenticated, peer)?;
+        let (socket, admission) = admit_socket(broker, unauthenticated, peer, SocketKind::Quic)?;
         Some(TcpClient {
             all: self.clone(),
             broker: Arc::clone(broker),
             peer,
             deadline: Instant::now() + FIRST_DATAGRAM_TIMEOUT,
             admission,
-            _socket: socket,
+            socket,
         })
     }
 
@@ -98,30 +102,46 @@ pub(super) fn admit_socket(
     broker: &Broker,
     unauthenticated: &UnauthenticatedConnections,
     peer: SocketAddr,
-) -> Option<(Permit, Admission)> {
+    kind: SocketKind,
+) -> Option<(SocketPermit, Admission)> {
     if !takes_clients(broker) {
         return None;
     }
     let permits = &broker.connections.permits;
-    let admitted = permits
-        .try_acquire_tcp_socket()
-        .ok_or(Limit::TcpSockets)
-        .and_then(|socket| {
-            let must_displace = permits.are_few() && unauthenticated.count() >= FEW_UNAUTHENTICATED;
-            let free_permit = if must_displace {
-                None
-            } else {
-                permits.try_acquire()
-            };
-            let admission = unauthenticated.admit(peer.ip(), free_permit);
-            Ok((socket, admission.ok_or(Limit::Connections)?))
-        });
-    admitted
-        .inspect_err(|limit| {
-            broker.context.metrics.observe_connection_refused();
-            broker.context.limits.record_refusal(*limit);
-        })
-        .ok()
+    let socket = permits.try_acquire_tcp_socket(kind);
+    let socket = socket
+        .inspect_err(|lacking| refuse(broker, kind, Some(*lacking)))
+        .ok()?;
+    let must_displace = permits.are_few() && unauthenticated.count() >= FEW_UNAUTHENTICATED;
+    let free_permit = if must_displace {
+        None
+    } else {
+        permits.try_acquire_for(kind)
+    };
+    let Some(admission) = unauthenticated.admit(peer.ip(), free_permit) else {
+        refuse(broker, kind, None);
+        return None;
+    };
+    Some((socket, admission))
+}
+
+/// Counts a refusal, and logs the remedy for this kind of client. Without `lacking`, it is the connection that got no permit.
+fn refuse(broker: &Broker, kind: SocketKind, lacking: Option<Lacking>) {
+    broker.context.metrics.observe_connection_refused();
+    let limits = &broker.context.limits;
+    let limit = lacking.map_or(Limit::Connections, |_| Limit::TcpSockets);
+    let advice = match (kind, lacking) {
+        (SocketKind::Quic, None | Some(Lacking::Memory)) => return limits.record_refusal(limit),
+        (SocketKind::Quic, Some(Lacking::Descriptors)) => {
+            "Felix's clients over TCP are refused; raise the limit of open files, or connect over UDP, which needs none"
+        }
+        (_, None) => "Kafka's clients are refused; raise max_connections",
+        (_, Some(Lacking::Memory)) => {
+            "Kafka's clients are refused; raise the memory limit, or set many_connections"
+        }
+        (_, Some(Lacking::Descriptors)) => "Kafka's clients are refused; raise the limit of open files",
+    };
+    limits.record_refusal_with(limit, advice);
 }
 
 /// One admitted socket.
@@ -132,7 +152,7 @@ struct TcpClient {
     /// When the first datagram must be complete.
     deadline: Instant,
     admission: Admission,
-    _socket: Permit,
+    socket: SocketPermit,
 }
 
 impl TcpClient {
@@ -148,7 +168,8 @@ impl TcpClient {
 
     /// Serves the socket, and closes it.
     async fn run(self, greeting: Greeting, lane: Lane) {
-        let endpoint = match Endpoint::tcp_server(greeting, Arc::clone(&self.all.config)) {
+        let config = Arc::clone(&self.all.config);
+        let endpoint = match Endpoint::tcp_server_with(greeting, config, |half| self.socket.send_half(half)) {
             Ok(endpoint) => endpoint,
             Err(error) => {
                 return tracing::debug!(peer = %self.peer, %error, "a TCP connection got no endpoint");

@@ -34,10 +34,25 @@ impl Limiter {
 
     /// Takes `number` permits, all or none.
     pub(crate) fn try_acquire_many(&self, number: usize) -> Option<Permit> {
-        let more = |count| (count + number <= self.limit).then_some(count + number);
-        self.count.fetch_update(Relaxed, Relaxed, more).ok()?;
+        let mut permit = self.empty_permit();
+        self.try_grow(&mut permit, number).then_some(permit)
+    }
+
+    /// A permit for nothing, which can grow.
+    pub(crate) fn empty_permit(&self) -> Permit {
         let count = Arc::clone(&self.count);
-        Some(Permit { count, number })
+        Permit { count, number: 0 }
+    }
+
+    /// Makes one of this limiter's permits stand for at least `number`, if that many are free. Returns whether it does.
+    pub(crate) fn try_grow(&self, permit: &mut Permit, number: usize) -> bool {
+        let missing = number.saturating_sub(permit.number);
+        let more = |count| (count + missing <= self.limit).then_some(count + missing);
+        let has_grown = self.count.fetch_update(Relaxed, Relaxed, more).is_ok();
+        if has_grown {
+            permit.number += missing;
+        }
+        has_grown
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -50,12 +65,21 @@ impl Limiter {
 }
 
 impl Permit {
+    pub(crate) const fn number(&self) -> usize {
+        self.number
+    }
+
     /// Returns all but `number` of the permits.
     pub(crate) fn shrunk_to(mut self, number: usize) -> Self {
+        self.shrink_to(number);
+        self
+    }
+
+    /// Like [`Self::shrunk_to`], in place.
+    pub(crate) fn shrink_to(&mut self, number: usize) {
         let spare = self.number.saturating_sub(number);
         self.count.fetch_sub(spare, Relaxed);
         self.number -= spare;
-        self
     }
 }
 

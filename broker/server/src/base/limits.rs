@@ -42,13 +42,18 @@ impl Limits {
 
     /// Something was refused because a limit was reached.
     pub(crate) fn record_refusal(&self, limit: Limit) {
+        self.record_refusal_with(limit, advice(limit));
+    }
+
+    /// Like [`Self::record_refusal`], with advice that fits this refusal better than the limit's own.
+    pub(crate) fn record_refusal_with(&self, limit: Limit, advice: &str) {
         self.metrics.observe_limit(limit);
         // Unauthenticated clients must not be able to make the broker probe its accepted clients.
         if !matches!(limit, Limit::Unauthenticated) {
             self.request_reclaim();
         }
         if self.claim_log_line(limit, self.clock.uptime()) {
-            tracing::warn!(limit = limit.name(), "the broker is full: {}", advice(limit));
+            tracing::warn!(limit = limit.name(), "the broker is full: {advice}");
         }
     }
 
@@ -83,13 +88,13 @@ const fn advice(limit: Limit) -> &'static str {
             "clients that connect have to try again; if this lasts, give the broker more processor time, or a larger memory_budget"
         }
         Limit::Connections => {
-            "clients are refused; raise max_connections, and memory_budget, which bounds it"
+            "clients are refused; raise max_connections, or raise memory_budget or set many_connections if memory allows fewer"
         }
         Limit::ConnectionsPerIdentity => {
             "further clients of an identity are refused; close some of its connections, or raise limits.connectionsPerIdentity"
         }
         Limit::TcpSockets => {
-            "clients over TCP are refused; raise memory_budget or the limit of open files, or connect over UDP, which needs less of both"
+            "Felix's clients over TCP are refused; raise the memory limit, set many_connections, or connect over UDP, which needs a third of the memory"
         }
         Limit::Unauthenticated => {
             "connections that have not shown a token yet, or over TCP their hello, displace each other; if this lasts, look for who floods the port"

@@ -1,5 +1,7 @@
 //! The memory budget: how large it is, its shares, and the permits for batches in flight.
 
+mod sockets;
+
 use std::{
     fs,
     path::Path,
@@ -11,6 +13,8 @@ use std::{
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+pub(crate) use sockets::{KERNEL_BYTES, SMALL_BUFFER_BYTES, SocketKind, SocketMemory};
+
 /// The budget without a cgroup limit, when the broker cannot know what the machine can spare. It is enough for a few streams.
 const DEFAULT_BUDGET: u64 = 512 << 20;
 /// A cgroup without a limit reports a huge number, so anything above this counts as no limit.
@@ -21,9 +25,7 @@ const NO_LIMIT: u64 = 1 << 50;
 pub(crate) const OWN_STREAMS: usize = 2;
 /// Memory of one connection: QUIC and TLS state, tasks, and its [`OWN_STREAMS`]. `tests/small_pod` measures 42,369 bytes without QUIC
 /// streams.
-const CONNECTION_BYTES: u64 = (42 << 10) + OWN_STREAMS as u64 * STREAM_BYTES;
-/// Memory that a connection over TCP takes in addition: its buffers, and an endpoint with its task.
-const TCP_SOCKET_BYTES: u64 = felix_quic::tcp::BUFFER_BYTES as u64 + (8 << 10);
+pub(crate) const CONNECTION_BYTES: u64 = (42 << 10) + OWN_STREAMS as u64 * STREAM_BYTES;
 /// Memory of one open QUIC stream: its task, its QUIC state, and either a cursor or a publisher with the shard's producer state.
 pub(crate) const STREAM_BYTES: u64 = 8 << 10;
 /// Bytes that a handshake takes beside the connection: TLS messages and keys of its own.
@@ -37,7 +39,7 @@ const HANDSHAKE_BYTES: u64 = 32 << 10;
 /// | in flight | 1 | batches being read from publishers |
 /// | send | 2 | what QUIC holds until subscribers acknowledge it, and the batches that this pins |
 /// | receive | 2 | what QUIC has received and nobody has read yet |
-/// | connections | 5 | three quarters for connections and their TCP sockets, and one for their QUIC streams beyond two each |
+/// | connections | 5 | three quarters for connections and for TCP sockets beyond [`SocketMemory`], and one for their QUIC streams beyond two each |
 /// | handshakes | 1 | connections that are not established yet |
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Budget {
@@ -49,6 +51,10 @@ pub(crate) struct Budget {
     pub(crate) handshakes: u64,
     /// What a broker with peers sets aside before the rest is divided.
     pub(crate) peers: u64,
+    /// The part of `connections` that is for QUIC streams.
+    streams: u64,
+    /// This comes on top of the budget, because most of it is the kernel's.
+    pub(crate) sockets: SocketMemory,
 }
 
 impl Budget {
@@ -63,6 +69,8 @@ impl Budget {
             connections: 5 * part,
             handshakes: part,
             peers: 0,
+            streams: 5 * part / 4,
+            sockets: SocketMemory::beside(total),
         }
     }
 
@@ -71,26 +79,48 @@ impl Budget {
         let peers = total / 8;
         Self {
             peers,
+            sockets: SocketMemory::beside(total),
             ..Self::new(total - peers)
         }
     }
 
-    /// Maximum number of connections that fit into their share, beside this number of TCP sockets.
-    pub(crate) fn max_connections(&self, tcp_sockets: usize) -> usize {
-        let left = (self.connections * 3 / 4).saturating_sub(tcp_sockets as u64 * TCP_SOCKET_BYTES);
+    /// Moves three parts of 16 from the rings to the connections, and gives sockets more memory beside the budget.
+    pub(crate) const fn for_many_connections(self) -> Self {
+        let moved = self.connections / 5 * 3;
+        Self {
+            rings: self.rings - moved,
+            connections: self.connections + moved,
+            sockets: self.sockets.enlarged(),
+            ..self
+        }
+    }
+
+    /// Maximum number of QUIC connections that fit into their share, beside TCP sockets of this many bytes.
+    pub(crate) fn max_connections(&self, socket_bytes: u64) -> usize {
+        let left = (self.connections - self.streams).saturating_sub(self.sockets.excess(socket_bytes));
         to_usize(left / CONNECTION_BYTES)
     }
 
-    /// Maximum number of connections over TCP, beside this number over UDP. A quarter of what these leave is reserved for more of
-    /// them, so that clients that fall back to TCP in a moment without UDP do not lock the others out.
-    pub(crate) fn max_tcp_connections(&self, over_udp: usize) -> usize {
-        let left = (self.connections * 3 / 4).saturating_sub(over_udp as u64 * CONNECTION_BYTES);
-        to_usize(left * 3 / 4 / (CONNECTION_BYTES + TCP_SOCKET_BYTES))
+    /// Bytes of their share that connections over TCP may take, beside this number over UDP. An eighth of what these leave is reserved
+    /// for more of them, so that clients that fall back to TCP in a moment without UDP do not lock the others out.
+    pub(crate) const fn room_for_tcp(&self, over_udp: usize) -> u64 {
+        (self.connections - self.streams).saturating_sub(over_udp as u64 * CONNECTION_BYTES) * 7 / 8
+    }
+
+    /// Maximum number of connections if all are of this kind.
+    pub(crate) fn max_tcp_connections(&self, kind: SocketKind) -> usize {
+        let room = self.room_for_tcp(0);
+        let all = room + self.sockets.small;
+        to_usize(if kind == SocketKind::Quic {
+            (all / (CONNECTION_BYTES + kind.bytes())).min(room / CONNECTION_BYTES)
+        } else {
+            all / kind.bytes()
+        })
     }
 
     /// Maximum number of open QUIC streams beyond [`OWN_STREAMS`] of each connection, all connections together.
     pub(crate) fn max_streams(&self) -> usize {
-        to_usize(self.connections / 4 / STREAM_BYTES)
+        to_usize(self.streams / STREAM_BYTES)
     }
 
     /// Maximum number of concurrent handshakes.
@@ -103,10 +133,15 @@ impl Budget {
         self.in_flight / 2
     }
 
-    /// The memory of this number of connections, TCP sockets and QUIC streams.
-    pub(crate) fn connections_used(connections: usize, tcp_sockets: usize, streams: usize) -> u64 {
+    /// What this number of QUIC connections, bytes of TCP sockets and QUIC streams take of the share for connections.
+    pub(crate) const fn connections_used(
+        &self,
+        connections: usize,
+        socket_bytes: u64,
+        streams: usize,
+    ) -> u64 {
         connections as u64 * CONNECTION_BYTES
-            + tcp_sockets as u64 * TCP_SOCKET_BYTES
+            + self.sockets.excess(socket_bytes)
             + streams as u64 * STREAM_BYTES
     }
 
@@ -281,9 +316,10 @@ mod tests {
 
     #[test]
     fn shares_add_up() {
-        let budget = Budget::new(1001);
-        let sum = budget.rings + budget.in_flight + budget.send + budget.receive;
-        assert_eq!(sum + budget.connections + budget.handshakes, 1001);
+        for budget in [Budget::new(1001), Budget::new(1001).for_many_connections()] {
+            let sum = budget.rings + budget.in_flight + budget.send + budget.receive;
+            assert_eq!(sum + budget.connections + budget.handshakes, 1001);
+        }
     }
 
     #[test]
@@ -291,11 +327,7 @@ mod tests {
         // Of a control group of 512 MiB.
         let budget = Budget::new(256 << 20);
         assert!(budget.max_connections(0) >= 1000, "{}", budget.max_connections(0));
-        assert!(
-            budget.max_tcp_connections(0) >= 135,
-            "{}",
-            budget.max_tcp_connections(0)
-        );
+        assert!(budget.max_tcp_connections(SocketKind::Quic) >= 750);
         assert!(budget.max_streams() >= 2000, "{}", budget.max_streams());
         assert!(budget.max_handshakes() >= 500, "{}", budget.max_handshakes());
     }

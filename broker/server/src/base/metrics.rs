@@ -40,6 +40,7 @@ pub(crate) struct Metrics {
     pub(crate) delivery: LatencyHistogram,
     pub(crate) connections_refused: Counter,
     pub(crate) lost_clients: Counter,
+    pub(crate) stalled_clients: Counter,
     pub(crate) shed_requests: Counter,
     pub(crate) limited: [Counter; Limit::ALL.len()],
     /// Seconds in which each kind of memory was short.
@@ -89,6 +90,11 @@ impl Metrics {
     /// Connections were closed whose clients had vanished without closing them.
     pub(crate) fn observe_lost_clients(&self, number: u64) {
         self.lost_clients.inc_by(number);
+    }
+
+    /// Connections were closed whose clients read nothing while others needed their memory.
+    pub(crate) fn observe_stalled_clients(&self, number: u64) {
+        self.stalled_clients.inc_by(number);
     }
 
     /// A limit was reached.

@@ -186,8 +186,10 @@ settings! {
     memory_budget: Option<Bytes> = None;
     /// Size of the largest record, with key and headers.
     max_record_bytes: Bytes = Some("1MiB");
-    /// Maximum number of connected clients. A small memory_budget allows fewer, and one over TCP needs as much of it as six over UDP.
+    /// Maximum number of connections of Felix's and Kafka's clients together. A small memory_budget allows fewer.
     max_connections: u32 = Some("10000");
+    /// Whether connections get half of memory_budget instead of 5/16. The rings of streams then get 2/16 instead of 5/16. Unset: false.
+    many_connections: Option<bool> = None;
     /// Time in milliseconds after which a subscription with policy block is ended if it makes publishers wait and takes
     /// less than 16 KiB/s.
     block_timeout_ms: Millis = Some("20000");

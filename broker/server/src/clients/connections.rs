@@ -15,7 +15,6 @@ use std::{
 
 use felix_quic::{Connection, VarInt};
 use parking_lot::Mutex;
-use rustix::process::{Resource, getrlimit};
 
 use crate::{
     base::{
@@ -30,8 +29,8 @@ use crate::{
 };
 pub(crate) use liveness::ROUND as POLLS_PER_ROUND;
 use liveness::{Liveness, ProbeAction};
-use permits::ConnectionPermits;
-use windows::{PARKED_WINDOW, Parking, ReceiveWindow, Windows};
+pub(crate) use permits::{ConnectionPermits, Lacking};
+use windows::{PARKED_WINDOW, Parking, ReceiveWindow, Windows, beside_unwritten};
 
 /// While a receive window has a debt (see [`ReceiveWindow`]), it is adjusted at the latest after this many bytes were read.
 const ADJUST_AFTER_BYTES: u64 = 64 << 10;
@@ -114,7 +113,8 @@ pub(crate) struct ConnectionState {
 }
 
 impl Connections {
-    pub(crate) fn new(limit: usize, lanes: u8, budget: &Budget, in_flight: InFlight) -> Self {
+    pub(crate) fn new(permits: ConnectionPermits, lanes: u8, budget: &Budget, in_flight: InFlight) -> Self {
+        let limit = permits.limit();
         let parking = parking_share(budget.receive);
         let mut former = Totals::default();
         former.lanes.resize(usize::from(lanes), LaneTotals::default());
@@ -126,7 +126,7 @@ impl Connections {
             former,
         };
         Self {
-            permits: ConnectionPermits::new(limit, *budget, getrlimit(Resource::Nofile).current),
+            permits,
             in_flight,
             registry: Arc::new(Mutex::new(registry)),
         }
@@ -313,7 +313,10 @@ impl Entry {
                 self.reads.due.store(due, Relaxed);
             }
             Role::Subscribe => {
-                let window = windows.of(self.subscriptions > 0);
+                let mut window = windows.of(self.subscriptions > 0);
+                if self.connection.is_over_tcp() {
+                    window = beside_unwritten(window);
+                }
                 self.connection.set_send_window(window);
             }
         }

@@ -21,7 +21,7 @@ use super::{
     context::KafkaContext,
     dispatch::dispatch,
     external::{External, Route},
-    input::{Input, SMALL_REQUEST_BYTES},
+    input::{Input, MEDIUM_REQUEST_BYTES, SMALL_REQUEST_BYTES},
     output::{Queued, Response, write_responses},
     request::Request,
     sasl::Login,
@@ -29,6 +29,7 @@ use super::{
 use crate::{
     auth::{link::Socket, unauthenticated::Admission},
     base::{metrics::Limit, shutdown::Phase},
+    net::tcp_buffers::SocketPermit,
 };
 
 /// Timeout from the start of a connection to its first request, and to its token if it needs one.
@@ -47,6 +48,7 @@ pub(crate) struct Accepted {
     pub(crate) stream: TcpStream,
     pub(crate) address: SocketAddr,
     pub(crate) lane: u8,
+    pub(crate) permit: SocketPermit,
     pub(crate) admission: Admission,
     /// The external port, if the socket has come through that.
     pub(crate) external: Option<Arc<External>>,
@@ -56,7 +58,8 @@ pub(crate) struct Accepted {
 pub(crate) async fn serve(context: Arc<KafkaContext>, mut accepted: Accepted) {
     let _task = context.broker.stopping.subscription_tasks.token();
     let greet_by = Instant::now() + GREETING_TIMEOUT;
-    let route = route(&context, &mut accepted, greet_by).await;
+    // What only some connections need, or only at first, is boxed, so that the task of an idle one stays small.
+    let route = Box::pin(route(&context, &mut accepted, greet_by)).await;
     let address = accepted.address;
     let served = async {
         let metrics = context.metrics();
@@ -64,12 +67,13 @@ pub(crate) async fn serve(context: Arc<KafkaContext>, mut accepted: Accepted) {
             None => None,
             Some(Route::Here { hello, .. }) => Some(hello),
             Some(Route::Elsewhere(relay)) => {
-                return counted(&metrics.relayed, relay.run(&context, accepted.stream)).await;
+                let relaying = Box::pin(relay.run(&context, accepted.stream, &accepted.permit));
+                return counted(&metrics.relayed, relaying).await;
             }
         };
         counted(
             &metrics.connections,
-            open_and_serve(&context, accepted, hello, greet_by),
+            Box::pin(open_and_serve(&context, accepted, hello, greet_by)),
         )
         .await
     };
@@ -137,10 +141,12 @@ async fn open_and_serve(
         stream,
         address,
         lane,
+        permit,
         admission,
         external,
     } = accepted;
     let local = stream.local_addr()?;
+    let stream = permit.stream(stream);
     let is_external = external.is_some();
     let connection = |server_name: Option<&str>| {
         let host = server_name.map_or_else(|| local.ip().to_canonical().to_string(), str::to_owned);
@@ -165,10 +171,15 @@ async fn open_and_serve(
         context.broker.limits.record_refusal(Limit::Handshakes);
         return Ok(());
     };
-    let accepting = match hello {
-        Some(hello) => StartHandshake::from_parts(*hello, stream).into_stream(Arc::clone(acceptor.config())),
-        None => acceptor.accept(stream),
-    };
+    let accepting = Box::pin(async {
+        let accepting = match hello {
+            Some(hello) => {
+                StartHandshake::from_parts(*hello, stream).into_stream(Arc::clone(acceptor.config()))
+            }
+            None => acceptor.accept(stream),
+        };
+        accepting.await.map(Box::new)
+    });
     let stream = tokio::select! {
         accepted = time::timeout_at(greet_by, accepting) => accepted.map_err(|_| Closed::Slow)?,
         closed = interrupted(context, &admission, is_external) => return Err(closed),
@@ -222,7 +233,7 @@ impl Connection<'_> {
         let permits = Semaphore::new(MAX_PENDING as usize);
         let (queue, responses) = mpsc::unbounded_channel();
         let mut writing = pin!(write_responses(context, writer, responses));
-        let input = Input::new(reader, context.in_flight.for_connection());
+        let input = Input::new(reader, context);
         let closed = tokio::select! {
             biased;
             closed = interrupted(context, admission, self.is_external) => closed,
@@ -242,10 +253,12 @@ impl Connection<'_> {
     ) -> Result<(), Closed> {
         while let Ok(permit) = permits.acquire().await {
             let response = match self.greet_by {
-                Some(deadline) => self.greet(&mut input, permits, deadline).await?,
+                Some(deadline) => Box::pin(self.greet(&mut input, permits, deadline)).await?,
                 None => self.next_response(&mut input, permits).await?,
             };
-            queue.send((response, permit)).map_err(|_| Closed::Ended)?;
+            queue
+                .send((Box::new(response), permit))
+                .map_err(|_| Closed::Ended)?;
             self.login.check()?;
             tokio::task::consume_budget().await;
         }
@@ -266,8 +279,14 @@ impl Connection<'_> {
             self.keep()?;
             return self.respond(input, permits, length).await;
         }
-        // A client without a token may send only small requests, which take no shared memory.
-        check_length(length, SMALL_REQUEST_BYTES.into())?;
+        // A client without a token must not take memory that others wait for. Its token counts as a handshake.
+        check_length(length, MEDIUM_REQUEST_BYTES.into())?;
+        let handshakes = usize::from(length > SMALL_REQUEST_BYTES);
+        let Some(_handshake) = self.context.handshakes.try_acquire_many(handshakes) else {
+            self.context.broker.limits.record_refusal(Limit::Handshakes);
+            return Err(Closed::Ended);
+        };
+        input.is_paid_for = true;
         let response = time::timeout_at(deadline, self.respond(input, permits, length)).await;
         if self.login.has_session() {
             self.keep()?;

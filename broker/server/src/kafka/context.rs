@@ -20,6 +20,8 @@ use crate::{
 pub(crate) struct KafkaContext {
     pub(super) broker: Arc<BrokerContext>,
     pub(super) in_flight: InFlight,
+    /// See [`RequestMemory::others`].
+    pub(super) other_requests: InFlight,
     pub(super) handshakes: Limiter,
     pub(super) passwords: Arc<Passwords>,
     /// `None` with `kafka_plaintext`.
@@ -30,6 +32,14 @@ pub(crate) struct KafkaContext {
     pub(super) topics: TopicSwitches,
     /// When an outage has first kept this broker from finalizing the upgrade for a packed header.
     pub(super) packing_fails_since: OnceLock<Instant>,
+}
+
+/// The memory for requests that are being read.
+pub(crate) struct RequestMemory {
+    /// For Produce requests, and for all large ones.
+    pub(crate) batches: InFlight,
+    /// For the others, so that consumers never wait for producers.
+    pub(crate) others: InFlight,
 }
 
 /// What the broker's settings say about topics.
@@ -45,7 +55,7 @@ impl KafkaContext {
     pub(crate) fn new(
         broker: Arc<BrokerContext>,
         coordinator: Arc<Coordinator>,
-        in_flight: InFlight,
+        memory: RequestMemory,
         handshakes: Limiter,
         tls: Option<TlsAcceptor>,
         advertised: Option<String>,
@@ -53,7 +63,8 @@ impl KafkaContext {
     ) -> Self {
         Self {
             broker,
-            in_flight,
+            in_flight: memory.batches,
+            other_requests: memory.others,
             handshakes,
             passwords: Passwords::new(),
             tls,

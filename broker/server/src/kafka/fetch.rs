@@ -51,7 +51,7 @@ pub(super) async fn fetch(client: &Client, request: FetchRequest) -> FetchRespon
     let mut readings: Vec<_> = partitions
         .map(|(asked, partition)| Reading::new(client, *asked, partition.as_ref().map_err(|error| *error)))
         .collect();
-    gather(&mut readings, min_bytes, max_bytes, deadline).await;
+    gather(client, &mut readings, min_bytes, max_bytes, deadline).await;
 
     let mut fetched = readings
         .into_iter()
@@ -94,7 +94,13 @@ async fn find_all(
     found
 }
 
-async fn gather(readings: &mut [Reading<'_>], min_bytes: usize, max_bytes: usize, deadline: Instant) {
+async fn gather(
+    client: &Client,
+    readings: &mut [Reading<'_>],
+    min_bytes: usize,
+    max_bytes: usize,
+    deadline: Instant,
+) {
     loop {
         // Made before the round, so that no wake-up between reading and waiting is missed.
         let mut changes: Vec<_> = readings
@@ -106,6 +112,8 @@ async fn gather(readings: &mut [Reading<'_>], min_bytes: usize, max_bytes: usize
             let mut bytes = readings.iter().map(Reading::bytes).sum::<usize>();
             for reading in readings.iter_mut() {
                 let before = reading.bytes();
+                let most = client.broker.disk_reads.limit_while_short();
+                let max_bytes = most.map_or(max_bytes, |most| max_bytes.min(most as usize));
                 reading
                     .read(Room {
                         bytes: max_bytes.saturating_sub(bytes),

@@ -30,6 +30,8 @@ use crate::{
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for a blocked response after the broker has begun to stop, because acks may wait behind it.
 const SHUTDOWN_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The most bytes of a blocked response of which TLS holds a copy.
+const ENCRYPTED_BYTES: u64 = 64 << 10;
 
 pub(super) enum Response {
     Ready(Vec<Bytes>),
@@ -37,8 +39,8 @@ pub(super) enum Response {
     Produce(PendingProduce),
 }
 
-/// A response with its request's permits, which bound the queue.
-pub(super) type Queued<'a> = (Response, SemaphorePermit<'a>);
+/// A response with its request's permits, which bound the queue. It is boxed, because an empty queue has room for 32.
+pub(super) type Queued<'a> = (Box<Response>, SemaphorePermit<'a>);
 
 /// Writes responses until the queue ends.
 pub(super) async fn write_responses(
@@ -48,7 +50,7 @@ pub(super) async fn write_responses(
 ) -> Result<(), Closed> {
     let mut refusals = Refusals::default();
     while let Some((response, _permit)) = queue.recv().await {
-        let chunks = match response {
+        let chunks = match *response {
             Response::Ready(chunks) => chunks,
             Response::Produce(pending) => pending.finish(context, &mut refusals).await?,
         };
@@ -83,10 +85,10 @@ async fn write(
 
 /// Counts the memory of a blocked response. Completes when others have waited for that memory for too long.
 async fn hold(context: &BrokerContext, chunks: &[Bytes], written: &AtomicU64) {
-    let bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
+    let bytes: u64 = chunks.iter().map(|chunk| chunk.len() as u64).sum();
     let memory = &context.memory;
     let reads = &context.disk_reads;
-    let _held = (memory.hold(bytes), reads.hold(bytes));
+    let _held = (memory.hold(bytes + bytes.min(ENCRYPTED_BYTES)), reads.hold(bytes));
     let others_wait = || memory.keeps_publishers_out() || reads.are_held_up();
     let blocks_others = StallTimeout::new(context.block_timeout, MIN_BLOCKING_THROUGHPUT)
         .expired(|| (others_wait(), written.load(Relaxed)));

@@ -58,6 +58,11 @@ fn by_default(cores: usize, limit: Option<u64>, buffers: u64) -> u8 {
     u8::try_from(lanes).unwrap_or(u8::MAX).clamp(1, MAX_DEFAULT_LANES)
 }
 
+/// The most memory that the sockets of this many lanes take, in bytes.
+pub(crate) const fn buffer_memory(lanes: usize, buffers: udp::Buffers) -> u64 {
+    lanes as u64 * CHARGED * (buffers.receive.granted + buffers.send.granted)
+}
+
 /// Clamps a number of lanes to the allowed range.
 pub(crate) fn bounded(lanes: usize) -> u8 {
     u8::try_from(lanes).unwrap_or(u8::MAX).clamp(1, MAX_LANES)

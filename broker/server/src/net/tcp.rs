@@ -12,7 +12,7 @@ use tokio::{net::TcpStream, task, time};
 use crate::{
     base::settings::Settings,
     net::{
-        lanes,
+        lanes, tcp_buffers,
         udp::{self, BindError},
     },
 };
@@ -54,7 +54,12 @@ pub(crate) fn bind_beside(
     let (sockets, listener) = listen_at_same_port(
         address,
         sockets,
-        |sockets| sockets.first().map(listen_beside).transpose(),
+        |sockets| {
+            sockets
+                .first()
+                .map(|first| listen_for_clients(first.local_addr()?))
+                .transpose()
+        },
         || udp::bind(address, lanes),
     )?;
     match listener.map_err(|error| BindError::new("quic_bind (TCP)", address, error)) {
@@ -98,10 +103,15 @@ fn listen_at_same_port<Sockets, Listener>(
 }
 
 fn listen_beside(socket: &UdpSocket) -> io::Result<TcpListener> {
-    listen(socket.local_addr()?)
+    listen(socket.local_addr()?, |_| {})
 }
 
-pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+/// A listener whose sockets are to begin with small buffers.
+pub(crate) fn listen_for_clients(address: SocketAddr) -> io::Result<TcpListener> {
+    listen(address, tcp_buffers::offer_small_window)
+}
+
+fn listen(address: SocketAddr, prepare: impl FnOnce(&Socket)) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     if address.is_ipv6() {
         socket.set_only_v6(false)?;
@@ -109,6 +119,7 @@ pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     // The connections of a former process may still be in TIME_WAIT.
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
+    prepare(&socket);
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
     Ok(socket.into())

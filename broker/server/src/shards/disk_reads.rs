@@ -101,11 +101,7 @@ impl DiskReads {
     pub(crate) async fn read(&self, reader: &mut Reader, from: Offset, credit: u64) -> io::Result<Read> {
         let permit = Self::permit(&self.reads).await?;
         self.wait_for_capacity().await;
-        let most = if self.memory.is_full() || self.memory.held_by_writes() > self.memory.budget() / 4 {
-            SMALL_READ
-        } else {
-            self.chunk_bytes()
-        };
+        let most = self.limit_while_short().unwrap_or_else(|| self.chunk_bytes());
         let bytes = credit.min(most);
         let _counted = self.memory.hold(bytes);
         let mut moved = reader.clone();
@@ -115,6 +111,13 @@ impl DiskReads {
         let (read, moved, _permit) = reading.await?;
         *reader = moved;
         read
+    }
+
+    /// The most bytes to read at once, while memory is full or slow subscribers hold much of it. With small reads, it takes thousands
+    /// of them to hold up the others.
+    pub(crate) fn limit_while_short(&self) -> Option<u64> {
+        (self.memory.is_full() || self.memory.held_by_writes() > self.memory.budget() / 4)
+            .then_some(SMALL_READ)
     }
 
     /// Waits until there is memory for more that may have to wait for its subscriber.

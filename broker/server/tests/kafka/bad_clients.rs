@@ -86,7 +86,7 @@ async fn batches_that_unpack_to_gigabytes_are_refused_while_others_are_stored() 
 
 #[tokio::test]
 async fn silent_sockets_displace_each_other_and_lock_nobody_out() {
-    let (broker, mut early) = broker_of(smallest_budget, json!({})).await;
+    let (broker, mut early) = broker_of(|settings| settings.max_connections = 16, json!({})).await;
     early.metadata().await;
     let mut silent = Vec::new();
     for _ in 0..50 {

@@ -1,4 +1,4 @@
-//! A broker as a process in a control group of 512 MiB: many clients, slow ones, blocked ones and hostile ones. Memory
+//! A broker as a process in a control group of 512 MiB or 1 GiB: many clients, slow ones, blocked ones and hostile ones. Memory
 //! holds, every loss is reported, and good clients are served. Needs root, for the control group.
 
 #![allow(
@@ -7,6 +7,7 @@
     reason = "a failed expectation is how a test fails"
 )]
 
+mod crowd;
 mod durable;
 mod hostile;
 mod many;

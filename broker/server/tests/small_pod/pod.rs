@@ -29,6 +29,7 @@ pub(crate) struct Pod {
 struct Group {
     path: PathBuf,
     version: u8,
+    limit_bytes: u64,
 }
 
 impl Pod {
@@ -126,8 +127,36 @@ impl Pod {
         line.trim().trim_end_matches(" kB").trim().parse::<u64>().unwrap() << 10
     }
 
-    /// What must hold at the end of each test: nobody was killed, and every share of the budget holds.
+    /// All that the control group is charged at present, in bytes.
+    pub(crate) fn charged_bytes(&self) -> u64 {
+        match self.group.version {
+            1 => self.group.number("memory.usage_in_bytes") + self.socket_bytes(),
+            _ => self.group.number("memory.current"),
+        }
+    }
+
+    /// What the kernel holds in the broker's sockets, in bytes. Version 1 counts only those of TCP.
+    pub(crate) fn socket_bytes(&self) -> u64 {
+        match self.group.version {
+            1 => self.group.number("memory.kmem.tcp.usage_in_bytes"),
+            _ => self.group.field("memory.stat", "sock "),
+        }
+    }
+
+    /// What must hold at the end of each test. It stops the broker.
     pub(crate) async fn check(self) {
+        self.check_memory().await;
+        eprintln!(
+            "resident {} MiB, at most charged {} MiB of {}, with sockets",
+            self.resident_bytes() >> 20,
+            self.group.peak() >> 20,
+            self.group.limit_bytes >> 20,
+        );
+        assert!(self.broker.terminate().await.success());
+    }
+
+    /// Nobody was killed, and every share of the budget holds.
+    pub(crate) async fn check_memory(&self) {
         let text = self.broker.metrics_text().await;
         for share in [
             "rings",
@@ -145,12 +174,9 @@ impl Pod {
             assert!(used <= budget, "{share}: {used} of {budget}");
         }
         assert_eq!(self.group.kills(), 0, "somebody was killed for want of memory");
-        eprintln!(
-            "resident {} MiB, at most charged {} MiB of 512",
-            self.resident_bytes() >> 20,
-            self.group.peak().unwrap_or_default() >> 20
-        );
-        assert!(self.broker.terminate().await.success());
+        // Version 1 would not kill for the memory of sockets, as version 2 does.
+        let taken = self.resident_bytes() + self.socket_bytes();
+        assert!(taken <= self.group.limit_bytes, "{taken} bytes with sockets");
     }
 }
 
@@ -172,6 +198,7 @@ impl Group {
         let group = Self {
             path: top.join(name),
             version,
+            limit_bytes,
         };
         fs::create_dir(&group.path).expect("making a control group needs root and the memory controller");
         let limit = if version == 1 {
@@ -183,6 +210,9 @@ impl Group {
         if version == 2 {
             // Absent where the kernel has no swap.
             fs::write(group.path.join("memory.swap.max"), "0").ok();
+        } else {
+            // Version 1 counts sockets apart, and only under a limit. This one is too high to hold anything back.
+            fs::write(group.path.join("memory.kmem.tcp.limit_in_bytes"), "1T").unwrap();
         }
         group
     }
@@ -193,18 +223,26 @@ impl Group {
         } else {
             "memory.events"
         };
-        let text = fs::read_to_string(self.path.join(file)).unwrap();
-        let line = text.lines().find_map(|line| line.strip_prefix("oom_kill "));
-        line.expect("the kernel counts kills").trim().parse().unwrap()
+        self.field(file, "oom_kill ")
     }
 
-    fn peak(&self) -> Option<u64> {
-        let file = if self.version == 1 {
-            "memory.max_usage_in_bytes"
-        } else {
-            "memory.peak"
-        };
-        fs::read_to_string(self.path.join(file)).ok()?.trim().parse().ok()
+    /// The highest charge, with sockets. In version 1 it is the sum of two peaks, which may have had different times.
+    fn peak(&self) -> u64 {
+        match self.version {
+            1 => self.number("memory.max_usage_in_bytes") + self.number("memory.kmem.tcp.max_usage_in_bytes"),
+            _ => self.number("memory.peak"),
+        }
+    }
+
+    /// 0 if the kernel is too old for the file.
+    fn number(&self, file: &str) -> u64 {
+        fs::read_to_string(self.path.join(file)).map_or(0, |text| text.trim().parse().unwrap())
+    }
+
+    fn field(&self, file: &str, prefix: &str) -> u64 {
+        let text = fs::read_to_string(self.path.join(file)).unwrap();
+        let line = text.lines().find_map(|line| line.strip_prefix(prefix));
+        line.expect("the kernel has the field").trim().parse().unwrap()
     }
 }
 

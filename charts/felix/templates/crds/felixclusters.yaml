@@ -499,6 +499,9 @@ spec:
                     - debug
                     - trace
                     type: string
+                  manyConnections:
+                    description: Whether connections get half of the memory budget instead of 5/16. Rings then get 2/16 instead of 5/16. Off by default.
+                    type: boolean
                   maxConnections:
                     default: 10000
                     description: Maximum number of client connections to a broker. 10000 by default.

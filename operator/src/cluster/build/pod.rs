@@ -37,6 +37,8 @@ const CONFIG_VOLUME: &str = "config";
 const HOLD_VARIABLE: &str = "HOLD_FELIX_FORMATS_AT";
 /// Passes `spec.config.busyPollMicroseconds`. Brokers of 0.2.0 ignore this variable too.
 const BUSY_POLL_VARIABLE: &str = "BUSY_POLL_FELIX_US";
+/// Sets `many_connections`. Brokers before 0.5.0 ignore it.
+const MANY_CONNECTIONS_VARIABLE: &str = "OPTIONAL_FELIX_MANY_CONNECTIONS";
 
 /// Builds the pod template. It carries a hash of `config`, so that a change of the settings restarts the brokers.
 pub(super) fn template(cluster: &ValidatedCluster, config: &ConfigMap) -> PodTemplateSpec {
@@ -138,12 +140,14 @@ fn variables(cluster: &ValidatedCluster) -> Vec<EnvVar> {
         .iter()
         .map(|release| variable(HOLD_VARIABLE, release.clone()));
     let busy_poll = cluster.config.busy_poll_microseconds;
+    let many_connections = cluster.config.many_connections.filter(|is_on| *is_on);
     hold.chain(busy_poll.map(|micros| variable(BUSY_POLL_VARIABLE, micros.to_string())))
         .chain(
             cluster
                 .offset_jumps
                 .map(|number| variable(offset_jumps::VARIABLE, number.to_string())),
         )
+        .chain(many_connections.map(|is_on| variable(MANY_CONNECTIONS_VARIABLE, is_on.to_string())))
         .chain(extra_certificate::variables(cluster))
         .collect()
 }

@@ -374,6 +374,17 @@ fn busy_polling_is_set_by_a_variable_that_older_brokers_ignore() {
 }
 
 #[test]
+fn the_larger_share_for_connections_is_set_by_a_variable_only_if_it_is_asked_for() {
+    let variables = |is_on: bool| {
+        let cluster =
+            checked(&json!({ "storage": { "size": "1Gi" }, "config": { "manyConnections": is_on } }));
+        template(&cluster)["spec"]["containers"][0]["env"].to_string()
+    };
+    assert!(variables(true).contains("OPTIONAL_FELIX_MANY_CONNECTIONS"));
+    assert!(!variables(false).contains("MANY_CONNECTIONS"));
+}
+
+#[test]
 fn formats_are_held_by_a_variable_that_older_brokers_ignore() {
     for replicas in [1, 3] {
         let spec = json!({ "replicas": replicas, "storage": { "size": "1Gi" }, "holdFormatsAt": "0.2.0" });

@@ -65,6 +65,7 @@ fn a_benchmark_in_a_restricted_namespace_says_the_same_everywhere() -> Result<()
         known_load::check(&prometheus, &client).await?;
         check_alert_for_dropped_packets(&prometheus).await?;
         check_alert_for_short_memory(&prometheus).await?;
+        check_alert_for_many_connections(&prometheus).await?;
         let traffic = tokio::spawn(traffic(client));
         let asked = check_dashboards(&prometheus, has_data_here).await;
         ensure!(
@@ -131,6 +132,19 @@ async fn check_alert_for_short_memory(prometheus: &Prometheus<'_>) -> Result<()>
     poll(&short, QUICK, async || {
         let mut samples = prometheus.query(&short).await?.into_iter();
         Ok(samples.find(|sample| sample.labels["kind"] == "groups" && sample.labels.contains_key("stream")))
+    })
+    .await?;
+    await_alert(prometheus, ALERT, false).await
+}
+
+/// The alert is inactive now, and would name the pod if that had many more clients than the one of this test.
+async fn check_alert_for_many_connections(prometheus: &Prometheus<'_>) -> Result<()> {
+    const ALERT: &str = "FelixConnectionsNearLimit";
+    const RATIO: &str = "felix_connections_used_ratio";
+    let crowded = alert_expression(ALERT)?.replace(RATIO, &format!("{RATIO} * 10000"));
+    poll(&crowded, QUICK, async || {
+        let mut samples = prometheus.query(&crowded).await?.into_iter();
+        Ok(samples.find(|sample| sample.labels.contains_key("pod")))
     })
     .await?;
     await_alert(prometheus, ALERT, false).await

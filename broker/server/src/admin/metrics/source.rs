@@ -42,6 +42,7 @@ pub(crate) struct MetricsSource {
     pub(crate) lanes: Vec<Handle>,
     pub(crate) certificates: Arc<Certificates>,
     pub(crate) in_flight: InFlight,
+    pub(crate) kafka_requests: InFlight,
     pub(crate) handshakes: Limiter,
     pub(crate) sizes: DatagramSizes,
     /// Weak, because the port has to be free once the broker has stopped.
@@ -53,10 +54,14 @@ pub(crate) struct ConnectionUsage {
     pub(crate) quic: QuicTotals,
     pub(crate) lanes: Vec<LaneTotals>,
     pub(crate) limit: usize,
+    pub(crate) used_ratio: f64,
     /// Bytes of the shares `send`, `receive` and `connections`.
     pub(crate) send: u64,
     pub(crate) receive: u64,
     pub(crate) memory: u64,
+    /// Bytes that TCP sockets were charged at their admission, and for large buffers.
+    pub(crate) sockets: u64,
+    pub(crate) large_buffers: u64,
 }
 
 impl MetricsSource {
@@ -83,12 +88,14 @@ impl MetricsSource {
             ready: self.readiness.is_ready(),
             connections: totals.lanes.iter().map(|lane| lane.connections).sum(),
             connection_limit: totals.limit as u64,
+            connections_used_ratio: totals.used_ratio,
             subscriptions: context.subscriptions.count() as u64,
             publishers: context.publishers.count() as u64,
             streams: catalogue.streams().len() as u64,
             catalogue_version: catalogue.version(),
             ring_bytes: held.saturating_sub(beside_rings),
             memory: self.memory_shares(held, &totals),
+            socket_memory: self.socket_memory(&totals),
             stream_memory: memory_report::largest(context.catalogue.streams()),
             buffers: **context.buffers.load(),
             udp_dropped: self.udp_dropped(),
@@ -120,6 +127,16 @@ impl MetricsSource {
             .into_iter()
             .filter_map(|(port, sockets)| Some((port, sockets?.dropped_packets().ok()?)))
             .collect()
+    }
+
+    fn socket_memory(&self, connections: &ConnectionUsage) -> Vec<MemoryShare> {
+        let memory = self.context.budget.sockets;
+        let part = |name, budget, used| MemoryShare { name, budget, used };
+        vec![
+            part("small", memory.small, connections.sockets.min(memory.small)),
+            part("large", memory.large, connections.large_buffers),
+            part("requests", memory.requests, self.kafka_requests.used()),
+        ]
     }
 
     fn memory_shares(&self, rings: u64, connections: &ConnectionUsage) -> Vec<MemoryShare> {

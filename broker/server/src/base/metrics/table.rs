@@ -55,7 +55,11 @@ metrics! {
     CONNECTIONS_REFUSED = "counter" "felix_connections_refused_total" [""]
         "Connections refused because there were too many or the broker was stopping";
     CONNECTION_LIMIT = "gauge" "felix_connections_limit" [""]
-        "Highest number of client connections: max_connections, or less if memory_budget allows fewer";
+        "Highest number of connections of Felix's clients: max_connections, or less if memory_budget allows fewer";
+    CONNECTIONS_USED = "gauge" "felix_connections_used_ratio" [""]
+        "How near the broker is to refusing connections of some kind, from 0 to 1: the fullest of memory, open files and max_connections";
+    STALLED_CLIENTS = "counter" "felix_connections_stalled_total" [""]
+        "Connections over TCP closed because the client read nothing while others needed the memory of its buffer";
     LOST_CLIENTS = "counter" "felix_connections_lost_total" [""]
         "Connections closed early because the client had vanished and the broker was near a limit";
     LIMITED = "counter" "felix_limit_refusals_total" ["limit"]
@@ -146,6 +150,9 @@ metrics! {
     MEMORY_BUDGET = "gauge" "felix_memory_budget_bytes" ["share"] "Memory budget by share";
     MEMORY_USED = "gauge" "felix_memory_used_bytes" ["share"]
         "Memory in use by share of the budget; for send and receive, bytes reserved";
+    SOCKET_MEMORY_LIMIT = "gauge" "felix_socket_memory_limit_bytes" ["part"]
+        "Memory beside the budget for the TCP sockets of clients: small for each socket, large for busy ones, and requests of Kafka's clients";
+    SOCKET_MEMORY_USED = "gauge" "felix_socket_memory_used_bytes" ["part"] "Bytes of that memory that are reserved";
     MEMORY_SHORT = "counter" "felix_memory_short_seconds_total" ["kind"]
         "Seconds in which work was refused or delayed for want of memory, by kind: records, groups, postponed or ids";
     STREAM_MEMORY = "gauge" "felix_stream_memory_bytes" ["stream, kind"]

@@ -1,164 +1,337 @@
-//! Limits the number of client connections and of their TCP sockets. Both take memory from one share of the budget, and sockets also
-//! take file descriptors. Sockets leave a reserve for clients over UDP, which need a sixth of the memory.
+//! Admits connections and their TCP sockets, as far as memory, file descriptors and `max_connections` allow.
 //!
-//! A part of that reserve is only for connections that replace one over TCP. Otherwise new clients could take all of it, and those
-//! over TCP could never free their memory.
+//! Connections over TCP leave a reserve for clients over UDP, which need a third of the memory. A part of that reserve is only for
+//! connections that replace one over TCP. Otherwise new clients could take all of it, and those over TCP could never free their memory.
 
-use felix_quic::tcp;
+use std::sync::Arc;
 
-use crate::base::{
-    limiter::{Limiter, Permit},
-    memory::Budget,
+use crate::{
+    base::{
+        limiter::{Limiter, Permit},
+        memory::{Budget, CONNECTION_BYTES, SocketKind},
+    },
+    net::tcp_buffers::{SocketPermit, TcpBuffers},
 };
 
 /// File descriptors that clients never get: the log keeps up to 480 segments open, each HTTP port has up to 128 connections, and
 /// each lane has a few.
 const RESERVED_DESCRIPTORS: u64 = 2048;
 
-/// For this many TCP sockets, the memory of one connection is reserved for replacements.
-const SOCKETS_PER_REPLACEMENT: usize = 2;
+/// The reserve for replacements is at most the connections that fit into memory divided by this. Each replacement soon frees another.
+const REPLACEMENT_PART: usize = 32;
 
-/// The permits of connections and TCP sockets. Clones share them.
+/// What a TCP socket is refused for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lacking {
+    Memory,
+    Descriptors,
+}
+
+/// The permits of connections and TCP sockets. Clones share them. Each method takes its permit before it checks what fits, so two
+/// callers cannot both get the last memory.
 #[derive(Clone, Debug)]
 pub(crate) struct ConnectionPermits {
-    /// These include handshakes that may become a connection.
-    connections: Limiter,
-    tcp_sockets: Limiter,
+    /// The setting, which counts all kinds together.
+    max_connections: usize,
+    /// Connections of Felix's clients over both transports, and handshakes that may become one.
+    quic: Limiter,
+    kafka: Limiter,
+    quic_sockets: Limiter,
+    socket_bytes: Limiter,
+    descriptors: Limiter,
+    pub(crate) buffers: Arc<TcpBuffers>,
     budget: Budget,
 }
 
 impl ConnectionPermits {
     /// `open_files` is the process's limit of file descriptors.
-    pub(super) fn new(connections: usize, budget: Budget, open_files: Option<u64>) -> Self {
-        let tcp_sockets = open_files.map_or(usize::MAX, max_tcp_sockets);
+    pub(crate) fn new(
+        max_connections: usize,
+        budget: Budget,
+        open_files: Option<u64>,
+        buffers: Arc<TcpBuffers>,
+    ) -> Self {
+        let counter = || Limiter::new(usize::MAX);
         Self {
-            connections: Limiter::new(connections),
-            tcp_sockets: Limiter::new(tcp_sockets.min(budget.max_tcp_connections(0))),
+            max_connections,
+            quic: Limiter::new(max_connections.min(budget.max_connections(0))),
+            kafka: counter(),
+            quic_sockets: counter(),
+            socket_bytes: counter(),
+            descriptors: Limiter::new(open_files.map_or(usize::MAX, max_descriptors)),
+            buffers,
             budget,
         }
     }
 
-    /// The maximum number of connections.
+    /// The maximum number of connections of Felix's clients.
     pub(crate) const fn limit(&self) -> usize {
-        self.connections.limit()
+        self.quic.limit()
     }
 
-    /// The maximum number of connections if all are over TCP.
-    pub(crate) fn tcp_limit(&self) -> usize {
-        self.tcp_sockets.limit().min(self.limit())
+    /// The maximum number of connections if all are of this kind.
+    pub(crate) fn tcp_limit(&self, kind: SocketKind) -> usize {
+        let by_descriptors = self.descriptors.limit() / kind.descriptors();
+        let by_memory = self.budget.max_tcp_connections(kind);
+        self.max_connections.min(by_descriptors).min(by_memory)
     }
 
-    /// The maximum number of connections beside the present TCP sockets and the reserve for their replacements.
+    /// The maximum number of connections of Felix's clients beside the present sockets, with this many kept for replacements.
+    fn quic_limit(&self, reserve: usize) -> usize {
+        let by_memory = self.budget.max_connections(self.socket_bytes());
+        let by_setting = self.max_connections.saturating_sub(self.kafka.count());
+        by_setting.min(by_memory.saturating_sub(reserve))
+    }
+
+    /// The same for new clients.
     fn present_limit(&self) -> usize {
-        let sockets = self.tcp_sockets.count();
-        let reserve = sockets.div_ceil(SOCKETS_PER_REPLACEMENT);
-        self.limit()
-            .min(self.budget.max_connections(sockets).saturating_sub(reserve))
+        let most = self.budget.max_connections(0) / REPLACEMENT_PART;
+        self.quic_limit(self.quic_sockets.count().min(most))
     }
 
     /// Whether at most a quarter of the permits is left. First packets with a forged sender must not take these.
     pub(crate) fn are_few(&self) -> bool {
         let few = (self.limit() / 4).max(1);
-        self.connections.count() + few >= self.present_limit()
+        self.quic.count() + few >= self.present_limit()
     }
 
     /// Whether half of the connections or of the TCP sockets are taken.
     pub(crate) fn are_half_taken(&self) -> bool {
-        self.connections.count() >= self.present_limit() / 2
-            || self.tcp_sockets.count() > self.tcp_limit() / 2
+        self.used_ratio() >= 0.5
     }
 
-    /// Takes a permit for a connection before its handshake, if one is left.
+    /// How near the broker is to refusing a connection of some kind, from 0 to 1.
+    pub(crate) fn used_ratio(&self) -> f64 {
+        let (quic_bytes, room) = self.tcp_memory(0);
+        let sockets = self.socket_bytes();
+        let counts = [
+            (self.quic.count(), self.present_limit()),
+            (self.quic.count() + self.kafka.count(), self.max_connections),
+            (self.descriptors.count(), self.descriptors.limit()),
+        ];
+        let bytes = [
+            (quic_bytes, room),
+            (quic_bytes + sockets, room + self.budget.sockets.small),
+        ];
+        let all = counts.map(|(used, limit)| (used as u64, limit as u64));
+        let ratio = |(used, limit): (u64, u64)| used as f64 / limit.max(1) as f64;
+        all.into_iter()
+            .chain(bytes)
+            .map(ratio)
+            .fold(0.0, f64::max)
+            .min(1.0)
+    }
+
+    /// Takes a permit for a connection of a Felix client before its handshake, if one is left.
     pub(crate) fn try_acquire(&self) -> Option<Permit> {
-        let permit = self.connections.try_acquire()?;
-        self.fit().then_some(permit)
+        let permit = self.quic.try_acquire()?;
+        (self.quic.count() <= self.present_limit()).then_some(permit)
     }
 
     /// Like [`Self::try_acquire`], for a connection over UDP that replaces one over TCP. It may use the reserve.
     pub(crate) fn try_acquire_replacement(&self) -> Option<Permit> {
-        let permit = self.connections.try_acquire()?;
-        (self.connections.count() <= self.budget.max_connections(self.tcp_sockets.count())).then_some(permit)
+        let permit = self.quic.try_acquire()?;
+        (self.quic.count() <= self.quic_limit(0)).then_some(permit)
     }
 
-    /// Takes a permit for a TCP socket, if one is left. Its connection needs a permit too.
-    pub(crate) fn try_acquire_tcp_socket(&self) -> Option<Permit> {
-        let permit = self.tcp_sockets.try_acquire()?;
-        let sockets = self.tcp_sockets.count();
-        // This socket has no connection yet.
-        let over_udp = (self.connections.count() + 1).saturating_sub(sockets);
-        (sockets <= self.budget.max_tcp_connections(over_udp) && self.fit()).then_some(permit)
+    /// Like [`Self::try_acquire`], for the connection of a socket of this kind.
+    pub(crate) fn try_acquire_for(&self, kind: SocketKind) -> Option<Permit> {
+        if kind == SocketKind::Quic {
+            return self.try_acquire();
+        }
+        let permit = self.kafka.try_acquire()?;
+        (self.quic.count() + self.kafka.count() <= self.max_connections).then_some(permit)
     }
 
-    /// Whether the permits that are taken fit into the budget. A caller takes its own first, so two cannot both get the last memory.
-    fn fit(&self) -> bool {
-        self.connections.count() <= self.present_limit()
+    /// Takes a permit for a TCP socket. Its connection needs a permit too.
+    pub(crate) fn try_acquire_tcp_socket(&self, kind: SocketKind) -> Result<SocketPermit, Lacking> {
+        let is_quic = usize::from(kind == SocketKind::Quic);
+        let descriptors = self.descriptors.try_acquire_many(kind.descriptors());
+        let bytes = self.socket_bytes.try_acquire_many(kind.bytes() as usize);
+        let socket = self.quic_sockets.try_acquire_many(is_quic);
+        let permits = [
+            descriptors.ok_or(Lacking::Descriptors)?,
+            bytes.ok_or(Lacking::Memory)?,
+            socket.ok_or(Lacking::Memory)?,
+        ];
+        let (quic_bytes, room) = self.tcp_memory(is_quic);
+        if quic_bytes + self.budget.sockets.excess(self.socket_bytes()) > room {
+            return Err(Lacking::Memory);
+        }
+        Ok(self.buffers.permit(permits))
     }
 
-    /// The memory of all connections and sockets, and of this number of QUIC streams.
+    /// What the QUIC connections over TCP take of the share for connections, and what all connections over TCP may take of it.
+    /// `new_sockets` of the former have no permit for their connection yet.
+    fn tcp_memory(&self, new_sockets: usize) -> (u64, u64) {
+        let sockets = self.quic_sockets.count();
+        let over_udp = (self.quic.count() + new_sockets).saturating_sub(sockets);
+        (
+            sockets as u64 * CONNECTION_BYTES,
+            self.budget.room_for_tcp(over_udp),
+        )
+    }
+
+    /// What all admitted sockets are charged, in bytes.
+    pub(crate) fn socket_bytes(&self) -> u64 {
+        self.socket_bytes.count() as u64
+    }
+
+    /// What connections, sockets and this number of QUIC streams take of the share for connections.
     pub(crate) fn memory_used(&self, streams: usize) -> u64 {
-        Budget::connections_used(self.connections.count(), self.tcp_sockets.count(), streams)
+        self.budget
+            .connections_used(self.quic.count(), self.socket_bytes(), streams)
     }
 }
 
-/// How many TCP sockets a limit of open files allows. Of a low limit, the log takes half, and clients get an eighth.
-fn max_tcp_sockets(open_files: u64) -> usize {
+/// How many file descriptors a limit of open files leaves for sockets. Of a low limit, the log takes half, and clients get an eighth.
+fn max_descriptors(open_files: u64) -> usize {
     let descriptors = open_files
         .saturating_sub(RESERVED_DESCRIPTORS)
         .max(open_files / 8);
-    usize::try_from(descriptors / tcp::DESCRIPTORS).unwrap_or(usize::MAX)
+    usize::try_from(descriptors).unwrap_or(usize::MAX)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::iter::from_fn;
+    use std::{iter::from_fn, time::Duration};
 
     use super::*;
+
+    const KINDS: [SocketKind; 4] = [
+        SocketKind::Quic,
+        SocketKind::KafkaPlaintext,
+        SocketKind::KafkaTls,
+        SocketKind::KafkaExternal,
+    ];
+
+    fn permits(max_connections: usize, budget: Budget, open_files: Option<u64>) -> ConnectionPermits {
+        ConnectionPermits::new(
+            max_connections,
+            budget,
+            open_files,
+            TcpBuffers::new(0, Duration::ZERO),
+        )
+    }
+
+    /// Connects over this kind of socket, or over UDP.
+    fn connect(
+        permits: &ConnectionPermits,
+        kind: Option<SocketKind>,
+    ) -> Option<(Option<SocketPermit>, Permit)> {
+        let Some(kind) = kind else {
+            return Some((None, permits.try_acquire()?));
+        };
+        let socket = permits.try_acquire_tcp_socket(kind).ok()?;
+        Some((Some(socket), permits.try_acquire_for(kind)?))
+    }
+
+    fn fill(permits: &ConnectionPermits, kind: Option<SocketKind>) -> Vec<(Option<SocketPermit>, Permit)> {
+        from_fn(|| connect(permits, kind)).collect()
+    }
 
     #[test]
     fn sockets_leave_the_log_its_file_descriptors() {
         assert_eq!(
-            [256, 1024, 4096, 65_536].map(max_tcp_sockets),
-            [16, 64, 1024, 31_744]
+            [256, 1024, 4096, 65_536].map(max_descriptors),
+            [32, 128, 2048, 63_488]
         );
-        let permits = ConnectionPermits::new(1000, Budget::new(1 << 30), Some(256));
-        let sockets: Vec<_> = from_fn(|| permits.try_acquire_tcp_socket()).collect();
-        assert_eq!(sockets.len(), 16);
+        let permits = permits(1000, Budget::new(1 << 30), Some(256));
+        assert_eq!(
+            KINDS.map(|kind| fill(&permits, Some(kind)).len()),
+            [16, 32, 32, 16]
+        );
+        let _all = fill(&permits, Some(SocketKind::Quic));
+        let refused = permits.try_acquire_tcp_socket(SocketKind::KafkaTls);
+        assert_eq!(refused.unwrap_err(), Lacking::Descriptors);
     }
 
     #[test]
     fn connections_and_sockets_share_their_memory() {
         let budget = Budget::new(64 << 20);
-        let permits = ConnectionPermits::new(budget.max_connections(0), budget, None);
-        let over_tcp = || Some((permits.try_acquire_tcp_socket()?, permits.try_acquire()?));
+        let permits = permits(10_000, budget, None);
         let share = budget.connections * 3 / 4;
-        for udp in [0, 100, permits.limit()] {
-            let _first: Vec<_> = from_fn(|| permits.try_acquire()).take(udp).collect();
-            let tcp: Vec<_> = from_fn(over_tcp).collect();
-            assert_eq!(tcp.len() == permits.tcp_limit(), udp == 0);
-            let last: Vec<_> = from_fn(|| permits.try_acquire_replacement()).collect();
-            assert!(
-                last.len() >= (permits.limit() - udp) / 4,
-                "TCP leaves a reserve for UDP"
-            );
-            let used = permits.memory_used(0);
-            assert!(share - Budget::connections_used(1, 0, 0) < used && used <= share);
-            assert!(permits.are_few() && permits.are_half_taken());
+        for kind in KINDS {
+            for udp in [0, 100, permits.limit()] {
+                let _first: Vec<_> = from_fn(|| permits.try_acquire()).take(udp).collect();
+                let tcp = fill(&permits, Some(kind));
+                assert_eq!(tcp.len() == permits.tcp_limit(kind), udp == 0);
+                assert!(permits.used_ratio() > 0.98, "{kind:?} beside {udp}");
+                let last: Vec<_> = from_fn(|| permits.try_acquire_replacement()).collect();
+                assert!(
+                    last.len() >= (permits.limit() - udp) / 8,
+                    "TCP leaves a reserve for UDP"
+                );
+                let used = permits.memory_used(0);
+                assert!(share - CONNECTION_BYTES < used && used <= share);
+                assert!(permits.are_few() && permits.are_half_taken());
+            }
         }
-        assert_eq!(permits.memory_used(0), 0);
+        assert_eq!((permits.memory_used(0), permits.socket_bytes()), (0, 0));
     }
 
     #[test]
     fn all_connections_can_leave_tcp_although_new_clients_take_each_free_permit() {
-        let budget = Budget::new(64 << 20);
-        let permits = ConnectionPermits::new(budget.max_connections(0), budget, None);
-        let over_tcp = || Some((permits.try_acquire_tcp_socket()?, permits.try_acquire()?));
+        let permits = permits(10_000, Budget::new(64 << 20), None);
         let mut over_udp = Vec::new();
-        for former in Vec::from_iter(from_fn(over_tcp)) {
+        for former in fill(&permits, Some(SocketKind::Quic)) {
             over_udp.extend(from_fn(|| permits.try_acquire()));
             over_udp.push(permits.try_acquire_replacement().unwrap());
             drop(former);
         }
         over_udp.extend(from_fn(|| permits.try_acquire()));
         assert_eq!(over_udp.len(), permits.limit());
+    }
+
+    #[test]
+    fn a_pod_of_4_gibibytes_takes_10_000_of_any_mix_with_the_larger_share() {
+        let permits = permits(10_000, Budget::with_peers(2 << 30).for_many_connections(), None);
+        let kinds = [
+            None,
+            Some(SocketKind::Quic),
+            Some(SocketKind::KafkaTls),
+            Some(SocketKind::KafkaExternal),
+        ];
+        for (first, second) in kinds
+            .into_iter()
+            .flat_map(|first| kinds.map(|second| (first, second)))
+        {
+            for number in [1000, 5000, 9000] {
+                let early: Vec<_> = from_fn(|| connect(&permits, first)).take(number).collect();
+                assert_eq!(
+                    early.len() + fill(&permits, second).len(),
+                    10_000,
+                    "{first:?} {second:?}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn the_guide_to_sizing_says_how_many_fit() {
+        let page = include_str!("../../../../../docs/src/sizing.md");
+        for (gibibytes, is_many) in [(1, false), (1, true), (4, false), (4, true)] {
+            for (brokers, divide) in [
+                ("one", Budget::new as fn(u64) -> Budget),
+                ("several", Budget::with_peers),
+            ] {
+                let mut budget = divide(gibibytes << 29);
+                if is_many {
+                    budget = budget.for_many_connections();
+                }
+                let permits = permits(usize::MAX, budget, None);
+                let kinds = [None].into_iter().chain(KINDS.map(Some)).take(4);
+                let cells = kinds.map(|kind| fill(&permits, kind).len());
+                let cells: Vec<_> = cells
+                    .map(|count| format!("{},{:03}", count / 1000, count % 1000))
+                    .collect();
+                let rings = budget.rings >> 20;
+                let row = format!(
+                    "| {gibibytes}Gi | {is_many} | {brokers} | {rings} MiB | {} |",
+                    cells.join(" | ")
+                );
+                assert!(page.contains(&row), "sizing.md lacks the row\n{row}");
+            }
+        }
     }
 }

@@ -64,6 +64,13 @@ impl Windows {
     }
 }
 
+/// What is left of a send window over TCP. The rest pays for the copy of a datagram that waits for a full socket, which is no larger
+/// than the window. The socket's own memory covers that copy for the smallest window.
+pub(super) fn beside_unwritten(window: u64) -> u64 {
+    let unwritten = (window / 2).min(felix_quic::tcp::MAX_DATAGRAM_BYTES.into());
+    (window - unwritten).max(FIRST_WINDOW.into())
+}
+
 /// The receive window of one connection, as it is set in QUIC.
 ///
 /// QUIC never takes back credit that it has granted. So a window that shrinks leaves a *debt*, which later reads pay off. But when

@@ -8,27 +8,28 @@ use prometheus_client::metrics::counter::Counter;
 use socket2::SockRef;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::{
-        TcpStream,
-        tcp::{ReadHalf, WriteHalf},
-    },
+    net::{TcpSocket, TcpStream},
     time,
 };
 
 use super::introduction;
 use crate::{
-    base::{limiter::Permit, shutdown::Phase},
+    base::{
+        limiter::Permit,
+        memory::{KERNEL_BYTES, SMALL_BUFFER_BYTES, SocketKind},
+        shutdown::Phase,
+    },
     kafka::{closed::Closed, context::KafkaContext},
+    net::tcp_buffers::{self, ReadHalf, SendHalf, SocketPermit},
     peers::protocol::{KafkaExternal, REQUEST_TIMEOUT},
 };
 
-/// The buffer of each direction.
-const BUFFER_BYTES: usize = 32 << 10;
-/// What the kernel may hold unsent for each of the two sockets.
-const MAX_UNSENT_BYTES: u32 = 64 << 10;
-// A relay has the permits of one connection over TCP, so it must not take more than that.
-const _: () = assert!(2 * (BUFFER_BYTES + MAX_UNSENT_BYTES as usize) <= felix_quic::tcp::BUFFER_BYTES);
-const _: () = assert!(2 <= felix_quic::tcp::DESCRIPTORS);
+/// The buffer of each direction, while the socket that it reads has a small buffer and a large one.
+const SMALL_READ_BYTES: usize = 12 << 10;
+const LARGE_READ_BYTES: usize = SMALL_READ_BYTES + SMALL_BUFFER_BYTES;
+// A relay has the permits of one connection, so its two sockets, its buffers and its task must not take more than that.
+const _: () =
+    assert!(2 * (KERNEL_BYTES + SMALL_READ_BYTES as u64) + (4 << 10) <= SocketKind::KafkaExternal.bytes());
 /// A connection ends if one side does not take a buffer within this time.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for the last responses. The serving broker waits a second for them.
@@ -56,7 +57,14 @@ impl Relay {
             address.set_ip(link.remote_address().ip().to_canonical());
         }
         let connecting = async {
-            let mut broker = TcpStream::connect(address).await?;
+            let socket = if address.is_ipv4() {
+                TcpSocket::new_v4()?
+            } else {
+                TcpSocket::new_v6()?
+            };
+            tcp_buffers::offer_small_window(&socket);
+            let mut broker = socket.connect(address).await?;
+            tcp_buffers::begin_small(&broker);
             broker.set_nodelay(true)?;
             introduction::send(&mut broker, &port.key, client).await?;
             broker.write_all(hello).await?;
@@ -78,23 +86,26 @@ impl Relay {
 
     /// Relays until either side ends, or this broker stops. The client then connects again, through another broker.
     pub(in crate::kafka) async fn run(
-        mut self,
+        self,
         context: &KafkaContext,
-        mut client: TcpStream,
+        client: TcpStream,
+        permit: &SocketPermit,
     ) -> Result<(), Closed> {
         for stream in [&client, &self.broker] {
-            // Sandboxes may lack these options, and the relay works without them.
-            let socket = SockRef::from(stream);
-            socket.set_tcp_notsent_lowat(MAX_UNSENT_BYTES).ok();
-            socket.set_tcp_user_timeout(Some(WRITE_TIMEOUT)).ok();
+            // Sandboxes may lack this option, and the relay works without it.
+            SockRef::from(stream)
+                .set_tcp_user_timeout(Some(WRITE_TIMEOUT))
+                .ok();
         }
+        let mut client = permit.stream(client);
+        let mut broker = permit.stream(self.broker);
         let counter = &context.metrics().relayed_bytes;
-        let (mut from_client, mut to_client) = client.split();
-        let (mut from_broker, mut to_broker) = self.broker.split();
-        let mut responses = pin!(copy(&mut from_broker, &mut to_client, counter));
+        let (from_client, to_client) = client.split();
+        let (from_broker, mut to_broker) = broker.split();
+        let mut responses = pin!(copy(from_broker, to_client, counter));
         let ended = tokio::select! {
             ended = &mut responses => return ended,
-            ended = copy(&mut from_client, &mut to_broker, counter) => ended,
+            ended = copy(from_client, to_broker, counter) => ended,
             _ = self.link.closed() => Ok(()),
             () = context.broker.stopping.reached(Phase::Leaving) => Ok(()),
         };
@@ -105,14 +116,22 @@ impl Relay {
     }
 }
 
-async fn copy(from: &mut ReadHalf<'_>, to: &mut WriteHalf<'_>, counter: &Counter) -> Result<(), Closed> {
-    let mut buffer = Vec::with_capacity(BUFFER_BYTES);
+async fn copy(mut from: ReadHalf<'_>, mut to: &SendHalf, counter: &Counter) -> Result<(), Closed> {
+    let mut buffer = Vec::with_capacity(SMALL_READ_BYTES);
     while from.read_buf(&mut buffer).await? > 0 {
         time::timeout(WRITE_TIMEOUT, to.write_all(&buffer))
             .await
             .map_err(|_| Closed::Slow)??;
         counter.inc_by(buffer.len() as u64);
         buffer.clear();
+        let bytes = if from.is_large() {
+            LARGE_READ_BYTES
+        } else {
+            SMALL_READ_BYTES
+        };
+        if buffer.capacity() != bytes {
+            buffer = Vec::with_capacity(bytes);
+        }
     }
     Ok(())
 }

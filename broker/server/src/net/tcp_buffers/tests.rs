@@ -1,0 +1,113 @@
+//! Real sockets on the loopback interface: what the kernel holds for them stays within what they have paid for.
+
+use std::io::IoSlice;
+
+use felix_quic::tcp::SendHalf as _;
+use socket2::SockRef;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpListener,
+};
+
+use super::{
+    kernel::{self, Direction},
+    *,
+};
+use crate::base::memory::{KERNEL_BYTES, SMALL_BUFFER_BYTES};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A client's socket and the broker's.
+async fn connect(buffers: &Arc<TcpBuffers>, sockets: &Limiter) -> (TcpStream, Stream) {
+    let listener = crate::net::tcp::listen_for_clients(([127, 0, 0, 1], 0).into()).unwrap();
+    let listener = TcpListener::from_std(listener).unwrap();
+    let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    let (accepted, _) = listener.accept().await.unwrap();
+    accepted.set_nodelay(true).unwrap();
+    begin_small(&accepted);
+    let permit = buffers.permit([sockets.try_acquire().unwrap()]);
+    (client, permit.stream(accepted))
+}
+
+async fn transfer(
+    from: &mut (impl AsyncWriteExt + Unpin),
+    to: &mut (impl AsyncReadExt + Unpin),
+    bytes: usize,
+) {
+    let sent = Vec::from_iter((0..251).cycle().take(bytes));
+    let mut received = vec![0; bytes];
+    let both = async { tokio::try_join!(from.write_all(&sent), to.read_exact(&mut received)) };
+    time::timeout(TIMEOUT, both).await.unwrap().unwrap();
+    assert!(sent == received);
+}
+
+/// Writes until the socket is full, and returns what the kernel holds then.
+async fn fill(stream: &mut Stream) -> usize {
+    let (_, half) = stream.split();
+    half.stream().writable().await.unwrap();
+    while half.try_send(&[IoSlice::new(&vec![0; 100_000])]).is_ok() {}
+    kernel::queued(&SockRef::from(half.stream()), Direction::Send)
+}
+
+#[tokio::test]
+async fn without_room_a_socket_goes_on_with_small_buffers() {
+    let buffers = TcpBuffers::new(0, TIMEOUT);
+    let (mut client, mut broker) = connect(&buffers, &Limiter::new(1)).await;
+    transfer(&mut client, &mut broker, 200_000).await;
+    transfer(&mut broker, &mut client, 200_000).await;
+    let sending = fill(&mut broker).await;
+    let receiving = SockRef::from(broker.split().1.stream())
+        .recv_buffer_size()
+        .unwrap();
+    assert_eq!(receiving, SMALL_BUFFER_BYTES);
+    assert!((sending + receiving) as u64 <= KERNEL_BYTES, "{sending}");
+}
+
+#[tokio::test]
+async fn a_busy_buffer_grows_and_an_idle_one_gives_its_memory_back() {
+    let buffers = TcpBuffers::new(256 << 10, TIMEOUT);
+    let (mut client, mut broker) = connect(&buffers, &Limiter::new(1)).await;
+    transfer(&mut client, &mut broker, 2 << 20).await;
+    let size = |broker: &mut Stream| {
+        SockRef::from(broker.split().1.stream())
+            .recv_buffer_size()
+            .unwrap()
+    };
+    assert_eq!((size(&mut broker), buffers.used()), (256 << 10, 256 << 10));
+    assert_eq!(buffers.shrink(Instant::now() + TIMEOUT), 0);
+    assert_eq!((size(&mut broker), buffers.used()), (SMALL_BUFFER_BYTES, 0));
+    transfer(&mut client, &mut broker, 1000).await;
+}
+
+#[tokio::test]
+async fn a_client_that_reads_nothing_keeps_its_memory_until_it_is_closed() {
+    let buffers = TcpBuffers::new(4 << 20, TIMEOUT);
+    let sockets = Limiter::new(1);
+    let (mut client, mut broker) = connect(&buffers, &sockets).await;
+    transfer(&mut broker, &mut client, 2 << 20).await;
+    while fill(&mut broker).await <= SMALL_BUFFER_BYTES {}
+    let later = Instant::now() + TIMEOUT;
+    assert_eq!(buffers.shrink(later), 0);
+    assert!(buffers.used() > 0);
+    assert_eq!(buffers.shrink(later + TIMEOUT), 1);
+    assert!(broker.write_all(b"x").await.is_err());
+    drop(broker);
+    assert_eq!((buffers.used(), sockets.count()), (0, 0));
+}
+
+#[tokio::test]
+async fn a_closed_socket_keeps_its_permit_until_the_client_has_its_last_bytes() {
+    let buffers = TcpBuffers::new(4 << 20, TIMEOUT);
+    let sockets = Limiter::new(1);
+    let (mut client, mut broker) = connect(&buffers, &sockets).await;
+    while fill(&mut broker).await <= SMALL_BUFFER_BYTES {}
+    drop(broker);
+    assert_eq!(sockets.count(), 1);
+    client.read_to_end(&mut Vec::new()).await.unwrap();
+    let returned = async {
+        while sockets.count() > 0 {
+            tokio::task::yield_now().await;
+        }
+    };
+    time::timeout(TIMEOUT, returned).await.unwrap();
+}

@@ -1,0 +1,171 @@
+//! Thousands of clients of one kind in a pod of 1 GiB: how many fit, what each takes, and what happens when all misbehave.
+
+mod member;
+
+use std::{
+    sync::mpsc,
+    time::{Duration, Instant},
+};
+
+use felix_client::Record;
+use serde_json::json;
+use tokio::runtime::{Builder, Runtime};
+
+use crate::{pod::Pod, support::within};
+use member::{FLOODED, GOOD, Kind, Member, Port, STORED};
+
+const LIMIT: u64 = 1 << 30;
+/// How long a crowd misbehaves. Stalled clients are closed after 20 s, so this includes the time after that.
+const MISBEHAVING: Duration = Duration::from_secs(25);
+
+async fn start(kind: Kind) -> (Pod, Port) {
+    let mut arguments = vec!["--lanes", "2", "--kafka-bind", "127.0.0.1:0"];
+    if kind == Kind::KafkaPlaintext {
+        arguments.push("--kafka-plaintext");
+    }
+    let mut pod = Pod::start_on(tempfile::tempdir().unwrap(), LIMIT, &arguments).await;
+    let kafka = loop {
+        if let Some(address) = pod.broker.next_log_line().await["fields"]["kafka"].as_str() {
+            break address.parse().unwrap();
+        }
+    };
+    pod.broker.print_log("broker".into());
+    for name in [FLOODED, GOOD, STORED] {
+        pod.create_stream(name, json!({})).await;
+    }
+    let port = Port::new(kind, &pod.broker, kafka);
+    (pod, port)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn as_many_idle_connections_fit_as_promised() {
+    for kind in [Kind::KafkaTls, Kind::KafkaPlaintext, Kind::Tcp, Kind::Udp] {
+        let (pod, port) = start(kind).await;
+        let mut members = vec![port.connect().await.unwrap()];
+        let before = (pod.resident_bytes(), pod.charged_bytes());
+        while let Some(member) = port.connect().await {
+            members.push(member);
+        }
+        let each = |now: u64, before| (now.saturating_sub(before) / members.len() as u64) >> 10;
+        eprintln!(
+            "{kind:?}: {} connections fit, and each takes {} KiB of the process and {} KiB of the control group",
+            members.len(),
+            each(pod.resident_bytes(), before.0),
+            each(pod.charged_bytes(), before.1),
+        );
+        assert!(members.len() >= kind.promised());
+        pod.check().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn kafka_clients_with_tls_flood_and_stop_reading() {
+    half_flood_and_half_stop_reading(Kind::KafkaTls).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_over_tcp_flood_and_stop_reading() {
+    half_flood_and_half_stop_reading(Kind::Tcp).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_over_udp_flood_and_stop_reading() {
+    half_flood_and_half_stop_reading(Kind::Udp).await;
+}
+
+async fn half_flood_and_half_stop_reading(kind: Kind) {
+    let (pod, port) = start(kind).await;
+    store_records(&pod).await;
+    let mut good = port.connect().await.unwrap();
+    let half = kind.promised() / 2;
+    let flooding = Thread::new();
+    let stalling = Thread::new();
+    let flooders = flooding.connect(&port, half).await;
+    let mut stallers = stalling.connect(&port, kind.promised() - half - 1).await;
+    for member in &mut stallers {
+        member.ask_for_records().await;
+    }
+    let frozen = stalling.freeze();
+    for member in flooders {
+        flooding.runtime().spawn(member.flood());
+    }
+
+    let start = Instant::now();
+    let mut times = Vec::new();
+    let mut sockets = 0;
+    while start.elapsed() < MISBEHAVING {
+        let began = Instant::now();
+        within(good.write_and_read(times.len() as u64)).await;
+        times.push(began.elapsed());
+        sockets = sockets.max(pod.socket_bytes());
+    }
+    times.sort_unstable();
+    eprintln!(
+        "{kind:?}: beside {} others, the good client wrote and read {} records, in {:.0?} at the median and {:.0?} at most; \
+         the flood stored {} MiB, sockets held up to {} MiB, and {} stalled clients were closed for their buffers",
+        kind.promised() - 1,
+        times.len(),
+        times[times.len() / 2],
+        times[times.len() - 1],
+        pod.metric("felix_publish_bytes_total").await >> 20,
+        sockets >> 20,
+        pod.metric("felix_connections_stalled_total").await,
+    );
+    pod.check_memory().await;
+    drop((frozen, flooding, stalling, stallers));
+    pod.check().await;
+}
+
+/// Stores more in [`STORED`] than the sockets of a consumer take.
+async fn store_records(pod: &Pod) {
+    let client = pod.client(0).await;
+    let publisher = within(client.publisher(STORED).open()).await.unwrap();
+    for _ in 0..128 {
+        let ack = within(publisher.send(Record::new(vec![0; 16 << 10]))).await;
+        within(ack.unwrap()).await.unwrap();
+    }
+    client.close().await;
+    pod.until_metric("felix_memory_used_bytes{share=\"connections\"}", |bytes| {
+        bytes == 0
+    })
+    .await;
+}
+
+/// A thread for one half of a crowd, so that the good client does not wait for it.
+struct Thread(Option<Runtime>);
+
+impl Thread {
+    fn new() -> Self {
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
+        Self(Some(runtime.unwrap()))
+    }
+
+    fn runtime(&self) -> &Runtime {
+        self.0.as_ref().unwrap()
+    }
+
+    async fn connect(&self, port: &Port, count: usize) -> Vec<Member> {
+        let port = port.clone();
+        let connecting = self.runtime().spawn(async move {
+            let mut members = Vec::new();
+            for _ in 0..count {
+                members.push(port.connect().await.expect("the broker has room"));
+            }
+            members
+        });
+        connecting.await.unwrap()
+    }
+
+    /// Stops its clients until the result is dropped, so that they do not even read their sockets.
+    fn freeze(&self) -> mpsc::Sender<()> {
+        let (frozen, thawed) = mpsc::channel();
+        self.runtime().spawn(async move { thawed.recv() });
+        frozen
+    }
+}
+
+impl Drop for Thread {
+    fn drop(&mut self) {
+        self.0.take().unwrap().shutdown_background();
+    }
+}
