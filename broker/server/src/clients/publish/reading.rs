@@ -1,6 +1,9 @@
 //! Reads a publisher's next batch, after waiting for the rate limit, for backpressure to end and for a memory permit.
 
-use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
 
 use bytes::BytesMut;
 use felix_core::Admission;
@@ -133,7 +136,8 @@ impl Publisher {
         {
             return Ok(Some(permit));
         }
-        let waiting = self.wait_for_admission(length);
+        let is_admitted = AtomicBool::new(false);
+        let waiting = self.wait_for_admission(length, &is_admitted);
         tokio::pin!(waiting);
         if let Ok(permit) = time::timeout(PARKED_AFTER, &mut waiting).await {
             return Ok(permit);
@@ -145,7 +149,8 @@ impl Publisher {
             if parked.is_some() {
                 return Ok(waiting.await);
             }
-            if self.connection.starves_subscriptions() {
+            // Permits for batches come free whatever the subscriptions do. Giving up would lose the place in their queue, again and again.
+            if !is_admitted.load(Relaxed) && self.connection.starves_subscriptions() {
                 return Err(RequestError::new(
                     ErrorCode::Overloaded,
                     "there is no memory to let this publisher wait beside subscriptions of its connection",
@@ -158,11 +163,13 @@ impl Publisher {
         }
     }
 
-    async fn wait_for_admission(&self, length: u32) -> Option<InFlightPermit> {
+    /// Sets `is_admitted` once only the permit is missing.
+    async fn wait_for_admission(&self, length: u32, is_admitted: &AtomicBool) -> Option<InFlightPermit> {
         let sheds = self.inner.stream.sheds();
         if !self.inner.shard.until_admitted(sheds).await {
             return None;
         }
+        is_admitted.store(true, Relaxed);
         let in_flight = self.connection.in_flight();
         if sheds {
             return in_flight.try_take(length);
