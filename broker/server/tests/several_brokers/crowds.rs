@@ -253,8 +253,7 @@ async fn a_small_crowd_gets_in_and_comes_back() {
 async fn a_thousand_get_in_and_come_back(transport: Transport) {
     let mut cluster = TestCluster::new();
     cluster.flags.remove("lanes");
-    let budget = env::var("FELIX_BUDGET").unwrap_or_else(|_| "512MiB".to_owned());
-    cluster.flags.insert("memory-budget", budget);
+    cluster.flags.insert("memory-budget", "512MiB".to_owned());
     let size = env::var("FELIX_SUBSCRIBERS").map_or(1000, |size| size.parse().unwrap());
     let (longest_wait, failovers) = join_and_come_back(cluster, transport, size).await;
     // These need a quiet machine.
