@@ -30,8 +30,8 @@ pub use member::{Client, subscribed_topics};
 pub const MAX_GROUPS: usize = 10_000;
 /// Maximum length of a group's id in bytes.
 pub const MAX_GROUP_ID_BYTES: usize = 255;
-/// Maximum number of members of a group.
-pub const MAX_MEMBERS: usize = 1000;
+/// Maximum number of members of a group. About as many consumers of one topic fit into [`MAX_GROUP_BYTES`].
+pub const MAX_MEMBERS: usize = 3000;
 /// Maximum memory of a group with its subscriptions and assignments. It is stored as one batch.
 pub const MAX_GROUP_BYTES: u64 = 4 << 20;
 /// Maximum length of the metadata of a committed offset in bytes, as in Kafka.
