@@ -4,6 +4,7 @@ pub(crate) mod clock;
 pub(crate) mod data_dir;
 pub(crate) mod fatal;
 pub(crate) mod files;
+pub(crate) mod idlers;
 pub(crate) mod limiter;
 pub(crate) mod limits;
 pub mod logging;

@@ -1,6 +1,7 @@
 //! Serves Kafka's clients. A topic is a stream and a partition is a shard. `broker/kafka/README.md` has the reasons.
 
 mod brokers;
+mod cache;
 mod client;
 mod closed;
 pub(crate) mod connection;
@@ -17,5 +18,6 @@ mod metadata;
 mod output;
 mod produce;
 mod request;
+pub(crate) mod reserves;
 mod sasl;
 mod topics;

@@ -6,6 +6,7 @@ mod bad_clients;
 pub(crate) mod client;
 mod compaction;
 mod consoles;
+mod crowds;
 mod deleted_records;
 mod groups;
 mod keys;

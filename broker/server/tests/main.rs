@@ -20,6 +20,7 @@ mod durable_streams;
 mod groups;
 mod groups_are_administered;
 mod hostile_clients;
+mod idle_publishers;
 mod kafka;
 mod key_filters;
 mod limits_hold;

@@ -212,6 +212,15 @@ impl ShardPublisher {
             self.leave_stream();
             pause = match stream_end {
                 StreamEnd::Reopen => Duration::ZERO,
+                // The broker needs the memory of an idle publisher for others. Opening it again would close one of those.
+                StreamEnd::Later(Some(PublishError::Refused {
+                    code: ErrorCode::Overloaded,
+                    ..
+                })) if opened.is_none() && !self.is_unavailable() && self.lock().outbox.is_idle() => {
+                    self.lock().forget_retention();
+                    self.until_needed().await;
+                    Duration::ZERO
+                }
                 StreamEnd::Later(reason) => {
                     if let Some(PublishError::Refused { code, .. }) = &reason {
                         self.lock().outbox.record_refusal(*code);

@@ -146,6 +146,11 @@ impl Metrics {
         register(registry, &CONNECTIONS_REFUSED, self.connections_refused.clone());
         register(registry, &LOST_CLIENTS, self.lost_clients.clone());
         register(registry, &STALLED_CLIENTS, self.stalled_clients.clone());
+        register(
+            registry,
+            &CLOSED_IDLE_PUBLISHERS,
+            self.closed_idle_publishers.clone(),
+        );
         let limited = Limit::ALL.map(|limit| ([("limit", limit.name())], self.limited[limit as usize].get()));
         register(registry, &LIMITED, counters(limited));
         let short =

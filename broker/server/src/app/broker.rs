@@ -21,6 +21,7 @@ use crate::{
     auth::{metrics::AccessMetrics, sessions::Sessions, unauthenticated::UnauthenticatedConnections},
     base::{
         clock::Clock,
+        idlers::Idlers,
         limiter::Limiter,
         limits::Limits,
         memory::{self, Budget, InFlight},
@@ -34,6 +35,7 @@ use crate::{
     clients::connections::{ConnectionPermits, Connections},
     cluster::{self, Cluster, ClusterParts, disk::Disk, upgrade_gate::UpgradeGate},
     context::{BrokerContext, ForwardLimits, MAX_PUBLISHERS, MAX_SUBSCRIPTIONS},
+    kafka::reserves::reserved_permits,
     net::{
         lanes,
         reset_table::ResetTable,
@@ -244,7 +246,9 @@ impl Broker {
             CatalogueService::start(basis.store, streams, clock, basis.applied, basis.member).await?;
         let catalogue = Arc::new(catalogue);
 
-        let open_streams = Limiter::new(budget.max_streams());
+        let idlers = Arc::new(Idlers::new());
+        let for_kafka = settings.kafka_bind.map_or(0, |_| reserved_permits(&budget));
+        let open_streams = Limiter::reclaiming(budget.max_streams() - for_kafka, idlers.clone());
         let access = AccessMetrics::default();
         let context = BrokerContext {
             identity: prepared.data_dir.identity().clone(),
@@ -266,6 +270,7 @@ impl Broker {
             budget,
             memory,
             open_streams,
+            idlers,
             publishers: Limiter::new(MAX_PUBLISHERS),
             subscriptions: Limiter::new(MAX_SUBSCRIPTIONS),
             forwarding: ForwardLimits {

@@ -77,13 +77,13 @@ pub(crate) struct Grant {
 }
 
 impl Token {
-    fn new(sessions: &Sessions, credential: Credential, policy: &Policy) -> Result<Self, RequestError> {
-        Ok(Self {
-            _memory: reserve(sessions, credential.token().len())?,
+    fn new(memory: Permit, credential: Credential, policy: &Policy) -> Self {
+        Self {
+            _memory: memory,
             checked: policy.verifier.check_credential(&credential),
             credential,
             checked_by: Arc::clone(&policy.verifier),
-        })
+        }
     }
 }
 
@@ -130,6 +130,7 @@ impl Session {
         credential: Credential,
         forwarded_for: Option<SocketAddr>,
     ) -> Result<Arc<Self>, RequestError> {
+        let memory = reserve(sessions, credential.token().len())?;
         let session = Arc::new(Self {
             sessions: Arc::clone(sessions),
             connection,
@@ -137,7 +138,7 @@ impl Session {
             agent: printable(agent),
             since: Instant::now(),
             state: Mutex::new(State {
-                token: Token::new(sessions, credential, &sessions.policies.current())?,
+                token: Token::new(memory, credential, &sessions.policies.current()),
                 last_logged: None,
                 reviewed: None,
                 identity_permit: None,
@@ -182,8 +183,10 @@ impl Session {
 
     /// Takes a new token or password. A bad one never replaces a good one.
     pub(crate) fn renew(&self, credential: Credential) -> Result<(), RequestError> {
+        // This may drop grants of this session, so it comes before the lock.
+        let memory = self.reserve(credential.token().len())?;
         let (mut state, policy) = self.lock_with_policy();
-        let token = Token::new(&self.sessions, credential, &policy)?;
+        let token = Token::new(memory, credential, &policy);
         let was_good = state.token.checked.at(policy.now).is_ok();
         match token.checked.at(policy.now) {
             Err(refusal) if was_good || policy.mode() == Mode::Token => {

@@ -1,15 +1,25 @@
 //! A non-blocking counting semaphore: a [`Limiter`] gives out [`Permit`]s up to a limit, and a dropped permit is returned.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering::Relaxed},
+use std::{
+    fmt::Debug,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
 };
+
+/// Gets permits back from holders that can do without them.
+pub(crate) trait Reclaim: Debug + Send + Sync {
+    /// Makes one holder drop its permits. Returns false if it has found none.
+    fn reclaim(&self) -> bool;
+}
 
 /// The number of permits in use, and their limit. Clones share the count.
 #[derive(Clone, Debug)]
 pub(crate) struct Limiter {
     count: Arc<AtomicUsize>,
     limit: usize,
+    holders: Option<Arc<dyn Reclaim>>,
 }
 
 /// One or several permits, which are returned when this is dropped.
@@ -24,6 +34,15 @@ impl Limiter {
         Self {
             count: Arc::default(),
             limit,
+            holders: None,
+        }
+    }
+
+    /// A limiter that asks `holders` before it refuses. They take locks of sessions and shards, so whoever acquires must hold no lock.
+    pub(crate) fn reclaiming(limit: usize, holders: Arc<dyn Reclaim>) -> Self {
+        Self {
+            holders: Some(holders),
+            ..Self::new(limit)
         }
     }
 
@@ -34,8 +53,20 @@ impl Limiter {
 
     /// Takes `number` permits, all or none.
     pub(crate) fn try_acquire_many(&self, number: usize) -> Option<Permit> {
-        let mut permit = self.empty_permit();
-        self.try_grow(&mut permit, number).then_some(permit)
+        loop {
+            let permit = self.try_acquire_within(number, self.limit);
+            if permit.is_some() || number > self.limit || !self.holders.as_ref()?.reclaim() {
+                return permit;
+            }
+        }
+    }
+
+    /// Takes `number` permits if at most `ceiling` are in use then. It reclaims none.
+    pub(crate) fn try_acquire_within(&self, number: usize, ceiling: usize) -> Option<Permit> {
+        let more = |count| (count + number <= ceiling.min(self.limit)).then_some(count + number);
+        self.count.fetch_update(Relaxed, Relaxed, more).ok()?;
+        let count = Arc::clone(&self.count);
+        Some(Permit { count, number })
     }
 
     /// A permit for nothing, which can grow.
@@ -53,6 +84,10 @@ impl Limiter {
             permit.number += missing;
         }
         has_grown
+    }
+
+    pub(crate) fn has_issued(&self, permit: &Permit) -> bool {
+        Arc::ptr_eq(&self.count, &permit.count)
     }
 
     pub(crate) fn count(&self) -> usize {

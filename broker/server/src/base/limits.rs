@@ -28,6 +28,7 @@ pub(crate) struct Limits {
     silent_until: [AtomicU64; Limit::ALL.len()],
     /// Notified when a client needs a permit and few or none are left.
     reclaim_requested: Notify,
+    connection_refused: Notify,
 }
 
 impl Limits {
@@ -37,6 +38,7 @@ impl Limits {
             clock,
             silent_until: Default::default(),
             reclaim_requested: Notify::new(),
+            connection_refused: Notify::new(),
         }
     }
 
@@ -52,6 +54,9 @@ impl Limits {
         if !matches!(limit, Limit::Unauthenticated) {
             self.request_reclaim();
         }
+        if matches!(limit, Limit::Connections | Limit::TcpSockets) {
+            self.connection_refused.notify_waiters();
+        }
         if self.claim_log_line(limit, self.clock.uptime()) {
             tracing::warn!(limit = limit.name(), "the broker is full: {advice}");
         }
@@ -65,6 +70,11 @@ impl Limits {
     /// Waits until that search is triggered.
     pub(crate) async fn reclaim_requested(&self) {
         self.reclaim_requested.notified().await;
+    }
+
+    /// Waits until a client is refused because the broker has no room for its connection.
+    pub(crate) async fn connection_refused(&self) {
+        self.connection_refused.notified().await;
     }
 
     /// Whether a line about this limit is due. If so, the caller must log it, and the next one is due an interval later.

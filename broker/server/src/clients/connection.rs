@@ -111,7 +111,7 @@ pub(crate) async fn serve(
                 features,
             },
             relays: relays.clone(),
-            _permit: permit,
+            permit,
         };
         tasks.spawn(task.serve(send, recv).in_current_span());
     }
@@ -156,16 +156,23 @@ struct StreamTask {
     caller: Caller,
     /// `None` unless the QUIC stream may be forwarded.
     relays: Option<Arc<Relays>>,
-    _permit: Permit,
+    permit: Permit,
 }
 
 impl StreamTask {
     async fn publish(self, open: OpenPublish, reply_timeout: Option<Duration>, stream: ClientStream) {
         let _task = self.context.stopping.publisher_tasks.token();
         let span = debug_span!("publisher", stream = %open.stream, shard = open.shard.0);
-        publish::serve(self.context, self.caller, open, reply_timeout, stream)
-            .instrument(span)
-            .await;
+        publish::serve(
+            self.context,
+            self.caller,
+            open,
+            reply_timeout,
+            stream,
+            self.permit,
+        )
+        .instrument(span)
+        .await;
     }
 
     async fn join(self, request: JoinGroup, stream: ClientStream) {
@@ -239,6 +246,14 @@ impl StreamTask {
                 Err(FrameError::End | FrameError::Read(_)) => return Ok(None),
                 Err(error @ (FrameError::Cut | FrameError::Decode(_))) => return Err(error.into()),
             };
+        if !matches!(first, Frame::OpenPublish(_))
+            && publish::is_kept_for_publishers(&self.context, &self.permit)
+        {
+            self.context.limits.record_refusal(Limit::Streams);
+            let message =
+                "the broker has no memory for more subscriptions, members or requesters; raise memory_budget";
+            return Err(RequestError::new(ErrorCode::Overloaded, message));
+        }
         let was_forwarded = self.forward(&first, bytes, send, reader.stream()).await?;
         Ok((!was_forwarded).then_some(first))
     }

@@ -2,6 +2,7 @@
 //! the order of the batches. There is no queue between reading a batch and the ring.
 
 mod acks;
+mod lease;
 mod pacing;
 mod reading;
 mod replies;
@@ -26,6 +27,8 @@ use felix_wire::{
 use tokio::time;
 
 use acks::{PendingAcks, Sent};
+use lease::Lease;
+pub(super) use lease::is_kept_for_publishers;
 use pacing::Pacing;
 pub(super) use reading::read_body;
 use reading::{Incoming, Read};
@@ -35,6 +38,7 @@ use throttling::RateWaits;
 use crate::{
     auth::{report::Detail, session::Grant},
     base::{
+        limiter::Permit,
         request_error::{RequestError, close_code},
         shutdown::Phase,
     },
@@ -67,9 +71,31 @@ pub(crate) async fn serve(
     caller: Caller,
     open: OpenPublish,
     reply_timeout: Option<Duration>,
-    ClientStream { mut send, mut reader }: ClientStream,
+    mut stream: ClientStream,
+    permit: Permit,
 ) {
-    let opened = open_for_publisher(&context, &caller, &open, reply_timeout.is_some()).await;
+    let (lease, taken) = Lease::begin(&context, permit, reply_timeout.is_some());
+    tokio::select! {
+        biased;
+        _ = taken => {}
+        () = open_and_serve(&context, caller, open, reply_timeout, &mut stream, &lease) => return,
+    }
+    // An error frame might wait for flow control, and the task has no permit any more.
+    let code = close_code(ErrorCode::Overloaded);
+    stream.send.reset(code);
+    stream.reader.stream().stop(code);
+    context.metrics.closed_idle_publishers.inc();
+}
+
+async fn open_and_serve(
+    context: &Arc<BrokerContext>,
+    caller: Caller,
+    open: OpenPublish,
+    reply_timeout: Option<Duration>,
+    ClientStream { send, reader }: &mut ClientStream,
+    lease: &Arc<Lease>,
+) {
+    let opened = open_for_publisher(context, &caller, &open, reply_timeout.is_some()).await;
     let Opened {
         stream,
         shard,
@@ -79,13 +105,13 @@ pub(crate) async fn serve(
         Ok(opened) => opened,
         Err(refused) => {
             context.metrics.observe_refused(refused.refusal.code);
-            return refuse(&context, &mut send, reader.stream(), refused).await;
+            return refuse(context, send, reader.stream(), refused).await;
         }
     };
     let (mut publisher, _permit) =
-        match ShardPublisher::open(&context, stream, shard, &open, caller.connection.lane.index) {
-            Ok((inner, permit)) => (Publisher::new(inner, caller), permit),
-            Err(refused) => return refuse(&context, &mut send, reader.stream(), refused).await,
+        match ShardPublisher::open(context, stream, shard, &open, caller.connection.lane.index) {
+            Ok((inner, permit)) => (Publisher::new(inner, caller, Arc::clone(lease)), permit),
+            Err(refused) => return refuse(context, send, reader.stream(), refused).await,
         };
     if let Some(timeout) = reply_timeout {
         publisher.expect_replies(timeout);
@@ -98,7 +124,7 @@ pub(crate) async fn serve(
         _ = send.stopped() => return,
     };
     if let Err(refused) = unsealed {
-        return refuse(&context, &mut send, reader.stream(), refused).await;
+        return refuse(context, send, reader.stream(), refused).await;
     }
     let opened = Frame::PublishOpened(PublishOpened {
         incarnation: publisher.inner.shard.incarnation,
@@ -111,14 +137,14 @@ pub(crate) async fn serve(
     });
     // The limit comes first, so that the client knows it before it takes a record.
     if let Some(limit) = publisher.take_changed_limit()
-        && !write_frame(&context, &mut send, &limit).await
+        && !write_frame(context, send, &limit).await
     {
         return;
     }
-    if !write_frame(&context, &mut send, &opened).await {
+    if !write_frame(context, send, &opened).await {
         return;
     }
-    let served = publisher.serve(&mut send, &mut reader, grant).await;
+    let served = publisher.serve(send, reader, grant).await;
     let is_revoked = served
         .as_ref()
         .is_err_and(|refused| refused.refusal.code == ErrorCode::Forbidden);
@@ -130,11 +156,11 @@ pub(crate) async fn serve(
         }
         // The client's half is not stopped, because a client that is stopped reads no further acks.
         Err(refused) if is_revoked || refused.refusal.code == ErrorCode::ShuttingDown => {
-            if write_frame(&context, &mut send, &refused.frame()).await {
+            if write_frame(context, send, &refused.frame()).await {
                 send.finish();
             }
         }
-        Err(refused) => refuse(&context, &mut send, reader.stream(), refused).await,
+        Err(refused) => refuse(context, send, reader.stream(), refused).await,
     }
     if is_revoked || context.stopping.has_reached(Phase::Leaving) {
         // The last acks have to arrive before the QUIC stream is dropped, which stops the client, and before the connection is
@@ -166,6 +192,7 @@ async fn open_for_publisher(
 struct Publisher {
     inner: ShardPublisher,
     connection: Arc<ConnectionState>,
+    lease: Arc<Lease>,
     max_batch_bytes: usize,
     max_record_bytes: usize,
     /// The client does not know the stream's partitioner, and would put keys into the wrong shards.
@@ -188,6 +215,7 @@ impl Publisher {
         Caller {
             connection, features, ..
         }: Caller,
+        lease: Arc<Lease>,
     ) -> Self {
         let ShardPublisher { context, stream, .. } = &inner;
         if inner.shard.disk_log().is_some() {
@@ -196,6 +224,7 @@ impl Publisher {
         let max_batch_bytes = max_batch_bytes(context, stream);
         Self {
             connection,
+            lease,
             max_batch_bytes,
             max_record_bytes: context.max_record_bytes.min(max_batch_bytes - HEADER_LEN),
             misplaces_keys: stream.has_kafka_partitioner() && features & FEATURE_PARTITIONER == 0,
@@ -242,6 +271,9 @@ impl Publisher {
                 let next = self.next(reader);
                 tokio::pin!(next);
                 loop {
+                    if pending.expected_acks() == 0 && !pending.are_gathered() {
+                        self.lease.record_answered();
+                    }
                     tokio::select! {
                         biased;
                         refused = grant.revoked() => break Err(refused),
@@ -265,6 +297,7 @@ impl Publisher {
                 }
             };
             self.begun.store(false, Relaxed);
+            self.lease.end_frame();
             match incoming {
                 Ok(Some(Read::Notice(notice))) => Box::pin(self.write_notice(send, pending, notice)).await?,
                 Ok(Some(Read::Incoming(incoming))) => tokio::select! {

@@ -1,31 +1,31 @@
 //! The client of one connection: its session, and the streams that it may use.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Weak},
-};
+use std::sync::{Arc, Weak};
 
 use felix_access::Credential;
 use felix_kafka::{ErrorCode, Refusal};
 use felix_wire::{Incarnation, ShardId, StreamName};
-use parking_lot::Mutex;
 use tokio::time::{self, Instant};
 
-use super::{context::KafkaContext, external::External, fetch::CaughtUpPartitions, produce::Publishers};
+use super::{
+    cache::Cache, context::KafkaContext, external::External, fetch::CaughtUpPartitions, produce::Publishers,
+};
 use crate::{
     auth::{
         link::{Link, Socket},
         policy::Action,
         session::{Grant, Session},
     },
-    base::{limiter::Permit, metrics::Limit, request_error::RequestError},
+    base::{metrics::Limit, request_error::RequestError},
     context::BrokerContext,
     service::{access::find_allowed, partition::Partition},
     shards::{lookup::find_shard, streams::Stream},
 };
 
-/// The memory of a TCP socket covers this many grants, and as many publishers.
-const OWN_ENTRIES: usize = 16;
+/// The memory of a connection covers this many grants.
+const OWN_GRANTS: usize = 4;
+/// The memory of a grant, with its entries in the session and in the cache.
+const GRANT_BYTES: usize = 1 << 10;
 
 /// The other end of a connection.
 #[derive(Clone)]
@@ -48,13 +48,12 @@ pub(super) struct Client {
     pub(super) publishers: Publishers,
     pub(super) caught_up: CaughtUpPartitions,
     /// A right is checked at its first use, and from then on by the session's review, as over QUIC.
-    grants: Mutex<HashMap<(Incarnation, Action), Granted>>,
+    grants: Cache<(Incarnation, Action), Granted>,
 }
 
 struct Granted {
     grant: Grant,
     stream: Weak<Stream>,
-    _memory: Permit,
 }
 
 impl Client {
@@ -81,18 +80,18 @@ impl Client {
             peer: peer.clone(),
             session,
             id,
-            publishers: Publishers::default(),
+            publishers: Publishers::new(),
             caught_up: CaughtUpPartitions::default(),
-            grants: Mutex::default(),
+            grants: Cache::new(OWN_GRANTS, GRANT_BYTES),
         })
     }
 
     /// The stream of a topic, if the client has the right. Only then does it learn whether the stream exists.
     pub(super) fn stream(&self, topic: &str, action: Action) -> Result<Arc<Stream>, Refusal> {
         let broker = &self.broker;
-        let mut grants = self.grants.lock();
         if let Some(stream) = broker.catalogue.streams().get(topic)
-            && grants
+            && self
+                .grants
                 .get(&(stream.incarnation(), action))
                 .is_some_and(|granted| granted.grant.holds())
         {
@@ -100,15 +99,13 @@ impl Client {
         }
         let name = stream_name(topic)?;
         let (stream, grant) = find_allowed(broker, &name, || self.session.open(&name, action))?;
-        if grants.len() == grants.capacity() {
-            grants.retain(|_, granted| granted.grant.holds() && granted.stream.strong_count() > 0);
-        }
-        let granted = Granted {
+        let granted = Arc::new(Granted {
             grant,
             stream: Arc::downgrade(&stream),
-            _memory: self.reserve_entry(grants.len())?,
-        };
-        grants.insert((stream.incarnation(), action), granted);
+        });
+        let is_alive = |granted: &Granted| granted.grant.holds() && granted.stream.strong_count() > 0;
+        self.grants
+            .offer(broker, (stream.incarnation(), action), granted, is_alive);
         Ok(stream)
     }
 
@@ -133,19 +130,6 @@ impl Client {
             })?
             .map_err(|reason| Refusal::new(ErrorCode::KafkaStorageError, reason))?;
         Ok(Partition { stream, id, shard })
-    }
-
-    /// Reserves the memory of a grant or a publisher, of which the connection has `present`.
-    pub(super) fn reserve_entry(&self, present: usize) -> Result<Permit, Refusal> {
-        let broker = &self.broker;
-        let permit = broker
-            .open_streams
-            .try_acquire_many(usize::from(present >= OWN_ENTRIES));
-        permit.ok_or_else(|| {
-            broker.limits.record_refusal(Limit::Streams);
-            let message = "the broker has no memory for more partitions; raise memory_budget";
-            Refusal::new(ErrorCode::RequestTimedOut, message)
-        })
     }
 }
 

@@ -32,7 +32,8 @@ use crate::{
     net::tcp_buffers::SocketPermit,
 };
 
-/// Timeout from the start of a connection to its first request, and to its token if it needs one.
+/// Timeout from a client's first byte to the end of its TLS handshake, and to its token if it needs one. A silent socket keeps its place
+/// for at least this long.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// The idle timeout of Kafka's brokers. Kafka's clients close idle connections a minute earlier.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -135,7 +136,7 @@ async fn open_and_serve(
     context: &Arc<KafkaContext>,
     accepted: Accepted,
     hello: Option<Box<rustls::server::Accepted>>,
-    greet_by: Instant,
+    mut greet_by: Instant,
 ) -> Result<(), Closed> {
     let Accepted {
         stream,
@@ -146,8 +147,17 @@ async fn open_and_serve(
         external,
     } = accepted;
     let local = stream.local_addr()?;
-    let stream = permit.stream(stream);
     let is_external = external.is_some();
+    if context.tls.is_some() && hello.is_none() {
+        let mut first_byte = [0];
+        tokio::select! {
+            peeked = stream.peek(&mut first_byte) => peeked?,
+            closed = silent_for_too_long(context) => return Err(closed),
+            closed = interrupted(context, &admission, is_external) => return Err(closed),
+        };
+        greet_by = Instant::now() + GREETING_TIMEOUT;
+    }
+    let stream = permit.stream(stream);
     let connection = |server_name: Option<&str>| {
         let host = server_name.map_or_else(|| local.ip().to_canonical().to_string(), str::to_owned);
         let peer = Peer {
@@ -195,6 +205,17 @@ async fn open_and_serve(
     })?;
     let connection = connection(stream.get_ref().1.server_name());
     connection.serve(stream).await
+}
+
+/// Completes when a socket that has sent no request has to go. A pool may open its sockets long before it uses them, so they stay while
+/// nobody else needs their place.
+async fn silent_for_too_long(context: &KafkaContext) -> Closed {
+    time::sleep(GREETING_TIMEOUT).await;
+    let refused = context.broker.limits.connection_refused();
+    match time::timeout(IDLE_TIMEOUT - GREETING_TIMEOUT, refused).await {
+        Ok(()) => Closed::Slow,
+        Err(_) => Closed::Ended,
+    }
 }
 
 /// Completes when a connection has to end, whatever it does.
@@ -272,10 +293,15 @@ impl Connection<'_> {
         permits: &Semaphore,
         deadline: Instant,
     ) -> Result<Response, Closed> {
-        let length = time::timeout_at(deadline, input.length())
-            .await
-            .map_err(|_| Closed::Slow)??;
-        if self.context.broker.catalogue.current().mode() != Mode::Token {
+        let catalogue = &self.context.broker.catalogue;
+        let needs_token = || catalogue.current().mode() == Mode::Token;
+        let length = tokio::select! {
+            biased;
+            length = input.length() => length?,
+            () = time::sleep_until(deadline), if needs_token() => return Err(Closed::Slow),
+            closed = silent_for_too_long(self.context) => return Err(closed),
+        };
+        if !needs_token() {
             self.keep()?;
             return self.respond(input, permits, length).await;
         }
@@ -326,7 +352,7 @@ impl Connection<'_> {
         if self.login.expects_bare_message() {
             return self.login.take_bare_message(&bytes).await;
         }
-        let mut request = Request::new(broker, bytes)?;
+        let mut request = Request::new(self.context, bytes)?;
         let Some(api) = request.header.api() else {
             return unsupported(&request);
         };
@@ -339,8 +365,7 @@ impl Connection<'_> {
         if api == ApiKey::Produce {
             return dispatch(&mut self.login, api, request).await;
         }
-        request.count_bytes()?;
-        drop(in_flight);
+        request.count_bytes(in_flight);
         drop(permits.acquire_many(MAX_PENDING - 1).await);
         tokio::select! {
             biased;

@@ -10,6 +10,7 @@ use felix_kafka::{ApiKey, BatchLimits, ErrorCode};
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 
+use super::reserves::Reserves;
 use crate::{
     auth::passwords::Passwords,
     base::{limiter::Limiter, memory::InFlight, metrics::KafkaMetrics},
@@ -22,6 +23,7 @@ pub(crate) struct KafkaContext {
     pub(super) in_flight: InFlight,
     /// See [`RequestMemory::others`].
     pub(super) other_requests: InFlight,
+    pub(super) reserves: Reserves,
     pub(super) handshakes: Limiter,
     pub(super) passwords: Arc<Passwords>,
     /// `None` with `kafka_plaintext`.
@@ -62,6 +64,7 @@ impl KafkaContext {
         topics: TopicSwitches,
     ) -> Self {
         Self {
+            reserves: Reserves::new(&broker.budget),
             broker,
             in_flight: memory.batches,
             other_requests: memory.others,

@@ -17,7 +17,7 @@ pub(super) async fn dispatch(
     macro_rules! handle {
         ($handler:expr) => {{
             let client = login.client(&request.header)?;
-            let response = $handler(client, request.decode()?).await;
+            let response = $handler(client, request.decode().await?).await;
             Ok(request.respond(&response))
         }};
     }
@@ -25,7 +25,7 @@ pub(super) async fn dispatch(
         ApiKey::ApiVersions => Ok(request.respond(&ApiVersionsResponse {
             error: ErrorCode::None,
         })),
-        ApiKey::SaslHandshake => login.handshake(request),
+        ApiKey::SaslHandshake => login.handshake(request).await,
         ApiKey::SaslAuthenticate => login.authenticate(request).await,
         ApiKey::Produce => produce::produce(login.client(&request.header)?, request).await,
         ApiKey::Fetch => handle!(fetch::fetch),

@@ -21,6 +21,8 @@ use reading::{Reading, Room};
 
 /// The longest wait for records, whatever the client asks for.
 const MAX_WAIT: Duration = Duration::from_secs(30);
+/// The same while other requests wait for memory. It is the default of Kafka's clients.
+const MAX_CROWDED_WAIT: Duration = Duration::from_millis(500);
 /// Timeout for one round over the partitions, which may wait for the disk and for memory.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// The highest `min_bytes`. What a request has gathered stays in memory while it waits for more.
@@ -41,7 +43,12 @@ pub(super) async fn fetch(client: &Client, request: FetchRequest) -> FetchRespon
         };
     }
     let wait = Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0));
-    let deadline = Instant::now() + wait.min(MAX_WAIT);
+    let longest = if client.context.reserves.others.is_short() {
+        MAX_CROWDED_WAIT
+    } else {
+        MAX_WAIT
+    };
+    let deadline = Instant::now() + wait.min(longest);
     let most = MAX_RESPONSE_BYTES.min(client.broker.memory.budget() / RESPONSE_PART) as usize;
     let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(most);
     let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(MAX_MIN_BYTES);

@@ -55,11 +55,13 @@ pub(super) async fn write_responses(
             Response::Produce(pending) => pending.finish(context, &mut refusals).await?,
         };
         let written = AtomicU64::new(0);
+        // The Produce requests in the queue keep their memory until this response is written.
+        let holds_up_producers = || !queue.is_empty() && context.reserves.produce.is_short();
         tokio::select! {
             biased;
             done = write(&mut socket, &chunks, &written) => done?,
             // This is polled only if the socket cannot take the response at once.
-            () = hold(&context.broker, &chunks, &written) => return Err(Closed::Slow),
+            () = hold(&context.broker, &chunks, &written, holds_up_producers) => return Err(Closed::Slow),
         }
     }
     Ok(socket.shutdown().await?)
@@ -84,12 +86,17 @@ async fn write(
 }
 
 /// Counts the memory of a blocked response. Completes when others have waited for that memory for too long.
-async fn hold(context: &BrokerContext, chunks: &[Bytes], written: &AtomicU64) {
+async fn hold(
+    context: &BrokerContext,
+    chunks: &[Bytes],
+    written: &AtomicU64,
+    holds_up_producers: impl Fn() -> bool,
+) {
     let bytes: u64 = chunks.iter().map(|chunk| chunk.len() as u64).sum();
     let memory = &context.memory;
     let reads = &context.disk_reads;
     let _held = (memory.hold(bytes + bytes.min(ENCRYPTED_BYTES)), reads.hold(bytes));
-    let others_wait = || memory.keeps_publishers_out() || reads.are_held_up();
+    let others_wait = || memory.keeps_publishers_out() || reads.are_held_up() || holds_up_producers();
     let blocks_others = StallTimeout::new(context.block_timeout, MIN_BLOCKING_THROUGHPUT)
         .expired(|| (others_wait(), written.load(Relaxed)));
     let mut stall_timeout = StallTimeout::new(WRITE_TIMEOUT, 1);

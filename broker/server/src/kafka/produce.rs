@@ -1,5 +1,6 @@
 //! Produce and InitProducerId. The batches of a request go to their shards at once, and its response waits for their acks.
 
+mod adoption;
 mod packing;
 mod publisher;
 mod refusals;
@@ -28,7 +29,7 @@ use crate::{
 };
 use packing::Packing;
 pub(super) use publisher::Publishers;
-use publisher::{Publisher, Sent};
+use publisher::{PUBLISHER_BYTES, Publisher, Sent};
 pub(super) use refusals::Refusals;
 
 /// The bounds of the timeout that a request asks for.
@@ -67,7 +68,7 @@ pub(super) async fn produce(client: &Client, mut request: Request) -> Result<Res
         acks,
         timeout_ms,
         topics: batches,
-    } = request.decode()?;
+    } = request.decode_with(bytes_of_publishers).await?;
     let timeout = Duration::from_millis(timeout_ms.try_into().unwrap_or(0));
     let read_at = Instant::now();
     let _task = client.broker.stopping.publisher_tasks.token();
@@ -104,6 +105,12 @@ pub(super) async fn produce(client: &Client, mut request: Request) -> Result<Res
         deadline,
         _task,
     }))
+}
+
+/// A request pays for its publishers, because the connection may keep none of them.
+fn bytes_of_publishers(request: &ProduceRequest) -> usize {
+    let batches: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
+    batches * PUBLISHER_BYTES
 }
 
 fn check_request(client: &Client, version: i16, acks: i16) -> Result<(), Refusal> {
@@ -243,8 +250,9 @@ impl Offer<'_> {
         let broker = &self.client.broker;
         let held = converted.map(|bytes| broker.memory.hold(bytes));
         loop {
-            let others_wait =
-                context.in_flight.is_short() || (held.is_some() && broker.memory.keeps_publishers_out());
+            let others_wait = context.in_flight.is_short()
+                || context.reserves.produce.is_short()
+                || (held.is_some() && broker.memory.keeps_publishers_out());
             if Instant::now() >= self.deadline || (others_wait && self.read_at.elapsed() >= HOLD_TIMEOUT) {
                 let message =
                     "the batch has waited too long for the stream's rate limit, for memory or for its log";

@@ -3,47 +3,96 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use felix_kafka::{Decode, Encode, Reader, RequestHeader, encode_response};
+use felix_kafka::{ApiKey, Decode, Encode, Reader, RequestHeader, encode_response};
+use tokio::sync::OwnedSemaphorePermit;
 
-use super::{closed::Closed, input::SMALL_REQUEST_BYTES, output::Response};
+use super::{
+    closed::Closed, context::KafkaContext, input::SMALL_REQUEST_BYTES, output::Response, reserves::Reserve,
+};
 use crate::{
-    base::{limiter::Permit, memory::STREAM_BYTES, metrics::Limit},
+    base::{
+        limiter::Permit,
+        memory::{InFlightPermit, STREAM_BYTES},
+        metrics::Limit,
+    },
     context::BrokerContext,
 };
 
 pub(super) struct Request {
     pub(super) header: RequestHeader,
-    body: Reader,
+    body: Bytes,
     length: usize,
+    /// The memory that is not counted yet, apart from that of the decoded body.
+    uncounted_bytes: usize,
     context: Arc<BrokerContext>,
+    reserve: Reserve,
+    /// Counts the request's bytes until other permits do.
+    in_flight: Option<InFlightPermit>,
     permits: Vec<Permit>,
+    reserved: Option<OwnedSemaphorePermit>,
 }
 
 impl Request {
-    pub(super) fn new(context: &Arc<BrokerContext>, bytes: Bytes) -> Result<Self, Closed> {
+    pub(super) fn new(context: &KafkaContext, bytes: Bytes) -> Result<Self, Closed> {
         let length = bytes.len();
-        let mut body = Reader::new(bytes);
+        let mut reader = Reader::new(bytes);
+        let header = RequestHeader::decode(&mut reader)?;
+        let reserve = if header.api() == Some(ApiKey::Produce) {
+            &context.reserves.produce
+        } else {
+            &context.reserves.others
+        };
         Ok(Self {
-            header: RequestHeader::decode(&mut body)?,
-            body,
+            header,
             length,
-            context: Arc::clone(context),
+            uncounted_bytes: reader.memory_bytes(),
+            body: reader.into_rest(),
+            context: Arc::clone(&context.broker),
+            reserve: reserve.clone(),
+            in_flight: None,
             permits: Vec::new(),
+            reserved: None,
         })
     }
 
-    /// Moves the request's bytes to the share for connections, so that it holds up no producer while it waits.
-    pub(super) fn count_bytes(&mut self) -> Result<(), Closed> {
-        self.reserve(self.length.saturating_sub(SMALL_REQUEST_BYTES as usize))
+    /// Moves the request's bytes to the share for connections, so that it holds up no producer while it waits. Without room there, they
+    /// move when the request is decoded.
+    pub(super) fn count_bytes(&mut self, in_flight: Option<InFlightPermit>) {
+        let bytes = self.length.saturating_sub(SMALL_REQUEST_BYTES as usize);
+        if !self.try_count(bytes) {
+            self.uncounted_bytes += bytes;
+            self.in_flight = in_flight;
+        }
     }
 
-    /// Reads the body. Its memory counts until this is dropped.
-    pub(super) fn decode<T: Decode>(&mut self) -> Result<T, Closed> {
-        let body = T::decode(&mut self.body, self.header.version)?;
+    /// Reads the body, and waits if there is no memory for it. Its memory counts until this is dropped.
+    pub(super) async fn decode<T: Decode>(&mut self) -> Result<T, Closed> {
+        self.decode_with(|_: &T| 0).await
+    }
+
+    /// Like [`Self::decode`], for a request whose handler takes `more_bytes` of memory for the shards that it finds.
+    pub(super) async fn decode_with<T: Decode>(&mut self, more_bytes: fn(&T) -> usize) -> Result<T, Closed> {
         // A Produce request waits for its acks after its bytes are freed.
-        let rest = std::mem::replace(&mut self.body, Reader::new(Bytes::new()));
-        self.reserve(rest.memory_bytes())?;
-        Ok(body)
+        let bytes = std::mem::take(&mut self.body);
+        let needed = {
+            let mut reader = Reader::new(bytes.clone());
+            let body = T::decode(&mut reader, self.header.version)?;
+            let own = self.uncounted_bytes + reader.memory_bytes();
+            let needed = own + more_bytes(&body);
+            if own > self.reserve.bytes() {
+                self.count_or_close(needed)?;
+            }
+            if own > self.reserve.bytes() || self.try_count(needed) {
+                self.in_flight = None;
+                return Ok(body);
+            }
+            needed
+        };
+        // The decoded body is not kept meanwhile, because nothing would count it. Boxed, so that the task of each connection stays small.
+        let reserved = Box::pin(self.reserve.take(needed / STREAM_BYTES as usize)).await?;
+        self.reserved = Some(reserved);
+        self.in_flight = None;
+        Ok(T::decode(&mut Reader::new(bytes), self.header.version)?)
     }
 
     pub(super) fn encode(&self, body: &impl Encode) -> Vec<Bytes> {
@@ -54,20 +103,26 @@ impl Request {
         Response::Ready(self.encode(body))
     }
 
-    /// Takes permits for these bytes. The connection's own memory covers a remainder below one permit.
-    fn reserve(&mut self, bytes: usize) -> Result<(), Closed> {
+    /// Takes shared permits for a request that is too large to wait for its reserve.
+    fn count_or_close(&mut self, bytes: usize) -> Result<(), Closed> {
         let number = bytes / STREAM_BYTES as usize;
-        if number > 0 {
-            let permit = self
-                .context
-                .open_streams
-                .try_acquire_many(number)
-                .ok_or_else(|| {
-                    self.context.limits.record_refusal(Limit::Streams);
-                    Closed::Overloaded
-                })?;
-            self.permits.push(permit);
-        }
+        let Some(permit) = self.context.open_streams.try_acquire_many(number) else {
+            self.context.limits.record_refusal(Limit::Streams);
+            return Err(Closed::Overloaded);
+        };
+        self.permits.push(permit);
         Ok(())
+    }
+
+    /// Takes shared permits for these bytes. The connection's own memory covers a remainder below one permit. Kafka's requests can wait,
+    /// so they close no idle publisher, and leave a quarter of the permits to Felix's clients.
+    fn try_count(&mut self, bytes: usize) -> bool {
+        let number = bytes / STREAM_BYTES as usize;
+        if number == 0 {
+            return true;
+        }
+        let shared = &self.context.open_streams;
+        let permit = shared.try_acquire_within(number, shared.limit() / 4 * 3);
+        permit.map(|permit| self.permits.push(permit)).is_some()
     }
 }

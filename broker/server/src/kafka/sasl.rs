@@ -88,8 +88,8 @@ impl Login {
         Ok(self.client.insert(client))
     }
 
-    pub(super) fn handshake(&mut self, mut request: Request) -> Result<Response, Closed> {
-        let SaslHandshakeRequest { mechanism } = request.decode()?;
+    pub(super) async fn handshake(&mut self, mut request: Request) -> Result<Response, Closed> {
+        let SaslHandshakeRequest { mechanism } = request.decode().await?;
         self.step = match mechanism {
             Some(mechanism) if request.header.version == 0 => {
                 Step::ChosenBare(mechanism, request.header.client_id.clone())
@@ -102,7 +102,7 @@ impl Login {
     }
 
     pub(super) async fn authenticate(&mut self, mut request: Request) -> Result<Response, Closed> {
-        let SaslAuthenticateRequest { message } = request.decode()?;
+        let SaslAuthenticateRequest { message } = request.decode().await?;
         let session_lifetime_ms = match std::mem::replace(&mut self.step, Step::Idle) {
             Step::Chosen(mechanism) => {
                 let taken = self

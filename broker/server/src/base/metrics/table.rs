@@ -62,6 +62,8 @@ metrics! {
         "Connections over TCP closed because the client read nothing while others needed the memory of its buffer";
     LOST_CLIENTS = "counter" "felix_connections_lost_total" [""]
         "Connections closed early because the client had vanished and the broker was near a limit";
+    CLOSED_IDLE_PUBLISHERS = "counter" "felix_idle_publishers_closed_total" [""]
+        "Idle publishers of Felix's clients that were closed in a shard, because others needed their memory";
     LIMITED = "counter" "felix_limit_refusals_total" ["limit"]
         "Refusals by the limit that was reached";
     AUTHENTICATIONS = "counter" "felix_authentications_total" ["result"]

@@ -62,6 +62,7 @@ impl Publisher {
                     return Err(error.into());
                 }
             };
+            self.lease.begin_frame();
             match (head.kind, &self.pacing) {
                 (FrameKind::Publish, Some(pacing)) if pacing.is_skipping() => {
                     skip_batch(reader, head.length as usize).await?;

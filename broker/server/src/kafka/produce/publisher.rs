@@ -1,12 +1,9 @@
 //! The publishers of one connection, one for each partition that it writes to. To a shard they are like those over QUIC.
+//!
+//! A publisher is open while a request waits for its acks. The connection keeps it open beyond that while there is spare memory, so that the
+//! shard cannot forget an idle producer. Otherwise the shard remembers the producer as one that has left.
 
-use std::{
-    collections::HashMap,
-    sync::{
-        Arc,
-        atomic::{AtomicU32, Ordering::Relaxed},
-    },
-};
+use std::sync::Arc;
 
 use felix_core::Publish;
 use felix_kafka::{ErrorCode, Producer, RecordBatch, Refusal, widen_sequence};
@@ -17,10 +14,10 @@ use parking_lot::{Mutex, MutexGuard};
 use ring::digest;
 use tokio::time::{self, Instant};
 
-use super::refusals::{IN_FLIGHT, behind_refused_batch};
+use super::{adoption::Adoptions, refusals::behind_refused_batch};
 use crate::{
     base::{limiter::Permit, request_error::RequestError},
-    kafka::client::Client,
+    kafka::{cache::Cache, client::Client},
     service::{
         partition::Partition,
         publisher::{Added, ShardPublisher},
@@ -28,15 +25,27 @@ use crate::{
     shards::shard::ShardHandle,
 };
 
-/// A publisher stays open for as long as its connection, so that the shard does not forget an idle producer.
-#[derive(Default)]
+/// The memory of a publisher, of which the shard's state of the producer takes up to 1.7 kB.
+pub(super) const PUBLISHER_BYTES: usize = 2560;
+/// The memory of a connection covers this many publishers.
+const OWN_PUBLISHERS: usize = 2;
+
 pub(in crate::kafka) struct Publishers {
-    open: Mutex<HashMap<(Incarnation, ShardId), Arc<Publisher>>>,
-    /// When a batch was last refused before its shard had seen it.
-    refused_at: Mutex<Option<Instant>>,
+    open: Cache<(Incarnation, ShardId), Publisher>,
+    /// The id of a producer without idempotence. A new id for each publisher would make the shards forget other producers.
+    unnamed: ProducerId,
+    adoptions: Mutex<Adoptions>,
 }
 
 impl Publishers {
+    pub(in crate::kafka) fn new() -> Self {
+        Self {
+            open: Cache::new(OWN_PUBLISHERS, PUBLISHER_BYTES),
+            unnamed: ProducerId(rand::random()),
+            adoptions: Mutex::default(),
+        }
+    }
+
     /// The publisher for a batch of this producer. It replaces one of another producer, epoch or term.
     pub(super) async fn get(
         &self,
@@ -44,29 +53,24 @@ impl Publishers {
         partition: Partition,
         producer: Option<Producer>,
     ) -> Result<Arc<Publisher>, Refusal> {
-        let key = (partition.stream.incarnation(), partition.id);
-        if let Some(known) = self
-            .open
-            .lock()
-            .get(&key)
-            .filter(|known| known.suits(&partition, producer))
-        {
-            return Ok(Arc::clone(known));
+        let key = partition.key();
+        let known = self.open.get(&key);
+        if let Some(known) = known.filter(|known| known.suits(&partition, producer)) {
+            return Ok(known);
         }
-        let memory = client.reserve_entry(self.open.lock().len())?;
-        let publisher = Arc::new(Publisher::open(client, partition, producer, memory)?);
+        let publisher = Arc::new(Publisher::open(client, partition, producer)?);
         publisher.shard().unsealed().await.map_err(RequestError::from)?;
-        let mut all = self.open.lock();
-        if all.len() == all.capacity() {
-            all.retain(|_, known| !known.shard().has_ended());
+        let broker = &client.broker;
+        if broker.publishers.count() < broker.publishers.limit() / 2 {
+            let is_alive = |known: &Publisher| !known.shard().has_ended();
+            self.open.offer(broker, key, Arc::clone(&publisher), is_alive);
         }
-        all.insert(key, Arc::clone(&publisher));
         Ok(publisher)
     }
 
     /// A batch was refused before its shard had seen it.
     pub(super) fn record_refusal(&self) {
-        *self.refused_at.lock() = Some(Instant::now());
+        self.adoptions.lock().record_refusal(Instant::now());
     }
 
     /// Lets a producer that its shard has forgotten go on with this batch, as Kafka does, because several clients cannot begin again.
@@ -82,10 +86,10 @@ impl Publishers {
         if publisher.next_sequence().is_some() {
             return Ok(());
         }
-        // The producer is not adopted while an earlier batch may have been refused, because that batch could then never be stored.
-        let refused_at = *self.refused_at.lock();
-        let previous = publisher.unadopted_sequence.swap(producer.sequence, Relaxed);
-        if previous < producer.sequence || refused_at.is_some_and(|at| at.elapsed() < IN_FLIGHT) {
+        let key = publisher.partition.key();
+        let read_at = Instant::now();
+        if !self.adoptions.lock().is_in_order(key, producer, read_at) {
+            self.adoptions.lock().record_unadopted(key, producer, read_at);
             return Err(behind_refused_batch());
         }
         let shard = publisher.shard();
@@ -99,6 +103,8 @@ impl Publishers {
                 epoch: publisher.inner.epoch,
                 sequence: Sequence(producer.sequence.into()),
             });
+        } else {
+            self.adoptions.lock().record_unadopted(key, producer, read_at);
         }
         Ok(())
     }
@@ -109,11 +115,8 @@ pub(super) struct Publisher {
     pub(super) inner: ShardPublisher,
     /// Kafka's id and epoch of an idempotent producer.
     named: Option<(u64, u16)>,
-    /// The sequence of the last batch that came while the shard did not know the producer. A client that sends its batches again begins
-    /// with the earliest, so only a batch with a higher sequence can overtake a refused one.
-    unadopted_sequence: AtomicU32,
     acks: Mutex<Acks>,
-    _permits: (Permit, Permit),
+    _permit: Permit,
 }
 
 /// The shard acknowledges batches in their order, so each ack is known by the number of its batch.
@@ -133,19 +136,13 @@ pub(super) struct Sent {
 }
 
 impl Publisher {
-    fn open(
-        client: &Client,
-        partition: Partition,
-        producer: Option<Producer>,
-        memory: Permit,
-    ) -> Result<Self, Refusal> {
+    fn open(client: &Client, partition: Partition, producer: Option<Producer>) -> Result<Self, Refusal> {
         let open = OpenPublish {
             stream: partition.stream.name().clone(),
             shard: partition.id,
-            producer: producer.map_or_else(
-                || ProducerId(rand::random()),
-                |producer| producer_id(client, producer),
-            ),
+            producer: producer.map_or(client.publishers.unnamed, |producer| {
+                producer_id(client, producer)
+            }),
             epoch: ProducerEpoch(producer.map_or(0, |producer| producer.epoch.into())),
             sent_before: producer.is_some_and(|producer| producer.sequence > 0),
             answered: Sequence(0),
@@ -158,9 +155,8 @@ impl Publisher {
             partition,
             inner,
             named: producer.map(|producer| (producer.id, producer.epoch)),
-            unadopted_sequence: AtomicU32::new(u32::MAX),
             acks: Mutex::default(),
-            _permits: (memory, permit),
+            _permit: permit,
         })
     }
 

@@ -1,0 +1,144 @@
+//! The holders of permits that give them back when others need them: idle publishers, and what Kafka's connections keep between requests.
+
+use std::{collections::VecDeque, sync::Weak};
+
+use parking_lot::Mutex;
+
+use super::limiter::{Limiter, Permit, Reclaim};
+
+/// Maximum number of holders that one search asks. The next search goes on with the others.
+const MAX_ASKED: usize = 256;
+
+pub(crate) trait Idler: Send + Sync {
+    /// Drops its [`Loan`]s unless it needs them now. If it returns true, it is not asked again.
+    fn give_back(&self) -> bool;
+}
+
+/// The holders, in the order in which they are asked.
+#[derive(Debug)]
+pub(crate) struct Idlers {
+    queue: Mutex<VecDeque<Weak<dyn Idler>>>,
+    loans: Limiter,
+}
+
+/// One permit that an [`Idler`] holds.
+pub(crate) struct Loan {
+    _permit: Permit,
+    _counted: Option<Permit>,
+}
+
+impl Idlers {
+    pub(crate) fn new() -> Self {
+        Self {
+            queue: Mutex::default(),
+            loans: Limiter::new(usize::MAX),
+        }
+    }
+
+    pub(crate) fn lend(&self, permit: Permit) -> Loan {
+        Loan {
+            _permit: permit,
+            _counted: self.loans.try_acquire(),
+        }
+    }
+
+    /// The number of permits that come back if their holders are idle.
+    pub(crate) fn loans(&self) -> usize {
+        self.loans.count()
+    }
+
+    /// Adds a holder that is asked before the others, because its client does not notice the loss.
+    pub(crate) fn add_first(&self, idler: Weak<dyn Idler>) {
+        make_room(&mut self.queue.lock()).push_front(idler);
+    }
+
+    pub(crate) fn add_last(&self, idler: Weak<dyn Idler>) {
+        make_room(&mut self.queue.lock()).push_back(idler);
+    }
+
+    fn take_first(&self) -> Option<Weak<dyn Idler>> {
+        self.queue.lock().pop_front()
+    }
+}
+
+/// Removes the holders that have ended before the queue grows. The spare capacity keeps that rare.
+fn make_room(queue: &mut VecDeque<Weak<dyn Idler>>) -> &mut VecDeque<Weak<dyn Idler>> {
+    if queue.len() == queue.capacity() {
+        queue.retain(|idler| idler.strong_count() > 0);
+        queue.reserve(queue.len());
+    }
+    queue
+}
+
+impl Reclaim for Idlers {
+    fn reclaim(&self) -> bool {
+        let mut left = self.queue.lock().len().min(MAX_ASKED);
+        while left > 0
+            && let Some(next) = self.take_first()
+        {
+            let Some(idler) = next.upgrade() else { continue };
+            if idler.give_back() {
+                return true;
+            }
+            self.add_last(next);
+            left -= 1;
+        }
+        false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+
+    struct Holder {
+        is_idle: bool,
+        loan: Mutex<Option<Loan>>,
+    }
+
+    impl Idler for Holder {
+        fn give_back(&self) -> bool {
+            self.is_idle && self.loan.lock().take().is_some()
+        }
+    }
+
+    fn holder(idlers: &Idlers, permits: &Limiter, is_idle: bool) -> Arc<Holder> {
+        let loan = Mutex::new(Some(idlers.lend(permits.try_acquire().unwrap())));
+        let holder = Arc::new(Holder { is_idle, loan });
+        idlers.add_last(Arc::<Holder>::downgrade(&holder));
+        holder
+    }
+
+    #[test]
+    fn only_idle_holders_give_back_and_only_what_is_needed() {
+        let idlers = Arc::new(Idlers::new());
+        let permits = Limiter::reclaiming(4, idlers.clone());
+        let holders = [false, true, true, true].map(|is_idle| holder(&idlers, &permits, is_idle));
+        assert!(permits.try_acquire_within(1, 4).is_none() && permits.try_acquire_many(5).is_none());
+        let _two = permits.try_acquire_many(2).unwrap();
+        let holds = holders.each_ref().map(|holder| holder.loan.lock().is_some());
+        assert_eq!((holds, idlers.loans()), ([true, false, false, true], 2));
+        assert!(permits.try_acquire_many(2).is_none());
+    }
+
+    #[test]
+    fn searches_reach_every_holder() {
+        let idlers = Arc::new(Idlers::new());
+        let permits = Limiter::reclaiming(MAX_ASKED + 1, idlers.clone());
+        let _holders =
+            Vec::from_iter((0..=MAX_ASKED).map(|index| holder(&idlers, &permits, index == MAX_ASKED)));
+        assert!(permits.try_acquire().is_none() && permits.try_acquire().is_some());
+    }
+
+    #[test]
+    fn holders_that_have_ended_do_not_pile_up() {
+        let idlers = Idlers::new();
+        let permits = Limiter::new(1);
+        for _ in 0..1000 {
+            holder(&idlers, &permits, false);
+        }
+        assert!(idlers.queue.lock().len() < 10);
+    }
+}

@@ -1,0 +1,122 @@
+//! A publisher's hold on the permit of its QUIC stream. Another client may take a shared permit while the publisher is idle.
+//!
+//! The QUIC stream is then reset. To the client and the shard that is like a lost connection: the client opens the publisher again, and
+//! goes on with its sequence.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use crate::{
+    base::{
+        clock::Clock,
+        idlers::{Idler, Loan},
+        limiter::Permit,
+    },
+    context::BrokerContext,
+};
+
+/// A publisher keeps its permit for this long after its last ack. Clients before 0.5.0 open it again at once, and may then take the
+/// permit of the next one, so this also bounds how often they do.
+const IDLE_AFTER: Duration = Duration::from_secs(2);
+/// The shared permits divided by this stay for publishers, once any has given its permit back.
+const PUBLISHERS_PART: usize = 8;
+
+/// The state while a frame is read, or waits for the shard.
+const READING: u64 = u64::MAX;
+/// The state while the publisher opens, or acks are still to be sent.
+const ANSWERING: u64 = u64::MAX - 1;
+
+pub(super) struct Lease {
+    /// [`READING`], [`ANSWERING`], or the uptime in milliseconds at which the publisher became idle. Only its own task writes this.
+    state: AtomicU64,
+    clock: Clock,
+    held: Mutex<Option<Held>>,
+}
+
+/// Dropping the sender tells the publisher's task.
+enum Held {
+    Firm {
+        _permit: Permit,
+        _taken: oneshot::Sender<()>,
+    },
+    Lent {
+        _loan: Loan,
+        _taken: oneshot::Sender<()>,
+    },
+}
+
+impl Lease {
+    /// The receiver completes when the permit was taken. A requester keeps its permit, because replies come only on its QUIC stream.
+    pub(super) fn begin(
+        context: &BrokerContext,
+        permit: Permit,
+        is_requester: bool,
+    ) -> (Arc<Self>, oneshot::Receiver<()>) {
+        let (sender, taken) = oneshot::channel();
+        let is_lent = context.open_streams.has_issued(&permit) && !is_requester;
+        let held = if is_lent {
+            Held::Lent {
+                _loan: context.idlers.lend(permit),
+                _taken: sender,
+            }
+        } else {
+            Held::Firm {
+                _permit: permit,
+                _taken: sender,
+            }
+        };
+        let lease = Arc::new(Self {
+            state: AtomicU64::new(ANSWERING),
+            clock: context.clock,
+            held: Mutex::new(Some(held)),
+        });
+        if is_lent {
+            context.idlers.add_last(Arc::<Self>::downgrade(&lease));
+        }
+        (lease, taken)
+    }
+
+    pub(super) fn begin_frame(&self) {
+        self.state.store(READING, Relaxed);
+    }
+
+    pub(super) fn end_frame(&self) {
+        self.state.store(ANSWERING, Relaxed);
+    }
+
+    /// All acks are sent. Unless a further frame has begun, the publisher is idle.
+    pub(super) fn record_answered(&self) {
+        if self.state.load(Relaxed) == ANSWERING {
+            self.state.store(self.uptime_millis(), Relaxed);
+        }
+    }
+
+    fn uptime_millis(&self) -> u64 {
+        self.clock.uptime().as_millis() as u64
+    }
+}
+
+impl Idler for Lease {
+    fn give_back(&self) -> bool {
+        let idle_millis = self.uptime_millis().saturating_sub(self.state.load(Relaxed));
+        Duration::from_millis(idle_millis) >= IDLE_AFTER && self.held.lock().take().is_some()
+    }
+}
+
+/// Whether a client that will not give this permit back has to do without it. Otherwise subscriptions could take the permits of idle
+/// publishers one after the other, and leave them none to come back to.
+pub(crate) fn is_kept_for_publishers(context: &BrokerContext, permit: &Permit) -> bool {
+    let permits = &context.open_streams;
+    let never_returned = permits.count().saturating_sub(context.idlers.loans());
+    permits.has_issued(permit)
+        && context.metrics.closed_idle_publishers.get() > 0
+        && never_returned > permits.limit() - permits.limit() / PUBLISHERS_PART
+}

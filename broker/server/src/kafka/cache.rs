@@ -1,0 +1,80 @@
+//! What a connection keeps between its requests: checked rights, and publishers. It works without them, only more slowly. So it keeps
+//! them only in spare memory, and drops them when others need that.
+
+use std::{collections::HashMap, hash::Hash, sync::Arc};
+
+use parking_lot::Mutex;
+
+use crate::{
+    base::{
+        idlers::{Idler, Loan},
+        memory::STREAM_BYTES,
+    },
+    context::BrokerContext,
+};
+
+pub(super) struct Cache<K, V> {
+    /// The number of entries that the connection's own memory covers.
+    own: usize,
+    per_permit: usize,
+    entries: Arc<Mutex<Entries<K, V>>>,
+}
+
+struct Entries<K, V> {
+    values: HashMap<K, Arc<V>>,
+    loans: Vec<Loan>,
+}
+
+impl<K, V> Default for Entries<K, V> {
+    fn default() -> Self {
+        Self {
+            values: HashMap::new(),
+            loans: Vec::new(),
+        }
+    }
+}
+
+impl<K: Eq + Hash + Send + 'static, V: Send + Sync + 'static> Cache<K, V> {
+    pub(super) fn new(own: usize, entry_bytes: usize) -> Self {
+        Self {
+            own,
+            per_permit: STREAM_BYTES as usize / entry_bytes,
+            entries: Arc::default(),
+        }
+    }
+
+    pub(super) fn get(&self, key: &K) -> Option<Arc<V>> {
+        self.entries.lock().values.get(key).cloned()
+    }
+
+    /// Keeps a value if there is memory for it, which is while less than half of the shared permits are taken. Now and then it drops the
+    /// values that are not `is_alive`.
+    pub(super) fn offer(&self, broker: &BrokerContext, key: K, value: Arc<V>, is_alive: impl Fn(&V) -> bool) {
+        let Entries { values, loans } = &mut *self.entries.lock();
+        values.remove(&key);
+        if values.len() == values.capacity() {
+            values.retain(|_, value| is_alive(value));
+        }
+        if values.len() >= self.own + loans.len() * self.per_permit {
+            let permits = &broker.open_streams;
+            let Some(permit) = permits.try_acquire_within(1, permits.limit() / 2) else {
+                return;
+            };
+            if loans.is_empty() {
+                let idler = Arc::downgrade(&self.entries);
+                broker.idlers.add_first(idler);
+            }
+            loans.push(broker.idlers.lend(permit));
+        }
+        values.insert(key, value);
+    }
+}
+
+impl<K: Send, V: Send + Sync> Idler for Mutex<Entries<K, V>> {
+    /// A value that a request uses lives until that request is answered.
+    fn give_back(&self) -> bool {
+        let entries = std::mem::take(&mut *self.lock());
+        drop(entries);
+        true
+    }
+}
