@@ -39,11 +39,15 @@ class KafkaWriter:
             self._producer.produce(stream.name, sent.value(), partition=index % stream.shards, headers=headers, on_delivery=note)
         self._producer.poll(0)
 
+    def wait_for_acks(self, seconds: float) -> int:
+        """Returns the number of records that still have none."""
+        return int(self._producer.flush(seconds))
+
     def flush(self) -> None:
         """No fault may be in force."""
 
         def complaint() -> str | None:
-            left = self._producer.flush(POLL_SECONDS)
+            left = self.wait_for_acks(POLL_SECONDS)
             return f"librdkafka waits for the acks of {left} records of {self._history.stream.name}" if left else None
 
         self._scene.expect(Promise.RECOVERY, complaint)

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from scene import Programs
-from seeds import FAULTS, NAMED
+from seeds import FAULTS, NAMED, SHORT_FORM
 
 OWN_MOUNTS = ["unshare", "--mount"]
 # Each makes the mounts private to a run, so that none is left behind if it is cut short.
@@ -30,13 +30,14 @@ def way_to_mount() -> list[str] | None:
 
 
 def seeds_for(minutes: float) -> Iterator[str]:
-    """The named seeds, and then others in each run. The last one begins within the time."""
+    """The short form, then the other named seeds, and then others in each run. The last one begins within the time."""
     end = time.monotonic() + 60 * minutes
-    yield from NAMED
-    for number in itertools.count(random.randrange(1_000_000)):
+    yield from SHORT_FORM
+    others = [name for name in NAMED if name not in SHORT_FORM]
+    for seed in itertools.chain(others, itertools.count(random.randrange(1_000_000))):
         if time.monotonic() >= end:
             return
-        yield str(number)
+        yield str(seed)
 
 
 def has_passed(seed: str, programs: Programs, mounting: list[str] | None) -> bool:

@@ -12,6 +12,7 @@ from faults.short_retention import ShortRetention
 from parts import BROKERS, Fault, Workload
 from streams import KIB, MIB, Retention, Stream
 from workloads.backups import Backups
+from workloads.crowd import Crowd
 from workloads.deletions import Deletions
 from workloads.flood import Flood
 from workloads.idle_clients import IdleClients
@@ -35,6 +36,7 @@ WORKLOADS: list[type[Workload]] = [
     MemoryFlood,
     Backups,
     Deletions,
+    Crowd,
 ]
 # Faults of one step begin in this order. So a retention changes while all brokers run, and no paused one is asked to stop.
 FAULTS: list[type[Fault]] = [FullVolume, ShortRetention, Restart, Pause]
@@ -68,7 +70,7 @@ class Plan:
         return "\n".join(lines)
 
 
-# The short form runs these. They are written out, so that they stay the same when workloads and faults are added.
+# These are written out, so that they stay the same when workloads and faults are added.
 NAMED = {
     # More postponed jobs than the brokers' memory can hold. They are backed up and restored too.
     "job-backlog": Plan(
@@ -85,7 +87,13 @@ NAMED = {
         [Table("durable", keys=120, value_bytes=50 * KIB, records_per_burst=40), Records("quorum", 1, Retention(MIB))],
         [Step([FullVolume(BROKERS, bit_bytes=4 * MIB)], 1), Step([ShortRetention(), Pause((1,))], 1)],
     ),
+    # Idle clients hold all memory for publishers, while others publish, consume and delete.
+    "crowd": Plan(
+        [Crowd("quorum", publishers=10, producers=12, silent_sockets=20), KafkaClients("quorum", 2), Deletions("quorum", 2)],
+        [Step([Restart((2,), "SIGKILL")], 4), Step([Pause((1,))], 1)],
+    ),
 }
+SHORT_FORM = ["job-backlog", "full-volume"]
 
 
 def plan_of(seed: str) -> Plan:
