@@ -7,6 +7,7 @@
 
 mod ends;
 mod forwarder;
+mod idle;
 mod in_process;
 mod ip_path;
 mod outcome;
@@ -161,6 +162,10 @@ async fn run_in_processes(case: &Case, args: &CaseArgs, directory: &path::Path) 
             None,
         )
     };
+    let idle_clients = match &rendezvous {
+        Rendezvous::Server(access) => idle::connect(case, access).await?,
+        Rendezvous::Folder(_) => Vec::new(),
+    };
     let mut copies = Vec::new();
     for case in case.each_copy() {
         copies.push(Clients::connect(&case, args, &rendezvous).await?);
@@ -198,7 +203,7 @@ async fn run_in_processes(case: &Case, args: &CaseArgs, directory: &path::Path) 
         results.push((sent, delivered));
     }
     let (sent, delivered) = ends::total(results)?;
-    drop(copies);
+    drop((copies, idle_clients));
     target.kill().await?;
     Ok(Outcome {
         window,

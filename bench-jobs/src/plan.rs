@@ -128,6 +128,9 @@ pub(crate) struct Case {
     pub(crate) topics: u64,
     /// Further subscriptions, each to a topic that gets none.
     pub(crate) idle: usize,
+    /// Further connections, each with a publisher or a subscription on a stream that gets no records.
+    #[serde(default)]
+    pub(crate) idle_connections: usize,
     /// Requested size of a value in bytes.
     pub(crate) payload: usize,
     /// Records per batch.
@@ -395,6 +398,7 @@ mod tests {
             pattern: Pattern::Broadcast,
             topics: 1,
             idle: 0,
+            idle_connections: 0,
             payload: 256,
             batch: 64,
             fanout: 1,

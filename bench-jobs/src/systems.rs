@@ -23,8 +23,8 @@ use crate::plan::{Case, Target};
 use crate::servers::access::Access;
 pub(crate) use felix::FelixStream;
 
-/// Maximum number of subscribers that connect at the same time, because handshakes are expensive.
-const CONCURRENT_CONNECTS_MAX: usize = 16;
+/// Maximum number of clients that connect at the same time, because handshakes are expensive.
+pub(crate) const CONCURRENT_CONNECTS_MAX: usize = 16;
 
 /// The idle subscriptions that share a connection.
 const IDLE_PER_CONNECTION: usize = 500;

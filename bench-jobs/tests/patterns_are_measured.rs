@@ -55,6 +55,12 @@ fn felix_requests_get_their_replies() {
     requests_get_their_replies(&felix());
 }
 
+#[test]
+fn a_case_runs_beside_idle_connections() {
+    let found = measured(&format!("--target {} --idle-connections 4 {PACED}", felix()));
+    assert_eq!(found["idleConnections"], 4, "{found}");
+}
+
 #[cfg(feature = "nats")]
 #[test]
 fn nats_has_each_pattern() {
@@ -68,6 +74,7 @@ fn nats_has_each_pattern() {
 fn a_pattern_that_makes_no_sense_is_refused() {
     for (flags, remedy) in [
         ("--target felix --idle 5", "add --pattern topics"),
+        ("--target relay --idle-connections 5", "use --target felix"),
         ("--target relay --pattern work", "felix or jetstream"),
         ("--target jetstream --pattern work --class quorum", "one server"),
         ("--target relay --pattern topics", "felix, nats or nats-plain"),

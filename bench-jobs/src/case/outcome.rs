@@ -51,6 +51,9 @@ impl Outcome {
         if matches!(case.target, Target::Felix | Target::Relay | Target::RelayEnds) {
             object["transport"] = json!(case.transport);
         }
+        if case.idle_connections > 0 {
+            object["idleConnections"] = case.idle_connections.into();
+        }
         if let Some(used) = self.usage.target {
             object["brokerCpuSecondsPerGigabyte"] =
                 cpu::seconds_per_gigabyte(used, delivered.window_bytes).into();

@@ -56,6 +56,10 @@ pub struct CaseArgs {
     /// `--broker-arg=--memory-budget=4GiB`.
     #[arg(long, value_name = "SUBSCRIPTIONS", default_value_t = 0, value_parser = |text: &str| bounded(text, 0, 100_000))]
     pub idle: usize,
+    /// Felix in layout 2: further connections that send and get no record. Half of them have a publisher open on another stream, and
+    /// the others a subscription.
+    #[arg(long, value_name = "CONNECTIONS", default_value_t = 0, value_parser = |text: &str| bounded(text, 0, 20_000), conflicts_with = "cluster")]
+    pub idle_connections: usize,
     /// Felix and JetStream: the class of the stream. A durable JetStream stream is kept in files.
     /// For `quorum`, three servers are started, and clients go to the leader.
     #[arg(long, value_enum, default_value = "memory")]
@@ -209,6 +213,7 @@ impl CaseArgs {
             pattern: self.pattern,
             topics: self.topics,
             idle: self.idle,
+            idle_connections: self.idle_connections,
             payload: self.payload,
             batch: self.batch,
             fanout: self.fanout,
@@ -294,6 +299,10 @@ impl CaseArgs {
         }
         if self.class == Class::Quorum && (self.faults().is_some() || !self.server_ip.is_loopback()) {
             return Err("--class quorum runs on plain loopback: leave out --server-ip, --lost, --late, --twice and --through-path".into());
+        }
+        let is_one_broker = self.target == Target::Felix && self.layout == 2 && self.class != Class::Quorum;
+        if self.idle_connections > 0 && !is_one_broker {
+            return Err("--idle-connections needs one broker: use --target felix and --layout 2, and no quorum stream".into());
         }
         let is_one_durable_broker = self.target == Target::Felix
             && self.class == Class::Durable

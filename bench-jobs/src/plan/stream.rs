@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 /// The stream that is measured.
 pub(crate) const STREAM: &str = "felix-bench";
 
+/// The stream of idle connections, which gets no records.
+pub(crate) const IDLE_STREAM: &str = "felix-bench-idle";
+
 /// The stream of one of the copies of a case.
 pub(crate) fn stream_of(copy: usize) -> String {
     match copy {

@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 use super::process::Server;
 use crate::host::http::exchange;
 use crate::plan::Case;
-use crate::plan::stream::stream_of;
+use crate::plan::stream::{IDLE_STREAM, stream_of};
 use crate::servers::access::Access;
 use crate::servers::filling::{FILLING, fill};
 
@@ -142,6 +142,11 @@ pub(crate) async fn start(
             fill(client.publisher(&stream).open().await?, records).await?;
             client.close().await;
         }
+    }
+    if case.idle_connections > 0 {
+        broker
+            .create_stream(IDLE_STREAM, &FullStreamSpec::default())
+            .await?;
     }
     let access = broker.access();
     Ok((broker.server, access))

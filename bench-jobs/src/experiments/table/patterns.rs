@@ -1,7 +1,9 @@
-//! What consumer groups, subscriptions by key and requests are compared with, and the bound that each ratio must keep. Pure.
+//! What consumer groups, subscriptions by key, requests and crowds of clients are compared with, and the bound that each ratio must keep. Pure.
 
 use super::against::{Against, JETSTREAM, NATS};
-use super::figure::Figure::{self, CostOfDelivered, CostOfPublished, Deliveries, Deviation, P50, Replies};
+use super::figure::Figure::{
+    self, Bytes, CostOfDelivered, CostOfPublished, Deliveries, Deviation, P50, P99, Replies,
+};
 use super::row::Row;
 use super::sides::Sides::{self, Best, Runs, Spread};
 
@@ -125,6 +127,43 @@ pub(super) const ROWS: &[Row] = &[
             "case --target felix --pattern requests --payload 64 --publishers 20 --own-connections",
             "case --target nats --pattern requests --payload 64 --publishers 20 --own-connections",
         ],
-        lines: &[(NATS, Runs(0, 1), Replies, None)],
+        lines: &[(NATS, Runs(0, 1), Replies, Some(1.0))],
+    },
+    Row {
+        name: "patterns/crowd/requests",
+        title: "requests of 64 B from 400 clients with a connection each",
+        commands: &[
+            "case --target felix --pattern requests --payload 64 --publishers 400 --own-connections",
+            "case --target nats --pattern requests --payload 64 --publishers 400 --own-connections",
+        ],
+        lines: &[(NATS, Runs(0, 1), Replies, Some(1.0))],
+    },
+    Row {
+        name: "patterns/crowd/fanout",
+        title: "one record of 256 B in flight, 10 subscribers",
+        commands: &[
+            "case --target felix --payload 256 --acked --fanout 10",
+            "case --target felix --payload 256 --acked",
+        ],
+        lines: &[(
+            Against::named("one subscriber", "the same with one subscriber"),
+            Runs(0, 1),
+            P99,
+            Some(2.0),
+        )],
+    },
+    Row {
+        name: "patterns/crowd/idle",
+        title: "batches of 64 records of 1 KiB, 1 subscriber, beside 2,000 idle connections",
+        commands: &[
+            "case --target felix --payload 1024 --batch 64 --idle-connections 2000",
+            "case --target felix --payload 1024 --batch 64",
+        ],
+        lines: &[(
+            Against::named("no idle connections", "the same without idle connections"),
+            Runs(0, 1),
+            Bytes,
+            Some(0.95),
+        )],
     },
 ];
