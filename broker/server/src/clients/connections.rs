@@ -9,11 +9,13 @@ use std::{
     collections::HashMap,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
+    time::Instant,
 };
 
-use felix_quic::{Connection, VarInt};
+use bytes::Bytes;
+use felix_quic::{Connection, SendStream, VarInt, WriteError};
 use parking_lot::Mutex;
 
 use crate::{
@@ -23,14 +25,16 @@ use crate::{
         metrics::{LaneTotals, QuicTotals},
         settings::MIN_MEMORY_BUDGET,
     },
-    clients::write_slots::WriteSlots,
+    clients::write_slots::{WriteQueue, WriteSlots},
     net::lanes::Lane,
     shards::shard::WakeGroup,
 };
 pub(crate) use liveness::ROUND as POLLS_PER_ROUND;
 use liveness::{Liveness, ProbeAction};
 pub(crate) use permits::{ConnectionPermits, Lacking};
-use windows::{PARKED_WINDOW, Parking, ReceiveWindow, Windows, beside_unwritten};
+use windows::{
+    Activity, BUSY_BYTES, PARKED_WINDOW, Parking, ReceiveWindow, Streams, Windows, beside_unwritten,
+};
 
 /// While a receive window has a debt (see [`ReceiveWindow`]), it is adjusted at the latest after this many bytes were read.
 const ADJUST_AFTER_BYTES: u64 = 64 << 10;
@@ -74,8 +78,8 @@ pub(crate) struct Totals {
 struct Entry {
     lane: Lane,
     connection: Connection,
-    subscriptions: usize,
-    publishers: usize,
+    subscriptions: Streams,
+    publishers: Streams,
     parked: usize,
     receive: ReceiveWindow,
     reads: Arc<Reads>,
@@ -89,6 +93,15 @@ struct Reads {
     bytes: AtomicU64,
     /// The number of bytes at which it is adjusted again; 0 without a debt.
     due: AtomicU64,
+}
+
+/// Counts the bytes that a connection moves in one direction, until it is busy.
+#[derive(Debug, Default)]
+struct Traffic {
+    /// Bytes since the registry was last told.
+    bytes: AtomicU64,
+    /// Changes only under the registry's lock.
+    is_busy: AtomicBool,
 }
 
 /// What a client uses a QUIC stream for.
@@ -109,6 +122,8 @@ pub(crate) struct ConnectionState {
     write_slots: WriteSlots,
     wake_group: WakeGroup,
     reads: Arc<Reads>,
+    /// For each [`Role`].
+    traffic: [Traffic; 2],
     _permit: Arc<Permit>,
 }
 
@@ -144,8 +159,8 @@ impl Connections {
         let entry = Entry {
             lane,
             connection: connection.clone(),
-            subscriptions: 0,
-            publishers: 0,
+            subscriptions: Streams::default(),
+            publishers: Streams::default(),
             parked: 0,
             receive: ReceiveWindow::new(),
             reads: Arc::clone(&reads),
@@ -161,6 +176,7 @@ impl Connections {
             write_slots: WriteSlots::new(),
             wake_group: WakeGroup::default(),
             reads,
+            traffic: Default::default(),
             _permit: permit,
         })
     }
@@ -178,7 +194,7 @@ impl Connections {
         let mut closed = 0;
         for entry in self.registry.lock().by_id.values_mut() {
             let datagrams = entry.connection.stats().udp_rx.datagrams;
-            match entry.liveness.poll(datagrams, entry.subscriptions > 0) {
+            match entry.liveness.poll(datagrams, entry.subscriptions.count > 0) {
                 ProbeAction::Nothing => {}
                 ProbeAction::Probe => entry.probe(),
                 ProbeAction::Close => {
@@ -239,31 +255,28 @@ fn add(totals: &mut Totals, lane: Lane, connection: &Connection) -> u16 {
 }
 
 impl Registry {
-    /// Counts a publisher or subscription of a connection that begins (`more`) or ends, and adjusts the windows.
-    fn change(&mut self, id: usize, role: Role, more: bool) {
+    /// Changes what is known of a connection's publishers or subscriptions, adjusts the windows, and returns its new activity.
+    fn change(&mut self, id: usize, role: Role, change: impl FnOnce(&mut Streams)) -> Activity {
         let Some(entry) = self.by_id.get_mut(&id) else {
-            return;
+            return Activity::Idle;
         };
         let (streams, windows) = match role {
             Role::Publish => (&mut entry.publishers, &mut self.receive),
             Role::Subscribe => (&mut entry.subscriptions, &mut self.send),
         };
-        let was_active = *streams > 0;
-        *streams = if more {
-            *streams + 1
-        } else {
-            streams.saturating_sub(1)
-        };
-        let is_active = *streams > 0;
-        if was_active == is_active {
-            return;
+        let from = streams.activity();
+        change(streams);
+        let to = streams.activity();
+        if from == to {
+            return to;
         }
-        if windows.change(is_active) {
+        if windows.change(from, to) {
             // The share is divided into another number of parts.
             self.by_id.values_mut().for_each(|entry| entry.set(role, windows));
         } else {
             entry.set(role, windows);
         }
+        to
     }
 
     /// Counts a publisher of a connection that is parked (`more`) or is read again.
@@ -303,7 +316,7 @@ impl Entry {
         match role {
             Role::Publish => {
                 let parked = self.parked as u64 * PARKED_WINDOW;
-                let wanted = windows.of(self.publishers > 0) + parked;
+                let wanted = windows.of(self.publishers.activity()) + parked;
                 let read = self.reads.bytes.swap(0, Relaxed);
                 if let Some(window) = self.receive.change(wanted, read) {
                     let window = VarInt::from_u64(window).unwrap_or(VarInt::MAX);
@@ -313,7 +326,7 @@ impl Entry {
                 self.reads.due.store(due, Relaxed);
             }
             Role::Subscribe => {
-                let mut window = windows.of(self.subscriptions > 0);
+                let mut window = windows.of(self.subscriptions.activity());
                 if self.connection.is_over_tcp() {
                     window = beside_unwritten(window);
                 }
@@ -334,17 +347,41 @@ impl ConnectionState {
         &self.wake_group
     }
 
-    /// The write slots that the connection's QUIC streams share.
-    pub(crate) fn write_slots(&self) -> &WriteSlots {
-        &self.write_slots
+    /// Writes to one of the connection's QUIC streams; see [`WriteSlots::write`].
+    pub(crate) fn write(
+        &self,
+        send: &mut SendStream,
+        chunks: &mut [Bytes],
+        queue: WriteQueue,
+        mut taken: impl FnMut(usize),
+    ) -> impl Future<Output = Result<(), WriteError>> {
+        self.write_slots.write(send, chunks, queue, move |bytes| {
+            self.count_traffic(Role::Subscribe, bytes as u64);
+            taken(bytes);
+        })
     }
 
     /// Counts bytes that were read from one of the connection's QUIC streams. They reduce the debt of its receive window.
     pub(crate) fn read(&self, bytes: u64) {
+        self.count_traffic(Role::Publish, bytes);
         let due = self.reads.due.load(Relaxed);
         if due > 0 && self.reads.bytes.fetch_add(bytes, Relaxed) + bytes >= due {
             self.connections.registry.lock().adjust_after_reads(self.id);
         }
+    }
+
+    fn count_traffic(&self, role: Role, bytes: u64) {
+        let traffic = &self.traffic[role as usize];
+        if !traffic.is_busy.load(Relaxed) && traffic.bytes.fetch_add(bytes, Relaxed) + bytes >= BUSY_BYTES {
+            traffic.bytes.store(0, Relaxed);
+            self.change(role, |streams| streams.record_traffic(Instant::now()));
+        }
+    }
+
+    fn change(&self, role: Role, change: impl FnOnce(&mut Streams)) {
+        let mut registry = self.connections.registry.lock();
+        let is_busy = registry.change(self.id, role, change) == Activity::Busy;
+        self.traffic[role as usize].is_busy.store(is_busy, Relaxed);
     }
 
     /// A permit for another QUIC stream: one of the connection's own, or else one of those that all connections share.
@@ -354,7 +391,7 @@ impl ConnectionState {
 
     /// Counts a publisher or subscription until the guard is dropped, and adjusts the connection's windows.
     pub(crate) fn begin(self: &Arc<Self>, role: Role) -> RoleGuard {
-        self.connections.registry.lock().change(self.id, role, true);
+        self.change(role, |streams| streams.change(true));
         RoleGuard {
             connection_state: Arc::clone(self),
             role,
@@ -386,10 +423,10 @@ impl ConnectionState {
     /// subscriptions.
     pub(crate) fn starves_subscriptions(&self) -> bool {
         let registry = self.connections.registry.lock();
-        let window = registry.receive.of(true);
         registry.by_id.get(&self.id).is_some_and(|entry| {
-            let unparked = entry.publishers.saturating_sub(entry.parked) as u64;
-            entry.subscriptions > 0 && window <= unparked * PARKED_WINDOW
+            let window = registry.receive.of(entry.publishers.activity());
+            let unparked = entry.publishers.count.saturating_sub(entry.parked) as u64;
+            entry.subscriptions.count > 0 && window <= unparked * PARKED_WINDOW
         })
     }
 }
@@ -413,10 +450,7 @@ pub(crate) struct RoleGuard {
 impl Drop for RoleGuard {
     fn drop(&mut self) {
         self.connection_state
-            .connections
-            .registry
-            .lock()
-            .change(self.connection_state.id, self.role, false);
+            .change(self.role, |streams| streams.change(false));
     }
 }
 

@@ -236,7 +236,6 @@ impl Pump<'_> {
                 Towards::Leader => self.write_to_leader(to, piece).await,
                 Towards::Client => {
                     self.client
-                        .write_slots()
                         .write(to, &mut [piece], WriteQueue::Normal, drop)
                         .await
                 }

@@ -348,7 +348,6 @@ impl Subscription<'_> {
         let taken = |bytes| {
             self.taken.fetch_add(bytes as u64, Relaxed);
         };
-        let write_slots = self.connection.write_slots();
         let queue = if self.credit.is_some_and(|limit| self.sent <= limit) {
             WriteQueue::Credited
         } else {
@@ -360,7 +359,7 @@ impl Subscription<'_> {
         self.writing = true;
         let written = tokio::select! {
             biased;
-            written = write_slots.write(send, &mut write.chunks, queue, taken) => written,
+            written = self.connection.write(send, &mut write.chunks, queue, taken) => written,
             // This is polled only if QUIC cannot take the write at once.
             () = self.hold(own, shared, source) => return Err(self.too_slow_error()),
         };

@@ -1,66 +1,149 @@
-//! Computes the QUIC flow control windows of connections. The connections that use a window share its memory evenly. It has no IO.
+//! Computes the QUIC flow control windows of connections. The connections that use a window share its memory. It has no IO and no clock.
 
-use std::ops::RangeInclusive;
+use std::{
+    ops::RangeInclusive,
+    time::{Duration, Instant},
+};
 
 use crate::net::windows::{FIRST_WINDOW, STREAM_WINDOW};
 
 /// Bytes that a parked publisher adds to its connection's receive window. QUIC grants the client more credit only when an eighth of
 /// the whole window is free. Without an extra part for that, one publisher could block all others.
 pub(super) const PARKED_WINDOW: u64 = (STREAM_WINDOW as u64).div_ceil(7) * 8;
-/// The range of an active connection's window, in bytes. Even a fast path gains nothing from more.
+/// The range of a connection's window, in bytes. Even a fast path gains nothing from more.
 const RANGE: RangeInclusive<u64> = FIRST_WINDOW as u64..=8 << 20;
 
-/// A share of memory for windows, and how many connections are active, that is, use their window.
+/// A connection is busy once it has moved this many bytes in one direction within [`BUSY_WITHIN`]. The smallest window allows that
+/// up to a round trip of 250 ms.
+pub(super) const BUSY_BYTES: u64 = 32 << 10;
+const BUSY_WITHIN: Duration = Duration::from_secs(1);
+
+/// How a connection uses one of its two windows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Activity {
+    /// It carries only control frames.
+    #[default]
+    Idle,
+    /// It has publishers or subscriptions.
+    Open,
+    /// These have been busy. It stays so until the last of them ends, because a client keeps the credit and QUIC the data that a
+    /// larger window has allowed. Passing that window on from client to client would have no bound.
+    Busy,
+}
+
+/// The publishers of a connection, or its subscriptions.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Streams {
+    pub(super) count: usize,
+    is_busy: bool,
+    /// When they had last moved [`BUSY_BYTES`].
+    moved_at: Option<Instant>,
+}
+
+impl Streams {
+    /// One begins (`more`) or ends.
+    pub(super) fn change(&mut self, more: bool) {
+        self.count = if more {
+            self.count + 1
+        } else {
+            self.count.saturating_sub(1)
+        };
+        self.is_busy &= self.count > 0;
+    }
+
+    /// They have moved another [`BUSY_BYTES`].
+    pub(super) fn record_traffic(&mut self, now: Instant) {
+        let former = self.moved_at.replace(now);
+        self.is_busy |= self.count > 0 && former.is_some_and(|former| now - former <= BUSY_WITHIN);
+    }
+
+    pub(super) const fn activity(&self) -> Activity {
+        match (self.count, self.is_busy) {
+            (0, _) => Activity::Idle,
+            (_, false) => Activity::Open,
+            (_, true) => Activity::Busy,
+        }
+    }
+}
+
+/// Memory that is divided evenly among some connections.
+#[derive(Clone, Copy, Debug)]
+struct Pool {
+    bytes: u64,
+    connections: usize,
+    /// Into how many parts it is divided: a power of two, at least the number of connections.
+    parts: usize,
+}
+
+impl Pool {
+    const fn new(bytes: u64) -> Self {
+        Self {
+            bytes,
+            connections: 0,
+            parts: 1,
+        }
+    }
+
+    /// A connection enters or leaves, or stays where it is. The parts rarely change, because they grow only when at most a quarter
+    /// of them is in use.
+    fn change(&mut self, was_in: bool, is_in: bool) {
+        self.connections = (self.connections + usize::from(is_in)).saturating_sub(was_in.into());
+        if self.connections > self.parts {
+            self.parts *= 2;
+        } else if self.connections <= self.parts / 4 {
+            self.parts = (self.parts / 2).max(1);
+        }
+    }
+
+    const fn part(&self) -> u64 {
+        self.bytes / self.parts as u64
+    }
+}
+
+/// A share of memory for windows. Half of it goes only to busy connections, so that a crowd of quiet ones does not slow them down.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Windows {
-    share: u64,
-    active: usize,
-    /// Into how many parts the share is divided: a power of two, at least the number of active connections.
-    parts: usize,
+    /// For open connections, including the busy ones.
+    open: Pool,
+    busy: Pool,
 }
 
 impl Windows {
     /// Subtracts the initial windows of the maximum number of `connections` from the share.
     pub(super) const fn new(share: u64, connections: usize) -> Self {
         let first = connections as u64 * FIRST_WINDOW as u64;
+        let half = Pool::new(share.saturating_sub(first) / 2);
         Self {
-            share: share.saturating_sub(first),
-            active: 0,
-            parts: 1,
+            open: half,
+            busy: half,
         }
     }
 
-    /// A connection becomes active (`more`) or idle. Returns whether the windows of all change. That is rare, because the parts
-    /// grow only when at most a quarter of them is in use.
-    pub(super) fn change(&mut self, more: bool) -> bool {
-        let before = self.of(true);
-        self.active = if more {
-            self.active + 1
-        } else {
-            self.active.saturating_sub(1)
+    /// The activity of a connection changes. Returns whether the windows of others change too.
+    pub(super) fn change(&mut self, from: Activity, to: Activity) -> bool {
+        let sizes = |windows: &Self| [Activity::Open, Activity::Busy].map(|activity| windows.of(activity));
+        let before = sizes(self);
+        self.open.change(from >= Activity::Open, to >= Activity::Open);
+        self.busy.change(from == Activity::Busy, to == Activity::Busy);
+        sizes(self) != before
+    }
+
+    /// The window of a connection.
+    pub(super) fn of(&self, activity: Activity) -> u64 {
+        let bytes = match activity {
+            Activity::Idle => 0,
+            Activity::Open => self.open.part(),
+            Activity::Busy => self.open.part() + self.busy.part(),
         };
-        if self.active > self.parts {
-            self.parts *= 2;
-        } else if self.active <= self.parts / 4 {
-            self.parts = (self.parts / 2).max(1);
-        }
-        self.of(true) != before
-    }
-
-    /// The window of an active or an idle connection.
-    pub(super) fn of(&self, active: bool) -> u64 {
-        let part = self.share / self.parts as u64;
-        if active {
-            part.clamp(*RANGE.start(), *RANGE.end())
-        } else {
-            *RANGE.start()
-        }
+        bytes.clamp(*RANGE.start(), *RANGE.end())
     }
 
     /// The sum of all windows, if there are `connections` in all.
     pub(super) fn granted(&self, connections: usize) -> u64 {
-        let idle = connections.saturating_sub(self.active) as u64;
-        self.active as u64 * self.of(true) + idle * self.of(false)
+        let idle = connections.saturating_sub(self.open.connections) as u64;
+        let busy = self.busy.connections as u64;
+        let quiet = self.open.connections as u64 - busy;
+        idle * self.of(Activity::Idle) + quiet * self.of(Activity::Open) + busy * self.of(Activity::Busy)
     }
 }
 
@@ -157,22 +240,56 @@ impl Parking {
 
 #[cfg(test)]
 mod tests {
+    use super::Activity::{Busy, Idle, Open};
     use super::*;
 
     #[test]
     fn windows_shrink_with_the_number_of_connections_that_use_them() {
         let mut windows = Windows::new(72 << 20, 1024);
-        assert_eq!(windows.of(false), u64::from(FIRST_WINDOW));
-        assert!(!windows.change(true), "one gets the largest, as before");
-        assert_eq!(windows.of(true), 8 << 20);
-        let changes = (1..1000).filter(|_| windows.change(true)).count();
-        assert_eq!(changes, 7, "from 8 MiB down to 64 KiB by halves");
-        assert_eq!(windows.of(true), 64 << 10);
+        assert_eq!(windows.of(Idle), u64::from(FIRST_WINDOW));
+        assert!(!windows.change(Idle, Busy), "one gets the largest, as before");
+        assert_eq!(windows.of(Busy), 8 << 20);
+        let changes = (1..1000).filter(|_| windows.change(Idle, Busy)).count();
+        assert_eq!(changes, 8, "by halves");
+        assert_eq!(windows.of(Busy), 64 << 10);
         assert!(windows.granted(1000) <= 72 << 20);
         for _ in 0..1000 {
-            windows.change(false);
+            windows.change(Busy, Idle);
         }
-        assert_eq!(windows.of(true), 8 << 20);
+        assert_eq!(windows.of(Open), 8 << 20);
+    }
+
+    #[test]
+    fn quiet_connections_leave_a_busy_one_its_window_and_all_stay_within_the_share() {
+        let mut windows = Windows::new(72 << 20, 1024);
+        for _ in 0..1024 {
+            windows.change(Idle, Open);
+        }
+        windows.change(Open, Busy);
+        assert_eq!([Open, Busy].map(|one| windows.of(one)), [32 << 10, 8 << 20]);
+        for _ in 1..1024 {
+            windows.change(Open, Busy);
+            assert!(windows.granted(1024) <= 72 << 20);
+        }
+    }
+
+    #[test]
+    fn streams_are_busy_from_their_first_burst_until_the_last_of_them_ends() {
+        let start = Instant::now();
+        let mut streams = Streams::default();
+        let after = |streams: &mut Streams, milliseconds| {
+            streams.record_traffic(start + Duration::from_millis(milliseconds));
+            streams.activity()
+        };
+        assert_eq!([0, 1].map(|at| after(&mut streams, at)), [Idle, Idle]);
+        streams.change(true);
+        let activities = [2000, 4000, 4500, 60_000].map(|at| after(&mut streams, at));
+        assert_eq!(activities, [Open, Open, Busy, Busy]);
+        let activities = [true, false, false, true].map(|more| {
+            streams.change(more);
+            streams.activity()
+        });
+        assert_eq!(activities, [Busy, Busy, Idle, Open]);
     }
 
     /// A model of a receive window in QUIC. `allowed` is what the client may have unread.
@@ -211,9 +328,10 @@ mod tests {
     fn one_that_comes_and_goes_changes_the_windows_of_all_once() {
         let mut windows = Windows::new(72 << 20, 1024);
         for _ in 0..1024 {
-            windows.change(true);
+            windows.change(Idle, Open);
         }
-        let changes = (0..10).filter(|round| windows.change(round % 2 == 0));
+        let rounds = [(Idle, Open), (Open, Idle)].repeat(5);
+        let changes = rounds.into_iter().filter(|&(from, to)| windows.change(from, to));
         assert_eq!(changes.count(), 1);
     }
 

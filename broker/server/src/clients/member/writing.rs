@@ -209,7 +209,7 @@ impl<'a> MemberWriter<'a> {
         self.is_mid_frame = true;
         let written = tokio::select! {
             biased;
-            written = self.connection.write_slots().write(send, chunks, WriteQueue::Normal, count) => written,
+            written = self.connection.write(send, chunks, WriteQueue::Normal, count) => written,
             // This is polled only if QUIC cannot take the write at once.
             () = self.hold(bytes, &taken) => {
                 return Err(RequestError::new(ErrorCode::Overloaded, "the member reads too slowly while memory is used up"));

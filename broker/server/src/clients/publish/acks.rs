@@ -182,7 +182,7 @@ impl Publisher {
         let mut chunks = [chunk];
         let written = tokio::select! {
             biased;
-            written = self.connection.write_slots().write(send, &mut chunks, WriteQueue::Normal, |_| {}) => written,
+            written = self.connection.write(send, &mut chunks, WriteQueue::Normal, |_| {}) => written,
             () = self.acks_block_others() => {
                 let refused = unread();
                 // An error frame cannot follow: the stream may be in the middle of a frame, and flow control blocks it anyway.
