@@ -21,7 +21,7 @@ pub(crate) use socket::{Reader, Writer, split};
 
 use crate::settings::ack_frequency;
 
-/// The file descriptors of a TCP connection: its socket and its timer.
+/// The file descriptors that a broker plans for a TCP connection: its socket, and one with which it may be forwarded.
 pub const DESCRIPTORS: u64 = 2;
 
 /// The last bytes of the first destination connection id of a connection over UDP that is to replace one over TCP.
