@@ -6,7 +6,7 @@ use felix_quic::tcp::SendHalf as _;
 use socket2::SockRef;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpListener,
+    net::{TcpListener, TcpSocket},
 };
 
 use super::{
@@ -21,7 +21,10 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 async fn connect(buffers: &Arc<TcpBuffers>, sockets: &Limiter) -> (TcpStream, Stream) {
     let listener = crate::net::tcp::listen_for_clients(([127, 0, 0, 1], 0).into()).unwrap();
     let listener = TcpListener::from_std(listener).unwrap();
-    let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    let client = TcpSocket::new_v4().unwrap();
+    // A larger buffer could take all that a test leaves unread.
+    client.set_recv_buffer_size(16 << 10).unwrap();
+    let client = client.connect(listener.local_addr().unwrap()).await.unwrap();
     let (accepted, _) = listener.accept().await.unwrap();
     accepted.set_nodelay(true).unwrap();
     begin_small(&accepted);
