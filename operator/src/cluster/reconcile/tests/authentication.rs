@@ -20,6 +20,11 @@ pub(super) struct Served {
 
 /// The cluster is open, and has the stream `orders` of the FelixStream `first`.
 pub(super) async fn served() -> Served {
+    served_by(env!("CARGO_PKG_VERSION")).await
+}
+
+/// The same, with a broker that reports this version.
+pub(super) async fn served_by(version: &'static str) -> Served {
     let put = Arc::new(Mutex::new(json!({ "spec": { "type": "none" } })));
     let refusal_of_users = Arc::<Mutex<Value>>::default();
     let state = put.clone();
@@ -43,7 +48,7 @@ pub(super) async fn served() -> Served {
         let answer = match asked.path {
             "/api/v1/broker" => {
                 let mut info = broker_info(&put["spec"]["type"]);
-                info["version"] = json!(env!("CARGO_PKG_VERSION"));
+                info["version"] = json!(version);
                 info
             }
             "/api/v1/authentication" => json!({ "spec": put["spec"] }),

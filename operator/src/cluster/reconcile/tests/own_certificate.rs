@@ -1,6 +1,6 @@
 //! `tls.secretName` in whole reconciles.
 
-use super::{authentication::served, *};
+use super::{authentication::served_by, *};
 use crate::{
     cluster::certificates::material::own::tests::Issuer,
     k8s::names::{REPLACE_CA, REPLACE_CA_DELAY},
@@ -243,7 +243,7 @@ async fn the_operators_own_secrets_are_refused() {
 
 #[tokio::test]
 async fn an_old_broker_gets_no_flag_that_it_would_refuse_and_is_named() {
-    let served = served().await;
+    let served = served_by("0.1.0").await;
     let lab = &served.lab;
     let arguments = || pod_template(lab)["spec"]["containers"][0]["args"].clone();
     let before = arguments();
