@@ -262,9 +262,9 @@ mod tests {
                 name,
                 owner: "o",
                 expected_version: None,
-                spec: crate::StreamSpec {
+                spec: StreamSpec {
                     shards,
-                    ..crate::StreamSpec::default()
+                    ..StreamSpec::default()
                 },
                 incarnation: "00000000000000000000000000000001",
                 now_ms: 7,
