@@ -1,4 +1,4 @@
-//! The table of the APIs that the broker advertises. Only ApiVersions has a version with tagged fields.
+//! The table of the APIs that the broker advertises. Only ApiVersions and Metadata have flexible versions, with tagged fields.
 
 use std::ops::RangeInclusive;
 
@@ -51,7 +51,8 @@ apis! {
     Produce = 0, 0..=8;
     Fetch = 1, 4..=11;
     ListOffsets = 2, 1..=5;
-    Metadata = 3, 0..=8;
+    // librdkafka sizes its buffer by the response. Below version 10, a topic that does not exist takes too few bytes for that.
+    Metadata = 3, 0..=10;
     OffsetCommit = 8, 1..=7;
     OffsetFetch = 9, 1..=5;
     FindCoordinator = 10, 0..=2;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::{ApiKey, DecodeError, Encode, Reader, Writer};
 
-/// The header of a request. Its tagged fields are not read: only ApiVersions has them, and its body is ignored.
+/// The header of a request. In a flexible version, its tagged fields are left to the decoder of the body.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestHeader {
     /// The API's key, which may be unknown.

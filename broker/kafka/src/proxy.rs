@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use crate::{ApiKey, DecodeError, Reader, RequestHeader, Writer};
+use crate::{ApiKey, DecodeError, Reader, RequestHeader, Writer, messages::metadata};
 
 /// Whether the broker responds to the request with this header. `body` is the rest of the request's head.
 pub fn gets_response(header: &RequestHeader, body: &mut Reader) -> Result<bool, DecodeError> {
@@ -46,16 +46,24 @@ pub fn replace_addresses<E: From<DecodeError>>(
     };
     to.i32(from.i32("correlation_id")?);
     if api == ApiKey::Metadata {
+        if version >= metadata::FIRST_FLEXIBLE_VERSION {
+            from.begin_flexible();
+            to.begin_flexible();
+        }
+        from.skip_tagged_fields()?;
+        to.no_tagged_fields();
         if version >= 3 {
             to.i32(from.i32("throttle_time_ms")?);
         }
-        let brokers = from.i32("brokers")?;
-        to.i32(brokers);
+        let brokers = usize::try_from(from.count("brokers")?).map_err(|_| DecodeError::Null("brokers"))?;
+        to.length(brokers);
         for _ in 0..brokers {
             broker(&mut from, &mut to)?;
             if version >= 1 {
                 to.nullable_string(from.nullable_string("rack")?.as_deref());
             }
+            from.skip_tagged_fields()?;
+            to.no_tagged_fields();
         }
     } else {
         if version >= 1 {

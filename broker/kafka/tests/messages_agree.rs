@@ -15,10 +15,15 @@ use kafka_protocol::{
 };
 
 /// What this crate reads of their request.
-pub(crate) fn read<T: Decode>(request: &impl Encodable, version: i16) -> T {
-    let mut bytes = BytesMut::new();
+pub(crate) fn read<T: Decode>(request: &(impl Encodable + HeaderVersion), version: i16) -> T {
+    let mut bytes = end_of_header(request, version);
     request.encode(&mut bytes, version).unwrap();
     T::decode(&mut Reader::new(bytes.freeze()), version).unwrap()
+}
+
+/// The tagged fields of a flexible header, which the decoder of the body skips.
+fn end_of_header<R: HeaderVersion>(_request: &R, version: i16) -> BytesMut {
+    BytesMut::zeroed(usize::from(R::header_version(version) == 2))
 }
 
 /// What they read of this crate's response. No byte may be left.
@@ -312,6 +317,26 @@ fn metadata() {
         });
         assert_eq!(Vec::from_iter(partitions), [(0, 4, 0, 2), (1, -1, 5, 2)]);
     }
+}
+
+/// librdkafka parses the response into a buffer of four times its size, and needs 104 bytes there for a topic with a short name.
+#[test]
+fn a_missing_topic_takes_enough_bytes_for_librdkafka() {
+    let length = |count| {
+        let missing = TopicMetadata {
+            name: "a".to_owned(),
+            partitions: Err(ErrorCode::UnknownTopicOrPartition),
+        };
+        let response = MetadataResponse {
+            brokers: Vec::new(),
+            cluster_id: String::new(),
+            controller_id: 0,
+            topics: vec![missing; count],
+        };
+        let newest = *ApiKey::Metadata.versions().end();
+        encode_response(7, newest, &response).concat().len()
+    };
+    assert!(4 * (length(2) - length(1)) >= 104);
 }
 
 #[test]

@@ -19,6 +19,9 @@ pub enum DecodeError {
     /// A string is not UTF-8.
     #[error("`{0}` is not UTF-8")]
     NotUtf8(&'static str),
+    /// A varint has more than 31 bits.
+    #[error("the length of `{0}` is too large")]
+    TooLong(&'static str),
     /// The arrays exceed [`MAX_ELEMENTS`].
     #[error("with `{0}`, the request has more than {MAX_ELEMENTS} array elements; send smaller requests")]
     TooManyElements(&'static str),
@@ -30,6 +33,7 @@ pub struct Reader {
     rest: Bytes,
     elements_left: usize,
     string_bytes: usize,
+    is_flexible: bool,
 }
 
 macro_rules! numbers {
@@ -51,25 +55,48 @@ impl Reader {
             rest: request,
             elements_left: MAX_ELEMENTS,
             string_bytes: 0,
+            is_flexible: false,
         }
     }
 
-    numbers!(i8, i16, i32, i64);
+    numbers!(i8, i16, i32, i64, i128);
+
+    /// Reads the rest as a flexible version, in which strings and arrays have varints as lengths, and structures end with tagged fields.
+    pub fn begin_flexible(&mut self) {
+        self.is_flexible = true;
+    }
+
+    /// Skips the tagged fields at the end of a structure, if the version is flexible.
+    pub fn skip_tagged_fields(&mut self) -> Result<(), DecodeError> {
+        if !self.is_flexible {
+            return Ok(());
+        }
+        for _ in 0..self.varint("tagged_fields")? {
+            self.varint("tag")?;
+            let length = self.varint("tagged_field")?;
+            self.take("tagged_field", length)?;
+        }
+        Ok(())
+    }
 
     /// A byte; all but 0 is true.
     pub fn bool(&mut self, field: &'static str) -> Result<bool, DecodeError> {
         Ok(self.i8(field)? != 0)
     }
 
-    /// A string with a length of 16 bits.
+    /// A string.
     pub fn string(&mut self, field: &'static str) -> Result<String, DecodeError> {
         self.nullable_string(field)?.ok_or(DecodeError::Null(field))
     }
 
     /// A string, or `None` for a negative length.
     pub fn nullable_string(&mut self, field: &'static str) -> Result<Option<String>, DecodeError> {
-        let length = self.i16(field)?;
-        let Some(bytes) = self.take(field, length.into())? else {
+        let length = if self.is_flexible {
+            self.varint(field)? - 1
+        } else {
+            self.i16(field)?.into()
+        };
+        let Some(bytes) = self.take(field, length)? else {
             return Ok(None);
         };
         let text = str::from_utf8(&bytes).map_err(|_| DecodeError::NotUtf8(field))?;
@@ -88,7 +115,7 @@ impl Reader {
         self.take(field, length)
     }
 
-    /// An array with a count of 32 bits, whose elements `element` reads.
+    /// An array, whose elements `element` reads.
     pub fn array<T>(
         &mut self,
         field: &'static str,
@@ -104,7 +131,7 @@ impl Reader {
         field: &'static str,
         mut element: impl FnMut(&mut Self) -> Result<T, DecodeError>,
     ) -> Result<Option<Vec<T>>, DecodeError> {
-        let Ok(count) = usize::try_from(self.i32(field)?) else {
+        let Ok(count) = usize::try_from(self.count(field)?) else {
             return Ok(None);
         };
         if count > self.rest.len() {
@@ -121,6 +148,15 @@ impl Reader {
         Ok(Some(elements))
     }
 
+    /// The count that precedes an array's elements; negative for null.
+    pub fn count(&mut self, field: &'static str) -> Result<i32, DecodeError> {
+        if self.is_flexible {
+            Ok(self.varint(field)? - 1)
+        } else {
+            self.i32(field)
+        }
+    }
+
     /// The bytes that were not read.
     pub fn into_rest(self) -> Bytes {
         self.rest
@@ -129,6 +165,19 @@ impl Reader {
     /// About how much memory the fields that were read take, with their part of the response. It leaves out [`Self::bytes`].
     pub fn memory_bytes(&self) -> usize {
         (MAX_ELEMENTS - self.elements_left) * ELEMENT_BYTES + 2 * self.string_bytes
+    }
+
+    /// An unsigned varint.
+    fn varint(&mut self, field: &'static str) -> Result<i32, DecodeError> {
+        let mut number = 0_i64;
+        for shift in [0, 7, 14, 21, 28] {
+            let byte = self.i8(field)?;
+            number |= i64::from(byte & 0x7f) << shift;
+            if byte >= 0 {
+                return i32::try_from(number).map_err(|_| DecodeError::TooLong(field));
+            }
+        }
+        Err(DecodeError::TooLong(field))
     }
 
     fn take(&mut self, field: &'static str, length: i32) -> Result<Option<Bytes>, DecodeError> {
@@ -152,6 +201,22 @@ mod tests {
     fn a_count_beyond_the_request_is_refused() {
         let mut reader = Reader::new(numbers(i32::MAX, 3).into());
         assert_eq!(reader.array("a", |r| r.i8("b")), Err(DecodeError::Truncated("a")));
+    }
+
+    #[test]
+    fn a_flexible_version_has_varints_and_skips_unknown_tags() {
+        let flexible = |bytes: Vec<u8>| {
+            let mut reader = Reader::new(bytes.into());
+            reader.begin_flexible();
+            reader
+        };
+        let mut reader = flexible([&[1, 9, 2, 7, 7, 0, 0x81, 1][..], &[b'x'; 128]].concat());
+        reader.skip_tagged_fields().unwrap();
+        assert_eq!(reader.nullable_string("a"), Ok(None));
+        assert_eq!(reader.string("b"), Ok("x".repeat(128)));
+        for too_long in [vec![0xff; 6], vec![0xff, 0xff, 0xff, 0xff, 8]] {
+            assert_eq!(flexible(too_long).string("c"), Err(DecodeError::TooLong("c")));
+        }
     }
 
     #[test]

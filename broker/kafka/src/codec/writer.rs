@@ -12,6 +12,7 @@ const SHARED_FROM: usize = 4096;
 pub struct Writer {
     closed: Vec<Bytes>,
     open: BytesMut,
+    is_flexible: bool,
 }
 
 macro_rules! numbers {
@@ -24,7 +25,12 @@ macro_rules! numbers {
 }
 
 impl Writer {
-    numbers!(i8, i16, i32, i64);
+    numbers!(i8, i16, i32, i64, i128);
+
+    /// Writes the rest as a flexible version, in which strings and arrays have varints as lengths, and structures end with tagged fields.
+    pub fn begin_flexible(&mut self) {
+        self.is_flexible = true;
+    }
 
     /// A byte that is 0 or 1.
     pub fn bool(&mut self, value: bool) {
@@ -53,10 +59,14 @@ impl Writer {
         self.i32(0);
     }
 
-    /// A string with a length of 16 bits. A longer one is cut at a character.
+    /// A string. One of 32 KiB or more is cut at a character.
     pub fn string(&mut self, text: &str) {
         let kept = &text[..text.floor_char_boundary(i16::MAX as usize)];
-        self.i16(i16::try_from(kept.len()).unwrap_or(i16::MAX));
+        if self.is_flexible {
+            self.varint(kept.len() + 1);
+        } else {
+            self.i16(i16::try_from(kept.len()).unwrap_or(i16::MAX));
+        }
         self.open.put_slice(kept.as_bytes());
     }
 
@@ -64,11 +74,12 @@ impl Writer {
     pub fn nullable_string(&mut self, text: Option<&str>) {
         match text {
             Some(text) => self.string(text),
+            None if self.is_flexible => self.varint(0),
             None => self.i16(-1),
         }
     }
 
-    /// Bytes with a length of 32 bits.
+    /// Bytes, after their length.
     pub fn bytes(&mut self, bytes: &Bytes) {
         self.length(bytes.len());
         if bytes.len() < SHARED_FROM {
@@ -78,7 +89,7 @@ impl Writer {
         }
     }
 
-    /// An array with a count of 32 bits, whose elements `element` writes.
+    /// An array, whose elements `element` writes.
     pub fn array<I>(&mut self, elements: I, mut element: impl FnMut(&mut Self, I::Item))
     where
         I: IntoIterator<IntoIter: ExactSizeIterator>,
@@ -90,23 +101,14 @@ impl Writer {
 
     /// An array without elements.
     pub fn empty_array(&mut self) {
-        self.i32(0);
+        self.length(0);
     }
 
-    /// An array of a version with tagged fields, whose count is a varint.
-    pub fn compact_array<T>(&mut self, elements: &[T], mut element: impl FnMut(&mut Self, &T)) {
-        let mut count = elements.len() + 1;
-        while count >= 0x80 {
-            self.open.put_u8(count.to_le_bytes()[0] | 0x80);
-            count >>= 7;
-        }
-        self.open.put_u8(count.to_le_bytes()[0]);
-        elements.iter().for_each(|each| element(self, each));
-    }
-
-    /// An empty list of tagged fields.
+    /// Ends a structure with an empty list of tagged fields, if the version is flexible.
     pub fn no_tagged_fields(&mut self) {
-        self.open.put_u8(0);
+        if self.is_flexible {
+            self.varint(0);
+        }
     }
 
     /// What was written, in order.
@@ -117,8 +119,20 @@ impl Writer {
         self.closed
     }
 
-    /// The memory budget keeps every length far below 2 GiB.
-    fn length(&mut self, length: usize) {
-        self.i32(i32::try_from(length).unwrap_or(i32::MAX));
+    /// What precedes bytes or the elements of an array. The memory budget keeps every length far below 2 GiB.
+    pub fn length(&mut self, length: usize) {
+        if self.is_flexible {
+            self.varint(length + 1);
+        } else {
+            self.i32(i32::try_from(length).unwrap_or(i32::MAX));
+        }
+    }
+
+    fn varint(&mut self, mut number: usize) {
+        while number >= 0x80 {
+            self.open.put_u8(number.to_le_bytes()[0] | 0x80);
+            number >>= 7;
+        }
+        self.open.put_u8(number.to_le_bytes()[0]);
     }
 }

@@ -11,26 +11,19 @@ pub struct ApiVersionsResponse {
 
 impl Encode for ApiVersionsResponse {
     fn encode(&self, out: &mut Writer, version: i16) {
-        let flexible = version >= 3;
-        let entry = |out: &mut Writer, api: &ApiKey| {
+        if version >= 3 {
+            out.begin_flexible();
+        }
+        out.error(self.error);
+        out.array(ApiKey::ALL, |out, api| {
             out.i16(api.code());
             out.i16(*api.versions().start());
             out.i16(*api.versions().end());
-            if flexible {
-                out.no_tagged_fields();
-            }
-        };
-        out.error(self.error);
-        if flexible {
-            out.compact_array(ApiKey::ALL, entry);
-        } else {
-            out.array(ApiKey::ALL, entry);
-        }
+            out.no_tagged_fields();
+        });
         if version >= 1 {
             out.no_throttle();
         }
-        if flexible {
-            out.no_tagged_fields();
-        }
+        out.no_tagged_fields();
     }
 }

@@ -2,8 +2,12 @@
 
 use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, Writer};
 
+/// From this version on, the headers and bodies of requests and responses are flexible.
+pub(crate) const FIRST_FLEXIBLE_VERSION: i16 = 9;
 /// Says that the operations which a client may do are not listed.
 const NO_OPERATIONS: i32 = i32::MIN;
+/// Tells clients to name the topic in their requests.
+const NO_TOPIC_ID: i128 = 0;
 
 /// Asks for the brokers, and for the partitions of topics.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,7 +21,20 @@ pub struct MetadataRequest {
 impl Decode for MetadataRequest {
     /// The last flags are not read, because no operations are listed.
     fn decode(body: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let topics = body.nullable_array("topics", |body| body.string("name"))?;
+        if version >= FIRST_FLEXIBLE_VERSION {
+            body.begin_flexible();
+        }
+        // They end the request's header.
+        body.skip_tagged_fields()?;
+        let topics = body.nullable_array("topics", |body| {
+            if version >= 10 {
+                // Only from version 12 on can a client ask by id.
+                body.i128("topic_id")?;
+            }
+            let name = body.string("name")?;
+            body.skip_tagged_fields()?;
+            Ok(name)
+        })?;
         Ok(Self {
             // Version 0 has no null, and asks for all with an empty array.
             topics: topics.filter(|topics| version > 0 || !topics.is_empty()),
@@ -74,6 +91,11 @@ pub struct PartitionMetadata {
 
 impl Encode for MetadataResponse {
     fn encode(&self, out: &mut Writer, version: i16) {
+        if version >= FIRST_FLEXIBLE_VERSION {
+            out.begin_flexible();
+        }
+        // They end the response's header.
+        out.no_tagged_fields();
         if version >= 3 {
             out.no_throttle();
         }
@@ -84,6 +106,7 @@ impl Encode for MetadataResponse {
             if version >= 1 {
                 out.nullable_string(broker.rack.as_deref());
             }
+            out.no_tagged_fields();
         });
         if version >= 2 {
             out.string(&self.cluster_id);
@@ -95,6 +118,7 @@ impl Encode for MetadataResponse {
         if version >= 8 {
             out.i32(NO_OPERATIONS);
         }
+        out.no_tagged_fields();
     }
 }
 
@@ -102,6 +126,9 @@ impl TopicMetadata {
     fn encode(&self, out: &mut Writer, version: i16) {
         out.error(*self.partitions.as_ref().err().unwrap_or(&ErrorCode::None));
         out.string(&self.name);
+        if version >= 10 {
+            out.i128(NO_TOPIC_ID);
+        }
         if version >= 1 {
             // It is not internal.
             out.bool(false);
@@ -123,9 +150,11 @@ impl TopicMetadata {
             if version >= 5 {
                 out.array(partition.offline.iter().copied(), Writer::i32);
             }
+            out.no_tagged_fields();
         });
         if version >= 8 {
             out.i32(NO_OPERATIONS);
         }
+        out.no_tagged_fields();
     }
 }
