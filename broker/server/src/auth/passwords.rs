@@ -1,10 +1,11 @@
 //! Checks passwords, so that guessing is slow, takes little processor time, and locks nobody out.
 //!
-//! A password that was right before is recognized by an HMAC, and waits only for wrong ones of the same address and user name. Any other
-//! is hashed, one at a time. Nothing here depends on whether the user exists.
+//! A password that was right before is recognized by an HMAC, and waits only for wrong ones of the same address and user name. One that
+//! was just refused there is refused again at once, so clients with an old password delay nobody. Any other is hashed, one at a time.
+//! Nothing here depends on whether the user exists.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, VecDeque},
     hash::{BuildHasher, RandomState},
     net::IpAddr,
     sync::Arc,
@@ -30,6 +31,8 @@ const IDLE_FACTOR: u32 = 3;
 const SUSPECT_FOR: Duration = Duration::from_secs(60);
 /// Beyond this number, only queues with a connection or a running pause are kept.
 const MAX_IDLE_QUEUES: usize = 1024;
+/// Number of refused attempts that are remembered.
+const MAX_REFUSED: usize = 1024;
 
 /// An attempt takes its turn in these queues, in this order.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -49,7 +52,9 @@ type Turn = OwnedMutexGuard<PausedUntil>;
 
 pub(crate) struct Passwords {
     queues: Mutex<HashMap<Queue, Arc<FairMutex<PausedUntil>>>>,
-    names: RandomState,
+    hasher: RandomState,
+    /// The keyed hashes of the latest refused attempts, oldest first.
+    refused: Mutex<VecDeque<u64>>,
     /// By user name, the HMAC of the last right password together with its hash.
     known: Mutex<HashMap<String, hmac::Tag>>,
     /// Random, and never leaves the process.
@@ -60,7 +65,8 @@ impl Passwords {
     pub(crate) fn new() -> Arc<Self> {
         Arc::new(Self {
             queues: Mutex::default(),
-            names: RandomState::new(),
+            hasher: RandomState::new(),
+            refused: Mutex::default(),
             known: Mutex::default(),
             key: hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<[u8; 32]>()),
         })
@@ -86,15 +92,26 @@ impl Passwords {
         };
         let user = users.iter().find(|user| user.name.as_bytes() == name).cloned();
         let passwords = Arc::clone(self);
-        let queue = Queue::Login(address, self.names.hash_one(name));
+        let queue = Queue::Login(address, self.hasher.hash_one(name));
         async move {
             let password = password?;
+            // This includes the stored hash, because a client may get a new password before the broker does.
+            let attempt = passwords
+                .hasher
+                .hash_one((queue, message(user.as_ref(), &password)));
+            if passwords.was_refused(attempt) {
+                return None;
+            }
             let mut login = passwords.turn(queue).await;
+            if passwords.was_refused(attempt) {
+                return None;
+            }
             // The pause is set before the check. A guesser could leave early, because any delay tells it that the password is wrong.
             *login = Some(Instant::now() + GUESS_PAUSE);
             if !passwords.is_known(user.as_ref(), &password)
                 && !passwords.hash_in_turn(address, user.as_ref(), password).await
             {
+                passwords.record_refusal(attempt);
                 return None;
             }
             *login = None;
@@ -137,6 +154,18 @@ impl Passwords {
             false
         });
         hashed.await.unwrap_or(false)
+    }
+
+    fn was_refused(&self, attempt: u64) -> bool {
+        self.refused.lock().contains(&attempt)
+    }
+
+    fn record_refusal(&self, attempt: u64) {
+        let mut refused = self.refused.lock();
+        if refused.len() == MAX_REFUSED {
+            refused.pop_front();
+        }
+        refused.push_back(attempt);
     }
 
     fn is_known(&self, user: Option<&User>, password: &Password) -> bool {

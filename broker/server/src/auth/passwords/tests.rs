@@ -38,6 +38,37 @@ async fn a_guess_delays_only_its_own_address_and_name_even_if_the_guesser_leaves
 }
 
 #[tokio::test(start_paused = true)]
+async fn clients_with_an_old_password_cause_one_pause_together() {
+    let passwords = Passwords::new();
+    let stale = || futures::future::join_all((0..15).map(|_| attempt(&passwords, 1, "ann", WRONG)));
+    let (refused, right) = tokio::join!(stale(), async {
+        // This lets the others go first.
+        time::sleep(GUESS_PAUSE / 2).await;
+        attempt(&passwords, 1, "ann", RIGHT).await
+    });
+    assert!(refused.iter().all(|(is_right, _)| !is_right));
+    assert!(right.0 && right.1 < 5 * GUESS_PAUSE, "{right:?}");
+    assert_eq!(stale().await, [(false, Duration::ZERO); 15]);
+    assert_eq!(attempt(&passwords, 1, "ann", RIGHT).await, (true, Duration::ZERO));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_password_is_right_once_the_user_has_it_and_few_are_remembered() {
+    let passwords = Passwords::new();
+    let before = [User {
+        name: "ann".to_owned(),
+        password_hash: HASH.replace("T88I", "AAAA"),
+    }];
+    let early = passwords.check(&before, address(1), b"ann", RIGHT.as_bytes());
+    assert!(early.await.is_none());
+    assert!(attempt(&passwords, 1, "ann", RIGHT).await.0);
+    for attempt in 0..2 * MAX_REFUSED as u64 {
+        passwords.record_refusal(attempt);
+    }
+    assert_eq!(passwords.refused.lock().len(), MAX_REFUSED);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_unknown_user_is_hashed_and_paused_like_a_wrong_password() {
     for (name, password) in [("ann", WRONG), ("eve", RIGHT)] {
         let passwords = Passwords::new();
@@ -47,7 +78,7 @@ async fn an_unknown_user_is_hashed_and_paused_like_a_wrong_password() {
         );
         let paused = async |queue| passwords.queue(queue).lock().await.unwrap() - Instant::now();
         assert!(paused(Queue::Hashing).await > Duration::from_millis(10), "{name}");
-        let login = Queue::Login(address(1), passwords.names.hash_one(name.as_bytes()));
+        let login = Queue::Login(address(1), passwords.hasher.hash_one(name.as_bytes()));
         assert_eq!(paused(login).await, GUESS_PAUSE);
         assert_eq!(paused(Queue::Address(address(1))).await, Duration::ZERO);
     }
