@@ -103,8 +103,8 @@ settings! {
     /// Whether Kafka's clients connect without TLS. They are refused while tokens are checked or audited. Unset: false.
     kafka_plaintext: Option<bool> = None;
     /// Host and port at which Kafka's clients reach this broker. Set it behind a mapped port, as in a container. Unset: the
-    /// port of kafka_bind, with the name that the client has sent for TLS, or advertised_host without TLS, or else the local
-    /// address of its connection; with peers, advertised_tls_name.
+    /// port of kafka_bind, with the name that the client has sent for TLS, or advertised_host if a plaintext port is bound
+    /// to all addresses, or else the local address of its connection; with peers, advertised_tls_name.
     kafka_advertised_address: Option<String> = None;
     /// Address and TCP port for Kafka's clients that reach all brokers through one load balancer, such as 0.0.0.0:9093. They need
     /// TLS, and a token or password. Peers must reach this port too. Unset: the broker does not listen for them.

@@ -17,12 +17,12 @@ async fn a_broker_without_peers_tells_its_advertised_address() {
 }
 
 #[tokio::test]
-async fn without_tls_it_tells_its_advertised_host() {
+async fn a_plain_port_on_loopback_is_not_told_as_the_advertised_host() {
     let advertise = |settings: &mut Settings| settings.advertised_host = Some("felix.test".to_owned());
     let (broker, mut kafka) = broker_of(advertise, json!({})).await;
     let told = kafka.metadata().await.brokers.remove(0);
     let port = broker.kafka_addr().unwrap().port();
-    assert_eq!((told.host.as_str(), told.port), ("felix.test", port.into()));
+    assert_eq!((told.host.as_str(), told.port), ("127.0.0.1", port.into()));
 }
 
 #[tokio::test]

@@ -21,8 +21,9 @@ impl Settings {
             return self.kafka_advertised_address.clone();
         }
         if self.peer_ca.is_none() {
-            // With TLS, the client names a host that it reaches and trusts.
-            let host = self.advertised_host.as_ref();
+            // With TLS, the client names a host that it reaches and trusts. A port on one address may not be reachable at advertised_host.
+            let is_on_all_addresses = self.kafka_bind.is_some_and(|bind| bind.ip().is_unspecified());
+            let host = self.advertised_host.as_ref().filter(|_| is_on_all_addresses);
             let host = host.filter(|host| self.kafka_plaintext == Some(true) && is_host(host));
             return host.map(|host| format!("{host}:{port}"));
         }
@@ -131,6 +132,24 @@ mod tests {
 
     fn refused(settings: &Settings) -> Option<&'static str> {
         settings.check_kafka().err().map(|wrong| wrong.name)
+    }
+
+    #[test]
+    fn a_single_broker_tells_its_advertised_host_only_for_a_plain_port_on_all_addresses() {
+        for (bind, plaintext, told) in [
+            ("0.0.0.0:9092", true, Some("felix.test:9092")),
+            ("[::]:9092", true, Some("felix.test:9092")),
+            ("127.0.0.1:9092", true, None),
+            ("0.0.0.0:9092", false, None),
+        ] {
+            let settings = Settings {
+                kafka_bind: bind.parse().ok(),
+                kafka_plaintext: Some(plaintext),
+                advertised_host: Some("felix.test".to_owned()),
+                ..Settings::defaults()
+            };
+            assert_eq!(settings.kafka_address(9092).as_deref(), told, "{bind}");
+        }
     }
 
     #[test]
