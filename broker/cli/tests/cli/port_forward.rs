@@ -5,6 +5,7 @@ use std::{
     fs,
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
+    process::Stdio,
     time::Duration,
 };
 
@@ -61,6 +62,25 @@ impl Site {
     pub(crate) fn forward(&self, flags: &str) -> Running {
         let mut command = self.broker.plugin_command(&format!("port-forward {flags}"));
         Running(command.env("TMPDIR", self.temporary.path()).spawn().unwrap())
+    }
+
+    /// The same in a shell that has run `script`.
+    pub(crate) fn forward_after(&self, script: &str, flags: &str) -> Running {
+        let plugin = self.broker.plugin_command(&format!("port-forward {flags}"));
+        let plugin = plugin.as_std();
+        let mut shell = tokio::process::Command::new("/bin/sh");
+        shell
+            .args(["-c", &format!(r#"{script}; exec "$0" "$@""#)])
+            .arg(plugin.get_program())
+            .args(plugin.get_args())
+            .env_clear()
+            .envs(plugin.get_envs().filter_map(|(name, value)| Some((name, value?))))
+            .env("TMPDIR", self.temporary.path())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .process_group(0)
+            .kill_on_drop(true);
+        Running(shell.spawn().unwrap())
     }
 
     /// The process id and the arguments of the latest `kubectl port-forward`.

@@ -14,7 +14,7 @@ use kafka_protocol::{
     protocol::{Decodable, Encodable, StrBytes},
     records::{Compression, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType},
 };
-use rustix::process::{Signal, kill_process};
+use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -155,7 +155,13 @@ fn produce(acks: i16, bytes: usize) -> ProduceRequest {
 #[tokio::test]
 async fn a_plain_client_gets_the_rights_of_the_token_and_its_renewal() {
     let site = site(json!({}), |_| {}).await;
+    let (mut open, _) = forward(&site).await;
+    open.await_note("can use this port, and so every stream").await;
+    stop(open).await;
+
     authenticate(&site.broker, "token").await;
+    let spec = json!({ "kafka": {}, "authentication": { "type": "Token" } });
+    fs::write(site.file("spec"), spec.to_string()).unwrap();
     fs::write(site.file("token"), token_for("nobody", "felix", 10)).unwrap();
     let (mut forward, bootstrap) = forward(&site).await;
     let warning =
@@ -249,6 +255,59 @@ async fn a_broker_has_a_port_of_its_own_that_outlasts_its_pod() {
         kill_process(kubectl, Signal::KILL).unwrap();
         assert!(in_time(kafka.0.read_u8()).await.is_err());
     }
+    stop(forward).await;
+}
+
+#[tokio::test]
+async fn a_client_finds_its_broker_again_after_a_restart_of_the_plugin() {
+    let site = site(json!({}), |_| {}).await;
+    let (first, bootstrap) = forward(&site).await;
+    let address = Kafka::connect(&bootstrap).await.broker().await;
+    stop(first).await;
+    let (_, port) = bootstrap.split_once(':').unwrap();
+    let mut second = site.forward(&format!("--kafka --json --context kafka --port {port}"));
+    variables(&mut second).await;
+    assert_eq!(Kafka::connect(&address).await.broker().await, address);
+    stop(second).await;
+}
+
+#[tokio::test]
+async fn it_takes_the_connections_that_its_limit_of_files_allows_and_names_that_limit() {
+    let site = site(json!({}), |_| {}).await;
+    let mut forward = site.forward_after("ulimit -Sn 32; ulimit -Hn 168", "--kafka --json --context kafka");
+    let bootstrap = &variables(&mut forward).await["KAFKA_BOOTSTRAP_SERVERS"];
+    let mut open = Vec::new();
+    while let Ok((kafka, _)) = Kafka::ask(bootstrap).await {
+        open.push(kafka);
+    }
+    assert_eq!(open.len(), 20);
+    let note = "20 connections are open; raise the hard limit of open files";
+    forward.await_note(note).await;
+    stop(forward).await;
+}
+
+#[tokio::test]
+async fn open_connections_go_on_while_no_client_can_be_accepted() {
+    let site = site(json!({}), |_| {}).await;
+    let (mut forward, bootstrap) = forward(&site).await;
+    let (mut open, _) = Kafka::ask(&bootstrap).await.unwrap();
+    let plugin = Pid::from_raw(forward.0.id().unwrap().try_into().unwrap());
+    let limit = |current| Rlimit {
+        current: Some(current),
+        maximum: Some(256),
+    };
+    prlimit(plugin, Resource::Nofile, limit(3)).unwrap();
+    let mut waiting = Kafka::connect(&bootstrap).await;
+    forward.await_note("a client was not accepted").await;
+    // With a pause of a second for each, these would take too long.
+    let requests = async {
+        for _ in 0..500 {
+            open.metadata().await.unwrap();
+        }
+    };
+    in_time(requests).await;
+    prlimit(plugin, Resource::Nofile, limit(256)).unwrap();
+    waiting.metadata().await.unwrap();
     stop(forward).await;
 }
 

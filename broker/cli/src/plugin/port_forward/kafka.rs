@@ -1,6 +1,7 @@
 //! `kubectl felix port-forward --kafka`: plain ports on loopback for Kafka's clients.
 //!
-//! The bootstrap port leads to the cluster's Service. Each broker gets a port of its own when a response first names it.
+//! The bootstrap port leads to the cluster's Service. Each broker has a port of its own. One that is added later gets it when a response
+//! first names it.
 
 mod connection;
 mod login;
@@ -9,13 +10,14 @@ mod ports;
 use std::{cell::RefCell, convert::Infallible, time::Duration};
 
 use felix_kafka::proxy;
-use futures::{StreamExt, stream::FuturesUnordered};
+use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
+use rustix::process::{Resource, getrlimit, setrlimit};
 use socket2::SockRef;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, duplex},
     net::{TcpListener, TcpStream},
-    sync::Semaphore,
-    time::{Instant, sleep, timeout},
+    sync::{Semaphore, SemaphorePermit},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
 use super::{
@@ -36,7 +38,9 @@ use login::Login;
 use ports::Ports;
 
 /// Maximum number of connections. Each takes less than 256 KiB.
-const MAX_CONNECTIONS: usize = 512;
+const MAX_CONNECTIONS: u64 = 512;
+/// The file descriptors for all but connections: the ports, and the pipes of a kubectl for each broker and for renewals.
+const OTHER_FILES: u64 = 128;
 /// The pause after kubectl or `accept` has failed. Kafka's clients retry much faster.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The same note is not repeated within this time.
@@ -51,6 +55,7 @@ struct Proxy<'a> {
     login: Login<'a>,
     ports: Ports,
     timeout: Duration,
+    max_connections: u64,
     connections: Semaphore,
     notes: RefCell<Vec<(Instant, String)>>,
 }
@@ -63,19 +68,21 @@ pub(super) async fn forward(
     port: u16,
     options: Options,
 ) -> Result<Infallible, Failure> {
+    let max_connections = make_room_for_connections();
     let (listener, port) = ports::listen(port).map_err(|error| {
         Failure::permanent(format!(
             "port {port} cannot be used: {error}; choose another with --port"
         ))
     })?;
-    let (ports, mut new_ports) = Ports::new();
+    let (ports, mut new_ports) = Ports::new(cluster, port);
     let proxy = Proxy {
         kubectl,
         cluster,
         login: Login::new(cluster, credentials),
         ports,
         timeout: options.timeout.unwrap_or(RESPONSE_TIMEOUT),
-        connections: Semaphore::new(MAX_CONNECTIONS),
+        max_connections,
+        connections: Semaphore::new(max_connections as usize),
         notes: RefCell::default(),
     };
     let tunnel = proxy.check().await?;
@@ -103,6 +110,18 @@ pub(super) async fn forward(
             Some(never) = served.next() => match never {},
         }
     }
+}
+
+/// Raises the soft limit of open files, which is 256 on macOS. Returns the number of connections that fit, with two sockets each.
+fn make_room_for_connections() -> u64 {
+    let needed = OTHER_FILES + 2 * MAX_CONNECTIONS;
+    let mut limit = getrlimit(Resource::Nofile);
+    if limit.current.is_some_and(|current| current < needed) {
+        limit.current = Some(needed.min(limit.maximum.unwrap_or(needed)));
+        setrlimit(Resource::Nofile, limit).ok();
+    }
+    let files = getrlimit(Resource::Nofile).current.unwrap_or(needed);
+    (files.saturating_sub(OTHER_FILES) / 2).clamp(1, MAX_CONNECTIONS)
 }
 
 /// Refuses a cluster that has no port for Kafka's clients.
@@ -150,23 +169,31 @@ impl Proxy<'_> {
         let note = |message: &str| self.note(format!("{resource}: {message}"));
         let mut connections = FuturesUnordered::new();
         let mut next_start = Instant::now();
+        let mut next_accept = Instant::now();
         loop {
+            // Open connections go on during the pause after a failure.
+            let accept = sleep_until(next_accept).then(|()| listener.accept());
             tokio::select! {
-                accepted = listener.accept() => {
+                accepted = accept => {
                     let client = match accepted {
                         Ok((client, _)) => client,
                         Err(error) => {
                             note(&format!("a client was not accepted: {error}"));
-                            sleep(PAUSE).await;
+                            next_accept = Instant::now() + PAUSE;
                             continue;
                         }
+                    };
+                    let Ok(permit) = self.connections.try_acquire() else {
+                        self.note(self.why_full());
+                        reset(&client);
+                        continue;
                     };
                     if tunnel.is_none() && Instant::now() >= next_start {
                         tunnel = self.open(target).await.inspect_err(|failure| note(&failure.message)).ok();
                         next_start = Instant::now() + PAUSE;
                     }
                     match &tunnel {
-                        Some(tunnel) => connections.push(self.serve_client(client, tunnel.port())),
+                        Some(tunnel) => connections.push(self.serve_client(client, tunnel.port(), permit)),
                         None => reset(&client),
                     }
                 }
@@ -191,17 +218,29 @@ impl Proxy<'_> {
         }
     }
 
-    async fn serve_client(&self, mut client: TcpStream, tunnel_port: u16) -> Ended {
-        let Ok(_permit) = self.connections.try_acquire() else {
-            return Ended::Refused(format!(
-                "a client is refused, because {MAX_CONNECTIONS} connections are open"
-            ));
+    fn why_full(&self) -> String {
+        let advice = if self.max_connections < MAX_CONNECTIONS {
+            "raise the hard limit of open files (ulimit -Hn)"
+        } else {
+            "close some, or start a second port-forward"
         };
+        format!(
+            "a client is refused, because {} connections are open; {advice}",
+            self.max_connections
+        )
+    }
+
+    async fn serve_client(
+        &self,
+        mut client: TcpStream,
+        tunnel_port: u16,
+        _permit: SemaphorePermit<'_>,
+    ) -> Ended {
         client.set_nodelay(true).ok();
         // This also holds if the connection is dropped with its tunnel.
         reset(&client);
         let ended = carry(self, Box::new(&mut client), tunnel_port).await;
-        if !matches!(ended, Ended::Silent | Ended::Unreachable) {
+        if !matches!(ended, Ended::Silent | Ended::Unreachable | Ended::Local(_)) {
             SockRef::from(&client).set_linger(None).ok();
         }
         ended

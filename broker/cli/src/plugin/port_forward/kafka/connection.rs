@@ -29,6 +29,15 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const TLS_HANDSHAKE: [u8; 2] = [22, 3];
 /// The fatal TLS alert handshake_failure. At this, clients report an error, and do not try for ever.
 const TLS_REFUSAL: [u8; 7] = [21, 3, 3, 0, 2, 2, 40];
+/// The errors with which kubectl or the broker ends a new connection. Others have their cause on this machine.
+const CLOSED_BY_PEER: [io::ErrorKind; 6] = [
+    io::ErrorKind::BrokenPipe,
+    io::ErrorKind::ConnectionAborted,
+    io::ErrorKind::ConnectionRefused,
+    io::ErrorKind::ConnectionReset,
+    io::ErrorKind::NotConnected,
+    io::ErrorKind::UnexpectedEof,
+];
 
 pub(super) trait Socket: AsyncRead + AsyncWrite + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Unpin> Socket for T {}
@@ -41,6 +50,8 @@ pub(super) enum Ended {
     Unreachable,
     /// The broker has not answered the handshake or the login in time.
     Silent,
+    /// This machine has failed to open it, for example for lack of file descriptors.
+    Local(io::Error),
     /// It cannot work, for this reason.
     Refused(String),
     /// The client has tried this protocol itself, and gets this response.
@@ -55,6 +66,7 @@ impl fmt::Display for Ended {
                 "the broker has closed a connection without a response; unless it is restarting, its log says why",
             ),
             Self::Silent => out.write_str("the broker does not respond"),
+            Self::Local(error) => write!(out, "this machine cannot open a connection to the broker: {error}"),
             Self::Refused(message) => out.write_str(message),
             Self::Unwanted(protocol, _) => write!(
                 out,
@@ -141,7 +153,7 @@ async fn connect(proxy: &Proxy<'_>, tunnel_port: u16) -> Result<Box<dyn Socket>,
     proxy.login.renew(RENEWAL_INTERVAL).await;
     let connecting = async {
         let stream = TcpStream::connect((LOOPBACK, tunnel_port)).await?;
-        stream.set_nodelay(true)?;
+        stream.set_nodelay(true).ok();
         proxy.login.secure(stream).await
     };
     match timeout(proxy.timeout, connecting).await {
@@ -149,7 +161,8 @@ async fn connect(proxy: &Proxy<'_>, tunnel_port: u16) -> Result<Box<dyn Socket>,
         Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => Err(Ended::Refused(format!(
             "the TLS handshake with the broker has failed: {error}"
         ))),
-        Ok(Err(_)) => Err(Ended::Unreachable),
+        Ok(Err(error)) if CLOSED_BY_PEER.contains(&error.kind()) => Err(Ended::Unreachable),
+        Ok(Err(error)) => Err(Ended::Local(error)),
         Err(_) => Err(Ended::Silent),
     }
 }

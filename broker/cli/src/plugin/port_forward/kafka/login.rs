@@ -40,9 +40,11 @@ impl<'a> Login<'a> {
         self.cluster.kafka.is_some_and(|kafka| kafka.plaintext)
     }
 
-    /// The ServiceAccount whose token is sent.
+    /// The ServiceAccount whose rights limit the clients. `None` if the cluster does not enforce any.
     pub(super) fn account(&self) -> Option<String> {
-        self.credentials.account_name().filter(|_| !self.is_plaintext())
+        self.credentials
+            .account_name()
+            .filter(|_| self.cluster.requires_token)
     }
 
     /// Fetches CA and token again if they are older than this. If that fails, the old ones may still work.
