@@ -777,13 +777,14 @@ fn kafka_from_outside_needs_its_protocol_a_domain_and_a_node_port() {
     let kafka = json!({ "domain": "*.Kafka.example.com.", "port": 30092 });
     let good = json!({
         "storage": { "size": "1Gi" }, "authentication": { "type": "Token" }, "kafka": {},
-        "external": { "type": "NodePort", "names": ["192.0.2.1"], "kafka": kafka },
+        "external": { "type": "NodePort", "names": ["192.0.2.1"], "nodePort": 30500, "kafka": kafka },
     });
     check(&cluster(&good)).unwrap();
     for (pointer, value, message) in [
         ("/kafka", Value::Null, "also write `kafka: {}`"),
         ("/external/kafka/port", Value::Null, "choose a free port"),
         ("/external/kafka/port", json!(5000), "choose another port"),
+        ("/external/kafka/port", json!(30500), "than external.nodePort"),
         ("/external/kafka/domain", json!("kafka"), "two labels"),
         ("/external/kafka/domain", json!("192.0.2.1"), "DNS domain"),
         ("/external/kafka/domain", json!("a.b:9092"), "without a port"),

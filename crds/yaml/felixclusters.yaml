@@ -634,6 +634,8 @@ spec:
                   rule: self.type == 'LoadBalancer' || !(has(self.className) || has(self.sourceRanges))
                 - message: 'external.kafka.port: with NodePort, choose a free port from 30000 to 32767; the brokers must know it to tell their clients'
                   rule: self.type != 'NodePort' || !has(self.kafka) || has(self.kafka.port)
+                - message: 'external.kafka.port: choose another port than external.nodePort, which is for Felix''s own clients'
+                  rule: self.type != 'NodePort' || !has(self.nodePort) || !has(self.kafka) || !has(self.kafka.port) || self.kafka.port != self.nodePort
               holdFormatsAt:
                 description: |-
                   The version of a release that the brokers must be able to roll back to. They then write no newer formats. Set it before or

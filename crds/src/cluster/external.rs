@@ -20,6 +20,9 @@ use crate::bounds;
 #[x_kube(validation = Rule::new("self.type != 'NodePort' || !has(self.kafka) || has(self.kafka.port)").message(
     "external.kafka.port: with NodePort, choose a free port from 30000 to 32767; the brokers must know it to tell their clients"
 ))]
+#[x_kube(validation = Rule::new(
+    "self.type != 'NodePort' || !has(self.nodePort) || !has(self.kafka) || !has(self.kafka.port) || self.kafka.port != self.nodePort"
+).message("external.kafka.port: choose another port than external.nodePort, which is for Felix's own clients"))]
 pub struct ExternalSpec {
     /// Type of the Service.
     #[serde(rename = "type")]

@@ -29,6 +29,8 @@ pub(crate) struct ExternalStatus {
     pub(crate) address: Option<String>,
     /// The condition ExternalReady.
     pub(crate) finding: Option<Finding>,
+    /// Whether the Service could not be written as the spec asks. The finding says why.
+    pub(crate) is_refused: bool,
 }
 
 /// Deletes the Service, and returns whether it still exists. A cloud holds it with a finalizer until its load balancer is gone.
@@ -65,6 +67,7 @@ pub(crate) async fn sync(
     let with_finding = |finding| ExternalStatus {
         address: target.as_ref().map(|(host, port)| address(host, *port)),
         finding: Some(finding),
+        is_refused: false,
     };
     let pending = |message: &str| Ok(with_finding(Finding::no(EXTERNAL_READY, "Pending", message)));
     let may_write = !dry_run;
@@ -77,7 +80,10 @@ pub(crate) async fn sync(
             return Err(error);
         }
         let message = format!("spec.external: {error}");
-        Ok(with_finding(Finding::no(EXTERNAL_READY, error.reason(), message)))
+        Ok(ExternalStatus {
+            is_refused: true,
+            ..with_finding(Finding::no(EXTERNAL_READY, error.reason(), message))
+        })
     };
     if let Some(why) = why_none(spec, service, applied) {
         if may_write

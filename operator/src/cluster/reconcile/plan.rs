@@ -18,6 +18,7 @@ use crate::cluster::{
         recovery::{self, RecoveryStep},
         stuck,
     },
+    build::has_external_kafka,
     certificates::{
         ca_copies,
         ca_replacement::{self, PendingStep},
@@ -58,12 +59,12 @@ pub(super) struct Inputs<'a> {
     pub(super) now: OffsetDateTime,
 }
 
-/// The plan has two stages, because a restart and the disruption budget depend on how the brokers respond to the first.
+/// The plan has two stages, because a restart and the disruption budget depend on the outcomes of the first.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Stage {
-    /// Membership and authentication, through the admin API.
+    /// Membership and authentication, through the admin API. Then the external Service.
     Brokers,
-    /// The disruption budget, volumes, pods and the external Service.
+    /// The disruption budget, volumes and pods.
     Kubernetes,
 }
 
@@ -183,6 +184,9 @@ fn broker_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
         steps.push(Step::SyncAuthentication { dry_run: paused });
     }
     steps.extend(limits::due(&inputs.observed.cluster.spec, state).map(Step::PutLimits));
+    if cluster.external.is_some() {
+        steps.push(Step::SyncExternalService { dry_run: paused });
+    }
     steps
 }
 
@@ -221,10 +225,6 @@ fn kubernetes_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
         RestartStep::Settled => {}
     }
     steps.extend(next_deletion(inputs, state, &replaced));
-    if cluster.external.is_some() {
-        let dry_run = object.spec.paused;
-        steps.push(Step::SyncExternalService { dry_run });
-    }
     if ca_copies::has_work(inputs.observed) {
         let bundle = inputs.applied.ca_bundle.clone();
         steps.extend(bundle.map(|bundle| Step::SyncCaCopies { bundle }));
@@ -282,6 +282,9 @@ fn next_restart(inputs: Inputs<'_>, state: &ClusterState, replaced: &Phase) -> R
     let RestartStep::Restart(pod) = &step else {
         return step;
     };
+    let external_kafka = cluster.external_kafka();
+    let gets_external_port =
+        external_kafka.is_some_and(|kafka| !has_external_kafka(pod.spec.as_ref(), &kafka));
     let pod = pod.name_any();
     if replacement::has_deleted_claim(cluster, state, &pod) {
         return RestartStep::Wait(format!(
@@ -300,6 +303,9 @@ fn next_restart(inputs: Inputs<'_>, state: &ClusterState, replaced: &Phase) -> R
         "the next pod is restarted once spec.paused is false"
     } else if !inputs.applied.has_stateful_set {
         "the next pod is restarted once the StatefulSet is applied"
+    } else if gets_external_port && state.outcomes.external.is_refused {
+        // The broker would send its clients to a port that leads nowhere, or to somebody else's Service.
+        "the next pod is restarted once the external Service is accepted; see condition ExternalReady"
     } else {
         return step;
     };

@@ -17,7 +17,10 @@ const FIRST_RELEASE: (u32, u32) = (0, 5);
 
 pub(super) fn finding(cluster: &ValidatedCluster, state: &ClusterState) -> Option<Finding> {
     let external = cluster.external_kafka()?;
-    let trouble = restarting(&external, state)
+    // No pod is restarted for a Service that is refused.
+    let trouble = no_service(state)
+        .filter(|_| state.outcomes.external.is_refused)
+        .or_else(|| restarting(&external, state))
         .or_else(|| too_old(state))
         .or_else(|| no_service(state))
         .or_else(|| missing_names(&external, cluster, state));

@@ -229,8 +229,10 @@ fn the_external_service_is_deleted_before_authentication_and_applied_after_it() 
     let mut case = healthy(external());
     case.state.is_exposed = true;
     let steps = case.steps();
-    assert_eq!(steps.first(), Some(&SYNC_AUTHENTICATION));
-    assert_eq!(steps.last(), Some(&Step::SyncExternalService { dry_run: false }));
+    assert_eq!(
+        steps[..2],
+        [SYNC_AUTHENTICATION, Step::SyncExternalService { dry_run: false }]
+    );
 }
 
 #[test]

@@ -96,7 +96,7 @@ async fn the_condition_waits_for_pods_and_service_and_names_what_an_own_certific
 }
 
 #[tokio::test]
-async fn only_the_part_for_kafka_restarts_the_brokers_and_an_older_one_is_named() {
+async fn only_an_accepted_port_for_kafka_restarts_the_brokers_and_an_older_one_is_named() {
     let model = Model::of(3).await;
     let lab = &model.lab;
     set(lab, "kafka", json!({}));
@@ -113,6 +113,18 @@ async fn only_the_part_for_kafka_restarts_the_brokers_and_an_older_one_is_named(
 
     let kafka = json!({ "domain": "kafka.example.com" });
     set(lab, "external", json!({ "type": "LoadBalancer", "kafka": kafka }));
+    lab.api.refuse(
+        &format!("PATCH {SERVICE}"),
+        422,
+        "provided port is already allocated",
+    );
+    for _ in 0..5 {
+        model.step().await;
+    }
+    assert!(model.brokers().history.is_empty());
+    assert_eq!(lab.state(KIND), "False ApiRefused");
+    assert!(lab.condition(KIND).message.contains("already allocated"));
+    lab.api.refuse_no_more();
     assert_eq!(model.finish().await, ["restart 0", "restart 1", "restart 2"]);
     model.brokers().members[1].version = Some("0.4.0");
     lab.settle().await;
