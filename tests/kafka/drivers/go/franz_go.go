@@ -2,7 +2,10 @@ package main
 
 import (
 	"context"
+	"errors"
+	"log"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 )
@@ -50,7 +53,22 @@ func (c franzGo) consume(stopped context.Context) {
 		if stopped.Err() != nil {
 			return
 		}
-		check(fetches.Err())
+		fetches.EachError(func(_ string, _ int32, err error) {
+			if !isLostSession(err) {
+				log.Fatal(err)
+			}
+			log.Print(err)
+		})
 		fetches.EachRecord(func(record *kgo.Record) { show(int(record.Partition), record.Value) })
 	}
+}
+
+// The client reports that it has lost its group's session, as when the coordinator restarts, and joins again by itself.
+func isLostSession(err error) bool {
+	var lost *kgo.ErrGroupSession
+	if !errors.As(err, &lost) {
+		return false
+	}
+	var refusal *kerr.Error
+	return !errors.As(err, &refusal) || refusal.Retriable || refusal == kerr.UnknownMemberID || refusal == kerr.IllegalGeneration
 }
