@@ -11,7 +11,15 @@ use felix_wire::{Incarnation, ShardId, StreamName};
 use parking_lot::Mutex;
 use tokio::time::{self, Instant};
 
-use super::{context::KafkaContext, external::External, fetch::CaughtUpPartitions, produce::Publishers};
+use super::{
+    context::KafkaContext,
+    external::{
+        External,
+        misdirected::{self, Misdirected},
+    },
+    fetch::CaughtUpPartitions,
+    produce::Publishers,
+};
 use crate::{
     auth::{
         link::{Link, Socket},
@@ -47,6 +55,7 @@ pub(super) struct Client {
     pub(super) id: String,
     pub(super) publishers: Publishers,
     pub(super) caught_up: CaughtUpPartitions,
+    pub(super) misdirected: Misdirected,
     /// A right is checked at its first use, and from then on by the session's review, as over QUIC.
     grants: Mutex<HashMap<(Incarnation, Action), Granted>>,
 }
@@ -83,6 +92,7 @@ impl Client {
             id,
             publishers: Publishers::default(),
             caught_up: CaughtUpPartitions::default(),
+            misdirected: Misdirected::default(),
             grants: Mutex::default(),
         })
     }
@@ -122,7 +132,11 @@ impl Client {
     ) -> Result<Partition, Refusal> {
         let stream = self.stream(topic, action)?;
         let id = ShardId(index.cast_unsigned());
-        let shard = find_shard(&stream, id)?;
+        let shard = find_shard(&stream, id).inspect_err(|refused| {
+            if refused.refusal.code == felix_wire::ErrorCode::NotLeader {
+                misdirected::note(self);
+            }
+        })?;
         time::timeout_at(deadline, shard.recovered())
             .await
             .map_err(|_| {

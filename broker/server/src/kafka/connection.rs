@@ -32,7 +32,7 @@ use crate::{
 };
 
 /// Timeout from the start of a connection to its first request, and to its token if it needs one.
-const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// The idle timeout of Kafka's brokers. Kafka's clients close idle connections a minute earlier.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// Timeout for the last responses of a connection that ends.

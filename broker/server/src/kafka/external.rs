@@ -3,6 +3,7 @@
 
 mod hello;
 mod introduction;
+pub(super) mod misdirected;
 mod relay;
 
 use std::net::SocketAddr;
@@ -12,6 +13,7 @@ use tokio::{io::AsyncReadExt, net::TcpStream};
 
 use super::{closed::Closed, context::KafkaContext};
 use crate::{
+    auth::unauthenticated::UnauthenticatedConnections,
     base::{limiter::Limiter, settings::BOOTSTRAP_LABEL},
     cluster::Cluster,
     peers::protocol::KafkaExternal,
@@ -24,6 +26,8 @@ pub(crate) struct External {
     /// This broker's port, as its peers know it.
     pub(super) own: KafkaExternal,
     relays: Limiter,
+    /// The relays whose clients may not have logged in yet. At the limit, a new relay displaces one of them.
+    young_relays: UnauthenticatedConnections,
 }
 
 /// Which broker serves a connection.
@@ -40,9 +44,11 @@ impl External {
     /// `sockets` is the broker's limit of TCP sockets. Relays get at most half of them, because a relay cannot see whether its client
     /// has authenticated. Behind a load balancer that spreads clients evenly, they need less than half.
     pub(crate) fn new(own: KafkaExternal, sockets: usize) -> Self {
+        let limit = sockets.div_ceil(2);
         Self {
             own,
-            relays: Limiter::new(sockets.div_ceil(2)),
+            relays: Limiter::new(limit),
+            young_relays: UnauthenticatedConnections::at_most(limit),
         }
     }
 
@@ -62,10 +68,14 @@ impl External {
         }
         let Hello { accepted, bytes } = hello::read(stream, first).await?;
         let asked = accepted.client_hello().server_name().map(str::to_owned);
-        let other = asked
-            .as_deref()
-            .and_then(|asked| other_broker(&self.own.host, asked));
-        let Some((host, cluster)) = other.zip(context.broker.cluster.as_ref()) else {
+        let other = asked.as_deref().zip(context.broker.cluster.as_ref());
+        let other = other.filter(|(asked, cluster)| {
+            let catalogue = cluster.catalogue();
+            let members = catalogue.members().values();
+            let names = members.map(|member| member.contact.name.as_str());
+            is_other_broker(&self.own.host, asked, names)
+        });
+        let Some((host, cluster)) = other else {
             let hello = Box::new(accepted);
             return Ok(Route::Here { hello, relayed });
         };
@@ -93,22 +103,32 @@ impl External {
             .members()
             .keys()
             .filter_map(|id| cluster.peers.kafka_external(*id))
-            .find(|(port, _)| port.host == host);
+            .find(|(port, _)| split_name(&port.host).0 == split_name(host).0);
         let (port, link) = found.ok_or_else(|| Closed::UnknownBroker(host.to_owned()))?;
-        let permit = self.relays.try_acquire().ok_or(Closed::TooManyRelays)?;
-        let relay = Relay::connect(&port, link, client, hello, permit).await;
+        let admission = self.young_relays.admit(client.ip(), self.relays.try_acquire());
+        let admission = admission.ok_or(Closed::TooManyRelays)?;
+        let relay = Relay::connect(&port, link, client, hello, admission).await;
         relay.map_err(|error| Closed::Unreachable(port.host, error))
     }
 }
 
-/// The name that a client has asked for, if that is the name of another broker than `own`. Any broker serves all other names.
+/// Whether a client asks for another broker than `own`. Any broker serves the names that are no broker's.
 ///
-/// A broker must not stand in for one that is down. The client would keep that connection, and never reach the other broker again.
-fn other_broker<'a>(own: &str, asked: &'a str) -> Option<&'a str> {
-    let asked = asked.trim_end_matches('.');
-    let (label, domain) = asked.split_once('.')?;
-    let (own_label, own_domain) = own.split_once('.')?;
-    (domain == own_domain && label != own_label && label != BOOTSTRAP_LABEL).then_some(asked)
+/// A broker must not stand in for another one. The client would keep that connection, and never reach the other broker again. A member's
+/// name counts in any domain, because brokers have different domains while a rolling restart changes it.
+fn is_other_broker<'a>(own: &str, asked: &str, mut members: impl Iterator<Item = &'a str>) -> bool {
+    let (label, domain) = split_name(asked);
+    let (own_label, own_domain) = split_name(own);
+    if label == own_label || label == BOOTSTRAP_LABEL || asked.trim_end_matches('.') == own_domain {
+        return false;
+    }
+    domain == own_domain || members.any(|member| member.eq_ignore_ascii_case(label))
+}
+
+/// The first label of a DNS name, and the domain after it.
+fn split_name(name: &str) -> (&str, &str) {
+    let name = name.trim_end_matches('.');
+    name.split_once('.').unwrap_or((name, ""))
 }
 
 #[cfg(test)]
@@ -116,19 +136,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_other_names_directly_in_the_domain_are_those_of_other_brokers() {
-        let other = |asked| other_broker("b0.kafka.test", asked);
-        assert_eq!(other("b1.kafka.test"), Some("b1.kafka.test"));
-        assert_eq!(other("b1.kafka.test."), Some("b1.kafka.test"));
+    fn other_brokers_have_a_name_in_the_domain_or_that_of_a_member() {
+        let is_other = |asked| is_other_broker("b0.kafka.test", asked, ["B0", "B1", "kafka"].into_iter());
+        for asked in ["b1.kafka.test", "b7.kafka.test.", "b1.new.test"] {
+            assert!(is_other(asked), "{asked}");
+        }
         for asked in [
             "b0.kafka.test",
+            "b0.new.test",
             "bootstrap.kafka.test",
             "kafka.test",
-            "b1.mykafka.test",
+            "b7.mykafka.test",
             "a.b1.kafka.test",
             "localhost",
         ] {
-            assert_eq!(other(asked), None, "{asked}");
+            assert!(!is_other(asked), "{asked}");
         }
     }
 }

@@ -19,7 +19,7 @@ use felix_kafka::{
     },
 };
 
-use super::{brokers, client::Client};
+use super::{brokers, client::Client, external::misdirected};
 use crate::{
     base::request_error::RequestError,
     service::coordinator::{LoadedGroups, home},
@@ -28,7 +28,11 @@ use crate::{
 /// The groups, if this broker coordinates them and the id is valid.
 fn loaded_for(client: &Client, group_id: &str) -> Result<Arc<LoadedGroups>, ErrorCode> {
     groups::check_group_id(group_id)?;
-    client.context.coordinator.loaded()
+    client.context.coordinator.loaded().inspect_err(|error| {
+        if *error == ErrorCode::NotCoordinator {
+            misdirected::note(client);
+        }
+    })
 }
 
 /// Counts the error of an outcome.

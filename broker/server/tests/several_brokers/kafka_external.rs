@@ -64,11 +64,11 @@ async fn set_mode(cluster: &TestCluster, mode: &str) {
     }
 }
 
-async fn closed_cluster() -> TestCluster {
+async fn closed_cluster(flags: &[(&'static str, &str)]) -> TestCluster {
     let mut cluster = TestCluster::new();
-    cluster
-        .flags
-        .insert("kafka-external-address", "kafka.test:443".to_owned());
+    for (flag, value) in [("kafka-external-address", "kafka.test:443")].iter().chain(flags) {
+        cluster.flags.insert(flag, (*value).to_owned());
+    }
     for number in 0..3 {
         start_broker(&mut cluster, number).await;
     }
@@ -80,8 +80,12 @@ async fn closed_cluster() -> TestCluster {
 
 /// The load balancer has chosen the broker `through`.
 async fn connect(cluster: &TestCluster, through: u8, name: &str) -> io::Result<Kafka> {
+    connect_from(CLIENT, cluster, through, name).await
+}
+
+async fn connect_from(client: Ipv4Addr, cluster: &TestCluster, through: u8, name: &str) -> io::Result<Kafka> {
     let socket = TcpSocket::new_v4()?;
-    socket.bind((CLIENT, 0).into())?;
+    socket.bind((client, 0).into())?;
     let socket = within(socket.connect(cluster.address(through, EXTERNAL_PORT))).await?;
     Kafka::handshake(socket, cluster.ca.pem().as_bytes(), name).await
 }
@@ -108,7 +112,7 @@ async fn addresses(kafka: &mut Kafka) -> Vec<String> {
 
 #[tokio::test]
 async fn a_client_reaches_the_leader_through_another_broker_and_keeps_its_address() {
-    let cluster = closed_cluster().await;
+    let cluster = closed_cluster(&[]).await;
     let spec = json!({"class": "durable", "access": [rule("shop/*", BOTH)]});
     cluster.put_stream(0, STREAM, spec).await;
     let leader = cluster.leaders(0, STREAM).await[0];
@@ -123,6 +127,7 @@ async fn a_client_reaches_the_leader_through_another_broker_and_keeps_its_addres
         let produce = async || kafka.produce(&batch(0..1, 8)).await;
         until(produce, |got| *got == refused).await.unwrap_err();
     }
+    until(async || cluster[other].has_warned_of("server_name"), |has| *has).await;
     let socket = tcp(cluster.address(other, KAFKA_PORT)).await;
     let inside = Kafka::handshake(socket, cluster.ca.pem().as_bytes(), "localhost").await;
     let mut inside = inside.unwrap();
@@ -162,7 +167,7 @@ async fn a_client_reaches_the_leader_through_another_broker_and_keeps_its_addres
 
 #[tokio::test]
 async fn a_relayed_connection_ends_with_either_broker_and_no_broker_stands_in_for_another() {
-    let mut cluster = closed_cluster().await;
+    let mut cluster = closed_cluster(&[]).await;
     let mut through_it = log_in(&cluster, 0, &name(1)).await;
     let mut to_it = log_in(&cluster, 1, &name(0)).await;
     cluster.stop(0).await;
@@ -178,6 +183,45 @@ async fn a_relayed_connection_ends_with_either_broker_and_no_broker_stands_in_fo
     cluster.signal(0, Signal::STOP);
     assert!(kafka.is_closed().await);
     cluster.until_metric(1, RELAYED, 0).await;
+}
+
+#[tokio::test]
+async fn connections_that_never_log_in_give_way_to_a_client_with_a_token() {
+    // Each broker relays 20 connections, and lets 10 wait for their login.
+    let cluster = closed_cluster(&[("max-connections", "40")]).await;
+    let mut early = [
+        log_in(&cluster, 0, &name(1)).await,
+        log_in(&cluster, 0, &name(2)).await,
+    ];
+    let mut silent = Vec::new();
+    for number in [1, 2].repeat(10) {
+        silent.push(connect_from([127, 0, 0, 9].into(), &cluster, 0, &name(number)).await);
+    }
+    let mut late = connect(&cluster, 0, &name(1)).await.unwrap();
+    authenticate(&mut late, "PLAIN", &token()).await.unwrap();
+    for kafka in &mut early {
+        kafka.metadata().await;
+    }
+    until_closed(&cluster, 0, "too_many_relays").await;
+}
+
+#[tokio::test]
+async fn a_broker_in_a_new_domain_and_on_all_addresses_is_reached_through_the_others() {
+    let mut cluster = closed_cluster(&[]).await;
+    cluster.stop(0).await;
+    let refused = connect(&cluster, 1, "b0.new.test").await.err().unwrap();
+    assert_eq!(refused.kind(), io::ErrorKind::ConnectionReset);
+    for (flag, value) in [
+        ("kafka-bind", cluster.address(0, KAFKA_PORT).to_string()),
+        ("kafka-external-bind", "0.0.0.0:0".to_owned()),
+        ("kafka-external-address", "new.test:443".to_owned()),
+    ] {
+        cluster.flags.insert(flag, value);
+    }
+    cluster.start(0).await;
+    let _kafka = log_in(&cluster, 1, "b0.new.test").await;
+    assert_eq!(cluster.metric(1, RELAYED).await, 1);
+    assert_eq!(cluster.metric(0, "felix_kafka_connections").await, 1);
 }
 
 #[tokio::test]

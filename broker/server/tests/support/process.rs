@@ -1,10 +1,12 @@
 //! Starts a broker as a child process, and lets a test call, kill or terminate it.
 
 use std::{
+    collections::BTreeSet,
     ffi::OsStr,
     net::SocketAddr,
     path::{Path, PathBuf},
     process::{ExitStatus, Stdio},
+    sync::{Arc, Mutex},
 };
 
 use felix_client::{Client, Transport};
@@ -27,6 +29,8 @@ pub(crate) struct Process {
     child: Child,
     /// Kept open, so that later log lines find a reader.
     log: Option<Lines<BufReader<ChildStderr>>>,
+    /// The kinds of the warnings that [`Self::print_log`] has seen.
+    warned: Arc<Mutex<BTreeSet<String>>>,
     pub(crate) quic: SocketAddr,
     pub(crate) metrics: SocketAddr,
     pub(crate) admin: SocketAddr,
@@ -111,6 +115,7 @@ pub(crate) async fn start_with_unread_log(
     })
     .await;
     Process {
+        warned: Arc::default(),
         child,
         quic,
         metrics,
@@ -160,6 +165,7 @@ pub(crate) async fn start_by(
         metrics: address("metrics"),
         admin: address("admin"),
         log: Some(log),
+        warned: Arc::default(),
         data_dir: data_dir.to_owned(),
     }
 }
@@ -181,11 +187,21 @@ impl Process {
     /// Adds the rest of its log to the test's output, which is shown after a failure.
     pub(crate) fn print_log(&mut self, name: String) {
         let mut log = self.log.take().unwrap();
+        let warned = Arc::clone(&self.warned);
         tokio::spawn(async move {
             while let Ok(Some(line)) = log.next_line().await {
                 eprintln!("{name}: {line}");
+                let line: serde_json::Value = serde_json::from_str(&line).unwrap_or_default();
+                warned
+                    .lock()
+                    .unwrap()
+                    .extend(line["fields"]["kind"].as_str().map(str::to_owned));
             }
         });
+    }
+
+    pub(crate) fn has_warned_of(&self, kind: &str) -> bool {
+        self.warned.lock().unwrap().contains(kind)
     }
 
     pub(crate) fn api(&self) -> Api {

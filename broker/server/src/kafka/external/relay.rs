@@ -1,9 +1,10 @@
 //! Copies the bytes of a client's TLS connection to and from the broker that serves it. That broker authenticates the client, and
-//! closes the connection if it is silent or idle.
+//! closes the connection if it is silent or idle. So a client has logged in if its connection outlasts the timeout for that.
 
-use std::{io, net::SocketAddr, pin::pin, time::Duration};
+use std::{future::pending, io, net::SocketAddr, pin::pin, time::Duration};
 
 use felix_quic::Connection;
+use futures::FutureExt;
 use prometheus_client::metrics::counter::Counter;
 use socket2::SockRef;
 use tokio::{
@@ -17,8 +18,9 @@ use tokio::{
 
 use super::introduction;
 use crate::{
-    base::{limiter::Permit, shutdown::Phase},
-    kafka::{closed::Closed, context::KafkaContext},
+    auth::unauthenticated::Admission,
+    base::shutdown::Phase,
+    kafka::{closed::Closed, connection::GREETING_TIMEOUT, context::KafkaContext},
     peers::protocol::{KafkaExternal, REQUEST_TIMEOUT},
 };
 
@@ -39,7 +41,8 @@ pub(in crate::kafka) struct Relay {
     broker: TcpStream,
     /// The link to that broker. If its machine dies, the link notices that within seconds, and TCP only after minutes.
     link: Connection,
-    _permit: Permit,
+    /// Its place among the relays.
+    admission: Admission,
 }
 
 impl Relay {
@@ -49,7 +52,7 @@ impl Relay {
         link: Connection,
         client: SocketAddr,
         hello: &[u8],
-        permit: Permit,
+        admission: Admission,
     ) -> io::Result<Self> {
         let mut address = port.bound;
         if address.ip().is_unspecified() {
@@ -72,7 +75,7 @@ impl Relay {
         Ok(Self {
             broker,
             link,
-            _permit: permit,
+            admission,
         })
     }
 
@@ -91,12 +94,21 @@ impl Relay {
         let counter = &context.metrics().relayed_bytes;
         let (mut from_client, mut to_client) = client.split();
         let (mut from_broker, mut to_broker) = self.broker.split();
-        let mut responses = pin!(copy(&mut from_broker, &mut to_client, counter));
+        // This waits until all responses are passed on, because the broker's close may lie behind those that a client does not read.
+        let logged_in = time::sleep(GREETING_TIMEOUT + CLOSE_TIMEOUT).map(|()| {
+            self.admission.keep();
+        });
+        let mut responses = pin!(copy(&mut from_broker, &mut to_client, counter, logged_in));
         let ended = tokio::select! {
             ended = &mut responses => return ended,
-            ended = copy(&mut from_client, &mut to_broker, counter) => ended,
+            ended = copy(&mut from_client, &mut to_broker, counter, pending()) => ended,
             _ = self.link.closed() => Ok(()),
             () = context.broker.stopping.reached(Phase::Leaving) => Ok(()),
+            () = self.admission.displaced() => {
+                // franz-go gives up after an orderly end before its login.
+                from_client.as_ref().set_zero_linger().ok();
+                return Err(Closed::TooManyRelays);
+            }
         };
         // The broker still acknowledges the batches that it has, so the client need not send them again.
         to_broker.shutdown().await.ok();
@@ -105,14 +117,28 @@ impl Relay {
     }
 }
 
-async fn copy(from: &mut ReadHalf<'_>, to: &mut WriteHalf<'_>, counter: &Counter) -> Result<(), Closed> {
+/// `when_idle` runs only while there is nothing to copy.
+async fn copy(
+    from: &mut ReadHalf<'_>,
+    to: &mut WriteHalf<'_>,
+    counter: &Counter,
+    when_idle: impl Future<Output = ()>,
+) -> Result<(), Closed> {
+    let mut when_idle = pin!(when_idle.fuse());
     let mut buffer = Vec::with_capacity(BUFFER_BYTES);
-    while from.read_buf(&mut buffer).await? > 0 {
+    loop {
+        let bytes = tokio::select! {
+            biased;
+            read = from.read_buf(&mut buffer) => read?,
+            () = &mut when_idle => continue,
+        };
+        if bytes == 0 {
+            return Ok(());
+        }
         time::timeout(WRITE_TIMEOUT, to.write_all(&buffer))
             .await
             .map_err(|_| Closed::Slow)??;
         counter.inc_by(buffer.len() as u64);
         buffer.clear();
     }
-    Ok(())
 }
