@@ -116,7 +116,12 @@ pub(super) async fn sync_group(client: &Client, request: SyncGroupRequest) -> Sy
             Answer::Joined(_) => Err(ErrorCode::UnknownServerError),
         }
     };
-    SyncGroupResponse(counted(client, ApiKey::SyncGroup, assigned.await))
+    let assigned = match assigned.await {
+        // Clients do not expect this error here.
+        Err(ErrorCode::CoordinatorLoadInProgress) => Err(ErrorCode::RebalanceInProgress),
+        other => other,
+    };
+    SyncGroupResponse(counted(client, ApiKey::SyncGroup, assigned))
 }
 
 pub(super) async fn heartbeat(
@@ -128,6 +133,11 @@ pub(super) async fn heartbeat(
         rights::check_member(client, &loaded, &membership)?;
         loaded.with_groups(|groups, now| groups.heartbeat(&membership, now))?
     });
+    let outcome = match outcome {
+        // aiokafka's consumer ends at this error. The member's session begins again once its group is loaded.
+        Err(ErrorCode::CoordinatorLoadInProgress) => Ok(()),
+        other => other,
+    };
     HeartbeatResponse(counted(client, ApiKey::Heartbeat, outcome))
 }
 

@@ -54,6 +54,11 @@ async fn resume(cluster: &TestCluster, number: u8, member: &mut Member) -> i64 {
         // The broker may still name a coordinator that was killed.
         tokio::net::TcpStream::connect(address).await.ok()?;
         member.kafka = Kafka::connect(address).await;
+        // aiokafka's consumer would end at this error.
+        assert_ne!(
+            member.heartbeat().await,
+            Err(ResponseError::CoordinatorLoadInProgress)
+        );
         member.committed().await.ok()
     };
     until(attempt, Option::is_some).await.unwrap()
