@@ -123,18 +123,17 @@ impl Admission {
         Arc::clone(&self.entry.permit)
     }
 
-    /// Counts a connection that still waits as one of another address, because it turns out to come from there through a relay.
-    pub(crate) fn set_address(&mut self, address: IpAddr) {
-        let mut waiting = self.unauthenticated.waiting.lock();
-        if self.entry.displaced.is_cancelled() {
+    /// Moves a connection that still waits to `relayed`, because it turns out to come from `address` through a relay. If `limit`
+    /// connections wait there already, it displaces one of them.
+    pub(crate) fn move_to(&mut self, relayed: &UnauthenticatedConnections, limit: usize, address: IpAddr) {
+        if !self.keep() {
             return;
         }
-        waiting.remove(&self.entry);
-        self.entry = Arc::new(Entry {
-            address,
-            permit: Arc::clone(&self.entry.permit),
-            displaced: CancellationToken::new(),
-        });
+        *self = relayed.admission(address, self.permit());
+        let mut waiting = relayed.waiting.lock();
+        if waiting.count >= limit {
+            waiting.evict();
+        }
         waiting.insert(&self.entry);
     }
 
@@ -166,17 +165,18 @@ mod tests {
 
     #[test]
     fn a_flood_through_a_relay_does_not_displace_its_other_clients() {
-        let permits = Limiter::new(4);
-        let unauthenticated = UnauthenticatedConnections::at_most(4);
-        let relayed = |client: [u8; 4]| {
-            let admitted = unauthenticated.admit([127, 0, 0, 3].into(), permits.try_acquire());
+        let permits = Limiter::new(200);
+        let direct = UnauthenticatedConnections::at_most(4);
+        let relayed = UnauthenticatedConnections::at_most(4);
+        let connect = |client: [u8; 4]| {
+            let admitted = direct.admit([127, 0, 0, 3].into(), permits.try_acquire());
             let mut admission = admitted.unwrap();
-            admission.set_address(client.into());
+            admission.move_to(&relayed, 3, client.into());
             admission
         };
-        let good = relayed(GOOD);
-        let _flood = Vec::from_iter((0..100).map(|_| relayed(FLOODER)));
-        assert_eq!(unauthenticated.count(), 4);
+        let good = connect(GOOD);
+        let _flood = Vec::from_iter((0..100).map(|_| connect(FLOODER)));
+        assert_eq!((direct.count(), relayed.count()), (0, 3));
         assert!(good.keep());
     }
 

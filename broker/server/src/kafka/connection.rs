@@ -32,7 +32,7 @@ use crate::{
 };
 
 /// Timeout from the start of a connection to its first request, and to its token if it needs one.
-pub(super) const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
+const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// The idle timeout of Kafka's brokers. Kafka's clients close idle connections a minute earlier.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// Timeout for the last responses of a connection that ends.
@@ -118,7 +118,7 @@ async fn route(
             ..
         } => {
             accepted.address = client;
-            accepted.admission.set_address(client.ip());
+            external.expect_login(context, &mut accepted.admission, client.ip());
         }
         Route::Elsewhere(_) if accepted.admission.keep() => {}
         Route::Elsewhere(_) => return Err(Closed::Ended),
@@ -268,6 +268,7 @@ impl Connection<'_> {
         }
         // A client without a token may send only small requests, which take no shared memory.
         check_length(length, SMALL_REQUEST_BYTES.into())?;
+        self.login.count_request()?;
         let response = time::timeout_at(deadline, self.respond(input, permits, length)).await;
         if self.login.has_session() {
             self.keep()?;

@@ -6,14 +6,14 @@ mod introduction;
 pub(super) mod misdirected;
 mod relay;
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use rustls::server::Accepted;
 use tokio::{io::AsyncReadExt, net::TcpStream};
 
 use super::{closed::Closed, context::KafkaContext};
 use crate::{
-    auth::unauthenticated::UnauthenticatedConnections,
+    auth::unauthenticated::{Admission, UnauthenticatedConnections},
     base::{limiter::Limiter, settings::BOOTSTRAP_LABEL},
     cluster::Cluster,
     peers::protocol::KafkaExternal,
@@ -26,8 +26,8 @@ pub(crate) struct External {
     /// This broker's port, as its peers know it.
     pub(super) own: KafkaExternal,
     relays: Limiter,
-    /// The relays whose clients may not have logged in yet. At the limit, a new relay displaces one of them.
-    young_relays: UnauthenticatedConnections,
+    /// The clients that other brokers relay to this one, and that have not logged in yet.
+    relayed_logins: UnauthenticatedConnections,
 }
 
 /// Which broker serves a connection.
@@ -48,8 +48,17 @@ impl External {
         Self {
             own,
             relays: Limiter::new(limit),
-            young_relays: UnauthenticatedConnections::at_most(limit),
+            relayed_logins: UnauthenticatedConnections::at_most(limit),
         }
+    }
+
+    /// Counts a relayed client among those that have to log in. Only the serving broker sees a login, so it keeps their number low:
+    /// those of all brokers together hold at most half of one broker's relays.
+    pub(super) fn expect_login(&self, context: &KafkaContext, admission: &mut Admission, client: IpAddr) {
+        let brokers = context.broker.catalogue.current().members().len();
+        let others = brokers.saturating_sub(1).max(1);
+        let limit = self.relays.limit() / 2 / others;
+        admission.move_to(&self.relayed_logins, limit, client);
     }
 
     /// Reads the TLS hello of a new connection, and connects to another broker if the hello names one.
@@ -105,9 +114,8 @@ impl External {
             .filter_map(|id| cluster.peers.kafka_external(*id))
             .find(|(port, _)| split_name(&port.host).0 == split_name(host).0);
         let (port, link) = found.ok_or_else(|| Closed::UnknownBroker(host.to_owned()))?;
-        let admission = self.young_relays.admit(client.ip(), self.relays.try_acquire());
-        let admission = admission.ok_or(Closed::TooManyRelays)?;
-        let relay = Relay::connect(&port, link, client, hello, admission).await;
+        let permit = self.relays.try_acquire().ok_or(Closed::TooManyRelays)?;
+        let relay = Relay::connect(&port, link, client, hello, permit).await;
         relay.map_err(|error| Closed::Unreachable(port.host, error))
     }
 }

@@ -26,12 +26,16 @@ use crate::auth::link::Socket;
 /// Pause before a client authenticates again, because each time costs the check of a signature.
 const RENEWAL_PAUSE: Duration = Duration::from_millis(100);
 
+/// A login takes at most four requests. Unread responses to many more would keep a relay from seeing that the connection has ended.
+const MAX_REQUESTS_WITHOUT_LOGIN: u8 = 8;
+
 /// Who the client of a connection is, as far as it has said.
 pub(super) struct Login {
     context: Arc<KafkaContext>,
     peer: Peer,
     step: Step,
     client: Option<Client>,
+    requests_without_login: u8,
 }
 
 enum Step {
@@ -51,6 +55,7 @@ impl Login {
             peer,
             step: Step::Idle,
             client: None,
+            requests_without_login: 0,
         }
     }
 
@@ -60,6 +65,16 @@ impl Login {
 
     pub(super) const fn has_session(&self) -> bool {
         self.client.is_some()
+    }
+
+    /// Counts a request of a client that has yet to log in, and fails if there are too many.
+    pub(super) fn count_request(&mut self) -> Result<(), Closed> {
+        if self.requests_without_login == MAX_REQUESTS_WITHOUT_LOGIN {
+            let reason = format!("it has sent {MAX_REQUESTS_WITHOUT_LOGIN} requests without logging in");
+            return Err(Closed::Unauthenticated(reason));
+        }
+        self.requests_without_login += 1;
+        Ok(())
     }
 
     /// Fails once the client has failed to authenticate.

@@ -3,7 +3,7 @@
 use std::{io, net::Ipv4Addr, time::UNIX_EPOCH};
 
 use hyper::Method;
-use kafka_protocol::ResponseError;
+use kafka_protocol::{ResponseError, messages::ApiVersionsRequest};
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::net::TcpSocket;
@@ -80,12 +80,8 @@ async fn closed_cluster(flags: &[(&'static str, &str)]) -> TestCluster {
 
 /// The load balancer has chosen the broker `through`.
 async fn connect(cluster: &TestCluster, through: u8, name: &str) -> io::Result<Kafka> {
-    connect_from(CLIENT, cluster, through, name).await
-}
-
-async fn connect_from(client: Ipv4Addr, cluster: &TestCluster, through: u8, name: &str) -> io::Result<Kafka> {
     let socket = TcpSocket::new_v4()?;
-    socket.bind((client, 0).into())?;
+    socket.bind((CLIENT, 0).into())?;
     let socket = within(socket.connect(cluster.address(through, EXTERNAL_PORT))).await?;
     Kafka::handshake(socket, cluster.ca.pem().as_bytes(), name).await
 }
@@ -187,22 +183,33 @@ async fn a_relayed_connection_ends_with_either_broker_and_no_broker_stands_in_fo
 
 #[tokio::test]
 async fn connections_that_never_log_in_give_way_to_a_client_with_a_token() {
-    // Each broker relays 20 connections, and lets 10 wait for their login.
+    // Each broker relays 20 connections, and lets 5 relayed ones wait for their login.
     let cluster = closed_cluster(&[("max-connections", "40")]).await;
     let mut early = [
         log_in(&cluster, 0, &name(1)).await,
         log_in(&cluster, 0, &name(2)).await,
     ];
     let mut silent = Vec::new();
-    for number in [1, 2].repeat(10) {
-        silent.push(connect_from([127, 0, 0, 9].into(), &cluster, 0, &name(number)).await);
+    // Behind a node port, all clients have the same address.
+    for number in [1, 2].repeat(20) {
+        silent.push(connect(&cluster, 0, &name(number)).await.unwrap());
     }
+    let mut talkative = connect(&cluster, 0, &name(2)).await.unwrap();
+    for _ in 0..9 {
+        talkative.send(&ApiVersionsRequest::default(), 0).await;
+    }
+    until_closed(&cluster, 2, "unauthenticated").await;
     let mut late = connect(&cluster, 0, &name(1)).await.unwrap();
     authenticate(&mut late, "PLAIN", &token()).await.unwrap();
     for kafka in &mut early {
         kafka.metadata().await;
     }
-    until_closed(&cluster, 0, "too_many_relays").await;
+    // The three clients, and five silent connections for each of the two brokers, of which the last client has displaced one.
+    until(
+        async || cluster.metric(0, RELAYED).await,
+        |relayed| *relayed <= 12,
+    )
+    .await;
 }
 
 #[tokio::test]

@@ -1,10 +1,9 @@
 //! Copies the bytes of a client's TLS connection to and from the broker that serves it. That broker authenticates the client, and
-//! closes the connection if it is silent or idle. So a client has logged in if its connection outlasts the timeout for that.
+//! closes the connection if it is silent or idle.
 
-use std::{future::pending, io, net::SocketAddr, pin::pin, time::Duration};
+use std::{io, net::SocketAddr, pin::pin, time::Duration};
 
 use felix_quic::Connection;
-use futures::FutureExt;
 use prometheus_client::metrics::counter::Counter;
 use socket2::SockRef;
 use tokio::{
@@ -18,9 +17,8 @@ use tokio::{
 
 use super::introduction;
 use crate::{
-    auth::unauthenticated::Admission,
-    base::shutdown::Phase,
-    kafka::{closed::Closed, connection::GREETING_TIMEOUT, context::KafkaContext},
+    base::{limiter::Permit, shutdown::Phase},
+    kafka::{closed::Closed, context::KafkaContext},
     peers::protocol::{KafkaExternal, REQUEST_TIMEOUT},
 };
 
@@ -41,8 +39,7 @@ pub(in crate::kafka) struct Relay {
     broker: TcpStream,
     /// The link to that broker. If its machine dies, the link notices that within seconds, and TCP only after minutes.
     link: Connection,
-    /// Its place among the relays.
-    admission: Admission,
+    _permit: Permit,
 }
 
 impl Relay {
@@ -52,7 +49,7 @@ impl Relay {
         link: Connection,
         client: SocketAddr,
         hello: &[u8],
-        admission: Admission,
+        permit: Permit,
     ) -> io::Result<Self> {
         let mut address = port.bound;
         if address.ip().is_unspecified() {
@@ -75,7 +72,7 @@ impl Relay {
         Ok(Self {
             broker,
             link,
-            admission,
+            _permit: permit,
         })
     }
 
@@ -94,21 +91,12 @@ impl Relay {
         let counter = &context.metrics().relayed_bytes;
         let (mut from_client, mut to_client) = client.split();
         let (mut from_broker, mut to_broker) = self.broker.split();
-        // This waits until all responses are passed on, because the broker's close may lie behind those that a client does not read.
-        let logged_in = time::sleep(GREETING_TIMEOUT + CLOSE_TIMEOUT).map(|()| {
-            self.admission.keep();
-        });
-        let mut responses = pin!(copy(&mut from_broker, &mut to_client, counter, logged_in));
+        let mut responses = pin!(copy(&mut from_broker, &mut to_client, counter));
         let ended = tokio::select! {
             ended = &mut responses => return ended,
-            ended = copy(&mut from_client, &mut to_broker, counter, pending()) => ended,
+            ended = copy(&mut from_client, &mut to_broker, counter) => ended,
             _ = self.link.closed() => Ok(()),
             () = context.broker.stopping.reached(Phase::Leaving) => Ok(()),
-            () = self.admission.displaced() => {
-                // franz-go gives up after an orderly end before its login.
-                from_client.as_ref().set_zero_linger().ok();
-                return Err(Closed::TooManyRelays);
-            }
         };
         // The broker still acknowledges the batches that it has, so the client need not send them again.
         to_broker.shutdown().await.ok();
@@ -117,28 +105,14 @@ impl Relay {
     }
 }
 
-/// `when_idle` runs only while there is nothing to copy.
-async fn copy(
-    from: &mut ReadHalf<'_>,
-    to: &mut WriteHalf<'_>,
-    counter: &Counter,
-    when_idle: impl Future<Output = ()>,
-) -> Result<(), Closed> {
-    let mut when_idle = pin!(when_idle.fuse());
+async fn copy(from: &mut ReadHalf<'_>, to: &mut WriteHalf<'_>, counter: &Counter) -> Result<(), Closed> {
     let mut buffer = Vec::with_capacity(BUFFER_BYTES);
-    loop {
-        let bytes = tokio::select! {
-            biased;
-            read = from.read_buf(&mut buffer) => read?,
-            () = &mut when_idle => continue,
-        };
-        if bytes == 0 {
-            return Ok(());
-        }
+    while from.read_buf(&mut buffer).await? > 0 {
         time::timeout(WRITE_TIMEOUT, to.write_all(&buffer))
             .await
             .map_err(|_| Closed::Slow)??;
         counter.inc_by(buffer.len() as u64);
         buffer.clear();
     }
+    Ok(())
 }
