@@ -8,6 +8,7 @@ mod backlog;
 mod cursor;
 mod keys;
 mod marks;
+mod removals;
 mod round;
 mod runs;
 mod snapshot;
@@ -16,6 +17,7 @@ mod times;
 
 pub use backlog::{Backlog, PublishCredit};
 pub use cursor::{Plan, SnapshotCursor};
+pub use removals::Removals;
 pub use round::{PartialSnapshot, Round, RoundFailure, RoundSettings, UnfinishedSnapshot};
 pub use runs::{cut_history, empty as empty_delivery, split_into_runs};
 pub use snapshot::Snapshot;

@@ -77,8 +77,8 @@ mod timestamp_index;
 
 pub use attach::{Attach, AttachError};
 pub use compaction::{
-    Backlog, PART_KEY, PART_OVERHEAD_BYTES, PartialSnapshot, Plan, PublishCredit, Round, RoundFailure,
-    RoundSettings, Snapshot, SnapshotCursor, UnfinishedSnapshot, cut_history, empty_delivery,
+    Backlog, PART_KEY, PART_OVERHEAD_BYTES, PartialSnapshot, Plan, PublishCredit, Removals, Round,
+    RoundFailure, RoundSettings, Snapshot, SnapshotCursor, UnfinishedSnapshot, cut_history, empty_delivery,
     split_into_runs,
 };
 pub use cursor::{CursorId, Delivery};

@@ -12,9 +12,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use felix_core::{Backlog, UnfinishedSnapshot};
+use felix_core::{Backlog, Removals, UnfinishedSnapshot};
 use felix_log::ShardState;
-use felix_wire::Incarnation;
+use felix_wire::{Incarnation, Nanos, Offset};
 use tokio::time::timeout;
 
 use crate::{
@@ -41,6 +41,7 @@ struct CompactedShard {
     meter: BacklogMeter,
     /// `None` while the log cannot be read.
     backlog: Option<Backlog>,
+    removals: Removals,
     schedule: Schedule,
     unfinished: Option<UnfinishedSnapshot>,
 }
@@ -95,7 +96,7 @@ impl Compactor<'_> {
                 let id = (stream.incarnation(), number);
                 let same = former.remove(&id).filter(|known| !known.shard.has_ended());
                 let mut one = same.unwrap_or_else(|| CompactedShard::new(Arc::clone(&stream), shard));
-                one.backlog = one.meter.measure(context, &one.shard).await;
+                one.measure(context).await;
                 if running != Some(id) {
                     one.set_credit(&self.signals);
                 }
@@ -153,7 +154,7 @@ impl Compactor<'_> {
         };
         let stream = Arc::clone(&one.stream);
         let shard = Arc::clone(&one.shard);
-        let mut request = one.take_request();
+        let mut request = one.take_request(self.context.clock.now());
         let mut began = self.observe(&shard);
         let outcome = self.run_round(id, &shard, &mut request).await;
         // This broker no longer leads the shard. The next leader starts a round of its own.
@@ -190,7 +191,7 @@ impl Compactor<'_> {
             one.unfinished = request.unfinished;
             one.schedule.round_ended(&outcome, &began, &ended);
         }
-        one.backlog = one.meter.measure(self.context, &one.shard).await;
+        one.measure(self.context).await;
         one.set_credit(&self.signals);
     }
 
@@ -240,15 +241,36 @@ impl CompactedShard {
             shard,
             meter: BacklogMeter::default(),
             backlog: None,
+            removals: Removals::default(),
             schedule: Schedule::default(),
             unfinished: None,
         }
     }
 
-    fn take_request(&mut self) -> RoundRequest {
+    async fn measure(&mut self, context: &BrokerContext) {
+        self.backlog = self.meter.measure(context, &self.shard).await;
+        if let Some(log) = self.shard.disk_log().filter(|_| self.backlog.is_some()) {
+            self.removals.note(log.first_offset(), context.clock.now());
+        }
+    }
+
+    /// See [`Removals::keeps_deletions_from`]. `None` if the shard has no snapshot, or cannot be read.
+    fn keeps_deletions_from(&self, retention: Duration, now: Nanos) -> Option<Offset> {
+        let snapshot = self.shard.snapshot().ok()??;
+        let history = self.shard.disk_log()?.retention().age;
+        Some(
+            self.removals
+                .keeps_deletions_from(&snapshot, retention, history, now),
+        )
+    }
+
+    fn take_request(&mut self, now: Nanos) -> RoundRequest {
         let compaction = self.stream.spec().compaction.unwrap_or_default();
+        let deletion_retention = compaction.deletion_retention.map(Duration::from_secs);
+        let kept_from = deletion_retention.and_then(|retention| self.keeps_deletions_from(retention, now));
         RoundRequest {
-            deletion_retention: compaction.deletion_retention.map(Duration::from_secs),
+            deletion_retention,
+            keeps_deletions_from: kept_from.unwrap_or(Offset::ZERO),
             is_due: self.schedule.has_failed()
                 || self.shard.has_damaged_snapshot()
                 || self.backlog.is_some_and(|backlog| backlog.needs_round()),

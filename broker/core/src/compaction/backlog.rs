@@ -21,6 +21,11 @@ const RESERVE_BYTES: i64 = 8 << 20;
 /// Rounds read this many bytes for each byte of credit. A round reads the snapshot once and its backlog twice.
 const READ_PER_CREDIT: u64 = 7;
 
+/// The age at which a record makes a round due, in a shard whose retention has this age.
+pub(super) fn round_delay(retention_age: Duration) -> Duration {
+    MAX_DELAY.max(retention_age / 2)
+}
+
 /// The log of a shard from its horizon on.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Backlog {
@@ -53,7 +58,7 @@ impl Backlog {
 
     /// Whether a round is due. A limit that grows with the snapshot keeps both the writes and a late joiner's reads in proportion.
     pub fn needs_round(&self) -> bool {
-        self.bytes > self.limit() || self.age >= Some(MAX_DELAY.max(self.retention_age / 2))
+        self.bytes > self.limit() || self.age >= Some(round_delay(self.retention_age))
     }
 
     /// Whether a round may free a volume that is full: there are new records, and retention waits for the horizon.

@@ -49,6 +49,8 @@ pub struct RoundSettings {
     pub seed: [u8; 16],
     /// Deletions expire at this age. `None` keeps them for ever.
     pub deletion_retention: Option<Duration>,
+    /// The deletions from this offset on stay whatever their age; see [`Removals`](super::Removals).
+    pub keeps_deletions_from: Offset,
     /// When the round begins.
     pub now: Nanos,
 }
@@ -136,9 +138,10 @@ pub struct Round {
 impl Round {
     /// A round that replaces `old`, in a log that is synced below `tail` and has no later snapshot.
     pub fn new(old: &Snapshot, tail: Offset, settings: &RoundSettings) -> Self {
-        let expires_below = settings
-            .deletion_retention
-            .map(|age| old.older_than(age, settings.now));
+        let expires_below = settings.deletion_retention.map(|age| {
+            old.older_than(age, settings.now)
+                .min(settings.keeps_deletions_from)
+        });
         Self {
             phase: Phase::Noting,
             next: old.horizon,

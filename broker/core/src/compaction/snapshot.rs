@@ -116,10 +116,7 @@ impl Snapshot {
 
     /// An offset below which all records are at least this old.
     pub(super) fn older_than(&self, age: Duration, now: Nanos) -> Offset {
-        let latest = u128::from(now.0).checked_sub(age.as_nanos());
-        latest.map_or(Offset::ZERO, |latest| {
-            self.times.before(Nanos((latest as u64).saturating_add(1)))
-        })
+        self.times.older_than(age, now)
     }
 
     pub(super) const fn memory_bytes(&self) -> u64 {

@@ -26,6 +26,14 @@ impl Times {
         earlier.last().map_or(Offset::ZERO, |(offset, _)| *offset)
     }
 
+    /// An offset below which all records are at least this old.
+    pub(super) fn older_than(&self, age: Duration, now: Nanos) -> Offset {
+        let latest = u128::from(now.0).checked_sub(age.as_nanos());
+        latest.map_or(Offset::ZERO, |latest| {
+            self.before(Nanos((latest as u64).saturating_add(1)))
+        })
+    }
+
     /// Notes that all records below `end` were appended by `time`.
     pub(super) fn add(&mut self, end: Offset, time: Nanos) {
         match self.0.last_mut() {
@@ -36,6 +44,11 @@ impl Times {
         if self.0.len() >= MAX_NOTED {
             self.thin(MAX_NOTED / 2);
         }
+    }
+
+    /// The offset of the first entry, which is never dropped.
+    pub(super) fn first(&self) -> Offset {
+        self.0.first().map_or(Offset::ZERO, |(end, _)| *end)
     }
 
     /// The offset of the last entry.

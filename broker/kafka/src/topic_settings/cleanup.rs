@@ -98,7 +98,7 @@ impl Cleanup {
         {
             cleanup.age_seconds = Some(max_lag);
         }
-        // Kafka counts this time from the cleaning that removes the deleted value, and Felix from the append of the deletion.
+        // Kafka counts this time from the cleaning that removes the deleted value, and a stream's spec includes the history before it.
         let deletion_seconds = seconds(values, DELETION_MS).map(|seconds| seconds + cleanup.effective_age());
         cleanup.deletion_seconds = deletion_seconds.filter(|seconds| *seconds < MAX_AGE_SECONDS);
         Ok(cleanup)

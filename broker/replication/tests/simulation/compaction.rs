@@ -234,6 +234,7 @@ impl Cluster {
                 part_bytes: dice.pick(&[200, 1000]),
                 seed: [dice.any() as u8; 16],
                 deletion_retention: dice.pick(&[None, Some(Duration::from_millis(500))]),
+                keeps_deletions_from: Offset(u64::MAX),
                 now: Nanos(0),
             },
             dice: Dice::new(dice.any()),

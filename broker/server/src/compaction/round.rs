@@ -80,6 +80,7 @@ impl From<RequestError> for RoundError {
 /// What a shard asks of its next round.
 pub(super) struct RoundRequest {
     pub(super) deletion_retention: Option<Duration>,
+    pub(super) keeps_deletions_from: Offset,
     /// False if the round comes early, because the volume is full.
     pub(super) is_due: bool,
     /// The last round has failed, so this one writes nothing before it has measured its snapshot.
@@ -124,6 +125,7 @@ impl<'a> RunningRound<'a> {
             part_bytes: PART_BYTES,
             seed: rand::random(),
             deletion_retention: request.deletion_retention,
+            keeps_deletions_from: request.keeps_deletions_from,
             now: context.clock.now(),
         };
         let old = until_synced(shard, shard.last_snapshot()).await?;

@@ -1,6 +1,9 @@
 //! Consumers of a compacted topic whose history has left the log.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 use serde_json::{Value, json};
 
@@ -110,4 +113,32 @@ async fn a_consumer_passes_over_an_expired_deletion() {
     assert!(table(&mut kafka).await.keys().eq(["a", "busy", "c"]));
     let series = "felix_subscribe_skipped_total{reason=\"not_kept\"}";
     assert_eq!(metric(&broker.metrics_text(), series), Some(0));
+}
+
+/// The deletion is older than its retention when the first round removes its value.
+#[tokio::test]
+async fn slow_test_a_deletion_outlasts_its_value_in_a_quiet_shard() {
+    let broker = start(plaintext).await;
+    let compaction = json!({"deletionRetentionSeconds": 63});
+    let retention = json!({"ageSeconds": 60, "bytes": 1 << 20});
+    let spec = json!({"class": "durable", "compaction": compaction, "retention": retention});
+    put_stream(&broker, spec).await;
+    let mut kafka = Kafka::of(&broker).await;
+    produce(&mut kafka, "a", Some(0), 8).await;
+    produce(&mut kafka, "a", None, 8).await;
+    tokio::time::sleep(Duration::from_secs(64)).await;
+    let mut served_at = Instant::now();
+    within(async {
+        loop {
+            let asked_at = Instant::now();
+            match kafka.fetch(0).await.unwrap().records[0].offset {
+                0 => served_at = asked_at,
+                1 => {}
+                _ => return,
+            }
+            produce(&mut kafka, "busy", Some(0), 100_000).await;
+        }
+    })
+    .await;
+    assert!(served_at.elapsed() >= Duration::from_secs(3));
 }
