@@ -126,7 +126,14 @@ impl World {
                 owed = self.owed_by_name(origin.name);
                 self.counts.restores_of_restored += usize::from(origin.inherited.is_some());
             }
-            let missing = Vec::from_iter(owed.difference(&records));
+            let mut missing = Vec::from_iter(owed.difference(&records));
+            let is_noted = upload.notes.iter().any(|note| note.contains("--incarnation"));
+            // The note belongs to the restore of the stream that has lost the records.
+            missing.retain(|record| {
+                self.hidden
+                    .get(*record)
+                    .is_none_or(|stream| *stream == upload.origin && !is_noted)
+            });
             assert!(
                 missing.is_empty(),
                 "the restore of {} lacks {missing:?}",

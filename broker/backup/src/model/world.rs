@@ -71,6 +71,7 @@ pub(super) struct Upload {
     pub(super) retention_seconds: u64,
     /// Whether a shard has records from the backups of several streams.
     pub(super) is_joined: bool,
+    pub(super) notes: Vec<String>,
 }
 
 impl Upload {
@@ -89,6 +90,8 @@ pub(super) struct World {
     pub(super) keep: Duration,
     /// The records that retention or a user has removed, each with the time of that.
     pub(super) removed: BTreeMap<Record, Timestamp>,
+    /// The lost records that a restore may leave out with a note, each with the index of the stream that has lost it.
+    pub(super) hidden: BTreeMap<Record, usize>,
     /// Whether the brokers' clock has been wrong. The times of backups then mean nothing.
     pub(super) has_wrong_times: bool,
     /// The times between the steps.
@@ -107,6 +110,7 @@ impl World {
             store: Store::in_memory(),
             sites: vec![Site::default()],
             removed: BTreeMap::new(),
+            hidden: BTreeMap::new(),
             has_wrong_times: false,
             pauses: Vec::new(),
             has_deletions: seed >= FIRST_SEED_WITH_DELETIONS,
@@ -211,8 +215,8 @@ impl World {
             .extend(mem::replace(&mut log.records, kept).into_values());
         // Lost records stay in the stream's own backup. Those that only its origin has look as if they were deleted too.
         let lost = stream.lost[shard].iter();
-        log.deleted
-            .extend(lost.filter(|record| !stream.given.contains(record)));
+        let hidden = lost.filter(|record| !stream.given.contains(record));
+        self.hidden.extend(hidden.map(|record| (*record, index)));
         let now = self.clusters.now();
         for record in &log.deleted {
             self.removed.entry(*record).or_insert(now);
@@ -415,6 +419,7 @@ impl World {
             logs,
             is_joined: point.sections.iter().any(|sections| sections.len() > 1),
             retention_seconds: point.entry.retention_age()?,
+            notes: point.notes,
         })
     }
 

@@ -24,6 +24,16 @@ pub(crate) struct Section {
     pub(crate) offsets: Range<u64>,
 }
 
+/// Why the backup of a restored shard lacks the records of its origin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Absence {
+    /// The shard has lost them with its volume.
+    Lost,
+    /// The shard has removed later records. After retention these would be gone too. But a deletion does not cover lost records, and a
+    /// manifest does not say which of the two it was.
+    LostOrRemoved,
+}
+
 impl History {
     /// Adds to an `entry` of `backups` what only its origin has. Returns the sections of each shard, in the order of their offsets.
     pub(super) fn join(&self, backups: &Backups, entry: &mut Entry) -> Vec<Vec<Section>> {
@@ -72,10 +82,18 @@ impl History {
     /// The shards whose backup lacks the records of the `former` stream, although retention has not removed those. `entry` is one of
     /// `backups`.
     pub(super) fn lost_shards(&self, backups: &Backups, entry: &Entry, former: &Entry) -> Vec<usize> {
+        let absent = self.absences(backups, entry, former).into_iter();
+        absent
+            .filter_map(|(number, absence)| (absence == Absence::Lost).then_some(number))
+            .collect()
+    }
+
+    /// Like [`Self::lost_shards`], but also those for which it is unknown whether retention has removed the records.
+    pub(super) fn absences(&self, backups: &Backups, entry: &Entry, former: &Entry) -> Vec<(usize, Absence)> {
         let now = self
             .until
             .map_or(backups.steady_time, |until| until.min(backups.steady_time));
-        let mut lost = Vec::new();
+        let mut absent = Vec::new();
         for (number, (own, former)) in entry.shards.iter().zip(&former.shards).enumerate() {
             let has_had_them = match own.first_copied {
                 Some(first) => first < former.end,
@@ -85,12 +103,17 @@ impl History {
             let has_removed_later_ones = (own.first >= former.end && !offsets::begins_epoch(own.first))
                 || own.first_copied.is_some_and(|first| first < own.first);
             let is_full = entry.retention_bytes().is_some_and(|limit| own.bytes >= limit);
-            let are_removed = has_removed_later_ones || is_full || entry.has_expired(former.last_time(), now);
-            if former.bytes > 0 && !has_had_them && !are_removed {
-                lost.push(number);
+            if former.bytes == 0 || has_had_them || is_full || entry.has_expired(former.last_time(), now) {
+                continue;
             }
+            let absence = if has_removed_later_ones {
+                Absence::LostOrRemoved
+            } else {
+                Absence::Lost
+            };
+            absent.push((number, absence));
         }
-        lost
+        absent
     }
 
     /// The streams whose newest backup needs objects of these `backups`.
@@ -211,6 +234,18 @@ mod tests {
             ..Shard::default()
         };
         assert_eq!(restored(&[failed]), (vec![(2, 9), (9, 9)], vec![4, 9]));
+    }
+
+    #[test]
+    fn a_restore_names_the_origin_whose_records_a_deletion_may_have_hidden() {
+        let epoch = 2 * EPOCH;
+        for (first_copied, is_named) in [(epoch + 5, true), (epoch, true), (0, false)] {
+            let history = line(&[shard(epoch + 5..epoch + 9, first_copied)]);
+            let choice = history.choose(BackupSelector::default(), &BTreeMap::new());
+            let notes = history.point(choice.unwrap().restores[0]).unwrap().notes;
+            let names_origin = notes.concat().contains("orders with --incarnation aaaaaaaa");
+            assert_eq!(names_origin, is_named, "{first_copied}: {notes:?}");
+        }
     }
 
     #[test]

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 
 use super::{
     history::{Backups, History},
-    origins::Section,
+    origins::{Absence, Section},
 };
 use crate::{
     Error,
@@ -48,9 +48,15 @@ impl History {
         };
         point.sections = self.join(backups, &mut point.entry);
         if let Some(origin) = self.origin_of(backups.incarnation()) {
-            for number in self.lost_shards(backups, &point.entry, &self.joined(origin)) {
+            for (number, absence) in self.absences(backups, &point.entry, &self.joined(origin)) {
+                let lack = match absence {
+                    Absence::Lost => "may lack the records that it was restored with",
+                    Absence::LostOrRemoved => {
+                        "lacks the records that it was restored with, which it may have lost before later ones were deleted"
+                    }
+                };
                 point.notes.push(format!(
-                    "shard {number} may lack the records that it was restored with; restore stream {} with --incarnation {:.8} to get them",
+                    "shard {number} {lack}; restore stream {} with --incarnation {:.8} to get them",
                     origin.name(),
                     origin.incarnation()
                 ));
