@@ -5,7 +5,9 @@
 
 use std::borrow::Cow;
 
-use felix_wire::{Header, MAX_HEADER_NAME_BYTES, MAX_KEY_BYTES, MAX_RECORD_HEADERS, Record};
+use felix_wire::{
+    DEAD_LETTER_HEADER, Header, MAX_HEADER_NAME_BYTES, MAX_KEY_BYTES, MAX_RECORD_HEADERS, Record,
+};
 
 use super::varint;
 
@@ -186,14 +188,34 @@ pub(super) struct Unpacked<'a> {
     pub(super) headers: Vec<KafkaHeader<'a>>,
 }
 
+/// The packed header of a dead letter whose record had it in the last place. It then follows the JSON in the dead letter's own header.
+#[inline]
+fn displaced<'a>(record: &Record<'a>) -> Option<Packed<'a>> {
+    if record.headers.len() < MAX_RECORD_HEADERS {
+        return None;
+    }
+    let letter = record
+        .headers
+        .last()
+        .filter(|header| header.name == DEAD_LETTER_HEADER)?;
+    let rest = letter.value.splitn(2, |byte| *byte == b'\n').nth(1)?;
+    Packed::parse(KafkaHeader {
+        name: PACKED_HEADER,
+        value: rest.strip_prefix(PACKED_HEADER.as_bytes()),
+    })
+}
+
 /// `None` unless the record has a packed header. A program may have copied that header to another record, so it never hides bytes:
 /// only an empty value becomes null, and the headers that no entry refers to come last.
 #[inline]
 pub(super) fn unpack<'a>(record: &Record<'a>) -> Option<Unpacked<'a>> {
     let all = || record.headers.map(KafkaHeader::from).enumerate();
     let found = all().filter_map(|(index, header)| Some((index, Packed::parse(header)?)));
-    let (packed_at, packed) = found.last()?;
-    let mut outside = all().filter_map(|(index, header)| (index != packed_at).then_some(header));
+    let (packed_at, packed) = match found.last() {
+        Some((index, packed)) => (Some(index), packed),
+        None => (None, displaced(record)?),
+    };
+    let mut outside = all().filter_map(|(index, header)| (Some(index) != packed_at).then_some(header));
     let entries = packed.entries.into_iter().filter_map(|entry| match entry {
         Entry::Inside(header) => Some(header),
         Entry::Outside { is_null } => outside.next().map(|header| KafkaHeader {

@@ -15,7 +15,7 @@ use crate::{
     support::{STREAM, TIMEOUT, client_of, next, next_number, publish, within},
 };
 
-fn with_headers(count: usize) -> Vec<kafka_protocol::records::Record> {
+pub(crate) fn with_headers(count: usize) -> Vec<kafka_protocol::records::Record> {
     let mut records = batch(0..1, 8);
     let headers = (0..count).map(|number| (number.to_string().into(), None));
     records[0].headers.extend(headers);
@@ -66,11 +66,18 @@ async fn a_name_may_begin_and_end_with_punctuation() {
 }
 
 #[tokio::test]
-async fn a_dead_letter_keeps_a_hundred_headers() {
+async fn a_dead_letter_keeps_all_headers_and_their_null_values() {
+    // With 63, the packed header takes the last place, and the dead letter displaces it.
+    for count in [62, 63, 100] {
+        check_dead_letter(count).await;
+    }
+}
+
+async fn check_dead_letter(header_count: usize) {
     let (broker, mut kafka) = broker_with(json!({})).await;
     broker.create_stream("jobs", StreamSpec::default()).await.unwrap();
     let client = client_of(&broker).await;
-    let sent = with_headers(100);
+    let sent = with_headers(header_count);
     let mut request = kafka.produce_request(&sent);
     request.topic_data[0].name.0 = "jobs".into();
     let builder = client.subscribe("jobs").group("billing");
@@ -85,7 +92,7 @@ async fn a_dead_letter_keeps_a_hundred_headers() {
     let earliest = kafka.offset(EARLIEST).await.unwrap();
     let mut headers = kafka.fetch(earliest).await.unwrap().records.remove(0).headers;
     assert_eq!(headers.pop().unwrap().0.as_str(), DEAD_LETTER_HEADER);
-    assert!(headers.iter().eq(&sent[0].headers));
+    assert!(headers.iter().eq(&sent[0].headers), "{header_count}");
 }
 
 #[tokio::test]
