@@ -62,12 +62,22 @@ pub struct StreamFacts {
     pub default_retention_bytes: Option<u64>,
 }
 
+impl StreamFacts {
+    /// Whether this value of `max.message.bytes` has an effect. A topic can only lower the brokers' limit.
+    fn is_lowered_by(&self, message_bytes: &str) -> bool {
+        message_bytes
+            .parse::<i64>()
+            .is_ok_and(|bytes| bytes < self.max_message_bytes)
+    }
+}
+
 /// The settings of a topic, as they are stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TopicSettings {
     /// What the stream's spec says.
     pub cleanup: Cleanup,
-    /// The settings for which the spec has no field. Most are only described again; see [`protects_records`].
+    /// The settings for which the spec has no field. Most are only described again; see [`protects_records`] and
+    /// [`check_message_bytes`].
     pub remembered: BTreeMap<String, String>,
 }
 
@@ -180,6 +190,20 @@ pub fn exceeds_message_bytes(changes: &Changes, facts: &StreamFacts) -> bool {
     })
 }
 
+/// Refuses a batch that was sent with more bytes than the `max.message.bytes` among these remembered settings.
+pub fn check_message_bytes(remembered: &BTreeMap<String, String>, sent_bytes: usize) -> Result<(), Refusal> {
+    let limit = remembered
+        .get(MESSAGE_BYTES)
+        .and_then(|limit| limit.parse::<usize>().ok());
+    let Some(limit) = limit.filter(|limit| sent_bytes > *limit) else {
+        return Ok(());
+    };
+    let message = format!(
+        "the batch was sent with {sent_bytes} bytes, and the topic's {MESSAGE_BYTES} is {limit}; raise that, or send smaller batches"
+    );
+    Err(Refusal::new(ErrorCode::MessageTooLarge, message))
+}
+
 fn apply(values: &mut Values, name: &str, operation: &Operation, facts: &StreamFacts) -> Result<(), Refusal> {
     let Some(setting) = Setting::find(name) else {
         // MirrorMaker deletes every setting that has its default at the source, also those of a later Kafka.
@@ -223,7 +247,9 @@ fn apply(values: &mut Values, name: &str, operation: &Operation, facts: &StreamF
         }
     };
     setting.check_promise(&value, facts)?;
-    if matches!(setting.treatment, Treatment::Honoured | Treatment::Remembered) {
+    if setting.name == MESSAGE_BYTES && !facts.is_lowered_by(&value) {
+        values.remove(MESSAGE_BYTES);
+    } else if matches!(setting.treatment, Treatment::Honoured | Treatment::Remembered) {
         values.insert(setting.name, value);
     }
     Ok(())

@@ -16,5 +16,5 @@ mod producers;
 mod records;
 mod replays;
 mod search_by_time;
-mod sizes;
+pub(crate) mod sizes;
 mod topics;

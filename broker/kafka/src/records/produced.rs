@@ -117,6 +117,11 @@ impl<'a> RecordBatch<'a> {
         time.0 < made && made <= now.0
     }
 
+    /// Its size as it was sent.
+    pub const fn sent_bytes(&self) -> usize {
+        self.0.len()
+    }
+
     /// Whether the conversion may take much longer than the batch's size suggests.
     pub fn is_compressed(&self) -> bool {
         self.attributes() & COMPRESSION != 0
@@ -140,7 +145,7 @@ impl<'a> RecordBatch<'a> {
                 .ok_or_else(|| invalid(format!("record {index} of the batch is malformed")))?;
             let timestamp = timestamp(base_timestamp.saturating_add(deltas.timestamp), now)?;
             make_fit(&mut content, &limits)?;
-            push(&mut builder, &content, timestamp, &limits, self.0.len())?;
+            push(&mut builder, &content, timestamp, &limits, self.sent_bytes())?;
             has_keys |= content.key.is_some();
             is_packed |= !content.packed.is_empty();
             latest = latest.max(needed_until(content.stored_headers()));

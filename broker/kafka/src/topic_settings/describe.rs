@@ -13,7 +13,9 @@ use crate::messages::describe_configs::{Config, Source};
 impl TopicSettings {
     /// All settings of the topic, ordered by name.
     pub fn describe(&self, facts: &StreamFacts) -> Vec<Config> {
-        let values = self.values();
+        let mut values = self.values();
+        // The brokers' limit may have fallen below that of the topic.
+        values.retain(|name, value| *name != MESSAGE_BYTES || facts.is_lowered_by(value));
         let writable = |name, value: String, source| Config {
             name,
             value,
@@ -22,6 +24,7 @@ impl TopicSettings {
         };
         let mut unset = vec![
             writable(POLICY, DELETE.to_owned(), Source::Default),
+            writable(MESSAGE_BYTES, facts.max_message_bytes.to_string(), Source::Broker),
             writable(
                 RETENTION_MS,
                 retention_ms(self.cleanup.effective_age()),
@@ -45,7 +48,6 @@ impl TopicSettings {
             Config::fixed("compression.type", "uncompressed"),
             of_stream("felix.class", facts.class),
             of_stream("felix.partitioner", facts.partitioner),
-            Config::fixed(MESSAGE_BYTES, facts.max_message_bytes),
             Config::fixed("message.timestamp.type", "CreateTime"),
             Config::fixed("min.insync.replicas", facts.replicas_per_ack),
             Config::fixed("unclean.leader.election.enable", false),

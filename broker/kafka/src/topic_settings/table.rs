@@ -46,7 +46,7 @@ enum Form {
 /// What Felix does with a setting.
 #[derive(Clone, Copy)]
 pub(super) enum Treatment {
-    /// It decides what the stream keeps.
+    /// It decides what the stream takes or keeps.
     Honoured,
     /// It only tunes Kafka's files. It is described as it was given, so that tools see no drift and a mirror gets it back.
     Remembered,
@@ -75,6 +75,9 @@ const SETTINGS: &[Setting] = &[
     row(DELETION_MS, Number(0), Honoured),
     row(MIN_LAG_MS, Number(0), Honoured),
     row(MAX_LAG_MS, Number(1), Honoured),
+    // Topics often allow far more than the brokers take. A refusal would stop MirrorMaker for all topics, while a record that is
+    // too large is refused anyway, and its producer is told.
+    row(MESSAGE_BYTES, Number(0), Honoured),
     row("file.delete.delay.ms", Number(0), Remembered),
     row("flush.messages", Number(1), Remembered),
     row("flush.ms", Number(0), Remembered),
@@ -95,9 +98,6 @@ const SETTINGS: &[Setting] = &[
     row("leader.replication.throttled.replicas", Any, Ignored),
     row("local.retention.bytes", Number(-2), Ignored),
     row("local.retention.ms", Number(-2), Ignored),
-    // Topics often allow far more than their records need. A refusal would stop MirrorMaker for all topics, while a record that is
-    // too large is refused anyway, and its producer is told.
-    row(MESSAGE_BYTES, Number(0), Ignored),
     row("max.decompressed.message.bytes", Number(-1), Ignored),
     row("message.downconversion.enable", SWITCH, Ignored),
     row("message.format.version", Any, Ignored),

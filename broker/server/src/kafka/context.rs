@@ -1,13 +1,9 @@
 //! What all connections of Kafka's clients share.
 
-use std::{
-    fmt::Display,
-    sync::{Arc, OnceLock},
-};
+use std::{fmt::Display, sync::Arc};
 
 use felix_catalogue::StreamSpec;
 use felix_kafka::{ApiKey, BatchLimits, ErrorCode};
-use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 
 use crate::{
@@ -28,8 +24,6 @@ pub(crate) struct KafkaContext {
     pub(super) advertised: Option<String>,
     pub(super) coordinator: Arc<Coordinator>,
     pub(super) topics: TopicSwitches,
-    /// When an outage has first kept this broker from finalizing the upgrade for a packed header.
-    pub(super) packing_fails_since: OnceLock<Instant>,
 }
 
 /// What the broker's settings say about topics.
@@ -60,7 +54,6 @@ impl KafkaContext {
             advertised,
             coordinator,
             topics,
-            packing_fails_since: OnceLock::new(),
         }
     }
 

@@ -1,6 +1,5 @@
 //! Produce and InitProducerId. The batches of a request go to their shards at once, and its response waits for their acks.
 
-mod packing;
 mod publisher;
 mod refusals;
 
@@ -14,6 +13,7 @@ use felix_kafka::{
         init_producer_id::{InitProducerIdRequest, InitProducerIdResponse},
         produce::{FIRST_SERVED_VERSION, ProducePartition, ProduceRequest, ProduceResponse, Produced},
     },
+    topic_settings::check_message_bytes,
 };
 use tokio::time::{self, Instant};
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -23,10 +23,9 @@ use crate::{
     auth::policy::Action,
     base::{request_error::RequestError, shutdown::Phase},
     cluster::upgrade_gate::Feature,
-    service::{partition::Partition, publisher::Unfit},
+    service::{partition::Partition, publisher::Unfit, timestamp_search::is_too_far_ahead},
     shards::streams::Stream,
 };
-use packing::Packing;
 pub(super) use publisher::Publishers;
 use publisher::{Publisher, Sent};
 pub(super) use refusals::Refusals;
@@ -124,6 +123,14 @@ fn check_request(client: &Client, version: i16, acks: i16) -> Result<(), Refusal
     }
 }
 
+/// Whether a batch may have a packed header.
+enum Packing {
+    Allowed,
+    /// A broker is older, or holds its formats. Null values of headers become empty, as in release 0.4.0. A batch that needs more than
+    /// that gets this refusal.
+    Unavailable(Refusal),
+}
+
 /// One batch on its way to its shard.
 #[derive(Clone, Copy)]
 struct Offer<'a> {
@@ -174,8 +181,18 @@ impl Offer<'_> {
         batch: &RecordBatch<'_>,
         limits: BatchLimits,
     ) -> Result<Converted, Refusal> {
+        if let Some(entry) = self.client.broker.catalogue.current().streams().get(self.topic) {
+            check_message_bytes(&entry.topic_settings, batch.sent_bytes())?;
+        }
         let now = self.client.broker.clock.now();
         let converted = batch.convert(publisher.origin(batch.producer()), limits, now)?;
+        if is_too_far_ahead(converted.batch.header().max_timestamp, now) {
+            let topic = felix_access::printable(self.topic);
+            let message = format_args!(
+                "a record for stream {topic} has a timestamp more than an hour ahead, so Kafka's search by time may skip it; check the producer's clock"
+            );
+            self.client.context.warn("future_timestamps", message);
+        }
         if converted.has_keys {
             check_partitioner(&publisher.partition.stream)?;
         }
@@ -186,21 +203,33 @@ impl Offer<'_> {
         Ok(converted)
     }
 
-    /// Finalizes the upgrade, because a broker of 0.4.0 would not unpack the header for its consumers.
+    /// Finalizes the upgrade, because a broker of 0.4.0 would not unpack the header for its consumers. An outage must not change a
+    /// record, so the producer retries for as long as it lasts.
     async fn allow_packing(self) -> Result<Packing, Refusal> {
         let gate = &self.client.broker.upgrade_gate;
         // Boxed, so that the task of each connection stays small.
         let finalizing = Box::pin(gate.finalize_upgrade(Feature::PackedHeaders));
-        let error = match time::timeout(FINALIZE_TIMEOUT, finalizing).await {
+        let reason = match time::timeout(FINALIZE_TIMEOUT, finalizing).await {
             Ok(Ok(())) => return Ok(Packing::Allowed),
             Ok(Err(error)) if error.refusal.code == felix_wire::ErrorCode::UpgradeInProgress => {
-                return Ok(Packing::during_upgrade(&error.message));
+                let message = format!(
+                    "{}; until then a record has at most 64 headers with names of 1 to 255 bytes, a key below 64 KiB, and a key or a value",
+                    error.message
+                );
+                return Ok(Packing::Unavailable(Refusal::new(
+                    ErrorCode::InvalidRecord,
+                    message,
+                )));
             }
             Ok(Err(error)) => error.message,
             Err(_) => "the first packed header changes the catalogue, which does not answer".into(),
         };
-        let since = self.client.context.packing_fails_since.get_or_init(Instant::now);
-        Packing::during_outage(&error, since.elapsed())
+        let topic = felix_access::printable(self.topic);
+        let message = format_args!(
+            "a Kafka producer of stream {topic} has to retry: {reason}; start or remove the brokers that are down, or set hold_formats_at (spec.holdFormatsAt in Kubernetes) to 0.4.0, which makes null values of headers empty"
+        );
+        self.client.context.warn("packed_headers", message);
+        Err(Refusal::new(ErrorCode::RequestTimedOut, reason))
     }
 
     /// Checks a batch, and finds its partition and publisher.

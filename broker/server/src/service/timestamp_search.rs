@@ -18,6 +18,11 @@ const SMALL_LOG_BYTES: u64 = 8 << 20;
 /// In a larger log, a search assumes that no timestamp is further ahead of its append. Kafka 4 refuses such records by default.
 const MAX_NANOS_AHEAD: u64 = 3600 * 1_000_000_000;
 
+/// Whether a search in a large log may skip a record with this timestamp that is appended now.
+pub(crate) const fn is_too_far_ahead(timestamp: Nanos, now: Nanos) -> bool {
+    timestamp.0.saturating_sub(now.0) > MAX_NANOS_AHEAD
+}
+
 /// The offset and the timestamp of that record. The shard's index keeps what the search has read, also if the future is dropped. So a
 /// search that has timed out in a large log goes on from there when it is repeated.
 pub(crate) async fn find(

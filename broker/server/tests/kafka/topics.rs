@@ -89,6 +89,27 @@ async fn stream(broker: &EmbeddedBroker, name: &str) -> Value {
 }
 
 #[tokio::test]
+async fn a_lower_message_size_refuses_batches_until_it_is_deleted() {
+    let (broker, mut admin) = managed_broker().await;
+    let topic = configured(new_topic("new", 1, 1), "max.message.bytes", "1000");
+    create(&mut admin, topic).await.unwrap();
+    assert_eq!(settings(&mut admin, "new").await, ["max.message.bytes=1000"]);
+    let mut kafka = Kafka::of(&broker).await;
+    let mut produce = async |bytes| {
+        let mut request = kafka.produce_request(&batch(0..2, bytes));
+        request.topic_data[0].name.0 = "new".into();
+        let response = kafka.call(&request, 8).await;
+        outcome(response.responses[0].partition_responses[0].error_code, ())
+    };
+    assert_eq!(produce(400).await, Ok(()));
+    assert_eq!(produce(500).await, Err(ResponseError::MessageTooLarge));
+    alter(&mut admin, change("new", "max.message.bytes", DELETE, ""))
+        .await
+        .unwrap();
+    assert_eq!(produce(500).await, Ok(()));
+}
+
+#[tokio::test]
 async fn settings_change_and_a_repeat_leaves_the_catalogue_alone() {
     let (broker, mut admin) = managed_broker().await;
     let topic = configured(new_topic("new", 1, 1), "segment.ms", "5");

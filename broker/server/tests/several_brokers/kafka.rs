@@ -2,12 +2,15 @@
 
 use std::net::SocketAddr;
 
-use kafka_protocol::ResponseError;
+use kafka_protocol::{ResponseError, records::Record};
 use serde_json::json;
 
 use super::test_cluster::{TestCluster, until};
 use crate::{
-    kafka::client::{Kafka, LATEST, idempotent},
+    kafka::{
+        client::{Kafka, LATEST, idempotent},
+        sizes::with_headers,
+    },
     support::STREAM,
 };
 
@@ -21,21 +24,64 @@ async fn leader(kafka: &mut Kafka) -> Option<SocketAddr> {
     Some(format!("{}:{}", broker.host, broker.port).parse().unwrap())
 }
 
-#[tokio::test]
-async fn a_producer_follows_the_leader_and_stores_each_batch_once() {
+async fn start(cluster: &mut TestCluster, number: u8) {
+    let address = cluster.address(number, KAFKA_PORT).to_string();
+    cluster.flags.insert("kafka-bind", address);
+    cluster.start(number).await;
+}
+
+/// Three brokers with a quorum stream, and the leader of its shard.
+async fn cluster_and_leader() -> (TestCluster, u8) {
     let mut cluster = TestCluster::new();
     cluster.flags.insert("kafka-plaintext", "true".to_owned());
     for number in 0..3 {
-        cluster
-            .flags
-            .insert("kafka-bind", cluster.address(number, KAFKA_PORT).to_string());
-        cluster.start(number).await;
+        start(&mut cluster, number).await;
     }
     assert_eq!(cluster.call(0, hyper::Method::POST, "cluster/found").await.0, 200);
     cluster.until_healthy().await;
     cluster.put_stream(0, STREAM, json!({"class": "quorum"})).await;
     let first = cluster.stable_leaders(STREAM).await[0];
+    (cluster, first)
+}
 
+/// The two brokers that restart have never heard which release the third one runs.
+#[tokio::test]
+async fn a_null_header_waits_for_a_broker_that_is_down_and_stays_null() {
+    let (mut cluster, _) = cluster_and_leader().await;
+    for number in 0..3 {
+        cluster.kill(number).await;
+    }
+    for number in 0..2 {
+        start(&mut cluster, number).await;
+    }
+    let mut known = Kafka::connect(cluster.address(0, KAFKA_PORT)).await;
+    let mut store = async |records: &[Record]| {
+        let address = leader(&mut known).await;
+        let mut kafka = Kafka::connect(address.ok_or(ResponseError::LeaderNotAvailable)?).await;
+        let offset = kafka.produce(records).await?;
+        Ok::<_, ResponseError>(kafka.fetch(offset).await?.records.remove(0).headers)
+    };
+    until(async || store(&with_headers(0)).await, Result::is_ok)
+        .await
+        .unwrap();
+    let sent = with_headers(1);
+    let has_moved = |stored: &Result<_, _>| {
+        matches!(
+            stored,
+            Err(ResponseError::NotLeaderOrFollower | ResponseError::LeaderNotAvailable)
+        )
+    };
+    let refused = until(async || store(&sent).await, |stored| !has_moved(stored)).await;
+    assert_eq!(refused, Err(ResponseError::RequestTimedOut));
+
+    start(&mut cluster, 2).await;
+    let stored = until(async || store(&sent).await, Result::is_ok).await;
+    assert_eq!(stored.unwrap(), sent[0].headers);
+}
+
+#[tokio::test]
+async fn a_producer_follows_the_leader_and_stores_each_batch_once() {
+    let (mut cluster, first) = cluster_and_leader().await;
     let mut other = Kafka::connect(cluster.address((first + 1) % 3, KAFKA_PORT)).await;
     assert_eq!(other.metadata().await.brokers.len(), 3);
     assert_eq!(
