@@ -110,12 +110,9 @@ async fn delete(
     Ok(partition.to_kafka(partition.offsets()?.start.max(below)))
 }
 
-/// Refuses a stream that Kafka's clients have not created. A restored stream may have no owner, and its programs must be able to go on.
+/// Refuses a stream that Kafka's clients have not created.
 fn check_owner(client: &Client, topic: &str) -> Result<(), Refusal> {
-    let is_foreign = |entry: &StreamEntry| match &entry.owner {
-        Some(owner) => owner != KAFKA_OWNER,
-        None => entry.restored_at_ms().is_none(),
-    };
+    let is_foreign = |entry: &StreamEntry| entry.owner.as_deref() != Some(KAFKA_OWNER);
     let catalogue = client.broker.catalogue.current();
     if catalogue.streams().get(topic).is_some_and(is_foreign) {
         let message = "Kafka's clients have not created this stream; use `felix streams delete-records`";
