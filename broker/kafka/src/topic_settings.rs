@@ -124,10 +124,14 @@ impl TopicSettings {
             return Ok(self.clone());
         }
         let cleanup = Cleanup::from_values(&values, may_compact)?;
+        let has_no_policy = values.get(POLICY).is_some_and(String::is_empty);
+        let is_only_compacted = values.get(POLICY).is_some_and(|policy| policy == COMPACT);
         values.retain(|name, value| match *name {
             POLICY => value != COMPACT && value != DELETE,
             DELETION_MS => !cleanup.is_compacted,
-            RETENTION_MS | RETENTION_BYTES => false,
+            // A limit that another setting overrules applies again when that setting changes.
+            RETENTION_MS => has_no_policy || (is_only_compacted && value == "-1"),
+            RETENTION_BYTES => cleanup.bytes.is_none() && !value.starts_with('-'),
             _ => true,
         });
         let remembered = values.into_iter().map(|(name, value)| (name.to_owned(), value));
@@ -143,10 +147,13 @@ impl TopicSettings {
         let known = |(name, value): (&String, &String)| Some((Setting::find(name)?.name, value.clone()));
         let mut remembered: Values = self.remembered.iter().filter_map(known).collect();
         let values = self.cleanup.to_values(remembered.clone());
-        if Cleanup::from_values(&values, self.cleanup.is_compacted) == Ok(self.cleanup) {
+        let history = |cleanup: Cleanup| (cleanup.is_compacted, cleanup.age_seconds, cleanup.bytes);
+        if Cleanup::from_values(&values, self.cleanup.is_compacted).map(history) == Ok(history(self.cleanup))
+        {
             return values;
         }
-        remembered.retain(|name, _| ![POLICY, MIN_LAG_MS, MAX_LAG_MS].contains(name));
+        let overruled = [POLICY, MIN_LAG_MS, MAX_LAG_MS, RETENTION_MS, RETENTION_BYTES];
+        remembered.retain(|name, _| !overruled.contains(name));
         self.cleanup.to_values(remembered)
     }
 }
@@ -165,12 +172,12 @@ pub fn protects_records(remembered: &BTreeMap<String, String>) -> bool {
 /// Kafka Streams give only a policy and an age.
 pub fn states_retention(changes: &Changes) -> bool {
     changes.iter().any(|(name, operation)| {
-        let (Operation::Set(value) | Operation::Append(value)) = operation else {
-            return false;
-        };
-        match Setting::find(name).map(|setting| setting.name) {
-            Some(RETENTION_MS | RETENTION_BYTES) => true,
-            Some(POLICY) => !value.trim().eq_ignore_ascii_case(DELETE),
+        match (Setting::find(name).map(|setting| setting.name), operation) {
+            (Some(RETENTION_MS | RETENTION_BYTES), Operation::Set(_)) => true,
+            (Some(POLICY), Operation::Set(value) | Operation::Append(value)) => {
+                !value.trim().eq_ignore_ascii_case(DELETE)
+            }
+            (Some(POLICY), Operation::Subtract(items)) => items.to_ascii_lowercase().contains(DELETE),
             _ => false,
         }
     })

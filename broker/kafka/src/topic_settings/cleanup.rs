@@ -117,6 +117,9 @@ impl Cleanup {
                 let min_lag = seconds(&values, MIN_LAG_MS).filter(|lag| *lag > DEFAULT_HISTORY_SECONDS);
                 age_seconds = age_seconds.filter(|age| Some(*age) != min_lag);
             }
+        } else if values.get(POLICY).is_some_and(String::is_empty) {
+            // The unlimited age comes from the policy, and ends with it.
+            age_seconds = None;
         }
         values.extend(age_seconds.map(|age| (RETENTION_MS, retention_ms(age))));
         values.extend(self.bytes.map(|bytes| (RETENTION_BYTES, bytes.to_string())));

@@ -220,6 +220,9 @@ fn only_a_topic_that_says_nothing_of_its_records_gets_the_default_size() {
     ] {
         assert_eq!(states_retention(&sets(settings)), expected, "{settings}");
     }
+    let subtracts =
+        |item: &str| states_retention(&vec![(POLICY.to_owned(), Operation::Subtract(item.to_owned()))]);
+    assert_eq!([DELETE, COMPACT].map(subtracts), [true, false]);
 }
 
 #[test]
@@ -249,9 +252,44 @@ fn an_unlimited_age_leaves_a_stream_uncompacted() {
 #[test]
 fn an_empty_policy_survives_a_change_of_the_limits() {
     let topic = create("cleanup.policy=").unwrap();
-    let limits = sets("retention.ms=120000 retention.bytes=2000000");
-    assert_eq!(topic.changed(&limits, &QUORUM), Ok(topic.clone()));
-    assert_eq!(copied(&topic), "cleanup.policy= retention.ms=-1");
+    assert_eq!(copied(&topic), "cleanup.policy=");
+    let limits = "retention.bytes=2000000 retention.ms=120000";
+    let limited = topic.changed(&sets(limits), &QUORUM).unwrap();
+    assert_eq!(limited.cleanup, topic.cleanup);
+    assert_eq!(copied(&limited), format!("cleanup.policy= {limits}"));
+}
+
+#[test]
+fn limits_apply_again_when_the_policy_that_overruled_them_ends() {
+    for (settings, between, last) in [
+        ("retention.ms=120000 retention.bytes=2000000", "", DELETE),
+        (
+            "retention.ms=120000 retention.bytes=2000000",
+            "compact,delete",
+            DELETE,
+        ),
+        ("", "", DELETE),
+        (
+            "cleanup.policy=compact retention.ms=-1",
+            "compact,delete",
+            COMPACT,
+        ),
+    ] {
+        let topic = create(settings).unwrap();
+        let overruled = change(&topic, POLICY, Operation::Set(between.to_owned())).unwrap();
+        assert_eq!(overruled.cleanup.is_compacted, topic.cleanup.is_compacted);
+        let back = change(&overruled, POLICY, Operation::Set(last.to_owned()));
+        assert_eq!(back, Ok(topic), "{settings} by way of {between}");
+    }
+}
+
+#[test]
+fn a_longer_history_in_the_spec_keeps_the_lag() {
+    let mut topic =
+        create("cleanup.policy=compact min.compaction.lag.ms=90000000 delete.retention.ms=5000").unwrap();
+    topic.cleanup.age_seconds = Some(14 * DAY);
+    let lowered = change(&topic, RETENTION_MS, Operation::Set("60000".to_owned())).unwrap();
+    assert_eq!(lowered.cleanup.age_seconds, Some(90_000));
 }
 
 #[test]

@@ -18,7 +18,10 @@ use felix_kafka::{
 use tokio::time::{self, Instant};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use super::{client::Client, closed::Closed, context::KafkaContext, output::Response, request::Request};
+use super::{
+    client::Client, closed::Closed, context::KafkaContext, output::Response, request::Request,
+    topics::settings::remembered,
+};
 use crate::{
     auth::policy::Action,
     base::{request_error::RequestError, shutdown::Phase},
@@ -181,8 +184,9 @@ impl Offer<'_> {
         batch: &RecordBatch<'_>,
         limits: BatchLimits,
     ) -> Result<Converted, Refusal> {
-        if let Some(entry) = self.client.broker.catalogue.current().streams().get(self.topic) {
-            check_message_bytes(&entry.topic_settings, batch.sent_bytes())?;
+        let catalogue = self.client.broker.catalogue.current();
+        if let Some(settings) = catalogue.streams().get(self.topic).and_then(remembered) {
+            check_message_bytes(settings, batch.sent_bytes())?;
         }
         let now = self.client.broker.clock.now();
         let converted = batch.convert(publisher.origin(batch.producer()), limits, now)?;

@@ -1,5 +1,8 @@
 //! Converts between a stream's entry in the catalogue and the settings of its topic.
 
+use std::collections::BTreeMap;
+
+use felix_admin::KAFKA_OWNER;
 use felix_catalogue::{
     Compaction, Partitioner, RetentionSpec, StreamClass, StreamEntry, StreamSpec, TopicExtras,
 };
@@ -54,6 +57,11 @@ pub(super) fn warn_of_message_bytes(
     }
 }
 
+/// The settings beside its spec. They do not apply to a stream that another owner has adopted, because nobody could change them.
+pub(in crate::kafka) fn remembered(entry: &StreamEntry) -> Option<&BTreeMap<String, String>> {
+    (entry.owner.as_deref() == Some(KAFKA_OWNER)).then_some(&entry.topic_settings)
+}
+
 /// The settings that a stream has as a topic.
 pub(in crate::kafka) fn read(entry: &StreamEntry) -> TopicSettings {
     let spec = entry.requested_spec();
@@ -75,7 +83,7 @@ pub(in crate::kafka) fn read(entry: &StreamEntry) -> TopicSettings {
                 .compaction
                 .and_then(|compaction| compaction.deletion_retention),
         },
-        remembered: entry.topic_settings.clone(),
+        remembered: remembered(entry).cloned().unwrap_or_default(),
     }
 }
 
