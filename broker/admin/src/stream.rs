@@ -156,6 +156,18 @@ impl Default for StreamSpec {
 }
 
 impl StreamSpec {
+    /// The deletion retention that keeps a topic's `delete.retention.ms` if its full history gets this age. That setting is the difference
+    /// of the two. `None` keeps deletions for ever.
+    #[must_use]
+    pub fn deletion_retention_after(&self, age_seconds: u64) -> Option<u64> {
+        const CENTURY_SECONDS: u64 = 36_500 * 86_400;
+        let seconds = self.compaction?.deletion_retention_seconds?;
+        let moved = seconds
+            .saturating_sub(self.retention_age())
+            .saturating_add(age_seconds);
+        (moved <= CENTURY_SECONDS).then_some(moved)
+    }
+
     /// For how many seconds a durable or quorum stream keeps all its records.
     pub fn retention_age(&self) -> u64 {
         let default = if self.compaction.is_some() {

@@ -351,6 +351,10 @@ fn spec(entry: &Entry, options: &RestoreOptions, age: Duration) -> Result<Value,
     {
         spec["retention"]["ageSeconds"] = seconds.into();
         retention = seconds;
+        if entry.topic_settings.is_some() && entry.is_compacted() {
+            spec["compaction"]["deletionRetentionSeconds"] =
+                json!(backed_up.deletion_retention_after(seconds));
+        }
     }
     if age.as_secs() >= retention && entry.bytes() > 0 && !entry.is_compacted() {
         let days = age.as_secs().div_ceil(86_400) + retention.div_ceil(86_400).max(1);

@@ -1,7 +1,8 @@
 //! `felix streams update` and `felix streams limit`: they change some settings of a stream, and keep all others.
 
 use felix_admin::{
-    Client, Overload, PutStream, SlowSubscriberPolicy, Stream, StreamClass, StreamResponse, StreamSpec, paths,
+    Client, KAFKA_OWNER, Overload, PutStream, SlowSubscriberPolicy, Stream, StreamClass, StreamResponse,
+    StreamSpec, paths,
 };
 use serde_json::json;
 
@@ -47,12 +48,26 @@ pub(crate) async fn run(
         })
         .await?;
     }
-    let stream = change(&api, name, options, |stream| flags.apply(&stream.spec)).await?;
+    let stream = change(&api, name, options, |stream| updated(flags, stream)).await?;
     let is_updated = stream.spec != found.spec || stream.retention_bytes() != found.retention_bytes();
     let json = json!({ "stream": name, "updated": is_updated, "spec": stream.spec });
     let outcome = if is_updated { "updated" } else { "unchanged" };
     let text = format!("stream {name} {outcome} ({})", describe(&stream));
     output::result(&text, &json, options.json).await
+}
+
+/// A topic keeps its `delete.retention.ms`, unless the flags give a deletion retention.
+fn updated(flags: &UpdateStream, stream: &Stream) -> Result<StreamSpec, Failure> {
+    let mut spec = flags.apply(&stream.spec)?;
+    let age = spec.retention_age();
+    if stream.owner.as_deref() == Some(KAFKA_OWNER)
+        && age != stream.spec.retention_age()
+        && !flags.sets_deletion_retention()
+        && let Some(compaction) = &mut spec.compaction
+    {
+        compaction.deletion_retention_seconds = stream.spec.deletion_retention_after(age);
+    }
+    Ok(spec)
 }
 
 pub(crate) async fn limit(

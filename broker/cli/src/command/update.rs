@@ -124,6 +124,10 @@ impl UpdateStream {
             )
     }
 
+    pub(crate) const fn sets_deletion_retention(&self) -> bool {
+        self.deletion_retention.is_some()
+    }
+
     pub(crate) const fn lifts_retention_bytes(&self) -> bool {
         matches!(self.retention_bytes, Some(NewLimit::Lifted))
     }
