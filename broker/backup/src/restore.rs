@@ -2,9 +2,11 @@
 
 mod shard;
 
-use std::{pin::pin, time::Duration};
+use std::{collections::BTreeMap, pin::pin, time::Duration};
 
-use felix_admin::{BeginRestore, ClusterStatus, KAFKA_GROUP_PREFIX, Mode, Restore, ShardList, StreamClass};
+use felix_admin::{
+    BeginRestore, ClusterStatus, KAFKA_GROUP_PREFIX, KAFKA_OWNER, Mode, Restore, ShardList, StreamClass,
+};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -136,6 +138,11 @@ pub async fn restore(
         }
     };
     notes.extend(damage_notes(uploaded.iter().map(|shard| shard.damaged)));
+    if let Some(settings) = topic_settings
+        && let Some(stream) = cluster.stream(name).await?
+    {
+        notes.extend(topic_note(settings, &stream));
+    }
     Ok(Some(Restored {
         is_served: wait_until_served(cluster, name, is_quorum(&request.spec)).await,
         name: name.to_owned(),
@@ -265,6 +272,9 @@ pub async fn earlier_notes(
     point
         .notes
         .extend(changes(&point.entry, &json!(stream.spec), is_open)?);
+    if let Some(settings) = &point.entry.topic_settings {
+        point.notes.extend(topic_note(settings, &stream));
+    }
     if skip_damaged {
         let mut damaged = Vec::new();
         for number in 0..point.sections.len() {
@@ -339,6 +349,28 @@ fn changes(entry: &Entry, spec: &Value, is_open: bool) -> Result<Vec<String>, Er
         notes.push("it has lost its access rules, because this cluster checks no tokens".to_owned());
     }
     Ok(notes)
+}
+
+/// A note if the `stream` has not got the owner or the `settings` of its topic back.
+fn topic_note(settings: &BTreeMap<String, String>, stream: &felix_admin::Stream) -> Option<String> {
+    let mut remedies = Vec::new();
+    match stream.owner.as_deref() {
+        None => remedies.push(format!(
+            "PUT its spec with the owner `{KAFKA_OWNER}` to the admin API"
+        )),
+        Some(KAFKA_OWNER) => {}
+        Some(_) => return None,
+    }
+    if !settings.is_empty() && stream.topic_settings.is_empty() {
+        let pairs = Vec::from_iter(settings.iter().map(|(name, value)| format!("{name}={value}")));
+        remedies.push(format!("let a Kafka client set {}", pairs.join(" ")));
+    }
+    (!remedies.is_empty()).then(|| {
+        format!(
+            "it lacks the owner or the settings that it had as a topic, which need all brokers at 0.5.0 without held formats; once they are, {}",
+            remedies.join(", and ")
+        )
+    })
 }
 
 /// The spec of the restored stream, whose newest records have this `age`.

@@ -108,7 +108,7 @@ impl Outcome {
                 "Ready",
                 "NameTaken",
                 format!(
-                    "a Kafka client has created the topic {name}, perhaps automatically by using it: choose another streamName, or stop its clients and delete it with its records, by the annotation {DELETE_STREAMS}={name} on the FelixCluster"
+                    "a Kafka client has created the topic {name}, perhaps automatically by using it: choose another streamName, let this FelixStream adopt it by DELETE /streams/{name}/owner?owner={KAFKA_OWNER} in the admin API, or stop its clients and delete it with its records, by the annotation {DELETE_STREAMS}={name} on the FelixCluster"
                 ),
             ),
             Self::NameTaken { name, owner } => Finding::no(

@@ -237,7 +237,15 @@ fn is_in_the_way(streams: &[Stream], name: &str) -> Failure {
         }
         Some(RestoreEvidence::None) | None => "was not restored from this backup",
     };
-    Failure::permanent(format!("a stream of this name exists, and {fact}; {MAKE_ROOM}"))
+    let is_topic = existing.is_some_and(|stream| stream.owner.as_deref() == Some(felix_admin::KAFKA_OWNER));
+    let first = if is_topic {
+        "a Kafka client has created it and may do so again, so first stop its clients or switch off kafka_auto_create_topics; then "
+    } else {
+        ""
+    };
+    Failure::permanent(format!(
+        "a stream of this name exists, and {fact}; {first}{MAKE_ROOM}"
+    ))
 }
 
 fn has_later_records() -> Failure {
