@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use felix_admin::{KAFKA_OWNER, PutStream};
+use felix_broker::EmbeddedConfig;
 use felix_client::{Delivery, Start};
 use serde_json::json;
 
@@ -108,12 +110,17 @@ async fn felix_of_0_4_0_gets_the_gap_that_its_backup_needs() {
     }
 }
 
+/// The command that restores the sample with the topic `windows`.
+fn restore_of_topic() -> String {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/backup-topic");
+    let sample = sample.canonicalize().unwrap();
+    format!("restore file://{} --retention-age 36500d", sample.display())
+}
+
 #[tokio::test]
 async fn a_topic_of_kafkas_clients_is_theirs_again_and_its_copy_is_not() {
-    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/backup-topic");
-    let url = format!("file://{}", sample.canonicalize().unwrap().display());
     let first = Broker::start().await;
-    run(&first, &format!("restore {url} --retention-age 36500d")).await;
+    run(&first, &restore_of_topic()).await.without("lacks the owner");
     let backups = Backups::new();
     backups.run(&first, "backup URL", 0).await;
     let second = Broker::start().await;
@@ -126,4 +133,43 @@ async fn a_topic_of_kafkas_clients_is_theirs_again_and_its_copy_is_not() {
         json!({"cleanup.policy": "compact,delete", "segment.bytes": "52428800"})
     );
     assert!(run(&second, "streams copy --json").await.json()[0]["owner"].is_null());
+}
+
+#[tokio::test]
+async fn each_restore_says_that_held_formats_have_cost_a_topic_its_owner() {
+    let mut config = EmbeddedConfig::default();
+    config.settings.hold_formats_at = Some("0.4.0".parse().unwrap());
+    let broker = Broker::start_with(config).await;
+    for _ in 0..2 {
+        let ended = run(&broker, &restore_of_topic()).await;
+        ended
+            .noted("the owner `kafka`")
+            .noted("cleanup.policy=compact,delete");
+    }
+}
+
+#[tokio::test]
+async fn a_topic_keeps_the_time_of_its_deletions_when_its_history_grows() {
+    let broker = Broker::start().await;
+    let spec = json!({"class": "durable", "compaction": {"deletionRetentionSeconds": 3605}});
+    let request = PutStream {
+        spec: serde_json::from_value(spec).unwrap(),
+        owner: KAFKA_OWNER.to_owned(),
+        catalogue_version: None,
+    };
+    let api = broker.admin_api();
+    api.put_stream_at("table", None, &request).await.unwrap();
+    let deletion_seconds = async || {
+        let spec = api.stream("table").await.unwrap().unwrap().stream.spec;
+        spec.compaction.unwrap().deletion_retention_seconds
+    };
+    run(&broker, "streams update table --retention-age 2h").await;
+    assert_eq!(deletion_seconds().await, Some(7205));
+    let backups = Backups::new();
+    backups.run(&broker, "backup URL", 0).await;
+    run(&broker, "streams delete table --yes").await;
+    backups
+        .run(&broker, "restore URL table --retention-age 3h", 0)
+        .await;
+    assert_eq!(deletion_seconds().await, Some(10_805));
 }

@@ -23,7 +23,10 @@ pub(crate) struct Broker(pub(crate) EmbeddedBroker);
 
 impl Broker {
     pub(crate) async fn start() -> Self {
-        let mut config = EmbeddedConfig::default();
+        Self::start_with(EmbeddedConfig::default()).await
+    }
+
+    pub(crate) async fn start_with(mut config: EmbeddedConfig) -> Self {
         // The longest that the broker allows, for `block_publishers`.
         config.settings.block_timeout_ms = Millis(Duration::from_secs(30));
         let broker = Self(embedded(config).await.unwrap());
