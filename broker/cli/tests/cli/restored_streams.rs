@@ -153,7 +153,7 @@ async fn a_topic_keeps_the_time_of_its_deletions_when_its_history_grows() {
     let broker = Broker::start().await;
     let spec = json!({"class": "durable", "compaction": {"deletionRetentionSeconds": 3605}});
     let request = PutStream {
-        spec: serde_json::from_value(spec).unwrap(),
+        spec,
         owner: KAFKA_OWNER.to_owned(),
         catalogue_version: None,
     };
