@@ -62,12 +62,22 @@ pub struct StreamFacts {
     pub default_retention_bytes: Option<u64>,
 }
 
+impl StreamFacts {
+    /// Whether this value of `max.message.bytes` has an effect. A topic can only lower the brokers' limit.
+    fn is_lowered_by(&self, message_bytes: &str) -> bool {
+        message_bytes
+            .parse::<i64>()
+            .is_ok_and(|bytes| bytes < self.max_message_bytes)
+    }
+}
+
 /// The settings of a topic, as they are stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TopicSettings {
     /// What the stream's spec says.
     pub cleanup: Cleanup,
-    /// The settings for which the spec has no field. Most are only described again; see [`protects_records`].
+    /// The settings for which the spec has no field. Most are only described again; see [`protects_records`] and
+    /// [`check_message_bytes`].
     pub remembered: BTreeMap<String, String>,
 }
 
@@ -114,10 +124,14 @@ impl TopicSettings {
             return Ok(self.clone());
         }
         let cleanup = Cleanup::from_values(&values, may_compact)?;
+        let has_no_policy = values.get(POLICY).is_some_and(String::is_empty);
+        let is_only_compacted = values.get(POLICY).is_some_and(|policy| policy == COMPACT);
         values.retain(|name, value| match *name {
             POLICY => value != COMPACT && value != DELETE,
             DELETION_MS => !cleanup.is_compacted,
-            RETENTION_MS | RETENTION_BYTES => false,
+            // A limit that another setting overrules applies again when that setting changes.
+            RETENTION_MS => has_no_policy || (is_only_compacted && value == "-1"),
+            RETENTION_BYTES => cleanup.bytes.is_none() && !value.starts_with('-'),
             _ => true,
         });
         let remembered = values.into_iter().map(|(name, value)| (name.to_owned(), value));
@@ -133,10 +147,13 @@ impl TopicSettings {
         let known = |(name, value): (&String, &String)| Some((Setting::find(name)?.name, value.clone()));
         let mut remembered: Values = self.remembered.iter().filter_map(known).collect();
         let values = self.cleanup.to_values(remembered.clone());
-        if Cleanup::from_values(&values, self.cleanup.is_compacted) == Ok(self.cleanup) {
+        let history = |cleanup: Cleanup| (cleanup.is_compacted, cleanup.age_seconds, cleanup.bytes);
+        if Cleanup::from_values(&values, self.cleanup.is_compacted).map(history) == Ok(history(self.cleanup))
+        {
             return values;
         }
-        remembered.retain(|name, _| ![POLICY, MIN_LAG_MS, MAX_LAG_MS].contains(name));
+        let overruled = [POLICY, MIN_LAG_MS, MAX_LAG_MS, RETENTION_MS, RETENTION_BYTES];
+        remembered.retain(|name, _| !overruled.contains(name));
         self.cleanup.to_values(remembered)
     }
 }
@@ -155,12 +172,12 @@ pub fn protects_records(remembered: &BTreeMap<String, String>) -> bool {
 /// Kafka Streams give only a policy and an age.
 pub fn states_retention(changes: &Changes) -> bool {
     changes.iter().any(|(name, operation)| {
-        let (Operation::Set(value) | Operation::Append(value)) = operation else {
-            return false;
-        };
-        match Setting::find(name).map(|setting| setting.name) {
-            Some(RETENTION_MS | RETENTION_BYTES) => true,
-            Some(POLICY) => !value.trim().eq_ignore_ascii_case(DELETE),
+        match (Setting::find(name).map(|setting| setting.name), operation) {
+            (Some(RETENTION_MS | RETENTION_BYTES), Operation::Set(_)) => true,
+            (Some(POLICY), Operation::Set(value) | Operation::Append(value)) => {
+                !value.trim().eq_ignore_ascii_case(DELETE)
+            }
+            (Some(POLICY), Operation::Subtract(items)) => items.to_ascii_lowercase().contains(DELETE),
             _ => false,
         }
     })
@@ -178,6 +195,20 @@ pub fn exceeds_message_bytes(changes: &Changes, facts: &StreamFacts) -> bool {
                 .parse::<i64>()
                 .is_ok_and(|asked| asked > facts.max_message_bytes)
     })
+}
+
+/// Refuses a batch that was sent with more bytes than the `max.message.bytes` among these remembered settings.
+pub fn check_message_bytes(remembered: &BTreeMap<String, String>, sent_bytes: usize) -> Result<(), Refusal> {
+    let limit = remembered
+        .get(MESSAGE_BYTES)
+        .and_then(|limit| limit.parse::<usize>().ok());
+    let Some(limit) = limit.filter(|limit| sent_bytes > *limit) else {
+        return Ok(());
+    };
+    let message = format!(
+        "the batch was sent with {sent_bytes} bytes, and the topic's {MESSAGE_BYTES} is {limit}; raise that, or send smaller batches"
+    );
+    Err(Refusal::new(ErrorCode::MessageTooLarge, message))
 }
 
 fn apply(values: &mut Values, name: &str, operation: &Operation, facts: &StreamFacts) -> Result<(), Refusal> {
@@ -223,7 +254,9 @@ fn apply(values: &mut Values, name: &str, operation: &Operation, facts: &StreamF
         }
     };
     setting.check_promise(&value, facts)?;
-    if matches!(setting.treatment, Treatment::Honoured | Treatment::Remembered) {
+    if setting.name == MESSAGE_BYTES && !facts.is_lowered_by(&value) {
+        values.remove(MESSAGE_BYTES);
+    } else if matches!(setting.treatment, Treatment::Honoured | Treatment::Remembered) {
         values.insert(setting.name, value);
     }
     Ok(())

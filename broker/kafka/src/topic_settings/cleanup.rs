@@ -98,7 +98,7 @@ impl Cleanup {
         {
             cleanup.age_seconds = Some(max_lag);
         }
-        // Kafka counts this time from the cleaning that removes the deleted value, and Felix from the append of the deletion.
+        // Kafka counts this time from the cleaning that removes the deleted value, and a stream's spec includes the history before it.
         let deletion_seconds = seconds(values, DELETION_MS).map(|seconds| seconds + cleanup.effective_age());
         cleanup.deletion_seconds = deletion_seconds.filter(|seconds| *seconds < MAX_AGE_SECONDS);
         Ok(cleanup)
@@ -117,6 +117,9 @@ impl Cleanup {
                 let min_lag = seconds(&values, MIN_LAG_MS).filter(|lag| *lag > DEFAULT_HISTORY_SECONDS);
                 age_seconds = age_seconds.filter(|age| Some(*age) != min_lag);
             }
+        } else if values.get(POLICY).is_some_and(String::is_empty) {
+            // The unlimited age comes from the policy, and ends with it.
+            age_seconds = None;
         }
         values.extend(age_seconds.map(|age| (RETENTION_MS, retention_ms(age))));
         values.extend(self.bytes.map(|bytes| (RETENTION_BYTES, bytes.to_string())));

@@ -8,7 +8,14 @@ use felix_wire::{Incarnation, ShardId, StreamName};
 use tokio::time::{self, Instant};
 
 use super::{
-    cache::Cache, context::KafkaContext, external::External, fetch::CaughtUpPartitions, produce::Publishers,
+    cache::Cache,
+    context::KafkaContext,
+    external::{
+        External,
+        misdirected::{self, Misdirected},
+    },
+    fetch::CaughtUpPartitions,
+    produce::Publishers,
 };
 use crate::{
     auth::{
@@ -47,6 +54,7 @@ pub(super) struct Client {
     pub(super) id: String,
     pub(super) publishers: Publishers,
     pub(super) caught_up: CaughtUpPartitions,
+    pub(super) misdirected: Misdirected,
     /// A right is checked at its first use, and from then on by the session's review, as over QUIC.
     grants: Cache<(Incarnation, Action), Granted>,
 }
@@ -82,6 +90,7 @@ impl Client {
             id,
             publishers: Publishers::new(),
             caught_up: CaughtUpPartitions::default(),
+            misdirected: Misdirected::default(),
             grants: Cache::new(OWN_GRANTS, GRANT_BYTES),
         })
     }
@@ -119,7 +128,11 @@ impl Client {
     ) -> Result<Partition, Refusal> {
         let stream = self.stream(topic, action)?;
         let id = ShardId(index.cast_unsigned());
-        let shard = find_shard(&stream, id)?;
+        let shard = find_shard(&stream, id).inspect_err(|refused| {
+            if refused.refusal.code == felix_wire::ErrorCode::NotLeader {
+                misdirected::note(self);
+            }
+        })?;
         time::timeout_at(deadline, shard.recovered())
             .await
             .map_err(|_| {

@@ -123,7 +123,7 @@ async fn route(
             ..
         } => {
             accepted.address = client;
-            accepted.admission.set_address(client.ip());
+            external.expect_login(context, &mut accepted.admission, client.ip());
         }
         Route::Elsewhere(_) if accepted.admission.keep() => {}
         Route::Elsewhere(_) => return Err(Closed::Ended),
@@ -305,6 +305,7 @@ impl Connection<'_> {
             self.keep()?;
             return self.respond(input, permits, length).await;
         }
+        self.login.count_request()?;
         // A client without a token must not take memory that others wait for. Its token counts as a handshake.
         check_length(length, MEDIUM_REQUEST_BYTES.into())?;
         let handshakes = usize::from(length > SMALL_REQUEST_BYTES);

@@ -3,15 +3,17 @@
 
 mod hello;
 mod introduction;
+pub(super) mod misdirected;
 mod relay;
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use rustls::server::Accepted;
 use tokio::{io::AsyncReadExt, net::TcpStream};
 
 use super::{closed::Closed, context::KafkaContext};
 use crate::{
+    auth::unauthenticated::{Admission, UnauthenticatedConnections},
     base::{limiter::Limiter, settings::BOOTSTRAP_LABEL},
     cluster::Cluster,
     peers::protocol::KafkaExternal,
@@ -24,6 +26,8 @@ pub(crate) struct External {
     /// This broker's port, as its peers know it.
     pub(super) own: KafkaExternal,
     relays: Limiter,
+    /// The clients that other brokers relay to this one, and that have not logged in yet.
+    relayed_logins: UnauthenticatedConnections,
 }
 
 /// Which broker serves a connection.
@@ -40,10 +44,21 @@ impl External {
     /// `sockets` is the broker's limit of TCP sockets. Relays get at most half of them, because a relay cannot see whether its client
     /// has authenticated. Behind a load balancer that spreads clients evenly, they need less than half.
     pub(crate) fn new(own: KafkaExternal, sockets: usize) -> Self {
+        let limit = sockets.div_ceil(2);
         Self {
             own,
-            relays: Limiter::new(sockets.div_ceil(2)),
+            relays: Limiter::new(limit),
+            relayed_logins: UnauthenticatedConnections::at_most(limit),
         }
+    }
+
+    /// Counts a relayed client among those that have to log in. Only the serving broker sees a login, so it keeps their number low:
+    /// those of all brokers together hold at most half of one broker's relays.
+    pub(super) fn expect_login(&self, context: &KafkaContext, admission: &mut Admission, client: IpAddr) {
+        let brokers = context.broker.catalogue.current().members().len();
+        let others = brokers.saturating_sub(1).max(1);
+        let limit = self.relays.limit() / 2 / others;
+        admission.move_to(&self.relayed_logins, limit, client);
     }
 
     /// Reads the TLS hello of a new connection, and connects to another broker if the hello names one.
@@ -62,10 +77,14 @@ impl External {
         }
         let Hello { accepted, bytes } = hello::read(stream, first).await?;
         let asked = accepted.client_hello().server_name().map(str::to_owned);
-        let other = asked
-            .as_deref()
-            .and_then(|asked| other_broker(&self.own.host, asked));
-        let Some((host, cluster)) = other.zip(context.broker.cluster.as_ref()) else {
+        let other = asked.as_deref().zip(context.broker.cluster.as_ref());
+        let other = other.filter(|(asked, cluster)| {
+            let catalogue = cluster.catalogue();
+            let members = catalogue.members().values();
+            let names = members.map(|member| member.contact.name.as_str());
+            is_other_broker(&self.own.host, asked, names)
+        });
+        let Some((host, cluster)) = other else {
             let hello = Box::new(accepted);
             return Ok(Route::Here { hello, relayed });
         };
@@ -93,7 +112,7 @@ impl External {
             .members()
             .keys()
             .filter_map(|id| cluster.peers.kafka_external(*id))
-            .find(|(port, _)| port.host == host);
+            .find(|(port, _)| split_name(&port.host).0 == split_name(host).0);
         let (port, link) = found.ok_or_else(|| Closed::UnknownBroker(host.to_owned()))?;
         let permit = self.relays.try_acquire().ok_or(Closed::TooManyRelays)?;
         let relay = Relay::connect(&port, link, client, hello, permit).await;
@@ -101,14 +120,23 @@ impl External {
     }
 }
 
-/// The name that a client has asked for, if that is the name of another broker than `own`. Any broker serves all other names.
+/// Whether a client asks for another broker than `own`. Any broker serves the names that are no broker's.
 ///
-/// A broker must not stand in for one that is down. The client would keep that connection, and never reach the other broker again.
-fn other_broker<'a>(own: &str, asked: &'a str) -> Option<&'a str> {
-    let asked = asked.trim_end_matches('.');
-    let (label, domain) = asked.split_once('.')?;
-    let (own_label, own_domain) = own.split_once('.')?;
-    (domain == own_domain && label != own_label && label != BOOTSTRAP_LABEL).then_some(asked)
+/// A broker must not stand in for another one. The client would keep that connection, and never reach the other broker again. A member's
+/// name counts in any domain, because brokers have different domains while a rolling restart changes it.
+fn is_other_broker<'a>(own: &str, asked: &str, mut members: impl Iterator<Item = &'a str>) -> bool {
+    let (label, domain) = split_name(asked);
+    let (own_label, own_domain) = split_name(own);
+    if label == own_label || label == BOOTSTRAP_LABEL || asked.trim_end_matches('.') == own_domain {
+        return false;
+    }
+    domain == own_domain || members.any(|member| member.eq_ignore_ascii_case(label))
+}
+
+/// The first label of a DNS name, and the domain after it.
+fn split_name(name: &str) -> (&str, &str) {
+    let name = name.trim_end_matches('.');
+    name.split_once('.').unwrap_or((name, ""))
 }
 
 #[cfg(test)]
@@ -116,19 +144,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_other_names_directly_in_the_domain_are_those_of_other_brokers() {
-        let other = |asked| other_broker("b0.kafka.test", asked);
-        assert_eq!(other("b1.kafka.test"), Some("b1.kafka.test"));
-        assert_eq!(other("b1.kafka.test."), Some("b1.kafka.test"));
+    fn other_brokers_have_a_name_in_the_domain_or_that_of_a_member() {
+        let is_other = |asked| is_other_broker("b0.kafka.test", asked, ["B0", "B1", "kafka"].into_iter());
+        for asked in ["b1.kafka.test", "b7.kafka.test.", "b1.new.test"] {
+            assert!(is_other(asked), "{asked}");
+        }
         for asked in [
             "b0.kafka.test",
+            "b0.new.test",
             "bootstrap.kafka.test",
             "kafka.test",
-            "b1.mykafka.test",
+            "b7.mykafka.test",
             "a.b1.kafka.test",
             "localhost",
         ] {
-            assert_eq!(other(asked), None, "{asked}");
+            assert!(!is_other(asked), "{asked}");
         }
     }
 }

@@ -19,7 +19,7 @@ use felix_kafka::{
     },
 };
 
-use super::{brokers, client::Client};
+use super::{brokers, client::Client, external::misdirected};
 use crate::{
     base::request_error::RequestError,
     service::coordinator::{LoadedGroups, home},
@@ -28,7 +28,11 @@ use crate::{
 /// The groups, if this broker coordinates them and the id is valid.
 fn loaded_for(client: &Client, group_id: &str) -> Result<Arc<LoadedGroups>, ErrorCode> {
     groups::check_group_id(group_id)?;
-    client.context.coordinator.loaded()
+    client.context.coordinator.loaded().inspect_err(|error| {
+        if *error == ErrorCode::NotCoordinator {
+            misdirected::note(client);
+        }
+    })
 }
 
 /// Counts the error of an outcome.
@@ -112,7 +116,12 @@ pub(super) async fn sync_group(client: &Client, request: SyncGroupRequest) -> Sy
             Answer::Joined(_) => Err(ErrorCode::UnknownServerError),
         }
     };
-    SyncGroupResponse(counted(client, ApiKey::SyncGroup, assigned.await))
+    let assigned = match assigned.await {
+        // Clients do not expect this error here.
+        Err(ErrorCode::CoordinatorLoadInProgress) => Err(ErrorCode::RebalanceInProgress),
+        other => other,
+    };
+    SyncGroupResponse(counted(client, ApiKey::SyncGroup, assigned))
 }
 
 pub(super) async fn heartbeat(
@@ -124,6 +133,11 @@ pub(super) async fn heartbeat(
         rights::check_member(client, &loaded, &membership)?;
         loaded.with_groups(|groups, now| groups.heartbeat(&membership, now))?
     });
+    let outcome = match outcome {
+        // aiokafka's consumer ends at this error. The member's session begins again once its group is loaded.
+        Err(ErrorCode::CoordinatorLoadInProgress) => Ok(()),
+        other => other,
+    };
     HeartbeatResponse(counted(client, ApiKey::Heartbeat, outcome))
 }
 

@@ -3,7 +3,7 @@
 use std::{io, net::Ipv4Addr, time::UNIX_EPOCH};
 
 use hyper::Method;
-use kafka_protocol::ResponseError;
+use kafka_protocol::{ResponseError, messages::ApiVersionsRequest};
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::net::TcpSocket;
@@ -64,11 +64,11 @@ async fn set_mode(cluster: &TestCluster, mode: &str) {
     }
 }
 
-async fn closed_cluster() -> TestCluster {
+async fn closed_cluster(flags: &[(&'static str, &str)]) -> TestCluster {
     let mut cluster = TestCluster::new();
-    cluster
-        .flags
-        .insert("kafka-external-address", "kafka.test:443".to_owned());
+    for (flag, value) in [("kafka-external-address", "kafka.test:443")].iter().chain(flags) {
+        cluster.flags.insert(flag, (*value).to_owned());
+    }
     for number in 0..3 {
         start_broker(&mut cluster, number).await;
     }
@@ -108,7 +108,7 @@ async fn addresses(kafka: &mut Kafka) -> Vec<String> {
 
 #[tokio::test]
 async fn a_client_reaches_the_leader_through_another_broker_and_keeps_its_address() {
-    let cluster = closed_cluster().await;
+    let cluster = closed_cluster(&[]).await;
     let spec = json!({"class": "durable", "access": [rule("shop/*", BOTH)]});
     cluster.put_stream(0, STREAM, spec).await;
     let leader = cluster.leaders(0, STREAM).await[0];
@@ -123,6 +123,7 @@ async fn a_client_reaches_the_leader_through_another_broker_and_keeps_its_addres
         let produce = async || kafka.produce(&batch(0..1, 8)).await;
         until(produce, |got| *got == refused).await.unwrap_err();
     }
+    until(async || cluster[other].has_warned_of("server_name"), |has| *has).await;
     let socket = tcp(cluster.address(other, KAFKA_PORT)).await;
     let inside = Kafka::handshake(socket, cluster.ca.pem().as_bytes(), "localhost").await;
     let mut inside = inside.unwrap();
@@ -162,7 +163,7 @@ async fn a_client_reaches_the_leader_through_another_broker_and_keeps_its_addres
 
 #[tokio::test]
 async fn a_relayed_connection_ends_with_either_broker_and_no_broker_stands_in_for_another() {
-    let mut cluster = closed_cluster().await;
+    let mut cluster = closed_cluster(&[]).await;
     let mut through_it = log_in(&cluster, 0, &name(1)).await;
     let mut to_it = log_in(&cluster, 1, &name(0)).await;
     cluster.stop(0).await;
@@ -178,6 +179,56 @@ async fn a_relayed_connection_ends_with_either_broker_and_no_broker_stands_in_fo
     cluster.signal(0, Signal::STOP);
     assert!(kafka.is_closed().await);
     cluster.until_metric(1, RELAYED, 0).await;
+}
+
+#[tokio::test]
+async fn connections_that_never_log_in_give_way_to_a_client_with_a_token() {
+    // Each broker relays 20 connections, and lets 5 relayed ones wait for their login.
+    let cluster = closed_cluster(&[("max-connections", "40")]).await;
+    let mut early = [
+        log_in(&cluster, 0, &name(1)).await,
+        log_in(&cluster, 0, &name(2)).await,
+    ];
+    let mut silent = Vec::new();
+    // Behind a node port, all clients have the same address.
+    for number in [1, 2].repeat(20) {
+        silent.push(connect(&cluster, 0, &name(number)).await.unwrap());
+    }
+    let mut talkative = connect(&cluster, 0, &name(2)).await.unwrap();
+    for _ in 0..9 {
+        talkative.send(&ApiVersionsRequest::default(), 0).await;
+    }
+    until_closed(&cluster, 2, "unauthenticated").await;
+    let mut late = connect(&cluster, 0, &name(1)).await.unwrap();
+    authenticate(&mut late, "PLAIN", &token()).await.unwrap();
+    for kafka in &mut early {
+        kafka.metadata().await;
+    }
+    // The three clients, and five silent connections for each of the two brokers, of which the last client has displaced one.
+    until(
+        async || cluster.metric(0, RELAYED).await,
+        |relayed| *relayed <= 12,
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn a_broker_in_a_new_domain_and_on_all_addresses_is_reached_through_the_others() {
+    let mut cluster = closed_cluster(&[]).await;
+    cluster.stop(0).await;
+    let refused = connect(&cluster, 1, "b0.new.test").await.err().unwrap();
+    assert_eq!(refused.kind(), io::ErrorKind::ConnectionReset);
+    for (flag, value) in [
+        ("kafka-bind", cluster.address(0, KAFKA_PORT).to_string()),
+        ("kafka-external-bind", "0.0.0.0:0".to_owned()),
+        ("kafka-external-address", "new.test:443".to_owned()),
+    ] {
+        cluster.flags.insert(flag, value);
+    }
+    cluster.start(0).await;
+    let _kafka = log_in(&cluster, 1, "b0.new.test").await;
+    assert_eq!(cluster.metric(1, RELAYED).await, 1);
+    assert_eq!(cluster.metric(0, "felix_kafka_connections").await, 1);
 }
 
 #[tokio::test]
