@@ -173,13 +173,14 @@ async fn a_setting_lets_clients_create_topics_and_delete_those() {
 async fn a_compacted_topic_is_described_as_it_was_created() {
     let (_broker, kafka) = broker_of(|settings| settings.kafka_manage_topics = Some(true), json!({})).await;
     let mut admin = Member::new(kafka, "");
-    for (name, (key, value), deletions) in [
-        ("expiring", ("delete.retention.ms", "1500"), "2000"),
-        ("lasting", ("retention.ms", "-1"), "9223372036854775807"),
+    for (name, (key, value), deletions, retention) in [
+        ("expiring", ("delete.retention.ms", "1500"), "2000", "3600000"),
+        ("lasting", ("retention.ms", "-1"), "9223372036854775807", "-1"),
         (
             "copied",
             ("delete.retention.ms", "9223372036854775807"),
             "9223372036854775807",
+            "3600000",
         ),
     ] {
         let topic = configured(
@@ -197,7 +198,7 @@ async fn a_compacted_topic_is_described_as_it_was_created() {
         let configs = admin.call(&request).await.results.remove(0).configs;
         assert_eq!(
             Vec::from_iter(configs.iter().map(|config| config.value.as_deref().unwrap())),
-            ["compact", deletions, "3600000"]
+            ["compact", deletions, retention]
         );
     }
 }
