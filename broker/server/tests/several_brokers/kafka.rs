@@ -54,6 +54,10 @@ async fn a_null_header_waits_for_a_broker_that_is_down_and_stays_null() {
     for number in 0..2 {
         start(&mut cluster, number).await;
     }
+    for number in 0..2 {
+        let status = async || cluster[number].get_plain("/readyz").await.0;
+        until(status, |status| *status == 200).await;
+    }
     let mut known = Kafka::connect(cluster.address(0, KAFKA_PORT)).await;
     let mut store = async |records: &[Record]| {
         let address = leader(&mut known).await;
