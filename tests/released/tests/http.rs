@@ -25,8 +25,10 @@ async fn the_admin_api_answers_as_it_did() {
     for exchanges in texts("admin-api.json") {
         let broker = embedded(EmbeddedConfig::default()).await.unwrap();
         let exchanges = exchanges.replace("$FELIX_ADMIN_API", &broker.admin_addr().to_string());
-        // Names may now begin with punctuation, as Kafka's do. So the refusal needs another bad name.
-        let exchanges = exchanges.replace("/-no-name", "/no+name");
+        // This name and this number of shards are now allowed, so their refusals need other values.
+        let exchanges = exchanges
+            .replace("/-no-name", "/no+name")
+            .replace(r#""shards": 65"#, r#""shards": 257"#);
         let exchanges: Vec<Value> = serde_json::from_str(&exchanges).unwrap();
         assert!(exchanges.len() > 10);
         for exchange in exchanges {
