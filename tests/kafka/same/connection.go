@@ -75,7 +75,12 @@ func start[R kmsg.Response](c connection, request kmsg.Request) func() R {
 	c.send(request)
 	return func() R {
 		response := request.ResponseKind()
-		must(0, response.ReadFrom(must(c.next())))
+		body := must(c.next())
+		// A flexible header ends with its tagged fields, of which no broker sends any.
+		if response.IsFlexible() && request.Key() != kmsg.ApiVersions.Int16() {
+			body = body[1:]
+		}
+		must(0, response.ReadFrom(body))
 		return response.(R)
 	}
 }
