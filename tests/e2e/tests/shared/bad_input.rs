@@ -140,7 +140,7 @@ fn a_stream_that_cannot_be_is_refused_or_waits() -> Result<()> {
             "a b",
             "заказы",
             "",
-            ".hidden",
+            "..",
             "a\u{0}b",
             &"x".repeat(256),
         ] {
