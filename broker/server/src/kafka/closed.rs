@@ -28,7 +28,7 @@ pub(super) enum Closed {
     )]
     Unreachable(String, io::Error),
     #[error(
-        "relayed connections take half of the broker's TCP sockets; unless these connections never log in, spread clients over all brokers, add brokers, or raise memory_budget"
+        "relayed connections take half of the broker's TCP sockets; spread clients over all brokers, add brokers, or raise memory_budget"
     )]
     TooManyRelays,
     #[error("{0}")]
