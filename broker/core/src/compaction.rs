@@ -7,8 +7,8 @@
 mod backlog;
 mod cursor;
 mod keys;
+mod log_start_offsets;
 mod marks;
-mod removals;
 mod round;
 mod runs;
 mod snapshot;
@@ -17,7 +17,7 @@ mod times;
 
 pub use backlog::{Backlog, PublishCredit};
 pub use cursor::{Plan, SnapshotCursor};
-pub use removals::Removals;
+pub use log_start_offsets::LogStartOffsets;
 pub use round::{PartialSnapshot, Round, RoundFailure, RoundSettings, UnfinishedSnapshot};
 pub use runs::{cut_history, empty as empty_delivery, split_into_runs};
 pub use snapshot::Snapshot;

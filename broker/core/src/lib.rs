@@ -77,7 +77,7 @@ mod timestamp_index;
 
 pub use attach::{Attach, AttachError};
 pub use compaction::{
-    Backlog, PART_KEY, PART_OVERHEAD_BYTES, PartialSnapshot, Plan, PublishCredit, Removals, Round,
+    Backlog, LogStartOffsets, PART_KEY, PART_OVERHEAD_BYTES, PartialSnapshot, Plan, PublishCredit, Round,
     RoundFailure, RoundSettings, Snapshot, SnapshotCursor, UnfinishedSnapshot, cut_history, empty_delivery,
     split_into_runs,
 };

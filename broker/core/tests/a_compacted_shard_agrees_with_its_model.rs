@@ -9,8 +9,8 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
 use bytes::BytesMut;
 use felix_core::{
-    Delivery, Effect, Plan, PublisherId, Removals, Round, RoundFailure, RoundSettings, Shard, Snapshot,
-    SnapshotCursor, UnfinishedSnapshot, cut_history, split_into_runs,
+    Delivery, Effect, LogStartOffsets, Plan, PublisherId, Round, RoundFailure, RoundSettings, Shard,
+    Snapshot, SnapshotCursor, UnfinishedSnapshot, cut_history, split_into_runs,
 };
 use felix_wire::{
     Batch, BatchBuilder, Gap, GapReason, Header, IncomingBatch, Lost, Nanos, Offset, ProducerEpoch,
@@ -477,17 +477,21 @@ fn deletions_expire_after_their_time_unless_no_record_follows() {
 #[test]
 fn a_deletion_outlasts_its_value_although_the_first_round_comes_late() {
     let mut world = World::new(1000, 140, true);
-    let mut removals = Removals::default();
+    let mut log_start_offsets = LogStartOffsets::default();
     let history = Duration::from_nanos(2);
     world.publish(&[(0, false), (0, true)]);
     // The first round removes the value, and the deletion has to stay for 8 ns from then on.
     for (pause, records) in [(100, 2), (0, 2), (5, 2), (0, 1)] {
         world.settings.now.0 += pause;
         world.publish(&[(1, false)]);
-        world.settings.keeps_deletions_from =
-            removals.keeps_deletions_from(&world.snapshot(), DELETION_RETENTION, history, world.settings.now);
+        world.settings.keeps_deletions_from = log_start_offsets.keeps_deletions_from(
+            &world.snapshot(),
+            DELETION_RETENTION,
+            history,
+            world.settings.now,
+        );
         world.run_round();
-        removals.note(world.first, world.settings.now);
+        log_start_offsets.note(world.first, world.settings.now);
         assert_eq!(records_of_snapshot(&world), records, "{:?}", world.settings.now);
     }
 }

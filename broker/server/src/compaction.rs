@@ -12,7 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use felix_core::{Backlog, Removals, UnfinishedSnapshot};
+use felix_core::{Backlog, LogStartOffsets, UnfinishedSnapshot};
 use felix_log::ShardState;
 use felix_wire::{Incarnation, Nanos, Offset};
 use tokio::time::timeout;
@@ -41,7 +41,7 @@ struct CompactedShard {
     meter: BacklogMeter,
     /// `None` while the log cannot be read.
     backlog: Option<Backlog>,
-    removals: Removals,
+    log_start_offsets: LogStartOffsets,
     schedule: Schedule,
     unfinished: Option<UnfinishedSnapshot>,
 }
@@ -241,7 +241,7 @@ impl CompactedShard {
             shard,
             meter: BacklogMeter::default(),
             backlog: None,
-            removals: Removals::default(),
+            log_start_offsets: LogStartOffsets::default(),
             schedule: Schedule::default(),
             unfinished: None,
         }
@@ -250,16 +250,17 @@ impl CompactedShard {
     async fn measure(&mut self, context: &BrokerContext) {
         self.backlog = self.meter.measure(context, &self.shard).await;
         if let Some(log) = self.shard.disk_log().filter(|_| self.backlog.is_some()) {
-            self.removals.note(log.first_offset(), context.clock.now());
+            self.log_start_offsets
+                .note(log.first_offset(), context.clock.now());
         }
     }
 
-    /// See [`Removals::keeps_deletions_from`]. `None` if the shard has no snapshot, or cannot be read.
+    /// See [`LogStartOffsets::keeps_deletions_from`]. `None` if the shard has no snapshot, or cannot be read.
     fn keeps_deletions_from(&self, retention: Duration, now: Nanos) -> Option<Offset> {
         let snapshot = self.shard.snapshot().ok()??;
         let history = self.shard.disk_log()?.retention().age;
         Some(
-            self.removals
+            self.log_start_offsets
                 .keeps_deletions_from(&snapshot, retention, history, now),
         )
     }

@@ -26,7 +26,7 @@ pub(crate) struct Section {
 
 /// Why the backup of a restored shard lacks the records of its origin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Absence {
+pub(super) enum MissingReason {
     /// The shard has lost them with its volume.
     Lost,
     /// The shard has removed later records. After retention these would be gone too. But a deletion does not cover lost records, and a
@@ -82,14 +82,19 @@ impl History {
     /// The shards whose backup lacks the records of the `former` stream, although retention has not removed those. `entry` is one of
     /// `backups`.
     pub(super) fn lost_shards(&self, backups: &Backups, entry: &Entry, former: &Entry) -> Vec<usize> {
-        let absent = self.absences(backups, entry, former).into_iter();
+        let absent = self.missing_records(backups, entry, former).into_iter();
         absent
-            .filter_map(|(number, absence)| (absence == Absence::Lost).then_some(number))
+            .filter_map(|(number, reason)| (reason == MissingReason::Lost).then_some(number))
             .collect()
     }
 
     /// Like [`Self::lost_shards`], but also those for which it is unknown whether retention has removed the records.
-    pub(super) fn absences(&self, backups: &Backups, entry: &Entry, former: &Entry) -> Vec<(usize, Absence)> {
+    pub(super) fn missing_records(
+        &self,
+        backups: &Backups,
+        entry: &Entry,
+        former: &Entry,
+    ) -> Vec<(usize, MissingReason)> {
         let now = self
             .until
             .map_or(backups.steady_time, |until| until.min(backups.steady_time));
@@ -106,12 +111,12 @@ impl History {
             if former.bytes == 0 || has_had_them || is_full || entry.has_expired(former.last_time(), now) {
                 continue;
             }
-            let absence = if has_removed_later_ones {
-                Absence::LostOrRemoved
+            let reason = if has_removed_later_ones {
+                MissingReason::LostOrRemoved
             } else {
-                Absence::Lost
+                MissingReason::Lost
             };
-            absent.push((number, absence));
+            absent.push((number, reason));
         }
         absent
     }

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 
 use super::{
     history::{Backups, History},
-    origins::{Absence, Section},
+    origins::{MissingReason, Section},
 };
 use crate::{
     Error,
@@ -48,10 +48,10 @@ impl History {
         };
         point.sections = self.join(backups, &mut point.entry);
         if let Some(origin) = self.origin_of(backups.incarnation()) {
-            for (number, absence) in self.absences(backups, &point.entry, &self.joined(origin)) {
-                let lack = match absence {
-                    Absence::Lost => "may lack the records that it was restored with",
-                    Absence::LostOrRemoved => {
+            for (number, reason) in self.missing_records(backups, &point.entry, &self.joined(origin)) {
+                let lack = match reason {
+                    MissingReason::Lost => "may lack the records that it was restored with",
+                    MissingReason::LostOrRemoved => {
                         "lacks the records that it was restored with, which it may have lost before later ones were deleted"
                     }
                 };

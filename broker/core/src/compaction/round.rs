@@ -49,7 +49,7 @@ pub struct RoundSettings {
     pub seed: [u8; 16],
     /// Deletions expire at this age. `None` keeps them for ever.
     pub deletion_retention: Option<Duration>,
-    /// The deletions from this offset on stay whatever their age; see [`Removals`](super::Removals).
+    /// The deletions from this offset on stay whatever their age; see [`LogStartOffsets`](super::LogStartOffsets).
     pub keeps_deletions_from: Offset,
     /// When the round begins.
     pub now: Nanos,

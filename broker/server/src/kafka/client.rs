@@ -15,7 +15,7 @@ use super::{
     context::KafkaContext,
     external::{
         External,
-        misdirected::{self, Misdirected},
+        wrong_broker::{self, WrongBrokerRequests},
     },
     fetch::CaughtUpPartitions,
     produce::Publishers,
@@ -55,7 +55,7 @@ pub(super) struct Client {
     pub(super) id: String,
     pub(super) publishers: Publishers,
     pub(super) caught_up: CaughtUpPartitions,
-    pub(super) misdirected: Misdirected,
+    pub(super) wrong_broker: WrongBrokerRequests,
     /// A right is checked at its first use, and from then on by the session's review, as over QUIC.
     grants: Mutex<HashMap<(Incarnation, Action), Granted>>,
 }
@@ -92,7 +92,7 @@ impl Client {
             id,
             publishers: Publishers::default(),
             caught_up: CaughtUpPartitions::default(),
-            misdirected: Misdirected::default(),
+            wrong_broker: WrongBrokerRequests::default(),
             grants: Mutex::default(),
         })
     }
@@ -134,7 +134,7 @@ impl Client {
         let id = ShardId(index.cast_unsigned());
         let shard = find_shard(&stream, id).inspect_err(|refused| {
             if refused.refusal.code == felix_wire::ErrorCode::NotLeader {
-                misdirected::note(self);
+                wrong_broker::note(self);
             }
         })?;
         time::timeout_at(deadline, shard.recovered())

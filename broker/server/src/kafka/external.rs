@@ -3,8 +3,8 @@
 
 mod hello;
 mod introduction;
-pub(super) mod misdirected;
 mod relay;
+pub(super) mod wrong_broker;
 
 use std::net::{IpAddr, SocketAddr};
 

@@ -19,7 +19,7 @@ use felix_kafka::{
     },
 };
 
-use super::{brokers, client::Client, external::misdirected};
+use super::{brokers, client::Client, external::wrong_broker};
 use crate::{
     base::request_error::RequestError,
     service::coordinator::{LoadedGroups, home},
@@ -30,7 +30,7 @@ fn loaded_for(client: &Client, group_id: &str) -> Result<Arc<LoadedGroups>, Erro
     groups::check_group_id(group_id)?;
     client.context.coordinator.loaded().inspect_err(|error| {
         if *error == ErrorCode::NotCoordinator {
-            misdirected::note(client);
+            wrong_broker::note(client);
         }
     })
 }

@@ -16,9 +16,9 @@ const MAX_RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 /// The first and the last of a connection's latest series of requests that were meant for another broker.
 #[derive(Default)]
-pub(in crate::kafka) struct Misdirected(Mutex<Option<(Instant, Instant)>>);
+pub(in crate::kafka) struct WrongBrokerRequests(Mutex<Option<(Instant, Instant)>>);
 
-impl Misdirected {
+impl WrongBrokerRequests {
     /// Records such a request, and returns whether the client is stuck. A client that has named this broker may only have old metadata.
     fn record(&self, names_this_broker: bool, now: Instant) -> bool {
         let mut series = self.0.lock();
@@ -37,7 +37,7 @@ pub(in crate::kafka) fn note(client: &Client) {
     let (asked, _) = &client.peer.connected_to;
     let (own_label, domain) = split_name(&external.own.host);
     let names_this_broker = split_name(asked).0 == own_label;
-    if client.misdirected.record(names_this_broker, Instant::now()) {
+    if client.wrong_broker.record(names_this_broker, Instant::now()) {
         let address = client.peer.socket.address;
         client.context.warn(
             "server_name",
@@ -55,9 +55,9 @@ mod tests {
     #[test]
     fn a_client_that_names_this_broker_is_stuck_only_if_it_keeps_asking() {
         let start = Instant::now();
-        assert!(Misdirected::default().record(false, start));
-        let misdirected = Misdirected::default();
-        let is_stuck = |second| misdirected.record(true, start + Duration::from_secs(second));
+        assert!(WrongBrokerRequests::default().record(false, start));
+        let wrong_broker = WrongBrokerRequests::default();
+        let is_stuck = |second| wrong_broker.record(true, start + Duration::from_secs(second));
         assert_eq!([0, 1, 60, 69, 78].map(is_stuck), [false; 5]);
         assert!(is_stuck(80));
     }

@@ -1,4 +1,4 @@
-//! [`Removals`]: when the offsets of a shard have left its full history, which decides how long its deletions have to stay.
+//! [`LogStartOffsets`]: when the offsets of a shard have left its full history, which decides how long its deletions have to stay.
 //!
 //! A deleted value is served until retention removes its deletion from the log. That waits for a round, so in a quiet shard it may
 //! be long after the history's age. A reader that has just got the value still needs time to reach the deletion.
@@ -13,9 +13,9 @@ use super::times::{MAX_TIMES, Times};
 
 /// The first offsets of a log that a leader has seen in its term, each with the time at which it saw it first.
 #[derive(Clone, Debug, Default)]
-pub struct Removals(Times);
+pub struct LogStartOffsets(Times);
 
-impl Removals {
+impl LogStartOffsets {
     /// The log begins at `first` now.
     pub fn note(&mut self, first: Offset, now: Nanos) {
         self.0.add(first, now);
@@ -53,11 +53,11 @@ mod tests {
     }
 
     /// The offsets below 10 were appended in hour 1, and the history lasts an hour.
-    fn kept_from(removals: &Removals, retention_hours: u64, hour: u64) -> u64 {
+    fn kept_from(log_start_offsets: &LogStartOffsets, retention_hours: u64, hour: u64) -> u64 {
         let mut snapshot = Snapshot::default();
         snapshot.times.add(Offset(10), at(1));
         let [retention, history] = [retention_hours, 1].map(|hours| Duration::from_secs(hours * HOUR));
-        removals
+        log_start_offsets
             .keeps_deletions_from(&snapshot, retention, history, at(hour))
             .0
     }
@@ -65,11 +65,11 @@ mod tests {
     #[test]
     fn the_time_counts_from_the_removal_however_late_that_is() {
         for removed in [2, 25, 100] {
-            let mut removals = Removals::default();
-            removals.note(Offset(0), at(0));
-            assert_eq!(kept_from(&removals, 3, removed), 0);
-            (removed..=removed + 1).for_each(|hour| removals.note(Offset(10), at(hour)));
-            let kept = [1, 2].map(|later| kept_from(&removals, 3, removed + later));
+            let mut log_start_offsets = LogStartOffsets::default();
+            log_start_offsets.note(Offset(0), at(0));
+            assert_eq!(kept_from(&log_start_offsets, 3, removed), 0);
+            (removed..=removed + 1).for_each(|hour| log_start_offsets.note(Offset(10), at(hour)));
+            let kept = [1, 2].map(|later| kept_from(&log_start_offsets, 3, removed + later));
             assert_eq!(kept, [0, 10], "{removed}");
         }
     }
@@ -77,15 +77,15 @@ mod tests {
     #[test]
     fn restarts_keep_a_deletion_for_at_most_a_day_longer() {
         let after_restart = |hour| {
-            let mut removals = Removals::default();
-            removals.note(Offset(10), at(hour));
-            kept_from(&removals, 3, hour)
+            let mut log_start_offsets = LogStartOffsets::default();
+            log_start_offsets.note(Offset(10), at(hour));
+            kept_from(&log_start_offsets, 3, hour)
         };
         assert_eq!([27, 28].map(after_restart), [0, 10]);
     }
 
     #[test]
     fn a_retention_within_the_history_counts_only_from_the_append() {
-        assert_eq!(kept_from(&Removals::default(), 1, 2), u64::MAX);
+        assert_eq!(kept_from(&LogStartOffsets::default(), 1, 2), u64::MAX);
     }
 }
