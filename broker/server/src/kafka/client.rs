@@ -12,7 +12,7 @@ use super::{
     context::KafkaContext,
     external::{
         External,
-        misdirected::{self, Misdirected},
+        wrong_broker::{self, WrongBrokerRequests},
     },
     fetch::CaughtUpPartitions,
     produce::Publishers,
@@ -54,7 +54,7 @@ pub(super) struct Client {
     pub(super) id: String,
     pub(super) publishers: Publishers,
     pub(super) caught_up: CaughtUpPartitions,
-    pub(super) misdirected: Misdirected,
+    pub(super) wrong_broker: WrongBrokerRequests,
     /// A right is checked at its first use, and from then on by the session's review, as over QUIC.
     grants: Cache<(Incarnation, Action), Granted>,
 }
@@ -90,7 +90,7 @@ impl Client {
             id,
             publishers: Publishers::new(),
             caught_up: CaughtUpPartitions::default(),
-            misdirected: Misdirected::default(),
+            wrong_broker: WrongBrokerRequests::default(),
             grants: Cache::new(OWN_GRANTS, GRANT_BYTES),
         })
     }
@@ -130,7 +130,7 @@ impl Client {
         let id = ShardId(index.cast_unsigned());
         let shard = find_shard(&stream, id).inspect_err(|refused| {
             if refused.refusal.code == felix_wire::ErrorCode::NotLeader {
-                misdirected::note(self);
+                wrong_broker::note(self);
             }
         })?;
         time::timeout_at(deadline, shard.recovered())
