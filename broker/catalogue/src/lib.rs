@@ -18,11 +18,11 @@ pub use catalogue::{
     Restore, RestoreRefusal, RestoredShard, ShardEntry, ShardRef, StreamEntry, TopicExtras, UpgradeError,
     ZONE_GRAMMAR, is_zone, kafka_node_id,
 };
-pub use felix_fields::{Release, Requirement};
+pub use felix_fields::{MAX_AGE_SECONDS, Release, Requirement};
 pub use file::{FileStore, OpenError};
 pub use reserve::{RESERVE_FILE, refill_reserve, with_reserve};
 pub use spec::{
-    Compaction, MAX_AGE_SECONDS, MAX_DEDUPLICATION_WINDOW, MAX_RING_BYTES, MAX_SHARDS, MIN_AGE_SECONDS,
+    Compaction, MAX_DEDUPLICATION_WINDOW, MAX_RING_BYTES, MAX_SHARDS, MIN_AGE_SECONDS,
     MIN_RETENTION_BYTES, MIN_RING_BYTES, MIN_WINDOW_BYTES, OverloadPolicy, Partitioner, RetentionSpec,
     SlowSubscriberPolicy, SlowSubscriberSpec, SpecError, StreamClass, StreamSpec,
 };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use felix_access::Rule;
-use felix_fields::{Requirement, STREAM_FIELDS};
+use felix_fields::{MAX_AGE_SECONDS, Requirement, STREAM_FIELDS};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -27,8 +27,6 @@ const DEFAULT_COMPACTED_AGE_SECONDS: u64 = 60 * 60;
 pub const MIN_AGE_SECONDS: u64 = 60;
 /// Smallest limit on the bytes of a shard, for the same reason.
 pub const MIN_RETENTION_BYTES: u64 = 1024 * 1024;
-/// Longest retention in seconds.
-pub const MAX_AGE_SECONDS: u64 = 36_600 * DAY_SECONDS;
 /// A lower rate is more likely a mistaken unit than intended.
 const MIN_PUBLISH_BYTES_PER_SECOND: u64 = 1024;
 

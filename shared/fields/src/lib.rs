@@ -9,4 +9,4 @@ mod stream;
 
 pub use field::{Field, Kind};
 pub use release::{Release, Requirement};
-pub use stream::STREAM_FIELDS;
+pub use stream::{MAX_AGE_SECONDS, STREAM_FIELDS};

@@ -2,6 +2,9 @@
 
 use crate::{Field, Kind, Release, Requirement};
 
+/// Longest retention in seconds: a hundred leap years.
+pub const MAX_AGE_SECONDS: u64 = 36_600 * 24 * 60 * 60;
+
 /// Every field of a stream's spec, in the order in which messages list them.
 pub const STREAM_FIELDS: &[Field] = &[
     Field::new("spec.class", Kind::Word { default: "memory" })
