@@ -22,7 +22,7 @@ pub use felix_fields::{MAX_AGE_SECONDS, Release, Requirement};
 pub use file::{FileStore, OpenError};
 pub use reserve::{RESERVE_FILE, refill_reserve, with_reserve};
 pub use spec::{
-    Compaction, MAX_DEDUPLICATION_WINDOW, MAX_RING_BYTES, MAX_SHARDS, MIN_AGE_SECONDS,
+    Compaction, Compression, MAX_DEDUPLICATION_WINDOW, MAX_RING_BYTES, MAX_SHARDS, MIN_AGE_SECONDS,
     MIN_RETENTION_BYTES, MIN_RING_BYTES, MIN_WINDOW_BYTES, OverloadPolicy, Partitioner, RetentionSpec,
     SlowSubscriberPolicy, SlowSubscriberSpec, SpecError, StreamClass, StreamSpec,
 };

@@ -64,6 +64,35 @@ pub enum Partitioner {
     Kafka,
 }
 
+/// How the publishers of a stream compress their batches.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase", try_from = "Option<String>")]
+pub enum Compression {
+    /// They do not compress.
+    #[default]
+    None,
+    /// Zstandard, which saves more bytes.
+    Zstd,
+    /// LZ4, which takes less processor time.
+    Lz4,
+}
+
+impl TryFrom<Option<String>> for Compression {
+    type Error = String;
+
+    fn try_from(word: Option<String>) -> Result<Self, String> {
+        let word = word.as_deref().unwrap_or("none");
+        match word.trim().to_ascii_lowercase().as_str() {
+            "none" => Ok(Self::None),
+            "zstd" => Ok(Self::Zstd),
+            "lz4" => Ok(Self::Lz4),
+            _ => Err(format!(
+                "compression `{word:.40}` is unknown; use zstd, lz4 or none"
+            )),
+        }
+    }
+}
+
 /// What a durable stream keeps. Old records are removed when either limit is reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
@@ -184,6 +213,9 @@ pub struct StreamSpec {
     /// How many ids of records each shard remembers, 1 to [`MAX_DEDUPLICATION_WINDOW`]. With `None`, records with an id are refused.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deduplication_window: Option<u32>,
+    /// How publishers compress. Stored batches keep their codec when it changes.
+    #[serde(skip_serializing_if = "crate::catalogue::is_default")]
+    pub compression: Compression,
 }
 
 impl Default for StreamSpec {
@@ -200,6 +232,7 @@ impl Default for StreamSpec {
             access: None,
             publish_bytes_per_second: None,
             deduplication_window: None,
+            compression: Compression::None,
         }
     }
 }
@@ -300,6 +333,10 @@ impl StreamSpec {
                 "is {seconds}, must be 1 to {MAX_AGE_SECONDS}; leave it out to keep deletions for ever"
             );
             return invalid("spec.compaction.deletionRetentionSeconds", message);
+        }
+        if self.compaction.is_some() && self.compression != Compression::None {
+            let message = "is not for compacted streams, whose records stay plain; leave it out";
+            return invalid("spec.compression", message);
         }
         check_at_least("spec.retention.bytes", bytes, MIN_RETENTION_BYTES)
     }
@@ -404,6 +441,9 @@ mod tests {
                 Some("spec.compaction.deletionRetentionSeconds"),
             ),
             (r#""ringBytes":65536"#, None),
+            (r#""compression":"zstd""#, None),
+            (r#""compaction":{},"compression":"none""#, None),
+            (r#""compaction":{},"compression":"lz4""#, Some("spec.compression")),
             (r#""retention":{"ageSeconds":60,"bytes":1048576}"#, None),
             (
                 r#""retention":{"ageSeconds":59}"#,
@@ -427,6 +467,19 @@ mod tests {
         ] {
             assert_eq!(refused("durable", rest), field, "{rest}");
         }
+    }
+
+    #[test]
+    fn compression_is_read_as_people_write_it_and_needs_its_release_only_when_it_is_on() {
+        let read = |word: &str| serde_json::from_str::<StreamSpec>(&format!(r#"{{"compression":{word}}}"#));
+        let lz4 = read(r#"" LZ4""#).unwrap();
+        assert_eq!(json!(lz4)["compression"], "lz4");
+        assert_eq!(lz4.requirements(), [Requirement::COMPRESSION]);
+        for off in [r#""None""#, "null"] {
+            assert_eq!(read(off).unwrap().requirements(), []);
+        }
+        let error = read(r#""gzip""#).unwrap_err().to_string();
+        assert!(error.contains("use zstd, lz4 or none"), "{error}");
     }
 
     #[test]

@@ -43,6 +43,10 @@ pub const STREAM_FIELDS: &[Field] = &[
             "streams with a deduplicationWindow",
             Release::V0_4,
         )),
+    Field::new("spec.compression", Kind::Word { default: "none" })
+        .flag("--compression")
+        .heading("COMPRESSION")
+        .needs(Requirement::COMPRESSION),
     Field::new("spec.slowSubscriber.allowBlock", Kind::Switch).flag("--allow-block"),
     Field::new("spec.slowSubscriber.policy", Kind::Word { default: "drop_new" }).flag("--policy"),
     Field::new("spec.slowSubscriber.windowBytes", Kind::Bytes).flag("--window-bytes"),
