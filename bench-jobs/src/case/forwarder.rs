@@ -83,6 +83,7 @@ async fn serve_stream(mut send: SendStream, mut recv: RecvStream, hub: Hub) -> a
                 knows_ids: false,
                 deduplication_window: 0,
                 retention_seconds: 0,
+                compression: None,
             });
             send.write_chunk(encode(&opened)).await?;
             publisher(send, recv, buffer, hub).await

@@ -1,4 +1,4 @@
-//! Turns a subscription's frames into deliveries: it verifies batches, yields their records as slices, and advances the cursor.
+//! Turns a subscription's frames into deliveries: it verifies and unpacks batches, yields their records as slices, and advances the cursor.
 //! It is pure.
 
 use bytes::Bytes;
@@ -112,7 +112,7 @@ impl Inbox {
         }
         let batch = Batch::check(std::mem::take(&mut deliver.batch)).map_err(SubscribeError::damaged)?;
         if !batch.is_control() {
-            self.reading = Some(ReceivedBatch::new(self.shard, batch, &deliver));
+            self.reading = Some(ReceivedBatch::new(self.shard, batch, &deliver)?);
         }
         Ok(())
     }

@@ -12,12 +12,12 @@ mod tests;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use felix_wire::{
-    BatchBuilder, ErrorCode, Incarnation, MAX_UNACKED_BATCHES, Origin, ProducerEpoch, ProducerId, PushError,
-    SealedBatch, Sequence, ShardId,
+    BatchBuilder, Compression, ErrorCode, FRAME_HEAD_LEN, Incarnation, MAX_UNACKED_BATCHES, Origin,
+    ProducerEpoch, ProducerId, PushError, SealedBatch, Sequence, ShardId,
 };
 
 use crate::ack::{Ack, BatchAck, UnreportedFailures};
@@ -27,7 +27,7 @@ use decision::Progress;
 use pacing::Pacing;
 pub(crate) use retry::{LINGER_DIVISOR, Next};
 
-/// The limits of one shard's outbox.
+/// The limits of one shard's outbox. They count bytes before compression.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     /// Maximum size of a batch that the outbox forms from single records, in bytes, header included. The stream's limit may be
@@ -43,6 +43,8 @@ pub(crate) struct Limits {
     pub(crate) buffer_bytes: usize,
     /// Maximum size of a record that the broker accepts, in bytes of key, headers and value.
     pub(crate) record_bytes: usize,
+    /// How long the open batch waits for further records, although it could be sent.
+    pub(crate) linger: Duration,
 }
 
 /// The minimum initial size of a batch's buffer, in bytes. It is also the space that is added to the size of a large record.
@@ -63,11 +65,15 @@ struct Open {
     ack: Arc<BatchAck>,
     /// When its first record was pushed.
     since: Instant,
+    /// Whether it still waits for [`Limits::linger`] to pass.
+    is_lingering: bool,
 }
 
 /// A batch that accepts no more records, and waits for the broker's answer.
 struct Sealed {
     batch: SealedBatch,
+    /// The size of its frame before compression. Its buffer keeps that size.
+    plain_bytes: usize,
     ack: Arc<BatchAck>,
     /// When its delivery timeout began, which is usually when its first record was pushed.
     since: Instant,
@@ -95,13 +101,15 @@ pub(crate) struct Outbox {
     /// The incarnation of the stream that batches are sent to.
     incarnation: Incarnation,
     limits: Limits,
+    /// How the next batches are compressed. Sealed ones do not change, because a retry repeats their bytes.
+    compression: Option<Compression>,
     pacing: Pacing,
     open: Option<Open>,
     /// The sealed batches in order; at most [`MAX_UNACKED_BATCHES`].
     sealed: VecDeque<Sealed>,
     /// The frames of the last sealed batches that are not yet written to QUIC. The first one may be partly written.
     unwritten: VecDeque<Bytes>,
-    /// The size of all sealed batches.
+    /// The size of all sealed batches before compression. With compressed sizes, batches would leave early and compress badly.
     sealed_bytes: usize,
     /// The number of batches that were answered or given up. Batches complete in order.
     completed: u64,
@@ -132,6 +140,7 @@ impl Outbox {
             answered: Sequence(0),
             incarnation,
             limits,
+            compression: None,
             pacing: Pacing::default(),
             open: None,
             sealed: VecDeque::new(),
@@ -149,6 +158,11 @@ impl Outbox {
     pub(crate) fn adopt_limits(&mut self, batch_bytes: u32, record_bytes: u32) {
         self.limits.sealed_bytes = batch_bytes as usize;
         self.limits.record_bytes = record_bytes as usize;
+    }
+
+    /// Adopts the stream's compression. Requests stay plain.
+    pub(crate) fn adopt_compression(&mut self, compression: Option<Compression>) {
+        self.compression = compression.filter(|_| self.pacing.request_timeout.is_none());
     }
 
     /// Maximum size of a batch that the outbox forms from single records, in bytes.
@@ -232,6 +246,7 @@ impl Outbox {
                 builder,
                 ack: self.batch_ack(),
                 since: now(),
+                is_lingering: !self.limits.linger.is_zero(),
             });
         }
         let Some(open) = self.open.as_mut() else {
@@ -284,12 +299,13 @@ impl Outbox {
             builder,
             ack: ack.clone(),
             since: now,
+            is_lingering: false,
         });
         self.seal()?;
         Ok(Ack::new(ack, 0, records))
     }
 
-    /// Whether the open batch should be sent now, because few bytes are unacknowledged or the batch is full.
+    /// Whether the open batch should be sent now, because it is full, or has lingered and few bytes are unacknowledged.
     pub(crate) fn is_due(&self) -> bool {
         // At the rate limit an early batch would not arrive earlier, and its header would use up the limit.
         let little = if self.pacing.is_throttled {
@@ -299,7 +315,14 @@ impl Outbox {
         };
         self.open
             .as_ref()
-            .is_some_and(|open| little || self.is_full(open, 0))
+            .is_some_and(|open| (little && !open.is_lingering) || self.is_full(open, 0))
+    }
+
+    /// Lets the open batch leave without waiting for further records. Returns whether it was waiting.
+    pub(crate) fn end_linger(&mut self) -> bool {
+        self.open
+            .as_mut()
+            .is_some_and(|open| std::mem::take(&mut open.is_lingering))
     }
 
     /// Seals the open batch if it should be sent now. Returns whether it was sealed.
@@ -328,17 +351,19 @@ impl Outbox {
         let Some(open) = self.open.take() else {
             return Ok(());
         };
-        let Some(batch) = open.builder.seal(origin) else {
+        let plain_bytes = FRAME_HEAD_LEN + open.builder.len();
+        let Some(batch) = felix_compression::seal(open.builder, origin, self.compression) else {
             return Ok(());
         };
         self.next_sequence = self.next_sequence.plus(batch.records().into());
-        self.sealed_bytes += batch.frame().len();
+        self.sealed_bytes += plain_bytes;
         // The next buffer is a quarter larger than this batch. So buffers grow with the load, and shrink with it.
-        let usual = (batch.frame().len() * 5 / 4).min(self.limits.sealed_bytes);
+        let usual = (plain_bytes * 5 / 4).min(self.limits.sealed_bytes);
         self.usual_bytes = usual.max(BUFFER_FIRST);
         self.unwritten.push_back(batch.frame().clone());
         self.sealed.push_back(Sealed {
             batch,
+            plain_bytes,
             ack: open.ack,
             since: open.since,
             progress: Progress::Held,

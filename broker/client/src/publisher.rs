@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use felix_wire::{
-    BatchBuilder, HEADER_LEN, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, Nanos, Partitioner, ProducerId, PushError,
-    ShardId, StreamName,
+    BatchBuilder, Compression, HEADER_LEN, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, Nanos, Partitioner,
+    ProducerId, PushError, ShardId, StreamName,
 };
 use tokio::sync::oneshot;
 
@@ -56,6 +56,7 @@ impl PublisherBuilder {
                 buffer_bytes: BUFFER_BYTES,
                 // The broker reports its actual limit when the publisher is opened.
                 record_bytes: MAX_BATCH_BYTES - HEADER_LEN,
+                linger: Duration::ZERO,
             },
             request_timeout: None,
         }
@@ -74,7 +75,8 @@ impl PublisherBuilder {
         self
     }
 
-    /// Maximum size of an automatic batch, in bytes (256 KiB unless set). A larger record is sent in a batch of its own.
+    /// Maximum size of an automatic batch, in bytes before compression (256 KiB unless set). A larger record is sent in a batch
+    /// of its own.
     #[must_use]
     pub fn batch_bytes(mut self, bytes: usize) -> Self {
         self.limits.batch_bytes = bytes.clamp(HEADER_LEN + 1, MAX_BATCH_BYTES);
@@ -86,6 +88,17 @@ impl PublisherBuilder {
     #[must_use]
     pub fn buffer_bytes(mut self, bytes: usize) -> Self {
         self.limits.buffer_bytes = bytes.max(1);
+        self
+    }
+
+    /// How long an automatic batch waits for further records after its first one (not at all unless set). A few milliseconds
+    /// let a publisher with little load form batches that are large enough to be compressed.
+    ///
+    /// A full batch leaves at once, and so does one that [`flush`](Publisher::flush) or [`close`](Publisher::close) waits for.
+    /// No batch waits longer than a 32nd of the delivery timeout.
+    #[must_use]
+    pub fn linger(mut self, linger: Duration) -> Self {
+        self.limits.linger = linger;
         self
     }
 
@@ -323,7 +336,7 @@ impl Publisher {
             .collect();
         // Fix the targets of all shards now, so that records which are sent while the flush waits for one shard are not waited
         // for at the next.
-        let held: Vec<_> = shards.iter().map(|shard| shard.completed_with_all()).collect();
+        let held: Vec<_> = shards.iter().map(|shard| shard.begin_flush()).collect();
         for (shard, all) in shards.iter().zip(held) {
             shard.until_completed(all).await;
         }
@@ -349,6 +362,15 @@ impl Publisher {
     /// A stream that sheds refuses records with `RateLimited` instead.
     pub fn throttled(&self) -> Option<u64> {
         self.inner.shards.iter().find_map(|shard| shard.throttled())
+    }
+
+    /// The compression that the stream has asked for, for benchmarks.
+    #[doc(hidden)]
+    pub fn compression(&self) -> Option<Compression> {
+        self.inner
+            .shards
+            .iter()
+            .find_map(|shard| shard.limits()?.compression)
     }
 
     /// Accepts no more records, and waits for the outcome of all sent ones, as [`flush`](Self::flush) does.
@@ -611,7 +633,11 @@ mod tests {
         let bytes = BytesMut::from(&sealed.frame()[FRAME_HEAD_LEN..]);
         let batch = felix_wire::IncomingBatch::check(bytes, 100).unwrap();
         let batch = batch.stamp(&Stamp::default());
-        let times: Vec<_> = batch.records().map(|record| record.unwrap().timestamp).collect();
+        let times: Vec<_> = batch
+            .try_records()
+            .unwrap()
+            .map(|record| record.unwrap().timestamp)
+            .collect();
         assert_eq!(times[0], Nanos(5));
         assert!(times[1] >= before && times[1] <= first, "{times:?}");
         assert_eq!(times[2], times[1]);

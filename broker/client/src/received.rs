@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use felix_wire::{Batch, Deliver, Headers, Nanos, Offset, RecordCursor, Selection, ShardId};
+use felix_wire::{Batch, Deliver, Headers, Nanos, Offset, PlainBatch, RecordCursor, Selection, ShardId};
 
 use crate::error::SubscribeError;
 use crate::record::{Gap, Received, ReceivedHeaders};
@@ -30,7 +30,9 @@ pub struct ReceivedBatch {
 #[derive(Clone, Debug)]
 struct SelectedRecords {
     shard: ShardId,
-    batch: Batch,
+    batch: PlainBatch,
+    /// The batch as it was sent, if that was compressed. It is boxed so that plain batches stay small.
+    compressed: Option<Box<Batch>>,
     base: Offset,
     /// Only the records from `from` up to `to` are delivered.
     from: Offset,
@@ -66,15 +68,21 @@ pub struct ReceivedRef<'a> {
 }
 
 impl ReceivedBatch {
-    /// Wraps the batch of a deliver frame.
-    pub(crate) fn new(shard: ShardId, batch: Batch, deliver: &Deliver) -> Self {
+    /// Wraps the batch of a deliver frame, and unpacks it if it is compressed.
+    pub(crate) fn new(shard: ShardId, sent: Batch, deliver: &Deliver) -> Result<Self, SubscribeError> {
+        let (batch, compressed) = if sent.is_compressed() {
+            let batch = felix_compression::unpack(&sent).map_err(SubscribeError::damaged)?;
+            (batch, Some(Box::new(sent)))
+        } else {
+            (sent.into_plain().map_err(SubscribeError::damaged)?, None)
+        };
         let selected = match &deliver.selection {
             Selection::All => None,
             some @ Selection::Some(_) => some.indices().map(Iterator::collect),
         };
-        Self {
+        Ok(Self {
             state: ReadState {
-                records: RecordCursor::new(&batch.header()),
+                records: RecordCursor::new(&batch),
                 selected: selected.map(|indices| (indices, 0)),
             },
             selection: SelectedRecords {
@@ -83,15 +91,16 @@ impl ReceivedBatch {
                 from: deliver.from,
                 to: deliver.to,
                 batch,
+                compressed,
             },
-        }
+        })
     }
 
     /// Wraps a batch of which all records are delivered.
-    pub(crate) fn whole(shard: ShardId, batch: Batch) -> Self {
+    pub(crate) fn whole(shard: ShardId, batch: PlainBatch) -> Self {
         Self {
             state: ReadState {
-                records: RecordCursor::new(&batch.header()),
+                records: RecordCursor::new(&batch),
                 selected: None,
             },
             selection: SelectedRecords {
@@ -100,6 +109,7 @@ impl ReceivedBatch {
                 from: batch.base_offset(),
                 to: batch.next_offset(),
                 batch,
+                compressed: None,
             },
         }
     }
@@ -109,10 +119,13 @@ impl ReceivedBatch {
         self.selection.shard.0
     }
 
-    /// The whole batch as the broker stores it, for backups. It may have records that do not belong to the delivery.
+    /// The whole batch as the broker has sent it, for backups. It may be compressed, and have records that do not belong to the delivery.
     #[doc(hidden)]
     pub fn stored(&self) -> &Batch {
-        &self.selection.batch
+        self.selection
+            .compressed
+            .as_deref()
+            .unwrap_or(&self.selection.batch)
     }
 
     /// Its records in the order of their offsets. An error means that the batch is damaged, and is the last item.

@@ -2,7 +2,7 @@
 //!
 //! A record passes through no queue. The sender's own call appends it to the open batch. If no batch is in flight, the same call
 //! seals the batch and writes it to QUIC. Otherwise it wakes the task, which first lets all other tasks run once and then seals
-//! what they have appended. So concurrent senders share batches without a timer.
+//! what they have appended. So concurrent senders share batches without a timer. Only a publisher with a linger waits for one.
 
 mod replies;
 mod task;
@@ -16,7 +16,8 @@ use std::time::{Duration, Instant};
 
 use felix_quic::{SendStream, WriteError};
 use felix_wire::{
-    BatchBuilder, ErrorCode, Incarnation, Partitioner, ProducerId, PublishOpened, ShardId, StreamName,
+    BatchBuilder, Compression, ErrorCode, Incarnation, Partitioner, ProducerId, PublishOpened, ShardId,
+    StreamName,
 };
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
@@ -55,6 +56,7 @@ pub(crate) struct StreamLimits {
     /// The age within which a record has to be due.
     retention: Option<Duration>,
     pub(crate) deduplication_window: Option<u32>,
+    pub(crate) compression: Option<Compression>,
 }
 
 impl From<&PublishOpened> for StreamLimits {
@@ -66,6 +68,7 @@ impl From<&PublishOpened> for StreamLimits {
             record_bytes: opened.max_record_bytes,
             retention: (seconds > 0).then(|| Duration::from_secs(seconds)),
             deduplication_window: (ids > 0).then_some(ids),
+            compression: opened.compression,
         }
     }
 }
@@ -246,7 +249,7 @@ impl ShardPublisher {
         let ack = state
             .outbox
             .push_batch(batch, Instant::now())
-            .inspect_err(|_| state.has_waiting_senders = true)?;
+            .inspect_err(|_| state.note_waiting_sender())?;
         state.write_now();
         Ok(ack)
     }
@@ -296,12 +299,16 @@ impl ShardPublisher {
     pub(crate) fn close(&self) {
         let mut state = self.lock();
         state.closing = true;
+        state.outbox.end_linger();
         state.wake_task();
     }
 
-    /// The number of completed batches that is reached when all current batches have been answered or given up.
-    pub(crate) fn completed_with_all(&self) -> u64 {
-        self.lock().outbox.completed_with_all()
+    /// Ends the linger. Returns the number of completed batches that is reached when all current batches have been answered or
+    /// given up.
+    pub(crate) fn begin_flush(&self) -> u64 {
+        let mut state = self.lock();
+        state.end_linger();
+        state.outbox.completed_with_all()
     }
 
     /// Waits until this number of batches has been answered or given up, however much is sent meanwhile.
@@ -399,6 +406,7 @@ impl Drop for Task<'_> {
 impl State {
     fn adopt_limits(&mut self, limits: StreamLimits) {
         self.outbox.adopt_limits(limits.batch_bytes, limits.record_bytes);
+        self.outbox.adopt_compression(limits.compression);
         self.limits = Some(limits);
     }
 
@@ -423,14 +431,25 @@ impl State {
         let ack = self
             .outbox
             .push(record, Instant::now)
-            .inspect_err(|_| self.has_waiting_senders = true)?;
-        if self.stream.is_some() && self.outbox.nothing_in_flight() {
-            self.outbox.seal_due();
+            .inspect_err(|_| self.note_waiting_sender())?;
+        if self.stream.is_some() && self.outbox.nothing_in_flight() && self.outbox.seal_due() {
             self.write_now();
         } else {
             self.wake_task();
         }
         Ok(ack)
+    }
+
+    /// While a sender waits for space, no further record can join the open batch.
+    fn note_waiting_sender(&mut self) {
+        self.has_waiting_senders = true;
+        self.end_linger();
+    }
+
+    fn end_linger(&mut self) {
+        if self.outbox.end_linger() {
+            self.wake_task();
+        }
     }
 
     /// Whether a sender may try to send now.

@@ -87,7 +87,7 @@ impl ControlState for Deletions {
 
     fn apply(&mut self, batch: &Batch, tail: Offset) {
         if batch.control_key() == Some(KEY)
-            && let Some(Ok(record)) = batch.records().next()
+            && let Some(record) = batch.control_records().next()
             && let Some(deleted) = Deleted::decode(record.value)
             && self.last.below < deleted.below
             && deleted.below <= batch.base_offset()

@@ -132,11 +132,13 @@ impl Filters {
                     effects.push(Effect::WakeFilter(id));
                 }
             };
-            if entry.batch.is_loss() {
-                // The lost records may have had any key.
+            if entry.batch.is_loss() || entry.batch.is_compressed() {
+                // Lost and compressed records may have any key.
                 self.all.iter_mut().for_each(|(id, filter)| wake(*id, filter));
-            } else if !entry.batch.is_control() {
-                for key in entry.batch.records().filter_map(|record| record.ok()?.key) {
+            } else if !entry.batch.is_control()
+                && let Ok(records) = entry.batch.try_records()
+            {
+                for key in records.filter_map(|record| record.ok()?.key) {
                     self.index.take_matches(key, |id, index| {
                         let filter = self.all.get_mut(&id).expect("a removed filter leaves the index");
                         filter.indexed &= !(1 << index);

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::mem;
 use core::ops::Range;
 
-use felix_wire::{Batch, Cutter, Gap, KeyFilter, Lost, Offset, Record, Selection};
+use felix_wire::{Batch, Cutter, Gap, KeyFilter, Lost, Offset, PlainBatch, Record, Selection};
 
 use crate::cursor::Delivery;
 
@@ -114,6 +114,8 @@ fn matches(filter: &KeyFilter, batch: Batch, from: Offset) -> Option<Matches> {
     if batch.is_control() {
         return None;
     }
+    // UNPACK
+    let batch = batch.into_plain().expect("deliveries are unpacked");
     let base = batch.base_offset();
     // The index and the offset of each matching record.
     let mut matching = Vec::new();
@@ -131,12 +133,12 @@ fn matches(filter: &KeyFilter, batch: Batch, from: Offset) -> Option<Matches> {
     }
     let records = matching.len() as u64;
     let (batch, selection, is_cut) = if other_bytes == 0 {
-        (batch, Selection::All, false)
+        (batch.into_batch(), Selection::All, false)
     } else if matching_bytes < other_bytes {
         (cut(batch, &matching)?, Selection::All, true)
     } else {
         let indices = matching.iter().map(|(index, _)| *index);
-        (batch, Selection::of(indices), false)
+        (batch.into_batch(), Selection::of(indices), false)
     };
     Some(Matches {
         batch,
@@ -147,7 +149,7 @@ fn matches(filter: &KeyFilter, batch: Batch, from: Offset) -> Option<Matches> {
 }
 
 /// A batch with only these records; `None` if there are none.
-fn cut(batch: Batch, matching: &[(u32, Offset)]) -> Option<Batch> {
+fn cut(batch: PlainBatch, matching: &[(u32, Offset)]) -> Option<Batch> {
     let base = batch.base_offset();
     let range = matching.first()?.1..matching.last()?.1.plus(1);
     let mut offsets = matching.iter().map(|(_, offset)| *offset).peekable();

@@ -132,7 +132,7 @@ impl ControlState for Table {
 
     fn apply(&mut self, batch: &Batch, tail: Offset) {
         let at = batch.base_offset();
-        let records = batch.records().map_while(Result::ok);
+        let records = batch.control_records();
         for mut record in records.filter(|record| record.key == Some(KEY)) {
             self.written_to = batch.next_offset();
             while let Some((key, value)) = take_change(&mut record.value) {

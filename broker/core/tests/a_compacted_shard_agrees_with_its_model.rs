@@ -27,7 +27,8 @@ type Table = BTreeMap<Vec<u8>, (Offset, String)>;
 
 fn apply(table: &mut Table, batch: &Batch, offsets: Range<Offset>) {
     for record in batch
-        .records()
+        .try_records()
+        .unwrap()
         .map(Result::unwrap)
         .filter(|_| !batch.is_control())
     {
@@ -415,7 +416,7 @@ proptest! {
         changes in prop::collection::vec((any::<prop::sample::Index>(), prop_oneof![0..30_u64, any::<u64>()]), 1..4),
     ) {
         let world = with_deletions();
-        let last = world.history.last().unwrap().records().next().unwrap().unwrap();
+        let last = world.history.last().unwrap().try_records().unwrap().next().unwrap().unwrap();
         let mut numbers = last.value.as_chunks::<8>().0.to_vec();
         for (index, number) in changes {
             *index.get_mut(&mut numbers) = number.to_le_bytes();
@@ -636,10 +637,13 @@ fn records_whose_timestamps_are_far_apart_share_a_part() {
         .unwrap()
         .unwrap()
         .stamp(&Stamp::default());
-    let value = stored.records().next().unwrap().unwrap().value;
+    let value = stored.try_records().unwrap().next().unwrap().unwrap().value;
     IncomingBatch::check_compacted(BytesMut::from(value)).unwrap();
     let part = Batch::check(stored.bytes().slice_ref(value)).unwrap();
-    let times = part.records().map(|record| record.unwrap().timestamp);
+    let times = part
+        .try_records()
+        .unwrap()
+        .map(|record| record.unwrap().timestamp);
     assert_eq!(Vec::from_iter(times), Vec::from_iter((0..100).map(time)));
 }
 

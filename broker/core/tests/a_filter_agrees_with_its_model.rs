@@ -117,7 +117,12 @@ impl Subscriber {
 fn offsets(matches: &Matches) -> Vec<u64> {
     let batch = Batch::check(matches.batch.bytes().clone()).unwrap();
     let offset = |record: felix_wire::Record<'_>| record.offset(batch.base_offset()).0;
-    let all: Vec<u64> = batch.records().map(Result::unwrap).map(offset).collect();
+    let all: Vec<u64> = batch
+        .try_records()
+        .unwrap()
+        .map(Result::unwrap)
+        .map(offset)
+        .collect();
     match matches.selection.indices() {
         Some(indices) => indices.map(|index| all[index as usize]).collect(),
         None => all,

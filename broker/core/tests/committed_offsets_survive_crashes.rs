@@ -278,7 +278,7 @@ fn the_stored_bytes_are_those_of_the_manual() {
     world.take_over(&name(7)).unwrap();
     world.sync();
     let entry = [b"\x02n7".to_vec(), numbers(&[1, 4, 1])].concat();
-    let record = world.log[2].records().next().unwrap().unwrap();
+    let record = world.log[2].try_records().unwrap().next().unwrap().unwrap();
     assert_eq!((record.key.unwrap(), record.value), (&b"names"[..], &entry[..]));
     let section = [
         vec![2, 0, 0, 0, 52, 0, 0, 0],

@@ -63,13 +63,20 @@ fn store(kafka_record: &[u8], limits: BatchLimits) -> Result<Batch, ErrorCode> {
 
 fn fetch(batch: &Batch) -> Vec<u8> {
     let mut out = Vec::new();
-    append_batch(&mut out, batch, Offset::ZERO, 0).unwrap();
+    append_batch(&mut out, &batch.to_plain().unwrap(), Offset::ZERO, 0).unwrap();
     out.split_off(HEADER_LEN)
 }
 
 /// What Felix's readers see.
 fn stored_headers(batch: &Batch) -> Vec<Header<'_>> {
-    batch.records().next().unwrap().unwrap().headers.collect()
+    batch
+        .try_records()
+        .unwrap()
+        .next()
+        .unwrap()
+        .unwrap()
+        .headers
+        .collect()
 }
 
 /// A record with the value `v`, from a publisher of Felix.

@@ -111,7 +111,7 @@ fn store(bytes: &[u8]) -> Result<Batch, ErrorCode> {
 
 fn fetch(batch: &Batch, from: u64) -> Vec<Record> {
     let mut out = Vec::new();
-    append_batch(&mut out, batch, Offset(from), 1000).unwrap();
+    append_batch(&mut out, &batch.to_plain().unwrap(), Offset(from), 1000).unwrap();
     let sets = RecordBatchDecoder::decode_all(&mut Bytes::from(out)).unwrap();
     sets.into_iter().flat_map(|set| set.records).collect()
 }

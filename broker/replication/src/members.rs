@@ -127,7 +127,7 @@ impl Members {
         if batch.control_key() != Some(KEY) {
             return None;
         }
-        let mut record = batch.records().next()?.ok()?;
+        let mut record = batch.control_records().next()?;
         Self::decode(&mut record.value)
     }
 

@@ -111,6 +111,7 @@ impl RestoredLog {
         let time = stored.append_time();
         self.id_window = stored.id_window();
         self.note_compacted(&stored);
+        // UNPACK
         let batch = if self.is_compacted {
             IncomingBatch::check_compacted(stored.into_bytes().into())?
         } else {
@@ -173,7 +174,8 @@ impl RestoredLog {
         if !is_part {
             return;
         }
-        let offsets = batch.records().flatten().map(|record| record.offset(base));
+        let records = batch.try_records().expect("a sparse batch is plain");
+        let offsets = records.flatten().map(|record| record.offset(base));
         let mut expected = base;
         for offset in offsets.chain([batch.next_offset()]) {
             if offset > expected {
@@ -285,7 +287,10 @@ mod tests {
             .unwrap()
             .stamp(&Stamp::default());
         let mut sparse = SparseBuilder::new(Offset(far));
-        assert!(sparse.push(Offset(far), &sample.records().next().unwrap().unwrap()));
+        assert!(sparse.push(
+            Offset(far),
+            &sample.try_records().unwrap().next().unwrap().unwrap()
+        ));
         let sparse = sparse.seal(Offset(far + 1), &Stamp::default()).unwrap();
         let mut written = Vec::new();
         let sink = &mut |batch: Batch, _| {
@@ -369,7 +374,10 @@ mod tests {
         for (offsets, compacted_below) in [(&[0, 1][..], 0), (&[2, 3], 2), (&[0, 4, 5], 4)] {
             let mut part = SparseBuilder::new(Offset(offsets[0]));
             for offset in offsets {
-                assert!(part.push(Offset(*offset), &sample.records().next().unwrap().unwrap()));
+                assert!(part.push(
+                    Offset(*offset),
+                    &sample.try_records().unwrap().next().unwrap().unwrap()
+                ));
             }
             let end = part.end();
             let part = part.seal(end, &Stamp::default()).unwrap();

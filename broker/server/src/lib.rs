@@ -38,8 +38,8 @@ pub use base::{
 };
 pub use felix_access::{Authentication, Issuer, Kubernetes, Mode as AuthenticationMode, Right, Rule, User};
 pub use felix_catalogue::{
-    Compaction, OverloadPolicy, Partitioner, RetentionSpec, SlowSubscriberPolicy, SlowSubscriberSpec,
-    StreamClass,
+    Compaction, Compression, OverloadPolicy, Partitioner, RetentionSpec, SlowSubscriberPolicy,
+    SlowSubscriberSpec, StreamClass,
 };
 pub use net::{lanes::LaneThreads, transport::ConfigError, udp::BindError};
 pub use shards::catalogue::CatalogueError;

@@ -1,20 +1,24 @@
 //! The record batch in its two states. An [`IncomingBatch`] is validated and waits for the leader's stamp, the part of the header
 //! with offset, term and append time. A [`Batch`] is stamped, immutable and shared.
 
+use alloc::boxed::Box;
+
 use bytes::{Bytes, BytesMut};
 
+use crate::batch_error::BatchError;
 use crate::builder::BatchBuilder;
+use crate::compressed::{Codec, assemble};
 use crate::deliver_at::needed_until;
-use crate::error::ErrorCode;
 use crate::header::{
-    BATCH_VERSION, BatchHeader, HEADER_LEN, Origin, Stamp, append_time, attributes, base_offset,
-    check_payload, check_stamp, decode_header, decode_stamp, has_id, id_window, is_control,
-    last_offset_delta, read_header, record_count, write_header, write_stamp,
+    BatchHeader, HEADER_LEN, Origin, Stamp, append_time, attributes, base_offset, check_payload, check_stamp,
+    codec, decode_header, decode_stamp, has_id, id_window, is_control, last_offset_delta, read_header,
+    record_count, uncompressed_len, write_header, write_stamp,
 };
 use crate::ids::{Nanos, Offset};
-use crate::limits::{MAX_BATCH_BYTES, MAX_ID_BYTES};
+use crate::limits::MAX_BATCH_BYTES;
+use crate::plain::{Compressed, PlainBatch};
 use crate::record::{Header, Record, RecordCursor, RecordError, Records, record_fits};
-use crate::record_id::{ID_HEADER, IdHash, IdWindow, find_id};
+use crate::record_id::{IdHash, IdWindow, find_id};
 
 /// The key of the record of an [`IncomingBatch::skip`].
 const SKIP_KEY: &[u8] = b"skip";
@@ -24,13 +28,24 @@ const SKIP_KEY: &[u8] = b"skip";
 pub struct IncomingBatch {
     bytes: BytesMut,
     header: BatchHeader,
-    /// False if the check has found no record with headers.
-    may_have_headers: bool,
+    contents: Contents,
+    /// It is boxed so that plain batches stay small.
+    keys: Option<Box<Bytes>>,
+}
+
+/// What is known about the records of an [`IncomingBatch`] without reading them.
+#[derive(Clone, Copy, Debug)]
+enum Contents {
+    /// `may_have_headers` is false if the check has found no record with headers.
+    Plain { may_have_headers: bool },
+    /// The records cannot be read without unpacking, so these answers are kept.
+    Compressed { has_keys: bool, lacks_a_key: bool },
 }
 
 impl IncomingBatch {
     /// Validates all that a broker guarantees to readers: header, lengths, payload checksum, and that each record can be decoded
-    /// and has at most `max_record_bytes` (see [`record_fits`]). A producer's batch has to be dense.
+    /// and has at most `max_record_bytes` (see [`record_fits`]). A producer's batch has to be dense. This takes only plain batches,
+    /// and [`Received::check`](crate::Received::check) also compressed ones.
     pub fn check(bytes: BytesMut, max_record_bytes: usize) -> Result<Self, BatchError> {
         Self::check_with(bytes, max_record_bytes, false)
     }
@@ -42,19 +57,23 @@ impl IncomingBatch {
 
     #[inline]
     fn check_with(bytes: BytesMut, max_record_bytes: usize, may_be_sparse: bool) -> Result<Self, BatchError> {
-        let header = read_header(&bytes)?;
+        let header = read_plain_header(&bytes)?;
         if header.control || !(header.dense || may_be_sparse) {
             return Err(BatchError::Attributes(attributes(&bytes)));
         }
         check_payload(&bytes)?;
-        let may_have_headers = check_records(&bytes, &header, max_record_bytes)?;
+        let mut may_have_headers = false;
+        check_records(&bytes[HEADER_LEN..], &header, max_record_bytes, |record| {
+            may_have_headers |= record.headers.len() > 0;
+        })?;
         if header.has_id && find_id(&header, &bytes[HEADER_LEN..]).is_none() {
             return Err(BatchError::Id);
         }
         Ok(Self {
             bytes,
             header,
-            may_have_headers,
+            contents: Contents::Plain { may_have_headers },
+            keys: None,
         })
     }
 
@@ -62,13 +81,62 @@ impl IncomingBatch {
         Self {
             bytes,
             header,
-            may_have_headers: true,
+            contents: Contents::Plain {
+                may_have_headers: true,
+            },
+            keys: None,
         }
     }
 
-    /// Accepts a batch whose records and payload checksum were validated elsewhere: only the header is checked.
+    /// A compressed batch whose unpacked records have been validated.
+    pub(crate) const fn compressed(
+        bytes: BytesMut,
+        header: BatchHeader,
+        has_keys: bool,
+        lacks_a_key: bool,
+    ) -> Self {
+        Self {
+            bytes,
+            header,
+            contents: Contents::Compressed {
+                has_keys,
+                lacks_a_key,
+            },
+            keys: None,
+        }
+    }
+
+    /// Attaches a list of the keys of a compressed batch, which its shard cannot read from it. The list is opaque here, and is not
+    /// stored.
+    #[must_use]
+    pub fn with_keys(self, keys: Option<Bytes>) -> Self {
+        Self {
+            keys: keys.map(Box::new),
+            ..self
+        }
+    }
+
+    /// What [`Self::with_keys`] has attached.
+    pub fn keys(&self) -> Option<&Bytes> {
+        self.keys.as_deref()
+    }
+
+    /// This batch in compressed form. The parts of `payload` together have to unpack to its records. `None` if the batch has to stay
+    /// plain; see [`Codec`].
+    pub fn with_payload(&self, codec: Codec, payload: &[&[u8]]) -> Option<Self> {
+        let (mut bytes, header) = assemble(&self.header, &self.bytes[HEADER_LEN..], codec, payload)?;
+        write_header(&mut bytes, &header);
+        Some(Self::compressed(
+            bytes,
+            header,
+            self.has_keys(),
+            self.lacks_a_key(),
+        ))
+    }
+
+    /// Accepts a plain batch whose records and payload checksum were validated elsewhere: only the header is checked.
     pub fn trust(bytes: BytesMut) -> Result<Self, BatchError> {
-        let header = read_header(&bytes)?;
+        let header = read_plain_header(&bytes)?;
         Ok(Self::unchecked(bytes, header))
     }
 
@@ -160,40 +228,73 @@ impl IncomingBatch {
         self.bytes.len()
     }
 
+    /// Its length in bytes when it is not compressed, header included.
+    pub const fn plain_len(&self) -> usize {
+        self.header.plain_len()
+    }
+
+    /// Whether its records are compressed.
+    pub fn is_compressed(&self) -> bool {
+        self.header.codec != Codec::None
+    }
+
     /// The id of its record, if it announces one.
     #[inline]
     pub fn id(&self) -> Option<IdHash> {
         self.header.has_id.then(|| hash_id(&self.bytes))?
     }
 
-    /// Whether any record has a key. This walks over the records.
+    /// Whether any record has a key. This may walk over the records.
     pub fn has_keys(&self) -> bool {
-        self.records().any(|record| record.key.is_some())
+        match self.contents {
+            Contents::Plain { .. } => self.plain_records().any(|record| record.key.is_some()),
+            Contents::Compressed { has_keys, .. } => has_keys,
+        }
     }
 
-    /// Whether any record has no key. This walks over the records.
+    /// Whether any record has no key. This may walk over the records.
     pub fn lacks_a_key(&self) -> bool {
-        self.records().any(|record| record.key.is_none())
+        match self.contents {
+            Contents::Plain { .. } => self.plain_records().any(|record| record.key.is_none()),
+            Contents::Compressed { lacks_a_key, .. } => lacks_a_key,
+        }
     }
 
-    /// Whether each record deletes its key. This stops at the first one that does not.
+    /// Whether it is plain, and each record deletes its key. This stops at the first one that does not.
     pub fn only_deletes(&self) -> bool {
-        self.records().all(|record| record.deletes)
+        !self.is_compressed() && self.plain_records().all(|record| record.deletes)
     }
 
     /// The latest [`needed_until`] of its records. This walks over them, unless [`Self::check`] has found no headers.
     #[inline]
     pub fn needed_until(&self) -> Option<Nanos> {
-        if !self.may_have_headers {
-            return None;
+        match self.contents {
+            Contents::Plain { may_have_headers } if may_have_headers => {
+                let records = self.plain_records();
+                records.filter_map(|record| needed_until(record.headers)).max()
+            }
+            // A compressed batch has no scheduled record.
+            Contents::Plain { .. } | Contents::Compressed { .. } => None,
         }
-        let times = self.records().filter_map(|record| needed_until(record.headers));
-        times.max()
     }
 
-    fn records(&self) -> impl Iterator<Item = Record<'_>> {
-        let mut cursor = RecordCursor::new(&self.header);
-        core::iter::from_fn(move || cursor.read(&self.bytes[HEADER_LEN..])?.ok())
+    /// The records, unless they are compressed.
+    pub fn try_records(&self) -> Result<Records<'_>, Compressed> {
+        if self.is_compressed() {
+            return Err(Compressed);
+        }
+        Ok(self.records_in(&self.bytes[HEADER_LEN..]))
+    }
+
+    /// The records of a compressed batch, in the bytes that its payload has been unpacked to.
+    pub const fn records_in<'a>(&self, unpacked: &'a [u8]) -> Records<'a> {
+        Records::new(&self.header, unpacked)
+    }
+
+    fn plain_records(&self) -> impl Iterator<Item = Record<'_>> {
+        self.try_records()
+            .expect("the caller has checked the codec")
+            .flatten()
     }
 
     /// The key of the first record, if it is a control batch.
@@ -210,14 +311,14 @@ impl IncomingBatch {
     }
 }
 
-/// A stamped batch. Cloning shares the bytes.
+/// A stamped batch, which may be compressed. Only a [`PlainBatch`] is sure to have readable records. Cloning shares the bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch {
     bytes: Bytes,
 }
 
 impl Batch {
-    /// Checks the header, both checksums, and the records' bounds as far as the header gives them.
+    /// Checks the header, both checksums, and the records' bounds as far as the header gives them. It does not unpack.
     pub fn check(bytes: Bytes) -> Result<Self, BatchError> {
         read_header(&bytes)?;
         check_payload(&bytes)?;
@@ -251,6 +352,24 @@ impl Batch {
     )]
     pub fn len(&self) -> usize {
         self.bytes.len()
+    }
+
+    /// Its length in bytes when it is not compressed, header included. That is at least [`Self::len`].
+    #[inline]
+    pub fn plain_len(&self) -> usize {
+        HEADER_LEN + uncompressed_len(&self.bytes) as usize
+    }
+
+    /// How its records are stored.
+    #[inline]
+    pub fn codec(&self) -> Codec {
+        codec(&self.bytes)
+    }
+
+    /// Whether its records have to be unpacked before they can be read.
+    #[inline]
+    pub fn is_compressed(&self) -> bool {
+        self.codec() != Codec::None
     }
 
     /// The producer's part of the header.
@@ -316,37 +435,87 @@ impl Batch {
         id_window(&self.bytes)
     }
 
-    /// The records, borrowed from the batch. Nothing is allocated.
-    pub fn records(&self) -> Records<'_> {
-        Records::new(self)
+    /// The records, unless they are compressed. They borrow from the batch, and nothing is allocated.
+    pub fn try_records(&self) -> Result<Records<'_>, Compressed> {
+        if self.is_compressed() {
+            return Err(Compressed);
+        }
+        Ok(Records::new(&self.header(), self.payload()))
     }
 
-    /// Whether each record deletes its key. This stops at the first one that does not.
+    /// The records of a control batch, which is always plain. Other batches have no control records.
+    pub fn control_records(&self) -> impl Iterator<Item = Record<'_>> {
+        let records = self
+            .is_control()
+            .then(|| Records::new(&self.header(), self.payload()));
+        records.into_iter().flatten().map_while(Result::ok)
+    }
+
+    /// This batch as a plain one, unless it is compressed.
+    #[inline]
+    pub fn into_plain(self) -> Result<PlainBatch, Compressed> {
+        PlainBatch::new(self)
+    }
+
+    /// Like [`Self::into_plain`]. The two batches share their bytes.
+    pub fn to_plain(&self) -> Result<PlainBatch, Compressed> {
+        self.clone().into_plain()
+    }
+
+    /// The plain form of a compressed batch, with the same stamp. `bytes` has [`HEADER_LEN`] reserved bytes, and then the unpacked
+    /// records, which must have the announced length.
+    pub fn with_records(&self, bytes: BytesMut) -> Result<PlainBatch, BatchError> {
+        let header = BatchHeader {
+            codec: Codec::None,
+            ..self.header()
+        };
+        if bytes.len() != header.plain_len() {
+            return Err(BatchError::Payload);
+        }
+        let plain = Self::with_header(bytes, &header, &self.stamp()).into_plain();
+        Ok(plain.expect("the header has no codec"))
+    }
+
+    /// Whether it is plain, and each record deletes its key. This stops at the first one that does not.
     pub fn only_deletes(&self) -> bool {
-        self.records()
-            .all(|record| record.is_ok_and(|record| record.deletes))
+        self.try_records()
+            .is_ok_and(|mut records| records.all(|record| record.is_ok_and(|record| record.deletes)))
     }
 
-    /// The bytes of the records.
-    pub(crate) fn payload(&self) -> &[u8] {
+    /// The bytes after the header: the records, or their compressed form.
+    #[inline]
+    pub fn payload(&self) -> &[u8] {
         &self.bytes[HEADER_LEN..]
     }
 }
 
+#[inline]
+fn read_plain_header(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
+    let header = read_header(bytes)?;
+    if header.codec != Codec::None {
+        return Err(BatchError::Codec(header.codec.to_wire()));
+    }
+    Ok(header)
+}
+
 fn control_key(bytes: &[u8]) -> Option<&[u8]> {
     let header = is_control(bytes).then(|| decode_header(bytes))?;
-    RecordCursor::new(&header).read(&bytes[HEADER_LEN..])?.ok()?.key
+    Records::new(&header, &bytes[HEADER_LEN..]).next()?.ok()?.key
 }
 
 fn hash_id(bytes: &[u8]) -> Option<IdHash> {
     find_id(&decode_header(bytes), &bytes[HEADER_LEN..]).map(IdHash::of)
 }
 
-/// Returns whether any record has headers.
-fn check_records(bytes: &[u8], header: &BatchHeader, max_record_bytes: usize) -> Result<bool, BatchError> {
-    let mut has_headers = false;
-    let payload = &bytes[HEADER_LEN..];
-    let mut cursor = RecordCursor::new(header);
+/// Validates plain records, and shows each to `visit`.
+#[inline]
+pub(crate) fn check_records(
+    payload: &[u8],
+    header: &BatchHeader,
+    max_record_bytes: usize,
+    mut visit: impl FnMut(&Record<'_>),
+) -> Result<(), BatchError> {
+    let mut cursor = RecordCursor::at_start(header);
     loop {
         let index = cursor.index();
         let Some(record) = cursor.read(payload) else { break };
@@ -360,75 +529,11 @@ fn check_records(bytes: &[u8], header: &BatchHeader, max_record_bytes: usize) ->
         if record.timestamp > header.max_timestamp {
             return Err(BatchError::Count);
         }
-        has_headers |= record.headers.len() > 0;
+        visit(&record);
     }
     if cursor.is_at_end_of(payload) {
-        Ok(has_headers)
+        Ok(())
     } else {
         Err(BatchError::Length)
-    }
-}
-
-/// Why bytes are not a batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BatchError {
-    /// The bytes do not begin as a batch does.
-    #[error("not a batch: the first four bytes are not its mark")]
-    Magic,
-    /// The format's version is not supported.
-    #[error("batch version {0} is not spoken here, only {BATCH_VERSION}")]
-    Version(u8),
-    /// The attributes hold bits that must be understood and are not.
-    #[error("batch attributes {0:#06x} hold bits that must be understood and are not")]
-    Attributes(u16),
-    /// The codec is unknown.
-    #[error("codec {0} is not known")]
-    Codec(u8),
-    /// The length is not what the header says, or beyond the limits.
-    #[error("the batch's length does not agree with its header, or is beyond the limit")]
-    Length,
-    /// The counts contradict each other or the limits.
-    #[error("the batch's counts contradict each other or the limits")]
-    Count,
-    /// The payload checksum does not match: the bytes were damaged.
-    #[error("the batch's payload checksum does not match")]
-    PayloadChecksum,
-    /// The header checksum does not match, or the batch has no stamp.
-    #[error("the batch's header checksum does not match")]
-    HeaderChecksum,
-    /// The batch announces an id and has none.
-    #[error(
-        "a batch with an id must be one record whose first header is {ID_HEADER}, of 1 to {MAX_ID_BYTES} bytes"
-    )]
-    Id,
-    /// A record is malformed.
-    #[error("record {index} of the batch: {error}")]
-    Record {
-        /// Which record, from 0.
-        index: u32,
-        /// What is wrong with it.
-        error: RecordError,
-    },
-}
-
-impl BatchError {
-    /// The error code for the publisher.
-    pub const fn code(&self) -> ErrorCode {
-        match self {
-            Self::Codec(_) => ErrorCode::UnsupportedCodec,
-            Self::Record {
-                error: RecordError::TooLarge { .. },
-                ..
-            } => ErrorCode::RecordTooLarge,
-            Self::Magic
-            | Self::Version(_)
-            | Self::Attributes(_)
-            | Self::Length
-            | Self::Count
-            | Self::PayloadChecksum
-            | Self::HeaderChecksum
-            | Self::Id
-            | Self::Record { .. } => ErrorCode::InvalidBatch,
-        }
     }
 }

@@ -3,8 +3,9 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::codec::{MAX_VARINT_BYTES, put_varint, varint_len, write_varint, zigzag};
+use crate::compressed::{Codec, may_compress};
 use crate::frame::{FRAME_HEAD_LEN, FrameHead, FrameKind};
-use crate::header::{BatchHeader, Codec, HEADER_LEN, Origin, decode_header, has_id, write_header};
+use crate::header::{BatchHeader, HEADER_LEN, Origin, decode_header, has_id, write_header};
 use crate::ids::Nanos;
 use crate::limits::{
     MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_HEADER_NAME_BYTES, MAX_KEY_BYTES, MAX_RECORD_HEADERS,
@@ -158,34 +159,58 @@ impl BatchBuilder {
         self.buffer.len() - FRAME_HEAD_LEN
     }
 
+    /// The encoded records, if the batch may be compressed; see [`Codec`].
+    pub fn compressible_records(&self) -> Option<&[u8]> {
+        let records = &self.buffer[PREFIX_LEN..];
+        may_compress(&self.header(Origin::default())?, records).then_some(records)
+    }
+
     /// Closes the batch: header and checksum are written, the bytes never change again. An empty batch yields `None`.
-    pub fn seal(mut self, origin: Origin) -> Option<SealedBatch> {
-        if self.records == 0 {
-            return None;
-        }
+    pub fn seal(self, origin: Origin) -> Option<SealedBatch> {
+        let header = self.header(origin)?;
+        Some(Self::close(self.buffer, &header))
+    }
+
+    /// Like [`Self::seal`], but `payload` replaces the records. It has to be shorter than [`Self::compressible_records`], and unpack
+    /// to them, or brokers refuse the batch.
+    pub fn seal_compressed(mut self, origin: Origin, codec: Codec, payload: &[u8]) -> Option<SealedBatch> {
         let header = BatchHeader {
+            codec,
+            ..self.header(origin)?
+        };
+        self.buffer.truncate(PREFIX_LEN);
+        self.buffer.put_slice(payload);
+        Some(Self::close(self.buffer, &header))
+    }
+
+    /// The header of the plain batch; `None` while it is empty.
+    fn header(&self, origin: Origin) -> Option<BatchHeader> {
+        Some(BatchHeader {
             codec: Codec::None,
             control: false,
             dense: true,
             has_id: self.has_id,
             record_count: self.records,
-            last_offset_delta: self.records - 1,
+            last_offset_delta: self.records.checked_sub(1)?,
             uncompressed_len: (self.buffer.len() - PREFIX_LEN) as u32,
             first_timestamp: self.first_timestamp,
             max_timestamp: self.max_timestamp,
             origin,
-        };
+        })
+    }
+
+    fn close(mut buffer: BytesMut, header: &BatchHeader) -> SealedBatch {
         let head = FrameHead {
             kind: FrameKind::Publish,
-            length: self.len() as u32,
+            length: (buffer.len() - FRAME_HEAD_LEN) as u32,
         };
-        self.buffer[..FRAME_HEAD_LEN].copy_from_slice(&head.to_bytes());
-        write_header(&mut self.buffer[FRAME_HEAD_LEN..], &header);
-        Some(SealedBatch {
-            frame: self.buffer.freeze(),
-            origin,
-            records: self.records,
-        })
+        buffer[..FRAME_HEAD_LEN].copy_from_slice(&head.to_bytes());
+        write_header(&mut buffer[FRAME_HEAD_LEN..], header);
+        SealedBatch {
+            frame: buffer.freeze(),
+            origin: header.origin,
+            records: header.record_count,
+        }
     }
 
     #[inline]
@@ -300,6 +325,12 @@ impl SealedBatch {
     /// The batch alone.
     pub fn batch(&self) -> Bytes {
         self.frame.slice(FRAME_HEAD_LEN..)
+    }
+
+    /// The producer's part of the batch's header.
+    #[inline]
+    pub fn header(&self) -> BatchHeader {
+        decode_header(&self.frame[FRAME_HEAD_LEN..])
     }
 
     /// Whether it announces an id.

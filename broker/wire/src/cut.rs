@@ -11,6 +11,7 @@ use crate::codec::{put_varint, varint_len};
 use crate::header::{BatchHeader, HEADER_LEN};
 use crate::ids::Offset;
 use crate::limits::MAX_BATCH_BYTES;
+use crate::plain::PlainBatch;
 use crate::record::{Record, RecordCursor};
 
 /// Cuts records out of one batch. It remembers where the last cut ended, so cuts of rising ranges read each record once. A range
@@ -19,7 +20,7 @@ use crate::record::{Record, RecordCursor};
 /// The records must be well formed, as [`IncomingBatch::check`](crate::IncomingBatch::check) ensures for all that a shard stores.
 #[derive(Clone, Debug)]
 pub struct Cutter {
-    batch: Batch,
+    batch: PlainBatch,
     cursor: RecordCursor,
 }
 
@@ -43,13 +44,13 @@ struct SelectedRecord {
 
 impl Cutter {
     /// A cutter at the start of `batch`.
-    pub fn new(batch: Batch) -> Self {
-        let cursor = RecordCursor::new(&batch.header());
+    pub fn new(batch: PlainBatch) -> Self {
+        let cursor = RecordCursor::new(&batch);
         Self { batch, cursor }
     }
 
     /// The whole batch.
-    pub const fn batch(&self) -> &Batch {
+    pub const fn batch(&self) -> &PlainBatch {
         &self.batch
     }
 
@@ -57,7 +58,7 @@ impl Cutter {
     pub fn range(&mut self, range: Range<Offset>, max_bytes: usize) -> Option<Cut> {
         let to = self.batch.next_offset();
         if range.start <= self.batch.base_offset() && range.end >= to && self.batch.len() <= max_bytes {
-            let batch = self.batch.clone();
+            let batch = self.batch.clone().into_batch();
             return Some(Cut { batch, to });
         }
         self.matching(range, max_bytes, |_| true)
@@ -74,7 +75,7 @@ impl Cutter {
         let header = self.batch.header();
         let base = self.batch.base_offset();
         if range.start < base.plus(self.cursor.next_delta().into()) {
-            self.cursor = RecordCursor::new(&header);
+            self.cursor = RecordCursor::new(&self.batch);
         }
         let max_bytes = max_bytes.min(MAX_BATCH_BYTES);
         let mut to = range.end.min(self.batch.next_offset());
@@ -103,7 +104,7 @@ impl Cutter {
         }
         let batch = match pieces.len() {
             0 => return None,
-            count if count == header.record_count as usize => self.batch.clone(),
+            count if count == header.record_count as usize => self.batch.clone().into_batch(),
             _ => self.assemble(&header, &pieces, len),
         };
         Some(Cut { batch, to })

@@ -132,9 +132,9 @@ errors! {
     UnknownStream = 0x0210;
     /// The stream has no shard of this number.
     UnknownShard = 0x0211;
-    /// The batch is malformed or its checksum is wrong.
+    /// The batch is malformed, its checksum is wrong, or it does not unpack to the length that it states.
     InvalidBatch = 0x0220;
-    /// The batch is larger than the stream takes, which is the detail in bytes.
+    /// The uncompressed batch is larger than the stream takes, which is the detail in bytes.
     BatchTooLarge = 0x0221;
     /// A record is larger than the broker takes, which is the detail in bytes.
     RecordTooLarge = 0x0222;

@@ -3,7 +3,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use crate::batch::BatchError;
+use crate::batch_error::BatchError;
 use crate::deliver_at::Retention;
 use crate::error::ErrorCode;
 use crate::filter::FilterError;

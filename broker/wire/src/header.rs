@@ -3,7 +3,8 @@
 
 use crc_fast::{CrcAlgorithm, Digest};
 
-use crate::batch::BatchError;
+use crate::batch_error::BatchError;
+use crate::compressed::Codec;
 use crate::ids::{Incarnation, Nanos, Offset, ProducerEpoch, ProducerId, Sequence, ShardId, Term};
 use crate::limits::{MAX_BATCH_BYTES, MAX_BATCH_RECORDS};
 use crate::record_id::IdWindow;
@@ -63,14 +64,6 @@ mod attribute {
     pub(super) const MUST_UNDERSTAND: u16 = 0xff00;
 }
 
-/// How the records are stored.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Codec {
-    /// Uncompressed.
-    #[default]
-    None,
-}
-
 /// The producer of a batch and its sequence number, by which a shard recognizes duplicates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Origin {
@@ -109,11 +102,27 @@ pub struct BatchHeader {
 
 impl BatchHeader {
     /// Decodes only the header, to respond to a batch whose records are skipped. `None` if the bytes do not begin a batch of this
-    /// version; nothing else is checked.
+    /// version with a known codec; nothing else is checked.
     pub fn peek(bytes: &[u8]) -> Option<Self> {
         let header = bytes.get(..HEADER_LEN)?;
         let begins = header[at::MAGIC..at::VERSION] == MAGIC && header[at::VERSION] == BATCH_VERSION;
-        begins.then(|| decode_header(header))
+        (begins && read_codec(header).is_ok()).then(|| decode_header(header))
+    }
+
+    /// Length of the batch in bytes when it is not compressed, header included.
+    pub const fn plain_len(&self) -> usize {
+        HEADER_LEN.saturating_add(self.uncompressed_len as usize)
+    }
+
+    /// Whether a payload of this length may stand for the records in a compressed batch. It has to be shorter, so that a limit on
+    /// plain bytes also limits stored ones.
+    pub(crate) const fn allows_compressed(&self, payload_len: usize) -> bool {
+        self.is_compressible() && 0 < payload_len && payload_len < self.uncompressed_len as usize
+    }
+
+    /// Brokers read ids, control records and the offsets of sparse batches where they cannot unpack.
+    pub(crate) const fn is_compressible(&self) -> bool {
+        self.dense && !self.control && !self.has_id
     }
 
     /// How many offsets, and how many sequences, the batch takes.
@@ -147,9 +156,7 @@ pub struct Stamp {
 /// reserved bytes and holds at most [`MAX_BATCH_BYTES`].
 pub(crate) fn write_header(bytes: &mut [u8], header: &BatchHeader) {
     debug_assert!((HEADER_LEN..=MAX_BATCH_BYTES).contains(&bytes.len()));
-    let mut attributes = match header.codec {
-        Codec::None => 0,
-    };
+    let mut attributes = u16::from(header.codec.to_wire());
     attributes |= if header.control { attribute::CONTROL } else { 0 };
     attributes |= if header.dense { attribute::DENSE } else { 0 };
     attributes |= if header.has_id { attribute::ID } else { 0 };
@@ -205,16 +212,34 @@ pub(crate) fn read_header(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     if attributes & attribute::MUST_UNDERSTAND != 0 || bytes[at::ZERO] != 0 {
         return Err(BatchError::Attributes(attributes));
     }
-    if attributes & attribute::CODEC != 0 {
-        return Err(BatchError::Codec((attributes & attribute::CODEC) as u8));
-    }
-    let stored_len = read_u32(bytes, at::STORED_LEN);
+    let is_plain = read_codec(bytes)? == Codec::None;
     let header = decode_header(bytes);
-    if stored_len as usize != bytes.len() - HEADER_LEN || header.uncompressed_len != stored_len {
+    if !is_plain && !header.is_compressible() {
+        return Err(BatchError::Attributes(attributes));
+    }
+    let stored_len = read_u32(bytes, at::STORED_LEN) as usize;
+    let lengths_agree = if is_plain {
+        header.uncompressed_len as usize == stored_len
+    } else {
+        header.allows_compressed(stored_len) && header.plain_len() <= MAX_BATCH_BYTES
+    };
+    if stored_len != bytes.len() - HEADER_LEN || !lengths_agree {
         return Err(BatchError::Length);
     }
     check_counts(&header)?;
     Ok(header)
+}
+
+#[inline]
+fn read_codec(bytes: &[u8]) -> Result<Codec, BatchError> {
+    let number = (attributes(bytes) & attribute::CODEC) as u8;
+    Codec::from_wire(number).ok_or(BatchError::Codec(number))
+}
+
+/// The codec of a header that has been checked.
+#[inline]
+pub(crate) fn codec(bytes: &[u8]) -> Codec {
+    read_codec(bytes).expect("a checked header has a known codec")
 }
 
 fn check_counts(header: &BatchHeader) -> Result<(), BatchError> {
@@ -227,12 +252,12 @@ fn check_counts(header: &BatchHeader) -> Result<(), BatchError> {
     if fits { Ok(()) } else { Err(BatchError::Count) }
 }
 
-/// Decodes the producer's part of bytes that hold a header.
+/// Decodes the producer's part of bytes that hold a header with a known codec.
 #[inline]
 pub(crate) fn decode_header(bytes: &[u8]) -> BatchHeader {
     let attributes = read_u16(bytes, at::ATTRIBUTES);
     BatchHeader {
-        codec: Codec::None,
+        codec: codec(bytes),
         control: attributes & attribute::CONTROL != 0,
         dense: attributes & attribute::DENSE != 0,
         has_id: attributes & attribute::ID != 0,
@@ -315,6 +340,11 @@ pub(crate) fn append_time(bytes: &[u8]) -> Nanos {
 #[inline]
 pub(crate) fn record_count(bytes: &[u8]) -> u32 {
     read_u32(bytes, at::RECORD_COUNT)
+}
+
+#[inline]
+pub(crate) fn uncompressed_len(bytes: &[u8]) -> u32 {
+    read_u32(bytes, at::UNCOMPRESSED_LEN)
 }
 
 #[inline]

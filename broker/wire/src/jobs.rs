@@ -6,7 +6,7 @@ use core::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::batch::BatchError;
+use crate::batch_error::BatchError;
 use crate::codec::Fields;
 use crate::frame::{DecodeError, FrameHead, FrameKind};
 use crate::header::HEADER_LEN;

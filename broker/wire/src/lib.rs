@@ -9,8 +9,8 @@
 //! - The **batch** is the same bytes at the publisher, in the ring, on the disk and at the subscriber. [`BatchBuilder`] encodes
 //!   records straight into the buffer that is sent; [`SealedBatch`] is what is sent, and sent again byte for byte on a retry. The
 //!   broker checks what it received once ([`IncomingBatch`]), stamps the leader's part of the header in place ([`Stamp`]) and from
-//!   then on shares the [`Batch`]. [`Batch::records`] yields [`Record`]s that borrow from it. A [`Cutter`] copies some of them into a
-//!   smaller batch, and [`repack`] into batches that take fewer offsets.
+//!   then on shares the [`Batch`]. It may be compressed ([`Codec`]), so only a [`PlainBatch`] yields [`Record`]s, which borrow from it.
+//!   A [`Cutter`] copies some of them into a smaller batch, and [`repack`] into batches that take fewer offsets.
 //! - **Frames** are a kind, a length and a body. [`FrameHead`] is read first (so that a broker can take a memory permit
 //!   before it reads a body); [`take_frame`] cuts complete frames from a buffer; [`Frame::decode`] and [`Frame::encode`]
 //!   are for everything but the frames that carry batches in bulk, whose heads are written by
@@ -33,8 +33,10 @@
 extern crate alloc;
 
 mod batch;
+mod batch_error;
 mod builder;
 mod codec;
+mod compressed;
 mod cut;
 mod deliver_at;
 mod error;
@@ -49,6 +51,7 @@ mod limits;
 mod name;
 mod named;
 mod pacing;
+mod plain;
 mod publish;
 mod record;
 mod record_id;
@@ -62,8 +65,10 @@ mod sparse;
 mod subscribe;
 mod token;
 
-pub use batch::{Batch, BatchError, IncomingBatch};
+pub use batch::{Batch, IncomingBatch};
+pub use batch_error::BatchError;
 pub use builder::{BatchBuilder, PushError, SealedBatch};
+pub use compressed::{Codec, Compression, FEATURE_COMPRESSION, Received, UncheckedBatch};
 pub use cut::{Cut, Cutter};
 pub use deliver_at::{Retention, deliver_at, is_within_retention, needed_until};
 pub use error::{ErrorCode, ErrorKind};
@@ -73,7 +78,7 @@ pub use group::{
     Assignment, FEATURE_GROUPS, FEATURE_ORDERED_GROUPS, GROUP_IS_NEW_FOR, GroupJoined, GroupKind, JoinGroup,
 };
 pub use hash::{FEATURE_PARTITIONER, KEY_HASH_SEED, Partitioner, shard_of_key};
-pub use header::{BatchHeader, Codec, HEADER_LEN, Origin, Stamp};
+pub use header::{BatchHeader, HEADER_LEN, Origin, Stamp};
 pub use ids::{
     Incarnation, MemberId, Nanos, Offset, ParseIdError, ProducerEpoch, ProducerId, Sequence, ShardId, Term,
 };
@@ -85,6 +90,7 @@ pub use named::{
     SubscriptionNameError,
 };
 pub use pacing::{FEATURE_PACING, RateLimit, Reserve, Skipped};
+pub use plain::{Compressed, PlainBatch};
 pub use publish::{Ack, AckEntry, Acks, OpenPublish, PublishOpened, Reached, Refusal, Throttled};
 pub use record::{
     DEAD_LETTER_HEADER, DELIVER_AT_HEADER, Header, Headers, Record, RecordCursor, RecordError, Records,

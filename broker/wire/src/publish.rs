@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::codec::{Fields, put_text};
+use crate::compressed::{Codec, Compression};
 use crate::error::ErrorCode;
 use crate::frame::DecodeError;
 use crate::ids::{Incarnation, Offset, ProducerEpoch, ProducerId, Sequence, ShardId};
@@ -74,6 +75,8 @@ pub struct PublishOpened {
     pub deduplication_window: u32,
     /// The age in seconds at which the stream removes records; 0 if it has none that binds `deliver_at`, or the leader does not tell.
     pub retention_seconds: u64,
+    /// How the stream's publishers are to compress. A codec that this version does not know is read as none.
+    pub compression: Option<Compression>,
 }
 
 impl PublishOpened {
@@ -87,6 +90,8 @@ impl PublishOpened {
             knows_ids: fields.trailing(Fields::flag, "knows ids")?,
             deduplication_window: fields.trailing(Fields::u32, "deduplication window")?,
             retention_seconds: fields.trailing(Fields::u64, "retention")?,
+            compression: Codec::from_wire(fields.trailing(Fields::u8, "compression")?)
+                .and_then(Codec::compression),
         })
     }
 
@@ -94,7 +99,8 @@ impl PublishOpened {
         out.put_u128_le(self.incarnation.0);
         out.put_u32_le(self.max_batch_bytes);
         out.put_u32_le(self.max_record_bytes);
-        let has_limits = self.deduplication_window > 0 || self.retention_seconds > 0;
+        let has_limits =
+            self.deduplication_window > 0 || self.retention_seconds > 0 || self.compression.is_some();
         match &self.owner {
             Some(owner) => owner.encode(out),
             None if self.knows_ids || has_limits => Owner::encode_none(out),
@@ -106,6 +112,9 @@ impl PublishOpened {
         if has_limits {
             out.put_u32_le(self.deduplication_window);
             out.put_u64_le(self.retention_seconds);
+        }
+        if let Some(compression) = self.compression {
+            out.put_u8(compression.codec().to_wire());
         }
     }
 }

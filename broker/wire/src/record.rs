@@ -4,11 +4,11 @@
 //! (folded so that small negative ones are short), a head that holds the value's length and three bits, then key,
 //! headers and value. Without key and headers nothing but the value follows the head.
 
-use crate::batch::Batch;
 use crate::codec::{read_varint, unzigzag};
 use crate::header::BatchHeader;
 use crate::ids::{Nanos, Offset};
 use crate::limits::{DEAD_LETTER_ALLOWANCE_BYTES, MAX_HEADER_NAME_BYTES, MAX_KEY_BYTES, MAX_RECORD_HEADERS};
+use crate::plain::PlainBatch;
 
 /// Bit of a record's head: a key follows.
 pub(crate) const HAS_KEY: u64 = 1;
@@ -158,10 +158,11 @@ pub struct Records<'a> {
 }
 
 impl<'a> Records<'a> {
-    pub(crate) fn new(batch: &'a Batch) -> Self {
+    /// The plain records in `payload`, which belong to a batch with this header.
+    pub(crate) const fn new(header: &BatchHeader, payload: &'a [u8]) -> Self {
         Self {
-            cursor: RecordCursor::new(&batch.header()),
-            payload: batch.payload(),
+            cursor: RecordCursor::at_start(header),
+            payload,
         }
     }
 }
@@ -169,6 +170,7 @@ impl<'a> Records<'a> {
 impl<'a> Iterator for Records<'a> {
     type Item = Result<Record<'a>, RecordError>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         self.cursor.read(self.payload)
     }
@@ -188,8 +190,13 @@ pub struct RecordCursor {
 }
 
 impl RecordCursor {
-    /// A cursor before the first record of a batch with this header.
-    pub const fn new(header: &BatchHeader) -> Self {
+    /// A cursor before the first record of `batch`.
+    #[inline]
+    pub fn new(batch: &PlainBatch) -> Self {
+        Self::at_start(&batch.header())
+    }
+
+    pub(crate) const fn at_start(header: &BatchHeader) -> Self {
         Self {
             at: 0,
             index: 0,
@@ -203,7 +210,7 @@ impl RecordCursor {
 
     /// The next record of `batch`, which must be the one the cursor was made for. Nothing follows an error.
     #[inline]
-    pub fn next<'a>(&mut self, batch: &'a Batch) -> Option<Result<Record<'a>, RecordError>> {
+    pub fn next<'a>(&mut self, batch: &'a PlainBatch) -> Option<Result<Record<'a>, RecordError>> {
         self.read(batch.payload())
     }
 

@@ -40,7 +40,11 @@ impl IdWindow {
 
 /// The id in a batch that announces one; `None` unless the batch is one record whose first header is an id.
 pub(crate) fn find_id<'a>(header: &BatchHeader, payload: &'a [u8]) -> Option<&'a [u8]> {
-    let first = RecordCursor::new(header).read(payload)?.ok()?.headers.next()?;
+    let first = RecordCursor::at_start(header)
+        .read(payload)?
+        .ok()?
+        .headers
+        .next()?;
     let is_id = first.name == ID_HEADER && (1..=MAX_ID_BYTES).contains(&first.value.len());
     (is_id && header.offsets() == 1).then_some(first.value)
 }

@@ -3,7 +3,7 @@
 
 use core::ops::Range;
 
-use crate::{Batch, Offset, Record, SparseBuilder};
+use crate::{Batch, Offset, PlainBatch, Record, SparseBuilder};
 
 /// How [`repack`] treats the offsets that have no record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +27,11 @@ pub struct Repacked {
 
 /// Divides `offsets` into pieces, and copies the records that `source` has there into as few batches as `packing` allows. The pieces
 /// end early only at a record that is too large for any sparse batch, and a compacted stream accepts no such record.
-pub fn repack(source: &Batch, offsets: Range<Offset>, packing: Packing) -> impl Iterator<Item = Repacked> {
+pub fn repack(
+    source: &PlainBatch,
+    offsets: Range<Offset>,
+    packing: Packing,
+) -> impl Iterator<Item = Repacked> {
     let Range { start: mut next, end } = offsets;
     let base = source.base_offset();
     let is_wanted = move |record: &Record<'_>| offsets.contains(&record.offset(base));

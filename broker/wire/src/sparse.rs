@@ -87,7 +87,7 @@ impl SparseBuilder {
         let mut copy = Self::new(self.base);
         copy.first_timestamp = Some(MIDDLE_TIMESTAMP);
         copy.max_timestamp = MIDDLE_TIMESTAMP;
-        let mut records = sealed.records().flatten();
+        let mut records = sealed.try_records().ok()?.flatten();
         let has_former = records.all(|former| copy.push(former.offset(self.base), &former));
         (has_former && copy.push(offset, record)).then_some(copy)
     }

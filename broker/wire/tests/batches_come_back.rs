@@ -83,7 +83,7 @@ pub(crate) fn stamp() -> Stamp {
 }
 
 fn read(batch: &Batch) -> Vec<Made> {
-    let records = batch.records().map(|record| {
+    let records = batch.try_records().unwrap().map(|record| {
         let record = record.unwrap();
         let headers = record
             .headers

@@ -19,7 +19,7 @@ fn batch() -> impl Strategy<Value = Batch> {
 }
 
 fn records(batch: &Batch) -> Vec<Record<'_>> {
-    batch.records().map(Result::unwrap).collect()
+    batch.try_records().unwrap().map(Result::unwrap).collect()
 }
 
 fn chosen(mask: u64, record: &Record<'_>) -> bool {
@@ -36,10 +36,10 @@ proptest! {
         cuts in vec((995..1140_u64, 0..20_u64, any::<u64>(), prop_oneof![0..600_usize, Just(usize::MAX)]), 1..8),
     ) {
         // The source may itself be a cut.
-        let thinned = holes.and_then(|mask| Cutter::new(whole.clone()).matching(ALL, usize::MAX, |record| chosen(mask, record)));
+        let thinned = holes.and_then(|mask| Cutter::new(whole.to_plain().unwrap()).matching(ALL, usize::MAX, |record| chosen(mask, record)));
         let source = thinned.map_or(whole, |cut| cut.batch);
         let base = source.base_offset();
-        let mut cutter = Cutter::new(source.clone());
+        let mut cutter = Cutter::new(source.to_plain().unwrap());
         for (from, count, mask, max_bytes) in cuts {
             let from = 995 + (from - 995) % (source.next_offset().0 - 993);
             let range = Offset(from)..Offset(from + count);
@@ -68,7 +68,7 @@ proptest! {
 
     #[test]
     fn cuts_that_continue_each_other_have_each_record_once(source in batch(), max_bytes in 0..1000_usize) {
-        let mut cutter = Cutter::new(source.clone());
+        let mut cutter = Cutter::new(source.to_plain().unwrap());
         let mut from = source.base_offset();
         let mut cuts = Vec::new();
         while let Some(cut) = cutter.range(from..ALL.end, max_bytes) {
@@ -81,7 +81,7 @@ proptest! {
 
     #[test]
     fn a_cut_of_all_records_is_not_copied(source in batch()) {
-        let mut cutter = Cutter::new(source.clone());
+        let mut cutter = Cutter::new(source.to_plain().unwrap());
         for cut in [cutter.range(ALL, source.len()), cutter.matching(ALL, usize::MAX, |_| true)] {
             let cut = cut.unwrap();
             prop_assert_eq!(cut.batch.bytes().as_ptr(), source.bytes().as_ptr());
@@ -106,7 +106,7 @@ fn largest() -> Batch {
 fn offset_deltas_do_not_make_a_cut_larger_than_a_batch_may_be() {
     let source = largest();
     assert_eq!(source.len(), MAX_BATCH_BYTES);
-    let mut cutter = Cutter::new(source.clone());
+    let mut cutter = Cutter::new(source.to_plain().unwrap());
     let first = cutter
         .range(source.base_offset().plus(1)..ALL.end, usize::MAX)
         .unwrap();

@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use felix_wire::{
-    Ack, Acks, AuthMethod, Brokers, Commit, Credit, DecodeError, Deliver, ErrorCode, ErrorFrame,
+    Ack, Acks, AuthMethod, Brokers, Commit, Compression, Credit, DecodeError, Deliver, ErrorCode, ErrorFrame,
     FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, Gap, GapReason, Generation, GoAway, Hello, Incarnation,
     KeyFilter, Leaders, Lost, MAX_ACKS_PER_FRAME, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_FRAME_BYTES,
     MAX_SHARDS, Metadata, MetadataRequest, Nanos, Offset, OpenPublish, Owner, ProducerEpoch, ProducerId,
@@ -149,11 +149,15 @@ fn publishing() -> impl Strategy<Value = Frame> {
             any::<[u32; 2]>(),
             option::of(owner()),
             any::<bool>(),
-            option::of(any::<(u32, u64)>())
+            option::of((
+                any::<u32>(),
+                any::<u64>(),
+                option::of(prop_oneof![Just(Compression::Zstd), Just(Compression::Lz4)])
+            ))
         )
             .prop_map(
                 |(life, [max_batch_bytes, max_record_bytes], owner, knows_ids, limits)| {
-                    let (deduplication_window, retention_seconds) =
+                    let (deduplication_window, retention_seconds, compression) =
                         owner.as_ref().and(limits).unwrap_or_default();
                     Frame::PublishOpened(PublishOpened {
                         incarnation: Incarnation(life),
@@ -162,6 +166,7 @@ fn publishing() -> impl Strategy<Value = Frame> {
                         knows_ids: knows_ids && owner.is_some(),
                         deduplication_window,
                         retention_seconds,
+                        compression,
                         owner,
                     })
                 }

@@ -55,7 +55,7 @@ fn checking_and_reading() {
     let mut read = 0;
     let reading = measure(|| {
         let batch = Batch::check(bytes).unwrap();
-        for record in batch.records() {
+        for record in batch.try_records().unwrap() {
             let record = record.unwrap();
             read += record.value.len() + record.key.map_or(0, <[u8]>::len) + record.headers.count();
         }

@@ -9,7 +9,7 @@ fn source(records: &[(u64, u64)]) -> Batch {
     let template = IncomingBatch::control(Nanos(0), b"key", b"value").unwrap();
     let template = template.stamp(&Stamp::default());
     let mut builder = SparseBuilder::new(Offset(10));
-    let mut record = template.records().next().unwrap().unwrap();
+    let mut record = template.try_records().unwrap().next().unwrap().unwrap();
     for &(offset, time) in records {
         record.timestamp = Nanos(time);
         assert!(builder.push(Offset(offset), &record));
@@ -20,13 +20,13 @@ fn source(records: &[(u64, u64)]) -> Batch {
 /// The first offset, the end and the offsets of the records of each piece.
 fn pieces(source: &Batch, from: u64, to: u64, packing: Packing) -> Vec<(u64, u64, Vec<u64>)> {
     let mut pieces = Vec::new();
-    for piece in repack(source, Offset(from)..Offset(to), packing) {
+    for piece in repack(&source.to_plain().unwrap(), Offset(from)..Offset(to), packing) {
         let mut records = Vec::new();
         if let Some(batch) = piece.batch {
             let batch = Batch::check(batch.into_bytes()).unwrap();
             assert_eq!(batch.base_offset()..batch.next_offset(), piece.offsets);
             assert_eq!(batch.append_time(), source.append_time());
-            for record in batch.records() {
+            for record in batch.try_records().unwrap() {
                 records.push(record.unwrap().offset(batch.base_offset()).0);
             }
         }

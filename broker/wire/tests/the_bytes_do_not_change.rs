@@ -209,7 +209,8 @@ fn the_publish_frame_of_a_sealed_batch_is_that_frame() {
 fn holes_and_control_batches_are_read() {
     let batch = Batch::check(with_holes()).unwrap();
     let offsets = batch
-        .records()
+        .try_records()
+        .unwrap()
         .map(|record| record.unwrap().offset(batch.base_offset()).0);
     assert_eq!(offsets.collect::<Vec<_>>(), [1000, 1002, 1006]);
     assert_eq!((batch.record_count(), batch.next_offset()), (3, Offset(1008)));
@@ -224,7 +225,7 @@ fn holes_and_control_batches_are_read() {
 fn counts_and_offsets_that_contradict_each_other_are_refused() {
     let read = |bytes: Bytes| {
         let batch = Batch::check(bytes)?;
-        batch.records().try_for_each(|record| {
+        batch.try_records().unwrap().try_for_each(|record| {
             let error = |error| BatchError::Record { index: 0, error };
             record.map(|_| ()).map_err(error)
         })

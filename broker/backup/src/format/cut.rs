@@ -7,7 +7,8 @@ use felix_wire::{Batch, BatchBuilder, IncomingBatch, MAX_BATCH_BYTES, Offset, Or
 /// The records of `batch` from the offset `from` on, with its stamp. `None` if one of them is malformed.
 pub(crate) fn dense_from(batch: &Batch, from: Offset) -> Option<Vec<Batch>> {
     let base = batch.base_offset();
-    let records: Result<Vec<_>, _> = batch.records().collect();
+    // UNPACK
+    let records: Result<Vec<_>, _> = batch.try_records().ok()?.collect();
     let records = records.ok()?.into_iter();
     let mut records = records.filter(|record| record.offset(base) >= from).peekable();
     let mut batches = Vec::new();
@@ -47,7 +48,7 @@ mod tests {
     fn describe(batches: &[Batch]) -> Vec<String> {
         let mut all = Vec::new();
         for batch in batches {
-            for record in batch.records().map(Result::unwrap) {
+            for record in batch.try_records().unwrap().map(Result::unwrap) {
                 let offset = record.offset(batch.base_offset());
                 let fields = (
                     record.timestamp,
@@ -89,7 +90,8 @@ mod tests {
         let expected = describe(std::slice::from_ref(&whole));
         for skipped in 0..=5 {
             let from = Offset(10).plus(skipped as u64);
-            let sparse = repack(&whole, from..Offset(15), Packing::Trimmed).filter_map(|piece| piece.batch);
+            let plain = whole.to_plain().unwrap();
+            let sparse = repack(&plain, from..Offset(15), Packing::Trimmed).filter_map(|piece| piece.batch);
             let of_sparse = Vec::from_iter(sparse.flat_map(|batch| dense_from(&batch, from).unwrap()));
             for batches in [dense_from(&whole, from).unwrap(), of_sparse] {
                 assert_eq!(describe(&batches), expected[skipped..]);

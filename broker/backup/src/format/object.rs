@@ -106,7 +106,9 @@ impl Filling {
             return self.push_whole(batch);
         }
         let mut reached = self.next;
-        for piece in repack(batch, Offset(self.next)..Offset(end), Packing::Trimmed) {
+        // UNPACK
+        let plain = batch.to_plain().expect("the batch is unpacked");
+        for piece in repack(&plain, Offset(self.next)..Offset(end), Packing::Trimmed) {
             reached = piece.offsets.end.0;
             if let Some(rest) = &piece.batch {
                 self.push_whole(rest);
@@ -190,7 +192,7 @@ mod tests {
     #[test]
     fn an_object_has_each_of_its_offsets_once_if_batches_overlap() {
         let sample = batch(0);
-        let record = sample.records().next().unwrap().unwrap();
+        let record = sample.try_records().unwrap().next().unwrap().unwrap();
         let mut filling = Filling::new(2);
         for offsets in [[1, 2, 5], [2, 5, 8], [8, 9, 10], [11, 12, 13]] {
             let mut sparse = SparseBuilder::new(Offset(offsets[0]));
@@ -201,7 +203,8 @@ mod tests {
         let batches = object.decode(&Incarnation(7).to_string(), 0, bytes).unwrap();
         let offsets = batches.iter().flat_map(|batch| {
             batch
-                .records()
+                .try_records()
+                .unwrap()
                 .map(|record| record.unwrap().offset(batch.base_offset()).0)
         });
         assert_eq!(Vec::from_iter(offsets), [2, 5, 8, 9]);

@@ -377,6 +377,7 @@ fn decode(shard: ShardId, jobs: Jobs, kind: GroupKind) -> Result<Arrival, Subscr
     for entry in jobs.batches {
         bytes += entry.batch.len() as u64;
         let batch = Batch::check(entry.batch).map_err(SubscribeError::damaged)?;
+        let batch = batch.into_plain().map_err(SubscribeError::damaged)?;
         let stored_at = batch.append_time();
         records.reserve(batch.record_count() as usize);
         for record in ReceivedBatch::whole(shard, batch).records() {

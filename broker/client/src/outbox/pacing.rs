@@ -37,7 +37,7 @@ pub(super) struct Pacing {
     /// The limit in bytes a second, if one is known.
     limit: Option<usize>,
     /// Set for a requester.
-    request_timeout: Option<Duration>,
+    pub(super) request_timeout: Option<Duration>,
     /// Whether the limit delays this publisher.
     pub(super) is_throttled: bool,
     reservation: Reservation,

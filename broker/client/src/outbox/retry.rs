@@ -12,8 +12,8 @@ use super::decision::{Progress, RetryDecision};
 use super::{Open, Outbox, Sealed};
 use crate::error::PublishError;
 
-/// While nothing can be sent, the open batch is sealed after `delivery_timeout / LINGER_DIVISOR`. This linger time is short, because
-/// all records of a batch time out together with its first one.
+/// The open batch is sealed after `delivery_timeout / LINGER_DIVISOR` at the latest, even if nothing can be sent. This time is short,
+/// because all records of a batch time out together with its first one.
 pub(crate) const LINGER_DIVISOR: u32 = 32;
 
 /// The batches that are sealed during one delivery timeout may use at most half of the limit of unacknowledged batches.
@@ -131,7 +131,7 @@ impl Outbox {
     /// Removes the oldest batch, because it is answered or given up.
     fn pop(&mut self) -> Option<Sealed> {
         let sealed = self.sealed.pop_front()?;
-        self.sealed_bytes -= sealed.batch.frame().len();
+        self.sealed_bytes -= sealed.plain_bytes;
         self.completed += 1;
         Some(sealed)
     }
@@ -181,10 +181,15 @@ impl Outbox {
         if !self.may_seal() {
             return sealed;
         }
-        let open = self
-            .open
-            .as_ref()
-            .map(|open| open.since + delivery_timeout / LINGER_DIVISOR);
+        let longest = delivery_timeout / LINGER_DIVISOR;
+        let open = self.open.as_ref().map(|open| {
+            let wait = if open.is_lingering {
+                self.limits.linger
+            } else {
+                longest
+            };
+            open.since + wait.min(longest)
+        });
         sealed.into_iter().chain(open).min()
     }
 
@@ -192,14 +197,17 @@ impl Outbox {
     /// because their sequence numbers depend on them. Returns whether any was given up; the publisher must then be opened again,
     /// for a new epoch.
     ///
-    /// Also seals the open batch when it has accepted records for long enough. `connect_error` returns why the broker is
-    /// unreachable or slow, if that is known.
+    /// Also ends the linger of the open batch, and seals it when it has accepted records for long enough. `connect_error` returns
+    /// why the broker is unreachable or slow, if that is known.
     pub(crate) fn expire(
         &mut self,
         now: Instant,
         delivery_timeout: Duration,
         connect_error: impl FnOnce() -> Option<String>,
     ) -> bool {
+        if let Some(open) = &mut self.open {
+            open.is_lingering &= now.saturating_duration_since(open.since) < self.limits.linger;
+        }
         let has_lingered = |open: &Open| open.since + delivery_timeout / LINGER_DIVISOR <= now;
         if self.open.as_ref().is_some_and(has_lingered) {
             // If no further batch may be sealed, older ones have to be answered or given up first.

@@ -1,5 +1,6 @@
 //! Tests of the outbox: when batches are sent, and how they are acknowledged, retried or given up.
 
+mod compression;
 mod pacing;
 
 use std::future::Future;
@@ -22,6 +23,7 @@ fn limits() -> Limits {
         eager_bytes: 1000,
         buffer_bytes: 1 << 20,
         record_bytes: 64 << 10,
+        linger: Duration::ZERO,
     }
 }
 

@@ -372,7 +372,8 @@ impl Broker {
         batches
             .flat_map(|batch| {
                 batch
-                    .records()
+                    .try_records()
+                    .unwrap()
                     .map(|record| record.unwrap().value.to_vec())
                     .collect::<Vec<_>>()
             })
@@ -578,6 +579,7 @@ async fn publisher(
             knows_ids: false,
             deduplication_window: 0,
             retention_seconds: 0,
+            compression: None,
         });
         match world.closed_to_publishers {
             Some(code) => error(code),
@@ -757,7 +759,11 @@ async fn subscriber(
             let to = batch.next_offset();
             if let Some(filter) = &subscribe.filter {
                 // The range of the next matching batch covers the others.
-                if !batch.records().any(|record| filter.matches(record.unwrap().key)) {
+                if !batch
+                    .try_records()
+                    .unwrap()
+                    .any(|record| filter.matches(record.unwrap().key))
+                {
                     continue;
                 }
             } else if base.0 > next {

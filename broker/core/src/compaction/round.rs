@@ -559,7 +559,8 @@ fn key_table(offsets: Range<Offset>, settings: &RoundSettings) -> KeyTable {
 fn records(batch: &Batch, offsets: Range<Offset>) -> impl Iterator<Item = (Offset, Record<'_>)> {
     let base = batch.base_offset();
     let all = batch
-        .records()
+        .try_records()
+        .expect("a compacted stream has no compressed batch")
         .flatten()
         .map(move |record| (record.offset(base), record));
     all.filter(move |(offset, _)| offsets.contains(offset))

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use felix_wire::{Batch, Gap, IncomingBatch, Nanos, Offset, Packing, Repacked, Stamp, repack};
+use felix_wire::{Batch, Gap, IncomingBatch, Nanos, Offset, Packing, PlainBatch, Repacked, Stamp, repack};
 
 use crate::cursor::Delivery;
 
@@ -24,8 +24,14 @@ pub fn empty(offsets: Range<Offset>) -> Delivery {
 /// early, and the rest follows with the next delivery.
 pub(super) fn first_delivery(batch: &Batch, offsets: Range<Offset>) -> Delivery {
     let start = offsets.start;
-    let piece = repack(batch, offsets, Packing::Padded).next();
+    let piece = repack(&plain(batch), offsets, Packing::Padded).next();
     piece.map_or_else(|| empty(start..start), delivery_of)
+}
+
+fn plain(batch: &Batch) -> PlainBatch {
+    batch
+        .to_plain()
+        .expect("a compacted stream has no compressed batch")
 }
 
 fn delivery_of(piece: Repacked) -> Delivery {
@@ -66,7 +72,7 @@ pub fn split_into_runs(deliveries: Vec<Delivery>) -> Vec<Delivery> {
             Delivery::Batch { from, to, batch } if !batch.is_control() && !batch.header().dense => {
                 let mut reached = from;
                 let room = MAX_RUNS.saturating_sub(out.len());
-                for run in repack(&batch, from..to, Packing::Consecutive).take(room) {
+                for run in repack(&plain(&batch), from..to, Packing::Consecutive).take(room) {
                     reached = run.offsets.end;
                     out.push(delivery_of(run));
                 }

@@ -123,8 +123,8 @@ pub(super) fn part_in(batch: &Batch) -> Option<Batch> {
 
 /// The value of a control batch's first record, if that has this key.
 fn control_value<'a>(batch: &'a Batch, key: &[u8]) -> Option<&'a [u8]> {
-    let record = batch.records().next()?.ok()?;
-    (batch.is_control() && record.key == Some(key)).then_some(record.value)
+    let record = batch.control_records().next()?;
+    (record.key == Some(key)).then_some(record.value)
 }
 
 pub(super) fn encode(snapshot: &Snapshot) -> Vec<u8> {

@@ -88,7 +88,8 @@ impl Search {
 /// The records at these offsets of a batch that have a time.
 fn scheduled_in(batch: &Batch, offsets: Range<Offset>) -> impl Iterator<Item = Scheduled> {
     let base = batch.base_offset();
-    let records = batch.records().map_while(Result::ok);
+    // The format allows no scheduled record in a compressed batch.
+    let records = batch.try_records().into_iter().flatten().map_while(Result::ok);
     let records = records.take_while(move |record| !batch.is_control() && record.offset(base) < offsets.end);
     records.filter_map(move |record| {
         let offset = record.offset(base);

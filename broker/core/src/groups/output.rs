@@ -111,7 +111,9 @@ fn cut(dispatched: Vec<Dispatched>, now: Duration) -> Vec<JobBatch> {
     let mut last: Option<Cutter> = None;
     let entries = dispatched.into_iter().filter_map(|jobs| {
         last.take_if(|cutter| cutter.batch().bytes().as_ptr() != jobs.batch.bytes().as_ptr());
-        let cutter = last.get_or_insert_with(|| Cutter::new(jobs.batch));
+        // UNPACK
+        let cutter =
+            last.get_or_insert_with(|| Cutter::new(jobs.batch.into_plain().expect("jobs are unpacked")));
         let millis = |at: Duration| u32::try_from(at.saturating_sub(now).as_millis()).unwrap_or(u32::MAX);
         Some(JobBatch {
             attempt: jobs.attempt,

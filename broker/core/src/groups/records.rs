@@ -221,9 +221,13 @@ impl Records {
             {
                 continue;
             }
+            // This runs under the shard's lock, so a compressed batch stays whole.
+            let Ok(plain) = batch.to_plain() else {
+                continue;
+            };
             let base = batch.base_offset();
             let mut wanted = parts().map(|(part, _)| part).peekable();
-            let cut = Cutter::new(batch.clone()).matching(from..*to, usize::MAX, |record| {
+            let cut = Cutter::new(plain).matching(from..*to, usize::MAX, |record| {
                 let offset = record.offset(base);
                 while wanted.next_if(|part| part.end <= offset).is_some() {}
                 wanted.peek().is_some_and(|part| part.contains(&offset))

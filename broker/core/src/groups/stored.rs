@@ -305,7 +305,7 @@ impl ControlState for Groups {
     }
 
     fn apply(&mut self, batch: &Batch, tail: Offset) {
-        for record in batch.records().map_while(Result::ok) {
+        for record in batch.control_records() {
             if let Some(format) = Format::ALL
                 .into_iter()
                 .find(|format| record.key == Some(format.key()))

@@ -88,8 +88,8 @@ pub(crate) fn restored<'a>(
 pub(super) fn decode_changes(
     batch: &Batch,
 ) -> impl Iterator<Item = (SubscriptionName, Option<SubscriptionState>)> {
-    let records = batch.records().map_while(Result::ok);
-    records
+    batch
+        .control_records()
         .filter(|record| record.key == Some(KEY))
         .flat_map(|record| {
             let mut rest = record.value;

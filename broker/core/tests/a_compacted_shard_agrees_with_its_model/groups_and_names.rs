@@ -151,7 +151,7 @@ impl Mirror {
         } else if let Frame::Jobs(jobs) = frame {
             for entry in jobs.batches {
                 let batch = Batch::check(entry.batch).unwrap();
-                for record in batch.records().map(Result::unwrap) {
+                for record in batch.try_records().unwrap().map(Result::unwrap) {
                     let offset = record.offset(batch.base_offset());
                     self.jobs
                         .push((offset, record.key.unwrap().to_vec(), record.deletes));

@@ -74,7 +74,7 @@ fn the_parts_of_a_partial_snapshot_say_so_and_it_stays_partial() {
     world.publish(&Vec::from_iter((3..12).map(|key| (key, false))));
     world.space = Some(2000);
     crash_after_a_batch(&mut world);
-    let mut record = world.history[2].records().next().unwrap().unwrap();
+    let mut record = world.history[2].try_records().unwrap().next().unwrap().unwrap();
     assert_eq!(record.headers.next().unwrap().name, "ahead");
     world.space = None;
     crash_through_a_round(&mut world);
@@ -122,7 +122,7 @@ fn a_gap_between_the_parts_stays() {
 fn the_header_of_a_part_has_the_stored_format() {
     let mut world = with_twelve_keys();
     (0..2).for_each(|_| crash_after_a_batch(&mut world));
-    let mut record = world.history[2].records().next().unwrap().unwrap();
+    let mut record = world.history[2].try_records().unwrap().next().unwrap().unwrap();
     let header = record.headers.next().unwrap();
     assert_eq!(header.name, "round");
     assert_eq!(header.value, [0, 12, 0, 0, 12].map(u64::to_le_bytes).concat());

@@ -57,7 +57,8 @@ pub(super) fn offsets(batch: &bytes::Bytes) -> Vec<u64> {
     let batch = Batch::check(batch.clone()).unwrap();
     assert!(!batch.is_control(), "a control batch is dispatched");
     batch
-        .records()
+        .try_records()
+        .unwrap()
         .map(|record| record.unwrap().offset(batch.base_offset()).0)
         .collect()
 }

@@ -172,7 +172,15 @@ fn groups_write_the_format_of_0_3_0_until_deltas_are_allowed() {
             .settle(&task, &[settlement(Outcome::Ack, offset, 1)])
             .unwrap();
         leader.store_groups();
-        let record = leader.log.last().unwrap().records().next().unwrap().unwrap();
+        let record = leader
+            .log
+            .last()
+            .unwrap()
+            .try_records()
+            .unwrap()
+            .next()
+            .unwrap()
+            .unwrap();
         record.key.unwrap().to_vec()
     };
     assert_eq!(ack(&mut leader, 3), b"groups");

@@ -1,7 +1,7 @@
 //! Turns a stored batch into the one that a consumer gets.
 
 use bytes::BufMut;
-use felix_wire::{Batch, Nanos, Offset, Record, RecordError};
+use felix_wire::{Nanos, Offset, PlainBatch, Record, RecordError};
 
 use super::{
     MAGIC, NANOS_PER_MILLI, at, checksum,
@@ -15,7 +15,12 @@ pub const GROWTH_PER_RECORD: usize = 8;
 
 /// Appends the records of `batch` from the offset `from` on as one uncompressed batch, and returns their number. Kafka's offsets are
 /// Felix's plus `base`. Without such records nothing is appended, because some clients cannot read an empty batch.
-pub fn append_batch(out: &mut Vec<u8>, batch: &Batch, from: Offset, base: i64) -> Result<u32, RecordError> {
+pub fn append_batch(
+    out: &mut Vec<u8>,
+    batch: &PlainBatch,
+    from: Offset,
+    base: i64,
+) -> Result<u32, RecordError> {
     let start = out.len();
     let header = batch.header();
     let base_timestamp = millis(header.first_timestamp);

@@ -66,7 +66,7 @@ impl Replica {
                         .placement
                         .forced
                         .is_some_and(|id| id.0 == hard_state.replica)
-                    && let Some(Ok(mut record)) = batch.records().next()
+                    && let Some(mut record) = batch.control_records().next()
                     && let Ok(index) = record.value.try_get_u64_le()
                 {
                     // This replica has bootstrapped the group by force here, so an earlier hole does not matter.

@@ -17,7 +17,12 @@ use crate::{
 type Table = BTreeMap<Vec<u8>, (Offset, Vec<u8>)>;
 
 fn apply(table: &mut Table, batch: &Batch, offsets: std::ops::Range<Offset>) {
-    for record in batch.records().flatten().filter(|_| !batch.is_control()) {
+    for record in batch
+        .try_records()
+        .unwrap()
+        .flatten()
+        .filter(|_| !batch.is_control())
+    {
         let offset = record.offset(batch.base_offset());
         let key = record.key.unwrap().to_vec();
         if offsets.contains(&offset) {

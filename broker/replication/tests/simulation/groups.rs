@@ -242,7 +242,8 @@ impl Group {
                 continue;
             };
             let record = batch
-                .records()
+                .try_records()
+                .unwrap()
                 .nth(base.distance_to(*offset) as usize)
                 .unwrap()
                 .unwrap();
@@ -308,7 +309,7 @@ impl Group {
         let member = &mut self.members[number];
         for (index, entry) in jobs.batches.into_iter().enumerate() {
             let batch = Batch::check(entry.batch).unwrap();
-            let records = Vec::from_iter(batch.records().map(Result::unwrap));
+            let records = Vec::from_iter(batch.try_records().unwrap().map(Result::unwrap));
             if self.kind == GroupKind::Ordered && index == 0 {
                 let overtaken = self
                     .history

@@ -32,7 +32,7 @@ const INCARNATION: Incarnation = Incarnation(1);
 pub(crate) type Label = (ProducerId, u64);
 
 pub(crate) fn label_of(batch: &Batch) -> Label {
-    let mut record = batch.records().next().unwrap().unwrap();
+    let mut record = batch.try_records().unwrap().next().unwrap().unwrap();
     (batch.header().origin.producer, record.value.get_u64_le())
 }
 
@@ -92,6 +92,7 @@ impl Producer {
             sealed_bytes: bytes,
             batch_records: 3,
             eager_bytes: bytes,
+            linger: std::time::Duration::ZERO,
             buffer_bytes: bytes,
             record_bytes: bytes,
         };

@@ -21,8 +21,8 @@ use bytes::BytesMut;
 use felix_core::RequestTime;
 use felix_quic::SendStream;
 use felix_wire::{
-    AckEntry, BatchError, ErrorCode, FEATURE_PACING, FEATURE_PARTITIONER, Frame, HEADER_LEN, IncomingBatch,
-    OpenPublish, Origin, PublishOpened, RecordError, Refusal,
+    AckEntry, Compression, ErrorCode, FEATURE_PACING, FEATURE_PARTITIONER, Frame, HEADER_LEN, IncomingBatch,
+    OpenPublish, Origin, PublishOpened, Refusal,
 };
 use tokio::time;
 
@@ -134,6 +134,7 @@ async fn open_and_serve(
         knows_ids: true,
         deduplication_window: publisher.inner.stream.spec().deduplication_window.unwrap_or(0),
         retention_seconds: publisher.retention.map_or(0, |age| age.as_secs()),
+        compression: publisher.compression,
     });
     // The limit comes first, so that the client knows it before it takes a record.
     if let Some(limit) = publisher.take_changed_limit()
@@ -199,6 +200,8 @@ struct Publisher {
     misplaces_keys: bool,
     /// The retention of jobs that the client was told.
     retention: Option<Duration>,
+    /// The compression that the client was told.
+    compression: Option<Compression>,
     /// Whether a part of a batch has been read. The batch holds memory, or waits for some.
     begun: AtomicBool,
     rate_waits: RateWaits,
@@ -229,6 +232,7 @@ impl Publisher {
             max_record_bytes: context.max_record_bytes.min(max_batch_bytes - HEADER_LEN),
             misplaces_keys: stream.has_kafka_partitioner() && features & FEATURE_PARTITIONER == 0,
             retention: stream.job_retention(),
+            compression: stream.compression(),
             inner,
             begun: AtomicBool::new(false),
             rate_waits: RateWaits::default(),
@@ -346,11 +350,12 @@ impl Publisher {
             return Some(ended.into());
         }
         let is_other = max_batch_bytes(&self.inner.context, &self.inner.stream) != self.max_batch_bytes
-            || self.inner.stream.job_retention() != self.retention;
+            || self.inner.stream.job_retention() != self.retention
+            || self.inner.stream.compression() != self.compression;
         is_other.then(|| {
             RequestError::new(
                 ErrorCode::StreamEnded,
-                "the largest batch or the retention has changed",
+                "the largest batch, the retention or the compression has changed",
             )
         })
     }
@@ -428,7 +433,8 @@ impl Publisher {
     }
 
     fn check(&self, bytes: BytesMut) -> Result<IncomingBatch, Refusal> {
-        let batch = IncomingBatch::check(bytes, self.max_record_bytes).map_err(refusal)?;
+        // UNPACK
+        let batch = IncomingBatch::check(bytes, self.max_record_bytes)?;
         // A request that is a duplicate would get no reply.
         if !self.is_own(&batch.header().origin) || (batch.header().has_id && self.requests.is_some()) {
             return Err(ErrorCode::InvalidBatch.into());
@@ -467,29 +473,5 @@ impl Drop for Publisher {
         }
         let reserved = self.pacing.as_ref().map_or(0, Pacing::reserved_bytes);
         self.inner.refund(reserved);
-    }
-}
-
-/// The refusal for an invalid batch.
-fn refusal(error: BatchError) -> Refusal {
-    let detail = match error {
-        BatchError::Record {
-            error: RecordError::TooLarge { limit },
-            ..
-        } => limit as u64,
-        BatchError::Magic
-        | BatchError::Version(_)
-        | BatchError::Attributes(_)
-        | BatchError::Codec(_)
-        | BatchError::Length
-        | BatchError::Count
-        | BatchError::PayloadChecksum
-        | BatchError::HeaderChecksum
-        | BatchError::Id
-        | BatchError::Record { .. } => 0,
-    };
-    Refusal {
-        code: error.code(),
-        detail,
     }
 }

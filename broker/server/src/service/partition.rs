@@ -153,7 +153,8 @@ pub(crate) fn records_from(batch: &Batch, from: Offset) -> Option<Range<Offset>>
         return Some(from.max(batch.base_offset())..batch.next_offset());
     }
     let offsets = batch
-        .records()
+        .try_records()
+        .expect("a sparse batch is plain")
         .flatten()
         .map(|record| record.offset(batch.base_offset()));
     let mut offsets = offsets.filter(|offset| *offset >= from);

@@ -81,7 +81,8 @@ fn highest_and_bytes(delivery: &Delivery) -> (Nanos, u64) {
 fn first_match(delivery: &Delivery, wanted: Nanos) -> Option<(Offset, Nanos)> {
     match delivery {
         Delivery::Batch { from, to, batch } if !batch.is_control() => {
-            let records = batch.records().flatten();
+            // UNPACK
+            let records = batch.try_records().expect("deliveries are unpacked").flatten();
             let mut found = records.map(|record| (record.offset(batch.base_offset()), record.timestamp));
             found.find(|(offset, timestamp)| (*from..*to).contains(offset) && *timestamp >= wanted)
         }

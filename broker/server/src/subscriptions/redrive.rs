@@ -77,7 +77,10 @@ async fn replaced(
             if let Delivery::Batch { batch, .. } = delivery
                 && !batch.is_control()
             {
-                for record in batch.records().flatten() {
+                let records = batch
+                    .try_records()
+                    .expect("a compacted stream has no compressed batch");
+                for record in records.flatten() {
                     missing.remove(&record.offset(batch.base_offset()));
                 }
             }

@@ -170,7 +170,10 @@ mod tests {
         let sample = sample.stamp(&Stamp::default());
         let mut part = SparseBuilder::new(Offset(1));
         for offset in [1, 5] {
-            assert!(part.push(Offset(offset), &sample.records().next().unwrap().unwrap()));
+            assert!(part.push(
+                Offset(offset),
+                &sample.try_records().unwrap().next().unwrap().unwrap()
+            ));
         }
         let part = part.seal(Offset(6), &Stamp::default()).unwrap();
         let ends = |is_reader_older, from| {

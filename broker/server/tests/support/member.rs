@@ -143,7 +143,8 @@ impl RawMember {
             for entry in jobs.batches {
                 let batch = Batch::check(entry.batch).unwrap();
                 let offsets = batch
-                    .records()
+                    .try_records()
+                    .unwrap()
                     .map(|record| record.unwrap().offset(batch.base_offset()));
                 read.extend(offsets.map(|offset| (offset.0, entry.attempt)));
             }

@@ -78,6 +78,7 @@ pub(crate) fn batch(data: &[u8]) {
 
 /// Cuts out the records with a key, in small pieces. The pieces have exactly these records, up to the first malformed one.
 fn cut(batch: &Batch) {
+    let Ok(batch) = batch.to_plain() else { return };
     let mut expected = batch.records().flatten().filter(|record| record.key.is_some());
     let mut cutter = Cutter::new(batch.clone());
     let mut from = batch.base_offset();
@@ -85,7 +86,7 @@ fn cut(batch: &Batch) {
         record.key.is_some()
     }) {
         let piece = Batch::check(cut.batch.into_bytes()).expect("a cut is a valid batch");
-        for record in piece.records() {
+        for record in piece.try_records().expect("a cut is plain") {
             assert_eq!(record.ok(), expected.next());
         }
         from = cut.to;
@@ -139,11 +140,11 @@ fn look_inside(frame: &Frame) {
     }
 }
 
-/// Reads all records; `None` if one is malformed.
+/// Reads all records; `None` if one is malformed, or if they are compressed.
 fn read(batch: &Batch) -> Option<usize> {
     let mut next = batch.base_offset();
     let mut count = 0;
-    for record in batch.records() {
+    for record in batch.try_records().ok()? {
         let record = record.ok()?;
         let offset = record.offset(batch.base_offset());
         assert!(

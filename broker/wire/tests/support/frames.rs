@@ -72,7 +72,7 @@ pub(crate) fn stamped(batch: &[u8]) -> Batch {
 pub(crate) fn with_holes() -> Bytes {
     let dense = sealed(true).slice(FRAME_HEAD_LEN..);
     let batch = stamped(&dense);
-    let mut records = batch.records();
+    let mut records = batch.try_records().unwrap();
     let mut bytes = batch.bytes()[..HEADER_LEN].to_vec();
     let mut rest = &batch.bytes()[HEADER_LEN..];
     for delta in [0, 2, 6] {
@@ -215,6 +215,7 @@ fn publishing() -> Vec<(&'static str, Frame)> {
                 knows_ids: false,
                 deduplication_window: 0,
                 retention_seconds: 0,
+                compression: None,
             }),
         ),
         ("publish", Frame::Publish(sealed(false).slice(FRAME_HEAD_LEN..))),
@@ -385,6 +386,7 @@ fn routes() -> Vec<(&'static str, Frame)> {
         knows_ids: false,
         deduplication_window: 0,
         retention_seconds: 0,
+        compression: None,
     };
     let subscribed = Subscribed {
         incarnation: LIFE,

@@ -24,7 +24,7 @@ fn whole() -> Batch {
 }
 
 fn cut(from: u64, to: u64) -> Bytes {
-    let cut = Cutter::new(whole()).range(Offset(from)..Offset(to), usize::MAX);
+    let cut = Cutter::new(whole().into_plain().unwrap()).range(Offset(from)..Offset(to), usize::MAX);
     cut.unwrap().batch.into_bytes()
 }
 
@@ -197,7 +197,7 @@ fn compaction() -> Vec<(&'static str, Frame)> {
     };
     let whole = stamped(&sealed(false).slice(FRAME_HEAD_LEN..));
     let mut part = SparseBuilder::new(Offset(1000));
-    for (offset, record) in [1000, 1002, 1400].into_iter().zip(whole.records()) {
+    for (offset, record) in [1000, 1002, 1400].into_iter().zip(whole.try_records().unwrap()) {
         assert!(part.push(Offset(offset), &record.unwrap()));
     }
     let part = part.seal(Offset(1401), &whole.stamp()).unwrap();

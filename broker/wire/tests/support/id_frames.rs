@@ -46,6 +46,7 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         knows_ids: true,
         deduplication_window: 0,
         retention_seconds: 0,
+        compression: None,
     };
     let with_limits = PublishOpened {
         deduplication_window: 50_000,

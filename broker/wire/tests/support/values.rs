@@ -329,7 +329,8 @@ pub(crate) fn batch(batch: &Batch) -> Value {
     let header = batch.header();
     let stamp = batch.stamp();
     let records: Vec<_> = batch
-        .records()
+        .try_records()
+        .unwrap()
         .map(|record| self::record(&record.unwrap()))
         .collect();
     let mut values = json!({

@@ -55,7 +55,7 @@ impl Link {
     }
 
     fn of(batch: &Batch) -> Option<Self> {
-        let mut headers = batch.records().next()?.ok()?.headers;
+        let mut headers = batch.control_records().next()?.headers;
         let header = headers.find(|header| [HEADER, PARTIAL_HEADER].contains(&header.name))?;
         let mut rest = header.value;
         let mut take = || rest.try_get_u64_le().ok().map(Offset);

@@ -101,7 +101,7 @@ pub(super) fn records(input: &[u8]) {
     IncomingBatch::check(stored.bytes()[..].into(), limits.record_bytes).unwrap();
     let mut fetched = Vec::new();
     assert_eq!(
-        append_batch(&mut fetched, &stored, Offset::ZERO, 0),
+        append_batch(&mut fetched, &stored.to_plain().unwrap(), Offset::ZERO, 0),
         Ok(stored.record_count())
     );
     assert_eq!(convert(&fetched, limits), Some(stored));

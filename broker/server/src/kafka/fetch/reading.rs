@@ -221,7 +221,11 @@ impl<'a> Reading<'a> {
         let may_fit = before == 0 || before + batch.len() <= limit;
         let mut count = 0;
         if may_fit {
-            count = append_batch(&mut self.records, batch, from, partition.base())
+            // UNPACK
+            let plain = batch
+                .to_plain()
+                .map_err(|error| Refusal::new(ErrorCode::CorruptMessage, error.to_string()))?;
+            count = append_batch(&mut self.records, &plain, from, partition.base())
                 .map_err(|error| Refusal::new(ErrorCode::CorruptMessage, error.to_string()))?;
         }
         if !may_fit || self.bytes() > limit {

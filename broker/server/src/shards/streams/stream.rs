@@ -15,7 +15,8 @@ use felix_catalogue::{
 use felix_core::{Dropped, ShardConfig};
 use felix_log::{ShardKey, Status, Volume};
 use felix_wire::{
-    Incarnation, Nanos, Reached, ShardId, SlowPolicy, StreamClass, StreamName, Term, is_within_retention,
+    Compression, Incarnation, Nanos, Reached, ShardId, SlowPolicy, StreamClass, StreamName, Term,
+    is_within_retention,
 };
 
 use crate::{
@@ -154,6 +155,15 @@ impl Stream {
     pub(crate) fn job_retention(&self) -> Option<Duration> {
         let spec = self.spec.load();
         (spec.class.has_logs() && spec.compaction.is_none()).then(|| spec.retention_age())
+    }
+
+    /// How the stream's publishers are to compress.
+    pub(crate) fn compression(&self) -> Option<Compression> {
+        match self.spec.load().compression {
+            felix_catalogue::Compression::None => None,
+            felix_catalogue::Compression::Zstd => Some(Compression::Zstd),
+            felix_catalogue::Compression::Lz4 => Some(Compression::Lz4),
+        }
     }
 
     /// Fails with the stream's retention if that may remove a record that is stored `now` before it is `needed_until`.
