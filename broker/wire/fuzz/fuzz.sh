@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Fuzzes everything in felix-wire that reads foreign bytes, coverage-guided, on the stable compiler.
+# Fuzzes everything in felix-wire and felix-compression that reads foreign bytes, coverage-guided, on the stable compiler.
 #
-#   broker/wire/fuzz/fuzz.sh [minutes [target...]]     10 minutes for each of: frames hello batch names
+#   broker/wire/fuzz/fuzz.sh [minutes [target...]]     10 minutes for each of: frames hello batch names zstd lz4
 #
 # Needs a C++ compiler. Prints executions and edges; a finding ends it with the input's file. What it learned is merged
 # into broker/wire/tests/corpus, which the ordinary tests replay.
@@ -9,7 +9,7 @@ set -eu
 
 minutes=${1:-10}
 [ $# -gt 0 ] && shift
-[ $# -gt 0 ] || set -- frames hello batch names
+[ $# -gt 0 ] || set -- frames hello batch names zstd lz4
 
 here=$(cd "$(dirname "$0")" && pwd)
 # shellcheck source=../../../dev/lib/corpus.sh

@@ -1,4 +1,4 @@
-//! Stored bytes of every frame and of four kinds of batch: what was written once is read for ever, and written the same.
+//! Stored bytes of every frame and of each kind of batch: what was written once is read for ever, and written the same.
 //! The files hold hexadecimal digits; those of a new frame are made by running this test with FELIX_GOLDEN=write.
 #![allow(
     clippy::unwrap_used,
@@ -14,10 +14,12 @@ use std::path::{Path, PathBuf};
 use bytes::{Bytes, BytesMut};
 use felix_wire::{
     Batch, BatchBuilder, BatchError, DecodeError, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, HEADER_LEN,
-    Header, ID_HEADER, IdHash, IncomingBatch, MAX_BATCH_RECORDS, MAX_FRAME_BYTES, Nanos, Offset, RecordError,
-    Selection,
+    Header, ID_HEADER, IdHash, IncomingBatch, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_FRAME_BYTES, Nanos,
+    Offset, RecordError, Selection,
 };
 
+#[path = "support/compressed_frames.rs"]
+mod compressed_frames;
 #[path = "support/group_frames.rs"]
 mod group_frames;
 #[path = "support/group_values.rs"]
@@ -29,7 +31,7 @@ mod made;
 #[path = "support/values.rs"]
 mod values;
 
-use made::{again_checked, control, deliver, frames, sealed, with_holes};
+use made::{again_checked, control, deliver, frames, sealed, with_checksums, with_holes};
 
 /// CRC-32C of every file of bytes.
 const FROZEN: &[(&str, u32)] = &[
@@ -109,6 +111,11 @@ const FROZEN: &[(&str, u32)] = &[
     ("reserve", 0xcfe983de),
     ("reserved", 0x79a53f83),
     ("subscribe-takeover", 0x4849d919),
+    ("publish-opened-codec", 0xc0d1b8ed),
+    ("publish-zstd", 0xce81bc22),
+    ("publish-lz4", 0x228a5b3a),
+    ("deliver-zstd", 0x8fa361b8),
+    ("deliver-lz4", 0x98940b82),
 ];
 
 fn folder() -> PathBuf {
@@ -248,6 +255,44 @@ fn counts_and_offsets_that_contradict_each_other_are_refused() {
         offset,
         "the second record lies before the first"
     );
+}
+
+#[test]
+fn a_compressed_batch_is_dense_shorter_than_its_records_and_within_the_limit() {
+    let golden = bytes(&fs::read_to_string(folder().join("deliver-zstd.hex")).unwrap());
+    let start = golden.windows(4).position(|bytes| bytes == b"FLXB").unwrap();
+    let with = |at: usize, value: &[u8]| {
+        let mut batch = golden[start..].to_vec();
+        batch[at..at + value.len()].copy_from_slice(value);
+        Batch::check(with_checksums(batch)).err()
+    };
+    let announcing = |length: usize| with(20, &(length as u32).to_le_bytes());
+    let stored = golden.len() - start - HEADER_LEN;
+    assert_eq!(announcing(stored), Some(BatchError::Length));
+    assert_eq!(announcing(stored + 1), None);
+    assert_eq!(announcing(MAX_BATCH_BYTES - HEADER_LEN), None);
+    assert_eq!(
+        announcing(MAX_BATCH_BYTES - HEADER_LEN + 1),
+        Some(BatchError::Length)
+    );
+    // Sparse, control, and with an id.
+    for attributes in [0x01, 0x19, 0x31] {
+        assert_eq!(
+            with(6, &[attributes]),
+            Some(BatchError::Attributes(attributes.into()))
+        );
+    }
+    assert_eq!(with(6, &[0x14]), Some(BatchError::Codec(4)));
+}
+
+#[test]
+fn a_publisher_stays_plain_if_it_does_not_know_the_announced_codec() {
+    let mut frame = bytes(&fs::read_to_string(folder().join("publish-opened-codec.hex")).unwrap()).to_vec();
+    for codec in [3, 4, 255] {
+        *frame.last_mut().unwrap() = codec;
+        let opened = Frame::decode(FrameKind::PublishOpened, frame[FRAME_HEAD_LEN..].to_vec().into());
+        assert!(matches!(opened, Ok(Frame::PublishOpened(opened)) if opened.compression.is_none()));
+    }
 }
 
 #[test]

@@ -1,20 +1,23 @@
 //! What is fuzzed: each function takes foreign bytes and fails by panicking. Tests replay the corpus through the same.
 
 use bytes::{Bytes, BytesMut};
+use felix_compression::Limits;
 use felix_wire::{
-    Batch, Cutter, FRAME_HEAD_LEN, Frame, HEADER_LEN, Incarnation, IncomingBatch, KeyPattern,
-    MAX_FRAME_BYTES, Offset, Stamp, StreamName, take_frame,
+    Batch, Compression, Cutter, FRAME_HEAD_LEN, Frame, HEADER_LEN, Incarnation, IncomingBatch, KeyPattern,
+    MAX_FRAME_BYTES, Offset, Received, Stamp, StreamName, take_frame,
 };
 
 /// Takes foreign bytes.
 pub(crate) type Target = fn(&[u8]);
 
 /// Every target and its name, which is also the name of its corpus.
-pub(crate) const TARGETS: [(&str, Target); 4] = [
+pub(crate) const TARGETS: [(&str, Target); 6] = [
     ("frames", frames),
     ("hello", hello),
     ("batch", batch),
     ("names", names),
+    ("zstd", |data| compressed(Compression::Zstd, data)),
+    ("lz4", |data| compressed(Compression::Lz4, data)),
 ];
 
 /// A stream of frames: what is decoded is what would be encoded.
@@ -48,9 +51,7 @@ pub(crate) fn batch(data: &[u8]) {
     bytes[..5].copy_from_slice(b"FLXB\x01");
     bytes[16..20].copy_from_slice(&stored.to_le_bytes());
     bytes[20..24].copy_from_slice(&stored.to_le_bytes());
-    let head = crc32c::crc32c_append(u32::from_be_bytes(*b"flxp"), &bytes[..68]);
-    let checksum = crc32c::crc32c_append(head, &bytes[HEADER_LEN..]);
-    bytes[68..72].copy_from_slice(&checksum.to_le_bytes());
+    write_payload_checksum(&mut bytes);
     if let Ok(incoming) = IncomingBatch::check(BytesMut::from(&bytes[..]), 1 << 20) {
         assert_eq!(incoming.id().is_some(), incoming.header().has_id);
         let base_offset = Offset(7);
@@ -66,14 +67,67 @@ pub(crate) fn batch(data: &[u8]) {
         cut(&stamped);
     }
     // What a subscriber might be sent by a hostile broker: a stamp over records that nobody looked at.
-    bytes[132..134].copy_from_slice(&(HEADER_LEN as u16).to_le_bytes());
-    let checksum = crc32c::crc32c_append(u32::from_be_bytes(*b"flxh"), &bytes[..136]);
-    bytes[136..140].copy_from_slice(&checksum.to_le_bytes());
+    write_stamp(&mut bytes);
     if let Ok(batch) = Batch::check(bytes.into()) {
         assert!(batch.id().is_none() || batch.header().has_id);
         read(&batch);
         cut(&batch);
     }
+}
+
+/// A compressed batch with right checksums. The input is its plain length (`u16`), its last offset delta (`u8`), and its payload. What
+/// a broker takes, a subscriber can read, and it is the same after compressing it again.
+fn compressed(compression: Compression, data: &[u8]) {
+    let Some((&[low, high, last_delta], payload)) = data.split_first_chunk() else {
+        return;
+    };
+    let mut bytes = [&[0; HEADER_LEN], payload].concat();
+    bytes[..5].copy_from_slice(b"FLXB\x01");
+    // The attribute 16 stands for a dense batch.
+    bytes[6] = 16 | compression.codec().to_wire();
+    bytes[8..12].copy_from_slice(&(u32::from(last_delta) + 1).to_le_bytes());
+    bytes[12] = last_delta;
+    bytes[16..20].copy_from_slice(&(payload.len() as u32).to_le_bytes());
+    bytes[20..22].copy_from_slice(&[low, high]);
+    bytes[32..40].fill(0xff);
+    write_payload_checksum(&mut bytes);
+    let Ok(Received::Compressed(received)) = Received::check(bytes[..].into(), 1 << 20) else {
+        return;
+    };
+    let limits = Limits {
+        batch_bytes: 60_000,
+        record_bytes: 50_000,
+    };
+    // A broker's buffer has the records of an earlier batch, which must not show through.
+    let is_taken = felix_compression::check(received, limits, &mut vec![0xaa; 4096]).is_ok();
+    write_stamp(&mut bytes);
+    let stored = Batch::check(bytes.into()).expect("its header has been checked");
+    let plain = felix_compression::unpack(&stored)
+        .ok()
+        .filter(|plain| read(plain).is_some());
+    assert!(
+        plain.is_some() || !is_taken,
+        "a broker took a batch that cannot be read"
+    );
+    if let Some(again) = plain
+        .as_ref()
+        .and_then(|plain| felix_compression::compress(plain, compression))
+    {
+        assert_eq!(felix_compression::unpack(&again).ok(), plain);
+    }
+}
+
+fn write_payload_checksum(batch: &mut [u8]) {
+    let head = crc32c::crc32c_append(u32::from_be_bytes(*b"flxp"), &batch[..68]);
+    let checksum = crc32c::crc32c_append(head, &batch[HEADER_LEN..]);
+    batch[68..72].copy_from_slice(&checksum.to_le_bytes());
+}
+
+/// Makes the leader's part of the header valid, whatever it holds.
+fn write_stamp(batch: &mut [u8]) {
+    batch[132..134].copy_from_slice(&(HEADER_LEN as u16).to_le_bytes());
+    let checksum = crc32c::crc32c_append(u32::from_be_bytes(*b"flxh"), &batch[..136]);
+    batch[136..140].copy_from_slice(&checksum.to_le_bytes());
 }
 
 /// Cuts out the records with a key, in small pieces. The pieces have exactly these records, up to the first malformed one.

@@ -69,7 +69,7 @@ def each_cut_is_refused() -> str:
     for name, data, values in goldens():
         # A body may end before its owner, or another field that came later.
         later: tuple[str, ...] = ("owner", "end", "filter", "first horizon", "horizon", "more", "answered", "knows ids")
-        later += ("deduplication window", "retention in seconds", "takeover limit")
+        later += ("deduplication window", "retention in seconds", "takeover limit", "codec")
         older = [without(values, later[kept:]) for kept in range(len(later))]
         allowed = [None, *(fields for fields in older if fields != values)]
         for length in range(len(data)):
@@ -105,7 +105,11 @@ def batches_of_other_kinds_are_refused() -> None:
         start = data.index(FIRST_OF_BATCH)
         for at, number, what in (
             (4, 2, "another version"),
-            (6, data[start + 6] | 1, "a codec"),
+            (6, data[start + 6] ^ 1, "another codec"),
+            (6, data[start + 6] ^ 2, "another codec"),
+            (6, data[start + 6] | 4, "an unknown codec"),
+            (20, data[start + 20] ^ 1, "another length without compression"),
+            (20, data[start + 20] ^ 2, "another length without compression"),
             (7, 1, "an attribute that must be understood"),
             (8, 0, "no records"),
         ):

@@ -3,6 +3,8 @@
 import re
 from typing import Any
 
+from felix_codecs import CODECS
+
 Values = dict[str, Any]
 
 RESERVED_NAMES = {".", "..", "_others", "__consumer_offsets", "__transaction_state", "__kafka_groups", "__kafka_groups_durable"}
@@ -193,7 +195,10 @@ def batch(data: bytes, stamped: bool) -> Values:
             raise Refused("the leader's part is not zero")
         if values["control"] or not values["dense"]:
             raise Refused("a producer's batch is dense and not control")
-    values["records"] = _records(Fields(data[HEADER:]), values, count)
+    if values["codec"]:
+        values["records"] = _compressed_records(data[HEADER:], values, count)
+    else:
+        values["records"] = _records(Fields(data[HEADER:]), values, count)
     if "id" in values and not stamped:
         name, hexadecimal = next(iter(values["records"][0]["headers"]), ("", ""))
         if count != 1 or name != "felix.id":
@@ -216,8 +221,8 @@ def _producers_part(header: Fields, stored: int) -> tuple[Values, int]:
         "last offset delta": header.u32(),
     }
     values |= nonzero("id", attributes >> 5 & 1)
-    if values["codec"]:
-        raise Refused("the codec is not defined")
+    if values["codec"] not in (0, *CODECS):
+        raise Refused("the codec is not defined for clients")
     if header.u32() != stored:
         raise Refused("the length of the records is not what the header says")
     values["uncompressed length"] = header.u32()
@@ -229,7 +234,7 @@ def _producers_part(header: Fields, stored: int) -> tuple[Values, int]:
     offsets = values["last offset delta"] + 1
     if not 1 <= count <= 65536 or count > offsets or (values["dense"] and count != offsets):
         raise Refused("the number of records does not agree with the offsets")
-    if values["uncompressed length"] != stored:
+    if not values["codec"] and values["uncompressed length"] != stored:
         raise Refused("the lengths differ without a codec")
     return values, count
 
@@ -247,6 +252,19 @@ def _stamp(header: Fields) -> Values:
     if header.u16() != HEADER:
         raise Refused("the batch has no stamp")
     return stamp | nonzero("id window", header.u16())
+
+
+def _compressed_records(payload: bytes, values: Values, count: int) -> list[Values]:
+    if values["control"] or not values["dense"] or "id" in values:
+        raise Refused("a compressed batch is dense, not control, and has no id")
+    length = bounded(values["uncompressed length"], len(payload) + 1, MAX_BATCH - HEADER, "the length without compression")
+    plain = CODECS[values["codec"]](payload, length)
+    if plain is None or len(plain) != length:
+        raise Refused("the records do not unpack to the length that the header says")
+    records = _records(Fields(plain), values, count)
+    if any(name == "felix.deliver-at" for record in records for name, _ in record["headers"]):
+        raise Refused("a compressed batch has a scheduled record")
+    return records
 
 
 def _records(fields: Fields, values: Values, count: int) -> list[Values]:

@@ -1,10 +1,11 @@
 """A decoder of the Felix protocol, version 1, written from docs/src/wire.md and nothing else, so that it proves the page.
 
-For tests only: it checks everything that the page lets a receiver check, and is slow. Needs Python 3 and its standard
-library. Values come under the page's names for the fields; ids and bytes as hexadecimal digits, what is absent as None.
+For tests only: it checks everything that the page lets a receiver check, and is slow. Needs Python 3 and
+libzstd. Values come under the page's names for the fields; ids and bytes as hexadecimal digits, what is absent as None.
 """
 
 from felix_batch import MAX_FRAME, Fields, Refused, Values, batch, bounded, nonzero
+from felix_codecs import CODECS
 
 
 def frame(data: bytes) -> Values:
@@ -109,7 +110,9 @@ def _publish_opened(body: Fields) -> Values:
     } | _owner_or_nothing(body)
     values |= nonzero("knows ids", 0 if body.is_at_end() else bounded(body.u8(), 0, 1, "knows ids"))
     values |= nonzero("deduplication window", 0 if body.is_at_end() else body.u32())
-    return values | nonzero("retention in seconds", 0 if body.is_at_end() else body.u64())
+    values |= nonzero("retention in seconds", 0 if body.is_at_end() else body.u64())
+    codec = 0 if body.is_at_end() else body.u8()
+    return values | nonzero("codec", codec if codec in CODECS else 0)
 
 
 def _publish(body: Fields) -> Values:
@@ -312,6 +315,8 @@ def _jobs(body: Fields) -> Values:
     while not body.is_at_end():
         entry: Values = {"attempt": _positive(body, "the attempt"), "expires in": body.u32()}
         values["entries"].append(entry | {"batch": batch(body.raw(body.u32()), stamped=True)})
+    if any(entry["batch"]["codec"] for entry in values["entries"]):
+        raise Refused("jobs are compressed")
     return values
 
 

@@ -98,6 +98,11 @@ pub(crate) fn again_checked(mut bytes: Vec<u8>) -> Bytes {
     let stored = (bytes.len() - HEADER_LEN) as u32;
     bytes[16..20].copy_from_slice(&stored.to_le_bytes());
     bytes[20..24].copy_from_slice(&stored.to_le_bytes());
+    with_checksums(bytes)
+}
+
+/// The batch with both checksums computed again.
+pub(crate) fn with_checksums(mut bytes: Vec<u8>) -> Bytes {
     let payload = crc32c::crc32c_append(crc32c::crc32c_append(0x666c_7870, &bytes[..68]), &bytes[140..]);
     bytes[68..72].copy_from_slice(&payload.to_le_bytes());
     let header = crc32c::crc32c_append(0x666c_7868, &bytes[..136]);
@@ -488,6 +493,7 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         gaps(),
         super::group_frames::frames(),
         super::id_frames::frames(),
+        super::compressed_frames::frames(),
     ]
     .concat()
 }

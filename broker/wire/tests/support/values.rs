@@ -1,11 +1,17 @@
 //! The values of a frame as JSON, under the names that `docs/src/wire.md` gives to its fields: numbers as numbers, ids and
 //! bytes as hexadecimal digits, what is absent as null.
 
+use felix_compression::Limits;
 use felix_wire::{
-    AckEntry, AuthMethod, Batch, Deliver, Frame, GapReason, Hello, IncomingBatch, Lost, Owner, Record,
-    SlowPolicy, Stamp, Start, StreamClass, Subscribe,
+    AckEntry, AuthMethod, Batch, Deliver, Frame, GapReason, Hello, Lost, Owner, Received, Record, SlowPolicy,
+    Stamp, Start, StreamClass, Subscribe,
 };
 use serde_json::{Value, json};
+
+const LIMITS: Limits = Limits {
+    batch_bytes: 1 << 20,
+    record_bytes: 1 << 20,
+};
 
 pub(crate) fn of(frame: &Frame) -> Value {
     match frame {
@@ -174,11 +180,20 @@ fn publishing(frame: &Frame) -> Value {
             });
             let values = with_nonzero("knows ids", opened.knows_ids.into(), values);
             let values = with_nonzero("deduplication window", opened.deduplication_window.into(), values);
-            with_nonzero("retention in seconds", opened.retention_seconds, values)
+            let values = with_nonzero("retention in seconds", opened.retention_seconds, values);
+            let codec = opened
+                .compression
+                .map_or(0, |compression| compression.codec().to_wire());
+            with_nonzero("codec", codec.into(), values)
         }
         Frame::Publish(bytes) => {
             // A stamp is needed to read the records; it is not a part of what was sent.
-            let sent = IncomingBatch::check(bytes[..].into(), 1 << 20).unwrap();
+            let sent = match Received::check(bytes[..].into(), LIMITS.record_bytes).unwrap() {
+                Received::Plain(sent) => sent,
+                Received::Compressed(sent) => {
+                    felix_compression::check(sent, LIMITS, &mut Vec::new()).unwrap()
+                }
+            };
             let mut batch = batch(&sent.stamp(&Stamp::default()));
             batch["stamp"] = Value::Null;
             json!({ "frame": "publish", "batch": batch })
@@ -328,13 +343,13 @@ fn deliver(deliver: &Deliver) -> Value {
 pub(crate) fn batch(batch: &Batch) -> Value {
     let header = batch.header();
     let stamp = batch.stamp();
-    let records: Vec<_> = batch
-        .try_records()
-        .unwrap()
+    let plain = felix_compression::unpack(batch).unwrap();
+    let records: Vec<_> = plain
+        .records()
         .map(|record| self::record(&record.unwrap()))
         .collect();
     let mut values = json!({
-        "codec": 0,
+        "codec": header.codec.to_wire(),
         "control": header.control,
         "dense": header.dense,
         "last offset delta": header.last_offset_delta,
