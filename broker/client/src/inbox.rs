@@ -196,6 +196,48 @@ mod tests {
         taken(&deliver)
     }
 
+    #[test]
+    fn a_compressed_batch_is_unpacked_and_a_damaged_one_moves_no_cursor() {
+        let mut builder = BatchBuilder::new(BytesMut::new(), MAX_BATCH_BYTES);
+        for byte in 0..4 {
+            builder
+                .push(Nanos(1), None, std::iter::empty(), &[byte; 500])
+                .unwrap();
+        }
+        let sealed = builder.seal(Origin::default()).unwrap();
+        let plain = IncomingBatch::trust(sealed.batch().into())
+            .unwrap()
+            .stamp(&Stamp::default());
+        let plain = plain.into_plain().unwrap();
+        let deliver = |batch: Option<Batch>| Deliver {
+            from: Offset(1),
+            to: Offset(4),
+            selection: Selection::of([0, 1, 3].into_iter()),
+            batch: batch.unwrap().into_bytes(),
+        };
+        let compressed = felix_compression::compress(&plain, felix_wire::Compression::Zstd);
+        let mut inbox = taken(&Frame::Deliver(deliver(compressed.clone())));
+        assert_eq!(
+            inbox.reading.as_ref().map(ReceivedBatch::stored),
+            compressed.as_ref()
+        );
+        assert_eq!(values(&mut inbox), [(1, vec![1; 500]), (3, vec![3; 500])]);
+
+        let damaged = plain.with_payload(felix_wire::Codec::Zstd, &[b"no frame"]);
+        let mut body = BytesMut::new();
+        Frame::Deliver(deliver(damaged)).encode(&mut body);
+        let body = body.split_off(FRAME_HEAD_LEN).freeze();
+        let mut cursor = Cursor::new(Start::Earliest);
+        let error = inbox
+            .take(FrameKind::Deliver, body, &mut cursor, None)
+            .unwrap_err();
+        assert!(
+            error.to_string().contains("compressed records are damaged"),
+            "{error}"
+        );
+        assert!(cursor.position().is_none());
+    }
+
     fn taken(frame: &Frame) -> Inbox {
         let mut inbox = Inbox::new(ShardId(7));
         take(&mut inbox, &mut Cursor::new(Start::Earliest), frame);

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod an_error_comes_before_what_is_behind_it;
+mod batches_may_linger;
 mod concurrent_senders_share_batches;
 mod connecting_is_tried_until_it_stands;
 mod disks_may_be_full_or_fail;
