@@ -18,6 +18,11 @@ pub(crate) struct UnauthenticatedConnections {
     waiting: Arc<Mutex<Waiting>>,
 }
 
+/// The clients that other brokers relay to this one, and that have not logged in yet. Their limit changes with the number of brokers, so
+/// [`Admission::move_to`] is given it.
+#[derive(Default)]
+pub(crate) struct RelayedLogins(Arc<Mutex<Waiting>>);
+
 #[derive(Default)]
 struct Waiting {
     /// No list is empty.
@@ -34,7 +39,7 @@ struct Entry {
 
 /// A connection's hold on its permit. It can be displaced until it calls [`Admission::keep`].
 pub(crate) struct Admission {
-    unauthenticated: UnauthenticatedConnections,
+    waiting: Arc<Mutex<Waiting>>,
     entry: Arc<Entry>,
 }
 
@@ -66,26 +71,14 @@ impl UnauthenticatedConnections {
             Some(permit) if waiting.count < self.limit => Arc::new(permit),
             Some(_) | None => waiting.evict()?,
         };
-        let admission = self.admission(address, permit);
+        let admission = Admission::new(&self.waiting, address, permit);
         waiting.insert(&admission.entry);
         Some(admission)
     }
 
     /// An admission that cannot be displaced, for connections that need no token.
     pub(crate) fn exempt(&self, address: IpAddr, permit: Permit) -> Admission {
-        self.admission(address, Arc::new(permit))
-    }
-
-    fn admission(&self, address: IpAddr, permit: Arc<Permit>) -> Admission {
-        let displaced = CancellationToken::new();
-        Admission {
-            unauthenticated: self.clone(),
-            entry: Arc::new(Entry {
-                address,
-                permit,
-                displaced,
-            }),
-        }
+        Admission::new(&self.waiting, address, Arc::new(permit))
     }
 }
 
@@ -119,18 +112,30 @@ impl Waiting {
 }
 
 impl Admission {
+    fn new(waiting: &Arc<Mutex<Waiting>>, address: IpAddr, permit: Arc<Permit>) -> Self {
+        let displaced = CancellationToken::new();
+        Self {
+            waiting: Arc::clone(waiting),
+            entry: Arc::new(Entry {
+                address,
+                permit,
+                displaced,
+            }),
+        }
+    }
+
     pub(crate) fn permit(&self) -> Arc<Permit> {
         Arc::clone(&self.entry.permit)
     }
 
     /// Moves a connection that still waits to `relayed`, because it turns out to come from `address` through a relay. If `limit`
     /// connections wait there already, it displaces one of them.
-    pub(crate) fn move_to(&mut self, relayed: &UnauthenticatedConnections, limit: usize, address: IpAddr) {
+    pub(crate) fn move_to(&mut self, relayed: &RelayedLogins, limit: usize, address: IpAddr) {
         if !self.keep() {
             return;
         }
-        *self = relayed.admission(address, self.permit());
-        let mut waiting = relayed.waiting.lock();
+        *self = Self::new(&relayed.0, address, self.permit());
+        let mut waiting = relayed.0.lock();
         if waiting.count >= limit {
             waiting.evict();
         }
@@ -144,14 +149,14 @@ impl Admission {
 
     /// Makes the permit permanent, once the client is authenticated. Returns false if it was displaced already.
     pub(crate) fn keep(&self) -> bool {
-        self.unauthenticated.waiting.lock().remove(&self.entry);
+        self.waiting.lock().remove(&self.entry);
         !self.entry.displaced.is_cancelled()
     }
 }
 
 impl Drop for Admission {
     fn drop(&mut self) {
-        self.unauthenticated.waiting.lock().remove(&self.entry);
+        self.waiting.lock().remove(&self.entry);
     }
 }
 
@@ -167,7 +172,7 @@ mod tests {
     fn a_flood_through_a_relay_does_not_displace_its_other_clients() {
         let permits = Limiter::new(200);
         let direct = UnauthenticatedConnections::at_most(4);
-        let relayed = UnauthenticatedConnections::at_most(4);
+        let relayed = RelayedLogins::default();
         let connect = |client: [u8; 4]| {
             let admitted = direct.admit([127, 0, 0, 3].into(), permits.try_acquire());
             let mut admission = admitted.unwrap();
@@ -176,7 +181,7 @@ mod tests {
         };
         let good = connect(GOOD);
         let _flood = Vec::from_iter((0..100).map(|_| connect(FLOODER)));
-        assert_eq!((direct.count(), relayed.count()), (0, 3));
+        assert_eq!((direct.count(), relayed.0.lock().count), (0, 3));
         assert!(good.keep());
     }
 

@@ -13,7 +13,7 @@ use tokio::{io::AsyncReadExt, net::TcpStream};
 
 use super::{closed::Closed, context::KafkaContext};
 use crate::{
-    auth::unauthenticated::{Admission, UnauthenticatedConnections},
+    auth::unauthenticated::{Admission, RelayedLogins},
     base::{limiter::Limiter, settings::BOOTSTRAP_LABEL},
     cluster::Cluster,
     peers::protocol::KafkaExternal,
@@ -26,8 +26,7 @@ pub(crate) struct External {
     /// This broker's port, as its peers know it.
     pub(super) own: KafkaExternal,
     relays: Limiter,
-    /// The clients that other brokers relay to this one, and that have not logged in yet.
-    relayed_logins: UnauthenticatedConnections,
+    relayed_logins: RelayedLogins,
 }
 
 /// Which broker serves a connection.
@@ -44,11 +43,10 @@ impl External {
     /// `sockets` is the broker's limit of TCP sockets. Relays get at most half of them, because a relay cannot see whether its client
     /// has authenticated. Behind a load balancer that spreads clients evenly, they need less than half.
     pub(crate) fn new(own: KafkaExternal, sockets: usize) -> Self {
-        let limit = sockets.div_ceil(2);
         Self {
             own,
-            relays: Limiter::new(limit),
-            relayed_logins: UnauthenticatedConnections::at_most(limit),
+            relays: Limiter::new(sockets.div_ceil(2)),
+            relayed_logins: RelayedLogins::default(),
         }
     }
 
