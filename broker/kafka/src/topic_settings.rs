@@ -77,7 +77,7 @@ pub struct TopicSettings {
     /// What the stream's spec says.
     pub cleanup: Cleanup,
     /// The settings for which the spec has no field. Most are only described again; see [`protects_records`] and
-    /// [`check_message_bytes`].
+    /// [`message_bytes`].
     pub remembered: BTreeMap<String, String>,
 }
 
@@ -197,18 +197,9 @@ pub fn exceeds_message_bytes(changes: &Changes, facts: &StreamFacts) -> bool {
     })
 }
 
-/// Refuses a batch that was sent with more bytes than the `max.message.bytes` among these remembered settings.
-pub fn check_message_bytes(remembered: &BTreeMap<String, String>, sent_bytes: usize) -> Result<(), Refusal> {
-    let limit = remembered
-        .get(MESSAGE_BYTES)
-        .and_then(|limit| limit.parse::<usize>().ok());
-    let Some(limit) = limit.filter(|limit| sent_bytes > *limit) else {
-        return Ok(());
-    };
-    let message = format!(
-        "the batch was sent with {sent_bytes} bytes, and the topic's {MESSAGE_BYTES} is {limit}; raise that, or send smaller batches"
-    );
-    Err(Refusal::new(ErrorCode::MessageTooLarge, message))
+/// The `max.message.bytes` among these remembered settings.
+pub fn message_bytes(remembered: &BTreeMap<String, String>) -> Option<usize> {
+    remembered.get(MESSAGE_BYTES)?.parse().ok()
 }
 
 fn apply(values: &mut Values, name: &str, operation: &Operation, facts: &StreamFacts) -> Result<(), Refusal> {

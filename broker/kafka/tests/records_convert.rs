@@ -17,6 +17,7 @@ pub(crate) const LIMITS: BatchLimits = BatchLimits {
     batch_bytes: 1 << 18,
     batch_setting: "memory_budget",
     record_bytes: 1 << 17,
+    topic_message_bytes: None,
     is_compacted: false,
     may_pack: true,
 };
@@ -252,6 +253,23 @@ fn max_message_bytes_counts_a_batch_as_it_is_sent() {
         let refusal = batch.convert(Origin::default(), limits, Nanos(0)).unwrap_err();
         assert!(refusal.message.contains(setting), "{refusal}");
     }
+}
+
+#[test]
+fn a_topic_takes_batches_up_to_its_own_limit() {
+    let bytes = encode(&[record(0, "a")]);
+    let refusal_at = |limit| {
+        let limits = BatchLimits {
+            topic_message_bytes: Some(limit),
+            ..LIMITS
+        };
+        let converted = RecordBatch::check(&bytes)
+            .unwrap()
+            .convert(Origin::default(), limits, Nanos(0));
+        converted.err().map(|refusal| refusal.code)
+    };
+    assert_eq!(refusal_at(bytes.len()), None);
+    assert_eq!(refusal_at(bytes.len() - 1), Some(ErrorCode::MessageTooLarge));
 }
 
 #[test]

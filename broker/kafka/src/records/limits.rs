@@ -17,6 +17,8 @@ pub struct BatchLimits {
     pub batch_setting: &'static str,
     /// Bytes of a record's key, headers and value. A batch within [`Self::max_message_bytes`] may unpack to larger records.
     pub record_bytes: usize,
+    /// The `max.message.bytes` of a topic that has lowered it.
+    pub topic_message_bytes: Option<usize>,
     /// Compaction would take keys for equal that differ only in their packed part, so such keys are refused.
     pub is_compacted: bool,
     /// Whether a record may get a packed header. If not, null values of headers become empty, and the other records that need one
@@ -29,6 +31,17 @@ impl BatchLimits {
     /// default, it adds the batch's offset and length to the limit of a record.
     pub fn max_message_bytes(&self) -> usize {
         (self.record_bytes + at::LEADER_EPOCH).min(self.batch_bytes.saturating_sub(BATCH_MARGIN_BYTES))
+    }
+
+    /// Refuses a batch that was sent with more bytes than its topic takes.
+    pub(super) fn check_batch(&self, sent_bytes: usize) -> Result<(), Refusal> {
+        let Some(limit) = self.topic_message_bytes.filter(|limit| sent_bytes > *limit) else {
+            return Ok(());
+        };
+        let message = format!(
+            "the batch was sent with {sent_bytes} bytes, and the topic's max.message.bytes is {limit}; raise that, or send smaller batches"
+        );
+        Err(Refusal::new(ErrorCode::MessageTooLarge, message))
     }
 
     /// Checks a record of `size` bytes, whose batch was sent with `sent_bytes`.

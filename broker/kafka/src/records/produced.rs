@@ -118,7 +118,7 @@ impl<'a> RecordBatch<'a> {
     }
 
     /// Its size as it was sent.
-    pub const fn sent_bytes(&self) -> usize {
+    const fn sent_bytes(&self) -> usize {
         self.0.len()
     }
 
@@ -129,6 +129,7 @@ impl<'a> RecordBatch<'a> {
 
     /// Converts all records, or none. Those without a timestamp get `now`.
     pub fn convert(&self, origin: Origin, limits: BatchLimits, now: Nanos) -> Result<Converted, Refusal> {
+        limits.check_batch(self.sent_bytes())?;
         let codec = self.attributes() & COMPRESSION;
         let records = decompress(codec, &self.0[at::RECORDS..], limits)?;
         let base_timestamp = i64::from_be_bytes(self.field(at::BASE_TIMESTAMP));

@@ -75,13 +75,14 @@ impl KafkaContext {
         &self.broker.metrics.kafka
     }
 
-    /// What a stream with this spec takes, once the upgrade allows packed headers.
+    /// What a stream with this spec takes, once the upgrade allows packed headers, and unless its topic has a lower limit.
     pub(super) fn batch_limits(&self, spec: &StreamSpec) -> BatchLimits {
         let (batch_bytes, batch_setting) = batch_limit(&self.broker, spec);
         BatchLimits {
             batch_bytes,
             batch_setting,
             record_bytes: self.broker.max_record_bytes,
+            topic_message_bytes: None,
             is_compacted: spec.compaction.is_some(),
             may_pack: true,
         }

@@ -4,7 +4,11 @@ mod adoption;
 mod publisher;
 mod refusals;
 
-use std::{ops::RangeInclusive, sync::Arc, time::Duration};
+use std::{
+    ops::RangeInclusive,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use felix_kafka::{
@@ -14,14 +18,13 @@ use felix_kafka::{
         init_producer_id::{InitProducerIdRequest, InitProducerIdResponse},
         produce::{FIRST_SERVED_VERSION, ProducePartition, ProduceRequest, ProduceResponse, Produced},
     },
-    topic_settings::check_message_bytes,
 };
 use tokio::time::{self, Instant};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
     client::Client, closed::Closed, context::KafkaContext, output::Response, request::Request,
-    topics::settings::remembered,
+    topics::settings::batch_limits,
 };
 use crate::{
     auth::policy::Action,
@@ -82,10 +85,12 @@ pub(super) async fn produce(client: &Client, mut request: Request) -> Result<Res
     } in batches
     {
         let mut partitions = Vec::with_capacity(batches.len());
+        let limits = OnceLock::new();
         for batch in batches {
             let offer = Offer {
                 client,
                 topic: &name,
+                limits: &limits,
                 read_at,
                 deadline,
             };
@@ -146,6 +151,8 @@ enum Packing {
 struct Offer<'a> {
     client: &'a Client,
     topic: &'a str,
+    /// The first batch that finds the topic looks them up for the others of its request.
+    limits: &'a OnceLock<BatchLimits>,
     read_at: Instant,
     deadline: Instant,
 }
@@ -157,10 +164,8 @@ impl Offer<'_> {
         let (publisher, batch) = found.inspect_err(|_| publishers.record_refusal())?;
         publishers.adopt_if_forgotten(&publisher, &batch)?;
         self.wait_for(until_admitted(&publisher.partition), None).await?;
-        let mut limits = self
-            .client
-            .context
-            .batch_limits(&publisher.partition.stream.spec());
+        let stream = &publisher.partition.stream;
+        let mut limits = *self.limits.get_or_init(|| batch_limits(self.client, stream));
         let mut converted = self.convert(&publisher, &batch, limits)?;
         if converted.is_packed
             && let Packing::Unavailable(refusal) = self
@@ -191,10 +196,6 @@ impl Offer<'_> {
         batch: &RecordBatch<'_>,
         limits: BatchLimits,
     ) -> Result<Converted, Refusal> {
-        let catalogue = self.client.broker.catalogue.current();
-        if let Some(settings) = catalogue.streams().get(self.topic).and_then(remembered) {
-            check_message_bytes(settings, batch.sent_bytes())?;
-        }
         let now = self.client.broker.clock.now();
         let converted = batch.convert(publisher.origin(batch.producer()), limits, now)?;
         if is_too_far_ahead(converted.batch.header().max_timestamp, now) {

@@ -82,6 +82,7 @@ pub(super) fn records(input: &[u8]) {
         batch_bytes: 1 << 16,
         batch_setting: "",
         record_bytes: 1 << 16,
+        topic_message_bytes: None,
         is_compacted: false,
         may_pack: true,
     };

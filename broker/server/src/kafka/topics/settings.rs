@@ -6,10 +6,13 @@ use felix_admin::KAFKA_OWNER;
 use felix_catalogue::{
     Compaction, Partitioner, RetentionSpec, StreamClass, StreamEntry, StreamSpec, TopicExtras,
 };
-use felix_kafka::topic_settings::{self, Changes, Cleanup, StreamFacts, TopicSettings};
+use felix_kafka::{
+    BatchLimits,
+    topic_settings::{self, Changes, Cleanup, StreamFacts, TopicSettings},
+};
 use felix_wire::StreamName;
 
-use crate::kafka::client::Client;
+use crate::{kafka::client::Client, shards::streams::Stream};
 
 const _: () = assert!(
     topic_settings::MIN_AGE_SECONDS == felix_catalogue::MIN_AGE_SECONDS
@@ -58,8 +61,21 @@ pub(super) fn warn_of_message_bytes(
 }
 
 /// The settings beside its spec. They do not apply to a stream that another owner has adopted, because nobody could change them.
-pub(in crate::kafka) fn remembered(entry: &StreamEntry) -> Option<&BTreeMap<String, String>> {
+fn remembered(entry: &StreamEntry) -> Option<&BTreeMap<String, String>> {
     (entry.owner.as_deref() == Some(KAFKA_OWNER)).then_some(&entry.topic_settings)
+}
+
+/// What a stream takes of Kafka's producers now.
+pub(in crate::kafka) fn batch_limits(client: &Client, stream: &Stream) -> BatchLimits {
+    let catalogue = client.broker.catalogue.current();
+    let settings = catalogue
+        .streams()
+        .get(stream.name().as_str())
+        .and_then(remembered);
+    BatchLimits {
+        topic_message_bytes: settings.and_then(topic_settings::message_bytes),
+        ..client.context.batch_limits(&stream.spec())
+    }
 }
 
 /// The settings that a stream has as a topic.
