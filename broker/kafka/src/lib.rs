@@ -22,8 +22,8 @@ pub use error_code::ErrorCode;
 pub use header::{RequestHeader, encode_response};
 pub use memory_offsets::{is_of_former_incarnation, memory_base};
 pub use records::{
-    BatchLimits, Converted, GROWTH_PER_RECORD, MAX_HEADERS, NANOS_PER_MILLI, Producer, RecordBatch,
-    append_batch,
+    BatchLimits, Converted, GROWTH_PER_RECORD, MAX_HEADERS, NANOS_PER_MILLI, Payload, Producer, RecordBatch,
+    StoredPayload, append_batch, decompress_stored,
 };
 pub use refusal::Refusal;
 pub use sequence::widen_sequence;

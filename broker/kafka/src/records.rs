@@ -1,17 +1,24 @@
 //! Kafka's record batches, of format 2. One of them becomes exactly one batch of Felix, and the other way round.
 
+mod building;
 mod compression;
 mod fetched;
 mod limits;
 mod packing;
+mod payload;
 mod produced;
 mod varint;
 
+use std::borrow::Cow;
+
 use crc_fast::CrcAlgorithm;
+
+use crate::{ErrorCode, Refusal};
 
 pub use fetched::{GROWTH_PER_RECORD, append_batch};
 pub use limits::BatchLimits;
 pub use packing::MAX_HEADERS;
+pub use payload::{Payload, StoredPayload, decompress_stored};
 pub use produced::{Converted, Producer, RecordBatch};
 
 const MAGIC: u8 = 2;
@@ -34,6 +41,10 @@ mod at {
     pub(super) const BASE_SEQUENCE: usize = 53;
     pub(super) const RECORD_COUNT: usize = 57;
     pub(super) const RECORDS: usize = 61;
+}
+
+fn invalid(message: impl Into<Cow<'static, str>>) -> Refusal {
+    Refusal::new(ErrorCode::InvalidRecord, message)
 }
 
 /// The CRC-32C of a batch that has a whole header.

@@ -3,5 +3,6 @@
 
 mod headers_are_packed;
 mod messages_agree;
+mod payloads_are_kept;
 mod records_convert;
 mod topic_messages_agree;

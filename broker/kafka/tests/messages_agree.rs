@@ -191,6 +191,7 @@ fn fetch() {
         min_bytes: 6,
         max_bytes: 70,
         session_id: 0,
+        takes_zstd: false,
         topics: topics(FetchPartition {
             index: 3,
             offset: 40,
@@ -211,6 +212,10 @@ fn fetch() {
         topics: topics(fetched),
     };
     for version in ApiKey::Fetch.versions() {
+        let expected = FetchRequest {
+            takes_zstd: version >= 10,
+            ..expected.clone()
+        };
         assert_eq!(read::<FetchRequest>(&request, version), expected);
         let response: theirs::FetchResponse = written(&response, version);
         let partition = &response.responses[0].partitions[0];

@@ -20,6 +20,7 @@ pub(crate) const LIMITS: BatchLimits = BatchLimits {
     topic_message_bytes: None,
     is_compacted: false,
     may_pack: true,
+    keeps_payloads: true,
 };
 pub(crate) const HEADER_LEN: usize = 61;
 
@@ -63,7 +64,7 @@ pub(crate) fn with_records(plain: &[u8], codec: u8, records: &[u8]) -> Vec<u8> {
 }
 
 /// The batch in each compression, and in both framings of snappy.
-fn compressed(plain: &[u8]) -> [Vec<u8>; 5] {
+pub(crate) fn compressed(plain: &[u8]) -> [Vec<u8>; 5] {
     let records = &plain[HEADER_LEN..];
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     gzip.write_all(records).unwrap();
@@ -80,7 +81,8 @@ fn compressed(plain: &[u8]) -> [Vec<u8>; 5] {
                 .chain(block),
         );
     }
-    let zstd = ruzstd::encoding::compress_to_vec(records, ruzstd::encoding::CompressionLevel::Fastest);
+    let mut zstd = Vec::with_capacity(zstd_safe::compress_bound(records.len()));
+    zstd_safe::compress(&mut zstd, records, 1).unwrap();
     [
         (1, gzip.finish().unwrap()),
         (2, snappy(records)),
@@ -117,7 +119,7 @@ fn fetch(batch: &Batch, from: u64) -> Vec<Record> {
     sets.into_iter().flat_map(|set| set.records).collect()
 }
 
-fn any_records() -> impl Strategy<Value = Vec<Record>> {
+pub(crate) fn any_records() -> impl Strategy<Value = Vec<Record>> {
     let bytes = || vec(any::<u8>(), 0..200).prop_map(Bytes::from);
     let parts = (
         option::of(bytes()),

@@ -16,6 +16,8 @@ pub struct FetchRequest {
     pub max_bytes: i32,
     /// Not 0 if the request continues a session, which the client has from another process.
     pub session_id: i32,
+    /// Whether the version allows batches with zstd in the response. Older consumers may not know that codec.
+    pub takes_zstd: bool,
     /// The partitions.
     pub topics: Vec<Topic<FetchPartition>>,
 }
@@ -68,6 +70,7 @@ impl Decode for FetchRequest {
             min_bytes,
             max_bytes,
             session_id,
+            takes_zstd: version >= 10,
             topics,
         })
     }
@@ -93,7 +96,7 @@ pub struct Fetched {
     pub high_watermark: i64,
     /// The partition's first offset, or -1.
     pub log_start_offset: i64,
-    /// What [`append_batch`](crate::append_batch) has written.
+    /// What [`append_batch`](crate::append_batch) and [`StoredPayload`](crate::StoredPayload) have written.
     pub records: Bytes,
 }
 

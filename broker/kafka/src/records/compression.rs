@@ -1,84 +1,161 @@
-//! Decompresses the records of a batch, up to a limit.
+//! Decompresses the records of a batch up to a limit, and says whether every consumer would get the same bytes from the payload.
 
 use std::{
     borrow::Cow,
+    cell::Cell,
     io::{self, Read},
 };
 
-use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
+use zstd_safe::{DCtx, InBuffer, OutBuffer};
 
-use super::BatchLimits;
-use crate::{ErrorCode, Refusal};
+/// The numbers of Kafka's codecs.
+pub(super) const NONE: u8 = 0;
+const GZIP: u8 = 1;
+const SNAPPY: u8 = 2;
+const LZ4: u8 = 3;
+pub(super) const ZSTD: u8 = 4;
 
 /// Java's clients put this before their blocks of snappy, and then two versions. Others send one block alone.
 const XERIAL_MAGIC: &[u8] = b"\x82SNAPPY\0";
-const XERIAL_HEADER_LEN: usize = 16;
+/// Python's clients recognize the framing only with these versions.
+const XERIAL_VERSIONS: &[u8] = b"\0\0\0\x01\0\0\0\x01";
 
-/// The records of a batch with this codec in its attributes. The work ends soon after the limit of a batch.
-pub(super) fn decompress(codec: u16, packed: &[u8], limits: BatchLimits) -> Result<Cow<'_, [u8]>, Refusal> {
-    let limit = limits.batch_bytes;
-    let unpacked = match codec {
-        0 => return Ok(Cow::Borrowed(packed)),
-        1 => read(flate2::bufread::GzDecoder::new(packed), limit),
-        2 => snappy(packed, limit),
-        3 => read(lz4_flex::frame::FrameDecoder::new(packed), limit),
-        4 => zstd(packed, limit),
-        _ => {
-            let message = format!("compression {codec} is unknown; use gzip, snappy, lz4 or zstd");
-            return Err(Refusal::new(ErrorCode::UnsupportedCompressionType, message));
-        }
-    };
-    // Not `CorruptMessage`, which clients retry: the checksum has shown that the producer made these bytes.
-    let invalid = |error| {
-        Refusal::new(
-            ErrorCode::InvalidRecord,
-            format!("the batch cannot be decompressed: {error}"),
-        )
-    };
-    unpacked
-        .map_err(invalid)?
-        .map(Cow::Owned)
-        .ok_or_else(|| limits.batch_too_large())
+const LZ4_MAGIC: &[u8] = b"\x04\x22\x4d\x18";
+/// A flag in the byte after the magic. Java's consumers refuse a frame without it.
+const LZ4_INDEPENDENT_BLOCKS: u8 = 1 << 5;
+
+/// A thread keeps a context of up to this size, which has room for the window of zstd's default level.
+const MAX_KEPT_CONTEXT_BYTES: usize = 3 << 20;
+
+thread_local! {
+    /// A new context asks the processor for its features, which in a virtual machine takes longer than a small batch.
+    static ZSTD_CONTEXT: Cell<Option<DCtx<'static>>> = const { Cell::new(None) };
 }
 
-/// `None` if there is more than the limit.
-type Unpacked = io::Result<Option<Vec<u8>>>;
-
-fn read(decoder: impl Read, limit: usize) -> Unpacked {
-    let mut out = Vec::new();
-    decoder.take(limit as u64 + 1).read_to_end(&mut out)?;
-    Ok((out.len() <= limit).then_some(out))
+/// The records of a batch, in Kafka's format.
+pub(super) struct Decompressed<'a> {
+    pub(super) records: Cow<'a, [u8]>,
+    /// The payload was checked to its last byte, and has a form that all consumers read.
+    pub(super) is_regular: bool,
 }
 
-fn snappy(packed: &[u8], limit: usize) -> Unpacked {
-    let is_framed = packed.starts_with(XERIAL_MAGIC);
-    let skipped = if is_framed { XERIAL_HEADER_LEN } else { 0 };
-    let mut rest = packed.get(skipped..).unwrap_or_default();
+/// Why a payload has no records.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    #[error("compression {0} is unknown; use gzip, snappy, lz4 or zstd")]
+    UnknownCodec(u8),
+    #[error("the records are larger than their limit")]
+    TooLarge,
+    #[error("the batch cannot be decompressed: {0}")]
+    Damaged(#[from] io::Error),
+}
+
+/// The work ends soon after `limit` bytes. Bytes after the first frame are not read.
+pub(super) fn decompress(codec: u8, payload: &[u8], limit: usize) -> Result<Decompressed<'_>, Failure> {
     let mut out = Vec::new();
-    while !rest.is_empty() {
-        let mut length = rest.len();
-        if is_framed {
-            let mut prefix = [0; 4];
-            rest.read_exact(&mut prefix)?;
-            length = u32::from_be_bytes(prefix) as usize;
+    let is_regular = match codec {
+        NONE => {
+            return Ok(Decompressed {
+                records: Cow::Borrowed(payload),
+                is_regular: true,
+            });
         }
-        let block = rest.split_off(..length).ok_or(io::ErrorKind::UnexpectedEof)?;
-        let start = out.len();
-        let more = snap::raw::decompress_len(block)?;
-        if more > limit - start {
-            return Ok(None);
-        }
-        out.resize(start + more, 0);
-        snap::raw::Decoder::new().decompress(block, &mut out[start..])?;
+        GZIP => gzip(payload, limit, &mut out)?,
+        SNAPPY => snappy(payload, limit, &mut out)?,
+        LZ4 => lz4(payload, limit, &mut out)?,
+        ZSTD => zstd(payload, limit, &mut out)?,
+        _ => return Err(Failure::UnknownCodec(codec)),
+    };
+    Ok(Decompressed {
+        records: Cow::Owned(out),
+        is_regular,
+    })
+}
+
+/// The value of [`Decompressed::is_regular`].
+type IsRegular = Result<bool, Failure>;
+
+fn gzip(mut payload: &[u8], limit: usize, out: &mut Vec<u8>) -> IsRegular {
+    read(flate2::bufread::GzDecoder::new(&mut payload), limit, out)?;
+    Ok(payload.is_empty())
+}
+
+fn lz4(payload: &[u8], limit: usize, out: &mut Vec<u8>) -> IsRegular {
+    let mut decoder = lz4_flex::frame::FrameDecoder::new(payload);
+    read(&mut decoder, limit, out)?;
+    // The library also stops at an empty block. It then fails to read on, unless the frame has really ended.
+    let has_ended = decoder.get_ref().is_empty() && matches!(decoder.read(&mut [0]), Ok(0));
+    let flags = payload.strip_prefix(LZ4_MAGIC).and_then(<[u8]>::first);
+    Ok(has_ended && flags.is_some_and(|flags| flags & LZ4_INDEPENDENT_BLOCKS != 0))
+}
+
+fn read(decoder: impl Read, limit: usize, out: &mut Vec<u8>) -> Result<(), Failure> {
+    if decoder.take(limit as u64 + 1).read_to_end(out)? > limit {
+        return Err(Failure::TooLarge);
     }
-    Ok(Some(out))
+    Ok(())
 }
 
-/// The library's reader yields nothing before it has filled a window, whose size the frame chooses. So this counts the blocks' bytes.
-fn zstd(mut packed: &[u8], limit: usize) -> Unpacked {
-    let mut decoder = FrameDecoder::new();
-    decoder.init(&mut packed).map_err(io::Error::other)?;
-    let enough = BlockDecodingStrategy::UptoBytes(limit + 1);
-    let is_finished = decoder.decode_blocks(packed, enough).map_err(io::Error::other)?;
-    Ok((is_finished && decoder.can_collect() <= limit).then(|| decoder.collect().unwrap_or_default()))
+fn snappy(payload: &[u8], limit: usize, out: &mut Vec<u8>) -> IsRegular {
+    let Some(mut rest) = payload.strip_prefix(XERIAL_MAGIC) else {
+        return snappy_block(payload, limit, out);
+    };
+    let mut is_regular = take(&mut rest, XERIAL_VERSIONS.len())? == XERIAL_VERSIONS;
+    while !rest.is_empty() {
+        let mut length = [0; 4];
+        rest.read_exact(&mut length)?;
+        let block = take(&mut rest, u32::from_be_bytes(length) as usize)?;
+        is_regular &= snappy_block(block, limit, out)?;
+    }
+    Ok(is_regular)
+}
+
+fn take<'a>(rest: &mut &'a [u8], length: usize) -> io::Result<&'a [u8]> {
+    rest.split_off(..length)
+        .ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+}
+
+/// A consumer may take an empty block for the end.
+fn snappy_block(block: &[u8], limit: usize, out: &mut Vec<u8>) -> IsRegular {
+    let start = out.len();
+    let length = snap::raw::decompress_len(block).map_err(io::Error::from)?;
+    if length > limit - start {
+        return Err(Failure::TooLarge);
+    }
+    out.resize(start + length, 0);
+    snap::raw::Decoder::new()
+        .decompress(block, &mut out[start..])
+        .map_err(io::Error::from)?;
+    Ok(length > 0)
+}
+
+/// Decodes as a stream, like Java's consumers. In one pass the library would not hold a frame to its window and to the size of a block.
+/// It refuses a window above 128 MiB, and touches only as much of it as the records fill.
+fn zstd(payload: &[u8], limit: usize, out: &mut Vec<u8>) -> IsRegular {
+    let mut context = ZSTD_CONTEXT.take().unwrap_or_else(DCtx::create);
+    let mut input = InBuffer::around(payload);
+    let mut decode_into = |out: &mut Vec<u8>| {
+        context
+            .decompress_stream(&mut OutBuffer::around(out), &mut input)
+            .map(|expected_bytes| expected_bytes == 0)
+            .map_err(|code| io::Error::other(zstd_safe::get_error_name(code)))
+    };
+    // The library chooses one pass if its first call has room for all records.
+    let mut has_ended = decode_into(&mut Vec::new())?;
+    if !has_ended {
+        // Java's frames state no size.
+        let stated = zstd_safe::get_frame_content_size(payload).ok().flatten();
+        out.reserve_exact(stated.unwrap_or(u64::MAX).min(limit as u64 + 1) as usize);
+        has_ended = decode_into(out)?;
+    }
+    if out.len() > limit {
+        return Err(Failure::TooLarge);
+    }
+    if !has_ended {
+        return Err(Failure::Damaged(io::ErrorKind::UnexpectedEof.into()));
+    }
+    if context.sizeof() <= MAX_KEPT_CONTEXT_BYTES {
+        ZSTD_CONTEXT.set(Some(context));
+    }
+    Ok(input.pos() == payload.len())
 }

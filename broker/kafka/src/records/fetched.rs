@@ -1,10 +1,11 @@
 //! Turns a stored batch into the one that a consumer gets.
 
 use bytes::BufMut;
-use felix_wire::{Nanos, Offset, PlainBatch, Record, RecordError};
+use felix_wire::{Batch, Nanos, Offset, PlainBatch, Record, RecordError};
 
 use super::{
     MAGIC, NANOS_PER_MILLI, at, checksum,
+    compression::NONE,
     packing::{KafkaHeader, Unpacked, unpack},
     varint,
 };
@@ -22,10 +23,9 @@ pub fn append_batch(
     base: i64,
 ) -> Result<u32, RecordError> {
     let start = out.len();
-    let header = batch.header();
-    let base_timestamp = millis(header.first_timestamp);
+    let whole = Head::of(batch, base);
     let skipped = batch.base_offset().distance_to(from);
-    out.reserve(batch.len() + GROWTH_PER_RECORD * header.record_count as usize);
+    out.reserve(batch.len() + GROWTH_PER_RECORD * whole.record_count as usize);
     out.put_bytes(0, at::RECORDS);
     let mut count = 0;
     let mut first = None;
@@ -34,12 +34,7 @@ pub fn append_batch(
         let record = record.inspect_err(|_| out.truncate(start))?;
         if u64::from(record.offset_delta) >= skipped {
             last = record.offset_delta - *first.get_or_insert(record.offset_delta);
-            put_record(
-                out,
-                &record,
-                last.into(),
-                millis(record.timestamp) - base_timestamp,
-            );
+            put_record(out, &record, last, whole.base_timestamp);
             count += 1;
         }
     }
@@ -47,33 +42,70 @@ pub fn append_batch(
         out.truncate(start);
         return Ok(0);
     };
-    let written = &mut out[start..];
-    let length = (written.len() - at::LEADER_EPOCH) as u32;
-    let mut fields = &mut written[..at::RECORDS];
-    fields.put_i64(base.saturating_add_unsigned(batch.base_offset().plus(first.into()).0));
-    fields.put_u32(length);
-    fields.put_i32(NO_LEADER_EPOCH);
-    fields.put_u8(MAGIC);
-    // The checksum follows below, and no attribute is set.
-    fields.put_bytes(0, at::LAST_OFFSET_DELTA - at::CHECKSUM);
-    fields.put_u32(last);
-    fields.put_i64(base_timestamp);
-    fields.put_i64(millis(header.max_timestamp));
-    // Producer id, epoch and sequence are all -1.
-    fields.put_bytes(0xff, at::RECORD_COUNT - at::PRODUCER_ID);
-    fields.put_u32(count);
-    let checksum = checksum(written);
-    written[at::CHECKSUM..at::ATTRIBUTES].copy_from_slice(&checksum);
+    let head = Head {
+        base_offset: whole.base_offset.saturating_add(first.into()),
+        last_offset_delta: last,
+        record_count: count,
+        ..whole
+    };
+    head.write(&mut out[start..]);
     Ok(count)
 }
 
-const fn millis(time: Nanos) -> i64 {
+/// The header of a batch that a consumer gets.
+pub(super) struct Head {
+    pub(super) codec: u8,
+    pub(super) base_offset: i64,
+    pub(super) last_offset_delta: u32,
+    pub(super) base_timestamp: i64,
+    pub(super) max_timestamp: i64,
+    pub(super) record_count: u32,
+}
+
+impl Head {
+    /// For all records of a dense batch, without compression.
+    pub(super) fn of(batch: &Batch, base: i64) -> Self {
+        let header = batch.header();
+        Self {
+            codec: NONE,
+            base_offset: base.saturating_add_unsigned(batch.base_offset().0),
+            last_offset_delta: header.last_offset_delta,
+            base_timestamp: millis(header.first_timestamp),
+            max_timestamp: millis(header.max_timestamp),
+            record_count: header.record_count,
+        }
+    }
+
+    /// Fills the space before the records of `batch`.
+    pub(super) fn write(&self, batch: &mut [u8]) {
+        let length = (batch.len() - at::LEADER_EPOCH) as u32;
+        let mut fields = &mut batch[..at::RECORDS];
+        fields.put_i64(self.base_offset);
+        fields.put_u32(length);
+        fields.put_i32(NO_LEADER_EPOCH);
+        fields.put_u8(MAGIC);
+        // The checksum follows below.
+        fields.put_u32(0);
+        // No other attribute is set.
+        fields.put_u16(self.codec.into());
+        fields.put_u32(self.last_offset_delta);
+        fields.put_i64(self.base_timestamp);
+        fields.put_i64(self.max_timestamp);
+        // Producer id, epoch and sequence are all -1.
+        fields.put_bytes(0xff, at::RECORD_COUNT - at::PRODUCER_ID);
+        fields.put_u32(self.record_count);
+        let checksum = checksum(batch);
+        batch[at::CHECKSUM..at::ATTRIBUTES].copy_from_slice(&checksum);
+    }
+}
+
+pub(super) const fn millis(time: Nanos) -> i64 {
     (time.0 / NANOS_PER_MILLI).cast_signed()
 }
 
 #[inline]
-fn put_record(out: &mut Vec<u8>, record: &Record<'_>, offset_delta: i64, timestamp_delta: i64) {
-    let deltas = [timestamp_delta, offset_delta];
+pub(super) fn put_record(out: &mut Vec<u8>, record: &Record<'_>, offset_delta: u32, base_timestamp: i64) {
+    let deltas = [millis(record.timestamp) - base_timestamp, offset_delta.into()];
     if let Some(Unpacked { key, value, headers }) = unpack(record) {
         put_fields(out, deltas, [key.as_deref(), value], headers.iter().copied());
     } else {

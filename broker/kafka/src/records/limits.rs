@@ -24,6 +24,8 @@ pub struct BatchLimits {
     /// Whether a record may get a packed header. If not, null values of headers become empty, and the other records that need one
     /// are refused.
     pub may_pack: bool,
+    /// Whether a batch may be stored as its producer has compressed it.
+    pub keeps_payloads: bool,
 }
 
 impl BatchLimits {

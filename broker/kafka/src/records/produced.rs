@@ -1,16 +1,14 @@
 //! Checks the batch of a producer, and turns it into one that a shard takes.
 
 use bytes::{Bytes, BytesMut};
-use felix_wire::{
-    BatchBuilder, FRAME_HEAD_LEN, HEADER_LEN, IncomingBatch, MAX_BATCH_RECORDS, MAX_KEY_BYTES, Nanos, Origin,
-    PushError, needed_until,
-};
+use felix_wire::{HEADER_LEN, IncomingBatch, MAX_BATCH_RECORDS, Nanos, Origin};
 
 use super::{
-    BatchLimits, MAGIC, MAX_HEADERS, NANOS_PER_MILLI, at, checksum,
-    compression::decompress,
-    packing::{Content, KafkaHeader},
-    varint,
+    BatchLimits, MAGIC, NANOS_PER_MILLI, Payload, at,
+    building::Records,
+    checksum,
+    compression::{Failure, NONE, decompress},
+    invalid,
 };
 use crate::{ErrorCode, Refusal};
 
@@ -18,7 +16,6 @@ use crate::{ErrorCode, Refusal};
 const COMPRESSION: u16 = 0b111;
 /// The bits of a transaction's batches and markers.
 const TRANSACTIONAL: u16 = 0b11_0000;
-const NO_TIMESTAMP: i64 = -1;
 /// No client sends a batch again after this many nanoseconds. The defaults of those that give up at all are at most five minutes.
 const RETRIED_FOR: u64 = 15 * 60 * 1000 * NANOS_PER_MILLI;
 /// By how many nanoseconds a client's clock may be ahead of the broker's.
@@ -42,20 +39,16 @@ pub struct Producer {
 /// A batch in Felix's format.
 #[derive(Debug)]
 pub struct Converted {
-    /// It has passed the checks of [`IncomingBatch::check`], apart from that of a record's size.
+    /// It is plain, and has passed the checks of [`IncomingBatch::check`], apart from that of a record's size.
     pub batch: IncomingBatch,
+    /// Whether the batch can be stored as it was compressed.
+    pub payload: Payload,
     /// Whether any record has a key.
     pub has_keys: bool,
     /// Whether any record has a packed header.
     pub is_packed: bool,
-    /// The latest [`needed_until`] of its records.
+    /// The latest [`needed_until`](felix_wire::needed_until) of its records.
     pub needed_until: Option<Nanos>,
-}
-
-/// A record's distance from the batch's first one.
-struct Deltas {
-    timestamp: i64,
-    offset: i64,
 }
 
 impl<'a> RecordBatch<'a> {
@@ -124,44 +117,41 @@ impl<'a> RecordBatch<'a> {
 
     /// Whether the conversion may take much longer than the batch's size suggests.
     pub fn is_compressed(&self) -> bool {
-        self.attributes() & COMPRESSION != 0
+        self.codec() != NONE
     }
 
     /// Converts all records, or none. Those without a timestamp get `now`.
     pub fn convert(&self, origin: Origin, limits: BatchLimits, now: Nanos) -> Result<Converted, Refusal> {
         limits.check_batch(self.sent_bytes())?;
-        let codec = self.attributes() & COMPRESSION;
-        let records = decompress(codec, &self.0[at::RECORDS..], limits)?;
-        let base_timestamp = i64::from_be_bytes(self.field(at::BASE_TIMESTAMP));
-        let buffer = BytesMut::with_capacity(FRAME_HEAD_LEN + HEADER_LEN + records.len());
-        let mut builder = BatchBuilder::new(buffer, limits.batch_bytes);
-        let mut rest = &records[..];
-        let mut content = Content::default();
-        let mut has_keys = false;
-        let mut is_packed = false;
-        let mut latest = None;
-        for index in 0..self.record_count() {
-            let deltas = take_record(&mut rest, &mut content)
-                .filter(|deltas| deltas.offset == i64::from(index))
-                .ok_or_else(|| invalid(format!("record {index} of the batch is malformed")))?;
-            let timestamp = timestamp(base_timestamp.saturating_add(deltas.timestamp), now)?;
-            make_fit(&mut content, &limits)?;
-            push(&mut builder, &content, timestamp, &limits, self.sent_bytes())?;
-            has_keys |= content.key.is_some();
-            is_packed |= !content.packed.is_empty();
-            latest = latest.max(needed_until(content.stored_headers()));
-        }
-        let bytes = match builder.seal(origin) {
-            Some(sealed) if rest.is_empty() => sealed.batch(),
-            Some(_) | None => return Err(invalid("bytes follow the batch's last record")),
+        let payload = &self.0[at::RECORDS..];
+        let decompressed = decompress(self.codec(), payload, limits.batch_bytes)
+            .map_err(|failure| refusal(&failure, &limits))?;
+        let records = Records {
+            bytes: &decompressed.records,
+            count: self.record_count(),
+            base_timestamp: i64::from_be_bytes(self.field(at::BASE_TIMESTAMP)),
+            sent_bytes: self.sent_bytes(),
         };
-        let batch = IncomingBatch::trust(without_slack(bytes)).map_err(|error| invalid(error.to_string()))?;
+        let built = records.build(HEADER_LEN + records.bytes.len(), origin, &limits, now)?;
+        let batch =
+            IncomingBatch::trust(without_slack(built.bytes)).map_err(|error| invalid(error.to_string()))?;
         Ok(Converted {
+            payload: Payload::decide(
+                self.codec(),
+                payload,
+                &decompressed,
+                &batch,
+                limits.keeps_payloads,
+            ),
             batch,
-            has_keys,
-            is_packed,
-            needed_until: latest,
+            has_keys: built.has_keys,
+            is_packed: built.is_packed,
+            needed_until: built.needed_until,
         })
+    }
+
+    fn codec(&self) -> u8 {
+        (self.attributes() & COMPRESSION) as u8
     }
 
     fn attributes(&self) -> u16 {
@@ -177,88 +167,13 @@ impl<'a> RecordBatch<'a> {
     }
 }
 
-/// Takes a record from the front, and puts its parts into `content`, with at most one header more than [`MAX_HEADERS`].
-#[inline]
-fn take_record<'a>(rest: &mut &'a [u8], content: &mut Content<'a>) -> Option<Deltas> {
-    // The first byte is the record's attributes, of which there are none.
-    let fields = &mut varint::take_bytes(rest)??.get(1..)?;
-    let deltas = Deltas {
-        timestamp: varint::take(fields)?,
-        offset: varint::take(fields)?,
-    };
-    content.key = varint::take_bytes(fields)?;
-    content.value = varint::take_bytes(fields)?;
-    content.headers.clear();
-    content.packed.clear();
-    for _ in 0..u64::try_from(varint::take(fields)?).ok()? {
-        let name = str::from_utf8(varint::take_bytes(fields)??).ok()?;
-        let value = varint::take_bytes(fields)?;
-        if content.headers.len() <= MAX_HEADERS {
-            content.headers.push(KafkaHeader { name, value });
-        }
+fn refusal(failure: &Failure, limits: &BatchLimits) -> Refusal {
+    match failure {
+        Failure::UnknownCodec(_) => Refusal::new(ErrorCode::UnsupportedCompressionType, failure.to_string()),
+        Failure::TooLarge => limits.batch_too_large(),
+        // Not `CorruptMessage`, which clients retry: the checksum has shown that the producer made these bytes.
+        Failure::Damaged(_) => invalid(failure.to_string()),
     }
-    fields.is_empty().then_some(deltas)
-}
-
-/// Packs what Felix's record cannot hold, or refuses it.
-#[inline]
-fn make_fit(content: &mut Content<'_>, limits: &BatchLimits) -> Result<(), Refusal> {
-    if content.headers.len() > MAX_HEADERS {
-        return Err(invalid(format!("a record has at most {MAX_HEADERS} headers")));
-    }
-    if limits.is_compacted && content.has_long_key() {
-        return Err(invalid(format!(
-            "a key of a compacted topic has at most {MAX_KEY_BYTES} bytes"
-        )));
-    }
-    if limits.may_pack {
-        content.pack();
-    } else if !content.fits() {
-        return Err(invalid("a record needs a packed header"));
-    }
-    Ok(())
-}
-
-#[inline]
-fn push(
-    builder: &mut BatchBuilder,
-    content: &Content<'_>,
-    timestamp: Nanos,
-    limits: &BatchLimits,
-    sent_bytes: usize,
-) -> Result<(), Refusal> {
-    let headers = content.stored_headers();
-    let size = content.key.map_or(0, <[u8]>::len)
-        + content.value.map_or(0, <[u8]>::len)
-        + headers
-            .clone()
-            .map(|header| header.name.len() + header.value.len())
-            .sum::<usize>();
-    limits.check_record(size, headers.clone(), sent_bytes)?;
-    let pushed = match (content.key, content.value) {
-        (Some(key), None) => builder.push_deletion(timestamp, key, headers),
-        (key, value) => builder.push(timestamp, key, headers, value.unwrap_or_default()),
-    };
-    pushed.map(drop).map_err(|error| match error {
-        PushError::Full | PushError::TooLarge { .. } => limits.batch_too_large(),
-        PushError::Key | PushError::HeaderCount | PushError::HeaderName => invalid(error.to_string()),
-    })
-}
-
-#[inline]
-fn timestamp(millis: i64, now: Nanos) -> Result<Nanos, Refusal> {
-    if millis == NO_TIMESTAMP {
-        return Ok(now);
-    }
-    let nanos = millis.checked_mul(NANOS_PER_MILLI.cast_signed());
-    nanos
-        .and_then(|nanos| nanos.try_into().ok())
-        .map(Nanos)
-        .ok_or_else(|| {
-            let message =
-                format!("the timestamp {millis} is not between 1970 and 2262; give it in milliseconds");
-            Refusal::new(ErrorCode::InvalidTimestamp, message)
-        })
 }
 
 /// A ring counts the length of a batch, so its buffer must not be much larger. Small records shrink the most in Felix's format.
@@ -270,13 +185,10 @@ fn without_slack(bytes: Bytes) -> BytesMut {
     bytes
 }
 
-fn invalid(message: impl Into<std::borrow::Cow<'static, str>>) -> Refusal {
-    Refusal::new(ErrorCode::InvalidRecord, message)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::records::building::NO_TIMESTAMP;
 
     #[test]
     fn a_batch_is_new_by_its_timestamp_or_by_the_time_that_has_passed() {

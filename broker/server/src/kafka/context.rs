@@ -85,6 +85,7 @@ impl KafkaContext {
             topic_message_bytes: None,
             is_compacted: spec.compaction.is_some(),
             may_pack: true,
+            keeps_payloads: false,
         }
     }
 

@@ -1,14 +1,18 @@
 //! The fuzz targets for Kafka's protocol.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use felix_core::{Limits, ReplicatedState, ShardConfig, StateUpdate};
 use felix_kafka::{
-    ApiKey, BatchLimits, Decode, Reader, RecordBatch, RequestHeader, append_batch,
+    ApiKey, BatchLimits, Decode, Payload, Reader, RecordBatch, RequestHeader, StoredPayload, append_batch,
+    decompress_stored,
     groups::{Groups, Now, stored},
     messages::{self, fetch, init_producer_id, list_offsets, metadata, produce, sasl},
     topic_settings::{StreamFacts, TopicSettings},
 };
-use felix_wire::{Incarnation, IncomingBatch, Nanos, Offset, Origin, Reached, ShardId, Stamp, Term};
+use felix_wire::{
+    Batch, BatchBuilder, Codec, Incarnation, IncomingBatch, Nanos, Offset, Origin, Reached, ShardId, Stamp,
+    Term,
+};
 
 /// A request without its length.
 pub(super) fn requests(input: &[u8]) {
@@ -76,7 +80,8 @@ fn change_settings(body: &mut Reader, version: i16) {
     }
 }
 
-/// A batch from its attributes on. If it is taken, it is valid in Felix's format, and a consumer gets the same records.
+/// A batch from its attributes on. If it is taken, it is valid in Felix's format, and a consumer gets the same records. If its
+/// payload is kept, both kinds of readers get those records too.
 pub(super) fn records(input: &[u8]) {
     let limits = BatchLimits {
         batch_bytes: 1 << 16,
@@ -85,27 +90,50 @@ pub(super) fn records(input: &[u8]) {
         topic_message_bytes: None,
         is_compacted: false,
         may_pack: true,
+        keeps_payloads: true,
     };
-    let convert = |bytes: &[u8], limits| {
-        let converted = RecordBatch::check(bytes)
-            .ok()?
-            .convert(Origin::default(), limits, Nanos(0));
-        Some(converted.ok()?.batch.stamp(&Stamp::default()))
+    let convert = |bytes: &[u8]| {
+        let batch = RecordBatch::check(bytes).ok()?;
+        let converted = batch.convert(Origin::default(), limits, Nanos(0)).ok()?;
+        let plain = converted.batch.stamp(&Stamp::default()).into_plain().unwrap();
+        Some((plain, converted.payload))
     };
     let length = u32::try_from(input.len() + 9).unwrap().to_be_bytes();
     let checksum = crc32c::crc32c(input).to_be_bytes();
     let batch = [&[0; 8], &length[..], &[0, 0, 0, 0, 2], &checksum, input].concat();
     RecordBatch::check(input).ok();
-    let Some(stored) = convert(&batch, limits) else {
+    stored_payload(input);
+    let Some((plain, payload)) = convert(&batch) else {
         return;
     };
-    IncomingBatch::check(stored.bytes()[..].into(), limits.record_bytes).unwrap();
+    IncomingBatch::check(plain.bytes()[..].into(), limits.record_bytes).unwrap();
     let mut fetched = Vec::new();
     assert_eq!(
-        append_batch(&mut fetched, &stored.to_plain().unwrap(), Offset::ZERO, 0),
-        Ok(stored.record_count())
+        append_batch(&mut fetched, &plain, Offset::ZERO, 0),
+        Ok(plain.record_count())
     );
-    assert_eq!(convert(&fetched, limits), Some(stored));
+    assert_eq!(convert(&fetched).unwrap().0, plain);
+    if let Payload::Kept(kept) = payload {
+        let kept = Batch::check(kept.stamp(&Stamp::default()).into_bytes()).unwrap();
+        assert_eq!(decompress_stored(&kept).as_ref(), Ok(&plain));
+        fetched.clear();
+        StoredPayload::of(&kept).unwrap().append_to(&mut fetched, 0);
+        assert_eq!(convert(&fetched).unwrap().0, plain);
+    }
+}
+
+/// Reads the input's codec and payload as those of a stored batch of one record, which no leader has checked.
+fn stored_payload(input: &[u8]) {
+    let (Some(codec), Some(payload)) = (input.get(1..2), input.get(40..)) else {
+        return;
+    };
+    let mut builder = BatchBuilder::new(BytesMut::new(), 1 << 16);
+    builder.push(Nanos(0), None, [].into_iter(), &[0; 4096]).unwrap();
+    let sealed = builder.seal(Origin::default()).unwrap();
+    let plain = IncomingBatch::trust(sealed.batch()[..].into()).unwrap();
+    if let Some(stored) = plain.with_payload(Codec::Kafka, &[codec, payload]) {
+        decompress_stored(&stored.stamp(&Stamp::default())).ok();
+    }
 }
 
 /// The table of the groups, as the value of a control record and as a section of a state file. It is the same after a snapshot,
