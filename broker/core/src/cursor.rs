@@ -295,7 +295,7 @@ impl Cursor {
     }
 
     /// Returns the next delivery and the number of records that it reports as dropped, and moves the cursor past it. A batch of
-    /// more than `max_bytes` is not returned.
+    /// more than `max_bytes` plain bytes is not returned.
     pub(crate) fn advance(&mut self, history: &History, max_bytes: u64) -> Option<(Delivery, u64)> {
         if let Some(gap) = self.opening_gap.take() {
             // After a former incarnation, the subscription continues at offset 0 of the current one, which may be evicted.
@@ -316,7 +316,7 @@ impl Cursor {
             return Some((Delivery::Gap(self.gap(&loss)), loss.records()));
         }
         let entry = self.next_entry(history)?;
-        if entry.end.offset > history.tail().offset || entry.batch.len() as u64 > max_bytes {
+        if entry.end.offset > history.tail().offset || entry.batch.plain_len() as u64 > max_bytes {
             return None;
         }
         let from = self.next.offset;

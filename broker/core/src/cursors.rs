@@ -107,8 +107,8 @@ impl Cursors {
         self.blocking == 0
     }
 
-    /// Appends the cursor's next deliveries to `out`: at most `credit` bytes of batches, but at least one batch if there is any
-    /// credit. Returns whether this cursor was the last one known to block publishers, and no longer does.
+    /// Appends the cursor's next deliveries to `out`: at most `credit` plain bytes of batches, but at least one batch if there is
+    /// any credit. Returns whether this cursor was the last one known to block publishers, and no longer does.
     pub(crate) fn poll(
         &mut self,
         id: CursorId,
@@ -131,7 +131,7 @@ impl Cursors {
             };
             self.reported.add(cursor.policy, lost);
             match &delivery {
-                Delivery::Batch { batch, .. } => left = left.saturating_sub(batch.len() as u64),
+                Delivery::Batch { batch, .. } => left = left.saturating_sub(batch.plain_len() as u64),
                 // After a gap, the cursor needs batches of the ring again.
                 Delivery::Gap(_) => self.relied_from = self.relied_from.min(cursor.relies_from(history)),
             }

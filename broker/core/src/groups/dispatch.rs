@@ -216,7 +216,7 @@ impl Group {
     ) -> Option<Range<Offset>> {
         let member = self.members.get_mut(&id)?;
         let connection = member.connection.as_mut()?;
-        if !connection.outbox.reserve(batch.len()) {
+        if !connection.outbox.reserve(batch.plain_len()) {
             return None;
         }
         let left = connection.credit_left();

@@ -77,7 +77,7 @@ impl Group {
             }
             match self.fetch(range.start, context) {
                 None if records == 0 => return Fetch::Read(range.start),
-                Some(Delivery::Batch { to, batch, .. }) if frame.reserve(batch.len()) => {
+                Some(Delivery::Batch { to, batch, .. }) if frame.reserve(batch.plain_len()) => {
                     let range = range.start..range.end.min(to).min(range.start.plus(left));
                     records += range.start.distance_to(range.end);
                     self.hold(range.clone(), run.held_by(id, false));

@@ -232,13 +232,13 @@ impl Connection {
 pub(super) struct Outbox {
     pub(super) jobs: Vec<Dispatched>,
     pub(super) gap: Option<Gap>,
-    /// The length of the batches before they are cut. It bounds the frame, and the memory that the outbox pins.
+    /// The plain length of the batches before they are cut. It bounds the frame, and the memory that the outbox pins.
     whole_bytes: usize,
     is_full: bool,
 }
 
 impl Outbox {
-    /// Makes space for records of a batch of this length. Returns false if the outbox has to be emptied first.
+    /// Makes space for records of a batch of this plain length. Returns false if the outbox has to be emptied first.
     pub(super) fn reserve(&mut self, batch_len: usize) -> bool {
         self.whole_bytes += batch_len;
         let fits = self.jobs.is_empty() || self.whole_bytes <= USUAL_JOBS_BYTES;

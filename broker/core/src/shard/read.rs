@@ -61,7 +61,7 @@ impl Shard {
         self.control.named_subscriptions.lower_first_horizons(offset);
     }
 
-    /// Appends the synced batches from `from` on to `out`, if the ring has them: at most `credit` bytes, but at least one batch.
+    /// Appends the synced batches from `from` on to `out`, if the ring has them: at most `credit` plain bytes, but at least one batch.
     /// If the record at `from` is deleted, it appends a gap instead.
     pub fn read(&self, from: Offset, credit: u64, out: &mut Vec<Delivery>) -> Source {
         let deleted_below = self.deleted().below;
@@ -80,7 +80,7 @@ impl Shard {
         let entries = core::iter::successors(first, |entry| ring.at(entry.end));
         let mut bytes = 0;
         for entry in entries.take(MAX_BATCHES_PER_POLL) {
-            bytes += entry.batch.len() as u64;
+            bytes += entry.batch.plain_len() as u64;
             if entry.end.offset > self.tail() || (bytes > credit && entry.start.offset > from) {
                 break;
             }

@@ -3,7 +3,7 @@
 use std::{io, sync::Arc};
 
 use bytes::{Buf, Bytes};
-use felix_wire::{Batch, Offset};
+use felix_wire::{Batch, BatchHeader, Offset};
 use memchr::memmem;
 
 use crate::{
@@ -98,12 +98,12 @@ impl Scanner {
         self.piece = bytes.min(PIECE);
     }
 
-    /// The length of the next batch and the number of its records, if a valid frame comes next.
-    pub(crate) fn peek_size(&mut self) -> io::Result<Option<(usize, u32)>> {
+    /// The length and the header of the next batch, if a valid frame comes next.
+    pub(crate) fn peek_header(&mut self) -> io::Result<Option<(usize, BatchHeader)>> {
         let Some((_, length)) = self.peek_frame()? else {
             return Ok(None);
         };
-        Ok(frame::peek_batch(&self.ahead).map(|(header, _)| (length, header.record_count)))
+        Ok(frame::peek_batch(&self.ahead).map(|(header, _)| (length, header)))
     }
 
     /// Moves from frame to frame up to the batch that holds `offset`, without checking the records in between. `pass` gets a hint

@@ -1,6 +1,7 @@
 //! Reads the synced batches of a log, by offset, log index or time. Every function here blocks, unless it says otherwise.
 
 mod by_index;
+mod conversion;
 
 use std::{io, sync::Arc};
 
@@ -17,31 +18,15 @@ use crate::{
         shard_log::ShardLog,
     },
 };
+use conversion::BATCH_OVERHEAD_BYTES;
+pub use conversion::{Conversion, Unpacks};
 
-/// Bytes that are added to each batch when the size of a read is counted, for the header that the caller puts before it.
-const BATCH_OVERHEAD_BYTES: usize = 32;
 /// Maximum number of bytes that a search by time reads at once.
 const SEARCHED_AT_ONCE: usize = 256 << 10;
 /// A read leaves a hint in its trail after each of this many parts.
 const TRAIL_PARTS: usize = 8;
 /// A read takes at least this many pieces, so that little is wasted if the batch in the last one does not fit.
 const MIN_PIECES: usize = 4;
-
-/// Describes a caller that converts the batches into another format, and has to drop those that do not fit afterwards. With it, such
-/// batches are not read from the disk.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Conversion {
-    /// Bytes that are added for each record when the size of a read is counted.
-    pub bytes_per_record: usize,
-    /// A read returns no batch if its first one counts for more bytes than this.
-    pub max_first_batch: Option<usize>,
-}
-
-impl Conversion {
-    const fn bytes_of(self, length: usize, records: u32) -> usize {
-        length + BATCH_OVERHEAD_BYTES + records as usize * self.bytes_per_record
-    }
-}
 
 /// The result of a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,6 +58,7 @@ impl Reader {
             conversion: Conversion {
                 bytes_per_record: 0,
                 max_first_batch: None,
+                unpacks: Unpacks::Nothing,
             },
         }
     }
@@ -96,7 +82,7 @@ impl Reader {
                 segments
                     .find(from, known)
                     .map(|span| before_unwritten(span, unwritten)),
-                read_unwritten(unwritten, from, bytes),
+                read_unwritten(unwritten, from, bytes, self.conversion),
             )
         });
         if !in_memory.is_empty() {
@@ -158,19 +144,21 @@ impl Reader {
             return Ok(Err(span.end_offset));
         };
         let conversion = self.conversion;
-        if let Some(max) = conversion.max_first_batch
-            && let Some((length, records)) = scanner.peek_size()?
-            && conversion.bytes_of(length, records) > max
-        {
-            return Ok(Ok(Vec::new()));
+        let mut piece = bytes / MIN_PIECES;
+        if let Some((length, header)) = scanner.peek_header()? {
+            let counted = conversion.bytes_of(length, &header);
+            if conversion.max_first_batch.is_some_and(|max| counted > max) {
+                return Ok(Ok(Vec::new()));
+            }
+            piece = conversion.stored_part(piece, length, &header);
         }
+        scanner.read_ahead_at_most(piece);
         let mut batches = Vec::new();
         let mut next = from;
         let mut left = bytes;
         let mut trail = Vec::new();
         let mut next_hint_at = 0;
         let mut end_hint = None;
-        scanner.read_ahead_at_most(bytes / MIN_PIECES);
         while next < span.end_offset
             && let Some(framed) = scanner.next()?
         {
@@ -193,14 +181,14 @@ impl Reader {
                 next_hint_at = framed.location.position + (bytes / TRAIL_PARTS) as u64;
             }
             end_hint = Some(Hint::after(&framed));
-            left = left.saturating_sub(conversion.bytes_of(framed.batch.len(), framed.batch.record_count()));
+            left = left.saturating_sub(conversion.bytes_of(framed.batch.len(), &framed.batch.header()));
             batches.push(framed.batch);
-            scanner.read_ahead_at_most(left.min(bytes / MIN_PIECES));
-            if scanner
-                .peek_size()?
-                .is_none_or(|(length, records)| conversion.bytes_of(length, records) > left)
-            {
-                break;
+            match scanner.peek_header()? {
+                Some((length, header)) if conversion.bytes_of(length, &header) <= left => {
+                    let piece = left.min(bytes / MIN_PIECES);
+                    scanner.read_ahead_at_most(conversion.stored_part(piece, length, &header));
+                }
+                Some(_) | None => break,
             }
         }
         // Nobody continues a read of 0 bytes, which only looks at one batch.
@@ -301,7 +289,12 @@ pub(crate) fn before_unwritten(span: SegmentRange, unwritten: &[FramedBatch]) ->
 
 /// Reads from the batches that are not yet written to their segment, if one of them holds `from`: at most `bytes`, but at least
 /// one batch.
-fn read_unwritten(unwritten: &[FramedBatch], from: Offset, bytes: usize) -> Vec<Batch> {
+fn read_unwritten(
+    unwritten: &[FramedBatch],
+    from: Offset,
+    bytes: usize,
+    conversion: Conversion,
+) -> Vec<Batch> {
     if unwritten
         .first()
         .is_none_or(|first| from < first.batch.base_offset())
@@ -310,7 +303,7 @@ fn read_unwritten(unwritten: &[FramedBatch], from: Offset, bytes: usize) -> Vec<
     }
     let mut taken = 0;
     let fits = |batch: &&Batch| {
-        taken += batch.len() + BATCH_OVERHEAD_BYTES;
+        taken += conversion.length_of(batch.len(), &batch.header()) + BATCH_OVERHEAD_BYTES;
         taken <= bytes || batch.base_offset() <= from
     };
     let batches = unwritten.iter().map(|framed| &framed.batch);

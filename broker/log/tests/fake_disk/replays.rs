@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use felix_log::{Conversion, Read, Reader, Retention, Sizes};
-use felix_wire::{Batch, Offset};
+use felix_log::{Conversion, Read, Reader, Retention, Sizes, Unpacks};
+use felix_wire::{Batch, Codec, Offset};
 
 use crate::{
     broker::ProcessExit,
@@ -164,6 +164,7 @@ fn batches_that_will_not_fit_after_their_conversion_are_not_read() {
         reader.set_conversion(Conversion {
             bytes_per_record,
             max_first_batch,
+            ..Conversion::default()
         });
         let cost = cost_of(&plain, || {
             if let Read::Batches(batches) = reader.read(Offset(40), MIB).unwrap() {
@@ -176,4 +177,39 @@ fn batches_that_will_not_fit_after_their_conversion_are_not_read() {
     assert_eq!(read(0, None), 4);
     assert_eq!(read(10_000, Some(MIB)), 3);
     assert_eq!(read(10_000, Some(260_000)), 0);
+}
+
+#[test]
+fn compressed_batches_count_as_their_reader_uses_them_and_little_more_is_read() {
+    const STORED: usize = 5000;
+    for (codec, expected) in [(Codec::Zstd, [202, 10, 10]), (Codec::Kafka, [202, 202, 10])] {
+        let mut plain = written(&[250_000], false);
+        let from = plain.end;
+        for _ in 0..300 {
+            plain.append(records(4, 25_000).with_payload(codec, &[&[1; STORED]]).unwrap());
+        }
+        let plain = plain.restart(ProcessExit::Stop);
+        let counts = [Unpacks::Nothing, Unpacks::AllButKafka, Unpacks::All].map(|unpacks| {
+            let mut reader = Reader::new(plain.log.clone());
+            reader.set_conversion(Conversion {
+                unpacks,
+                ..Conversion::default()
+            });
+            // This finds the place.
+            reader.read(from, 0).unwrap();
+            let mut batches = Vec::new();
+            let cost = cost_of(&plain, || {
+                if let Read::Batches(read) = reader.read(from.plus(4), MIB).unwrap() {
+                    batches = read;
+                }
+            });
+            assert!(
+                cost < bytes_of(&batches) * 3 / 2,
+                "{cost} bytes for {} batches",
+                batches.len()
+            );
+            batches.len()
+        });
+        assert_eq!(counts, expected, "{codec:?}");
+    }
 }

@@ -49,9 +49,10 @@ pub(crate) struct CursorStart {
 /// Maximum bytes of batches for one poll. A poll returns at least one batch, even if that is larger.
 #[derive(Clone, Copy)]
 pub(crate) struct ReadCredit {
-    /// For batches from the ring.
+    /// For batches from the ring, which count with their plain length.
     pub(crate) ring: u64,
-    /// For batches from the log. A read of the disk costs more, so it may be larger.
+    /// For batches from the log, which count as the cursor's [`Conversion`](felix_log::Conversion) says. A read of the disk costs more,
+    /// so it may be larger.
     pub(crate) log: u64,
 }
 

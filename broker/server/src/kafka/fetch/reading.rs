@@ -7,7 +7,7 @@ use felix_kafka::{
     ErrorCode, GROWTH_PER_RECORD, Refusal, append_batch,
     messages::fetch::{FetchPartition, Fetched},
 };
-use felix_log::{Conversion, Read, is_offset_jump};
+use felix_log::{Conversion, Read, Unpacks, is_offset_jump};
 use felix_wire::{Batch, GapReason, Nanos, Offset, Start};
 use tokio::sync::futures::Notified;
 
@@ -129,6 +129,7 @@ impl<'a> Reading<'a> {
                 cursor.set_conversion(Conversion {
                     bytes_per_record: GROWTH_PER_RECORD,
                     max_first_batch: (!takes_any_size).then_some(left),
+                    unpacks: Unpacks::AllButKafka,
                 });
             }
             let credit = ReadCredit {
