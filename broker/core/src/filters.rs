@@ -14,6 +14,7 @@ use crate::cursors::Cursors;
 use crate::effect::Effect;
 use crate::history::History;
 use crate::key_index::KeyIndex;
+use crate::key_lists::KeyLists;
 use crate::ring::Position;
 
 /// Identifies a filter of one shard. An id is never reused.
@@ -56,6 +57,7 @@ enum State {
 pub(crate) struct Filters {
     all: BTreeMap<FilterId, Filter>,
     index: KeyIndex,
+    pub(crate) key_lists: KeyLists,
     next_id: u64,
 }
 
@@ -127,28 +129,46 @@ impl Filters {
             && let Some(entry) = history.ring().at(next)
         {
             next = entry.end;
+            let batch = &entry.batch;
+            if batch.is_control() && !batch.is_loss() {
+                continue;
+            }
             let mut wake = |id, filter: &mut Filter| {
                 if filter.wake(entry.start, history, cursors) {
                     effects.push(Effect::WakeFilter(id));
                 }
             };
-            if entry.batch.is_loss() || entry.batch.is_compressed() {
-                // Lost and compressed records may have any key.
-                self.all.iter_mut().for_each(|(id, filter)| wake(*id, filter));
-            } else if !entry.batch.is_control()
-                && let Ok(records) = entry.batch.try_records()
+            if let Ok(records) = batch.try_records()
+                && !batch.is_loss()
             {
-                for key in records.filter_map(|record| record.ok()?.key) {
-                    self.index.take_matches(key, |id, index| {
-                        let filter = self.all.get_mut(&id).expect("a removed filter leaves the index");
-                        filter.indexed &= !(1 << index);
-                        wake(id, filter);
-                    });
-                    if self.index.is_empty() {
-                        return;
-                    }
-                }
+                let keys = records.filter_map(|record| record.ok()?.key);
+                take_matches(keys, &mut self.index, &mut self.all, wake);
+            } else if let Some(keys) = self.key_lists.keys_of(entry.start.offset) {
+                take_matches(keys, &mut self.index, &mut self.all, wake);
+            } else {
+                // Lost records, and compressed ones without a list, may have any key.
+                self.all.iter_mut().for_each(|(id, filter)| wake(*id, filter));
             }
+        }
+        self.key_lists.remove_below(history.tail().offset);
+    }
+}
+
+/// Takes the patterns that match one of the keys out of the index, and calls `wake` with their filters.
+fn take_matches<'a>(
+    keys: impl Iterator<Item = &'a [u8]>,
+    index: &mut KeyIndex,
+    filters: &mut BTreeMap<FilterId, Filter>,
+    mut wake: impl FnMut(FilterId, &mut Filter),
+) {
+    for key in keys {
+        index.take_matches(key, |id, pattern| {
+            let filter = filters.get_mut(&id).expect("a removed filter leaves the index");
+            filter.indexed &= !(1 << pattern);
+            wake(id, filter);
+        });
+        if index.is_empty() {
+            return;
         }
     }
 }

@@ -62,6 +62,7 @@ mod groups;
 mod history;
 mod id_table;
 mod key_index;
+mod key_lists;
 mod limits;
 mod named_subscriptions;
 mod pins;
@@ -93,6 +94,7 @@ pub use groups::{
     StallLimit,
 };
 pub use id_table::ID_BYTES;
+pub use key_lists::list_keys;
 pub use limits::{BATCH_OVERHEAD, Limits, MAX_BATCHES_PER_POLL, filter_bytes};
 pub use named_subscriptions::{
     Claim, MAX_NAMED_SUBSCRIPTIONS, NAMED_SUBSCRIPTION_BYTES, NameRefusal, NameStart, NamedSubscriptions,

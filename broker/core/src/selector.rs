@@ -6,10 +6,10 @@ use core::ops::Range;
 
 use felix_wire::{Batch, Cutter, Gap, KeyFilter, Lost, Offset, PlainBatch, Record, Selection};
 
-use crate::cursor::Delivery;
-
 /// About how many bytes a record takes in a batch beside its key, headers and value.
 const RECORD_OVERHEAD: usize = 4;
+/// A cut of this many bytes may be longer than the compressed batch that it comes from. The subscriber may need that batch plain.
+const SMALL_CUT_BYTES: usize = 16 << 10;
 
 /// The next item for a subscriber with a filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub enum Selected {
 /// The matching records of one batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Matches {
-    /// A batch that has them.
+    /// A batch that has them: the stored one, which may be compressed, or a plain cut.
     pub batch: Batch,
     /// Which of its records they are.
     pub selection: Selection,
@@ -64,34 +64,40 @@ impl Selector {
         self.next = self.next.max(offset);
     }
 
-    /// Filters the subscription's next deliveries, and appends the items to `out`.
-    pub fn select(&mut self, deliveries: impl Iterator<Item = Delivery>, out: &mut Vec<Selected>) {
-        let before = out.len();
-        for delivery in deliveries {
-            match delivery {
-                Delivery::Batch { from, to, batch } => {
-                    self.next = to;
-                    if let Some(matches) = matches(&self.filter, batch, from) {
-                        out.push(Selected::Range(self.take_unreported(), Some(matches)));
-                    }
-                }
-                Delivery::Gap(gap) => {
-                    // A gap without an end has offsets of a former incarnation.
-                    if let Some(to) = gap.to {
-                        self.skip_to(gap.from);
-                        self.report_position(out);
-                        self.reported = to;
-                        self.next = to;
-                    }
-                    let lost = match gap.lost {
-                        Lost::Exactly(records) | Lost::AtMost(records) => Lost::AtMost(records),
-                        Lost::Unknown => Lost::Unknown,
-                    };
-                    out.push(Selected::Gap(Gap { lost, ..gap }));
-                }
-            }
+    /// Filters the subscription's next delivery, which has these `offsets` of a batch, and appends an item to `out` if a record matches.
+    /// `plain` is the `stored` batch with its records unpacked.
+    pub fn select_batch(
+        &mut self,
+        offsets: Range<Offset>,
+        stored: Batch,
+        plain: PlainBatch,
+        out: &mut Vec<Selected>,
+    ) {
+        self.next = offsets.end;
+        if let Some(matches) = matches(&self.filter, stored, plain, offsets.start) {
+            out.push(Selected::Range(self.take_unreported(), Some(matches)));
         }
-        if let Some(Selected::Range(range, _)) = out[before..].last_mut() {
+    }
+
+    /// The same for a gap, which always yields an item.
+    pub fn select_gap(&mut self, gap: Gap, out: &mut Vec<Selected>) {
+        // A gap without an end has offsets of a former incarnation.
+        if let Some(to) = gap.to {
+            self.skip_to(gap.from);
+            self.report_position(out);
+            self.reported = to;
+            self.next = to;
+        }
+        let lost = match gap.lost {
+            Lost::Exactly(records) | Lost::AtMost(records) => Lost::AtMost(records),
+            Lost::Unknown => Lost::Unknown,
+        };
+        out.push(Selected::Gap(Gap { lost, ..gap }));
+    }
+
+    /// Lets the last of the `items` of a poll cover the offsets that were passed after it.
+    pub fn extend_last(&mut self, items: &mut [Selected]) {
+        if let Some(Selected::Range(range, _)) = items.last_mut() {
             range.end = self.take_unreported().end;
         }
     }
@@ -109,13 +115,11 @@ impl Selector {
 }
 
 /// The records of a batch from `from` on that match. If they have half of its bytes, the batch stays as it is stored, because a copy
-/// would save little.
-fn matches(filter: &KeyFilter, batch: Batch, from: Offset) -> Option<Matches> {
+/// would save little. So does a compressed batch that is smaller than its matching records.
+fn matches(filter: &KeyFilter, stored: Batch, batch: PlainBatch, from: Offset) -> Option<Matches> {
     if batch.is_control() {
         return None;
     }
-    // UNPACK
-    let batch = batch.into_plain().expect("deliveries are unpacked");
     let base = batch.base_offset();
     // The index and the offset of each matching record.
     let mut matching = Vec::new();
@@ -133,12 +137,12 @@ fn matches(filter: &KeyFilter, batch: Batch, from: Offset) -> Option<Matches> {
     }
     let records = matching.len() as u64;
     let (batch, selection, is_cut) = if other_bytes == 0 {
-        (batch.into_batch(), Selection::All, false)
-    } else if matching_bytes < other_bytes {
+        (stored, Selection::All, false)
+    } else if matching_bytes < other_bytes && matching_bytes <= stored.len().max(SMALL_CUT_BYTES) {
         (cut(batch, &matching)?, Selection::All, true)
     } else {
         let indices = matching.iter().map(|(index, _)| *index);
-        (batch.into_batch(), Selection::of(indices), false)
+        (stored, Selection::of(indices), false)
     };
     Some(Matches {
         batch,

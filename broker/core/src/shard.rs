@@ -262,6 +262,9 @@ impl Shard {
             Verdict::Next if !self.has_capacity_for(batch.len()) => return self.make_wait(batch),
             Verdict::Next => {
                 let base = self.end();
+                if let Some(keys) = batch.keys() {
+                    self.filters.key_lists.push(base, keys.clone());
+                }
                 effects.push(Effect::Write(self.append(batch, now)));
                 self.producers.record(origin, records, base);
                 self.record_id(id, base);
@@ -326,6 +329,7 @@ impl Shard {
         self.log_failed = true;
         let tail = self.tail();
         self.history.drop_unsynced();
+        self.filters.key_lists.remove_below(Offset(u64::MAX));
         self.producers.truncate(tail);
         self.ids.truncate(tail);
         self.control.truncate(tail);
@@ -356,8 +360,8 @@ impl Shard {
         Ok((self.cursors.attach(cursor, &self.history), from))
     }
 
-    /// Appends the subscription's next deliveries to `out`: gaps, and batches of at most `credit` bytes (but at least one batch if
-    /// there is any credit). If there are none, wait for [`Effect::WakeReaders`].
+    /// Appends the subscription's next deliveries to `out`: gaps, and batches of at most `credit` plain bytes (but at least one batch
+    /// if there is any credit). If there are none, wait for [`Effect::WakeReaders`].
     pub fn poll(
         &mut self,
         cursor: CursorId,
@@ -434,11 +438,12 @@ impl Shard {
         self.cursors.pinned().get()
     }
 
-    /// All bytes that the shard holds: the ring, the batches of slow subscriptions and of groups, control state, ids, and the state of
-    /// producers without a publisher.
+    /// All bytes that the shard holds: the ring with the keys of its unsynced batches, the batches of slow subscriptions and of groups,
+    /// control state, ids, and the state of producers without a publisher.
     pub fn held_bytes(&self) -> u64 {
         let batches = self.ring_bytes() + self.pinned_bytes() + self.groups().record_bytes();
-        batches + self.producers.absent_bytes() + self.ids.bytes() + self.control.bytes()
+        let state = self.producers.absent_bytes() + self.ids.bytes() + self.control.bytes();
+        batches + self.filters.key_lists.bytes() + state
     }
 
     /// The part of [`Self::held_bytes`] that is not records.

@@ -1,16 +1,16 @@
 //! Subscriptions with key filters against a model, which is the list of all keys. They get exactly the matching records outside of
 //! their gaps. While they are parked, only a matching record wakes them, and they cost the shard nothing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Bytes, BytesMut};
 use felix_core::{
     Admission, Attach, CursorId, Delivery, Effect, FilterId, Matches, Publish, PublisherId, Selected,
-    Selector, Shard, Source,
+    Selector, Shard, Source, list_keys,
 };
 use felix_wire::{
-    Batch, BatchBuilder, GapReason, Incarnation, IncomingBatch, KeyFilter, KeyPattern, Lost, Nanos, Offset,
-    Selection, SlowPolicy, Start,
+    Batch, BatchBuilder, Codec, GapReason, Incarnation, IncomingBatch, KeyFilter, KeyPattern, Lost, Nanos,
+    Offset, PlainBatch, Selection, SlowPolicy, Start,
 };
 use proptest::{prelude::*, sample::Index};
 
@@ -20,9 +20,21 @@ const RING_BYTES: u64 = 8 << 10;
 
 type Key = Option<Vec<u8>>;
 
+/// The plain forms of the compressed batches, by their base offsets. This stands in for a codec.
+type Unpacked = BTreeMap<Offset, PlainBatch>;
+
+/// How a batch reaches the shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Form {
+    Plain,
+    Compressed,
+    /// Compressed, and without a list of its keys.
+    Opaque,
+}
+
 #[derive(Clone, Debug)]
 enum Step {
-    Publish(Vec<Key>),
+    Publish(Vec<Key>, Form),
     Control,
     Sync(Index),
     /// A subscription without a policy reads the log.
@@ -44,8 +56,10 @@ fn step() -> impl Strategy<Value = Step> {
         prop::option::weighted(0.7, policy),
         any::<Index>(),
     );
+    let keys = prop::collection::vec(prop::option::weighted(0.9, key()), 1..5);
+    let form = prop_oneof![6 => Just(Form::Plain), 3 => Just(Form::Compressed), 1 => Just(Form::Opaque)];
     prop_oneof![
-        12 => prop::collection::vec(prop::option::weighted(0.9, key()), 1..5).prop_map(Step::Publish),
+        12 => (keys, form).prop_map(|(keys, form)| Step::Publish(keys, form)),
         1 => Just(Step::Control),
         6 => any::<Index>().prop_map(Step::Sync),
         2 => subscribe.prop_map(|(patterns, policy, start)| Step::Subscribe(patterns, policy, start)),
@@ -80,10 +94,13 @@ impl Subscriber {
             .collect()
     }
 
-    fn receive(&mut self, item: &Selected, keys: &[Key]) {
+    fn receive(&mut self, item: &Selected, keys: &[Key], unpacked: &Unpacked) {
         let (from, to) = match item {
             Selected::Range(range, matches) => {
-                let mut received = matches.as_ref().map(offsets).unwrap_or_default();
+                let mut received = matches
+                    .as_ref()
+                    .map(|all| offsets(all, unpacked))
+                    .unwrap_or_default();
                 received.retain(|offset| range.contains(&Offset(*offset)));
                 assert_eq!(received, self.matching(keys, range.start, range.end));
                 assert_eq!(
@@ -113,16 +130,17 @@ impl Subscriber {
     }
 }
 
+fn unpack(batch: &Batch, unpacked: &Unpacked) -> PlainBatch {
+    batch
+        .to_plain()
+        .unwrap_or_else(|_| unpacked[&batch.base_offset()].clone())
+}
+
 /// The offsets of the selected records, as a client reads them.
-fn offsets(matches: &Matches) -> Vec<u64> {
-    let batch = Batch::check(matches.batch.bytes().clone()).unwrap();
+fn offsets(matches: &Matches, unpacked: &Unpacked) -> Vec<u64> {
+    let batch = unpack(&Batch::check(matches.batch.bytes().clone()).unwrap(), unpacked);
     let offset = |record: felix_wire::Record<'_>| record.offset(batch.base_offset()).0;
-    let all: Vec<u64> = batch
-        .try_records()
-        .unwrap()
-        .map(Result::unwrap)
-        .map(offset)
-        .collect();
+    let all: Vec<u64> = batch.records().map(Result::unwrap).map(offset).collect();
     match matches.selection.indices() {
         Some(indices) => indices.map(|index| all[index as usize]).collect(),
         None => all,
@@ -132,6 +150,9 @@ fn offsets(matches: &Matches) -> Vec<u64> {
 struct World {
     shard: Shard,
     log: Vec<Batch>,
+    unpacked: Unpacked,
+    /// The base offsets of the batches that wake every filter.
+    opaque: BTreeSet<Offset>,
     /// The key at each offset.
     keys: Vec<Key>,
     sequence: u64,
@@ -143,6 +164,8 @@ impl World {
         Self {
             shard: shard_with_publishers(RING_BYTES),
             log: Vec::new(),
+            unpacked: Unpacked::new(),
+            opaque: BTreeSet::new(),
             keys: Vec::new(),
             sequence: 0,
             subscribers: Vec::new(),
@@ -152,8 +175,8 @@ impl World {
     fn take(&mut self, step: &Step) {
         let chosen = |at: &Index| (!self.subscribers.is_empty()).then(|| at.index(self.subscribers.len()));
         match step {
-            Step::Publish(keys) if self.shard.admit() == Admission::Open => self.publish(keys),
-            Step::Publish(_) => {}
+            Step::Publish(keys, form) if self.shard.admit() == Admission::Open => self.publish(keys, *form),
+            Step::Publish(..) => {}
             Step::Control => {
                 let batch = IncomingBatch::control(Nanos(1), b"a", b"").unwrap();
                 self.log.push(self.shard.append_control(batch, Nanos(1)));
@@ -184,32 +207,47 @@ impl World {
         self.check_parked();
     }
 
-    fn publish(&mut self, keys: &[Key]) {
+    fn publish(&mut self, keys: &[Key], form: Form) {
         let mut builder = BatchBuilder::new(BytesMut::new(), 1 << 20);
         for key in keys {
             let pushed = builder.push(Nanos(1), key.as_deref(), [].into_iter(), &[0; 100]);
             pushed.unwrap();
         }
         let sealed = builder.seal(origin(1, 0, self.sequence)).unwrap();
-        let batch = IncomingBatch::check(BytesMut::from(&sealed.batch()[..]), 1 << 20).unwrap();
+        let plain = IncomingBatch::check(BytesMut::from(&sealed.batch()[..]), 1 << 20).unwrap();
+        let compressed = plain.with_payload(Codec::Zstd, &[b"short"]).unwrap();
+        let records = plain
+            .records_in(&sealed.batch()[felix_wire::HEADER_LEN..])
+            .flatten();
+        let listed = list_keys(records, compressed.len());
+        let batch = match form {
+            Form::Plain => plain.clone(),
+            Form::Compressed => compressed.with_keys(listed),
+            Form::Opaque => compressed,
+        };
         let mut effects = Vec::new();
         let published = self.shard.publish(PublisherId(1), batch, Nanos(1), &mut effects);
         let (Publish::Taken, [Effect::Write(batch)]) = (published, &effects[..]) else {
             panic!("{effects:?}");
         };
         self.log.push(batch.clone());
+        let plain = plain.stamp(&batch.stamp()).into_plain().unwrap();
+        self.unpacked.insert(batch.base_offset(), plain);
+        self.opaque
+            .extend((form == Form::Opaque).then(|| batch.base_offset()));
         self.keys.extend_from_slice(keys);
         self.sequence += keys.len() as u64;
     }
 
-    /// Returns the filters that were woken, which have to be the parked ones with a match.
+    /// Returns the filters that were woken, which have to be the parked ones that may have a match.
     fn sync(&mut self, to: Offset) -> Vec<FilterId> {
         let from = self.shard.tail();
         let mut effects = Vec::new();
         self.shard.synced_to(to, &mut effects);
         let mut expected = BTreeSet::new();
+        let wakes_all = self.opaque.range(from..to).next().is_some();
         for subscriber in &mut self.subscribers {
-            if subscriber.is_parked && !subscriber.matching(&self.keys, from, to).is_empty() {
+            if subscriber.is_parked && (wakes_all || !subscriber.matching(&self.keys, from, to).is_empty()) {
                 subscriber.is_parked = false;
                 expected.insert(subscriber.id);
             }
@@ -261,9 +299,22 @@ impl World {
             }
             let next = deliveries.last().and_then(Delivery::end).unwrap_or(from);
             subscriber.is_parked = shard.park_filter(subscriber.id, next, &mut effects);
-            subscriber.selector.select(deliveries.into_iter(), &mut items);
+            for delivery in deliveries {
+                match delivery {
+                    Delivery::Batch { from, to, batch } => {
+                        let plain = unpack(&batch, &self.unpacked);
+                        subscriber
+                            .selector
+                            .select_batch(from..to, batch, plain, &mut items);
+                    }
+                    Delivery::Gap(gap) => subscriber.selector.select_gap(gap, &mut items),
+                }
+            }
+            subscriber.selector.extend_last(&mut items);
         }
-        items.iter().for_each(|item| subscriber.receive(item, &self.keys));
+        items
+            .iter()
+            .for_each(|item| subscriber.receive(item, &self.keys, &self.unpacked));
         items
     }
 
@@ -297,11 +348,13 @@ impl World {
     /// Publishes and syncs one batch, and returns the filters that it wakes.
     fn store(&mut self, keys: &[&str]) -> Vec<FilterId> {
         assert_eq!(self.shard.admit(), Admission::Open);
-        self.publish(&Vec::from_iter(
-            keys.iter().map(|key| Some(key.as_bytes().to_vec())),
-        ));
+        self.publish(&keys_of(keys), Form::Plain);
         self.sync(self.shard.end())
     }
+}
+
+fn keys_of(keys: &[&str]) -> Vec<Key> {
+    Vec::from_iter(keys.iter().map(|key| Some(key.as_bytes().to_vec())))
 }
 
 fn woken(effects: &[Effect]) -> Vec<FilterId> {
@@ -371,6 +424,55 @@ fn a_batch_is_cut_unless_half_of_it_matches() {
         let is_shared = matches.batch.bytes().as_ptr() == world.log.last().unwrap().bytes().as_ptr();
         assert_eq!(is_shared, !is_cut);
     }
+}
+
+#[test]
+fn a_compressed_batch_is_cut_only_if_the_cut_is_small() {
+    let mut world = World::new();
+    world.subscribe(&[key("a")], None, Offset::ZERO);
+    for (matching, is_cut) in [(100, true), (200, false)] {
+        let keys = [vec!["a"; matching], vec!["b"; 1000]].concat();
+        world.publish(&keys_of(&keys), Form::Compressed);
+        world.sync(world.shard.end());
+        let items = world.poll(0, 1);
+        let [Selected::Range(_, Some(matches))] = &items[..] else {
+            panic!("{items:?}");
+        };
+        assert_eq!((matches.is_cut, matches.batch.is_compressed()), (is_cut, !is_cut));
+    }
+}
+
+#[test]
+fn the_keys_of_a_compressed_batch_count_until_it_is_synced_and_are_left_out_if_they_are_long() {
+    let mut world = World::new();
+    world.subscribe(&[key("a")], None, Offset::ZERO);
+    world.catch_up();
+    let beside_ring = |world: &World| world.shard.held_bytes() - world.shard.ring_bytes();
+    let idle = beside_ring(&world);
+    let long = "b".repeat(400);
+    world.publish(&keys_of(&[long.as_str(); 9]), Form::Compressed);
+    assert!((400..800).contains(&(beside_ring(&world) - idle)));
+    assert_eq!(world.sync(world.shard.end()), []);
+    assert_eq!(beside_ring(&world), idle);
+
+    world.opaque.insert(world.shard.end());
+    world.publish(&keys_of(&[&long, &long[1..]]), Form::Compressed);
+    assert_eq!(beside_ring(&world), idle);
+    assert_eq!(world.sync(world.shard.end()).len(), 1);
+}
+
+#[test]
+fn polls_count_the_plain_bytes_of_compressed_batches() {
+    let mut world = World::new();
+    for policy in [None, Some(SlowPolicy::Block)] {
+        world.subscribe(&[key("a")], policy, Offset::ZERO);
+    }
+    for _ in 0..4 {
+        world.publish(&keys_of(&["a"; 100]), Form::Compressed);
+    }
+    world.sync(world.shard.end());
+    let two_batches = 2 * world.log[0].plain_len() as u64;
+    assert_eq!([0, 1].map(|at| world.poll(at, two_batches).len()), [2, 2]);
 }
 
 #[test]

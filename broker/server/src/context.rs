@@ -12,7 +12,9 @@ use crate::{
     },
     cluster::{Cluster, as_owner, upgrade_gate::UpgradeGate},
     net::udp::Buffers,
-    shards::{catalogue::CatalogueService, disk_reads::DiskReads, memory_account::MemoryAccount},
+    shards::{
+        catalogue::CatalogueService, disk_reads::DiskReads, memory_account::MemoryAccount, unpacker::Unpacker,
+    },
 };
 
 /// Maximum number of subscriptions of one broker, counted for each subscriber and shard. A task and a QUIC stream take a few
@@ -29,6 +31,7 @@ pub(crate) struct BrokerContext {
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) upgrade_gate: UpgradeGate,
     pub(crate) disk_reads: Arc<DiskReads>,
+    pub(crate) unpacker: Unpacker,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) clock: Clock,
     pub(crate) session_clock: SessionClock,

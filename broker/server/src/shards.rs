@@ -21,4 +21,5 @@ pub(crate) mod storage;
 pub(crate) mod storage_report;
 pub(crate) mod streams;
 pub(crate) mod token_bucket;
+pub(crate) mod unpacker;
 pub(crate) mod upload;

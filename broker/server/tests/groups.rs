@@ -13,7 +13,11 @@ use felix_broker::{EmbeddedBroker, StreamClass};
 use felix_client::{Client, ErrorKind, GapReason, GroupBuilder, GroupEvent, SlowPolicy, Start};
 use hyper::Method;
 
-use crate::support::{STREAM, broker_with, client_of, number_of, process, publish, within};
+use crate::support::{
+    STREAM, broker_with, client_of,
+    compression::{KINDS, assert_compressed, compressed_broker},
+    number_of, process, publish, within,
+};
 use workers::{Workers, member_of, next_job, number_and_attempt, open};
 
 const CLASSES: [StreamClass; 2] = [StreamClass::Memory, StreamClass::Durable];
@@ -41,6 +45,16 @@ async fn jobs_of_a_memory_stream_are_settled() {
 async fn jobs_of_a_durable_stream_are_settled() {
     let (_broker, client) = start(StreamClass::Durable, 3).await;
     scenarios::all(&client).await;
+}
+
+#[tokio::test]
+async fn jobs_of_compressed_streams_are_settled() {
+    let run = async |kind| {
+        let broker = compressed_broker(kind, |spec| spec.shards = 3).await;
+        scenarios::all(&client_of(&broker).await).await;
+        assert_compressed(&broker);
+    };
+    futures::future::join_all(KINDS.map(run)).await;
 }
 
 #[tokio::test]

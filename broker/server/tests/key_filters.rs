@@ -10,7 +10,9 @@ use felix_client::{
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use crate::support::{
-    STREAM, broker_of, broker_with, client_of, metric, next, next_number, numbered, within,
+    STREAM, broker_of, broker_with, client_of,
+    compression::{KINDS, assert_compressed, compressed_broker},
+    metric, next, next_number, numbered, within,
 };
 
 const RING_BYTES: u64 = 1 << 20;
@@ -241,6 +243,45 @@ async fn a_durable_stream_gives_all_matching_records() {
     comparison.run(40).await;
     assert_eq!(comparison.check().await, 0);
     assert!(metric(&broker.metrics_text(), "felix_log_read_bytes_total") > Some(0));
+}
+
+#[tokio::test]
+async fn compressed_streams_give_the_matching_records() {
+    for kind in KINDS {
+        let broker = compressed_broker(kind, |spec| {
+            spec.shards = 2;
+            if kind.0 == StreamClass::Durable {
+                spec.ring_bytes = 64 << 10;
+            }
+        })
+        .await;
+        let client = client_of(&broker).await;
+        let mut comparison = Comparison::start(&client, &[client.subscribe(STREAM)]).await;
+        comparison.run(40).await;
+        assert_eq!(comparison.check().await, 0);
+        assert_compressed(&broker);
+    }
+}
+
+#[tokio::test]
+async fn compressed_batches_with_other_keys_are_unpacked_for_no_filter() {
+    for kind in KINDS {
+        let broker = compressed_broker(kind, |_| {}).await;
+        let client = client_of(&broker).await;
+        let publisher = within(client.publisher(STREAM).open()).await.unwrap();
+        let mut subscription = within(client.subscribe(STREAM).key("quiet").open())
+            .await
+            .unwrap();
+        let unpacked = || metric(&broker.metrics_text(), "felix_unpacked_bytes_total").unwrap();
+        // It is parked once it has got this.
+        publish(&publisher, "quiet", 0..1).await;
+        assert_eq!(next_number(&mut subscription).await, 0);
+        let one_batch = unpacked();
+        publish(&publisher, "busy", 1..20).await;
+        publish(&publisher, "quiet", 20..21).await;
+        assert_eq!(next_number(&mut subscription).await, 20);
+        assert!(one_batch > 0 && unpacked() == 2 * one_batch);
+    }
 }
 
 /// Publishes records of 64 KiB, one batch each.

@@ -17,9 +17,9 @@ pub(super) struct Dispatched {
 }
 
 impl Dispatched {
-    /// The average bytes of a record. Credit is charged with this until the records are cut.
+    /// The average plain bytes of a record. Credit is charged with this until the records are cut.
     pub(super) fn record_bytes(batch: &Batch) -> u64 {
-        (batch.len() as u64).div_ceil(batch.record_count().max(1).into())
+        (batch.plain_len() as u64).div_ceil(batch.record_count().max(1).into())
     }
 
     pub(super) const fn records(&self) -> u64 {
@@ -86,7 +86,17 @@ impl MemberOutput {
             && self.status.is_none()
     }
 
+    /// The batches that the caller has to replace by their plain forms, because members get only those.
+    pub fn compressed_batches(&mut self) -> impl Iterator<Item = &mut Batch> {
+        let jobs = self.jobs.iter_mut().chain(self.fetched.iter_mut().flatten());
+        jobs.map(|jobs| &mut jobs.batch)
+            .filter(|batch| batch.is_compressed())
+    }
+
     /// The frames in their order. This copies and checksums records, so it is called outside of the shard's lock.
+    ///
+    /// # Panics
+    /// If there are [`Self::compressed_batches`].
     pub fn into_frames(self) -> impl Iterator<Item = Frame> {
         let now = self.now;
         let frame = |isolated, batches| {
@@ -111,9 +121,12 @@ fn cut(dispatched: Vec<Dispatched>, now: Duration) -> Vec<JobBatch> {
     let mut last: Option<Cutter> = None;
     let entries = dispatched.into_iter().filter_map(|jobs| {
         last.take_if(|cutter| cutter.batch().bytes().as_ptr() != jobs.batch.bytes().as_ptr());
-        // UNPACK
-        let cutter =
-            last.get_or_insert_with(|| Cutter::new(jobs.batch.into_plain().expect("jobs are unpacked")));
+        let plain = || {
+            jobs.batch
+                .into_plain()
+                .expect("the caller has unpacked the batches")
+        };
+        let cutter = last.get_or_insert_with(|| Cutter::new(plain()));
         let millis = |at: Duration| u32::try_from(at.saturating_sub(now).as_millis()).unwrap_or(u32::MAX);
         Some(JobBatch {
             attempt: jobs.attempt,

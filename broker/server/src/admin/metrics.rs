@@ -140,6 +140,7 @@ impl Metrics {
         register(registry, &PUBLISH_BYTES, self.publish_bytes.clone());
         register(registry, &SUBSCRIBE_RECORDS, self.subscribe_records.clone());
         register(registry, &SUBSCRIBE_BYTES, self.subscribe_bytes.clone());
+        register(registry, &UNPACKED_BYTES, self.unpacked_bytes.clone());
         register(registry, &PUBLISH_ACK, self.publish_ack.clone());
         register(registry, &DELIVERY, self.delivery.clone());
         register(registry, &SHED_REQUESTS, self.shed_requests.clone());

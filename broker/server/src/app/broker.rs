@@ -52,6 +52,7 @@ use crate::{
         replicas::{CatchUpReads, LocalReplicas, ReplicaContext},
         storage::Storage,
         streams::LiveStreams,
+        unpacker::Unpacker,
     },
 };
 
@@ -240,6 +241,8 @@ impl Broker {
         let streams = basis.live_streams(startup, &memory, &pace, clock);
         let disk_reads = Arc::new(DiskReads::new(background.clone(), memory.clone()));
         let metrics = basis.metrics;
+        let unpacked_bytes = metrics.unpacked_bytes.clone();
+        let unpacker = Unpacker::new(background.clone(), &budget, memory.clone(), unpacked_bytes);
         let cluster = basis.cluster;
         let newest = basis.store.watch();
         let (catalogue, follower) =
@@ -261,6 +264,7 @@ impl Broker {
             cluster,
             sessions: Sessions::new(newest, open_streams.clone(), access.clone()),
             disk_reads,
+            unpacker,
             limits: Limits::new(Arc::clone(&metrics), clock),
             metrics,
             clock,

@@ -114,7 +114,8 @@ const TICK: Duration = Duration::from_secs(1);
 const DELETION_PAUSE: Duration = Duration::from_secs(30);
 
 /// Ticks the logs, writes the committed offsets of named subscriptions to them, removes those of deleted streams, and allows direct
-/// segments and the deltas of groups. It also runs compaction, the coordinator of Kafka's groups, and the reports of short memory.
+/// segments and the deltas of groups. It also runs compaction, the coordinator of Kafka's groups, the reports of short memory, and
+/// the unpacker's tick.
 pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
     let context = &broker.context;
     let streams = context.catalogue.streams();
@@ -126,6 +127,7 @@ pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
                 volume.tick();
             }
             space_warning.check(streams);
+            context.unpacker.tick();
         }
     };
     let positions = async {

@@ -36,6 +36,7 @@ pub(crate) struct Metrics {
     pub(crate) publish_bytes: Counter,
     pub(crate) subscribe_records: Counter,
     pub(crate) subscribe_bytes: Counter,
+    pub(crate) unpacked_bytes: Counter,
     pub(crate) publish_ack: LatencyHistogram,
     pub(crate) delivery: LatencyHistogram,
     pub(crate) connections_refused: Counter,

@@ -7,6 +7,7 @@ mod pacing;
 mod reading;
 mod replies;
 mod throttling;
+mod validation;
 
 use std::{
     ops::RangeInclusive,
@@ -21,7 +22,7 @@ use bytes::BytesMut;
 use felix_core::RequestTime;
 use felix_quic::SendStream;
 use felix_wire::{
-    AckEntry, Compression, ErrorCode, FEATURE_PACING, FEATURE_PARTITIONER, Frame, HEADER_LEN, IncomingBatch,
+    AckEntry, BatchHeader, Compression, ErrorCode, FEATURE_PACING, FEATURE_PARTITIONER, Frame, HEADER_LEN,
     OpenPublish, Origin, PublishOpened, Refusal,
 };
 use tokio::time;
@@ -307,7 +308,7 @@ impl Publisher {
                 Ok(Some(Read::Incoming(incoming))) => tokio::select! {
                     biased;
                     () = self.take(incoming, pending) => {}
-                    // This is polled only while the batch waits for capacity, so the shard has not accepted it.
+                    // This is polled only while the batch is unpacked or waits for capacity, so the shard has not accepted it.
                     refused = grant.revoked() => return Ok(Err(refused)),
                 },
                 Ok(None) if self.requests.is_some() => {
@@ -376,12 +377,7 @@ impl Publisher {
                 }
             }
             Incoming::Refused(header, refusal) => {
-                let ShardPublisher { shard, mailbox, .. } = &self.inner;
-                let out = &mut pending.gathered;
-                match header.filter(|header| self.is_own(&header.origin)) {
-                    Some(header) => shard.refuse_unread(mailbox, &header, refusal, out),
-                    None => shard.refuse(mailbox, refusal, out),
-                }
+                self.refuse(header.as_ref(), refusal, &mut pending.gathered);
                 Sent::default()
             }
         };
@@ -400,10 +396,10 @@ impl Publisher {
             mailbox,
             ..
         } = &self.inner;
-        let batch = match self.check(bytes) {
+        let batch = match self.validate(bytes).await {
             Ok(batch) => batch,
-            Err(refusal) => {
-                shard.refuse(mailbox, refusal, out);
+            Err((header, refusal)) => {
+                self.refuse(header.as_ref(), refusal, out);
                 return Added::default();
             }
         };
@@ -432,17 +428,13 @@ impl Publisher {
         self.inner.offer(batch, publish).await
     }
 
-    fn check(&self, bytes: BytesMut) -> Result<IncomingBatch, Refusal> {
-        // UNPACK
-        let batch = IncomingBatch::check(bytes, self.max_record_bytes)?;
-        // A request that is a duplicate would get no reply.
-        if !self.is_own(&batch.header().origin) || (batch.header().has_id && self.requests.is_some()) {
-            return Err(ErrorCode::InvalidBatch.into());
+    /// Refuses a batch. With its `header`, the shard acknowledges it instead if an earlier attempt has stored it.
+    fn refuse(&self, header: Option<&BatchHeader>, refusal: Refusal, out: &mut Vec<AckEntry>) {
+        let ShardPublisher { shard, mailbox, .. } = &self.inner;
+        match header.filter(|header| self.is_own(&header.origin)) {
+            Some(header) => shard.refuse_unread(mailbox, header, refusal, out),
+            None => shard.refuse(mailbox, refusal, out),
         }
-        if self.misplaces_keys && batch.has_keys() {
-            return Err(ErrorCode::UnsupportedVersion.into());
-        }
-        Ok(batch)
     }
 
     /// Logs the reason, because a refusal has no message, and older clients do not know its code.

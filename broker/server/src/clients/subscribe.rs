@@ -1,6 +1,7 @@
 //! Serves one subscription: polls its cursor, writes the batches to QUIC as they are stored, and waits for more.
 
 mod filtered;
+mod unpacking;
 mod write;
 
 use std::{
@@ -12,9 +13,13 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use felix_core::{Delivery, MAX_BATCHES_PER_POLL, Source};
+use felix_log::{Conversion, Unpacks};
 use felix_quic::SendStream;
-use felix_wire::{ErrorCode, Frame, MAX_REQUEST_BYTES, Subscribe, Subscribed, SubscribedNamed};
+use felix_wire::{
+    ErrorCode, FEATURE_COMPRESSION, Frame, MAX_REQUEST_BYTES, Subscribe, Subscribed, SubscribedNamed,
+};
 use tokio::time;
 
 use crate::{
@@ -46,7 +51,7 @@ use filtered::{check_partitioner, open_filter};
 pub(super) use write::COPIED_BELOW;
 use write::{MAX_HEADS_BYTES, Write};
 
-/// Maximum bytes of batches in one write. While QUIC blocks the write, it holds them in addition to the subscription's window.
+/// Maximum plain bytes of batches in one write. While QUIC blocks the write, it holds them in addition to the subscription's window.
 const MAX_WRITE_BYTES: u64 = 256 << 10;
 /// Maximum bytes of batches in one write while memory is full.
 const MAX_SHORT_WRITE_BYTES: u64 = 16 << 10;
@@ -144,11 +149,14 @@ async fn open_and_serve(
         check_partitioner(&stream, filter, caller.features)?;
     }
     let (mut cursor, started) = Cursor::open(context, &stream, &shard, request, named.as_mut()).await?;
-    if named.is_none()
-        && may_be_backup_of_0_4(caller.session.agent())
-        && let Some(cursor) = cursor.in_log()
-    {
-        cursor.report_jumps();
+    if let Some(cursor) = cursor.in_log() {
+        cursor.set_conversion(Conversion {
+            unpacks: Unpacks::All,
+            ..Conversion::default()
+        });
+        if named.is_none() && may_be_backup_of_0_4(caller.session.agent()) {
+            cursor.report_jumps();
+        }
     }
     let filter = open_filter(context, &shard, &cursor, started.from, request)?;
     let counters = stream.counters().of_lane(caller.connection.lane.index);
@@ -178,6 +186,7 @@ async fn open_and_serve(
         counters,
         cursor,
         filter,
+        takes_compressed: caller.features & FEATURE_COMPRESSION != 0,
         progress: Progress::new(&shard, started.from),
         taken: Arc::default(),
         credit: (request.credit > 0).then_some(request.credit),
@@ -213,6 +222,8 @@ struct Subscription<'a> {
     cursor: Cursor<'a>,
     /// Boxed, so that the tasks of other subscriptions stay small.
     filter: Option<Box<Filter<'a>>>,
+    /// Whether the client unpacks Felix's codecs itself.
+    takes_compressed: bool,
     progress: Arc<Progress>,
     /// Bytes that QUIC has taken from this subscription.
     taken: Arc<AtomicU64>,
@@ -326,7 +337,7 @@ impl Subscription<'_> {
             self.has_caught_up |= source == Source::Ring;
             return Ok(false);
         }
-        let write = Write::of(&mut self.deliveries, source);
+        let write = Write::of(&mut self.deliveries, source, self.takes_compressed);
         // A read of the log may have brought thousands of small batches.
         self.deliveries.shrink_to(MAX_BATCHES_PER_POLL);
         self.sent += write.deliver_bytes;
@@ -342,12 +353,8 @@ impl Subscription<'_> {
         source: Source,
     ) -> Result<(), RequestError> {
         if let Some(snapshot) = self.cursor.take_snapshot_frame() {
-            write.chunks.insert(0, encode(&Frame::Snapshot(snapshot)));
+            write.prepend(encode(&Frame::Snapshot(snapshot)));
         }
-        // The number is only compared with earlier values of itself, so no order with other memory is needed.
-        let taken = |bytes| {
-            self.taken.fetch_add(bytes as u64, Relaxed);
-        };
         let queue = if self.credit.is_some_and(|limit| self.sent <= limit) {
             WriteQueue::Credited
         } else {
@@ -357,14 +364,20 @@ impl Subscription<'_> {
         let shared = std::mem::take(&mut write.shared);
         // This stays set if the future is dropped.
         self.writing = true;
-        let written = tokio::select! {
+        let writing = async {
+            if write.to_unpack.is_empty() {
+                return self.write_chunks(send, &mut write.chunks, queue).await;
+            }
+            // Boxed, so that the tasks of other subscriptions stay small.
+            Box::pin(self.write_unpacking(send, &mut write, queue)).await
+        };
+        tokio::select! {
             biased;
-            written = self.connection.write(send, &mut write.chunks, queue, taken) => written,
+            written = writing => written?,
             // This is polled only if QUIC cannot take the write at once.
             () = self.hold(own, shared, source) => return Err(self.too_slow_error()),
-        };
+        }
         self.writing = false;
-        written.map_err(|error| RequestError::new(ErrorCode::ProtocolViolation, error.to_string()))?;
         if let Some(next) = write.next {
             self.progress.advance(next);
         }
@@ -377,6 +390,20 @@ impl Subscription<'_> {
             .observe_delivered(write.records, write.bytes, latency);
         self.counters.observe_delivered(write.records, write.bytes);
         Ok(())
+    }
+
+    async fn write_chunks(
+        &self,
+        send: &mut SendStream,
+        chunks: &mut [Bytes],
+        queue: WriteQueue,
+    ) -> Result<(), RequestError> {
+        // The number is only compared with earlier values of itself, so no order with other memory is needed.
+        let taken = |bytes| {
+            self.taken.fetch_add(bytes as u64, Relaxed);
+        };
+        let written = self.connection.write(send, chunks, queue, taken).await;
+        written.map_err(|error| RequestError::new(ErrorCode::ProtocolViolation, error.to_string()))
     }
 
     /// Counts the memory that a write holds while QUIC blocks it. Completes when others have waited for that memory for too long.

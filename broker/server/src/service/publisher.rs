@@ -60,6 +60,7 @@ pub(crate) enum Unfit {
 pub(crate) struct Added {
     pub(crate) records: u32,
     pub(crate) bytes: usize,
+    pub(crate) plain_bytes: usize,
 }
 
 impl ShardPublisher {
@@ -134,6 +135,7 @@ impl ShardPublisher {
         let added = Added {
             records: batch.header().record_count,
             bytes: batch.len(),
+            plain_bytes: batch.plain_len(),
         };
         loop {
             let woken = self.shard.publishers().notified();
@@ -143,6 +145,10 @@ impl ShardPublisher {
                 Publish::Known => return Added::default(),
                 Publish::Wait(waiting) => batch = waiting,
             }
+            // The permit of the batch does not cover its keys.
+            let _keys = batch
+                .keys()
+                .map(|keys| self.context.memory.hold(keys.len() as u64));
             woken.await;
         }
     }
@@ -152,7 +158,8 @@ impl ShardPublisher {
         match ack {
             Ok(_) => {
                 self.context.metrics.observe_stored(added.records, added.bytes);
-                self.counters.observe_stored(added.records, added.bytes);
+                self.counters
+                    .observe_stored(added.records, added.bytes, added.plain_bytes);
             }
             Err(refusal) => self.context.metrics.observe_refused(refusal.code),
         }

@@ -175,6 +175,18 @@ impl DiskReads {
         Unsent(self, bytes)
     }
 
+    /// Like [`Self::hold`], for bytes that are about to be unpacked. It waits for capacity first, as a read does.
+    pub(crate) async fn reserve(&self, bytes: u64) -> Unsent<'_> {
+        loop {
+            self.wait_for_capacity().await;
+            // Others may have taken the capacity while this waited for memory.
+            let unsent = *self.unsent.borrow();
+            if self.has_capacity(unsent) {
+                return self.hold(bytes);
+            }
+        }
+    }
+
     /// Whether reads wait until earlier ones are sent.
     pub(crate) fn are_held_up(&self) -> bool {
         self.unsent.receiver_count() > 0 && !self.has_capacity(*self.unsent.borrow())

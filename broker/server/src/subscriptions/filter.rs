@@ -8,13 +8,12 @@ use felix_wire::{ErrorCode, KeyFilter, Offset};
 use tokio::time::{Instant, Sleep, sleep};
 
 use crate::{
-    base::{
-        clock::Clock,
-        limiter::{Limiter, Permit},
-        memory::STREAM_BYTES,
-        request_error::RequestError,
+    base::{limiter::Permit, memory::STREAM_BYTES, request_error::RequestError},
+    context::BrokerContext,
+    shards::{
+        shard::{RegisteredFilter, ShardHandle},
+        unpacker::may_wait,
     },
-    shards::shard::{RegisteredFilter, ShardHandle},
     subscriptions::cursor::{Cursor, ReadCredit},
 };
 
@@ -25,19 +24,9 @@ const TIMER_GRID_NANOS: u64 = 100_000_000;
 /// Bytes of a filter that the permit of its QUIC stream covers: a key or two.
 const COVERED_BYTES: u64 = 1 << 10;
 
-/// The parts of the broker that a [`Filter`] uses.
-#[derive(Clone, Copy)]
-pub(crate) struct FilterContext<'a> {
-    /// Counts the broker's subscriptions.
-    pub(crate) subscriptions: &'a Limiter,
-    /// The permits for QUIC streams, of [`STREAM_BYTES`] each.
-    pub(crate) open_streams: &'a Limiter,
-    pub(crate) clock: &'a Clock,
-}
-
 /// The key filter of one subscription in one shard.
 pub(crate) struct Filter<'a> {
-    context: FilterContext<'a>,
+    context: &'a BrokerContext,
     registered: RegisteredFilter<'a>,
     selector: Selector,
     /// Whether it was parked at the last poll, and has not been woken since.
@@ -60,7 +49,7 @@ pub(crate) struct FilterPoll {
 impl<'a> Filter<'a> {
     /// Adds a filter to a cursor that has not been polled, and whose deliveries begin at `from`.
     pub(crate) fn open(
-        context: FilterContext<'a>,
+        context: &'a BrokerContext,
         shard: &'a ShardHandle,
         cursor: &Cursor<'_>,
         from: Offset,
@@ -84,13 +73,13 @@ impl<'a> Filter<'a> {
             is_parked: false,
             was_ever_parked: false,
             is_position_due: false,
-            position_timer: Box::pin(sleep(context.position_interval())),
+            position_timer: Box::pin(sleep(position_interval(context))),
             _memory: memory,
         })
     }
 
     /// Polls the cursor once, unless it is parked. `deliveries` is empty before and after. If nothing was read and nothing has to be
-    /// sent, wait for [`Self::changed`].
+    /// sent, wait for [`Self::changed`]. If the future is dropped, the cursor may have passed records, so the subscription has to end.
     pub(crate) async fn poll(
         &mut self,
         cursor: &mut Cursor<'_>,
@@ -117,18 +106,47 @@ impl<'a> Filter<'a> {
             self.is_parked = self
                 .registered
                 .park(next.unwrap_or_else(|| self.selector.next_offset()));
-            self.selector.select(deliveries.drain(..), &mut polled.items);
+            self.select(deliveries, &mut polled).await?;
         }
         // A subscription that reads a long log does not wait, so it has to look at the timer here.
         let has_expired = !self.is_parked && self.position_timer.deadline() <= Instant::now();
         if self.is_position_due || has_expired || (self.is_parked && !self.was_ever_parked) {
             self.selector.report_position(&mut polled.items);
             self.is_position_due = false;
-            let deadline = Instant::now() + self.context.position_interval();
+            let deadline = Instant::now() + position_interval(self.context);
             self.position_timer.as_mut().reset(deadline);
         }
         self.was_ever_parked |= self.is_parked;
         Ok(polled)
+    }
+
+    /// Filters the deliveries of a poll. Only one of their batches is plain at a time.
+    async fn select(
+        &mut self,
+        deliveries: &mut Vec<Delivery>,
+        polled: &mut FilterPoll,
+    ) -> Result<(), RequestError> {
+        let context = self.context;
+        for delivery in deliveries.drain(..) {
+            let (from, to, batch) = match delivery {
+                Delivery::Batch { from, to, batch } => (from, to, batch),
+                Delivery::Gap(gap) => {
+                    self.selector.select_gap(gap, &mut polled.items);
+                    continue;
+                }
+            };
+            // A large batch waits for a thread, and thousands of subscriptions could read the log meanwhile.
+            let waits = polled.source == Source::Log && may_wait(&batch);
+            let _held = waits.then(|| {
+                let bytes = polled.read_bytes + polled.items.iter().map(cut_bytes).sum::<u64>();
+                (context.memory.hold(bytes), context.disk_reads.hold(bytes))
+            });
+            let plain = context.unpacker.unpack(&batch).await?;
+            self.selector
+                .select_batch(from..to, batch, plain, &mut polled.items);
+        }
+        self.selector.extend_last(&mut polled.items);
+        Ok(())
     }
 
     /// Completes when a poll may have a new result. `cursor_changed` is what a subscription without a filter would wait for.
@@ -163,11 +181,20 @@ impl<'a> Filter<'a> {
     }
 }
 
-impl FilterContext<'_> {
-    /// The time until a subscription's next position update.
-    fn position_interval(&self) -> Duration {
-        let seconds = self.subscriptions.count().div_ceil(POSITIONS_PER_SECOND).max(1);
-        Duration::from_secs(seconds as u64) - Duration::from_nanos(self.clock.now().0 % TIMER_GRID_NANOS)
+/// The time until a subscription's next position update.
+fn position_interval(context: &BrokerContext) -> Duration {
+    let seconds = context
+        .subscriptions
+        .count()
+        .div_ceil(POSITIONS_PER_SECOND)
+        .max(1);
+    Duration::from_secs(seconds as u64) - Duration::from_nanos(context.clock.now().0 % TIMER_GRID_NANOS)
+}
+
+fn cut_bytes(item: &Selected) -> u64 {
+    match item {
+        Selected::Range(_, Some(matches)) if matches.is_cut => matches.batch.len() as u64,
+        Selected::Range(..) | Selected::Gap(_) => 0,
     }
 }
 

@@ -1,8 +1,8 @@
 //! Records that fail too often go to a dead-letter stream.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use felix_broker::{StreamClass, StreamSpec};
+use felix_broker::{FullStreamSpec, StreamClass, StreamSpec};
 use felix_client::{Client, DEAD_LETTER_HEADER, Delivery, Nanos, Received, Record, Start, Subscription};
 use serde_json::{Value, json};
 
@@ -10,7 +10,11 @@ use super::{
     CLASSES, start,
     workers::{member_of, next_job, number_and_attempt, open},
 };
-use crate::support::{STREAM, next, number_of, publish, within};
+use crate::support::{
+    STREAM, client_of,
+    compression::{KINDS, assert_compressed, compressed_broker},
+    next, number_of, numbered, publish, within,
+};
 
 const DEAD: &str = "orders-dead";
 
@@ -67,6 +71,36 @@ async fn a_dead_letter_says_where_it_came_from_and_frees_its_ordered_shard() {
             (letter.headers.get("trace"), letter.timestamp),
             (Some(&b"7"[..]), Nanos(5))
         );
+    }
+}
+
+#[tokio::test]
+async fn records_of_compressed_batches_become_dead_letters_in_a_compressed_stream() {
+    for (class, compression) in KINDS {
+        let broker = compressed_broker((class, compression), |_| {}).await;
+        let spec = FullStreamSpec {
+            compression,
+            ..FullStreamSpec::default()
+        };
+        broker.put_stream(DEAD, spec).await.unwrap();
+        let client = client_of(&broker).await;
+        let member = open(member_of(&client, "billing").dead_letters(DEAD, 2)).await;
+        publish(&client, 0..20, 2000).await;
+        assert_compressed(&broker);
+        // Its letter keeps the header, so it has to stay plain.
+        let scheduled = Record::new(numbered(20, 2000)).deliver_at(SystemTime::now());
+        let publisher = within(client.publisher(STREAM).open()).await.unwrap();
+        within(publisher.send(scheduled).await.unwrap()).await.unwrap();
+        for _ in 0..2 * 21 {
+            next_job(&member).await.nack_after(Duration::ZERO);
+        }
+        let mut letters = from_the_start(&client, DEAD).await;
+        let mut numbers = Vec::new();
+        for _ in 0..21 {
+            numbers.push(number_of(&next_letter(&mut letters).await.0.value));
+        }
+        numbers.sort_unstable();
+        assert!(numbers.into_iter().eq(0..21));
     }
 }
 

@@ -11,6 +11,9 @@ use futures::FutureExt;
 use super::workers::{member_of, next_job, number_and_attempt, open};
 use crate::support::{STREAM, TIMEOUT, numbered, publish, within};
 
+/// A single record of this size is compressed if its stream says so.
+const RECORD_BYTES: usize = 2000;
+
 pub(crate) async fn all(client: &Client) {
     failed_records_are_redelivered(client).await;
     postponed_records_come_later_without_a_failure(client).await;
@@ -21,7 +24,7 @@ pub(crate) async fn all(client: &Client) {
 
 /// Expects a new record as the next job. Any other record that the group still has would come first.
 async fn assert_nothing_is_left(client: &Client, member: &Member) {
-    publish(client, 999..1000, 8).await;
+    publish(client, 999..1000, RECORD_BYTES).await;
     let job = next_job(member).await;
     assert_eq!(number_and_attempt(&job), (999, 1));
     job.ack();
@@ -30,7 +33,7 @@ async fn assert_nothing_is_left(client: &Client, member: &Member) {
 
 async fn failed_records_are_redelivered(client: &Client) {
     let member = open(member_of(client, "failing")).await;
-    publish(client, 0..1, 8).await;
+    publish(client, 0..1, RECORD_BYTES).await;
     let expect = async |attempt| {
         let job = next_job(&member).await;
         assert_eq!(number_and_attempt(&job), (0, attempt));
@@ -64,7 +67,7 @@ async fn postponed_records_come_later_without_a_failure(client: &Client) {
         job
     };
     let time = soon();
-    let record = Record::new(numbered(0, 8)).deliver_at(time);
+    let record = Record::new(numbered(0, RECORD_BYTES)).deliver_at(time);
     within(publisher.send(record).await.unwrap()).await.unwrap();
     let job = expect(time).await;
     let time = soon();
@@ -77,7 +80,7 @@ async fn jobs_time_out_unless_extended(client: &Client) {
     let hasty = member_of(client, "hanging").ack_timeout(Duration::from_millis(200));
     let hasty = open(hasty).await;
     let other = open(member_of(client, "hanging")).await;
-    publish(client, 0..2, 8).await;
+    publish(client, 0..2, RECORD_BYTES).await;
     let extended = next_job(&hasty).await;
     extended.extend(TIMEOUT);
     let late = next_job(&hasty).await;
@@ -93,7 +96,7 @@ async fn jobs_time_out_unless_extended(client: &Client) {
 
 async fn a_closing_member_finishes_its_jobs_and_returns_the_rest(client: &Client) {
     let leaving = open(member_of(client, "closing")).await;
-    publish(client, 0..100, 8).await;
+    publish(client, 0..100, RECORD_BYTES).await;
     let mut numbers = Vec::new();
     for _ in 0..30 {
         let job = next_job(&leaving).await;
@@ -124,7 +127,7 @@ async fn a_failing_record_holds_up_its_ordered_shard(client: &Client) {
     let member = open(member_of(client, "in-order").ordered()).await;
     let publisher = within(client.publisher(STREAM).open()).await.unwrap();
     for number in 0..40 {
-        let record = Record::new(numbered(number, 8)).key("one");
+        let record = Record::new(numbered(number, RECORD_BYTES)).key("one");
         drop(within(publisher.send(record)).await.unwrap());
     }
     within(publisher.close()).await.unwrap();

@@ -17,3 +17,4 @@ mod slow;
 mod small_packets;
 #[path = "../support/mod.rs"]
 mod support;
+mod zeros;

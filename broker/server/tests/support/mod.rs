@@ -7,6 +7,7 @@
     reason = "each test uses a part, and fails by panicking"
 )]
 
+pub(crate) mod compression;
 pub(crate) mod http;
 pub(crate) mod member;
 pub(crate) mod process;

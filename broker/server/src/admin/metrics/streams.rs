@@ -16,7 +16,7 @@ use crate::{
         Traffic,
         table::{
             STREAM_DELIVERED_BYTES, STREAM_DELIVERED_RECORDS, STREAM_OLDEST_ID_AGE, STREAM_PUBLISHED_BYTES,
-            STREAM_PUBLISHED_RECORDS, STREAM_STORED_BYTES,
+            STREAM_PUBLISHED_PLAIN_BYTES, STREAM_PUBLISHED_RECORDS, STREAM_STORED_BYTES,
         },
     },
     shards::streams::{MAX_SERIES, OTHERS, Stream},
@@ -157,6 +157,9 @@ pub(super) fn register_streams(registry: &mut Registry, streams: &[StreamSeries]
     };
     counter(&STREAM_PUBLISHED_RECORDS, |traffic| traffic.published_records);
     counter(&STREAM_PUBLISHED_BYTES, |traffic| traffic.published_bytes);
+    counter(&STREAM_PUBLISHED_PLAIN_BYTES, |traffic| {
+        traffic.published_plain_bytes
+    });
     counter(&STREAM_DELIVERED_RECORDS, |traffic| traffic.delivered_records);
     counter(&STREAM_DELIVERED_BYTES, |traffic| traffic.delivered_bytes);
     let stored = streams.iter().map(|series| (label(series), series.stored_bytes));
@@ -216,8 +219,8 @@ mod tests {
         assert!(text.contains("felix_stream_published_bytes_total{stream=\"orders-9999\"} 7\n"));
         assert!(text.contains("felix_stream_stored_bytes{stream=\"_others\"} 9000\n"));
         let samples = text.lines().filter(|line| !line.starts_with('#')).count();
-        assert_eq!(samples, 5 * (MAX_SERIES + 1));
-        assert!(text.len() < 320 << 10, "{} bytes", text.len());
+        assert_eq!(samples, 6 * (MAX_SERIES + 1));
+        assert!(text.len() < 400 << 10, "{} bytes", text.len());
     }
 
     #[test]

@@ -31,10 +31,14 @@ metrics! {
     SUBSCRIBE_RECORDS = "counter" "felix_subscribe_records_total" [""] "Records sent to subscriptions, groups and Kafka's consumers";
     SUBSCRIBE_BYTES = "counter" "felix_subscribe_bytes_total" [""]
         "Bytes of these records, headers included";
+    UNPACKED_BYTES = "counter" "felix_unpacked_bytes_total" [""]
+        "Plain bytes of compressed batches that the broker has unpacked for groups, key filters and readers without their codec";
     STREAM_PUBLISHED_RECORDS = "counter" "felix_stream_published_records_total" ["stream"]
         "Records that a stream has stored and acknowledged";
     STREAM_PUBLISHED_BYTES = "counter" "felix_stream_published_bytes_total" ["stream"]
-        "Bytes of these records, headers included";
+        "Bytes of these records as they are stored, headers included";
+    STREAM_PUBLISHED_PLAIN_BYTES = "counter" "felix_stream_published_plain_bytes_total" ["stream"]
+        "Bytes that these records would take without compression, headers included";
     STREAM_DELIVERED_RECORDS = "counter" "felix_stream_delivered_records_total" ["stream"]
         "Records that a stream has sent to subscriptions and groups, once for each delivery";
     STREAM_DELIVERED_BYTES = "counter" "felix_stream_delivered_bytes_total" ["stream"]

@@ -16,6 +16,8 @@ use parking_lot::Mutex;
 pub(crate) struct Traffic {
     pub(crate) published_records: u64,
     pub(crate) published_bytes: u64,
+    /// What `published_bytes` would be without compression.
+    pub(crate) published_plain_bytes: u64,
     pub(crate) delivered_records: u64,
     pub(crate) delivered_bytes: u64,
 }
@@ -24,6 +26,7 @@ impl AddAssign for Traffic {
     fn add_assign(&mut self, more: Self) {
         self.published_records += more.published_records;
         self.published_bytes += more.published_bytes;
+        self.published_plain_bytes += more.published_plain_bytes;
         self.delivered_records += more.delivered_records;
         self.delivered_bytes += more.delivered_bytes;
     }
@@ -52,6 +55,7 @@ impl StreamCounters {
             sum += Traffic {
                 published_records: counters.published_records.swap(0, Relaxed),
                 published_bytes: counters.published_bytes.swap(0, Relaxed),
+                published_plain_bytes: counters.published_plain_bytes.swap(0, Relaxed),
                 delivered_records: counters.delivered_records.swap(0, Relaxed),
                 delivered_bytes: counters.delivered_bytes.swap(0, Relaxed),
             };
@@ -66,15 +70,17 @@ impl StreamCounters {
 pub(crate) struct LaneCounters {
     published_records: AtomicU64,
     published_bytes: AtomicU64,
+    published_plain_bytes: AtomicU64,
     delivered_records: AtomicU64,
     delivered_bytes: AtomicU64,
 }
 
 impl LaneCounters {
     /// A batch was stored.
-    pub(crate) fn observe_stored(&self, records: u32, bytes: usize) {
+    pub(crate) fn observe_stored(&self, records: u32, bytes: usize, plain_bytes: usize) {
         self.published_records.fetch_add(records.into(), Relaxed);
         self.published_bytes.fetch_add(bytes as u64, Relaxed);
+        self.published_plain_bytes.fetch_add(plain_bytes as u64, Relaxed);
     }
 
     /// Batches were handed to QUIC for a subscription or a member of a group.
@@ -94,12 +100,13 @@ mod tests {
         let first = counters.of_lane(0);
         let second = counters.of_lane(3);
         assert!(Arc::ptr_eq(&first, &counters.of_lane(0)) && !Arc::ptr_eq(&first, &second));
-        first.observe_stored(1, 10);
-        second.observe_stored(2, 20);
+        first.observe_stored(1, 10, 10);
+        second.observe_stored(2, 20, 90);
         second.observe_delivered(4, 40);
         let expected = Traffic {
             published_records: 3,
             published_bytes: 30,
+            published_plain_bytes: 100,
             delivered_records: 4,
             delivered_bytes: 40,
         };

@@ -27,7 +27,7 @@ use crate::{
         connections::ConnectionState, refusal::encode, subscribe::COPIED_BELOW, write_slots::WriteQueue,
     },
     context::BrokerContext,
-    shards::{shard::Membership, streams::Stream},
+    shards::{disk_reads::Unsent, shard::Membership, streams::Stream, unpacker::may_wait},
     subscriptions::groups,
 };
 
@@ -157,12 +157,35 @@ impl<'a> MemberWriter<'a> {
         }
     }
 
+    /// Replaces the compressed batches by plain ones. The shard limits a frame to about a MiB of those, unless one batch is larger. So
+    /// large batches first wait for their memory, which they share with the reads of logs.
+    async fn unpack(&self, output: &mut MemberOutput) -> Result<Option<Unsent<'a>>, RequestError> {
+        let context = self.context;
+        let mut reserved = None;
+        if output.compressed_batches().any(|batch| may_wait(batch)) {
+            let bytes = output
+                .compressed_batches()
+                .map(|batch| batch.plain_len() as u64)
+                .sum();
+            reserved = Some(context.disk_reads.reserve(bytes).await);
+        }
+        for batch in Vec::from_iter(output.compressed_batches()) {
+            *batch = context.unpacker.unpack(batch).await?.into_batch();
+        }
+        Ok(reserved)
+    }
+
     /// Cuts the records and writes all frames. Small batches are copied into one chunk, as for a subscription.
     async fn write_output(
         &mut self,
         send: &mut SendStream,
-        output: MemberOutput,
+        mut output: MemberOutput,
     ) -> Result<(), RequestError> {
+        let mut reserved = None;
+        if output.compressed_batches().next().is_some() {
+            // Boxed, so that the tasks of other members stay small.
+            reserved = Box::pin(self.unpack(&mut output)).await?;
+        }
         let mut chunks = Vec::new();
         let mut joined = BytesMut::new();
         let mut records = 0;
@@ -190,7 +213,9 @@ impl<'a> MemberWriter<'a> {
             }
         }
         chunks.extend((!joined.is_empty()).then(|| joined.freeze()));
-        self.write(send, &mut chunks).await?;
+        // Only the cuts are left of the plain batches.
+        let unsent = reserved.take().map(|_| self.context.disk_reads.hold(bytes));
+        self.write_holding(send, &mut chunks, unsent).await?;
         if records > 0 {
             // A job's age says nothing about the broker's latency, because it may have waited for credit.
             self.context.metrics.observe_delivered(records, bytes, None);
@@ -200,6 +225,16 @@ impl<'a> MemberWriter<'a> {
     }
 
     async fn write(&mut self, send: &mut SendStream, chunks: &mut [Bytes]) -> Result<(), RequestError> {
+        self.write_holding(send, chunks, None).await
+    }
+
+    /// A write with `unsent` bytes also ends the member if it holds up the reads of logs for too long.
+    async fn write_holding(
+        &mut self,
+        send: &mut SendStream,
+        chunks: &mut [Bytes],
+        unsent: Option<Unsent<'_>>,
+    ) -> Result<(), RequestError> {
         let bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
         let taken = AtomicU64::new(0);
         let count = |bytes| {
@@ -211,7 +246,7 @@ impl<'a> MemberWriter<'a> {
             biased;
             written = self.connection.write(send, chunks, WriteQueue::Normal, count) => written,
             // This is polled only if QUIC cannot take the write at once.
-            () = self.hold(bytes, &taken) => {
+            () = self.hold(bytes, &taken, unsent.is_some()) => {
                 return Err(RequestError::new(ErrorCode::Overloaded, "the member reads too slowly while memory is used up"));
             }
         };
@@ -219,12 +254,14 @@ impl<'a> MemberWriter<'a> {
         written.map_err(|error| RequestError::new(ErrorCode::Overloaded, error.to_string()))
     }
 
-    /// Counts the memory that a write holds while QUIC blocks it. Completes when publishers have waited for memory for too long.
-    async fn hold(&self, bytes: u64, taken: &AtomicU64) {
+    /// Counts the memory that a write holds while QUIC blocks it. Completes when others have waited for that memory for too long.
+    async fn hold(&self, bytes: u64, taken: &AtomicU64, is_unsent: bool) {
         let memory = &self.context.memory;
         let _held = memory.hold(bytes);
         let stall_timeout = StallTimeout::new(self.context.block_timeout, MIN_BLOCKING_THROUGHPUT);
-        let poll = || (memory.keeps_publishers_out(), taken.load(Relaxed));
+        let others_wait =
+            || memory.keeps_publishers_out() || (is_unsent && self.context.disk_reads.are_held_up());
+        let poll = || (others_wait(), taken.load(Relaxed));
         stall_timeout.expired(poll).await;
     }
 }

@@ -14,7 +14,7 @@ use crate::{
     shards::{shard::ShardHandle, streams::Stream},
     subscriptions::{
         cursor::{Cursor, ReadCredit},
-        filter::{Filter, FilterContext},
+        filter::Filter,
     },
 };
 
@@ -26,12 +26,7 @@ pub(super) fn open_filter<'a>(
     from: Offset,
     request: &Subscribe,
 ) -> Result<Option<Box<Filter<'a>>>, RequestError> {
-    let filter_context = FilterContext {
-        subscriptions: &context.subscriptions,
-        open_streams: &context.open_streams,
-        clock: &context.clock,
-    };
-    let open = |filter| Filter::open(filter_context, shard, cursor, from, filter).map(Box::new);
+    let open = |filter| Filter::open(context, shard, cursor, from, filter).map(Box::new);
     request.filter.as_ref().map(open).transpose()
 }
 
@@ -60,7 +55,7 @@ impl Subscription<'_> {
         let is_parked = filter.is_parked();
         self.progress.advance(filter.lags_from());
         self.deliveries.shrink_to(MAX_BATCHES_PER_POLL);
-        let mut write = Write::of_selected(polled.items, polled.source);
+        let mut write = Write::of_selected(polled.items, polled.source, self.takes_compressed);
         // For publishers that wait, a record that is filtered out is as much progress as one that is sent.
         self.taken
             .fetch_add(polled.read_bytes.saturating_sub(write.bytes), Relaxed);

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 use felix_core::{Delivery, MAX_BATCHES_PER_POLL, Matches, Selected, Source};
-use felix_wire::{Deliver, Frame, Nanos, Offset, Selection};
+use felix_wire::{Batch, Deliver, Frame, Nanos, Offset, Selection};
 
 use crate::shards::memory_account::Batches;
 
@@ -20,7 +20,11 @@ pub(crate) const COPIED_BELOW: usize = 4 << 10;
 #[derive(Default)]
 pub(super) struct Write {
     pub(super) chunks: Vec<Bytes>,
-    /// Bytes of the chunks that were made for this write.
+    /// The compressed batches that the subscriber has to get plain, each with the number of chunks before it.
+    pub(super) to_unpack: Vec<(usize, Batch)>,
+    /// Whether the subscriber unpacks Felix's codecs itself.
+    takes_compressed: bool,
+    /// Bytes of the chunks that were made for this write, and of the batches that only it holds.
     pub(super) own_bytes: u64,
     /// The batches among the chunks. Other writes may hold them too.
     pub(super) shared: Batches,
@@ -37,10 +41,11 @@ pub(super) struct Write {
 impl Write {
     /// Large batches are written as they lie in the ring, each after its head. Small ones are copied into one chunk. For each packet,
     /// QUIC searches the chunks from the first unacknowledged one on, so many small chunks would cost more than the copy.
-    pub(super) fn of(deliveries: &mut Vec<Delivery>, source: Source) -> Self {
+    pub(super) fn of(deliveries: &mut Vec<Delivery>, source: Source, takes_compressed: bool) -> Self {
         let mut write = Self {
             chunks: Vec::with_capacity(2 * deliveries.len()),
             next: deliveries.last().and_then(Delivery::end),
+            takes_compressed,
             ..Self::default()
         };
         let mut joined = BytesMut::with_capacity(deliveries.iter().map(joined_bytes).sum());
@@ -67,8 +72,11 @@ impl Write {
     }
 
     /// The same for what a key filter has let through. It has no chunks if there are no items.
-    pub(super) fn of_selected(items: Vec<Selected>, source: Source) -> Self {
-        let mut write = Self::default();
+    pub(super) fn of_selected(items: Vec<Selected>, source: Source, takes_compressed: bool) -> Self {
+        let mut write = Self {
+            takes_compressed,
+            ..Self::default()
+        };
         let mut joined = BytesMut::with_capacity(items.iter().map(joined_bytes_of_selected).sum());
         for item in items {
             match item {
@@ -82,6 +90,12 @@ impl Write {
         write.finish(joined)
     }
 
+    /// Puts a frame before all others.
+    pub(super) fn prepend(&mut self, frame: Bytes) {
+        self.chunks.insert(0, frame);
+        self.to_unpack.iter_mut().for_each(|(before, _)| *before += 1);
+    }
+
     fn add_empty(&mut self, range: Range<Offset>, joined: &mut BytesMut) {
         let before = joined.len();
         Deliver::encode_head(range.start, range.end, &Selection::All, 0, joined);
@@ -91,14 +105,21 @@ impl Write {
     #[inline]
     fn add_records(&mut self, range: Range<Offset>, matches: Matches, source: Source, joined: &mut BytesMut) {
         let batch = &matches.batch;
-        let bytes = matches.batch.len() as u64;
+        let bytes = batch.len() as u64;
+        let is_sent_as_stored =
+            !batch.is_compressed() || (self.takes_compressed && batch.codec().compression().is_some());
+        let sent_len = if is_sent_as_stored {
+            batch.len()
+        } else {
+            batch.plain_len()
+        };
         self.oldest.get_or_insert_with(|| batch.append_time());
         self.records += matches.records;
-        self.bytes += bytes;
+        self.bytes += sent_len as u64;
         let before = joined.len();
-        Deliver::encode_head(range.start, range.end, &matches.selection, batch.len(), joined);
-        self.deliver_bytes += (joined.len() - before) as u64 + bytes;
-        if batch.len() < COPIED_BELOW {
+        Deliver::encode_head(range.start, range.end, &matches.selection, sent_len, joined);
+        self.deliver_bytes += (joined.len() - before + sent_len) as u64;
+        if is_sent_as_stored && batch.len() < COPIED_BELOW {
             return joined.extend_from_slice(batch.bytes());
         }
         self.own_bytes += joined.len() as u64;
@@ -108,7 +129,11 @@ impl Write {
             self.own_bytes += bytes;
         }
         self.chunks.push(joined.split().freeze());
-        self.chunks.push(matches.batch.into_bytes());
+        if is_sent_as_stored {
+            self.chunks.push(matches.batch.into_bytes());
+        } else {
+            self.to_unpack.push((self.chunks.len(), matches.batch));
+        }
     }
 
     fn finish(mut self, joined: BytesMut) -> Self {

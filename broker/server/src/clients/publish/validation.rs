@@ -1,0 +1,79 @@
+//! Validates a publisher's batch. A compressed one is unpacked for that, because one bad batch would stop every reader at its offset.
+
+use std::fmt::Display;
+
+use bytes::BytesMut;
+use felix_catalogue::Requirement;
+use felix_compression::Limits;
+use felix_wire::{BatchError, BatchHeader, ErrorCode, IncomingBatch, Received, Refusal, UncheckedBatch};
+
+use super::Publisher;
+use crate::service::publisher::ShardPublisher;
+
+/// Why a batch is refused. It has the batch's header if an earlier attempt may have been accepted.
+type Invalid = (Option<BatchHeader>, Refusal);
+
+impl Publisher {
+    pub(super) async fn validate(&self, bytes: BytesMut) -> Result<IncomingBatch, Invalid> {
+        let batch = match Received::check(bytes, self.max_record_bytes) {
+            Ok(Received::Plain(batch)) => batch,
+            // Boxed, so that the tasks of other publishers stay small.
+            Ok(Received::Compressed(batch)) => Box::pin(self.validate_compressed(batch)).await?,
+            Err(error) => return Err((None, error.into())),
+        };
+        // A request that is a duplicate would get no reply.
+        if !self.is_own(&batch.header().origin) || (batch.header().has_id && self.requests.is_some()) {
+            return Err((None, ErrorCode::InvalidBatch.into()));
+        }
+        if self.misplaces_keys && batch.has_keys() {
+            return Err((None, ErrorCode::UnsupportedVersion.into()));
+        }
+        Ok(batch)
+    }
+
+    /// The stream's present `compression` does not matter, because a retry repeats the bytes of its first attempt.
+    async fn validate_compressed(&self, batch: UncheckedBatch) -> Result<IncomingBatch, Invalid> {
+        let ShardPublisher {
+            context,
+            stream,
+            shard,
+            ..
+        } = &self.inner;
+        let header = *batch.header();
+        let unsupported = |reason| {
+            (
+                Some(header),
+                self.logged(ErrorCode::UnsupportedCodec.into(), reason),
+            )
+        };
+        if stream.is_compacted() {
+            return Err(unsupported("a compacted stream takes only plain batches"));
+        }
+        // An older release would take a compressed batch in its log for damage.
+        if !context.upgrade_gate.is_finalized(Requirement::COMPRESSION) {
+            return Err(unsupported("set the stream's compression first"));
+        }
+        let limits = Limits {
+            batch_bytes: self.max_batch_bytes,
+            record_bytes: self.max_record_bytes,
+        };
+        match context.unpacker.check(batch, limits, shard.has_filters()).await {
+            Ok(Ok(batch)) => Ok(batch),
+            // The limit may have been higher.
+            Ok(Err(error @ BatchError::TooLarge { .. })) => {
+                Err((Some(header), self.logged(error.into(), error)))
+            }
+            Ok(Err(error)) => Err((None, self.logged(error.into(), error))),
+            Err(unchecked) => Err((Some(header), unchecked.refusal)),
+        }
+    }
+
+    /// Logs the reason, because a refusal has no message.
+    fn logged(&self, refusal: Refusal, reason: impl Display) -> Refusal {
+        let stream = self.inner.stream.name();
+        let code = refusal.code.name();
+        let message = format_args!("a compressed batch for stream {stream} is refused with {code}: {reason}");
+        self.inner.context.warnings.warn("compressed_batches", message);
+        refusal
+    }
+}

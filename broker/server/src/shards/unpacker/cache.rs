@@ -1,0 +1,115 @@
+//! The plain batches that were read last. A member of a group may take a few records of a batch at a time, and thousands of filters may
+//! read the same batch. All of them share one unpacking.
+
+use std::{collections::HashMap, mem};
+
+use felix_wire::{Batch, HEADER_LEN, PlainBatch};
+use parking_lot::Mutex;
+
+use crate::shards::memory_account::MemoryAccount;
+
+/// Bytes that an entry takes beside its batch, in a table that may be half empty.
+const ENTRY_BYTES: u64 = 512;
+
+/// The header of a stored batch. It has the incarnation, the shard, the term, the offset and a checksum of the records.
+type Key = [u8; HEADER_LEN];
+
+/// A cache of two generations. A batch that is read moves into the newer one. When that is full, or at a tick, it replaces the older one.
+pub(super) struct Cache {
+    /// The most bytes of a generation, unless it has only one batch.
+    generation_bytes: u64,
+    generations: Mutex<Generations>,
+    memory: MemoryAccount,
+}
+
+#[derive(Default)]
+struct Generations {
+    newer: Generation,
+    older: Generation,
+}
+
+#[derive(Default)]
+struct Generation {
+    batches: HashMap<Key, PlainBatch>,
+    bytes: u64,
+}
+
+impl Cache {
+    /// A cache of `bytes`, which count in `memory` while they are used.
+    pub(super) fn new(bytes: u64, memory: MemoryAccount) -> Self {
+        Self {
+            generation_bytes: bytes / 2,
+            generations: Mutex::default(),
+            memory,
+        }
+    }
+
+    pub(super) fn get(&self, stored: &Batch) -> Option<PlainBatch> {
+        let key = key_of(stored)?;
+        self.change(|generations| {
+            if let Some(plain) = generations.newer.batches.get(key) {
+                return Some(plain.clone());
+            }
+            let plain = generations.older.remove(key)?;
+            generations.insert(*key, plain.clone(), self.generation_bytes);
+            Some(plain)
+        })
+    }
+
+    pub(super) fn insert(&self, stored: &Batch, plain: &PlainBatch) {
+        if let Some(key) = key_of(stored) {
+            self.change(|generations| generations.insert(*key, plain.clone(), self.generation_bytes));
+        }
+    }
+
+    /// Drops the older generation.
+    pub(super) fn age(&self) {
+        self.change(Generations::age);
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut Generations) -> T) -> T {
+        let mut generations = self.generations.lock();
+        let before = generations.bytes();
+        let outcome = change(&mut generations);
+        if generations.bytes() != before {
+            self.memory.change(before, generations.bytes());
+        }
+        outcome
+    }
+}
+
+impl Generations {
+    const fn bytes(&self) -> u64 {
+        self.newer.bytes + self.older.bytes
+    }
+
+    fn insert(&mut self, key: Key, plain: PlainBatch, generation_bytes: u64) {
+        // Two threads may have unpacked the same batch.
+        self.newer.remove(&key);
+        if self.newer.bytes > 0 && self.newer.bytes + cost(&plain) > generation_bytes {
+            self.age();
+        }
+        self.newer.bytes += cost(&plain);
+        self.newer.batches.insert(key, plain);
+    }
+
+    fn age(&mut self) {
+        self.older = mem::take(&mut self.newer);
+    }
+}
+
+impl Generation {
+    fn remove(&mut self, key: &Key) -> Option<PlainBatch> {
+        let plain = self.batches.remove(key)?;
+        self.bytes -= cost(&plain);
+        Some(plain)
+    }
+}
+
+fn key_of(stored: &Batch) -> Option<&Key> {
+    stored.bytes().first_chunk()
+}
+
+fn cost(plain: &PlainBatch) -> u64 {
+    plain.len() as u64 + ENTRY_BYTES
+}

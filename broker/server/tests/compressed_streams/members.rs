@@ -1,0 +1,115 @@
+//! Members of groups get the records of compressed batches as plain jobs.
+
+use felix_wire::{Batch, Frame, MemberCredit, OpenRequest, Outcome, USUAL_JOBS_BYTES};
+
+use crate::{
+    groups::workers::{next_job, open},
+    requests::responder,
+    support::{
+        client_of,
+        compression::{KINDS, compressed, compressed_broker, origin, records},
+        member::{RawMember, join_request},
+        metric, number_of, numbered,
+        wire::{greeted, open_publish, opened_by, publisher, read_frame, responses},
+        within,
+    },
+};
+
+#[tokio::test]
+async fn a_batch_is_not_unpacked_for_each_of_its_jobs() {
+    for kind in KINDS {
+        let broker = compressed_broker(kind, |_| {}).await;
+        let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
+        let mut member = RawMember::join(&connection, join_request("billing", 1))
+            .await
+            .unwrap();
+        let (mut send, _acks) = publisher(&connection).await;
+        let batch = records(0..100, |number| numbered(number, 10_000));
+        within(send.write_all(&compressed(batch, origin(7, 0))))
+            .await
+            .unwrap();
+        let mut first = None;
+        for index in 0..100 {
+            member.credit(1).await;
+            let (offset, attempt) = member.jobs(1).await[0];
+            assert_eq!((offset, attempt), (*first.get_or_insert(offset) + index, 1));
+        }
+        let failed = first.unwrap() + 50;
+        member.settle(Outcome::Nack, failed..failed + 1).await;
+        member.credit(1).await;
+        assert_eq!(member.jobs(1).await, [(failed, 2)]);
+        let unpacked = metric(&broker.metrics_text(), "felix_unpacked_bytes_total").unwrap();
+        assert!((1_000_000..10_000_000).contains(&unpacked), "{unpacked}");
+    }
+}
+
+#[tokio::test]
+async fn credit_and_frames_count_plain_bytes() {
+    const CREDIT_BYTES: u64 = 3_000_000;
+    let broker = compressed_broker(KINDS[0], |_| {}).await;
+    let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
+    let mut member = RawMember::join(&connection, join_request("billing", 1))
+        .await
+        .unwrap();
+    let (mut send, mut recv) = publisher(&connection).await;
+    for first in (0..50).map(|batch| 10 * batch) {
+        let batch = records(first..first + 10, |number| numbered(number, 20_000));
+        within(send.write_all(&compressed(batch, origin(7, first))))
+            .await
+            .unwrap();
+    }
+    responses(&mut recv, 50).await;
+    let credit = MemberCredit {
+        records: 500,
+        bytes: CREDIT_BYTES,
+    };
+    member.send(&Frame::MemberCredit(credit)).await;
+    let mut received = 0;
+    while received < CREDIT_BYTES {
+        let Frame::Jobs(jobs) = member.next().await else {
+            panic!("no jobs")
+        };
+        let batches = jobs
+            .batches
+            .into_iter()
+            .map(|entry| Batch::check(entry.batch).unwrap());
+        let bytes: usize = batches.map(|batch| batch.into_plain().unwrap().len()).sum();
+        assert!(bytes <= USUAL_JOBS_BYTES, "{bytes}");
+        received += bytes as u64;
+    }
+    assert!(received < CREDIT_BYTES + 21_000, "{received}");
+    // This fails if more jobs come first.
+    member.settle(Outcome::Ack, 0..1).await;
+    member.until_stored().await;
+}
+
+#[tokio::test]
+async fn compressed_requests_get_their_replies() {
+    let broker = compressed_broker(KINDS[0], |_| {}).await;
+    let client = client_of(&broker).await;
+    let member = open(responder(&client)).await;
+    let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
+    let Frame::OpenPublish(publish) = open_publish(7) else {
+        unreachable!()
+    };
+    let request = OpenRequest {
+        publish,
+        timeout_ms: 60_000,
+    };
+    let (mut send, mut recv) = opened_by(&connection, Frame::OpenRequest(request)).await;
+    let batch = records(0..3, |number| numbered(number, 2000));
+    within(send.write_all(&compressed(batch, origin(7, 0))))
+        .await
+        .unwrap();
+    assert_eq!(responses(&mut recv, 1).await, [Ok(0)]);
+    for number in 0..3 {
+        let job = next_job(&member).await;
+        assert_eq!(number_of(&job.record().value), number);
+        job.reply("done").unwrap();
+        let reply = read_frame(&mut recv).await;
+        assert!(
+            matches!(&reply, Frame::Reply(reply) if reply.offset.0 == number),
+            "{reply:?}"
+        );
+    }
+}

@@ -1,0 +1,154 @@
+//! Compressed streams and batches, and a subscriber that knows no codec, as those before 0.5.0.
+
+#![allow(clippy::wildcard_enum_match_arm, reason = "any other frame fails the test")]
+
+use std::ops::Range;
+
+use bytes::{Bytes, BytesMut};
+use felix_broker::{Compression, EmbeddedBroker, EmbeddedConfig, FullStreamSpec, StreamClass, embedded};
+use felix_wire::{
+    Batch, BatchBuilder, Credit, Frame, MAX_BATCH_BYTES, Nanos, Origin, ProducerEpoch, ProducerId, Sequence,
+    Subscribe,
+};
+use quinn::{Connection, RecvStream, SendStream};
+
+use super::{
+    STREAM, metric, number_of, numbered,
+    wire::{encoded, plain_request, read_frame},
+    within,
+};
+
+/// A class of stream for each codec.
+pub(crate) const KINDS: [(StreamClass, Compression); 2] = [
+    (StreamClass::Memory, Compression::Lz4),
+    (StreamClass::Durable, Compression::Zstd),
+];
+
+/// A broker with a compressed [`STREAM`], whose spec differs from the default by `change`.
+pub(crate) async fn compressed_broker(
+    (class, compression): (StreamClass, Compression),
+    change: impl FnOnce(&mut FullStreamSpec),
+) -> EmbeddedBroker {
+    let broker = embedded(EmbeddedConfig::default()).await.unwrap();
+    let mut spec = FullStreamSpec {
+        class,
+        compression,
+        ..FullStreamSpec::default()
+    };
+    change(&mut spec);
+    broker.put_stream(STREAM, spec).await.unwrap();
+    broker
+}
+
+/// The bytes that were published to [`STREAM`], as they are stored and as they are plain.
+pub(crate) fn published_bytes(broker: &EmbeddedBroker) -> [u64; 2] {
+    let text = broker.metrics_text();
+    let series = |name| format!("felix_stream_published_{name}_total{{stream=\"{STREAM}\"}}");
+    ["bytes", "plain_bytes"].map(|name| metric(&text, &series(name)).unwrap())
+}
+
+/// Fails unless [`STREAM`] has stored less than half of its plain bytes.
+pub(crate) fn assert_compressed(broker: &EmbeddedBroker) {
+    let [stored, plain] = published_bytes(broker);
+    assert!(stored < plain / 2, "{stored} of {plain} bytes");
+}
+
+/// A value of `bytes` bytes that begins with a number. An eighth of it is noise.
+pub(crate) fn compressible(number: u64, bytes: usize) -> Vec<u8> {
+    let mut value = numbered(number, bytes);
+    let mut noise = number;
+    for byte in value.iter_mut().skip(8).take(bytes / 8) {
+        noise = noise.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        *byte = (noise >> 56) as u8;
+    }
+    value
+}
+
+pub(crate) const fn origin(producer: u128, sequence: u64) -> Origin {
+    Origin {
+        producer: ProducerId(producer),
+        epoch: ProducerEpoch(0),
+        sequence: Sequence(sequence),
+    }
+}
+
+/// Records with the values of these numbers. The key of each is the last digit of its number.
+pub(crate) fn records(numbers: Range<u64>, value: impl Fn(u64) -> Vec<u8>) -> BatchBuilder {
+    let mut builder = BatchBuilder::new(BytesMut::new(), MAX_BATCH_BYTES);
+    for number in numbers {
+        let key = [b'0' + (number % 10) as u8];
+        builder
+            .push(Nanos(1), Some(&key), [].into_iter(), &value(number))
+            .unwrap();
+    }
+    builder
+}
+
+/// A publish frame with these records, compressed with zstd.
+pub(crate) fn compressed(records: BatchBuilder, origin: Origin) -> Bytes {
+    let sealed = felix_compression::seal(records, origin, Some(felix_wire::Compression::Zstd)).unwrap();
+    assert_eq!(sealed.header().codec, felix_wire::Codec::Zstd);
+    sealed.frame().clone()
+}
+
+/// A subscriber of [`STREAM`] that fails at a compressed batch or a gap.
+pub(crate) struct OlderSubscriber {
+    send: SendStream,
+    recv: RecvStream,
+    /// Bytes of the deliver frames that it has read.
+    pub(crate) received: u64,
+}
+
+impl OlderSubscriber {
+    /// Subscribes on a connection that has announced no features, or only that of filters.
+    pub(crate) async fn open(connection: &Connection, change: impl FnOnce(&mut Subscribe)) -> Self {
+        let mut request = plain_request();
+        change(&mut request);
+        let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
+        within(send.write_all(&encoded(&Frame::Subscribe(request))))
+            .await
+            .unwrap();
+        let response = read_frame(&mut recv).await;
+        assert!(matches!(response, Frame::Subscribed(_)), "{response:?}");
+        Self {
+            send,
+            recv,
+            received: 0,
+        }
+    }
+
+    /// Lets the broker send this many bytes in all.
+    pub(crate) async fn credit(&mut self, limit: u64) {
+        let credit = encoded(&Frame::Credit(Credit { limit }));
+        within(self.send.write_all(&credit)).await.unwrap();
+    }
+
+    /// The numbers of the records in the next deliver frame.
+    pub(crate) async fn next_frame(&mut self) -> Vec<u64> {
+        let frame = read_frame(&mut self.recv).await;
+        self.received += encoded(&frame).len() as u64;
+        let Frame::Deliver(deliver) = frame else {
+            panic!("{frame:?}")
+        };
+        if deliver.batch.is_empty() {
+            return Vec::new();
+        }
+        let batch = Batch::check(deliver.batch).unwrap().into_plain().unwrap();
+        let mut records = Vec::from_iter(batch.records().map(Result::unwrap));
+        if let Some(indices) = deliver.selection.indices() {
+            records = indices.map(|index| records[index as usize]).collect();
+        }
+        records.retain(|record| (deliver.from..deliver.to).contains(&record.offset(batch.base_offset())));
+        records.iter().map(|record| number_of(record.value)).collect()
+    }
+
+    /// Expects exactly these records next.
+    pub(crate) async fn expect(&mut self, numbers: impl Iterator<Item = u64>) {
+        let expected = Vec::from_iter(numbers);
+        let mut read = Vec::new();
+        while read.len() < expected.len() {
+            read.extend(self.next_frame().await);
+        }
+        assert_eq!(read, expected);
+    }
+}
