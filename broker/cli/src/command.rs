@@ -126,6 +126,10 @@ pub(crate) struct Publish {
     #[arg(long, value_name = "LIST", allow_hyphen_values = true)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) lines: Option<LineSet>,
+    /// Let each batch wait this long for further records, such as 5ms, so that slow input compresses better [default: 0]
+    #[arg(long, value_name = "DURATION", value_parser = values::linger)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) linger: Option<Duration>,
     /// Publish all of standard input as one record, byte for byte
     #[arg(long)]
     pub(crate) raw: bool,

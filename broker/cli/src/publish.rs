@@ -47,7 +47,8 @@ pub(crate) async fn run(
         let open = async {
             // Asking for the metadata first gives the broker's own explanation if the stream is missing or forbidden.
             client.metadata(&flags.stream).await?;
-            let opened = client.publisher(&flags.stream).open().await;
+            let linger = flags.linger.unwrap_or_default();
+            let opened = client.publisher(&flags.stream).linger(linger).open().await;
             opened.map_err(|error| Failure::from(error).context("nothing was sent"))
         };
         let ended = match stop.guard(open).await {

@@ -19,9 +19,9 @@ pub(crate) struct Client(pub(crate) Local<felix_client::Client>);
 
 #[pymethods]
 impl Client {
-    fn publisher(&self, stream: &str) -> PyResult<Operation> {
+    fn publisher(&self, stream: &str, linger: f64) -> PyResult<Operation> {
         let (client, engine) = self.0.get()?;
-        let builder = client.publisher(stream);
+        let builder = client.publisher(stream).linger(duration(linger));
         opening(
             engine,
             stream,

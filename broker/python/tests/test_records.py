@@ -37,6 +37,18 @@ def test_pipelined_records_of_a_key_keep_their_order(broker: Broker, client: fel
     assert [int(record.value) for record in records if record.key == b"3"] == list(range(3, 2000, 10))
 
 
+def test_records_that_linger_on_a_compressed_stream_come_back(broker: Broker, client: felix.Client) -> None:
+    broker.put_stream("events", {"compression": "zstd"})
+    values = [f"event {number} ".encode() * 20 for number in range(50)]
+    with client.publisher("events", linger=1) as publisher:
+        acks = [publisher.send(value) for value in values]
+        with pytest.raises(felix.WaitTimeoutError):
+            acks[0].result(0.01)
+    assert [record.value for record in islice(client.subscribe("events", start="earliest"), 50)] == values
+    with pytest.raises(ValueError, match="linger must be 0 or more seconds"):
+        client.publisher("events", linger=-1)
+
+
 def test_a_publisher_knows_the_rate_limit_that_delays_it(broker: Broker, client: felix.Client) -> None:
     broker.put_stream("slow", {"publishBytesPerSecond": 1024})
     with client.publisher("slow") as publisher:

@@ -55,6 +55,14 @@ pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
         .ok_or("write a duration above 0 with its unit, such as 500ms, 30s, 1h30m or 7d; m means minutes")
 }
 
+/// A duration that may be zero, which needs no unit.
+pub(super) fn linger(text: &str) -> Result<Duration, &'static str> {
+    if text.trim().trim_end_matches(char::is_alphabetic).trim_end() == "0" {
+        return Ok(Duration::ZERO);
+    }
+    duration(text).map_err(|_| "write a duration with its unit, such as 5ms, or 0")
+}
+
 /// A retention age in whole seconds, rounded down.
 pub(crate) fn seconds(text: &str) -> Result<u64, &'static str> {
     duration(text).map(|duration| duration.as_secs()).map_err(|_| {
@@ -171,6 +179,17 @@ pub(super) fn header(text: &str) -> Result<(String, String), &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_linger_needs_a_unit_unless_it_is_zero() {
+        assert_eq!(linger(" 5MS"), Ok(Duration::from_millis(5)));
+        for zero in ["0", "0s", "0 ms"] {
+            assert_eq!(linger(zero), Ok(Duration::ZERO));
+        }
+        for wrong in ["5", "-5ms", "ms", ""] {
+            assert!(linger(wrong).is_err(), "{wrong}");
+        }
+    }
 
     #[test]
     fn a_start_is_a_word_an_offset_an_age_or_a_time() {

@@ -83,9 +83,14 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
         }
         self._configure(options, token_from)
 
-    def publisher(self, stream: str) -> PublisherT:
-        """Opens a publisher. It stays open until it or the client is closed, or nothing refers to it."""
-        return self._open_publisher(stream)
+    def publisher(self, stream: str, *, linger: Seconds = 0) -> PublisherT:
+        """Opens a publisher. It stays open until it or the client is closed, or nothing refers to it.
+
+        Args:
+            linger: How long a batch waits for further records, such as 0.005. With little load, that makes batches large enough
+                to be compressed. `flush` and `close` end the wait, and it is at most a 32nd of the delivery timeout.
+        """
+        return self._open_publisher(stream, check.seconds("linger", linger))
 
     def subscribe(
         self,
@@ -215,7 +220,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
     def _configure(self, options: dict[str, object], token_from: TokenFrom | None) -> None: ...
 
     @abstractmethod
-    def _open_publisher(self, stream: str) -> PublisherT: ...
+    def _open_publisher(self, stream: str, linger: float) -> PublisherT: ...
 
     @abstractmethod
     def _open_subscription(self, stream: str, options: dict[str, object], on_gap: OnGap | None) -> SubscriptionT: ...

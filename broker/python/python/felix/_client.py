@@ -33,8 +33,8 @@ class Client(BaseClient[Callable[[], str], Publisher, Subscription, Table, Membe
     def _interrupt(self) -> None:
         self._connection.parts.interrupt_all()
 
-    def _open_publisher(self, stream: str) -> Publisher:
-        return Publisher(stream, self._connection.parts.client.publisher(stream).wait(None), self._connection)
+    def _open_publisher(self, stream: str, linger: float) -> Publisher:
+        return Publisher(stream, self._connection.parts.client.publisher(stream, linger).wait(None), self._connection)
 
     def _open_subscription(self, stream: str, options: dict[str, object], on_gap: OnGap | None) -> Subscription:
         return Subscription(stream, self._connection.parts.client.subscribe(stream, options).wait(None), self._connection, on_gap)

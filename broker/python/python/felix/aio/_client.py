@@ -84,9 +84,9 @@ class Client(
             raise ClosedError("the client is not connected; use `async with client`, or `await client.connect()` first")
         return self._connection
 
-    def _open_publisher(self, stream: str) -> Opening[Publisher]:
+    def _open_publisher(self, stream: str, linger: float) -> Opening[Publisher]:
         async def opening(connection: Connection) -> Publisher:
-            return Publisher(stream, await wait(connection.parts.client.publisher(stream), None), connection)
+            return Publisher(stream, await wait(connection.parts.client.publisher(stream, linger), None), connection)
 
         return Opening(opening(self._connected()))
 
