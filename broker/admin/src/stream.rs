@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use felix_fields::MAX_AGE_SECONDS;
 use serde::{Deserialize, Serialize};
 
 use crate::{Rule, Storage};
@@ -160,12 +161,11 @@ impl StreamSpec {
     /// of the two. `None` keeps deletions for ever.
     #[must_use]
     pub fn deletion_retention_after(&self, age_seconds: u64) -> Option<u64> {
-        const CENTURY_SECONDS: u64 = 36_500 * 86_400;
         let seconds = self.compaction?.deletion_retention_seconds?;
         let moved = seconds
             .saturating_sub(self.retention_age())
             .saturating_add(age_seconds);
-        (moved <= CENTURY_SECONDS).then_some(moved)
+        (moved < MAX_AGE_SECONDS).then_some(moved)
     }
 
     /// For how many seconds a durable or quorum stream keeps all its records.
