@@ -51,6 +51,6 @@ pub use retention::RetentionSpec;
 pub use schema::{check, check_update, definitions, generated_files};
 pub use shared::{ClusterReference, DeletionPolicy, ResourceAmounts, ResourceSpec};
 pub use stream::{
-    FelixStream, FelixStreamSpec, FelixStreamStatus, OverloadPolicy, Partitioner, SlowPolicy,
+    Compression, FelixStream, FelixStreamSpec, FelixStreamStatus, OverloadPolicy, Partitioner, SlowPolicy,
     SlowSubscriberSpec, StreamClass,
 };

@@ -96,6 +96,11 @@ use crate::{
 ).message(
     "compacted cannot change: create another FelixStream instead"
 ))]
+#[x_kube(validation = Rule::new(
+    "!has(self.compression) || self.compression == 'none' || !has(self.compacted) || !self.compacted"
+).message(
+    "compression: leave it out with compacted: true; the records of a compacted stream stay plain"
+))]
 pub struct FelixStreamSpec {
     /// The FelixCluster that holds the stream, in the same namespace. It cannot change.
     #[x_kube(validation = Rule::new("self == oldSelf").message(
@@ -166,6 +171,10 @@ pub struct FelixStreamSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 131_072))]
     pub deduplication_window: Option<i32>,
+    /// The codec with which publishers compress their batches. zstd saves more bytes, and lz4 takes less processor time. none by
+    /// default. Records with an id stay plain, and compacted streams cannot have it. It can change at any time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compression: Option<Compression>,
     /// What happens to publishers when the broker is out of memory, or when they reach publishBytesPerSecond. pace (the default):
     /// they wait (backpressure). shed: their records are refused with a retryable error.
     #[serde(default)]
@@ -230,6 +239,18 @@ pub enum Partitioner {
     Felix,
     /// Kafka's producers too, each by its own hash.
     Kafka,
+}
+
+/// The codec with which publishers compress their batches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Compression {
+    /// Batches stay plain.
+    None,
+    /// Zstandard, which saves more bytes.
+    Zstd,
+    /// LZ4, which takes less processor time.
+    Lz4,
 }
 
 /// What happens to publishers when memory is used up, or the rate limit is reached.

@@ -546,6 +546,20 @@ fn durable(pointer: &str, value: Value) -> FelixStream {
 }
 
 #[test]
+fn compression_can_change_and_is_not_for_compacted_streams() {
+    let with_codec = |codec| durable("/compression", json!(codec));
+    check_update(&with_codec("zstd"), &durable("/shards", json!(1))).unwrap();
+    check_update(&with_codec("lz4"), &with_codec("zstd")).unwrap();
+    let compacted = |codec| {
+        let mut stream = with_codec(codec);
+        stream.spec.compacted = Some(true);
+        stream
+    };
+    check(&compacted("none")).unwrap();
+    refused(&compacted("lz4"), "compression: leave it out");
+}
+
+#[test]
 fn a_durable_stream_has_no_policy_and_no_window() {
     check(&durable("/ringBytes", json!(65_536))).unwrap();
     for slow in [json!({ "policy": "drop_old" }), json!({ "allowBlock": true })] {

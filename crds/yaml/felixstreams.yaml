@@ -146,6 +146,13 @@ spec:
                   Whether a durable or quorum stream keeps the latest record of each key, whatever its retention. false by default. It cannot
                   change.
                 type: boolean
+              compression:
+                description: The codec with which publishers compress their batches.
+                enum:
+                - none
+                - zstd
+                - lz4
+                type: string
               deduplicationWindow:
                 description: |-
                   Number of ids that each shard remembers, to store a record with an id only once. Without it, such records are refused. It
@@ -311,6 +318,8 @@ spec:
               rule: '!has(self.deletionRetention) || (has(self.compacted) && self.compacted)'
             - message: 'compacted cannot change: create another FelixStream instead'
               rule: (has(self.compacted) && self.compacted) == (has(oldSelf.compacted) && oldSelf.compacted)
+            - message: 'compression: leave it out with compacted: true; the records of a compacted stream stay plain'
+              rule: '!has(self.compression) || self.compression == ''none'' || !has(self.compacted) || !self.compacted'
           status:
             description: Observed state of a stream.
             properties:

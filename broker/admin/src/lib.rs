@@ -46,8 +46,8 @@ pub use self::{
         ShardOffset, Subscription, SubscriptionList,
     },
     stream::{
-        CatalogueVersion, Compaction, KAFKA_OWNER, NO_REVISION, Overload, Partitioner, PutStream, Retention,
-        SlowSubscriber, SlowSubscriberPolicy, Stream, StreamClass, StreamList, StreamResponse, StreamSpec,
-        state_allowance,
+        CatalogueVersion, Compaction, Compression, KAFKA_OWNER, NO_REVISION, Overload, Partitioner,
+        PutStream, Retention, SlowSubscriber, SlowSubscriberPolicy, Stream, StreamClass, StreamList,
+        StreamResponse, StreamSpec, state_allowance,
     },
 };

@@ -136,6 +136,9 @@ pub struct StreamSpec {
     /// How many ids of records each shard remembers; none unless set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deduplication_window: Option<u32>,
+    /// The codec with which publishers compress their batches.
+    #[serde(skip_serializing_if = "is_default")]
+    pub compression: Compression,
 }
 
 impl Default for StreamSpec {
@@ -152,6 +155,7 @@ impl Default for StreamSpec {
             access: None,
             publish_bytes_per_second: None,
             deduplication_window: None,
+            compression: Compression::default(),
         }
     }
 }
@@ -193,6 +197,22 @@ pub enum Partitioner {
     /// Kafka's producers too, each by its own hash.
     Kafka,
     /// A partitioner of a later version.
+    #[serde(untagged)]
+    Unknown(String),
+}
+
+/// The codec with which the publishers of a stream compress their batches.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Compression {
+    /// Batches stay plain.
+    #[default]
+    None,
+    /// Zstandard, which saves more bytes.
+    Zstd,
+    /// LZ4, which takes less processor time.
+    Lz4,
+    /// A codec of a later version.
     #[serde(untagged)]
     Unknown(String),
 }

@@ -13,6 +13,7 @@ mod settings;
 mod table;
 mod update;
 pub(crate) mod values;
+mod words;
 
 use std::{ffi::OsString, fmt, time::Duration};
 

@@ -50,6 +50,16 @@ def test_the_settings_of_a_memory_stream_take_effect(broker: Broker, client: fel
     assert admin.create_stream("small", ring_bytes=1 << 17, partitioner="kafka").partitioner == "kafka"
 
 
+def test_compression_can_change_and_is_not_for_compacted_streams(broker: Broker) -> None:
+    admin = broker.admin()
+    assert admin.create_stream("logs", compression="zstd").compression == "zstd"
+    assert admin.update_stream("logs", compression="LZ4").compression == "lz4"  # type: ignore[arg-type]
+    assert admin.update_stream("logs", ring_bytes=1 << 20).compression == "lz4"
+    assert admin.update_stream("logs", compression=None).compression == "none"
+    with pytest.raises(ValueError, match="compression.*compacted"):
+        admin.create_stream("board", stream_class="durable", compacted=True, compression="zstd")
+
+
 def test_a_compacted_stream_stays_compacted(broker: Broker, client: felix.Client) -> None:
     admin = broker.admin()
     board = admin.create_stream("board", stream_class="durable", compacted=True, deletion_retention=timedelta(days=1))

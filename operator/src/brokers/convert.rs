@@ -1,7 +1,7 @@
 //! Converts between the types of the custom resources and those of the admin API. Pure.
 
 use felix_admin::{
-    Compaction, Limits, Mode, Overload, Partitioner, Retention, Right, Rule, SlowSubscriber,
+    Compaction, Compression, Limits, Mode, Overload, Partitioner, Retention, Right, Rule, SlowSubscriber,
     SlowSubscriberPolicy, StreamClass, StreamSpec, UdpBuffer, UdpBuffers,
 };
 use felix_crds::{
@@ -46,6 +46,11 @@ pub(crate) fn stream_spec(spec: &FelixStreamSpec) -> StreamSpec {
         access: None,
         publish_bytes_per_second: spec.publish_bytes_per_second.map(i64::unsigned_abs),
         deduplication_window: spec.deduplication_window.map(i32::unsigned_abs),
+        compression: match spec.compression {
+            None | Some(crds::Compression::None) => Compression::None,
+            Some(crds::Compression::Zstd) => Compression::Zstd,
+            Some(crds::Compression::Lz4) => Compression::Lz4,
+        },
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod access;
 mod compaction;
+mod compression;
 mod durable;
 mod ids;
 mod limits;

@@ -1,6 +1,6 @@
 //! `felix streams create` and `felix streams delete`.
 
-use felix_admin::{Client, Error, NO_REVISION, PutStream, StreamResponse};
+use felix_admin::{Client, Compression, Error, NO_REVISION, PutStream, StreamResponse};
 use felix_fields::Field;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -142,6 +142,10 @@ pub(crate) async fn report_created(
     if spec.compaction.is_some() {
         json["compacted"] = json!(true);
         class += ", compacted";
+    }
+    if spec.compression != Compression::None {
+        json["compression"] = json!(spec.compression);
+        class = format!("{class}, {}", crate::json::text(&json["compression"]));
     }
     let shards = if spec.shards == 1 { "shard" } else { "shards" };
     let outcome = if is_new { "created" } else { "exists already" };

@@ -1,13 +1,10 @@
 //! The flags of `streams create` and `streams update` that say what happens when publishers or subscribers are too fast or too slow.
 
-use clap::{
-    Args,
-    builder::{PossibleValuesParser, TypedValueParser},
-};
+use clap::Args;
 use felix_admin::{Overload, SlowSubscriberPolicy, StreamSpec};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize};
 
-use super::values;
+use super::{values, words::one_of};
 
 #[derive(Args, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(deny_unknown_fields)]
@@ -16,13 +13,13 @@ pub(super) struct Policies {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     allow_block: Option<bool>,
     /// What happens when a subscription of a memory stream is too slow, unless it has chosen a policy itself [default: drop_new]
-    #[arg(long, ignore_case = true, value_parser = one_of::<SlowSubscriberPolicy>(&["drop_new", "drop_old", "block"]))]
+    #[arg(long, ignore_case = true, value_parser = one_of::<SlowSubscriberPolicy>(["drop_new", "drop_old", "block"]))]
     policy: Option<SlowSubscriberPolicy>,
     /// How far a subscription of a memory stream may lag before its policy applies [default: 8Mi]
     #[arg(long, value_name = "SIZE", value_parser = values::bytes)]
     window_bytes: Option<u64>,
     /// What happens at the rate limit, or when the broker's memory is full: pace makes publishers wait, and shed refuses their records [default: pace]
-    #[arg(long, ignore_case = true, value_parser = one_of::<Overload>(&["pace", "shed"]))]
+    #[arg(long, ignore_case = true, value_parser = one_of::<Overload>(["pace", "shed"]))]
     overload: Option<Overload>,
 }
 
@@ -46,13 +43,4 @@ impl Policies {
             spec.overload = overload.clone();
         }
     }
-}
-
-/// Parses one of the names that the admin API has for the values of an enum.
-pub(super) fn one_of<T>(names: &'static [&'static str]) -> impl TypedValueParser<Value = T>
-where
-    T: Clone + DeserializeOwned + Send + Sync + 'static,
-{
-    PossibleValuesParser::new(names.iter().copied())
-        .try_map(|name| serde_json::from_value(name.to_lowercase().into()))
 }

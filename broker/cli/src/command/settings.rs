@@ -1,15 +1,15 @@
 //! The flags of `streams create` that configure the stream.
 
-use clap::{Args, builder::TypedValueParser};
-use felix_admin::{Compaction, Partitioner, Retention, SlowSubscriber, StreamClass, StreamSpec};
+use clap::{
+    Args,
+    builder::{PossibleValue, TypedValueParser},
+};
+use felix_admin::{Compaction, Compression, Partitioner, Retention, SlowSubscriber, StreamClass, StreamSpec};
 use felix_fields::{Kind, STREAM_FIELDS};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{
-    policies::{Policies, one_of},
-    values,
-};
+use super::{policies::Policies, values, words::one_of};
 use crate::{exit::Failure, json::text};
 
 /// The default of `slowSubscriber.windowBytes`. A window may not exceed the ring.
@@ -53,6 +53,10 @@ pub(crate) struct Settings {
     #[arg(long, value_name = "NUMBER")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deduplication_window: Option<u32>,
+    /// How publishers compress their batches: zstd saves more bytes, and lz4 takes less processor time. Records with an id stay plain [default: none]
+    #[arg(long, value_name = "CODEC", ignore_case = true, value_parser = compression())]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    compression: Option<Compression>,
     #[command(flatten)]
     #[serde(default, skip_serializing_if = "Policies::is_empty")]
     policies: Policies,
@@ -92,6 +96,7 @@ impl Settings {
             }),
             publish_bytes_per_second: self.publish_bytes_per_second,
             deduplication_window: self.deduplication_window,
+            compression: self.compression.clone().unwrap_or_default(),
             ..StreamSpec::default()
         };
         self.policies.apply(&mut spec);
@@ -163,11 +168,19 @@ fn argument(flag: &str, kind: Kind, value: &Value) -> String {
 }
 
 pub(super) fn class() -> impl TypedValueParser<Value = StreamClass> {
-    one_of(&["memory", "durable", "quorum"])
+    one_of(["memory", "durable", "quorum"])
 }
 
 fn partitioner() -> impl TypedValueParser<Value = Partitioner> {
-    one_of(&["felix", "kafka"])
+    one_of(["felix", "kafka"])
+}
+
+pub(super) fn compression() -> impl TypedValueParser<Value = Compression> {
+    one_of([
+        PossibleValue::new("zstd").alias("zstandard"),
+        PossibleValue::new("lz4"),
+        PossibleValue::new("none").aliases(["off", "false", "uncompressed"]),
+    ])
 }
 
 #[cfg(test)]
@@ -219,6 +232,19 @@ mod tests {
         let message = refused.unwrap_err().message;
         let remedy = format!("run `{}`", flags(|field| field.can_change));
         assert!(message.ends_with(&remedy), "{message}");
+    }
+
+    #[test]
+    fn a_codec_is_read_as_people_write_it() {
+        for (word, expected) in [
+            ("LZ4", Compression::Lz4),
+            ("Zstandard", Compression::Zstd),
+            ("\tzstd\r", Compression::Zstd),
+            ("OFF", Compression::None),
+        ] {
+            let settings: Settings = parse(&format!("--compression {word}"));
+            assert_eq!(settings.compression, Some(expected), "{word:?}");
+        }
     }
 
     #[test]

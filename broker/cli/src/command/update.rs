@@ -1,7 +1,7 @@
 //! The flags of `streams update`, and how they change the spec of a stream.
 
 use clap::{ArgGroup, Args};
-use felix_admin::{Stream, StreamClass, StreamSpec};
+use felix_admin::{Compression, Stream, StreamClass, StreamSpec};
 use serde::{Deserialize, Serialize};
 
 use super::{LimitStream, NewLimit, limits, policies::Policies, settings, values};
@@ -34,6 +34,10 @@ pub(crate) struct UpdateStream {
     #[arg(long, group = "settings", value_name = "NUMBER", value_parser = limits::count)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deduplication_window: Option<NewLimit<u32>>,
+    /// How publishers compress their batches from now on: zstd saves more bytes, and lz4 takes less processor time. Stored records stay as they are
+    #[arg(long, group = "settings", value_name = "CODEC", ignore_case = true, value_parser = settings::compression())]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    compression: Option<Compression>,
     #[command(flatten)]
     #[serde(default, skip_serializing_if = "Policies::is_empty")]
     policies: Policies,
@@ -94,6 +98,9 @@ impl UpdateStream {
         }
         if let Some(window) = self.deduplication_window {
             spec.deduplication_window = window.value();
+        }
+        if let Some(compression) = &self.compression {
+            spec.compression = compression.clone();
         }
         if let Some(ring) = self.ring_bytes {
             spec.ring_bytes = Some(ring);

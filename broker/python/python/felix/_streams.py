@@ -15,6 +15,7 @@ from ._errors import FinalError
 Json: TypeAlias = dict[str, Any]
 StreamClass: TypeAlias = Literal["memory", "durable", "quorum"]
 Partitioner: TypeAlias = Literal["felix", "kafka"]
+Compression: TypeAlias = Literal["none", "zstd", "lz4"]
 Overload: TypeAlias = Literal["pace", "shed"]
 
 DEFAULT_WINDOW_BYTES = 8 << 20
@@ -30,6 +31,7 @@ class StreamChanges(TypedDict, total=False):
     ring_bytes: int | None
     publish_bytes_per_second: int | None
     deduplication_window: int | None
+    compression: Compression | None
     overload: Overload | None
     policy: Policy | None
     window_bytes: int | None
@@ -72,6 +74,8 @@ class Stream:
     allow_block: bool
     access: list[Json] | None
     """The stream's rules, such as `{"user": "company:ann", "may": ["publish"]}`."""
+    compression: Compression = "none"
+    """The codec with which publishers compress their batches."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,9 +98,10 @@ class Group:
 
 def _one_of(*allowed: str) -> Callable[[str, object], object]:
     def checked(name: str, value: object) -> object:
-        if value not in allowed:
+        word = value.strip().lower() if isinstance(value, str) else value
+        if word not in allowed:
             raise ValueError(f"{name} must be one of {', '.join(map(repr, allowed))}, not {value!r}")
-        return value
+        return word
 
     return checked
 
@@ -157,6 +162,7 @@ _FIELDS = {
     "ring_bytes": _Field("ringBytes"),
     "publish_bytes_per_second": _Field("publishBytesPerSecond"),
     "deduplication_window": _Field("deduplicationWindow"),
+    "compression": _Field("compression", _one_of("none", "zstd", "lz4"), "none"),
     "overload": _Field("overload", _one_of("pace", "shed"), "pace"),
     "policy": _Field("slowSubscriber.policy", _one_of("block", "drop_new", "drop_old"), "drop_new"),
     "window_bytes": _Field("slowSubscriber.windowBytes"),
