@@ -24,7 +24,10 @@ from grafana_foundation_sdk.models.prometheus import PromQueryFormat, QueryEdito
 DATA_SOURCE = options.DataSourceRef(type_val="prometheus", uid="${datasource}")
 # The colour of a tile without data, on a dark and on a light background.
 GREY = "#8e8e8e"
-BYTES_HELP = "Bytes of these records, headers included. Kafka's consumers get them in Kafka's format, which has another size."
+BYTES_HELP = (
+    "Bytes of these records as they are stored: with headers, and after any compression. Kafka's consumers get them in Kafka's "
+    "format, which has another size."
+)
 
 Panel = barchart.Panel | stat.Panel | table.Panel | timeseries.Panel | trend.Panel
 AnyPanel = TypeVar("AnyPanel", barchart.Panel, stat.Panel, table.Panel, timeseries.Panel, trend.Panel)

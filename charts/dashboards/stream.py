@@ -97,6 +97,9 @@ def traffic() -> list[Panel]:
     def at_each_broker(query: str) -> dict[str, str]:
         return {"{{stream}} {{namespace}}/{{pod}}": f"sum by (namespace, pod, stream) ({query})"}
 
+    plain = by_stream(rate(of_stream("felix_stream_published_plain_bytes_total")))
+    stored = by_stream(rates("bytes")["published"])
+
     return [
         graph(
             "Records", "A record is delivered once for each subscription and group.", of_each("records"), units.RecordsPerSecond
@@ -126,6 +129,12 @@ def traffic() -> list[Panel]:
             {NAME: by_stream(rate(of_stream("felix_publish_throttled_total")))},
             units.CountsPerSecond,
         ).no_value("no rate limit"),
+        graph(
+            "Compression ratio",
+            "Plain bytes of the published records, divided by their stored bytes. It is 1 without compression. With a codec, a "
+            "ratio near 1 points to small batches, to older publishers, or to records that do not compress.",
+            {NAME: f"{plain} / ({stored} > 0)"},
+        ).no_value("nothing published"),
     ]
 
 

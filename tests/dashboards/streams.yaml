@@ -7,6 +7,7 @@ spec:
   class: quorum
   shards: 3
   partitioner: kafka
+  compression: zstd
   ringBytes: 1Mi
   slowSubscriber: { windowBytes: 256Ki }
   retention: { bytes: 64Mi }

@@ -34,6 +34,9 @@ pub struct Shard {
     pub next_offset: u64,
     /// The size of what it keeps.
     pub bytes: u64,
+    /// An estimate of what `bytes` would be without compression. Only for a stream that has a codec, and a shard that has batches.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub plain_bytes: Option<u64>,
     /// When its oldest record was stored: RFC 3339, UTC.
     pub oldest_record: Option<String>,
     /// Offsets whose records are damaged.

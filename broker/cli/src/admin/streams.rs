@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use felix_admin::{
-    Client, Compaction, SHORTEST_JUMP, Shard, Stream, StreamClass, Subscription, SubscriptionList, paths,
+    Client, Compaction, Compression, SHORTEST_JUMP, Shard, Stream, StreamClass, Subscription,
+    SubscriptionList, paths,
 };
 use felix_fields::STREAM_FIELDS;
 use felix_latency::units;
@@ -33,25 +34,20 @@ const MAX_SUBSCRIPTIONS: usize = 3;
 pub(crate) async fn list(connection: &Connection, options: Options) -> Result<(), Failure> {
     let api = connection.admin(options)?;
     let response = get(&api, paths::STREAMS).await?.ok_or_else(not_a_broker)?;
-    let mut rows = Vec::new();
+    let mut streams = Vec::new();
     for stream in items(&response["streams"])
         .iter()
         .filter(|stream| stream.is_object())
     {
         let stream = with_shards(&api, stream.clone()).await?;
         if !options.json {
-            rows.push(stream_row(
-                &typed(&stream)?,
-                &shards_of(&stream)?,
-                Timestamp::now(),
-            ));
+            streams.push((typed(&stream)?, shards_of(&stream)?));
         } else if !output::write(escape::json_line(&stream)).await? {
             break;
         }
     }
     if !options.json {
-        let headings = headings(&STREAM_HEADINGS, ["COPIES", "LEADERS"], &rows);
-        output::write(table::render(&headings, rows.into_iter())).await?;
+        output::write(render_streams(&streams)).await?;
     }
     for name in items(&response["restoring"]) {
         output::note(&format!("stream {} is being restored", text(name)));
@@ -102,6 +98,38 @@ fn headings<'a>(headings: &[&'a str], of_cluster: [&'a str; 2], rows: &[Vec<Stri
     headings
 }
 
+/// The columns of compression come last, and only if a stream has a codec, so that scripts find the others in their places.
+fn render_streams(streams: &[(Stream, Vec<Shard>)]) -> String {
+    let now = Timestamp::now();
+    let rows = streams
+        .iter()
+        .map(|(stream, shards)| stream_row(stream, shards, now));
+    let mut rows = Vec::from_iter(rows);
+    let mut headings = headings(&STREAM_HEADINGS, ["COPIES", "LEADERS"], &rows);
+    if streams.iter().any(|(stream, _)| has_codec(stream)) {
+        for (row, (stream, shards)) in rows.iter_mut().zip(streams) {
+            row.resize(headings.len(), "-".to_owned());
+            row.extend([cell(&json!(stream.spec.compression)), ratio(shards)]);
+        }
+        headings.extend(["COMPRESSION", "RATIO"]);
+    }
+    table::render(&headings, rows.into_iter())
+}
+
+fn has_codec(stream: &Stream) -> bool {
+    stream.spec.compression != Compression::None
+}
+
+/// Plain bytes divided by stored bytes, for the shards that report both.
+fn ratio(shards: &[Shard]) -> String {
+    let stored = sum(shards, |shard| shard.plain_bytes.map_or(0, |_| shard.bytes));
+    if stored == 0 {
+        return "-".to_owned();
+    }
+    let plain = sum(shards, |shard| shard.plain_bytes.unwrap_or(0));
+    format!("{:.1}", plain as f64 / stored as f64)
+}
+
 /// The columns that only some streams have come last, so that scripts find the others in their places.
 fn render_shards(stream: &Stream, shards: &[Shard], subscriptions: &[Subscription]) -> String {
     let mut rows = Vec::from_iter(shards.iter().map(|shard| shard_row(shard, Timestamp::now())));
@@ -129,6 +157,9 @@ fn render_shards(stream: &Stream, shards: &[Shard], subscriptions: &[Subscriptio
     }
     for (heading, value) in other_settings(stream) {
         add(heading, &|_| value.clone());
+    }
+    if has_codec(stream) {
+        add("RATIO", &|shard| ratio(std::slice::from_ref(shard)));
     }
     if !subscriptions.is_empty() {
         add("COMMITTED", &|shard| committed(subscriptions, shard.shard));
@@ -288,6 +319,18 @@ mod tests {
         let leaderless = shard(json!({"leaderName": null, "copies": ["a", "b", "c"]}));
         assert_eq!(replicas_and_leaders(&[leaderless]).unwrap(), ["3", "none=1"]);
         assert_eq!(replicas_and_leaders(&[shard(json!({"state": "open"}))]), None);
+    }
+
+    #[test]
+    fn the_ratio_leaves_out_shards_that_do_not_report_it() {
+        let shards = [
+            json!({"bytes": 100, "plainBytes": 800}),
+            json!({"bytes": 300, "plainBytes": 1000}),
+            json!({"bytes": 5000}),
+        ];
+        let shards = shards.map(shard);
+        assert_eq!(ratio(&shards), "4.5");
+        assert_eq!(ratio(&shards[2..]), "-");
     }
 
     #[test]

@@ -6,6 +6,7 @@ use felix_admin::{OffsetRange, Shard, ShardList};
 use felix_log::{Read, Reader, is_offset_jump};
 use felix_wire::{Nanos, Offset};
 
+use super::plain_size;
 use crate::{
     context::BrokerContext,
     shards::{shard::ShardHandle, streams::Stream},
@@ -27,6 +28,7 @@ pub(crate) async fn local(broker: &BrokerContext, stream: &Stream) -> ShardList 
             .and_then(|time| jiff::Timestamp::from_nanosecond(time.0.into()).ok());
         let status = shard.status();
         let records = count_records(broker, &shard, status.offsets.clone(), status.bytes).await;
+        let plain_bytes = plain_size::estimate(broker, stream, &shard, &status).await;
         shards.push(Shard {
             shard: number,
             state: status.state.name().to_owned(),
@@ -35,6 +37,7 @@ pub(crate) async fn local(broker: &BrokerContext, stream: &Stream) -> ShardList 
             first_offset: status.offsets.start.0,
             next_offset: status.offsets.end.0,
             bytes: status.bytes,
+            plain_bytes,
             oldest_record: oldest.map(|time| time.to_string()),
             damaged: describe_ranges(&status.damaged),
             jumps: describe_ranges(shard.jumps().ranges()),
