@@ -7,9 +7,12 @@
 use std::ops::Range;
 
 use bytes::BytesMut;
+use felix_compression::Limits;
 use felix_core::{Positions, StateUpdate};
 use felix_log::{End, MIN_OFFSET_JUMP, OFFSET_JUMP, ShardKey, is_offset_jump, start_of_offset_epoch};
-use felix_wire::{Batch, BatchError, IdWindow, IncomingBatch, MAX_BATCH_BYTES, Nanos, Offset, Stamp, Term};
+use felix_wire::{
+    Batch, BatchError, IdWindow, IncomingBatch, MAX_BATCH_BYTES, Nanos, Offset, Received, Stamp, Term,
+};
 
 use crate::log_state::LogState;
 
@@ -26,6 +29,11 @@ pub enum RestoreError {
     /// A batch is damaged, or not one of a publisher.
     #[error(transparent)]
     Batch(#[from] BatchError),
+    /// See [`RestoredLog::allow_compressed`].
+    #[error(
+        "the backup has compressed batches, which need all brokers at 0.5.0 or later; upgrade them, and remove hold_formats_at (spec.holdFormatsAt in Kubernetes)"
+    )]
+    Compressed,
     /// Something begins before the end of the log.
     #[error("offset {0} does not follow what came before")]
     OutOfOrder(Offset),
@@ -64,6 +72,7 @@ pub struct RestoredLog {
     key: ShardKey,
     is_replicated: bool,
     is_compacted: bool,
+    allows_compressed: bool,
     state: LogState,
     has_batches: bool,
     /// The deduplication window of the last batch of the backup.
@@ -83,6 +92,7 @@ impl RestoredLog {
             key,
             is_replicated,
             is_compacted: false,
+            allows_compressed: false,
             state: LogState::default(),
             has_batches: false,
             id_window: IdWindow(0),
@@ -104,6 +114,11 @@ impl RestoredLog {
         }
     }
 
+    /// Lets the log take compressed batches. Release 0.4.0 takes those for damage, so the upgrade from it has to be finalized.
+    pub const fn allow_compressed(&mut self) {
+        self.allows_compressed = true;
+    }
+
     /// Appends a batch of the backup. The offsets since the last one have had control batches, or were compacted.
     pub fn append(&mut self, bytes: BytesMut, sink: Sink<'_>) -> Result<(), RestoreError> {
         let stored = Batch::check(bytes.freeze())?;
@@ -111,14 +126,25 @@ impl RestoredLog {
         let time = stored.append_time();
         self.id_window = stored.id_window();
         self.note_compacted(&stored);
-        // UNPACK
-        let batch = if self.is_compacted {
-            IncomingBatch::check_compacted(stored.into_bytes().into())?
-        } else {
-            IncomingBatch::check(stored.into_bytes().into(), MAX_BATCH_BYTES)?
-        };
+        let batch = self.check(stored.into_bytes().into())?;
         self.fill_to(base, time, sink)?;
         self.push(batch, time, sink)
+    }
+
+    /// Checks the records as a leader checks those of a publisher. A compressed batch is unpacked for that, and stays compressed.
+    fn check(&self, bytes: BytesMut) -> Result<IncomingBatch, RestoreError> {
+        if self.is_compacted {
+            return Ok(IncomingBatch::check_compacted(bytes)?);
+        }
+        let limits = Limits {
+            batch_bytes: MAX_BATCH_BYTES,
+            record_bytes: MAX_BATCH_BYTES,
+        };
+        match Received::check(bytes, limits.record_bytes)? {
+            Received::Plain(batch) => Ok(batch),
+            Received::Compressed(_) if !self.allows_compressed => Err(RestoreError::Compressed),
+            Received::Compressed(batch) => Ok(felix_compression::check(batch, limits, &mut Vec::new())?),
+        }
     }
 
     /// Appends offsets for which readers get a gap.
@@ -272,7 +298,7 @@ impl RestoredLog {
 
 #[cfg(test)]
 mod tests {
-    use felix_wire::{Incarnation, ShardId, SparseBuilder, Stamp};
+    use felix_wire::{BatchBuilder, Codec, Compression, Incarnation, Origin, ShardId, SparseBuilder, Stamp};
 
     use super::*;
 
@@ -313,6 +339,32 @@ mod tests {
         incarnation: Incarnation(1),
         shard: ShardId(0),
     };
+
+    #[test]
+    fn a_compressed_batch_is_stored_as_it_is_if_it_is_allowed_and_intact() {
+        let mut builder = BatchBuilder::new(BytesMut::new(), MAX_BATCH_BYTES);
+        builder
+            .push(Nanos(1), None, std::iter::empty(), &[7; 4096])
+            .unwrap();
+        let sealed = builder.seal(Origin::default()).unwrap();
+        let plain = IncomingBatch::trust(sealed.batch()[..].into()).unwrap();
+        let plain = plain.stamp(&Stamp::default()).into_plain().unwrap();
+        let intact = felix_compression::compress(&plain, Compression::Lz4).unwrap();
+        let damaged = plain.with_payload(Codec::Lz4, &[&intact.payload()[1..]]).unwrap();
+        let mut written = Vec::new();
+        let sink = &mut |batch: Batch, _| {
+            written.push(batch.payload().to_vec());
+            Ok(())
+        };
+        let mut log = RestoredLog::new(KEY, false, Offset::ZERO);
+        let held = log.append(intact.bytes()[..].into(), sink);
+        assert!(matches!(held, Err(RestoreError::Compressed)));
+        log.allow_compressed();
+        let refused = log.append(damaged.bytes()[..].into(), sink);
+        assert!(matches!(refused, Err(RestoreError::Batch(_))));
+        log.append(intact.bytes()[..].into(), sink).unwrap();
+        assert_eq!(written, [intact.payload()]);
+    }
 
     /// The offsets of the batches that take a hole from 0 to `end`, and whether each is a loss.
     fn batches_of_hole(mut log: RestoredLog, end: u64) -> Result<Vec<(Range<u64>, bool)>, RestoreError> {

@@ -139,7 +139,7 @@ impl ShardCopy<'_> {
             batches.ok_or_else(|| Error::Damaged(format!("{folder}/{} is damaged", object.name())))?;
         let mut filling = Filling::new(offsets.start);
         for batch in &batches {
-            filling.push_below(batch, offsets.end);
+            filling.push_below(batch, offsets.end)?;
         }
         Ok(filling.seal(offsets.end))
     }

@@ -4,11 +4,11 @@
 use bytes::BytesMut;
 use felix_wire::{Batch, BatchBuilder, IncomingBatch, MAX_BATCH_BYTES, Offset, Origin, Record, Stamp};
 
-/// The records of `batch` from the offset `from` on, with its stamp. `None` if one of them is malformed.
+/// The records of `batch` from the offset `from` on, plain and with its stamp. `None` if one of them is malformed.
 pub(crate) fn dense_from(batch: &Batch, from: Offset) -> Option<Vec<Batch>> {
     let base = batch.base_offset();
-    // UNPACK
-    let records: Result<Vec<_>, _> = batch.try_records().ok()?.collect();
+    let plain = felix_compression::unpack(batch).ok()?;
+    let records: Result<Vec<_>, _> = plain.records().collect();
     let records = records.ok()?.into_iter();
     let mut records = records.filter(|record| record.offset(base) >= from).peekable();
     let mut batches = Vec::new();

@@ -13,7 +13,10 @@ use crate::Error;
 pub(crate) const FOLDER: &str = "manifests";
 /// This folder has an empty object with the name of each writer's last manifest, so that a run need not list all manifests.
 pub(crate) const LATEST_FOLDER: &str = "latest";
-const FORMAT: u32 = 1;
+/// Release 0.4.0 restores this format.
+const PLAIN_FORMAT: u32 = 1;
+/// A backup may have compressed batches. Release 0.4.0 refuses this format, and would otherwise take those batches for damage.
+const COMPRESSED_FORMAT: u32 = 2;
 /// Names sort by time. They have no colon, which some file systems refuse.
 const TIME_IN_NAME: &str = "%Y%m%dT%H%M%S%.3fZ";
 
@@ -100,6 +103,9 @@ pub(crate) struct Shard {
     /// never been copied, this is the time of the stream's creation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) as_of: Option<Timestamp>,
+    /// Set while the backup may have compressed batches. None of them begins at this offset or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) compressed_below: Option<u64>,
 }
 
 /// The last backup of a shard before it lost its volume.
@@ -215,6 +221,11 @@ impl Entry {
         !self.spec["compaction"].is_null()
     }
 
+    /// Whether the stream's spec names a codec.
+    pub(crate) fn has_codec(&self) -> bool {
+        !self.spec["compression"].is_null()
+    }
+
     /// The folder of a shard's objects.
     pub(crate) fn folder(&self, shard: usize) -> String {
         self.folder_of(shard, self.shards[shard].full_copy.map(|copy| copy.id))
@@ -228,9 +239,11 @@ impl Entry {
 }
 
 impl Manifest {
-    pub(crate) const fn new(cluster_id: String, time: Timestamp, streams: Vec<Entry>) -> Self {
+    pub(crate) fn new(cluster_id: String, time: Timestamp, streams: Vec<Entry>) -> Self {
+        let mut shards = streams.iter().flat_map(|entry| &entry.shards);
+        let is_plain = shards.all(|shard| shard.compressed_below.is_none());
         Self {
-            format: FORMAT,
+            format: if is_plain { PLAIN_FORMAT } else { COMPRESSED_FORMAT },
             cluster_id,
             time,
             writer: None,
@@ -274,7 +287,9 @@ impl Manifest {
             return Err(damaged());
         }
         match serde_json::from_slice(bytes).map_err(|_| damaged())? {
-            Head { format: FORMAT } => serde_json::from_slice(bytes).map_err(|_| damaged()),
+            Head {
+                format: PLAIN_FORMAT | COMPRESSED_FORMAT,
+            } => serde_json::from_slice(bytes).map_err(|_| damaged()),
             Head { format } => Err(Error::Permanent(format!(
                 "{FOLDER}/{name} has format {format}; use the felix that wrote it, or a newer one"
             ))),
@@ -340,7 +355,7 @@ mod tests {
 
     #[test]
     fn a_later_format_is_no_damage() {
-        let bytes = br#"{"format":2}"#;
+        let bytes = br#"{"format":3}"#;
         assert!(matches!(
             Manifest::decode(&suffix(bytes), bytes),
             Err(Error::Permanent(_))

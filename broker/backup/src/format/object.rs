@@ -5,6 +5,8 @@ use std::ops::Range;
 use bytes::{Buf, BufMut, Bytes};
 use felix_wire::{Batch, Offset, Packing, repack};
 
+use crate::Error;
+
 const MAGIC: &[u8] = b"FLXK\x01\0\0\0";
 /// The bytes of an object without batches.
 const EMPTY_BYTES: u64 = MAGIC.len() as u64 + TRAILER_BYTES as u64;
@@ -96,18 +98,23 @@ impl Filling {
 
     /// Adds the records of `batch` that follow those of the last batch. The two overlap if the reader has changed to another
     /// snapshot.
-    pub(crate) fn push(&mut self, batch: &Batch) {
-        self.push_below(batch, u64::MAX);
+    pub(crate) fn push(&mut self, batch: &Batch) -> Result<(), Error> {
+        self.push_below(batch, u64::MAX)
     }
 
     /// Like [`Self::push`], but without the records from the offset `end` on.
-    pub(crate) fn push_below(&mut self, batch: &Batch, end: u64) {
+    pub(crate) fn push_below(&mut self, batch: &Batch, end: u64) -> Result<(), Error> {
         if batch.base_offset().0 >= self.next && batch.next_offset().0 <= end {
-            return self.push_whole(batch);
+            self.push_whole(batch);
+            return Ok(());
         }
         let mut reached = self.next;
-        // UNPACK
-        let plain = batch.to_plain().expect("the batch is unpacked");
+        let plain = felix_compression::unpack(batch).map_err(|error| {
+            Error::Permanent(format!(
+                "the batch at offset {} is damaged: {error}",
+                batch.base_offset()
+            ))
+        })?;
         for piece in repack(&plain, Offset(self.next)..Offset(end), Packing::Trimmed) {
             reached = piece.offsets.end.0;
             if let Some(rest) = &piece.batch {
@@ -115,6 +122,7 @@ impl Filling {
             }
         }
         assert!(reached >= end, "a record of a batch fits into an empty one");
+        Ok(())
     }
 
     fn push_whole(&mut self, batch: &Batch) {
@@ -172,7 +180,7 @@ mod tests {
         let mut filling = Filling::new(3);
         let incarnation = Incarnation(7).to_string();
         let batches = [batch(4), batch(7)];
-        batches.iter().for_each(|batch| filling.push(batch));
+        batches.iter().for_each(|batch| filling.push(batch).unwrap());
         let (object, bytes) = filling.seal(9).unwrap();
         assert_eq!(
             Object::parse(&object.name(), bytes.len() as u64),
@@ -197,7 +205,8 @@ mod tests {
         for offsets in [[1, 2, 5], [2, 5, 8], [8, 9, 10], [11, 12, 13]] {
             let mut sparse = SparseBuilder::new(Offset(offsets[0]));
             assert!(offsets.iter().all(|offset| sparse.push(Offset(*offset), &record)));
-            filling.push_below(&sparse.seal(Offset(offsets[2] + 1), &sample.stamp()).unwrap(), 10);
+            let sparse = sparse.seal(Offset(offsets[2] + 1), &sample.stamp()).unwrap();
+            filling.push_below(&sparse, 10).unwrap();
         }
         let (object, bytes) = filling.seal(10).unwrap();
         let batches = object.decode(&Incarnation(7).to_string(), 0, bytes).unwrap();

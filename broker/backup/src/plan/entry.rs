@@ -22,6 +22,8 @@ pub(crate) fn shard(
     let mut shard = Shard {
         first: first.min(kept.end),
         end: kept.end,
+        // This covers the objects of an interrupted run too, which the next run does not read.
+        compressed_below: entry.has_codec().then_some(kept.end),
         ..Shard::default()
     };
     let Some(previous) = previous else {
@@ -47,6 +49,8 @@ pub(crate) fn shard(
             shard.first = previous.first;
         }
     }
+    let still_kept = previous.compressed_below.filter(|end| *end > shard.first);
+    shard.compressed_below = shard.compressed_below.max(still_kept);
     shard
 }
 
@@ -186,6 +190,20 @@ mod tests {
                 at(second),
             );
             assert_eq!((next.first, next.loss.is_some()), (first, first == 3));
+        }
+    }
+
+    #[test]
+    fn a_backup_counts_as_compressed_until_retention_has_removed_those_batches() {
+        let entry = |spec| Entry {
+            spec,
+            ..Entry::default()
+        };
+        let compressed = shard(&entry(json!({ "compression": "lz4" })), 0..10, None, at(0));
+        assert_eq!(compressed.compressed_below, Some(10));
+        for (first, expected) in [(9, Some(10)), (10, None)] {
+            let next = shard(&entry(json!({})), first..20, Some(&compressed), at(0));
+            assert_eq!(next.compressed_below, expected);
         }
     }
 

@@ -6,7 +6,7 @@ use std::{io, pin::pin, time::Duration};
 
 use bytes::Bytes;
 use felix_admin::Upload;
-use felix_catalogue::{ChangeError, ShardRef};
+use felix_catalogue::{ChangeError, Requirement, ShardRef};
 use felix_log::ShardKey;
 use felix_replication::RestoreError;
 use felix_wire::ShardId;
@@ -57,8 +57,9 @@ pub(crate) async fn receive(
 
     let (sender, mut receiver) = mpsc::channel::<Bytes>(WAITING_CHUNKS);
     let clock = service.clock();
+    let may_store_compressed = catalogue.is_finalized(Requirement::COMPRESSION.release);
     let writing = spawn_blocking(move || {
-        let writer = Writer::begin(&arrival, &stream.spec, &shard, upload)?;
+        let writer = Writer::begin(&arrival, &stream.spec, &shard, upload, may_store_compressed)?;
         let restored = writer.write_all(std::iter::from_fn(|| receiver.blocking_recv()), clock.now())?;
         Ok::<_, UploadError>((arrival, restored))
     });

@@ -26,13 +26,17 @@ impl<'a> Writer<'a> {
         spec: &StreamSpec,
         shard: &ShardEntry,
         upload: Upload,
+        may_store_compressed: bool,
     ) -> Result<Self, UploadError> {
         let key = arrival.key();
         let is_replicated = shard.replicas.is_some();
-        let log = match spec.compaction {
+        let mut log = match spec.compaction {
             Some(_) => RestoredLog::compacted(key, is_replicated),
             None => RestoredLog::new(key, is_replicated, Offset(upload.first)),
         };
+        if may_store_compressed {
+            log.allow_compressed();
+        }
         Ok(Self {
             arrival,
             log,
