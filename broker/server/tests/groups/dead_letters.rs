@@ -92,7 +92,12 @@ async fn records_of_compressed_batches_become_dead_letters_in_a_compressed_strea
         let publisher = within(client.publisher(STREAM).open()).await.unwrap();
         within(publisher.send(scheduled).await.unwrap()).await.unwrap();
         for _ in 0..2 * 21 {
-            next_job(&member).await.nack_after(Duration::ZERO);
+            let job = next_job(&member).await;
+            if job.attempt() == 1 {
+                job.nack_after(Duration::ZERO);
+            } else {
+                job.reject("bad").unwrap();
+            }
         }
         let mut letters = from_the_start(&client, DEAD).await;
         let mut numbers = Vec::new();
