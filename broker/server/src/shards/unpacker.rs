@@ -155,10 +155,8 @@ pub(crate) fn may_wait(batch: &Batch) -> bool {
 /// A failure is a bug, because the leader has validated the batch, and checksums cover it since.
 fn decompress(batch: &Batch) -> Result<PlainBatch, RequestError> {
     let plain = match batch.codec() {
-        Codec::Kafka => felix_kafka::decompress_stored(batch).map_err(|error| error.to_string()),
-        Codec::None | Codec::Zstd | Codec::Lz4 => {
-            felix_compression::unpack(batch).map_err(|error| error.to_string())
-        }
+        Codec::Kafka => felix_kafka::decompress_stored(batch),
+        Codec::None | Codec::Zstd | Codec::Lz4 => felix_compression::unpack(batch),
     };
     plain.map_err(|error| {
         let stamp = batch.stamp();
@@ -166,7 +164,7 @@ fn decompress(batch: &Batch) -> Result<PlainBatch, RequestError> {
             incarnation = %stamp.incarnation,
             shard = %stamp.shard,
             offset = %stamp.base_offset,
-            error,
+            %error,
             "a stored batch cannot be unpacked"
         );
         let message = format!(
