@@ -8,6 +8,7 @@
 //! `restored-3` was restored three times, and has one record before each jump and one after the last.
 //! `restored-compacted` comes from `backup-compacted`, and has no snapshot yet.
 //! `ids-1` has the ids `a` and `b` in its state file, and `c` in the log behind that.
+//! `compressed-1` has three records with zstd, three with LZ4 and three plain ones. Each is a letter from `a` on, repeated 2,000 times.
 
 use std::{
     fs,
@@ -168,6 +169,28 @@ async fn ids_are_known_with_and_without_their_state_file() {
         for (offset, id) in (0..).zip(["a", "b", "c", "d"]) {
             let receipt = crate::records_with_ids::publish_id(&publisher, id).await.unwrap();
             assert_eq!((receipt.offset, receipt.duplicate), (offset, id != "d"));
+        }
+    }
+}
+
+#[tokio::test]
+async fn compressed_batches_reach_subscribers_and_groups_with_and_without_their_state_file() {
+    for has_state_file in [true, false] {
+        let directory = copy("compressed-1");
+        assert!(felix_broker::check(directory.path(), &mut Vec::new()).unwrap());
+        if !has_state_file {
+            remove_state_file(directory.path());
+        }
+        let broker = process::start(directory.path(), None).await;
+        let client = broker.client().await;
+        let earliest = || client.subscribe(STREAM).start(Start::Earliest);
+        let mut all = within(earliest().open()).await.unwrap();
+        let member = within(earliest().group("billing").open()).await.unwrap();
+        for value in (b'a'..=b'i').map(|letter| vec![letter; 2000]) {
+            assert!(matches!(next(&mut all).await, Delivery::Record(record) if record.value == value));
+            let job = next_job(&member).await;
+            assert!(job.record().value == value);
+            job.ack();
         }
     }
 }
