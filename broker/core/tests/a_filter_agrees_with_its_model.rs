@@ -216,10 +216,7 @@ impl World {
         let sealed = builder.seal(origin(1, 0, self.sequence)).unwrap();
         let plain = IncomingBatch::check(BytesMut::from(&sealed.batch()[..]), 1 << 20).unwrap();
         let compressed = plain.with_payload(Codec::Zstd, &[b"short"]).unwrap();
-        let records = plain
-            .records_in(&sealed.batch()[felix_wire::HEADER_LEN..])
-            .flatten();
-        let listed = list_keys(records, compressed.len());
+        let listed = list_keys(plain.try_records().unwrap().flatten(), compressed.len());
         let batch = match form {
             Form::Plain => plain.clone(),
             Form::Compressed => compressed.with_keys(listed),
