@@ -5,6 +5,7 @@ mod addresses;
 mod bad_clients;
 pub(crate) mod client;
 mod compaction;
+mod compression;
 mod consoles;
 mod crowds;
 mod deleted_records;

@@ -172,6 +172,7 @@ impl Metrics {
         register(registry, &KAFKA_REQUESTS, self.kafka.requests.clone());
         register(registry, &KAFKA_ERRORS, self.kafka.errors.clone());
         register(registry, &KAFKA_GAPS, self.kafka.gaps.clone());
+        register(registry, &KAFKA_DECOMPRESSED, self.kafka.decompressed.clone());
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{fmt::Display, sync::Arc};
 
-use felix_catalogue::StreamSpec;
+use felix_catalogue::{Compression, StreamSpec};
 use felix_kafka::{ApiKey, BatchLimits, ErrorCode};
 use tokio_rustls::TlsAcceptor;
 
@@ -85,7 +85,7 @@ impl KafkaContext {
             topic_message_bytes: None,
             is_compacted: spec.compaction.is_some(),
             may_pack: true,
-            keeps_payloads: false,
+            keeps_payloads: spec.compression != Compression::None,
         }
     }
 

@@ -56,7 +56,10 @@ pub(super) async fn fetch(client: &Client, request: FetchRequest) -> FetchRespon
     let found = find_all(client, request.topics, deadline).await;
     let partitions = found.iter().flat_map(|topic| &topic.partitions);
     let mut readings: Vec<_> = partitions
-        .map(|(asked, partition)| Reading::new(client, *asked, partition.as_ref().map_err(|error| *error)))
+        .map(|(asked, partition)| {
+            let partition = partition.as_ref().map_err(|error| *error);
+            Reading::new(client, *asked, request.takes_zstd, partition)
+        })
         .collect();
     gather(client, &mut readings, min_bytes, max_bytes, deadline).await;
 

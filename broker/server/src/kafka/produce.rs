@@ -1,6 +1,7 @@
 //! Produce and InitProducerId. The batches of a request go to their shards at once, and its response waits for their acks.
 
 mod adoption;
+mod payloads;
 mod publisher;
 mod refusals;
 
@@ -33,6 +34,7 @@ use crate::{
     service::{partition::Partition, publisher::Unfit, timestamp_search::is_too_far_ahead},
     shards::streams::Stream,
 };
+use payloads::batch_to_store;
 pub(super) use publisher::Publishers;
 use publisher::{PUBLISHER_BYTES, Publisher, Sent};
 pub(super) use refusals::Refusals;
@@ -184,9 +186,9 @@ impl Offer<'_> {
             );
             self.client.context.warn("null_headers", message);
         }
-        let bytes = converted.batch.len() as u64;
-        self.wait_for(publisher.publish(converted.batch), Some(bytes))
-            .await
+        let stored = batch_to_store(self.client, &publisher.partition, converted);
+        let bytes = stored.len() as u64;
+        self.wait_for(publisher.publish(stored), Some(bytes)).await
     }
 
     /// Converts a batch, and checks the rules of its stream.

@@ -56,7 +56,7 @@ pub(crate) async fn find(
                 let (highest, bytes) = highest_and_bytes(&delivery);
                 shard.with_timestamps(|index| index.add(position..end, highest, bytes));
                 if highest >= wanted
-                    && let Some(found) = first_match(&delivery, wanted)
+                    && let Some(found) = first_match(context, &delivery, wanted).await?
                 {
                     return Ok(Some(found));
                 }
@@ -78,14 +78,18 @@ fn highest_and_bytes(delivery: &Delivery) -> (Nanos, u64) {
     }
 }
 
-fn first_match(delivery: &Delivery, wanted: Nanos) -> Option<(Offset, Nanos)> {
+async fn first_match(
+    context: &BrokerContext,
+    delivery: &Delivery,
+    wanted: Nanos,
+) -> Result<Option<(Offset, Nanos)>, RequestError> {
     match delivery {
         Delivery::Batch { from, to, batch } if !batch.is_control() => {
-            // UNPACK
-            let records = batch.try_records().expect("deliveries are unpacked").flatten();
+            let plain = context.unpacker.unpack(batch).await?;
+            let records = plain.records().flatten();
             let mut found = records.map(|record| (record.offset(batch.base_offset()), record.timestamp));
-            found.find(|(offset, timestamp)| (*from..*to).contains(offset) && *timestamp >= wanted)
+            Ok(found.find(|(offset, timestamp)| (*from..*to).contains(offset) && *timestamp >= wanted))
         }
-        Delivery::Batch { .. } | Delivery::Gap(_) => None,
+        Delivery::Batch { .. } | Delivery::Gap(_) => Ok(None),
     }
 }

@@ -21,7 +21,7 @@ use crate::{
 
 const OUT_OF_RANGE: ResponseError = ResponseError::OffsetOutOfRange;
 
-fn manage(settings: &mut Settings) {
+pub(super) fn manage(settings: &mut Settings) {
     settings.kafka_manage_topics = Some(true);
 }
 
@@ -45,7 +45,7 @@ async fn put_topic(broker: &EmbeddedBroker, spec: Value) {
     assert!(matches!(status, 200 | 201), "{response}");
 }
 
-async fn broker_with_topic(set: fn(&mut Settings), spec: Value) -> (EmbeddedBroker, Kafka) {
+pub(super) async fn broker_with_topic(set: fn(&mut Settings), spec: Value) -> (EmbeddedBroker, Kafka) {
     let broker = start(|config| {
         plaintext(config);
         set(&mut config.settings);

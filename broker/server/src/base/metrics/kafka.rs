@@ -13,6 +13,7 @@ pub(crate) struct KafkaMetrics {
     pub(crate) requests: Counters<1>,
     pub(crate) errors: Counters<2>,
     pub(crate) gaps: Counters<1>,
+    pub(crate) decompressed: Counters<1>,
 }
 
 impl Default for KafkaMetrics {
@@ -30,6 +31,7 @@ impl Default for KafkaMetrics {
             requests: Counters::default(),
             errors: Counters::default(),
             gaps,
+            decompressed: Counters::default(),
         }
     }
 }

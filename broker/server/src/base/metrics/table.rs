@@ -189,6 +189,8 @@ metrics! {
     KAFKA_ERRORS = "counter" "felix_kafka_errors_total" ["api, error"] "Errors for partitions in the responses";
     KAFKA_GAPS = "counter" "felix_kafka_gaps_total" ["reason"]
         "Gaps that Kafka's consumers have passed without being told: damaged or former_incarnation";
+    KAFKA_DECOMPRESSED = "counter" "felix_kafka_decompressed_batches_total" ["reason"]
+        "Batches that Kafka's producers have compressed and that are stored plain: compression_none if the stream lacks the field compression, compacted, scheduled or irregular";
     LANE_CONNECTIONS = "gauge" "felix_lane_connections" ["lane"] "Client connections by lane";
     LANE_RECEIVED = "counter" "felix_lane_received_bytes_total" ["lane"] "Bytes received from clients by lane";
     LANE_SENT = "counter" "felix_lane_sent_bytes_total" ["lane"] "Bytes sent to clients by lane";

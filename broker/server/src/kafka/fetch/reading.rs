@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use felix_core::{Delivery, Source};
 use felix_kafka::{
-    ErrorCode, GROWTH_PER_RECORD, Refusal, append_batch,
+    ErrorCode, GROWTH_PER_RECORD, Refusal, StoredPayload, append_batch,
     messages::fetch::{FetchPartition, Fetched},
 };
 use felix_log::{Conversion, Read, Unpacks, is_offset_jump};
@@ -35,6 +35,7 @@ pub(super) struct Room {
 pub(super) struct Reading<'a> {
     client: &'a Client,
     asked: FetchPartition,
+    takes_zstd: bool,
     partition: Result<&'a Partition, ErrorCode>,
     /// The consumer's offset after the records that it gets.
     next: i64,
@@ -55,6 +56,7 @@ impl<'a> Reading<'a> {
     pub(super) fn new(
         client: &'a Client,
         asked: FetchPartition,
+        takes_zstd: bool,
         partition: Result<&'a Partition, ErrorCode>,
     ) -> Self {
         let has_caught_up =
@@ -62,6 +64,7 @@ impl<'a> Reading<'a> {
         Self {
             client,
             asked,
+            takes_zstd,
             partition,
             next: asked.offset,
             offsets: -1..-1,
@@ -158,7 +161,7 @@ impl<'a> Reading<'a> {
                         } else {
                             limit
                         };
-                        if !self.append(partition, from, &batch, limit, gap.take())? {
+                        if !self.append(partition, from, &batch, limit, gap.take()).await? {
                             return Ok(());
                         }
                     }
@@ -204,8 +207,8 @@ impl<'a> Reading<'a> {
         self.has_caught_up = true;
     }
 
-    /// Appends a batch, unless the records would then exceed `limit`. `gap` lies before it.
-    fn append(
+    /// Appends a batch, unless the records would then exceed `limit`. `gap` lies before it. If the future is dropped, nothing is appended.
+    async fn append(
         &mut self,
         partition: &Partition,
         from: Offset,
@@ -217,18 +220,23 @@ impl<'a> Reading<'a> {
             return Ok(true);
         };
         let before = self.bytes();
+        let payload = self.payload(batch, from);
         // A batch is hardly ever smaller in Kafka's format. Without this check, each large batch would be converted twice for a consumer
         // that lags.
-        let may_fit = before == 0 || before + batch.len() <= limit;
-        let mut count = 0;
-        if may_fit {
-            // UNPACK
-            let plain = batch
-                .to_plain()
-                .map_err(|error| Refusal::new(ErrorCode::CorruptMessage, error.to_string()))?;
-            count = append_batch(&mut self.records, &plain, from, partition.base())
-                .map_err(|error| Refusal::new(ErrorCode::CorruptMessage, error.to_string()))?;
-        }
+        let least = payload.map_or(batch.plain_len(), |payload| payload.fetched_len());
+        let may_fit = before + least <= limit || (before == 0 && !batch.is_compressed());
+        let count = match payload {
+            _ if !may_fit => 0,
+            Some(payload) => {
+                payload.append_to(&mut self.records, partition.base());
+                batch.record_count()
+            }
+            None => {
+                let plain = self.client.broker.unpacker.unpack(batch).await?;
+                append_batch(&mut self.records, &plain, from, partition.base())
+                    .map_err(|error| Refusal::new(ErrorCode::CorruptMessage, error.to_string()))?
+            }
+        };
         if !may_fit || self.bytes() > limit {
             self.records.truncate(before);
             self.records.shrink_to_fit();
@@ -246,6 +254,12 @@ impl<'a> Reading<'a> {
         self.offsets.end = self.offsets.end.max(self.next);
         self._held = Some(self.client.broker.memory.hold(self.bytes() as u64));
         Ok(true)
+    }
+
+    /// The producer's payload, if the consumer gets the batch as that. The records before `from` may have been deleted.
+    fn payload<'b>(&self, batch: &'b Batch, from: Offset) -> Option<StoredPayload<'b>> {
+        let payload = StoredPayload::of(batch)?;
+        (from <= batch.base_offset() && (self.takes_zstd || !payload.is_zstd())).then_some(payload)
     }
 
     /// Kafka's protocol cannot tell the consumer, so the broker's log and metrics have to.

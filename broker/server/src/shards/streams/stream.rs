@@ -45,6 +45,8 @@ pub(crate) struct Stream {
     /// Batches that the rate limit has delayed or refused here.
     throttled: AtomicU64,
     counters: StreamCounters,
+    /// The kinds of warnings that are logged once for each stream, and have been.
+    warned: Mutex<Vec<&'static str>>,
 }
 
 /// A record is scheduled for a time at which the stream may no longer have it.
@@ -117,6 +119,7 @@ impl Stream {
             policies_seen: Mutex::default(),
             throttled: AtomicU64::new(0),
             counters: StreamCounters::default(),
+            warned: Mutex::default(),
         }
     }
 
@@ -185,6 +188,16 @@ impl Stream {
     /// What clients of this broker publish and receive, in whichever term or incarnation of a shard.
     pub(crate) const fn counters(&self) -> &StreamCounters {
         &self.counters
+    }
+
+    /// Returns whether this is the stream's first warning of its kind.
+    pub(crate) fn record_warning(&self, kind: &'static str) -> bool {
+        let mut warned = self.warned.lock().unwrap_or_else(fatal::poisoned);
+        let is_first = !warned.contains(&kind);
+        if is_first {
+            warned.push(kind);
+        }
+        is_first
     }
 
     pub(crate) fn record_throttled(&self) {
