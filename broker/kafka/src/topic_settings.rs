@@ -9,10 +9,12 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use felix_wire::Compression;
+
 pub use cleanup::{Cleanup, MAX_AGE_SECONDS, MIN_AGE_SECONDS, MIN_RETENTION_BYTES};
 use table::{
-    COMPACT, DELETE, DELETION_MS, MAX_LAG_MS, MESSAGE_BYTES, MIN_LAG_MS, POLICY, RETENTION_BYTES,
-    RETENTION_MS, Setting, Treatment,
+    COMPACT, COMPRESSION, DELETE, DELETION_MS, MAX_LAG_MS, MESSAGE_BYTES, MIN_LAG_MS, POLICY,
+    RETENTION_BYTES, RETENTION_MS, Setting, Treatment,
 };
 
 use crate::{ErrorCode, Refusal};
@@ -47,13 +49,15 @@ impl Operation {
 /// The names of settings, each with what is done to it.
 pub type Changes = Vec<(String, Operation)>;
 
-/// What no setting of a topic can change.
+/// What a stream is apart from its [`TopicSettings`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StreamFacts {
     /// `memory`, `durable` or `quorum`.
     pub class: &'static str,
     /// `felix` or `kafka`.
     pub partitioner: &'static str,
+    /// Whether it stores batches as their producers have compressed them.
+    pub has_compression: bool,
     /// The number of brokers that have a record when it is acknowledged.
     pub replicas_per_ack: i64,
     /// The largest batch that is sure to be taken.
@@ -179,6 +183,24 @@ pub fn states_retention(changes: &Changes) -> bool {
             }
             (Some(POLICY), Operation::Subtract(items)) => items.to_ascii_lowercase().contains(DELETE),
             _ => false,
+        }
+    })
+}
+
+/// The field `compression` of a stream after these changes. With either codec the stream keeps all of Kafka's, so the codec matters only
+/// to Felix's publishers. DELETE changes nothing, because MirrorMaker sends it at each sync, and would undo `felix streams update`.
+pub fn compression_after(changes: &Changes, before: Option<Compression>) -> Option<Compression> {
+    changes.iter().fold(before, |before, (name, operation)| {
+        let setting = Setting::find(name).filter(|setting| setting.name == COMPRESSION);
+        let (Some(setting), Operation::Set(value)) = (setting, operation) else {
+            return before;
+        };
+        match setting.parse(value).as_deref() {
+            Ok("uncompressed") => None,
+            Ok("lz4") => Some(Compression::Lz4),
+            Ok("zstd") => Some(Compression::Zstd),
+            Ok(_) => before.or(Some(Compression::Zstd)),
+            Err(_) => before,
         }
     })
 }

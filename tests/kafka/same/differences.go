@@ -26,7 +26,7 @@ var differences = []difference{
 	{"too-large: 70,000 records", none, tooLarge, onBatches},
 	{"too-large: a batch of 2 MB", tooLarge, none, onBatches},
 	{"too-large: the same, compressed", none, tooLarge, onBatches},
-	{"compressions: fetched with compression", "true", "false", "Records are stored and fetched without it"},
+	{"compressions: from within a batch, fetched as sent", "true", "false", "The Fetch begins within the batch"},
 	{"timestamps: before 1970", none, "INVALID_TIMESTAMP", onTimestamps},
 	{"timestamps: tomorrow", "INVALID_TIMESTAMP", none, onTimestamps},
 
@@ -43,7 +43,7 @@ var differences = []difference{
 	{"invalid-topic: list offsets", unknownTopic, invalidTopic, onNames},
 
 	{"settings-of-tools: retention.ms=1000", "[retention.ms=1000]", "[retention.ms=60000]", "to at least one minute"},
-	{"settings-of-tools: compression.type=zstd", "[compression.type=zstd]", "[]", "what Felix does, as a read-only setting of the broker"},
+	{"settings-of-tools: compression.type=zstd", "[compression.type=zstd]", "[]", "reports `producer` or `uncompressed`, as a setting of the broker"},
 	{"settings-of-tools: " + appendTime, "[" + appendTime + "]", "INVALID_CONFIG", "`" + appendTime + "`"},
 	{"changing-settings: compact afterwards", none, "INVALID_CONFIG", "Whether a stream is compacted cannot change"},
 	{"adding-partitions: more", none, "POLICY_VIOLATION", "CreatePartitions gets `POLICY_VIOLATION`"},

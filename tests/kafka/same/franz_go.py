@@ -23,15 +23,11 @@ FAILURES: dict[str, tuple[str, str]] = {
         "unable to produce",
         "a topic's max.message.bytes does not raise the brokers' limit",
     ),
-    "TestConsumeMaxDecompressBatchBytes": (
-        "got err <nil>, want ErrDecompressTooLarge",
-        "records are fetched without compression",
-    ),
-    "TestPooling": ("did not put decompress!", "records are fetched without compression"),
     "TestConsumeRegex": ("is missing __consumer_offsets", "Felix has no topic __consumer_offsets"),
 }
 QUORUM_FAILURES = FAILURES | {
     "TestAddRemovePartitions": ("expected to see", "the first record has offset 1"),
+    "TestConsumeMaxDecompressBatchBytes": ("want offset 0 through 3", "the first record has offset 1"),
     "TestGroupETL": ("to have offset 0, got 1", "the first record has offset 1"),
 }
 

@@ -3,6 +3,8 @@
 package main
 
 import (
+	"bytes"
+	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -96,12 +98,22 @@ var recordScenarios = []scenario{
 		s.see("70,000 records", s.produce(newBatch(values(slices.Repeat([]string{""}, 70_000)...)...)).error)
 	}},
 	{"compressions", func(s *scene) {
+		var payloads [][]byte
 		for _, codec := range []kgo.CompressionCodec{kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()} {
-			s.produce(compressed(newBatch(values(strings.Repeat("a", 5000), "b")...), codec))
+			batch := compressed(newBatch(values(strings.Repeat("a", 5000), "b")...), codec)
+			payloads = append(payloads, batch.Records)
+			s.produce(batch)
+		}
+		isFetched := func(payload []byte, offset int64) bool {
+			response := ask[*kmsg.FetchResponse](s.leader, fetchRequest(s.first(), offset))
+			return bytes.Contains(response.Topics[0].Partitions[0].RecordBatches, payload)
 		}
 		s.see("fetch", s.read(0))
-		stored := ask[*kmsg.FetchResponse](s.leader, fetchRequest(s.first(), 0)).Topics[0].Partitions[0].RecordBatches
-		s.see("fetched with compression", len(stored) < 5000)
+		for i, payload := range payloads {
+			s.see(fmt.Sprint("codec ", i+1, ", fetched as sent"), isFetched(payload, 0))
+		}
+		s.see("from within a batch", s.read(1))
+		s.see("from within a batch, fetched as sent", isFetched(payloads[0], 1))
 	}},
 	{"null-keys-and-values", func(s *scene) {
 		key, empty := []byte("k"), []byte{}

@@ -6,7 +6,7 @@
 use super::{
     StreamFacts, TopicSettings,
     cleanup::retention_ms,
-    table::{DELETE, DELETION_MS, MESSAGE_BYTES, POLICY, RETENTION_BYTES, RETENTION_MS},
+    table::{COMPRESSION, DELETE, DELETION_MS, MESSAGE_BYTES, POLICY, RETENTION_BYTES, RETENTION_MS},
 };
 use crate::messages::describe_configs::{Config, Source};
 
@@ -44,8 +44,13 @@ impl TopicSettings {
             source: Source::Topic,
             ..Config::fixed(name, value)
         };
+        let compression = if facts.has_compression {
+            "producer"
+        } else {
+            "uncompressed"
+        };
         let mut configs = vec![
-            Config::fixed("compression.type", "uncompressed"),
+            writable(COMPRESSION, compression.to_owned(), Source::Broker),
             of_stream("felix.class", facts.class),
             of_stream("felix.partitioner", facts.partitioner),
             Config::fixed("message.timestamp.type", "CreateTime"),

@@ -12,6 +12,7 @@ pub(super) const DELETION_MS: &str = "delete.retention.ms";
 pub(super) const MIN_LAG_MS: &str = "min.compaction.lag.ms";
 pub(super) const MAX_LAG_MS: &str = "max.compaction.lag.ms";
 pub(super) const MESSAGE_BYTES: &str = "max.message.bytes";
+pub(super) const COMPRESSION: &str = "compression.type";
 
 pub(super) const COMPACT: &str = "compact";
 pub(super) const DELETE: &str = "delete";
@@ -88,7 +89,8 @@ const SETTINGS: &[Setting] = &[
     row("segment.index.bytes", Number(4), Remembered),
     row("segment.jitter.ms", Number(0), Remembered),
     row("segment.ms", Number(1), Remembered),
-    row("compression.type", CODECS, Ignored),
+    // It sets a field of the stream; see `compression_after`. Felix never compresses a batch anew, so a codec would not be true.
+    row(COMPRESSION, CODECS, Ignored),
     row("compression.gzip.level", Number(-1), Ignored),
     row("compression.lz4.level", Number(1), Ignored),
     row("compression.zstd.level", Number(i64::MIN), Ignored),

@@ -9,6 +9,7 @@ const DAY: u64 = 86_400;
 const QUORUM: StreamFacts = StreamFacts {
     class: "quorum",
     partitioner: "kafka",
+    has_compression: true,
     replicas_per_ack: 2,
     max_message_bytes: 1_048_588,
     default_retention_bytes: None,
@@ -147,6 +148,24 @@ fn a_lower_message_size_is_enforced_and_described_while_it_is_the_lower_one() {
         ..QUORUM
     };
     assert_eq!(topic.describe(&small), TopicSettings::default().describe(&small));
+}
+
+#[test]
+fn compression_type_sets_the_field_and_is_not_copied() {
+    let (zstd, lz4) = (Some(Compression::Zstd), Some(Compression::Lz4));
+    for (settings, before, expected) in [
+        ("retention.ms=5", None, None),
+        ("compression.type=producer", None, zstd),
+        ("compression.type=gzip", lz4, lz4),
+        ("compression.type=zstd", lz4, zstd),
+        ("Compression.Type=LZ4", zstd, lz4),
+        ("compression.type=uncompressed", zstd, None),
+    ] {
+        assert_eq!(compression_after(&sets(settings), before), expected, "{settings}");
+    }
+    let deletion = vec![(COMPRESSION.to_owned(), Operation::Delete)];
+    assert_eq!(compression_after(&deletion, None), None);
+    assert_eq!(copied(&create("compression.type=zstd").unwrap()), "");
 }
 
 #[test]

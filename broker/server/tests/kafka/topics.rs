@@ -173,6 +173,34 @@ async fn settings_change_and_a_repeat_leaves_the_catalogue_alone() {
 }
 
 #[tokio::test]
+async fn a_topic_has_compression_unless_it_is_compacted_or_says_otherwise() {
+    let (broker, mut admin) = managed_broker().await;
+    let compression = async |name| stream(&broker, name).await["spec"]["compression"].take();
+    for (name, setting, value, expected) in [
+        ("usual", "segment.ms", "5", json!("zstd")),
+        ("quick", "compression.type", "lz4", json!("lz4")),
+        ("plain", "compression.type", "uncompressed", Value::Null),
+        ("table", "cleanup.policy", "compact", Value::Null),
+    ] {
+        let topic = configured(new_topic(name, 1, 1), setting, value);
+        create(&mut admin, topic).await.unwrap();
+        assert_eq!(compression(name).await, expected, "{name}");
+    }
+    for (name, operation, value, expected) in [
+        ("plain", DELETE, "", Value::Null),
+        ("plain", SET, "producer", json!("zstd")),
+        ("quick", SET, "producer", json!("lz4")),
+        ("usual", SET, "uncompressed", Value::Null),
+        ("table", SET, "zstd", Value::Null),
+        (STREAM, SET, "zstd", Value::Null),
+    ] {
+        let request = change(name, "compression.type", operation, value);
+        alter(&mut admin, request).await.unwrap();
+        assert_eq!(compression(name).await, expected, "{name}");
+    }
+}
+
+#[tokio::test]
 async fn concurrent_changes_keep_each_other() {
     let (broker, mut admin) = managed_broker().await;
     create(&mut admin, new_topic("new", 1, 1)).await.unwrap();
@@ -222,7 +250,7 @@ async fn a_topic_does_without_its_extra_settings_while_formats_are_held() {
         settings.kafka_manage_topics = Some(true);
         settings.hold_formats_at = "0.4.0".parse().ok();
     };
-    let (_broker, kafka) = broker_of(hold, json!({})).await;
+    let (broker, kafka) = broker_of(hold, json!({})).await;
     let mut admin = Member::new(kafka, "");
     let windows = configured(new_topic("windows", 1, 1), "cleanup.policy", "compact,delete");
     let topics = vec![windows, new_topic("wide", 100, 1), new_topic("_schemas", 1, 1)];
@@ -243,6 +271,10 @@ async fn a_topic_does_without_its_extra_settings_while_formats_are_held() {
         .await
         .unwrap();
     assert_eq!(settings(&mut admin, "new").await, ["retention.ms=90000"]);
+    alter(&mut admin, change("new", "compression.type", SET, "zstd"))
+        .await
+        .unwrap();
+    assert_eq!(stream(&broker, "new").await["spec"]["compression"], Value::Null);
 }
 
 #[tokio::test]

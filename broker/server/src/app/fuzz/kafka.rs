@@ -69,6 +69,7 @@ fn change_settings(body: &mut Reader, version: i16) {
     let facts = StreamFacts {
         class: "durable",
         partitioner: "kafka",
+        has_compression: true,
         replicas_per_ack: 1,
         max_message_bytes: 1 << 20,
         default_retention_bytes: None,

@@ -1,7 +1,7 @@
 //! AlterConfigs and IncrementalAlterConfigs.
 
 use felix_admin::KAFKA_OWNER;
-use felix_catalogue::{ChangeError, PutOutcome, StreamEntry, StreamSpec, TopicExtras};
+use felix_catalogue::{ChangeError, PutOutcome, Requirement, StreamEntry, StreamSpec, TopicExtras};
 use felix_kafka::{
     ApiKey, ErrorCode, Refusal,
     messages::{
@@ -57,7 +57,6 @@ async fn alter(
     let name = stream_name(&resource.name)?;
     may_manage(client, &name)?;
     let broker = &client.broker;
-    let decide = |entry: &StreamEntry| decide(client, api, entry, &resource.changes);
     // Another broker may just have created or changed the topic.
     broker
         .catalogue
@@ -69,13 +68,17 @@ async fn alter(
     let entry = entry.ok_or_else(|| refusal(ChangeError::NotFound.into()))?;
     let facts = settings::facts(client, &entry.spec, None);
     settings::warn_of_message_bytes(client, &name, &resource.changes, &facts);
-    let Some((_, extras)) = decide(entry)? else {
+    let gate = &broker.upgrade_gate;
+    let may_compress = gate.check(Requirement::COMPRESSION).is_ok();
+    let Some((_, extras)) = decide(client, api, entry, &resource.changes, may_compress)? else {
         return Ok(());
     };
     if validate_only {
         return check_extras(client, &extras);
     }
     allow_extras(client, &extras).await?;
+    let may_compress = gate.is_finalized(Requirement::COMPRESSION);
+    let decide = |entry: &StreamEntry| decide(client, api, entry, &resource.changes, may_compress);
     let changed = streams::change_topic(broker, name.as_str(), KAFKA_OWNER, decide).await;
     if changed.map_err(refusal)?? == PutOutcome::Changed {
         client.session.log_managed(&name, "changed");
@@ -90,6 +93,7 @@ fn decide(
     api: ApiKey,
     entry: &StreamEntry,
     changes: &Changes,
+    may_compress: bool,
 ) -> Result<Option<(StreamSpec, TopicExtras)>, Refusal> {
     let before = settings::read(entry);
     let facts = settings::facts(client, &entry.spec, entry.default_retention_bytes);
@@ -104,8 +108,12 @@ fn decide(
         }
         return Err(owned_by_another(entry));
     }
-    let is_same = after == before;
-    let (spec, extras) = settings::write(entry.requested_spec(), after, changes);
+    let has_same_settings = after == before;
+    let (mut spec, extras) = settings::write(entry.requested_spec(), after, changes);
+    if may_compress {
+        spec.compression = settings::compression(&spec, spec.compression, changes);
+    }
+    let is_same = has_same_settings && spec.compression == entry.spec.compression;
     let lifts_default = extras.lifts_default_retention && entry.default_retention_bytes.is_some();
     if is_same && !lifts_default {
         return Ok(None);

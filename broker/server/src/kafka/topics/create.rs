@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use felix_admin::KAFKA_OWNER;
-use felix_catalogue::{ChangeError, Partitioner, PutOutcome, REPLICATION_FACTOR, StreamClass, StreamSpec};
+use felix_catalogue::{
+    ChangeError, Compression, Partitioner, PutOutcome, REPLICATION_FACTOR, Requirement, StreamClass,
+    StreamSpec,
+};
 use felix_kafka::{
     ApiKey, ErrorCode, Refusal,
     messages::{
@@ -120,7 +123,7 @@ async fn create(
     let facts = settings::facts(client, &spec, None);
     let asked = TopicSettings::new(&topic.configs, &facts)?;
     settings::warn_of_message_bytes(client, name, &topic.configs, &facts);
-    let (spec, extras) = settings::write(spec, asked, &topic.configs);
+    let (mut spec, extras) = settings::write(spec, asked, &topic.configs);
     spec.check()
         .map_err(|error| refusal(ChangeError::Invalid(error).into()))?;
     let gate = &client.broker.upgrade_gate;
@@ -135,6 +138,10 @@ async fn create(
     gate.finalize_upgrade(Feature::Kafka)
         .await
         .map_err(upgrade_refusal)?;
+    // As in Kafka, a topic keeps the compression of its producers by default.
+    if gate.is_finalized(Requirement::COMPRESSION) {
+        spec.compression = settings::compression(&spec, Compression::Zstd, &topic.configs);
+    }
     let new = NewStream {
         name: name.as_str(),
         owner: KAFKA_OWNER,

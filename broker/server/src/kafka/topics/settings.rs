@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use felix_admin::KAFKA_OWNER;
 use felix_catalogue::{
-    Compaction, Partitioner, RetentionSpec, StreamClass, StreamEntry, StreamSpec, TopicExtras,
+    Compaction, Compression, Partitioner, RetentionSpec, StreamClass, StreamEntry, StreamSpec, TopicExtras,
 };
 use felix_kafka::{
     BatchLimits,
@@ -38,6 +38,7 @@ pub(in crate::kafka) fn facts(
             Partitioner::Felix => "felix",
             Partitioner::Kafka => "kafka",
         },
+        has_compression: spec.compression != Compression::None,
         replicas_per_ack,
         max_message_bytes: max_message_bytes.try_into().unwrap_or(i64::MAX),
         default_retention_bytes,
@@ -100,6 +101,23 @@ pub(in crate::kafka) fn read(entry: &StreamEntry) -> TopicSettings {
                 .and_then(|compaction| compaction.deletion_retention),
         },
         remembered: remembered(entry).cloned().unwrap_or_default(),
+    }
+}
+
+/// The field `compression` of a topic after these changes, if it was `before` and the upgrade allows it.
+pub(super) fn compression(spec: &StreamSpec, before: Compression, changes: &Changes) -> Compression {
+    if spec.compaction.is_some() {
+        return Compression::None;
+    }
+    let before = match before {
+        Compression::None => None,
+        Compression::Zstd => Some(felix_wire::Compression::Zstd),
+        Compression::Lz4 => Some(felix_wire::Compression::Lz4),
+    };
+    match topic_settings::compression_after(changes, before) {
+        None => Compression::None,
+        Some(felix_wire::Compression::Zstd) => Compression::Zstd,
+        Some(felix_wire::Compression::Lz4) => Compression::Lz4,
     }
 }
 
