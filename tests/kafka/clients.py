@@ -9,7 +9,9 @@ All drivers have one command line: CLIENT produce|idempotent|keyed|consume BOOTS
 
 Only Java, librdkafka and franz-go know `keyed`, and connect without TLS if CA is empty.
 
-They leave their client's defaults alone, except that a new group starts at the earliest offset.
+With the variable KAFKA_COMPRESSION, `produce` uses that codec: gzip, snappy, lz4 or zstd. kafkajs has only gzip.
+
+Otherwise they leave their client's defaults alone, except that a new group starts at the earliest offset.
 """
 
 import json
@@ -29,6 +31,7 @@ from processes import Command, started
 DRIVERS = Path(__file__).with_name("drivers")
 # Each of the three brokers leads some.
 SHARDS = 4
+PADDED_BYTES = 500
 
 
 def felix_program(name: str) -> Path:
@@ -85,6 +88,10 @@ class Driver:
 
     def produce(self, values: range) -> None:
         run(self._command("produce"), "".join(f"{value}\n" for value in values))
+
+    def produce_compressed(self, values: range, codec: str) -> None:
+        """Leading zeros give the codec something to remove."""
+        run(self._command("produce"), "".join(f"{value:0{PADDED_BYTES}}\n" for value in values), {"KAFKA_COMPRESSION": codec})
 
     @contextmanager
     def idempotent_producer(self) -> Iterator[Callable[[str, str], None]]:

@@ -37,6 +37,7 @@ public class Driver {
     }
 
     static void produce(Properties settings, String topic) throws Exception {
+        settings.put("compression.type", System.getenv().getOrDefault("KAFKA_COMPRESSION", "none"));
         try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
             var lines = new BufferedReader(new InputStreamReader(System.in)).lines();
             for (var ack : lines.map(line -> producer.send(new ProducerRecord<>(topic, line, line))).toList()) {

@@ -2,7 +2,7 @@
 
 const { readFileSync } = require('node:fs')
 const { createInterface } = require('node:readline')
-const { Kafka } = require('kafkajs')
+const { CompressionTypes, Kafka } = require('kafkajs')
 
 const [, mode, bootstrap, ca, topic, token] = process.argv.slice(2)
 const kafka = new Kafka({
@@ -17,7 +17,8 @@ async function produce() {
   const lines = readFileSync(0, 'utf8').trimEnd().split('\n')
   const producer = kafka.producer()
   await producer.connect()
-  await producer.send({ topic, messages: lines.map(line => ({ key: line, value: line })) })
+  const compression = process.env.KAFKA_COMPRESSION ? CompressionTypes.GZIP : CompressionTypes.None
+  await producer.send({ topic, compression, messages: lines.map(line => ({ key: line, value: line })) })
   await producer.disconnect()
 }
 

@@ -1,6 +1,7 @@
 """confluent-kafka (librdkafka), aiokafka and kafka-python. ../clients.py describes the command line."""
 
 import asyncio
+import os
 import signal
 import ssl
 import sys
@@ -11,6 +12,7 @@ from typing import Any
 client, mode, bootstrap, ca, topic, token = sys.argv[1:]
 lines = sys.stdin.buffer.read().splitlines() if mode == "produce" else []
 protocol = "SASL_SSL" if token else "SSL"
+codec = os.environ.get("KAFKA_COMPRESSION")
 stopped = Event()
 
 
@@ -44,7 +46,7 @@ def librdkafka() -> None:
             assert errors.pop() is None
         return
     if mode == "produce":
-        producer = Producer(settings)
+        producer = Producer(settings | {"compression.type": codec or "none"})
         for line in lines:
             producer.produce(topic, line, line, on_delivery=lambda error, _: errors.append(error))
         producer.flush()
@@ -80,7 +82,7 @@ async def aiokafka() -> None:
                 await producer.send_and_wait(*sent)
         return
     if mode == "produce":
-        async with AIOKafkaProducer(**keywords()) as producer:
+        async with AIOKafkaProducer(compression_type=codec, **keywords()) as producer:
             await asyncio.gather(*[await producer.send(topic, line, line) for line in lines])
         return
     async with AIOKafkaConsumer(topic, group_id=topic, auto_offset_reset="earliest", **keywords()) as consumer:
@@ -99,7 +101,7 @@ def kafka_python() -> None:
             producer.send(name, value).get()
         return
     if mode == "produce":
-        producer = KafkaProducer(**keywords())
+        producer = KafkaProducer(compression_type=codec, **keywords())
         for ack in [producer.send(topic, line, line) for line in lines]:
             ack.get()
         producer.close()

@@ -24,7 +24,14 @@ func (c franzGo) connect(options ...kgo.Opt) *kgo.Client {
 }
 
 func (c franzGo) produce(lines []string) {
-	producer := c.connect(kgo.DefaultProduceTopic(c.topic))
+	options := []kgo.Opt{kgo.DefaultProduceTopic(c.topic)}
+	if c.codec != "" {
+		codecs := map[string]kgo.CompressionCodec{
+			"gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
+		}
+		options = append(options, kgo.ProducerBatchCompression(codecs[c.codec]))
+	}
+	producer := c.connect(options...)
 	defer producer.Close()
 	var records []*kgo.Record
 	for _, line := range lines {

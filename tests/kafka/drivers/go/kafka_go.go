@@ -21,6 +21,9 @@ func (c kafkaGo) mechanism() sasl.Mechanism {
 // By default it asks for no acks.
 func (c kafkaGo) produce(lines []string) {
 	writer := kafka.Writer{Addr: kafka.TCP(c.brokers...), Topic: c.topic, Transport: &kafka.Transport{TLS: c.tls, SASL: c.mechanism()}}
+	if c.codec != "" {
+		check(writer.Compression.UnmarshalText([]byte(c.codec)))
+	}
 	var records []kafka.Message
 	for _, line := range lines {
 		records = append(records, kafka.Message{Key: []byte(line), Value: []byte(line)})

@@ -20,6 +20,7 @@ type target struct {
 	tls          *tls.Config
 	topic, token string
 	keyed        bool
+	codec        string // empty for the client's default
 }
 
 type client interface {
@@ -31,7 +32,7 @@ type client interface {
 
 func main() {
 	name, mode := os.Args[1], os.Args[2]
-	to := target{strings.Split(os.Args[3], ","), nil, os.Args[5], os.Args[6], mode == "keyed"}
+	to := target{strings.Split(os.Args[3], ","), nil, os.Args[5], os.Args[6], mode == "keyed", os.Getenv("KAFKA_COMPRESSION")}
 	if ca := os.Args[4]; ca != "" {
 		to.tls = &tls.Config{RootCAs: x509.NewCertPool()}
 		to.tls.RootCAs.AppendCertsFromPEM(must(os.ReadFile(ca)))

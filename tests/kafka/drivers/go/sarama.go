@@ -16,6 +16,9 @@ func (c saramaClient) config() *sarama.Config {
 	config.Net.SASL.Enable, config.Net.SASL.User, config.Net.SASL.Password = c.token != "", "token", c.token
 	config.Producer.Return.Successes = true // a SyncProducer demands it
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
+	if c.codec != "" {
+		check(config.Producer.Compression.UnmarshalText([]byte(c.codec)))
+	}
 	return config
 }
 
