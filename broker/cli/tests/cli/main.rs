@@ -7,6 +7,7 @@ mod backup;
 mod backup_lines;
 mod backup_of_compacted;
 mod completions;
+mod compression;
 mod delete_records;
 mod groups;
 mod guides;

@@ -1,0 +1,185 @@
+//! `--compression`, the ratio in `felix streams`, and backups and restores of compressed streams.
+
+use std::{fs, ops::Range, path::Path};
+
+use felix_broker::EmbeddedConfig;
+use felix_client::Record;
+use serde_json::Value;
+
+use crate::{
+    backup::Backups,
+    support::{Broker, Ended, in_time},
+};
+
+async fn run(broker: &Broker, line: &str) -> Ended {
+    broker.felix(line).ends(0).await
+}
+
+/// Lines that are long enough to be compressed, even if each is a batch of its own.
+fn lines(numbers: Range<u32>) -> String {
+    let line = |number| format!("{number}:{}\n", " two beers".repeat(400));
+    numbers.map(line).collect()
+}
+
+async fn publish(broker: &Broker, stream: &str, numbers: Range<u32>) {
+    let publishing = broker.felix(&format!("publish {stream}"));
+    publishing.fed(lines(numbers)).await.ends(0).await;
+}
+
+async fn values(broker: &Broker, stream: &str) -> String {
+    run(broker, &format!("tail {stream} --exit")).await.text
+}
+
+async fn stored_bytes(broker: &Broker, stream: &str) -> usize {
+    let shown = run(broker, &format!("streams {stream} --json")).await.json();
+    shown[0]["shards"][0]["bytes"].as_u64().unwrap() as usize
+}
+
+/// The last two cells in the stream's row of `felix streams`.
+async fn codec_and_ratio(broker: &Broker, stream: &str) -> (String, Option<f64>) {
+    let table = run(broker, "streams").await.text;
+    let row = table.lines().find(|row| row.starts_with(stream)).unwrap();
+    let mut cells = row.split_whitespace().rev();
+    let ratio = cells.next().unwrap().parse().ok();
+    (cells.next().unwrap().to_owned(), ratio)
+}
+
+fn newest_format(backups: &Backups) -> Value {
+    let manifest = fs::read(backups.files("/manifests/").last().unwrap()).unwrap();
+    serde_json::from_slice::<Value>(&manifest).unwrap()["format"].clone()
+}
+
+async fn broker_with_held_formats() -> Broker {
+    let mut config = EmbeddedConfig::default();
+    config.settings.hold_formats_at = Some("0.4.0".parse().unwrap());
+    Broker::start_with(config).await
+}
+
+#[tokio::test]
+async fn the_codec_can_change_and_the_list_shows_its_ratio() {
+    let broker = Broker::start().await;
+    assert!(!run(&broker, "streams").await.text.contains("RATIO"));
+    for (stream, class) in [("kept", "durable"), ("live", "memory")] {
+        let create = format!("streams create {stream} --class {class} --compression LZ4");
+        let created = run(&broker, &create).await.text;
+        assert_eq!(
+            created,
+            format!("stream {stream} created ({class}, lz4, 1 shard)\n")
+        );
+        assert_eq!(codec_and_ratio(&broker, stream).await, ("lz4".to_owned(), None));
+        publish(&broker, stream, 0..20).await;
+        let updated = run(&broker, &format!("streams update {stream} --compression zstd")).await;
+        assert!(updated.text.contains("compression zstd"), "{}", updated.text);
+        publish(&broker, stream, 20..40).await;
+        let (codec, ratio) = codec_and_ratio(&broker, stream).await;
+        assert!(codec == "zstd" && ratio > Some(5.0), "{codec} {ratio:?}");
+        assert!(
+            run(&broker, &format!("streams {stream}"))
+                .await
+                .text
+                .contains("RATIO")
+        );
+    }
+    run(&broker, "streams update kept --compression off").await;
+    assert_eq!(codec_and_ratio(&broker, "kept").await, ("none".to_owned(), None));
+    assert_eq!(values(&broker, "kept").await, lines(0..40));
+}
+
+#[tokio::test]
+async fn a_refusal_names_the_flag_and_the_remedy() {
+    let broker = Broker::start().await;
+    run(&broker, "streams create table --class durable --compacted").await;
+    for (line, words) in [
+        ("create logs --compression gzip", "zstd, lz4, none"),
+        (
+            "create board --class durable --compacted --compression lz4",
+            "compacted",
+        ),
+        ("update table --compression zstd", "compacted"),
+    ] {
+        let ended = broker.felix(&format!("streams {line}")).ends(2).await;
+        ended.noted("--compression").noted(words);
+    }
+    let held = broker_with_held_formats().await;
+    let refused = held
+        .felix("streams update payments --compression zstd")
+        .ends(1)
+        .await;
+    refused.noted("remove hold_formats_at");
+    run(&held, "streams create logs --compression none").await;
+}
+
+#[tokio::test]
+async fn a_backup_and_its_restore_stay_compressed() {
+    let broker = Broker::start().await;
+    let backups = Backups::new();
+    publish(&broker, "payments", 0..1).await;
+    backups.run(&broker, "backup URL", 0).await;
+    assert_eq!(newest_format(&backups), 1);
+
+    // These records reach the backup plain, like those of Kafka's producers.
+    publish(&broker, "payments", 1..100).await;
+    run(&broker, "streams update payments --compression lz4").await;
+    publish(&broker, "payments", 100..200).await;
+    backups.run(&broker, "backup URL", 0).await;
+    backups.run(&broker, "backup verify URL", 0).await;
+    assert_eq!(newest_format(&backups), 2);
+    backups.run(&broker, "restore URL payments --as copy", 0).await;
+    assert_eq!(values(&broker, "copy").await, lines(0..200));
+    assert!(stored_bytes(&broker, "copy").await < lines(0..200).len() / 8);
+    assert_eq!(codec_and_ratio(&broker, "copy").await.0, "lz4");
+}
+
+#[tokio::test]
+async fn compressed_batches_are_restored_after_the_codec_is_gone_but_not_while_formats_are_held() {
+    let broker = Broker::start().await;
+    let backups = Backups::new();
+    run(&broker, "streams create logs --class durable --compression zstd").await;
+    publish(&broker, "logs", 0..50).await;
+    run(&broker, "streams update logs --compression none").await;
+    backups.run(&broker, "backup URL", 0).await;
+    assert_eq!(newest_format(&backups), 2);
+    backups.run(&broker, "restore URL logs --as copy", 0).await;
+    assert!(stored_bytes(&broker, "copy").await < lines(0..50).len() / 8);
+
+    let held = broker_with_held_formats().await;
+    let refused = backups.run(&held, "restore URL logs", 1).await;
+    refused.noted("compressed batches").noted("hold_formats_at");
+}
+
+#[tokio::test]
+async fn a_deletion_may_end_within_a_compressed_batch() {
+    let broker = Broker::start().await;
+    run(&broker, "streams create logs --class durable --compression zstd").await;
+    let client = in_time(broker.client().connect()).await.unwrap();
+    let publisher = in_time(client.publisher("logs").open()).await.unwrap();
+    let mut batch = publisher.batch();
+    for line in lines(0..10).lines() {
+        batch.push(&Record::new(line)).unwrap();
+    }
+    let ack = in_time(publisher.send_batch(batch)).await.unwrap();
+    in_time(ack).await.unwrap();
+    // One backup has the whole batch, and the other one begins within it.
+    let (whole, cut) = (Backups::new(), Backups::new());
+    whole.run(&broker, "backup URL", 0).await;
+    run(&broker, "streams delete-records logs --before 4 --yes").await;
+    for (backups, name) in [(whole, "whole"), (cut, "cut")] {
+        backups.run(&broker, "backup URL", 0).await;
+        backups
+            .run(&broker, &format!("restore URL logs --as {name}"), 0)
+            .await;
+        assert_eq!(values(&broker, name).await, lines(4..10));
+    }
+}
+
+/// Its stream has ten records each that were published plain, with LZ4 and with zstd. The backup has compressed the plain ones.
+#[tokio::test]
+async fn the_sample_of_format_2_is_restored() {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/backup-2");
+    let url = format!("file://{}", sample.canonicalize().unwrap().display());
+    let broker = Broker::start().await;
+    run(&broker, &format!("restore {url} --retention-age 36500d")).await;
+    assert_eq!(values(&broker, "logs").await, lines(0..30));
+    let (codec, ratio) = codec_and_ratio(&broker, "logs").await;
+    assert!(codec == "zstd" && ratio > Some(5.0), "{codec} {ratio:?}");
+}
