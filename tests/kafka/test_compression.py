@@ -22,7 +22,7 @@ def total(brokers: Brokers, series: str) -> float:
     return sum(float(line.split()[-1]) for line in lines if line.startswith(series))
 
 
-@pytest.mark.parametrize("client", [*QUICK, *(pytest.param(client, marks=pytest.mark.long) for client in OTHERS)])
+@pytest.mark.parametrize("client", [QUICK[0], *(pytest.param(client, marks=pytest.mark.long) for client in QUICK[1:] + OTHERS)])
 def test_batches_stay_compressed(client: str, brokers: Brokers, tmp_path: Path) -> None:
     topic = f"compressed-{client}"
     brokers.create_stream(topic, {"class": "durable", "shards": SHARDS, "partitioner": "kafka", "compression": "zstd"})
