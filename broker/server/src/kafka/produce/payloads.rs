@@ -17,7 +17,7 @@ pub(super) fn batch_to_store(client: &Client, partition: &Partition, converted: 
         ),
         Payload::Unwanted => (
             "compression_none",
-            "its field compression is none; set spec.compression to zstd in its FelixStream, or use `felix streams update --compression zstd`",
+            "its field compression is none; set spec.compression to zstd in its FelixStream, or give it `--compression zstd` with `felix streams update`",
         ),
         Payload::Scheduled => ("scheduled", "they have the header felix.deliver-at"),
         Payload::Irregular => (
