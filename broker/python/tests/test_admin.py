@@ -56,7 +56,7 @@ def test_compression_can_change_and_is_not_for_compacted_streams(broker: Broker)
     assert admin.update_stream("logs", compression="LZ4").compression == "lz4"  # type: ignore[arg-type]
     assert admin.update_stream("logs", ring_bytes=1 << 20).compression == "lz4"
     assert admin.update_stream("logs", compression=None).compression == "none"
-    with pytest.raises(ValueError, match="compression.*compacted"):
+    with pytest.raises(ValueError, match=r"compression.*compacted"):
         admin.create_stream("board", stream_class="durable", compacted=True, compression="zstd")
 
 
