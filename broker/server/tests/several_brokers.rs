@@ -7,6 +7,7 @@ mod catching_up;
 mod checked_load;
 mod client_failover;
 mod compaction;
+mod compression_upgrade;
 mod crowds;
 mod deleted_records;
 mod direct_routes;

@@ -26,11 +26,11 @@ pub(super) const V0_2: &str = "bc39284";
 /// The same for 0.3.0.
 pub(super) const V0_3: &str = "77b9d096";
 /// The same for 0.4.0.
-const V0_4: &str = "168aaa24";
+pub(super) const V0_4: &str = "168aaa24";
 /// The last commit whose broker has level 1.
 const LEVEL_1: &str = "fd9451e";
 /// Unlike the flag, this variable is ignored by 0.2.0.
-const HOLD: &str = "HOLD_FELIX_FORMATS_AT";
+pub(super) const HOLD: &str = "HOLD_FELIX_FORMATS_AT";
 
 /// The broker of a commit, or `None` in a checkout without that commit.
 pub(super) fn broker_of(commit: &str) -> Option<PathBuf> {
