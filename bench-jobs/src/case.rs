@@ -17,6 +17,7 @@ mod usage;
 
 use std::net::SocketAddr;
 use std::path;
+use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,6 +34,7 @@ use crate::servers;
 use crate::servers::access::Access;
 use crate::servers::broker::folder_for;
 use crate::servers::cluster::Cluster;
+use crate::servers::felix::{BrokerProcess, compression_ratio};
 use crate::servers::process::{Server, broker_program};
 use crate::systems;
 use crate::systems::Rendezvous;
@@ -143,6 +145,7 @@ async fn run_in_process(case: &Case, args: &CaseArgs, directory: &path::Path) ->
         sent,
         path: path.map(|path| path.counts()),
         usage: usage.await??,
+        compression_ratio: None,
     })
 }
 
@@ -170,11 +173,9 @@ async fn run_in_processes(case: &Case, args: &CaseArgs, directory: &path::Path) 
     for case in case.each_copy() {
         copies.push(Clients::connect(&case, args, &rendezvous).await?);
     }
-    let roles = copies
-        .iter()
-        .flat_map(|copy| [&copy.subscribers, &copy.publishers]);
     let processes = Processes {
-        clients: roles.filter_map(Role::pid).collect(),
+        publishers: copies.iter().filter_map(|copy| copy.publishers.pid()).collect(),
+        subscribers: copies.iter().filter_map(|copy| copy.subscribers.pid()).collect(),
         target: target.pids(),
     };
     let window = ends::window(args.warmup, args.seconds);
@@ -204,6 +205,10 @@ async fn run_in_processes(case: &Case, args: &CaseArgs, directory: &path::Path) 
     }
     let (sent, delivered) = ends::total(results)?;
     drop((copies, idle_clients));
+    let compression_ratio = match case.compression {
+        Some(_) => Some(compression_ratio(target.brokers()).await?),
+        None => None,
+    };
     target.kill().await?;
     Ok(Outcome {
         window,
@@ -211,6 +216,7 @@ async fn run_in_processes(case: &Case, args: &CaseArgs, directory: &path::Path) 
         sent,
         path: path.map(|path| path.counts()),
         usage,
+        compression_ratio,
     })
 }
 
@@ -241,6 +247,7 @@ impl Clients {
 enum TargetProcess {
     Role(Box<Role>),
     Servers(Vec<Server>),
+    Broker(Box<BrokerProcess>),
     Cluster(Box<Cluster>),
 }
 
@@ -264,9 +271,9 @@ impl TargetProcess {
                     let access = cluster.prepare_case(case, args.cluster).await?;
                     return Ok((Self::Cluster(Box::new(cluster)), access));
                 }
-                let (server, access) =
-                    servers::felix::start(&program, ip, &args.broker_arg, case, directory).await?;
-                Ok((Self::Servers(vec![server]), access))
+                let broker = servers::felix::start(&program, ip, &args.broker_arg, case, directory).await?;
+                let access = broker.access();
+                Ok((Self::Broker(Box::new(broker)), access))
             }
             Target::Nats | Target::NatsPlain | Target::JetStream => {
                 let program = servers::nats::nats_program(args.nats_server.as_deref())?;
@@ -281,7 +288,16 @@ impl TargetProcess {
         match self {
             Self::Role(role) => Vec::from_iter(role.pid()),
             Self::Servers(servers) => servers.iter().filter_map(Server::pid).collect(),
+            Self::Broker(broker) => Vec::from_iter(broker.pid()),
             Self::Cluster(cluster) => cluster.pids(),
+        }
+    }
+
+    fn brokers(&self) -> &[BrokerProcess] {
+        match self {
+            Self::Role(_) | Self::Servers(_) => &[],
+            Self::Broker(broker) => slice::from_ref(broker),
+            Self::Cluster(cluster) => cluster.brokers(),
         }
     }
 
@@ -289,6 +305,7 @@ impl TargetProcess {
         match self {
             Self::Role(role) => role.kill().await,
             Self::Servers(servers) => Server::kill_all(servers).await,
+            Self::Broker(broker) => broker.kill().await,
             Self::Cluster(cluster) => cluster.kill().await,
         }
     }

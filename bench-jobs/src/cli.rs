@@ -49,6 +49,9 @@ pub enum Command {
     /// A child process of a case in layout 2; it reads its requests from standard input.
     #[command(hide = true)]
     Role(RoleArgs),
+    /// Print the events of `case --compression`, so that the clients of other systems can publish the same.
+    #[command(hide = true)]
+    Events,
     /// Turn result lines into one self-contained HTML page, or into CSV, Markdown and SVG.
     Report(ReportArgs),
     /// A command for the developers of Felix.

@@ -18,10 +18,12 @@ mod servers;
 mod sweep;
 mod systems;
 
+use std::io::{self, Write};
 use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Parser;
+use felix_latency::engine::events;
 use tokio::runtime::Builder;
 use tracing_subscriber::EnvFilter;
 
@@ -75,9 +77,11 @@ fn prepare(command: &Command) -> anyhow::Result<tokio::runtime::Runtime> {
         Command::Experiment(cli::Experiment::Quorum(args)) => (args.mtu, Builder::new_current_thread()),
         Command::Role(role) if role.workers <= 1 => (None, Builder::new_current_thread()),
         Command::Role(role) => (None, workers(role.workers)),
-        Command::Latency(_) | Command::Sweep(_) | Command::Report(_) | Command::Experiment(_) => {
-            (None, Builder::new_multi_thread())
-        }
+        Command::Latency(_)
+        | Command::Sweep(_)
+        | Command::Events
+        | Command::Report(_)
+        | Command::Experiment(_) => (None, Builder::new_multi_thread()),
     };
     mtu.map_or(Ok(()), loopback::move_to)?;
     builder.enable_all().build().context("starting the runtime")
@@ -90,6 +94,9 @@ async fn run(command: Command) -> Result<u8, Failure> {
         Command::Case(args) => until_stopped(case::run(&args)).await?,
         Command::Sweep(args) => sweep::run(&args).await?,
         Command::Role(_) => run_role().await?,
+        Command::Events => io::stdout()
+            .write_all(events::text())
+            .context("printing the events")?,
         Command::Report(args) => report::run(&args).map_err(bad_input)?,
         #[cfg(feature = "experiments")]
         Command::Experiment(experiment) => return experiments::run(experiment).await,

@@ -4,15 +4,16 @@ pub(crate) mod jetstream;
 pub(crate) mod stream;
 
 use clap::ValueEnum;
+use felix_broker::FullStreamSpec;
 use felix_latency::Class;
 use felix_latency::engine::audience::{Audience, Routing};
 use felix_latency::engine::load::{Load, UNANSWERED_BATCHES};
 use felix_latency::engine::pace;
-use felix_latency::engine::payload::HEADER_BYTES;
+use felix_latency::engine::payload::{Content, HEADER_BYTES};
 use felix_latency::pods::Place;
 use serde::{Deserialize, Serialize};
 
-use crate::plan::stream::Retention;
+use crate::plan::stream::{Codec, Retention};
 use jetstream::JetStreamOptions;
 
 /// Bytes of values that the publisher may be ahead of the slowest subscriber. One figure for every target, large enough
@@ -169,6 +170,9 @@ pub(crate) struct Case {
     /// Bytes of values that the publisher may be ahead; `None` for the default.
     pub(crate) in_flight_bytes: Option<u64>,
     pub(crate) retention: Retention,
+    /// Felix: the stream's codec. With any, also with `none`, the values are events.
+    #[serde(default)]
+    pub(crate) compression: Option<Codec>,
     /// Run id, which distinguishes this run's records from all others.
     pub(crate) run: u32,
     /// The pod of this process, which has its share of the publishers and subscribers.
@@ -201,9 +205,18 @@ impl Case {
         self.publisher_connections() == self.publishers && !waits
     }
 
+    /// The stream that is created for it.
+    pub(crate) fn stream_spec(&self) -> FullStreamSpec {
+        FullStreamSpec {
+            compression: self.compression.unwrap_or(Codec::None).into(),
+            ..self.retention.spec(self.class)
+        }
+    }
+
     /// What publishers send.
     pub(crate) fn load(&self) -> Load {
         Load {
+            content: self.compression.map_or(Content::Random, |_| Content::Events),
             batch: self.batch,
             publishers: self.publishers,
             unanswered: if self.is_pipelined() {
@@ -419,6 +432,7 @@ mod tests {
             jetstream: JetStreamOptions::default(),
             in_flight_bytes: None,
             retention: Retention::default(),
+            compression: None,
             run: 7,
             place: Place::ALONE,
         }

@@ -63,6 +63,26 @@ fn felix_with_a_durable_stream() {
 }
 
 #[test]
+fn zstd_makes_a_quarter_to_a_sixth_of_the_events() {
+    let found = measured(&format!(
+        "--target felix --payload 1024 --batch 64 --compression ZSTD --broker {}",
+        broker()
+    ));
+    assert!(
+        (4.0..=6.0).contains(&found["compressionRatio"].as_f64().unwrap()),
+        "{found}"
+    );
+    for part in ["publisher", "broker", "subscriber"] {
+        assert!(
+            found[format!("{part}CpuSecondsPerGigabyte")].as_f64() > Some(0.0),
+            "{found}"
+        );
+    }
+    let refused = case("--target relay --compression lz4", SECONDS);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("--compression needs --target felix"));
+}
+
+#[test]
 fn felix_in_a_cluster() {
     for way in ["direct", "passed-on", "direct --copies 3"] {
         measured(&format!(

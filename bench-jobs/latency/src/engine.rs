@@ -3,6 +3,7 @@
 
 pub mod arrivals;
 pub mod audience;
+pub mod events;
 pub mod felix;
 pub mod load;
 pub mod meter;

@@ -18,6 +18,8 @@ pub(super) struct Outcome {
     /// Counters of the lossy proxy between clients and target, if there is one.
     pub(super) path: Option<Counts>,
     pub(super) usage: Usage,
+    /// The uncompressed bytes of all batches divided by their stored bytes, if the case names a codec.
+    pub(super) compression_ratio: Option<f64>,
 }
 
 impl Outcome {
@@ -53,6 +55,16 @@ impl Outcome {
         }
         if case.idle_connections > 0 {
             object["idleConnections"] = case.idle_connections.into();
+        }
+        if let Some(codec) = case.compression {
+            object["compression"] = json!(codec);
+            object["compressionRatio"] = self.compression_ratio.into();
+        }
+        if let Some(clients) = self.usage.clients {
+            let [publishers, subscribers] =
+                clients.map(|used| cpu::seconds_per_gigabyte(used, delivered.window_bytes));
+            object["publisherCpuSecondsPerGigabyte"] = publishers.into();
+            object["subscriberCpuSecondsPerGigabyte"] = subscribers.into();
         }
         if let Some(used) = self.usage.target {
             object["brokerCpuSecondsPerGigabyte"] =

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use felix_latency::engine::events;
 use felix_latency::engine::meter::Window;
 use felix_latency::engine::pace::{Pace, Report, STALL};
 use tokio::net::UdpSocket;
@@ -54,6 +55,10 @@ async fn listen(socket: UdpSocket, pace: Arc<Pace>) {
 pub(crate) async fn subscribers(parent: &mut Parent) -> anyhow::Result<()> {
     let (case, rendezvous): (Case, Rendezvous) = parent.request().await?;
     let subscribers = rendezvous.subscribers(&case).await?;
+    if case.compression.is_some() {
+        // Generating them later would shorten the warm-up.
+        events::text();
+    }
     parent.respond(Ok(()))?;
     let (window, report_to): (Window, SocketAddr) = parent.request().await?;
     let socket = std::net::UdpSocket::bind(("127.0.0.1", 0))?;

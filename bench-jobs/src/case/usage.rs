@@ -9,7 +9,8 @@ use felix_latency::engine::meter::Window;
 /// The child processes of a case. Without any, everything runs in this process.
 #[derive(Default)]
 pub(super) struct Processes {
-    pub(super) clients: Vec<u32>,
+    pub(super) publishers: Vec<u32>,
+    pub(super) subscribers: Vec<u32>,
     pub(super) target: Vec<u32>,
 }
 
@@ -19,6 +20,8 @@ pub(super) struct Usage {
     pub(super) all: Duration,
     /// Of the target alone, if it is a process of its own.
     pub(super) target: Option<Duration>,
+    /// Of the publishers and of the subscribers, if they are processes of their own.
+    pub(super) clients: Option<[Duration; 2]>,
     /// The warning if other programs were busy.
     pub(super) busy: Option<String>,
 }
@@ -29,7 +32,8 @@ impl Processes {
         let read = || {
             anyhow::Ok([
                 cpu::time(),
-                cpu::of_all(&self.clients)?,
+                cpu::of_all(&self.publishers)?,
+                cpu::of_all(&self.subscribers)?,
                 cpu::of_all(&self.target)?,
             ])
         };
@@ -40,13 +44,16 @@ impl Processes {
         sleep_until(window.end_ns).await;
         let end = now_ns();
         let after = read()?;
-        let [own, clients, target] = std::array::from_fn(|index| after[index].saturating_sub(before[index]));
+        let [own, publishers, subscribers, target] =
+            std::array::from_fn(|index| after[index].saturating_sub(before[index]));
+        let clients = publishers + subscribers;
         // Sleeping is not exact, so the time used between the two readings is scaled to the length of the window.
         let share = window.seconds() * 1e9 / end.saturating_sub(begin).max(1) as f64;
-        let has_children = !self.clients.is_empty();
+        let has_children = !self.publishers.is_empty();
         Ok(Usage {
             all: if has_children { clients + target } else { own }.mul_f64(share),
             target: (!self.target.is_empty()).then(|| target.mul_f64(share)),
+            clients: has_children.then(|| [publishers, subscribers].map(|used| used.mul_f64(share))),
             busy: Machine::read().warning_since(machine, own + clients + target),
         })
     }

@@ -12,7 +12,7 @@ use super::{Class, bounded, clients, packet, seconds};
 use crate::host::disk;
 use crate::host::loopback::ETHERNET_MTU;
 use crate::plan::jetstream::JetStreamOptions;
-use crate::plan::stream::Retention;
+use crate::plan::stream::{Codec, Retention};
 use crate::plan::{Case, Pattern, Target, Transport, Way};
 
 /// The fastest of 0, 64, 256 and 1,024 in three rounds at 256 B over TLS, although the differences were within the noise.
@@ -74,6 +74,10 @@ pub struct CaseArgs {
     /// Bytes of a record's value. The first 32 are the verification header.
     #[arg(long, value_name = "BYTES", default_value_t = 256, value_parser = payload)]
     pub payload: usize,
+    /// Felix in layout 2: the stream's codec. The values are then JSON events, of which zstd makes about a fifth, and rates count
+    /// their uncompressed bytes.
+    #[arg(long, value_enum, value_name = "CODEC", ignore_case = true)]
+    pub compression: Option<Codec>,
     /// Records per batch.
     #[arg(long, value_name = "RECORDS", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=65536))]
     pub batch: u64,
@@ -237,6 +241,7 @@ impl CaseArgs {
             jetstream: self.jetstream,
             in_flight_bytes: self.in_flight,
             retention: self.retention,
+            compression: self.compression,
             run: rand::random(),
         }
     }
@@ -293,6 +298,9 @@ impl CaseArgs {
         }
         if self.cluster.is_some() && (self.target != Target::Felix || self.layout != 2) {
             return Err("--cluster needs --target felix and --layout 2".into());
+        }
+        if self.compression.is_some() && (self.target != Target::Felix || self.layout != 2) {
+            return Err("--compression needs --target felix and --layout 2".into());
         }
         if self.cluster == Some(Way::PassedOn) && self.copies > 1 {
             return Err("--copies needs clients that reach each leader: use --cluster direct".into());

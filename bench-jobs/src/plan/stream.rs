@@ -1,7 +1,9 @@
 //! The stream that is created for a measurement: its name, and what it retains.
 
-use clap::Args;
-use felix_broker::{FullStreamSpec, RetentionSpec, SlowSubscriberPolicy, SlowSubscriberSpec, StreamClass};
+use clap::{Args, ValueEnum};
+use felix_broker::{
+    Compression, FullStreamSpec, RetentionSpec, SlowSubscriberPolicy, SlowSubscriberSpec, StreamClass,
+};
 use felix_latency::{Class, WINDOW_BYTES};
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +30,28 @@ pub(crate) const RETAINED_BYTES: u64 = 2 << 30;
 
 /// The same for each of the three replicas of a quorum shard, which share one disk here.
 pub(crate) const RETAINED_BYTES_PER_REPLICA: u64 = 1 << 30;
+
+/// `--compression`: the stream's field of that name.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize, ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum Codec {
+    /// The same records, uncompressed.
+    None,
+    /// zstd at level 1.
+    Zstd,
+    /// LZ4.
+    Lz4,
+}
+
+impl From<Codec> for Compression {
+    fn from(codec: Codec) -> Self {
+        match codec {
+            Codec::None => Self::None,
+            Codec::Zstd => Self::Zstd,
+            Codec::Lz4 => Self::Lz4,
+        }
+    }
+}
 
 /// `--retention-mib`: a small retention that is at work before the measurement begins, so that segments are recycled.
 #[derive(Clone, Copy, Debug, Default, Args, Deserialize, Serialize)]

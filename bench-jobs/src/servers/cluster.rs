@@ -10,7 +10,7 @@ use felix_broker::FullStreamSpec;
 use serde::de::DeserializeOwned;
 
 use super::felix::BrokerProcess;
-use crate::plan::stream::{stream_of, stream_spec};
+use crate::plan::stream::stream_of;
 use crate::plan::{Case, Way};
 use crate::servers::access::Access;
 
@@ -91,7 +91,7 @@ impl Cluster {
 
     /// Creates the streams of a case. Clients begin at another broker than the first stream's leader if they are to take a `way`.
     pub(crate) async fn prepare_case(&self, case: &Case, way: Option<Way>) -> anyhow::Result<Access> {
-        let spec = stream_spec(case.class);
+        let spec = case.stream_spec();
         let leader = self.create_stream(&stream_of(0), &spec).await?;
         let mut leaders = BTreeSet::from([leader.pid()]);
         for copy in 1..case.copies {
@@ -120,6 +120,10 @@ impl Cluster {
             ca: self.all_cas.clone(),
             ..broker.access()
         }
+    }
+
+    pub(crate) fn brokers(&self) -> &[BrokerProcess] {
+        &self.brokers
     }
 
     pub(crate) fn pids(&self) -> Vec<u32> {

@@ -95,13 +95,18 @@ impl BrokerProcess {
         self.server.pid()
     }
 
-    /// The value of one of its counters that have no labels.
-    pub(crate) async fn counter(&self, name: &str) -> anyhow::Result<u64> {
+    async fn metrics(&self) -> anyhow::Result<String> {
         let request = Request::get("/metrics")
             .header("host", "localhost")
             .body(Full::default())?;
         let (status, text) = exchange(TcpStream::connect(self.listening.metrics).await?, request).await?;
         ensure!(status.is_success(), "{status}: {text}");
+        Ok(text)
+    }
+
+    /// The value of one of its counters that have no labels.
+    pub(crate) async fn counter(&self, name: &str) -> anyhow::Result<u64> {
+        let text = self.metrics().await?;
         let value = text
             .lines()
             .find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
@@ -130,13 +135,11 @@ pub(crate) async fn start(
     more: &[String],
     case: &Case,
     directory: &Path,
-) -> anyhow::Result<(Server, Access)> {
+) -> anyhow::Result<BrokerProcess> {
     let broker = BrokerProcess::start_at(program, ip, more, &directory.join("data")).await?;
     for copy in 0..case.copies {
         let stream = stream_of(copy);
-        broker
-            .create_stream(&stream, &case.retention.spec(case.class))
-            .await?;
+        broker.create_stream(&stream, &case.stream_spec()).await?;
         if let records @ 1.. = case.retention.filling(FILLING.value_bytes) {
             let client = broker.access().client(case.transport).connect().await?;
             fill(client.publisher(&stream).open().await?, records).await?;
@@ -148,8 +151,28 @@ pub(crate) async fn start(
             .create_stream(IDLE_STREAM, &FullStreamSpec::default())
             .await?;
     }
-    let access = broker.access();
-    Ok((broker.server, access))
+    Ok(broker)
+}
+
+/// The uncompressed bytes that were published to these brokers, divided by the bytes that they stored.
+pub(crate) async fn compression_ratio(brokers: &[BrokerProcess]) -> anyhow::Result<f64> {
+    let mut plain = 0.0;
+    let mut stored = 0.0;
+    for broker in brokers {
+        let metrics = broker.metrics().await?;
+        plain += sum_of(&metrics, "felix_stream_published_plain_bytes_total");
+        stored += sum_of(&metrics, "felix_stream_published_bytes_total");
+    }
+    Ok(plain / stored)
+}
+
+/// The sum of a metric over all its labels.
+fn sum_of(metrics: &str, name: &str) -> f64 {
+    let value = |line: &str| {
+        let (_, value) = line.strip_prefix(name)?.strip_prefix('{')?.rsplit_once(' ')?;
+        value.parse::<f64>().ok()
+    };
+    metrics.lines().filter_map(value).sum()
 }
 
 fn broker_arguments(ip: IpAddr, data: &Path, more: &[String]) -> Vec<String> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 
-use super::payload::{HEADER_BYTES, Pattern};
+use super::payload::{Content, HEADER_BYTES, Pattern};
 use crate::clock::now_ns;
 use crate::pods::Place;
 
@@ -25,6 +25,8 @@ pub struct Load {
     pub run: u32,
     /// Bytes of a value.
     pub value_bytes: usize,
+    /// What the values hold.
+    pub content: Content,
     /// Records per batch.
     pub batch: u64,
     /// Number of publishing tasks, in all pods.
@@ -50,6 +52,7 @@ impl Load {
             } else {
                 payload
             },
+            content: Content::Random,
             batch: 1,
             publishers: 1,
             place: Place::ALONE,
@@ -67,7 +70,10 @@ impl Load {
 
     /// Generates the pattern of the values. That takes time, so call it before measuring.
     pub fn pattern(&self) -> Arc<Pattern> {
-        Pattern::new(self.run, self.value_bytes, self.publishers)
+        match self.content {
+            Content::Random => Pattern::new(self.run, self.value_bytes, self.publishers),
+            Content::Events => Pattern::of_events(self.run, self.value_bytes, self.publishers),
+        }
     }
 }
 

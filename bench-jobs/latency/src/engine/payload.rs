@@ -13,12 +13,15 @@
 //! All fields are little-endian. The header is part of the value: a payload of 256 bytes is 32 bytes of header and 224 of the pattern,
 //! and a payload of 0 is the header alone. The pattern is pseudo-random, seeded by the run id, and differs between consecutive values.
 //! So a subscriber knows every byte in advance and compares it, which finds what a checksum would find at a fraction of the cost.
+//! Where compression is measured, the pattern is a piece of the [`events`](super::events) instead.
 
 use std::sync::Arc;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use twox_hash::XxHash3_64;
+
+use super::events::Bodies;
 
 /// Bytes of the header, and so the least length of a value.
 pub const HEADER_BYTES: usize = 32;
@@ -59,8 +62,16 @@ pub enum BadPayload {
     Message,
 }
 
+/// What follows the header of a value.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Content {
+    /// Random bytes. They repeat within a batch, so they say nothing about a codec.
+    Random,
+    /// JSON, which compresses as real events do.
+    Events,
+}
+
 /// The expected bytes of a run's values, apart from their headers.
-#[derive(Debug)]
 pub struct Pattern {
     run: u32,
     length: usize,
@@ -68,16 +79,19 @@ pub struct Pattern {
     mask: u64,
     /// The values, concatenated. The bytes at the positions of their headers are unused.
     values: Vec<u8>,
+    /// Events are too many to be cloned for each publisher. With them, `values` is the room for one value.
+    events: Option<Bodies>,
 }
 
 /// Produces the values of one publisher. Each overwrites the header of an earlier value with the same pattern, so nothing is copied
-/// before it is sent, as in a program that already has its values.
+/// before it is sent, as in a program that already has its values. Only events are copied once.
 pub struct Values {
     run: u32,
     publisher: u32,
     length: usize,
     mask: u64,
     values: Vec<u8>,
+    events: Option<Bodies>,
 }
 
 impl Pattern {
@@ -93,6 +107,18 @@ impl Pattern {
             length,
             mask: patterns as u64 - 1,
             values,
+            events: None,
+        })
+    }
+
+    /// The same with [`Content::Events`].
+    pub fn of_events(run: u32, length: usize, publishers: usize) -> Arc<Self> {
+        Arc::new(Self {
+            run,
+            length,
+            mask: 0,
+            values: vec![0; length],
+            events: Some(Bodies::new(length - HEADER_BYTES, publishers)),
         })
     }
 
@@ -104,6 +130,7 @@ impl Pattern {
             length: self.length,
             mask: self.mask,
             values: self.values.clone(),
+            events: self.events,
         }
     }
 
@@ -129,8 +156,11 @@ impl Pattern {
         if stamp.run != self.run {
             return Err(BadPayload::Foreign);
         }
-        let place = place(self.mask, self.length, stamp.sequence);
-        if self.values.get(place).map(|known| &known[HEADER_BYTES..]) == Some(body) {
+        let expected = match &self.events {
+            Some(events) => events.of(stamp.publisher, stamp.sequence),
+            None => &self.values[place(self.mask, self.length, stamp.sequence)][HEADER_BYTES..],
+        };
+        if body == expected {
             Ok(stamp)
         } else {
             Err(BadPayload::Damaged)
@@ -144,6 +174,9 @@ impl Values {
     pub fn write(&mut self, sequence: u64, intended_ns: u64) -> &[u8] {
         let place = place(self.mask, self.length, sequence);
         let value = &mut self.values[place];
+        if let Some(events) = &self.events {
+            value[HEADER_BYTES..].copy_from_slice(events.of(self.publisher, sequence));
+        }
         value[4..8].copy_from_slice(&self.run.to_le_bytes());
         value[8..12].copy_from_slice(&self.publisher.to_le_bytes());
         value[12..16].fill(0);
@@ -182,6 +215,10 @@ fn u64_at(header: &[u8; HEADER_BYTES], at: usize) -> u64 {
 mod tests {
     use super::*;
 
+    type Kind = fn(u32, usize, usize) -> Arc<Pattern>;
+
+    const KINDS: [Kind; 2] = [Pattern::new, Pattern::of_events];
+
     const SEQUENCE: u64 = 1 << 40;
 
     const STAMP: Stamp = Stamp {
@@ -194,19 +231,24 @@ mod tests {
     #[test]
     fn a_stamp_survives_at_every_length() {
         for length in [HEADER_BYTES, HEADER_BYTES + 1, 256, 4096, (1 << 20) - 1024] {
-            for publishers in [1, 64] {
-                let mut values = Pattern::new(7, length, publishers).values(3);
+            for (pattern, publishers) in KINDS.into_iter().flat_map(|kind| [(kind, 1), (kind, 64)]) {
+                let mut values = pattern(7, length, publishers).values(3);
                 let value = values.write(SEQUENCE, STAMP.intended_ns);
                 assert_eq!(value.len(), length);
                 // Another process generates the same pattern by itself.
-                assert_eq!(Pattern::new(7, length, publishers).read(value), Ok(STAMP));
+                assert_eq!(pattern(7, length, publishers).read(value), Ok(STAMP));
             }
         }
     }
 
     #[test]
     fn any_changed_byte_and_any_other_length_is_found() {
-        let pattern = Pattern::new(7, 100, 1);
+        for kind in KINDS {
+            finds_changes(&kind(7, 100, 1));
+        }
+    }
+
+    fn finds_changes(pattern: &Pattern) {
         let mut value = pattern.values(3).write(SEQUENCE, 5).to_vec();
         for at in 0..value.len() {
             value[at] ^= 1;
