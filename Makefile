@@ -45,7 +45,7 @@ e2e: ## the tests on a real Kubernetes (needs root for dev/kube)
 bench: ## compares Felix with NATS and with plain relays, more than an hour on a quiet machine (ARGS=--short takes 15 minutes)
 	@dev/measure/bench $(ARGS)
 
-figures: ## measures, and writes the manual's pages of figures in 45 quiet minutes (ARGS=--short takes 20)
+figures: ## measures, and writes the manual's pages of figures in 50 quiet minutes (ARGS=--short takes 23)
 	@dev/measure/figures $(ARGS)
 
 kube-up: ## a real Kubernetes of three nodes on this machine (NODES=0..3)

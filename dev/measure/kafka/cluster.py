@@ -50,8 +50,9 @@ class Tools:
 class Cluster:
     """It listens at `port` and the three that follow. If it `is_synced`, it has TLS and syncs before each ack."""
 
-    def __init__(self, tools: Tools, folder: Path, port: int, is_synced: bool) -> None:
+    def __init__(self, tools: Tools, folder: Path, port: int, is_synced: bool, events: Path) -> None:
         self._tools, self._folder, self._port, self._is_synced = tools, folder, port, is_synced
+        self._events = events
         self._brokers: list[subprocess.Popen[str]] = []
 
     def start(self, cleanup: ExitStack) -> None:
@@ -101,7 +102,7 @@ class Cluster:
 
     def _client(self, brokers: int) -> Client:
         ca, pids = self._folder / "ca.crt" if self._is_synced else None, [broker.pid for broker in self._brokers[:brokers]]
-        return Client(self._tools.client, self._address(1), f"replicas-{brokers}", ca, pids)
+        return Client(self._tools.client, self._address(1), f"replicas-{brokers}", ca, pids, self._events)
 
     def _address(self, number: int) -> str:
         """Number 0 is the controller's."""

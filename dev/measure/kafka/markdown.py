@@ -2,6 +2,7 @@
 
 from itertools import product
 
+import compressed
 from plan import BROKERS, LOADS
 from results import (
     BASELINE,
@@ -22,6 +23,7 @@ RATE: Figure = "megabytes_per_second"
 CPU: Figure = "cpu_seconds_per_gigabyte"
 ACK: Figure = "ack_p50_microseconds"
 KAFKAS = (KAFKA_SYNCED, KAFKA_DEFAULT)
+UNCOMPRESSED = (FELIX, FELIX_UDP, FELIX_LISTENER, BASELINE, *KAFKAS)
 TITLES: dict[Figure, str] = {RATE: "MB/s", ACK: "ack, µs", "ack_p99_microseconds": "ack p99, µs", CPU: "brokers' CPU, s/GB"}
 
 # The ratios for each number of brokers: the side of Felix, the figure and the label.
@@ -45,6 +47,7 @@ def report(results: Results) -> str:
         *([ratios_table(results)] if results.has(FELIX) else []),
         *(f"{sentence} The target is 1.5×." for sentence in listener_sentence(results)),
         *([targets_table(results)] if setup.baseline else []),
+        *compression_tables(results),
         jit_table(results),
         bullets(results.notes + warnings(results)),
     )
@@ -85,7 +88,7 @@ def ratios_table(results: Results) -> str:
 def figures_table(results: Results, brokers: int) -> str:
     rows = [
         [side, *(spread_text(Spread.of(list(results.series(side, brokers, figure).values()))) for figure in TITLES)]
-        for side in sorted({run.side for run in results.runs})
+        for side in sorted({run.side for run in results.runs if run.side in UNCOMPRESSED})
     ]
     return table([brokers_text(brokers).capitalize(), *TITLES.values()], rows)
 
@@ -117,9 +120,27 @@ def targets_table(results: Results) -> str:
     return table(["", "Baseline", "Felix", "Target"], rows)
 
 
+def compression_tables(results: Results) -> list[str]:
+    if not (sides := compressed.sides(results)):
+        return []
+    targets = [[target.name, ratio_text(target.measured), target.bound] for target in compressed.targets(results)]
+    tables = [table(["With compression", "Measured", "Target"], targets)]
+    for brokers in BROKERS:
+        rows = [
+            [
+                side,
+                *(spread_text(Spread.of(list(results.series(side, brokers, figure).values()))) for figure in compressed.COLUMNS),
+            ]
+            for side in sides
+        ]
+        tables.append(table([brokers_text(brokers).capitalize(), *compressed.COLUMNS.values()], rows))
+    return tables
+
+
 def jit_table(results: Results) -> str:
     rows = []
-    for side, brokers, load in product(KAFKAS, BROKERS, LOADS):
+    kafkas = [compressed.with_codec(kafka, codec) for kafka in KAFKAS for codec in compressed.codecs_of(kafka)]
+    for side, brokers, load in product(kafkas, BROKERS, LOADS):
         if not (samples := results.samples(side, brokers, load).values()):
             continue
         percents = [100 * sample.jit_share for sample in samples if sample.jit_share is not None]

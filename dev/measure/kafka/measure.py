@@ -18,8 +18,23 @@ from tempfile import TemporaryDirectory
 
 import markdown
 from cluster import Cluster, Tools
+from compressed import CODECS, codecs_of, with_codec
 from go_client import Window
-from plan import BROKERS, FORMS, WARM_UP_CYCLE, WAYS, Form, Times, Way, best_way, first_warm, is_warm, listener_form
+from plan import (
+    BROKERS,
+    CODEC_WARM_UP_SECONDS,
+    FORMS,
+    LOADS,
+    WARM_UP_CYCLE,
+    WAYS,
+    Form,
+    Times,
+    Way,
+    best_way,
+    first_warm,
+    is_warm,
+    listener_form,
+)
 from processes import RunError, output_of
 from results import (
     BASELINE,
@@ -99,24 +114,26 @@ def warm_up(name: str, cluster: Cluster, form: Form) -> str:
     while not shares or (not is_warm(shares) and elapsed() < form.warm_up_limit):
         way = WAYS[len(shares) % len(WAYS)]
         windows = [cluster.run(brokers, load, Times(0, seconds), way) for brokers, load, seconds in WARM_UP_CYCLE]
+        codec = CODECS[name][len(shares) % len(CODECS[name])]
+        windows.append(cluster.run(3, "throughput", Times(0, CODEC_WARM_UP_SECONDS), replace(way, codec=codec)))
         shares.append(sum(window.jit_seconds for window in windows) / sum(window.cpu_seconds for window in windows))
         say(f"{name}: the JIT has {shares[-1]:.0%} of the processor time")
     cluster.end_warm_up()
     return f"{name}: after {elapsed():.0f} s of warming up, the JIT had {shares[-1]:.1%} of the processor time."
 
 
-def choose_way(name: str, run: Callable[[Times, Way], Window], form: Form, data: Path) -> tuple[Way, str]:
+def choose_way(name: str, codec: str, run: Callable[[Times, Way], Window], form: Form, data: Path) -> tuple[Way, str]:
     """Returns the fastest, and a note."""
     rates: dict[Way, list[float]] = {way: [] for way in WAYS}
     for way in WAYS * form.tries:
         settle(data)
-        window = run(form.try_times, way)
+        window = run(form.try_times, replace(way, codec=codec))
         rates[way].append(window.delivered_bytes / window.seconds / 1e6)
     best = best_way(rates)
     tried = "; ".join(f"{way.batch_bytes >> 10} KiB: {', '.join(f'{rate:.0f}' for rate in rates[way])}" for way in WAYS)
     note = f"{name}: batches of {best.batch_bytes >> 10} KiB, {best.in_flight_bytes >> 20} MiB in flight (MB/s with {tried})."
     say(note)
-    return best, note
+    return replace(best, codec=codec), note
 
 
 def kafka_sides(clusters: dict[str, Cluster], form: Form, data: Path, cleanup: ExitStack) -> tuple[list[Side], list[str]]:
@@ -129,30 +146,38 @@ def kafka_sides(clusters: dict[str, Cluster], form: Form, data: Path, cleanup: E
     notes = list(threads.map(lambda name: warm_up(name, clusters[name], form), clusters))
     sides: list[Side] = []
     for name, cluster in clusters.items():
-        ways = {}
-        for brokers in BROKERS:
-            run = partial(cluster.run, brokers, "throughput")
-            ways[brokers], note = choose_way(f"{name}, {brokers_text(brokers)}", run, form, data)
-            notes.append(note)
-        sides.append(KafkaSide(name, cluster, ways))
+        for codec in codecs_of(name):
+            side, ways = with_codec(name, codec), {}
+            for brokers in BROKERS:
+                run = partial(cluster.run, brokers, "throughput")
+                ways[brokers], note = choose_way(f"{side}, {brokers_text(brokers)}", codec, run, form, data)
+                notes.append(note)
+            sides.append(KafkaSide(side, cluster, ways, LOADS if codec == "none" else ("throughput",)))
     return sides, notes
 
 
-def listener_side(listener: Listener, form: Form) -> tuple[Side, list[str]]:
+def listener_sides(listener: Listener, form: Form) -> tuple[list[Side], list[str]]:
     """Its client gets the same choice as against Kafka."""
-    ways, notes = {}, []
-    for brokers in BROKERS:
-        with listener.started(brokers) as client:
-            name = f"{FELIX_LISTENER}, {brokers_text(brokers)}"
-            ways[brokers], note = choose_way(name, partial(client.run, "throughput"), form, listener.data)
-            notes.append(note)
-    return ListenerSide(FELIX_LISTENER, listener, ways), notes
+    sides: list[Side] = []
+    notes = []
+    for codec in codecs_of(FELIX_LISTENER):
+        side, ways = with_codec(FELIX_LISTENER, codec), {}
+        for brokers in BROKERS:
+            with listener.started(brokers, codec) as client:
+                run = partial(client.run, "throughput")
+                ways[brokers], note = choose_way(f"{side}, {brokers_text(brokers)}", codec, run, form, listener.data)
+                notes.append(note)
+        sides.append(ListenerSide(side, listener, ways))
+    return sides, notes
 
 
 def felix_sides(options: argparse.Namespace, data: Path) -> list[Side]:
     sides: list[Side] = [
         FelixSide(FELIX, options.programs, "tcp", data),
         FelixSide(FELIX_UDP, options.programs, "udp", data, loads=("throughput",)),
+    ]
+    sides += [
+        FelixSide(with_codec(FELIX, codec), options.programs, "tcp", data, ("throughput",), codec) for codec in CODECS[FELIX]
     ]
     if options.baseline:
         sides.append(FelixSide(BASELINE, options.baseline, "tcp", data))
@@ -188,14 +213,16 @@ def measure(options: argparse.Namespace) -> Results:
     setup = setup_of(options, tools)
     with TemporaryDirectory(prefix="felix-kafka-", dir=options.data_dir) as folder, ExitStack() as cleanup:
         data = Path(folder).resolve()
-        clusters = {KAFKA_SYNCED: Cluster(tools, data / "synced", 9100, is_synced=True)}
+        events = data / "events.json"
+        events.write_text(output_of([options.programs / "felix-bench", "events"]))
+        clusters = {KAFKA_SYNCED: Cluster(tools, data / "synced", 9100, is_synced=True, events=events)}
         sides: list[Side] = []
         if not options.only_listener:
-            clusters[KAFKA_DEFAULT] = Cluster(tools, data / "default", 9200, is_synced=False)
+            clusters[KAFKA_DEFAULT] = Cluster(tools, data / "default", 9200, is_synced=False, events=events)
             sides = felix_sides(options, data)
         kafkas, notes = kafka_sides(clusters, form, data, cleanup)
-        listener, more_notes = listener_side(Listener(options.programs, tools.client, data), form)
-        return Results(setup, notes + more_notes, list(take_turns([*sides, listener, *kafkas], form, data)))
+        listeners, more_notes = listener_sides(Listener(options.programs, tools.client, data, events), form)
+        return Results(setup, notes + more_notes, list(take_turns([*sides, *listeners, *kafkas], form, data)))
 
 
 def main() -> int:

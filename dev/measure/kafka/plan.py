@@ -52,6 +52,7 @@ class Way:
 
     batch_bytes: int
     in_flight_bytes: int
+    codec: str = "none"
 
 
 WAYS = (Way(256 << 10, 8 << 20), Way(1 << 20, 8 << 20), Way(4 << 20, 32 << 20))
@@ -65,6 +66,8 @@ WARM_UP_CYCLE: tuple[tuple[int, Load, float], ...] = (
     (1, "latency", 1),
     (3, "latency", 5),
 )
+# Each cycle ends with this many seconds of a codec, since a broker unpacks each batch to check it.
+CODEC_WARM_UP_SECONDS = 0.5
 
 
 def is_warm(jit_shares: list[float]) -> bool:

@@ -3,17 +3,26 @@
 import json
 import statistics
 from dataclasses import asdict, dataclass, field
-from typing import Literal
+from typing import Literal, get_args
 
 Load = Literal["throughput", "latency"]
-Figure = Literal["megabytes_per_second", "cpu_seconds_per_gigabyte", "ack_p50_microseconds", "ack_p99_microseconds"]
+Figure = Literal[
+    "megabytes_per_second",
+    # Of the brokers.
+    "cpu_seconds_per_gigabyte",
+    # Kafka's producer and consumer are one process, so only Felix's clients have the first two.
+    "publisher_cpu_seconds_per_gigabyte",
+    "subscriber_cpu_seconds_per_gigabyte",
+    "clients_cpu_seconds_per_gigabyte",
+    "all_cpu_seconds_per_gigabyte",
+    # Of the uncompressed bytes, in runs with a codec.
+    "stored_percent",
+    "fetched_percent",
+    "ack_p50_microseconds",
+    "ack_p99_microseconds",
+]
 
-LOAD_OF: dict[Figure, Load] = {
-    "megabytes_per_second": "throughput",
-    "cpu_seconds_per_gigabyte": "throughput",
-    "ack_p50_microseconds": "latency",
-    "ack_p99_microseconds": "latency",
-}
+LOAD_OF: dict[Figure, Load] = {figure: "latency" if figure.startswith("ack_") else "throughput" for figure in get_args(Figure)}
 
 FELIX = "Felix over TCP"
 FELIX_UDP = "Felix over UDP"
@@ -99,9 +108,9 @@ class Results:
         return {run.round: run.sample for run in self.runs if (run.side, run.brokers, run.load) == (side, brokers, load)}
 
     def series(self, side: str, brokers: int, figure: Figure) -> dict[int, float]:
-        """A figure by round, without failed and cold runs."""
+        """A figure by round, without failed and cold runs, and those that lack it."""
         samples = self.samples(side, brokers, LOAD_OF[figure]).items()
-        return {n: s.figures[figure] for n, s in samples if s.failure is None and (self.is_trial() or not s.is_cold())}
+        return {n: s.figures[figure] for n, s in samples if figure in s.figures and (self.is_trial() or not s.is_cold())}
 
     def refusals(self) -> list[str]:
         """Why some of these results must not be published."""

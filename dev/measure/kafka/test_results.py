@@ -3,7 +3,9 @@
 from dataclasses import replace
 from itertools import product
 
+import compressed
 import markdown
+from go_client import Window
 from plan import BROKERS, FORMS, LOADS, WAYS, best_way, first_warm, is_warm
 from results import (
     BASELINE,
@@ -19,7 +21,7 @@ from results import (
     Spread,
     ratio,
 )
-from sides import latency_figures, throughput_figures
+from sides import figures_of, latency_figures, throughput_figures
 
 # MB/s, seconds for a GB, and µs to an ack; with one broker and with three.
 FIGURES = {
@@ -29,13 +31,24 @@ FIGURES = {
     KAFKA_SYNCED: {1: (150, 4, 900), 3: (50, 18, 2500)},
     KAFKA_DEFAULT: {1: (400, 4, 250), 3: (125, 8, 1000)},
 }
+WITH_CODECS = FIGURES | {
+    f"{FELIX}, lz4": {1: (450, 2, 0), 3: (270, 3, 0)},
+    f"{FELIX}, zstd": {1: (310, 2, 0), 3: (330, 3, 0)},
+    f"{FELIX_LISTENER}, zstd": {1: (200, 3, 0), 3: (180, 4, 0)},
+    f"{KAFKA_DEFAULT}, snappy": {1: (350, 3, 0), 3: (220, 4, 0)},
+    f"{KAFKA_DEFAULT}, zstd": {1: (190, 3, 0), 3: (200, 4, 0)},
+}
+# Stored and fetched.
+PERCENTS = {f"{FELIX_LISTENER}, zstd": (22, 21), f"{KAFKA_DEFAULT}, zstd": (20, 20)}
 
 
 def made_up(figures: dict[str, dict[int, tuple[int, int, int]]] = FIGURES) -> Results:
     runs = []
     for number, side, brokers, load in product(range(5), figures, BROKERS, LOADS):
         rate, cpu, ack = figures[side][brokers]
-        measured = throughput_figures(rate * 1e6, cpu) if load == "throughput" else latency_figures(ack * 1000, ack * 3000)
+        measured = throughput_figures(rate * 1e6, cpu, 2) if load == "throughput" else latency_figures(ack * 1000, ack * 3000)
+        if load == "throughput" and side in PERCENTS:
+            measured["stored_percent"], measured["fetched_percent"] = PERCENTS[side]
         runs.append(Run(side, brokers, load, number, Sample(measured, 0.01 if side.startswith("Kafka") else None)))
     setup = Setup("default", 5, "0.4.0 (0123456789ab)", "0.3.0 (ba9876543210)", "4.4.0", "openjdk 25", "2 cores")
     return Results(setup, ["a note"], runs)
@@ -120,6 +133,27 @@ def test_a_baseline_adds_the_targets() -> None:
     assert medians == [["5.00", "3.00"], ["1.00", "1.50"], ["2.00", "3.00"], ["0.80", "1.20"], ["0.70", "0.75"], ["1.00", "0.80"]]
     assert "| Target |" in markdown.report(results)
     assert "| Target |" not in markdown.report(replace(results, setup=replace(results.setup, baseline=None)))
+
+
+def test_each_side_gets_its_fastest_codec_for_each_number_of_brokers() -> None:
+    targets = compressed.targets(made_up(WITH_CODECS))
+    assert [round(target.measured.median, 3) for target in targets] == [1.1, 1.05, 2.2, 1.125, 1.5, 0.9, 1, 0.667]
+    assert "(codec: lz4), divided by Kafka with default settings (codec: none); one broker" in targets[3].name
+    assert "(codec: zstd), divided by Kafka with default settings (codec: snappy); three brokers" in targets[4].name
+
+
+def test_only_results_with_codecs_have_their_tables() -> None:
+    row = "| Felix over TCP, lz4 | 270 (270–270) | – | – | 2.00 (2.00–2.00) | 3.00 (3.00–3.00) | – |"
+    assert row in markdown.report(made_up(WITH_CODECS))
+    assert "With compression" not in markdown.report(made_up())
+
+
+def test_a_run_in_which_the_log_shrinks_has_no_stored_size() -> None:
+    seen = Window(1, 1000, 1, 1, 0, 0, 0, sent_bytes=2000, log_growth_bytes=400, fetched_bytes=500)
+    assert figures_of(seen, "throughput")["stored_percent"] == 20
+    shrunk = figures_of(replace(seen, log_growth_bytes=-1), "throughput")
+    assert "stored_percent" not in shrunk
+    assert shrunk["fetched_percent"] == 25
 
 
 def test_one_quiet_cycle_does_not_end_the_warm_up() -> None:

@@ -3,15 +3,16 @@
 from collections.abc import Iterable
 from dataclasses import replace
 
+import compressed
 import disk
 import matrix
 import sweeps
 from comparisons import Comparison, has_busy_warning
 from measured import ARCHIVE, Measured, cell
 from method import NOT_MEASURED, machine
-from plan import FORMS
-from results import Results
-from text import amount, bullets, capitalized, listed, paragraphs, quoted, ratio_text, span, table
+from plan import BROKERS, FORMS
+from results import Results, Spread, brokers_text
+from text import amount, bullets, capitalized, digits, listed, paragraphs, quoted, ratio_text, span, table
 
 UDP = "layout2/1to1-1024/nats"
 TCP = "layout2/1to1-1024/nats/tcp"
@@ -104,6 +105,7 @@ settings, and its best result counts. A rate such as 1,000/s counts records.""",
         *(section(measured, name) for name in SECTIONS),
         "## Kafka",
         kafka(measured),
+        compression(measured),
         "## The method",
         method(measured),
     )
@@ -229,6 +231,31 @@ s. Its range is in brackets.""",
         kafka_doubts(results),
         comparison_table(one for one in measured.comparisons if one.section == "kafka"),
         paragraphs("These runs are not valid, so their rows are missing:", bullets(map(quoted, refusals))) if refusals else "",
+    )
+
+
+def compression(measured: Measured) -> str:
+    results = measured.kafka
+    if not results or not (sides := compressed.sides(results)):
+        return ""
+
+    def medians(side: str, brokers: int) -> list[str]:
+        spreads = [Spread.of(list(results.series(side, brokers, figure).values())) for figure in compressed.COLUMNS]
+        return [digits(spread.median) if spread else "" for spread in spreads]
+
+    targets = [[capitalized(one.name), ratio_text(one.measured), one.bound] for one in compressed.targets(results)]
+    columns = [f"{name}:" for name in compressed.COLUMNS.values()]
+    return paragraphs(
+        "## Compression",
+        """These runs took turns with those above. With a codec, the records are [JSON events](measurements.md#compression), and
+rates count their uncompressed bytes.""",
+        table(["", "Ratio:", "Target:"], targets),
+        """The next tables have the median rate, the processor time for a GB, and the share of the bytes that is stored. Kafka's
+producer and consumer run in one process, so only their sum is known.""",
+        *(
+            table([capitalized(brokers_text(brokers)), *columns], [[side, *medians(side, brokers)] for side in sides])
+            for brokers in BROKERS
+        ),
     )
 
 

@@ -14,7 +14,7 @@ from comparisons import Comparison, Line, of_disk, of_kafka
 from measured import Measured, Row, read
 from method import trials
 from results import FELIX, KAFKA_SYNCED, Spread
-from test_results import COLD, made_up, with_sample
+from test_results import COLD, WITH_CODECS, made_up, with_sample
 from text import NO_BREAK, amount, factor
 
 CHECKOUT = Path(__file__).parents[3]
@@ -91,6 +91,13 @@ def test_a_cold_kafka_loses_only_the_rows_that_it_spoils() -> None:
     cold = with_sample(KAFKA_SYNCED, {0, 1, 4}, COLD)
     assert {one.name for one in of_kafka(made_up())} - {one.name for one in of_kafka(cold)} == {"kafka/synced/3/ack"}
     assert "three brokers, latency: cold in 3 of 5 runs`" in overview.kafka(Measured(SETUP, kafka=cold))
+
+
+def test_compression_has_a_section_only_if_it_was_measured() -> None:
+    section = plain(overview.compression(Measured(SETUP, kafka=made_up(WITH_CODECS))))
+    assert "| Throughput with zstd, divided by that without; three brokers | 2.20 (2.20–2.20) | ≥ 2 |" in section
+    assert "| Kafka with default settings, zstd | 200 |  |  | 2.00 | 4.00 | 20.0 |" in section
+    assert overview.compression(Measured(SETUP, kafka=made_up())) == ""
 
 
 def test_three_replicas_count_against_three_writers() -> None:

@@ -55,26 +55,27 @@ func newClient(o options, more ...kgo.Opt) *kgo.Client {
 	return client
 }
 
-// newProducer is idempotent and has acks=all, as Kafka's own producer has by default. Random values cannot be compressed.
+// newProducer is idempotent and has acks=all, as Kafka's own producer has by default.
 func newProducer(o options, linger time.Duration) *kgo.Client {
 	return newClient(o,
 		kgo.DefaultProduceTopic(o.topic),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.RequiredAcks(kgo.AllISRAcks()),
-		kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.ProducerBatchCompression(codecs[o.codec]),
 		kgo.ProducerLinger(linger),
 		kgo.ProducerBatchMaxBytes(int32(o.batchBytes)),
 		kgo.MaxBufferedRecords(1<<20),
 	)
 }
 
-func newConsumer(o options, from int64) *kgo.Client {
+func newConsumer(o options, from int64, read *readCounter) *kgo.Client {
 	const batchHeaderRoom = 4096
 	return newClient(o,
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{o.topic: {0: kgo.NewOffset().At(from)}}),
 		kgo.FetchMaxPartitionBytes(int32(max(o.batchBytes, 1<<20)+batchHeaderRoom)),
 		kgo.FetchMaxWait(500*time.Millisecond),
-		kgo.WithPools(&recordPool{}),
+		kgo.WithPools(&recordPool{}, &bufferPool{}),
+		kgo.WithHooks(read),
 	)
 }
 

@@ -23,6 +23,8 @@ type options struct {
 	replicas   int
 	fsync      bool
 	payload    int
+	codec      string
+	events     string
 	batchBytes int
 	inFlight   int
 	warmup     time.Duration
@@ -40,6 +42,8 @@ func readOptions() options {
 	flag.IntVar(&o.replicas, "replicas", 1, "the replicas, which must all be in sync")
 	flag.BoolVar(&o.fsync, "fsync", false, "create: sync before each ack")
 	flag.IntVar(&o.payload, "payload", 1024, "bytes of a record, with its key")
+	flag.StringVar(&o.codec, "codec", "none", "none, lz4, snappy or zstd")
+	flag.StringVar(&o.events, "events", "", "with a codec: the file that is cut into the values")
 	flag.IntVar(&o.batchBytes, "batch-bytes", 1<<20, "batch.size")
 	flag.IntVar(&o.inFlight, "in-flight", 8<<20, "bytes that the producer may be ahead of its acks and of the consumer")
 	flag.DurationVar(&o.warmup, "warmup", 0, "the time before the window")
@@ -47,6 +51,9 @@ func readOptions() options {
 	flag.Func("broker", "the id of a process whose processor time is measured; may be repeated", appendTo(&o.brokers))
 	flag.Func("jit", "the id of a compiler thread of these processes; may be repeated", appendTo(&o.jit))
 	flag.Parse()
+	if _, ok := codecs[o.codec]; !ok {
+		must(fmt.Errorf("-codec is none, lz4, snappy or zstd, not %q", o.codec))
+	}
 	return o
 }
 

@@ -5,9 +5,9 @@ package main
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
 	"encoding/binary"
 	"fmt"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -30,15 +30,20 @@ type outcome struct {
 	Seconds          float64 `json:"seconds"`
 	DeliveredBytes   uint64  `json:"deliveredBytes"`
 	BrokerCPUSeconds float64 `json:"brokerCpuSeconds"`
+	ClientCPUSeconds float64 `json:"clientCpuSeconds"`
 	JITSeconds       float64 `json:"jitSeconds"`
 	AckP50           int64   `json:"ackP50Nanoseconds"`
 	AckP99           int64   `json:"ackP99Nanoseconds"`
+	// These are of the whole run, and only of one with a codec.
+	SentBytes    uint64 `json:"sentBytes"`
+	LogGrowth    int64  `json:"logGrowthBytes"`
+	FetchedBytes int64  `json:"fetchedBytes"`
 }
 
 // run is what producer and consumer share.
 type run struct {
 	id         uint64
-	values     [16][]byte
+	values     [][]byte
 	oneByOne   bool
 	inFlight   uint64 // records
 	begin, end time.Time
@@ -49,22 +54,23 @@ type run struct {
 }
 
 func newRun(o options) *run {
-	r := &run{
+	return &run{
 		id:       uint64(time.Now().UnixNano()),
+		values:   newValues(o),
 		oneByOne: o.mode == "latency",
 		inFlight: uint64(o.inFlight / o.payload),
 		progress: make(chan struct{}, 1),
 	}
-	for i := range r.values {
-		r.values[i] = make([]byte, o.payload-keyBytes)
-		rand.Read(r.values[i])
-	}
-	return r
 }
 
 func measure(ctx context.Context, o options) outcome {
 	r := newRun(o)
-	producer, consumer := connect(ctx, o, r.oneByOne)
+	var fetched readCounter
+	producer, consumer := connect(ctx, o, r.oneByOne, &fetched)
+	var logBefore int64
+	if o.codec != "none" {
+		logBefore = logBytes(ctx, producer, o)
+	}
 	r.begin = time.Now().Add(o.warmup)
 	r.end = r.begin.Add(o.window)
 	var sent uint64
@@ -78,6 +84,11 @@ func measure(ctx context.Context, o options) outcome {
 	producing.Wait()
 	r.drain(sent)
 	must(checkInSync(ctx, producer, o))
+	if o.codec != "none" {
+		result.SentBytes = sent * uint64(o.payload)
+		result.LogGrowth = logBytes(ctx, producer, o) - logBefore
+		result.FetchedBytes = fetched.Load()
+	}
 	if len(acks) > 0 {
 		slices.Sort(acks)
 		result.AckP50, result.AckP99 = acks[len(acks)/2].Nanoseconds(), acks[len(acks)*99/100].Nanoseconds()
@@ -86,7 +97,7 @@ func measure(ctx context.Context, o options) outcome {
 }
 
 // connect returns when a first record has passed both clients.
-func connect(ctx context.Context, o options, oneByOne bool) (producer, consumer *kgo.Client) {
+func connect(ctx context.Context, o options, oneByOne bool, fetched *readCounter) (producer, consumer *kgo.Client) {
 	if oneByOne {
 		producer = newProducer(o, 0)
 	} else {
@@ -94,7 +105,7 @@ func connect(ctx context.Context, o options, oneByOne bool) (producer, consumer 
 	}
 	first := &kgo.Record{Value: []byte("first")}
 	must(producer.ProduceSync(ctx, first).FirstErr())
-	consumer = newConsumer(o, first.Offset)
+	consumer = newConsumer(o, first.Offset, fetched)
 	for {
 		fetches := consumer.PollRecords(ctx, 1)
 		must(fetches.Err())
@@ -109,11 +120,14 @@ func (r *run) observe(o options) outcome {
 	time.Sleep(time.Until(r.begin))
 	began, records := time.Now(), r.consumed.Load()
 	brokers, jit := cpuSeconds(processStat, o.brokers), cpuSeconds(threadStat, o.jit)
+	self := []int{os.Getpid()}
+	client := cpuSeconds(processStat, self)
 	time.Sleep(time.Until(r.end))
 	return outcome{
 		Seconds:          time.Since(began).Seconds(),
 		DeliveredBytes:   (r.consumed.Load() - records) * uint64(o.payload),
 		BrokerCPUSeconds: cpuSeconds(processStat, o.brokers) - brokers,
+		ClientCPUSeconds: cpuSeconds(processStat, self) - client,
 		JITSeconds:       cpuSeconds(threadStat, o.jit) - jit,
 	}
 }
