@@ -1,6 +1,8 @@
 """Backs up three brokers under load, while brokers and backups are killed at random, and restores into three new ones.
 
-Each record up to the last manifest has to be there, unchanged and at its offset. No consumer may skip one.
+Each record up to the last manifest has to be there, unchanged and at its offset. No consumer may skip one. The streams
+begin with compression, and their codec changes before each round.
+
 FELIX_FAULTS sets the number of rounds. FELIX_SEEDS repeats their choice.
 """
 
@@ -16,10 +18,12 @@ from typing import Any
 
 from brokers import Brokers, running, wait_for
 from clients import felix, felix_program, tail
-from fault_load import PARTITIONS, TOPIC, Load, in_thread
+from fault_load import SPEC, TOPIC, Load, in_thread
 from stores import Store, ended
+from stream_codecs import next_codec, saved_bytes, set_codec, with_codec
 
 DURABLE = "payments"
+SPECS: dict[str, dict[str, object]] = {TOPIC: SPEC, DURABLE: {"class": "durable", "shards": 3}}
 # What `felix` ends with if a broker stays away for too long.
 RETRY = 3
 READERS = [
@@ -33,7 +37,7 @@ def publish_and_consume(brokers: Brokers, stop: threading.Event, chance: random.
     """With Felix's own protocol, in both streams. A command may fail while a broker is down."""
     env = brokers.cli_variables()
     while not stop.is_set():
-        lines = "".join(f"key-{chance.randrange(100)}={chance.randbytes(500).hex()}\n" for _ in range(200))
+        lines = "".join(f"key-{chance.randrange(100)}={chance.randbytes(100).hex() * 5}\n" for _ in range(200))
         for arguments in (["publish", DURABLE, "-K", "=", "-H", "from=test"], *READERS):
             command = [str(felix_program("felix")), *arguments, "--timeout=5s"]
             with subprocess.Popen(command, env=env, text=True, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL) as process:
@@ -92,11 +96,16 @@ def test_a_new_cluster_gets_all_up_to_the_last_manifest(store: Store, tmp_path: 
     print(f"FELIX_SEEDS={seed}; the brokers' logs are in {tmp_path}")
     chance, streams, stop = random.Random(seed), (DURABLE, TOPIC), threading.Event()
     with running(felix_program("felix-broker"), tmp_path / "old") as old:
-        old.create_stream(TOPIC, {"class": "quorum", "shards": len(PARTITIONS)})
-        old.create_stream(DURABLE, {"class": "durable", "shards": 3})
-        with closing(Load(old)) as load:
+        codec = chance.choice(["zstd", "lz4"])
+        for stream in streams:
+            old.create_stream(stream, with_codec(SPECS[stream], codec))
+        with closing(Load(old, chance)) as load:
             own_load = in_thread(lambda: publish_and_consume(old, stop, random.Random(seed)))
+            wait_for("compressed batches", lambda: all(saved_bytes(old, stream) > 0 for stream in streams))
             for _ in range(rounds):
+                codec = next_codec(codec)
+                for stream in streams:
+                    set_codec(old, stream, SPECS[stream], codec)
                 fault_round(old, store, chance)
             wait_for("all consumers", lambda: all(has_consumers(old, stream) for stream in streams))
             acknowledged = {stream: records(old, stream) for stream in streams}

@@ -5,6 +5,7 @@ import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from functools import partial
+from random import Random
 from typing import Any
 
 import confluent_kafka
@@ -14,29 +15,33 @@ from confluent_kafka import KafkaError, KafkaException, TopicPartition
 from brokers import Brokers, wait_for
 from fault_history import History, Record
 from processes import RunError
+from stream_codecs import KAFKA_CODECS
 
 TOPIC = "orders"
 PARTITIONS = range(3)
+SPEC: dict[str, object] = {"class": "quorum", "shards": len(PARTITIONS)}
 # Short, so that a producer has several batches in flight when a fault comes.
 SEND_PAUSE_SECONDS = 0.05
 # No record may time out, however long the machine stalls.
 DELIVERY_TIMEOUT_MS = 600_000
 RECONNECT_MS = 500
+# Each fourth value ends with this, so that its batch is worth compressing.
+FILLER = "+" + "filler" * 200
 
 
 class Load:
     """Three producers, two members of a group, and a client that commits offsets and reads them back."""
 
-    def __init__(self, brokers: Brokers) -> None:
+    def __init__(self, brokers: Brokers, chance: Random) -> None:
         self.history = History(idempotent={"librdkafka", "kafka-python"})
         self._brokers = brokers
         self._producers_stop, self._all_stop = threading.Event(), threading.Event()
         self._commit_start("billing")
+        idempotent = {"enable.idempotence": True, "compression.type": chance.choice(KAFKA_CODECS)}
+        plain = {"compression.type": chance.choice(["none", *KAFKA_CODECS])}
         self._producers = [
-            in_thread(
-                partial(self._produce_by_librdkafka, "librdkafka", {"enable.idempotence": True, "compression.type": "lz4"})
-            ),
-            in_thread(partial(self._produce_by_librdkafka, "librdkafka-plain", {})),
+            in_thread(partial(self._produce_by_librdkafka, "librdkafka", idempotent)),
+            in_thread(partial(self._produce_by_librdkafka, "librdkafka-plain", plain)),
             in_thread(self._produce_by_kafka_python),
         ]
         self._others = [in_thread(self._consume), in_thread(self._consume), in_thread(self._commit)]
@@ -98,7 +103,7 @@ class Load:
             if self._producers_stop.wait(SEND_PAUSE_SECONDS):
                 return
             for partition in PARTITIONS:
-                yield partition, f"{producer} {number}"
+                yield partition, f"{producer} {number}{FILLER if number % 4 == 0 else ''}"
 
     def _produce_by_librdkafka(self, name: str, settings: dict[str, Any]) -> None:
         def note(error: KafkaError | None, message: Any) -> None:
@@ -114,7 +119,7 @@ class Load:
 
     def _produce_by_kafka_python(self) -> None:
         def note(value: str, stored: Any) -> None:
-            self.history.acknowledge(Record(stored.partition, stored.offset, value))
+            self.history.acknowledge(Record(stored.partition, stored.offset, value.removesuffix(FILLER)))
 
         errors: list[Exception] = []
         producer = kafka.KafkaProducer(
@@ -122,6 +127,7 @@ class Load:
             security_protocol="SSL",
             ssl_cafile=str(self._brokers.ca),
             enable_idempotence=True,
+            compression_type="gzip",
             delivery_timeout_ms=DELIVERY_TIMEOUT_MS,
             reconnect_backoff_max_ms=RECONNECT_MS,
         )
@@ -176,7 +182,7 @@ def is_acknowledged(consumer: Any, offsets: list[TopicPartition]) -> bool:
 
 
 def record_of(message: Any) -> Record:
-    return Record(message.partition(), message.offset(), message.value().decode())
+    return Record(message.partition(), message.offset(), message.value().decode().removesuffix(FILLER))
 
 
 def in_thread(work: Callable[[], None]) -> "Future[None]":

@@ -1,7 +1,7 @@
 """Kills, stops and pauses the leaders of a quorum stream and the coordinator of its groups at random, under real clients.
 
 Each acknowledged record has to be at its offset, once and in order if its producer is idempotent. A group has to read all
-records, no acknowledged commit may be lost, and no client may give up.
+records, no acknowledged commit may be lost, and no client may give up. The stream's codec changes before each fault.
 
 FELIX_FAULTS sets the number of faults, of which four in five are kills and pauses. FELIX_SEEDS repeats their choice.
 """
@@ -18,8 +18,9 @@ from pathlib import Path
 
 from brokers import Brokers, running, wait_for
 from clients import felix_program
-from fault_load import PARTITIONS, TOPIC, Load
+from fault_load import PARTITIONS, SPEC, TOPIC, Load
 from processes import RunError
+from stream_codecs import CODECS, set_codec, wait_for_compressed_batch
 
 GROUPS_STREAM = "__kafka_groups"
 # Three producers, the members, and the commits.
@@ -75,9 +76,13 @@ def inject_all(brokers: Brokers, load: Load, count: int, chance: random.Random) 
         stream, shard = (TOPIC, chance.choice(PARTITIONS)) if role == "leader" else (GROUPS_STREAM, 0)
         number, seconds = brokers.leader(stream, shard), chance.uniform(0, MAX_FAULT_SECONDS)
         print(f"{time.strftime('%T')} fault {index + 1}: {fault} the {role} b{number} for {seconds:.1f} s", flush=True)
+        codec = CODECS[index % len(CODECS)]
+        set_codec(brokers, TOPIC, SPEC, codec)
         inject(brokers, fault, number, seconds)
         faults[fault] += 1
         wait_for_progress(load)
+        if codec != "none":
+            wait_for_compressed_batch(brokers, TOPIC)
     return faults
 
 
@@ -85,8 +90,8 @@ def test_records_and_commits_survive_faults(tmp_path: Path) -> None:
     seed = int(os.environ.get("FELIX_SEEDS", random.randrange(1 << 32)))
     print(f"FELIX_SEEDS={seed}; the brokers' logs are in {tmp_path}")
     with running(felix_program("felix-broker"), tmp_path) as brokers:
-        brokers.create_stream(TOPIC, {"class": "quorum", "shards": len(PARTITIONS)})
-        with closing(Load(brokers)) as load:
+        brokers.create_stream(TOPIC, SPEC)
+        with closing(Load(brokers, random.Random(seed))) as load:
             faults = inject_all(brokers, load, int(os.environ.get("FELIX_FAULTS", len(ROUND))), random.Random(seed))
             wait_under(load, "the last acks", load.stop_producers)
             log = load.read_log()

@@ -1,5 +1,6 @@
 """What was sent to a stream, what its readers got, and the checks of one against the other. The callers give all times."""
 
+import hashlib
 import itertools
 import math
 import threading
@@ -34,11 +35,22 @@ class Sent:
     is_refused: bool = False
 
     def value(self) -> bytes:
-        return (b"%d " % self.number).ljust(self.size, b".")
+        return value_of(self.number, self.size)
+
+
+def value_of(number: int, size: int) -> bytes:
+    """A quarter of it is random, so a codec makes about a quarter of it."""
+    prefix = b"%d " % number
+    rest = max(0, size - len(prefix))
+    return prefix + hashlib.shake_128(prefix).digest(rest // 4).ljust(rest, b".")
 
 
 def number_of(value: bytes) -> int:
-    return int(value[: value.index(b" ")])
+    """Also checks the rest of the value."""
+    number = int(value[: value.index(b" ")])
+    if value != value_of(number, len(value)):
+        raise BrokenPromiseError(Promise.RECORDS, f"record {number} has other bytes than were sent")
+    return number
 
 
 class Seen(NamedTuple):

@@ -27,7 +27,7 @@ class KafkaWriter:
         self._scene = scene
         self._history = history
         own = {"enable.idempotence": True, "delivery.timeout.ms": DELIVERY_TIMEOUT_MS, "linger.ms": linger_ms}
-        self._producer = confluent_kafka.Producer(settings(scene) | own)
+        self._producer = confluent_kafka.Producer(settings(scene) | own | {"compression.type": scene.kafka_codec})
 
     def send(self, count: int, size: int, deliver_at: float | None = None) -> None:
         """Spreads the records over the partitions, and does not wait for their acks."""

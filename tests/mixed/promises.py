@@ -14,6 +14,7 @@ class Promise(Enum):
     JOBS_WAIT = "no job comes early"
     KAFKA = "a Kafka consumer that has missed nothing is never out of range"
     BACKUPS = "a restore has what its backup covers and the retention keeps, and its groups skip nothing"
+    COMPRESSION = "a stream with a codec stores compressed batches"
     CLIENTS = "no client has to give up"
     SERVICE = "a small stream is served unless a fault hits its own brokers"
     BROKERS = "no broker crashes"

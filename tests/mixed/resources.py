@@ -2,14 +2,14 @@
 
 import re
 import time
-from contextlib import closing, suppress
-from http.client import HTTPConnection
+from contextlib import suppress
 from pathlib import Path
 
 import volumes
-from brokers import DEADLINE_SECONDS, Brokers
+from brokers import Brokers
 from promises import BrokenPromiseError, Promise
 from scene import POLL_SECONDS, Scene
+from stream_codecs import metrics
 from streams import MIB
 
 # The smallest that several brokers may have.
@@ -79,12 +79,6 @@ def leftover_disk_complaint(scene: Scene) -> str | None:
         if used > min(LARGEST_JOURNAL_BYTES, volume // 16) + volumes.OTHER_FILES_BYTES:
             return f"the files of b{number} take {mib(used)} although its streams are deleted"
     return None
-
-
-def metrics(brokers: Brokers, number: int, timeout: float = DEADLINE_SECONDS) -> str:
-    with closing(HTTPConnection(brokers.address(number, "metrics"), timeout=timeout)) as connection:
-        connection.request("GET", "/metrics")
-        return connection.getresponse().read().decode()
 
 
 def series(text: str, metric: str) -> dict[str, int]:

@@ -13,24 +13,27 @@ from pathlib import Path
 import resources
 import volumes
 from brokers import DEADLINE_SECONDS, Brokers, running
-from canary import Canary
+from canary import STREAMS, Canary
 from parts import BROKERS
 from processes import RunError
 from promises import BrokenPromiseError, Promise
 from scene import Programs, Scene
 from seeds import Plan, Step, plan_of
+from stream_codecs import metrics, saved_bytes
 
 # A workload has several waits with a deadline each. This one only ends a call of a client that never returns.
 WORKLOAD_DEADLINE_SECONDS = 3 * DEADLINE_SECONDS
 
 
 def play(scene: Scene, plan: Plan) -> None:
+    scene.codec = plan.codec
+    scene.kafka_codec = plan.kafka_codec
     creations = [scene.spawn(f"the creation of {stream.name}", partial(scene.create, stream)) for stream in plan.streams()]
     for creation in creations:
         creation.join()
     canary = Canary(scene)
     threads = start_workloads(scene, plan)
-    canary.wait_until_served()
+    expect_service(scene, canary)
     for number, step in enumerate(plan.steps, 1):
         scene.say(f"step {number}: {step.faults}")
         take_step(scene, canary, step)
@@ -78,7 +81,19 @@ def take_step(scene: Scene, canary: Canary, step: Step) -> None:
     except RunError as error:
         raise BrokenPromiseError(Promise.RECOVERY, str(error)) from error
     scene.stopped = frozenset()
+    expect_service(scene, canary)
+
+
+def expect_service(scene: Scene, canary: Canary) -> None:
+    """The small streams are served, and store compressed batches if they have a codec. No fault may be in force."""
+    before = {stream.name: saved_bytes(scene.brokers, stream.name) for stream in STREAMS if scene.codec != "none"}
     canary.wait_until_served()
+
+    def complaint() -> str | None:
+        plain = [name for name, saved in before.items() if saved_bytes(scene.brokers, name) == saved]
+        return f"{plain} store only plain batches with the codec {scene.codec}" if plain else None
+
+    scene.expect(Promise.COMPRESSION, complaint)
 
 
 def cluster_complaint(brokers: Brokers) -> str | None:
@@ -107,7 +122,7 @@ def keep_evidence(brokers: Brokers) -> None:
         files = volumes.files(brokers.folder / str(number))
         (brokers.folder / f"{number}.files").write_text("".join(f"{size:>10} {path}\n" for path, size in files.items()))
         with suppress(OSError):
-            (brokers.folder / f"{number}.metrics").write_text(resources.metrics(brokers, number, timeout=10))
+            (brokers.folder / f"{number}.metrics").write_text(metrics(brokers, number, timeout=10))
 
 
 def run(seed: str, programs: Programs, folder: Path, has_small_volumes: bool) -> bool:

@@ -33,6 +33,10 @@ class Scene:
         self.seed = seed
         self.brokers = brokers
         self.programs = programs
+        self.codec = "none"
+        """That of all streams that can have one."""
+        self.kafka_codec = "none"
+        """That of librdkafka's producers."""
         self.histories: dict[str, History] = {}
         self.stopped: frozenset[int] = frozenset()
         """The brokers that a fault has ended or paused, until they serve again."""
@@ -48,8 +52,11 @@ class Scene:
         print(f"{time.strftime('%T', time.gmtime())} {time.monotonic() - self._began:5.1f} s  {text}\n", end="", flush=True)
 
     def create(self, stream: Stream) -> None:
-        self.brokers.create_stream(stream.name, stream.spec())
+        self.brokers.create_stream(stream.name, stream.spec(self.codec))
         self.histories[stream.name] = History(stream)
+
+    def update(self, stream: Stream) -> None:
+        self.brokers.call("PUT", f"streams/{stream.name}", {"owner": "test", "spec": stream.spec(self.codec)})
 
     @contextmanager
     def client(self, transport: Literal["udp", "tcp"] = "udp") -> Iterator[felix.Client]:

@@ -5,11 +5,13 @@ from random import Random
 
 import canary
 import volumes
+from faults.codec_change import CodecChange
 from faults.full_volume import FullVolume
 from faults.pause import Pause
 from faults.restart import Restart
 from faults.short_retention import ShortRetention
 from parts import BROKERS, Fault, Workload
+from stream_codecs import CODECS, KAFKA_CODECS
 from streams import KIB, MIB, Retention, Stream
 from workloads.backups import Backups
 from workloads.crowd import Crowd
@@ -38,8 +40,8 @@ WORKLOADS: list[type[Workload]] = [
     Deletions,
     Crowd,
 ]
-# Faults of one step begin in this order. So a retention changes while all brokers run, and no paused one is asked to stop.
-FAULTS: list[type[Fault]] = [FullVolume, ShortRetention, Restart, Pause]
+# Faults of one step begin in this order. So streams change while all brokers run, and no paused one is asked to stop.
+FAULTS: list[type[Fault]] = [CodecChange, FullVolume, ShortRetention, Restart, Pause]
 
 
 @dataclass(frozen=True)
@@ -53,6 +55,9 @@ class Step:
 class Plan:
     workloads: list[Workload]
     steps: list[Step]
+    codec: str = "none"
+    """That of the streams at the beginning."""
+    kafka_codec: str = "none"
 
     def streams(self) -> list[Stream]:
         return canary.STREAMS + [stream for workload in self.workloads for stream in workload.streams()]
@@ -65,14 +70,15 @@ class Plan:
         return replace(self, steps=steps)
 
     def __str__(self) -> str:
-        lines = [f"  workload {workload}" for workload in self.workloads]
+        lines = [f"  codec {self.codec}, and {self.kafka_codec} for Kafka's producers"]
+        lines += [f"  workload {workload}" for workload in self.workloads]
         lines += [f"  step {number}, {step.seconds} s: {step.faults}" for number, step in enumerate(self.steps, 1)]
         return "\n".join(lines)
 
 
 # These are written out, so that they stay the same when workloads and faults are added.
 NAMED = {
-    # More postponed jobs than the brokers' memory can hold. They are backed up and restored too.
+    # More postponed jobs than the brokers' memory can hold. They are backed up and restored too, as are compressed streams.
     "job-backlog": Plan(
         [
             JobBacklog("quorum", backlog=90_000),
@@ -80,7 +86,9 @@ NAMED = {
             KafkaClients("quorum", 1),
             Backups("quorum", "durable", keep="5s", timeout="5s", new_brokers=1, unread=(JobBacklog.name,)),
         ],
-        [Step([Restart((2,), "SIGKILL")], 1)],
+        [Step([CodecChange(), Restart((2,), "SIGKILL")], 1)],
+        codec="zstd",
+        kafka_codec="zstd",
     ),
     # The publisher of a compacted stream is there to take each byte that a neighbour frees.
     "full-volume": Plan(
@@ -97,7 +105,11 @@ SHORT_FORM = ["job-backlog", "full-volume"]
 
 
 def plan_of(seed: str) -> Plan:
-    return NAMED.get(seed) or Plan(draw_workloads(seed), draw_steps(Random(f"{seed} steps")))
+    if seed in NAMED:
+        return NAMED[seed]
+    chance = Random(f"{seed} codecs")
+    steps = draw_steps(Random(f"{seed} steps"))
+    return Plan(draw_workloads(seed), steps, chance.choice(CODECS), chance.choice(["none", *KAFKA_CODECS]))
 
 
 def draw_workloads(seed: str) -> list[Workload]:

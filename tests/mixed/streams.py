@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass
 
+from stream_codecs import with_codec
+
 KIB = 1 << 10
 MIB = 1 << 20
 # The smallest segment, or the largest batch that the brokers' budget allows.
@@ -42,8 +44,8 @@ class Stream:
     def replicas(self) -> int:
         return {"memory": 0, "durable": 1, "quorum": 3}[self.stream_class]
 
-    def spec(self) -> dict[str, object]:
-        """What the admin API takes."""
+    def spec(self, codec: str) -> dict[str, object]:
+        """What the admin API takes. A compacted stream cannot have a codec."""
         spec: dict[str, object] = {"class": self.stream_class, "shards": self.shards}
         if self.has_logs():
             spec["retention"] = {"bytes": self.retention.bytes, "ageSeconds": self.retention.age_seconds}
@@ -53,7 +55,7 @@ class Stream:
             spec["deduplicationWindow"] = self.deduplication_window
         if self.live_bytes:
             spec["compaction"] = {} if self.deletion_seconds is None else {"deletionRetentionSeconds": self.deletion_seconds}
-        return spec
+        return spec if self.live_bytes else with_codec(spec, codec)
 
     def record_bytes(self, written_bytes: int | None = None) -> int:
         """The space for the records in one replica of each shard, after this much was written, or at most."""

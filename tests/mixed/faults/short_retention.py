@@ -8,7 +8,7 @@ from random import Random
 
 from parts import Fault
 from scene import Scene
-from streams import SHORTEST_RETENTION, Stream
+from streams import SHORTEST_RETENTION
 
 
 @dataclass(frozen=True)
@@ -22,11 +22,7 @@ class ShortRetention(Fault):
         histories = [each for each in scene.histories.values() if each.stream.has_logs() and not each.stream.keeps_retention]
         for history in histories:
             history.note_retention(SHORTEST_RETENTION, time.time())
-            update(scene, replace(history.stream, retention=SHORTEST_RETENTION))
+            scene.update(replace(history.stream, retention=SHORTEST_RETENTION))
         yield
         for history in histories:
-            update(scene, history.stream)
-
-
-def update(scene: Scene, stream: Stream) -> None:
-    scene.brokers.call("PUT", f"streams/{stream.name}", {"owner": "test", "spec": stream.spec()})
+            scene.update(history.stream)
