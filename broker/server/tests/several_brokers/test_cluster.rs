@@ -28,6 +28,9 @@ pub(crate) const PEER_NAME: &str = "peer.test.felix.internal";
 pub(crate) const CLIENT_PORT: u16 = 15_000;
 pub(crate) const PEER_PORT: u16 = 15_001;
 
+/// The values of `compression` that a stream under faults gets in turn.
+pub(crate) const CODECS: [&str; 3] = ["zstd", "lz4", "none"];
+
 pub(crate) struct TestCluster {
     brokers: BTreeMap<u8, Process>,
     pub(crate) directory: TempDir,
@@ -281,6 +284,32 @@ impl TestCluster {
             )
             .await;
         assert!(status < 300, "{response}");
+    }
+
+    /// Gives a stream a codec. The first one finalizes the upgrade, for which all brokers have to run.
+    pub(crate) async fn set_codec(&self, stream: &str, spec: &Value, codec: &str) {
+        let mut spec = spec.clone();
+        spec["compression"] = json!(codec);
+        self.put_stream(0, stream, spec).await;
+    }
+
+    /// The bytes of a stream that compression has saved at the running brokers.
+    pub(crate) async fn saved_bytes(&self, stream: &str) -> i64 {
+        let mut saved = 0;
+        for broker in self.brokers.values() {
+            let text = broker.metrics_text().await;
+            let bytes = |name| metric(&text, &format!("{name}{{stream=\"{stream}\"}}")).unwrap_or(0);
+            saved += bytes("felix_stream_published_plain_bytes_total").cast_signed();
+            saved -= bytes("felix_stream_published_bytes_total").cast_signed();
+        }
+        saved
+    }
+
+    /// Waits until a stream under load stores one more compressed batch, unless its codec is `none`.
+    pub(crate) async fn until_compressed(&self, stream: &str, codec: &str) {
+        let before = self.saved_bytes(stream).await;
+        let saved = async || (stream, codec, self.saved_bytes(stream).await);
+        until(saved, |(_, _, saved)| codec == "none" || *saved > before).await;
     }
 
     /// The number of each shard's leader now. Panics if a shard has none.

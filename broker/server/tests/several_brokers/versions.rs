@@ -21,6 +21,8 @@ use crate::{
     support::{STREAM, next_number, within},
 };
 
+/// The commit of 0.1.0, of which only the client is built.
+pub(super) const V0_1: &str = "3fea839";
 /// The commit of 0.2.0. `dev/unit` names it too, and builds its broker before the tests run.
 pub(super) const V0_2: &str = "bc39284";
 /// The same for 0.3.0.
@@ -34,17 +36,22 @@ pub(super) const HOLD: &str = "HOLD_FELIX_FORMATS_AT";
 
 /// The broker of a commit, or `None` in a checkout without that commit.
 pub(super) fn broker_of(commit: &str) -> Option<PathBuf> {
+    released_program(&[commit])
+}
+
+/// The same for any program that `dev/check/older-broker` builds with these arguments.
+pub(super) fn released_program(arguments: &[&str]) -> Option<PathBuf> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../dev/check/older-broker");
     // The script says why a test is skipped, and its standard error is not captured.
     let output = Command::new(script)
-        .arg(commit)
+        .args(arguments)
         .stderr(Stdio::inherit())
         .output()
         .unwrap();
     if output.status.code() == Some(3) {
         return None;
     }
-    assert!(output.status.success(), "the broker of {commit} cannot be built");
+    assert!(output.status.success(), "{arguments:?} cannot be built");
     Some(str::from_utf8(&output.stdout).unwrap().trim().into())
 }
 
