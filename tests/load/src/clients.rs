@@ -23,6 +23,9 @@ use crate::{
 /// Maximum number of a client's unacknowledged records in one shard. At this limit it skips ticks.
 const MAX_UNACKED: usize = 256;
 
+/// Smaller batches stay plain.
+const COMPRESSED_FROM_BYTES: usize = 1024;
+
 /// What each client sends to each shard. It does not wait for acks.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
@@ -30,6 +33,8 @@ pub struct Pace {
     pub interval: Duration,
     /// The size of a value, which is at least 16 bytes.
     pub bytes: usize,
+    /// Whether each fourth value is so much longer that a stream with a codec compresses its batch.
+    pub has_long_values: bool,
 }
 
 impl Default for Pace {
@@ -37,6 +42,17 @@ impl Default for Pace {
         Self {
             interval: Duration::from_millis(50),
             bytes: 32,
+            has_long_values: false,
+        }
+    }
+}
+
+impl Pace {
+    pub(crate) const fn bytes_of(self, id: Id) -> usize {
+        if self.has_long_values && id.number.is_multiple_of(4) {
+            self.bytes + COMPRESSED_FROM_BYTES
+        } else {
+            self.bytes
         }
     }
 }
@@ -138,7 +154,7 @@ impl Shard {
                     state.latencies.extend([now - sent]);
                 }
                 _ = ticks.tick(), if may_send => {
-                    let record = Record::new(id.value(&self.name, self.pace.bytes)).key(&self.key);
+                    let record = Record::new(id.value(&self.name, self.pace.bytes_of(id))).key(&self.key);
                     unacked.push_back((Instant::now(), publisher.send(record).await.with_context(failed)?));
                     id.number += 1;
                 }
@@ -178,7 +194,7 @@ pub(crate) async fn read(reader: usize, client: Client, shards: Vec<Arc<Shard>>)
         };
         let shard = &shards[record.shard as usize];
         let offset = record.offset;
-        let id = Id::of(&record.value, &shard.name, shard.pace.bytes).with_context(|| {
+        let id = Id::of(&record.value, &shard.name, |id| shard.pace.bytes_of(id)).with_context(|| {
             format!(
                 "offset {offset} of {:?} has bytes that the load did not send",
                 shard.name

@@ -29,13 +29,13 @@ impl Id {
     }
 
     /// `None` if no client sends such a value to this shard.
-    pub(crate) fn of(value: &[u8], shard: &ShardName, bytes: usize) -> Option<Self> {
+    pub(crate) fn of(value: &[u8], shard: &ShardName, bytes_of: impl Fn(Self) -> usize) -> Option<Self> {
         let (client, rest) = value.split_first_chunk()?;
         let id = Self {
             client: u32::from_le_bytes(*client),
             number: u32::from_le_bytes(*rest.first_chunk()?),
         };
-        (id.value(shard, bytes) == value).then_some(id)
+        (id.value(shard, bytes_of(id)) == value).then_some(id)
     }
 }
 
@@ -63,13 +63,13 @@ mod tests {
         let id = Id { client: 1, number: 7 };
         let shard = ("orders".to_owned(), 3);
         let value = id.value(&shard, 30);
-        assert_eq!(Id::of(&value, &shard, 30), Some(id));
-        assert_eq!(Id::of(&value, &("orders".to_owned(), 4), 30), None);
+        assert_eq!(Id::of(&value, &shard, |_| 30), Some(id));
+        assert_eq!(Id::of(&value, &("orders".to_owned(), 4), |_| 30), None);
         for index in 0..30 {
             let mut changed = value.clone();
             changed[index] ^= 1;
-            assert_eq!(Id::of(&changed, &shard, 30), None);
-            assert_eq!(Id::of(&value[..index], &shard, 30), None);
+            assert_eq!(Id::of(&changed, &shard, |_| 30), None);
+            assert_eq!(Id::of(&value[..index], &shard, |_| 30), None);
         }
     }
 }

@@ -60,6 +60,7 @@ fn core_and_log_agree_with_the_model() {
 #[derive(Clone, Copy, Debug, Default)]
 struct Counts {
     batches: usize,
+    compressed_batches: usize,
     restarts: usize,
     full: usize,
     failed: usize,
@@ -79,6 +80,7 @@ impl Counts {
     fn assert_that_every_case_occurred(self) {
         let counts = [
             self.batches,
+            self.compressed_batches,
             self.restarts,
             self.full,
             self.failed,
@@ -571,7 +573,10 @@ impl Run {
         self.free();
         for shard in &self.broker.shards {
             shard.read_whole_log().unwrap();
-            self.counts.batches += shard.clients().model.entries.len();
+            let entries = &shard.clients().model.entries;
+            self.counts.batches += entries.len();
+            self.counts.compressed_batches +=
+                entries.iter().filter(|entry| entry.batch.is_compressed()).count();
         }
         let left = self
             .broker

@@ -14,8 +14,8 @@ use felix_log::{
     ShardLog, ShardState, Volume,
 };
 use felix_wire::{
-    AckEntry, BatchBuilder, ErrorCode, GapReason, IncomingBatch, Nanos, Offset, Origin, ProducerEpoch,
-    ProducerId, Reached, Sequence, Term,
+    AckEntry, BatchBuilder, Codec, ErrorCode, GapReason, HEADER_LEN, IncomingBatch, Nanos, Offset, Origin,
+    ProducerEpoch, ProducerId, Reached, Sequence, Term,
 };
 
 use crate::{
@@ -429,5 +429,15 @@ fn batch(origin: Origin, values: &[usize]) -> IncomingBatch {
         let value = [&b"FLXB"[..], &vec![origin.sequence.0 as u8; *length]].concat();
         builder.push(Nanos(1), None, [].into_iter(), &value).unwrap();
     }
-    IncomingBatch::trust(BytesMut::from(&builder.seal(origin).unwrap().batch()[..])).unwrap()
+    let bytes = builder.seal(origin).unwrap().batch();
+    let plain = IncomingBatch::trust(BytesMut::from(&bytes[..])).unwrap();
+    // Batches of several records get each codec in turn. The log never unpacks, so any shorter payload will do.
+    let codec = [Codec::None, Codec::Zstd, Codec::Lz4, Codec::Kafka][origin.sequence.0 as usize % 4];
+    if values.len() == 1 || codec == Codec::None {
+        return plain;
+    }
+    let records = &bytes[HEADER_LEN..];
+    plain
+        .with_payload(codec, &[&records[..records.len() / 2]])
+        .unwrap()
 }

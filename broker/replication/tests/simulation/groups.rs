@@ -241,9 +241,9 @@ impl Group {
                 assert!(shard.may_have_gaps, "a job is not in the log");
                 continue;
             };
-            let record = batch
-                .try_records()
-                .unwrap()
+            let plain = felix_compression::unpack(batch).unwrap();
+            let record = plain
+                .records()
                 .nth(base.distance_to(*offset) as usize)
                 .unwrap()
                 .unwrap();
@@ -486,13 +486,16 @@ impl Member {
         let consumer = &self.stream.as_ref().unwrap().consumer;
         let mut frames = Vec::new();
         loop {
-            let output = leader.groups(|groups| groups.poll(consumer, MemberProgress::default()))?;
+            let mut output = leader.groups(|groups| groups.poll(consumer, MemberProgress::default()))?;
             if let Some(from) = output.read_from {
                 let deliveries = leader.read(from);
                 leader.groups(|groups| groups.supply(consumer, deliveries))?;
             }
             if output.is_empty() {
                 return Ok(frames);
+            }
+            for batch in output.compressed_batches() {
+                *batch = felix_compression::unpack(batch).unwrap().into_batch();
             }
             frames.extend(output.into_frames());
         }

@@ -15,6 +15,7 @@ use crate::producer::{Outcomes, Producer, label_of};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     pub(crate) acks: usize,
+    pub(crate) compressed_batches: usize,
     pub(crate) duplicates: usize,
     pub(crate) not_stored: usize,
     pub(crate) unknown: usize,

@@ -9,8 +9,9 @@ use std::{
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use felix_core::{Publish, PublisherId, UnreadBatch};
 use felix_wire::{
-    AckEntry, Batch, DELIVER_AT_HEADER, ErrorCode, ErrorKind, FRAME_HEAD_LEN, Header, ID_HEADER, IdWindow,
-    Incarnation, IncomingBatch, Nanos, Offset, Origin, ProducerId, Reached, ShardId, Term,
+    AckEntry, Batch, Compression, DELIVER_AT_HEADER, ErrorCode, ErrorKind, FRAME_HEAD_LEN, Header, ID_HEADER,
+    IdWindow, Incarnation, IncomingBatch, Nanos, Offset, Origin, ProducerId, Reached, Received, ShardId,
+    Term,
 };
 
 use crate::{
@@ -32,8 +33,21 @@ const INCARNATION: Incarnation = Incarnation(1);
 pub(crate) type Label = (ProducerId, u64);
 
 pub(crate) fn label_of(batch: &Batch) -> Label {
-    let mut record = batch.try_records().unwrap().next().unwrap().unwrap();
+    let plain = felix_compression::unpack(batch).unwrap();
+    let mut record = plain.records().next().unwrap().unwrap();
     (batch.header().origin.producer, record.value.get_u64_le())
+}
+
+/// Checks a batch as a leader does.
+fn validated(batch: &[u8]) -> IncomingBatch {
+    let limits = felix_compression::Limits {
+        batch_bytes: usize::MAX,
+        record_bytes: usize::MAX,
+    };
+    match Received::check(BytesMut::from(batch), limits.record_bytes).unwrap() {
+        Received::Plain(batch) => batch,
+        Received::Compressed(batch) => felix_compression::check(batch, limits, &mut Vec::new()).unwrap(),
+    }
 }
 
 /// What the programs have been told about their batches.
@@ -74,6 +88,8 @@ pub(crate) struct Producer {
     pub(crate) has_keys: bool,
     /// Whether most of its records are for one of the next five seconds.
     pub(crate) schedules: bool,
+    /// Whether it has a codec for most batches. It changes all the time, also while batches wait for their retry.
+    pub(crate) compresses: bool,
     /// Unless this is 0, most batches have an id. Only leaders learn it, as if followers lagged behind the catalogue.
     pub(crate) id_window: IdWindow,
 }
@@ -108,6 +124,7 @@ impl Producer {
             refusals: 0,
             has_keys: false,
             schedules: false,
+            compresses: false,
             id_window: IdWindow(0),
         }
     }
@@ -129,9 +146,17 @@ impl Producer {
         if id.is_some() {
             builder.announce_id();
         }
+        let codecs = [None, Some(Compression::Zstd), Some(Compression::Lz4)];
+        let may_compress = self.compresses && id.is_none() && !self.schedules;
+        let compression = may_compress.then(|| dice.pick(&codecs)).flatten();
+        self.outbox.adopt_compression(compression);
         for index in 0..records {
             let mut value = self.batches.to_le_bytes().to_vec();
             value.put_bytes(dice.any() as u8, dice.pick(&[0, 0, 0, 292]));
+            if compression.is_some() {
+                // Smaller batches stay plain.
+                value.put_bytes(0, 1024);
+            }
             let mut headers = Vec::from_iter(id_bytes.iter().map(|value| Header {
                 name: ID_HEADER,
                 value,
@@ -306,7 +331,7 @@ impl Stream {
     /// Does what the broker's task of a publisher does.
     fn read(&mut self, replica: &SimReplica, overload: Option<u64>, dice: &mut Dice) {
         while let Some(frame) = self.unread.front() {
-            let batch = IncomingBatch::trust(BytesMut::from(&frame[FRAME_HEAD_LEN..])).unwrap();
+            let batch = validated(&frame[FRAME_HEAD_LEN..]);
             if overload.is_some_and(|times| dice.one_in(times)) {
                 let unread = UnreadBatch::of(batch.header());
                 let refusal = ErrorCode::Overloaded;

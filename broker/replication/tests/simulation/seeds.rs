@@ -30,7 +30,12 @@ const STEPS: usize = 1000;
 #[test]
 fn replicas_and_logs_agree_with_the_model() {
     if let Some(counts) = run_seeds(DEFAULT_SEEDS, Streams::Plain) {
-        let cases = [counts.second_commits, counts.direct_writes, counts.recycled_files];
+        let cases = [
+            counts.second_commits,
+            counts.direct_writes,
+            counts.recycled_files,
+            counts.compressed_batches,
+        ];
         assert!(!cases.contains(&0), "the seeds miss a case: {counts:?}");
     }
 }
@@ -155,6 +160,9 @@ fn run(seed: u64, traces: bool, streams: Streams, counts: Counts) -> Counts {
         if streams == Streams::WithIds {
             shard.race_with_ids(seed.is_multiple_of(2));
         }
+        for producer in &mut shard.producers {
+            producer.compresses = streams != Streams::Compacted && seed % 5 < 2;
+        }
     }
     vary_producers(&mut cluster);
     add_consumers(&mut cluster, seed, streams);
@@ -256,6 +264,11 @@ fn finish(mut cluster: Cluster) -> Counts {
     }
     for shard in &cluster.shards {
         cluster.counts.acks += shard.outcomes.acks.len();
+        cluster.counts.compressed_batches += shard
+            .read_batches
+            .values()
+            .filter(|batch| batch.is_compressed())
+            .count();
         cluster.counts.duplicates += shard.outcomes.duplicates.len();
         cluster.counts.not_stored += shard.outcomes.not_stored.len();
         cluster.counts.unknown += shard.outcomes.unknown;

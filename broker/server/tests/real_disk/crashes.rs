@@ -1,9 +1,10 @@
 //! `kill -9` and power loss in turn, under load. Nothing that was acknowledged or delivered is missing, moved or doubled.
+//! Plain and compressed batches lie side by side in each log.
 
 use std::{collections::BTreeMap, env, fs, time::Instant};
 
 use felix_client::{Delivery, Position, Start, Subscription};
-use felix_wire::{ErrorCode, Frame, ShardId};
+use felix_wire::{Compression, ErrorCode, Frame, SealedBatch, ShardId};
 use quinn::Connection;
 use serde_json::json;
 use tokio::{sync::mpsc, task::JoinSet};
@@ -46,6 +47,22 @@ impl Id {
             self.sequence as usize * 997 % 5000
         };
         numbered(self.sequence * PRODUCERS as u64 + self.producer as u64, bytes)
+    }
+
+    /// The second producer of each shard has each codec in turn.
+    fn batch(self) -> SealedBatch {
+        let codecs = [None, Some(Compression::Zstd), Some(Compression::Lz4)];
+        let compression = codecs[self.sequence as usize % codecs.len()].filter(|_| self.producer >= SHARDS);
+        wire::sealed_batch(
+            self.producer as u128 + 1,
+            self.sequence,
+            &self.value(),
+            compression,
+        )
+    }
+
+    fn is_compressed(self) -> bool {
+        self.batch().frame().len() < self.value().len()
     }
 }
 
@@ -120,6 +137,7 @@ struct Counts {
     kills: u64,
     power_losses: u64,
     acks: u64,
+    compressed_batches: usize,
     retries_of_stored_batches: u64,
     live_deliveries: u64,
     segments: usize,
@@ -135,13 +153,14 @@ async fn nothing_that_clients_observed_is_taken_back() {
         crash_on_new_image(ROUNDS_PER_IMAGE.min(rounds - first), &mut counts).await;
     }
     eprintln!("{rounds} rounds in {:.1?}: {counts:?}", began.elapsed());
+    assert!(counts.compressed_batches > 0);
 }
 
 async fn crash_on_new_image(rounds: u64, counts: &mut Counts) {
     let image = Image::new(128 << 20);
     let mut reported = Observed::default();
     let mut broker = process::start(&image.data_dir(), None).await;
-    admin::put(&broker, STREAM, json!({"shards": SHARDS})).await;
+    admin::put(&broker, STREAM, json!({"shards": SHARDS, "compression": "zstd"})).await;
     admin::put(&broker, BULK, Bulk::spec("durable")).await;
     let mut bulk = Bulk::default();
     let (mut position, mut read): (Option<Position>, u64) = (None, 0);
@@ -182,6 +201,7 @@ async fn crash_on_new_image(rounds: u64, counts: &mut Counts) {
     reported.read(&mut all, stored).await;
     bulk.check(&client).await;
     broker.kill().await;
+    counts.compressed_batches += reported.offsets.keys().filter(|id| id.is_compressed()).count();
     counts.segments += count_segments(&image);
 }
 
@@ -256,9 +276,7 @@ async fn produce(connection: Connection, first: Id, responses: mpsc::Sender<(Id,
     let mut unacked = first;
     loop {
         while unsent.sequence < unacked.sequence + IN_FLIGHT {
-            within(send.write_all(&wire::batch(producer, unsent.sequence, &unsent.value())))
-                .await
-                .unwrap();
+            within(send.write_all(unsent.batch().frame())).await.unwrap();
             unsent.sequence += 1;
         }
         for response in wire::responses(&mut recv, 1).await {

@@ -1,12 +1,12 @@
 //! A quorum stream under load while one, two or all brokers are killed, paused, cut off or lose power, and while a disk is full.
-//! `QUORUM_ROUNDS` is the number of random rounds, and `SEED` repeats the faults of an earlier run.
+//! `QUORUM_ROUNDS` is the number of random rounds, and `SEED` repeats the faults of an earlier run. The codec changes before each round.
 
 use std::{collections::BTreeMap, env, fs, mem, time::Duration};
 
 use felix_client::{Client, Publisher};
 use felix_load::{Load, Pace, Times};
 use rand::{prelude::*, rngs::StdRng};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
     full::{FOREIGN, fill_with_foreign_file},
     machines::{Fault, Machines},
     support::{STREAM, within},
-    test_cluster::{TestCluster, until},
+    test_cluster::{CODECS, TestCluster, until},
 };
 
 /// Faults are dealt from this deck, so that even the short form has each of them.
@@ -82,6 +82,16 @@ impl Round {
     }
 }
 
+async fn start_load(cluster: &TestCluster, spec: &Value) -> Load {
+    cluster.set_codec(STREAM, spec, "zstd").await;
+    let clients = [cluster[0].client_builder(), cluster[1].client_builder()];
+    let pace = Pace {
+        has_long_values: true,
+        ..Pace::default()
+    };
+    Load::connect(&clients, &[STREAM], pace).await.unwrap()
+}
+
 /// Creates the stream `bulk`, and publishes until each broker recycles its files.
 async fn start_bulk(cluster: &TestCluster) -> (Bulk, Client, Publisher) {
     cluster.put_stream(0, BULK, Bulk::spec("quorum")).await;
@@ -116,20 +126,21 @@ async fn random_faults_take_back_nothing_that_clients_observed() {
     let (mut played, mut records, mut pauses) = (0, 0, BTreeMap::<_, Times>::new());
     for rounds in rounds[..count].chunks(ROUNDS_PER_CLUSTER) {
         let mut machines = Machines::start(128 << 20).await;
-        let load = machines
-            .cluster
-            .load(STREAM, json!({"class": "quorum", "shards": 9}))
-            .await;
+        let spec = json!({"class": "quorum", "shards": 9});
+        let load = start_load(&machines.cluster, &spec).await;
         let (mut bulk, client, publisher) = start_bulk(&machines.cluster).await;
         let mut was_healthy = true;
         for round in rounds {
             played += 1;
             println!("round {played}: {round:?}");
+            let codec = CODECS[played % CODECS.len()];
+            machines.cluster.set_codec(STREAM, &spec, codec).await;
             let publishing = bulk.publish(&publisher, BULK_RECORDS);
             bulk.until_next_ack().await;
             let pause = round.play(&mut machines, &load).await;
             within(publishing).await.unwrap().unwrap();
             bulk.check(&client).await;
+            machines.cluster.until_compressed(STREAM, codec).await;
             println!("round {played}: {pause:.2?} without acks");
             if mem::replace(&mut was_healthy, round.waits_for_balance) && round.needs_acks {
                 pauses.entry(round.faults[0].1).or_default().extend([pause]);

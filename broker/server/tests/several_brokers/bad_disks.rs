@@ -153,6 +153,7 @@ async fn a_slow_or_dead_follower_delays_nobody() {
     let pace = Pace {
         interval: Duration::from_millis(if is_long() { 2 } else { 20 }),
         bytes: 256,
+        ..Pace::default()
     };
     let load = Load::connect(&[cluster[leader].client_builder()], &[STREAM], pace)
         .await

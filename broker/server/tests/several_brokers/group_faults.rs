@@ -4,7 +4,7 @@
 //! Half of the workers have a session that outlasts every fault. They are never lost, so nothing that they have handled may come
 //! again, whatever happens to them or to the brokers. The others have a short session, and are the ones that get killed.
 //!
-//! `FELIX_FAULTS` sets the number of faults.
+//! `FELIX_FAULTS` sets the number of faults. Before each, one of the streams gets another codec.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use felix_load::{Load, Pace, Place, WorkerEvents};
 use felix_lossy_proxy::{Faults, Path};
 use rand::seq::{IndexedRandom, SliceRandom};
 use rustix::process::Signal;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::test_cluster::{CLIENT_PORT, TestCluster, until};
+use super::test_cluster::{CLIENT_PORT, CODECS, TestCluster, until};
 use crate::support::worker::{Config, Group, MAX_IN_FLIGHT, Worker};
 
 const SHARDS: usize = 3;
@@ -57,6 +57,7 @@ struct Member {
 /// A group with a stream of its own, the load on that stream, and what the members have done.
 struct Watched {
     group: Group,
+    spec: Value,
     load: Load,
     events: WorkerEvents,
 }
@@ -65,12 +66,12 @@ impl Watched {
     async fn start(cluster: &TestCluster, class: &str, kind: &str) -> Self {
         let stream = format!("{class}-{kind}");
         let is_ordered = kind == "ordered";
-        cluster
-            .put_stream(0, &stream, json!({"class": class, "shards": SHARDS}))
-            .await;
+        let spec = json!({"class": class, "shards": SHARDS});
+        cluster.put_stream(0, &stream, spec.clone()).await;
         // An ordered group may need a round trip for each record, and has to keep up on a busy machine too.
         let pace = Pace {
             interval: Duration::from_millis(if is_ordered { 125 } else { 30 }),
+            has_long_values: true,
             ..Pace::default()
         };
         let load = Load::connect(&[cluster[0].client_builder()], &[&stream], pace)
@@ -84,7 +85,12 @@ impl Watched {
             dead_letters: None,
         };
         let events = WorkerEvents::create(&group.events).unwrap();
-        Self { group, load, events }
+        Self {
+            group,
+            spec,
+            load,
+            events,
+        }
     }
 }
 
@@ -232,7 +238,10 @@ impl Run {
 
     /// Waits until each stream takes records again, and each group has got further. The next fault may meet a backlog.
     async fn until_working(&mut self) {
-        for Watched { group, load, events } in &mut self.groups {
+        for Watched {
+            group, load, events, ..
+        } in &mut self.groups
+        {
             load.until_acks().await.unwrap();
             until_progress(events, &group.stream, &load.acked(&group.stream)).await;
         }
@@ -244,9 +253,14 @@ impl Run {
         let count = std::env::var("FELIX_FAULTS").map_or(usual_count, |count| count.parse().unwrap());
         let mut faults = Vec::from_iter(kinds.iter().copied().cycle().take(count));
         faults.shuffle(&mut rand::rng());
-        for fault in faults {
+        for (round, fault) in faults.into_iter().enumerate() {
+            let watched = &self.groups[round % self.groups.len()];
+            let stream = watched.group.stream.clone();
+            let codec = CODECS[round / self.groups.len() % CODECS.len()];
+            self.cluster.set_codec(&stream, &watched.spec, codec).await;
             self.inject(fault).await;
             self.until_working().await;
+            self.cluster.until_compressed(&stream, codec).await;
         }
         self.check(count).await;
     }
@@ -254,7 +268,10 @@ impl Run {
     /// Ends the loads, lets the members handle the rest, and checks the histories.
     async fn check(self, faults: usize) {
         let mut ended = Vec::new();
-        for Watched { group, load, events } in self.groups {
+        for Watched {
+            group, load, events, ..
+        } in self.groups
+        {
             let published = load.acked(&group.stream);
             load.finish().await.unwrap();
             ended.push((group, events, published));

@@ -193,6 +193,16 @@ pub(crate) fn open_publish(producer: u128) -> Frame {
 
 /// A sealed publish frame with one record.
 pub(crate) fn batch(producer: u128, sequence: u64, value: &[u8]) -> BytesMut {
+    BytesMut::from(&sealed_batch(producer, sequence, value, None).frame()[..])
+}
+
+/// The same batch, which is compressed if that is worth it.
+pub(crate) fn sealed_batch(
+    producer: u128,
+    sequence: u64,
+    value: &[u8],
+    compression: Option<felix_wire::Compression>,
+) -> felix_wire::SealedBatch {
     let mut builder = BatchBuilder::new(BytesMut::new(), 1 << 20);
     builder.push(Nanos(1), None, [].into_iter(), value).unwrap();
     let origin = Origin {
@@ -200,7 +210,7 @@ pub(crate) fn batch(producer: u128, sequence: u64, value: &[u8]) -> BytesMut {
         epoch: ProducerEpoch(0),
         sequence: Sequence(sequence),
     };
-    BytesMut::from(&builder.seal(origin).unwrap().frame()[..])
+    felix_compression::seal(builder, origin, compression).unwrap()
 }
 
 /// Opens a publisher of producer 7 and returns its QUIC stream, ready for batches.

@@ -139,6 +139,7 @@ async fn start(space: &Space, streams: usize, shards: usize) -> Result<(Brokers<
     let pace = Pace {
         interval: Duration::from_millis(800),
         bytes: 16,
+        ..Pace::default()
     };
     // The operator may not read Nodes here, so it reports only on nodes.
     space

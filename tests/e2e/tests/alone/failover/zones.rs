@@ -85,6 +85,7 @@ async fn start(space: &Space) -> Result<(Vec<Broker>, Load)> {
     let pace = Pace {
         interval: Duration::from_millis(400),
         bytes: 16,
+        ..Pace::default()
     };
     Ok((brokers, Load::start(&clients, &["orders"], pace).await?))
 }
