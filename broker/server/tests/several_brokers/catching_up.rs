@@ -55,7 +55,7 @@ async fn through_forwarding() {
 }
 
 #[tokio::test]
-async fn with_released_brokers_it_ends_too_and_cannot_tell_otherwise() {
+async fn slow_test_with_released_brokers_it_ends_too_and_cannot_tell_otherwise() {
     let Some(released) = broker_of(V0_3) else {
         return;
     };

@@ -58,7 +58,7 @@ async fn start_with_stream(directory: &Path, flags: &[&str]) -> Process {
 }
 
 #[tokio::test]
-async fn a_single_broker_rolls_back_until_it_writes_a_direct_segment() {
+async fn slow_test_a_single_broker_rolls_back_until_it_writes_a_direct_segment() {
     let Some(released) = broker_of(V0_2) else {
         return;
     };
@@ -111,7 +111,7 @@ async fn a_broker_with_little_memory_keeps_to_the_older_format() {
 }
 
 #[tokio::test]
-async fn a_cluster_writes_direct_segments_once_its_last_broker_is_upgraded() {
+async fn slow_test_a_cluster_writes_direct_segments_once_its_last_broker_is_upgraded() {
     let Some(released) = broker_of(V0_2) else {
         return;
     };

@@ -88,7 +88,7 @@ async fn late_hold_warning(program: &Path, directory: &Path, flags: &[&str]) -> 
 }
 
 #[tokio::test]
-async fn a_single_broker_rolls_back_until_a_log_stores_a_group() {
+async fn slow_test_a_single_broker_rolls_back_until_a_log_stores_a_group() {
     let Some(released) = broker_of(V0_2) else {
         return;
     };
@@ -134,7 +134,7 @@ pub(super) async fn restart(cluster: &mut TestCluster, broker: u8, program: &Pat
 }
 
 #[tokio::test]
-async fn a_cluster_rolls_back_until_a_log_stores_a_group() {
+async fn slow_test_a_cluster_rolls_back_until_a_log_stores_a_group() {
     let Some(released) = broker_of(V0_2) else {
         return;
     };
@@ -177,7 +177,7 @@ async fn a_cluster_rolls_back_until_a_log_stores_a_group() {
 }
 
 #[tokio::test]
-async fn a_finalized_cluster_keeps_its_level_while_it_has_a_broker_of_0_3() {
+async fn slow_test_a_finalized_cluster_keeps_its_level_while_it_has_a_broker_of_0_3() {
     let Some(released) = broker_of(V0_3) else {
         return;
     };
