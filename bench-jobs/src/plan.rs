@@ -170,7 +170,9 @@ pub(crate) struct Case {
     /// Bytes of values that the publisher may be ahead; `None` for the default.
     pub(crate) in_flight_bytes: Option<u64>,
     pub(crate) retention: Retention,
-    /// Felix: the stream's codec. With any, also with `none`, the values are events.
+    #[serde(default)]
+    pub(crate) content: Content,
+    /// Felix: the codec of the stream that is created.
     #[serde(default)]
     pub(crate) compression: Option<Codec>,
     /// Run id, which distinguishes this run's records from all others.
@@ -216,7 +218,7 @@ impl Case {
     /// What publishers send.
     pub(crate) fn load(&self) -> Load {
         Load {
-            content: self.compression.map_or(Content::Random, |_| Content::Events),
+            content: self.content,
             batch: self.batch,
             publishers: self.publishers,
             unanswered: if self.is_pipelined() {
@@ -432,6 +434,7 @@ mod tests {
             jetstream: JetStreamOptions::default(),
             in_flight_bytes: None,
             retention: Retention::default(),
+            content: Content::Random,
             compression: None,
             run: 7,
             place: Place::ALONE,

@@ -17,9 +17,10 @@ use crate::cpu;
 use crate::engine::arrivals::Arrivals;
 use crate::engine::audience::Audience;
 use crate::engine::felix::FelixSender;
-use crate::engine::load::Until;
+use crate::engine::load::{Load, Until};
 use crate::engine::meter::{Counted, Shared, Totals};
 use crate::engine::pace::{self, Marks, Pace, Report};
+use crate::engine::payload::Content;
 use crate::engine::publishers::{Publishers, Span};
 use crate::engine::schedule::SendDelays;
 use crate::engine::subscribers::{Consumers, DUPLICATE_GRACE, Subscriber};
@@ -28,7 +29,7 @@ use crate::options::Options;
 use crate::outcome::Measured;
 use crate::pods::Place;
 use crate::row::Row;
-use crate::stream::{allowed_policy, class_of};
+use crate::stream::{allowed_policy, class_of, content_for};
 
 /// One trial of a row, as pod 0 orders it.
 #[derive(Deserialize, Serialize)]
@@ -71,6 +72,7 @@ struct Bench<'a> {
 /// What is opened on these connections.
 struct Ends {
     publisher: Publisher,
+    content: Content,
     subscriptions: Vec<Subscriber>,
     warnings: Vec<String>,
 }
@@ -134,8 +136,10 @@ impl<'a> Bench<'a> {
         let mut warnings: Vec<String> = row.guard_warning().into_iter().collect();
         let subscriptions = bench.subscribe(&mut warnings).await?;
         let publisher = bench.publisher.publisher(&options.stream).open().await;
+        let publisher = publisher.context("opening the publisher")?;
         let ends = Ends {
-            publisher: publisher.context("opening the publisher")?,
+            content: content_for(&publisher, &mut warnings),
+            publisher,
             subscriptions,
             warnings,
         };
@@ -154,7 +158,10 @@ impl<'a> Bench<'a> {
         options
             .progress
             .begin(&label, records.iter().sum::<u64>() * self.fanout);
-        let load = row.load(trial.run, place);
+        let load = Load {
+            content: ends.content,
+            ..row.load(trial.run, place)
+        };
         let mut publishers = Publishers::new([FelixSender::new(ends.publisher, false)], load);
         let in_flight = self.in_flight(row);
         let pace = Arc::new(Pace::new(in_flight, options.stall_timeout));

@@ -1,9 +1,10 @@
-//! What the broker says about the stream that is measured: its class, and whether subscribers may slow its publishers down.
+//! What the broker says about the stream that is measured: its class, its codec, and whether subscribers may slow its publishers down.
 
 use anyhow::Context;
-use felix_client::{Client, ErrorCode, MetadataError, SlowPolicy, StreamClass, SubscribeError};
+use felix_client::{Client, ErrorCode, MetadataError, Publisher, SlowPolicy, StreamClass, SubscribeError};
 
 use crate::Class;
+use crate::engine::payload::Content;
 
 /// Asks the broker for the class of a stream. A class that this version does not know is measured as durable.
 pub async fn class_of(client: &Client, stream: &str) -> anyhow::Result<Class> {
@@ -21,6 +22,18 @@ pub async fn class_of(client: &Client, stream: &str) -> anyhow::Result<Class> {
         )),
         Err(error) => Err(error).context(format!("asking for the class of stream {stream:?}")),
     }
+}
+
+/// What the values of this publisher hold. A stream with a codec gets events, and a warning that says so.
+pub fn content_for(publisher: &Publisher, warnings: &mut Vec<String>) -> Content {
+    let Some(compression) = publisher.compression() else {
+        return Content::Random;
+    };
+    warnings.push(format!(
+        "the stream has the codec {}, so the records are JSON events, and rates count their uncompressed bytes",
+        compression.name()
+    ));
+    Content::Events
 }
 
 /// The policy that subscribers get if they want this one: `None`, with a warning, if the stream does not allow it.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use felix_latency::engine::events;
 use felix_latency::engine::meter::Window;
 use felix_latency::engine::pace::{Pace, Report, STALL};
+use felix_latency::engine::payload::Content;
 use tokio::net::UdpSocket;
 
 use super::{ends, in_process};
@@ -55,7 +56,7 @@ async fn listen(socket: UdpSocket, pace: Arc<Pace>) {
 pub(crate) async fn subscribers(parent: &mut Parent) -> anyhow::Result<()> {
     let (case, rendezvous): (Case, Rendezvous) = parent.request().await?;
     let subscribers = rendezvous.subscribers(&case).await?;
-    if case.compression.is_some() {
+    if case.content == Content::Events {
         // Generating them later would shorten the warm-up.
         events::text();
     }

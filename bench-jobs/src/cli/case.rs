@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::{Args, FromArgMatches};
 use felix_latency::engine::load::{CATCH_UP_NS, RATE_MAX};
+use felix_latency::engine::payload::Content;
 use felix_latency::pods::Place;
 use felix_lossy_proxy::Faults;
 
@@ -241,6 +242,7 @@ impl CaseArgs {
             jetstream: self.jetstream,
             in_flight_bytes: self.in_flight,
             retention: self.retention,
+            content: self.compression.map_or(Content::Random, |_| Content::Events),
             compression: self.compression,
             run: rand::random(),
         }

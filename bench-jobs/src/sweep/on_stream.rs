@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use felix_latency::engine::payload::Content;
 use felix_latency::engine::verify::Faults;
 use felix_latency::environment::Environment;
 use felix_latency::outcome::RowSummary;
-use felix_latency::stream::{allowed_policy, class_of};
+use felix_latency::stream::{allowed_policy, class_of, content_for};
 use felix_latency::{Class, PolicyChoice};
 use serde_json::{Value, json};
 
@@ -44,6 +45,7 @@ pub(super) struct StreamSweep<'a> {
     job: &'a Job,
     name: String,
     class: Class,
+    content: Content,
     blocks: bool,
     /// One group serves all runs, since a stream has room for few and only an administrator can delete one.
     group: String,
@@ -68,6 +70,8 @@ impl<'a> StreamSweep<'a> {
         );
         let policy =
             allowed_policy(&client, name, PolicyChoice::Block.for_class(class), &mut warnings).await?;
+        let publisher = client.publisher(name).open().await;
+        let content = content_for(&publisher.context("opening a publisher")?, &mut warnings);
         let mut environment = job.pods.with_nodes(Environment::read());
         environment.note_connection(&client);
         client.close().await;
@@ -75,6 +79,7 @@ impl<'a> StreamSweep<'a> {
             job,
             name: name.clone(),
             class,
+            content,
             blocks: policy.is_some(),
             group: format!("felix-bench-{:08x}", rand::random::<u32>()),
             stall: args.job.stall(),
@@ -96,7 +101,10 @@ impl<'a> StreamSweep<'a> {
         let mut run = run.clone();
         run.workload.class = self.class;
         let order = Order {
-            case: case_of(&run, self.job.pods.place().count)?,
+            case: Case {
+                content: self.content,
+                ..case_of(&run, self.job.pods.place().count)?
+            },
             stream: self.name.clone(),
             group: self.group.clone(),
             blocks: self.blocks,

@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
 use super::events::Bodies;
@@ -63,9 +64,10 @@ pub enum BadPayload {
 }
 
 /// What follows the header of a value.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Content {
     /// Random bytes. They repeat within a batch, so they say nothing about a codec.
+    #[default]
     Random,
     /// JSON, which compresses as real events do.
     Events,
