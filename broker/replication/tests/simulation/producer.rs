@@ -108,7 +108,7 @@ impl Producer {
             sealed_bytes: bytes,
             batch_records: 3,
             eager_bytes: bytes,
-            linger: std::time::Duration::ZERO,
+            linger: Duration::ZERO,
             buffer_bytes: bytes,
             record_bytes: bytes,
         };
