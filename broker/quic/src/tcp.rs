@@ -21,8 +21,8 @@ pub(crate) use socket::{Reader, Writer, split};
 
 use crate::settings::ack_frequency;
 
-/// The file descriptors that a broker plans for a TCP connection: its socket, and one with which it may be forwarded.
-pub const DESCRIPTORS: u64 = 2;
+/// The file descriptors of a TCP connection. It has only its socket, because the connections of a thread share a timer.
+pub const DESCRIPTORS: u64 = 1;
 
 /// The last bytes of the first destination connection id of a connection over UDP that is to replace one over TCP.
 pub const REPLACEMENT_MARK: [u8; 4] = *b"-tcp";

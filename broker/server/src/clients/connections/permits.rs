@@ -239,7 +239,7 @@ mod tests {
         let permits = permits(1000, Budget::new(1 << 30), Some(256));
         assert_eq!(
             KINDS.map(|kind| fill(&permits, Some(kind)).len()),
-            [16, 32, 32, 16]
+            [32, 32, 32, 16]
         );
         let _all = fill(&permits, Some(SocketKind::Quic));
         let refused = permits.try_acquire_tcp_socket(SocketKind::KafkaTls);
