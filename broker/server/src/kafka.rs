@@ -20,4 +20,5 @@ mod produce;
 mod request;
 pub(crate) mod reserves;
 mod sasl;
+mod tls_input;
 mod topics;

@@ -23,8 +23,9 @@ use super::{
     external::{External, Route},
     input::{Input, MEDIUM_REQUEST_BYTES, SMALL_REQUEST_BYTES},
     output::{Queued, Response, write_responses},
-    request::Request,
+    request::{OwnMemory, Request},
     sasl::Login,
+    tls_input::Metered,
 };
 use crate::{
     auth::{link::Socket, unauthenticated::Admission},
@@ -171,6 +172,7 @@ async fn open_and_serve(
             admission: &admission,
             is_external,
             greet_by: Some(greet_by),
+            own_memory: OwnMemory::new(),
             login: Login::new(Arc::clone(context), peer),
         }
     };
@@ -182,6 +184,7 @@ async fn open_and_serve(
         return Ok(());
     };
     let accepting = Box::pin(async {
+        let stream = Metered::below(stream);
         let accepting = match hello {
             Some(hello) => {
                 StartHandshake::from_parts(*hello, stream).into_stream(Arc::clone(acceptor.config()))
@@ -204,7 +207,7 @@ async fn open_and_serve(
         }
     })?;
     let connection = connection(stream.get_ref().1.server_name());
-    connection.serve(stream).await
+    connection.serve(Metered::above(stream)).await
 }
 
 /// Completes when a socket that has sent no request has to go. A pool may open its sockets long before it uses them, so they stay while
@@ -242,6 +245,7 @@ struct Connection<'a> {
     is_external: bool,
     /// `None` once the client has greeted in time. Until then a newer connection may displace it.
     greet_by: Option<Instant>,
+    own_memory: OwnMemory,
     login: Login,
 }
 
@@ -353,7 +357,7 @@ impl Connection<'_> {
         if self.login.expects_bare_message() {
             return self.login.take_bare_message(&bytes).await;
         }
-        let mut request = Request::new(self.context, bytes)?;
+        let mut request = Request::new(self.context, &self.own_memory, bytes)?;
         let Some(api) = request.header.api() else {
             return unsupported(&request);
         };

@@ -70,7 +70,7 @@ pub(super) async fn produce(client: &Client, mut request: Request) -> Result<Res
         acks,
         timeout_ms,
         topics: batches,
-    } = request.decode_with(bytes_of_publishers).await?;
+    } = request.decode_with(bytes_while_pending).await?;
     let timeout = Duration::from_millis(timeout_ms.try_into().unwrap_or(0));
     let read_at = Instant::now();
     let _task = client.broker.stopping.publisher_tasks.token();
@@ -109,10 +109,10 @@ pub(super) async fn produce(client: &Client, mut request: Request) -> Result<Res
     }))
 }
 
-/// A request pays for its publishers, because the connection may keep none of them.
-fn bytes_of_publishers(request: &ProduceRequest) -> usize {
+/// A request pays for its place in the queue of responses, and for its publishers, because the connection may keep none of them.
+fn bytes_while_pending(request: &ProduceRequest) -> usize {
     let batches: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
-    batches * PUBLISHER_BYTES
+    size_of::<Response>() + batches * PUBLISHER_BYTES
 }
 
 fn check_request(client: &Client, version: i16, acks: i16) -> Result<(), Refusal> {

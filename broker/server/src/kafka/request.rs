@@ -11,12 +11,29 @@ use super::{
 };
 use crate::{
     base::{
-        limiter::Permit,
+        limiter::{Limiter, Permit},
         memory::{InFlightPermit, STREAM_BYTES},
         metrics::Limit,
     },
     context::BrokerContext,
 };
+
+/// The memory that all requests of one connection have without a shared permit, so that a heartbeat never waits for one. Clones share it.
+#[derive(Clone)]
+pub(super) struct OwnMemory(Limiter);
+
+impl OwnMemory {
+    pub(super) fn new() -> Self {
+        Self(Limiter::new(STREAM_BYTES as usize))
+    }
+
+    /// The number of shared permits for these bytes, and the permit for the remainder if there is room for that here.
+    fn split(&self, bytes: usize) -> (usize, Option<Permit>) {
+        let remainder = self.0.try_acquire_many(bytes % STREAM_BYTES as usize);
+        let number = bytes / STREAM_BYTES as usize + usize::from(remainder.is_none());
+        (number, remainder)
+    }
+}
 
 pub(super) struct Request {
     pub(super) header: RequestHeader,
@@ -25,6 +42,7 @@ pub(super) struct Request {
     /// The memory that is not counted yet, apart from that of the decoded body.
     uncounted_bytes: usize,
     context: Arc<BrokerContext>,
+    own: OwnMemory,
     reserve: Reserve,
     /// Counts the request's bytes until other permits do.
     in_flight: Option<InFlightPermit>,
@@ -33,7 +51,7 @@ pub(super) struct Request {
 }
 
 impl Request {
-    pub(super) fn new(context: &KafkaContext, bytes: Bytes) -> Result<Self, Closed> {
+    pub(super) fn new(context: &KafkaContext, own: &OwnMemory, bytes: Bytes) -> Result<Self, Closed> {
         let length = bytes.len();
         let mut reader = Reader::new(bytes);
         let header = RequestHeader::decode(&mut reader)?;
@@ -48,6 +66,7 @@ impl Request {
             uncounted_bytes: reader.memory_bytes(),
             body: reader.into_rest(),
             context: Arc::clone(&context.broker),
+            own: own.clone(),
             reserve: reserve.clone(),
             in_flight: None,
             permits: Vec::new(),
@@ -89,7 +108,7 @@ impl Request {
             needed
         };
         // The decoded body is not kept meanwhile, because nothing would count it. Boxed, so that the task of each connection stays small.
-        let reserved = Box::pin(self.reserve.take(needed / STREAM_BYTES as usize)).await?;
+        let reserved = Box::pin(self.reserve.take(needed.div_ceil(STREAM_BYTES as usize))).await?;
         self.reserved = Some(reserved);
         self.in_flight = None;
         Ok(T::decode(&mut Reader::new(bytes), self.header.version)?)
@@ -105,7 +124,7 @@ impl Request {
 
     /// Takes shared permits for a request that is too large to wait for its reserve.
     fn count_or_close(&mut self, bytes: usize) -> Result<(), Closed> {
-        let number = bytes / STREAM_BYTES as usize;
+        let number = bytes.div_ceil(STREAM_BYTES as usize);
         let Some(permit) = self.context.open_streams.try_acquire_many(number) else {
             self.context.limits.record_refusal(Limit::Streams);
             return Err(Closed::Overloaded);
@@ -114,15 +133,32 @@ impl Request {
         Ok(())
     }
 
-    /// Takes shared permits for these bytes. The connection's own memory covers a remainder below one permit. Kafka's requests can wait,
-    /// so they close no idle publisher, and leave a quarter of the permits to Felix's clients.
+    /// Takes permits for these bytes. Kafka's requests can wait, so they close no idle publisher, and leave a quarter of the shared permits
+    /// to Felix's clients.
     fn try_count(&mut self, bytes: usize) -> bool {
-        let number = bytes / STREAM_BYTES as usize;
-        if number == 0 {
-            return true;
+        let (number, remainder) = self.own.split(bytes);
+        if number > 0 {
+            let shared = &self.context.open_streams;
+            let Some(permit) = shared.try_acquire_within(number, shared.limit() / 4 * 3) else {
+                return false;
+            };
+            self.permits.push(permit);
         }
-        let shared = &self.context.open_streams;
-        let permit = shared.try_acquire_within(number, shared.limit() / 4 * 3);
-        permit.map(|permit| self.permits.push(permit)).is_some()
+        self.permits.extend(remainder);
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pending_requests_share_the_memory_of_their_connection() {
+        let own = OwnMemory::new();
+        let pending = [3 << 10, 3 << 10, 3 << 10, 17 << 10, 18 << 10].map(|bytes| own.split(bytes));
+        assert_eq!(pending.each_ref().map(|(shared, _)| *shared), [0, 0, 1, 2, 3]);
+        drop(pending);
+        assert_eq!(own.split((8 << 10) - 1).0, 0);
     }
 }

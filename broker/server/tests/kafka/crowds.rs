@@ -1,4 +1,4 @@
-//! Producers of more partitions than the broker has memory for, and sockets that are silent at first.
+//! Producers of more partitions than the broker has memory for, sockets that are silent at first, and the memory of TLS.
 
 use std::time::Duration;
 
@@ -15,13 +15,13 @@ use kafka_protocol::{
     records::Record,
 };
 use serde_json::json;
-use tokio::time::sleep;
+use tokio::{io::AsyncWriteExt, time::sleep};
 
 use super::client::{EARLIEST, Kafka, batch, broker_of, broker_with, idempotent, plaintext, tcp, topic};
 use crate::{
     authentication::setup::start,
     idle_publishers::subscribe_until_refused,
-    support::{STREAM, client_of, metric, wire::greeted, within},
+    support::{STREAM, client_of, metric, until_metric, wire::greeted, within},
 };
 
 const PARTITIONS: i32 = 96;
@@ -138,6 +138,27 @@ async fn requests_are_served_while_subscriptions_hold_all_permits() {
     fetch_all(&mut kafka).await;
     kafka.partition = PARTITIONS - 1;
     assert_eq!(kafka.read_all().await, [0, 1]);
+}
+
+#[tokio::test]
+async fn tls_takes_large_requests_but_no_large_handshake_message() {
+    let broker = start(|config| {
+        plaintext(config);
+        config.settings.kafka_plaintext = None;
+    })
+    .await;
+    let mut good = Kafka::with_tls(&broker).await;
+    let request = good.produce_request(&batch(0..1, 500_000));
+    let _: ProduceResponse = good.call(&request, 8).await;
+
+    // Three records of 8 KiB, with the beginning of a hello of 60 KiB.
+    let mut record = vec![0; 5 + (8 << 10)];
+    record[..9].copy_from_slice(&[22, 3, 1, 0x20, 0, 1, 0, 0xf0, 0]);
+    let mut socket = tcp(broker.kafka_addr().unwrap()).await;
+    within(socket.write_all(&record.repeat(3))).await.ok();
+    let closed = "felix_kafka_closed_connections_total{reason=\"tls\"}";
+    until_metric(&broker, closed, |count| count == 1).await;
+    good.metadata().await;
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ pub(crate) const SMALL_BUFFER_BYTES: usize = 16 << 10;
 pub(crate) const KERNEL_BYTES: u64 = 2 * SMALL_BUFFER_BYTES as u64 + (4 << 10);
 /// The task of a Kafka connection with its session, its read buffer and a small request. `tests/small_pod` prints what it takes.
 const KAFKA_BYTES: u64 = 26 << 10;
-/// The state of TLS, an incomplete record, and a decrypted one that is not read yet.
+/// The state of TLS, an incomplete record, and a decrypted one that is not read yet. An incomplete handshake message takes no more.
 const TLS_BYTES: u64 = 38 << 10;
 /// The endpoint of a QUIC connection with its task, and the unwritten rest of a datagram within the smallest send window.
 const ENDPOINT_BYTES: u64 = 16 << 10;

@@ -197,6 +197,7 @@ mod tests {
     use std::{iter::from_fn, time::Duration};
 
     use super::*;
+    use crate::base::memory::STREAM_BYTES;
 
     const KINDS: [SocketKind; 4] = [
         SocketKind::Quic,
@@ -304,6 +305,15 @@ mod tests {
                     "{first:?} {second:?}"
                 );
             }
+        }
+    }
+
+    #[test]
+    fn the_own_memory_of_kafkas_requests_takes_at_most_half_of_what_is_left_for_the_program() {
+        for budget in [32 << 20, 512 << 20, 32 << 30] {
+            let most = Budget::new(budget).for_many_connections();
+            let connections = most.max_tcp_connections(SocketKind::KafkaPlaintext) as u64;
+            assert!(connections * STREAM_BYTES <= budget / 4 / 2, "{connections}");
         }
     }
 
