@@ -146,6 +146,7 @@ impl Metrics {
         register(registry, &CONNECTIONS_REFUSED, self.connections_refused.clone());
         register(registry, &LOST_CLIENTS, self.lost_clients.clone());
         register(registry, &STALLED_CLIENTS, self.stalled_clients.clone());
+        register(registry, &EVICTED_CLIENTS, self.evicted_clients.clone());
         register(
             registry,
             &CLOSED_IDLE_PUBLISHERS,

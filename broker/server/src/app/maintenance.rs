@@ -1,4 +1,5 @@
-//! The periodic tasks of a running broker: they size socket buffers, close dead connections, tick logs and groups, and reload changed files.
+//! The periodic tasks of a running broker: they size socket buffers, watch the memory limit, close dead connections, tick logs and groups,
+//! and reload changed files.
 
 use std::{
     fmt::Display,
@@ -18,8 +19,8 @@ use crate::{
     admin::api::AdminToken,
     app::{broker::Broker, direct_segments},
     base::{
-        fatal::essential_blocking, metrics::WatchedFile, request_error::close_code, session_clock,
-        shutdown::Phase, stall_timeout::MIN_BLOCKING_THROUGHPUT, tls::RELOAD_INTERVAL,
+        fatal::essential_blocking, memory::Pressure, metrics::WatchedFile, request_error::close_code,
+        session_clock, shutdown::Phase, stall_timeout::MIN_BLOCKING_THROUGHPUT, tls::RELOAD_INTERVAL,
     },
     clients::connections::POLLS_PER_ROUND,
     compaction,
@@ -77,6 +78,35 @@ pub(super) async fn tcp_buffers(broker: Arc<Broker>, stop: CancellationToken) {
     stop.run_until_cancelled(sharing).await;
 }
 
+/// Closes connections that may hold more than their part of the budget, while the broker is about to run out of memory.
+pub(super) async fn memory_limit(broker: Arc<Broker>, stop: CancellationToken) {
+    let Some(pressure) = Pressure::of_this_process() else {
+        return stop.cancelled().await;
+    };
+    let code = close_code(ErrorCode::Overloaded);
+    let overdrafts = || {
+        let connections = &broker.connections;
+        let mut all = connections.overdrafts(code, "the broker is about to run out of memory");
+        all.extend(connections.permits.buffers.overdrafts());
+        all
+    };
+    loop {
+        let free = pressure.free();
+        let closed = pressure.relieve(free, overdrafts);
+        if closed > 0 {
+            broker.context.metrics.evicted_clients.inc_by(closed);
+            broker.context.warnings.warn(
+                "memory_limit",
+                "the broker is about to run out of memory, and closes the connections that may hold the most; if this lasts, raise the memory limit, or lower memory_budget",
+            );
+        }
+        let pause = time::sleep(Pressure::pause(free, broker.lanes.len()));
+        if stop.run_until_cancelled(pause).await.is_none() {
+            return;
+        }
+    }
+}
+
 /// The interval between two polls for dead clients.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -96,7 +126,8 @@ pub(super) async fn dead_clients(broker: Arc<Broker>, stop: CancellationToken) {
             if stop.run_until_cancelled(polls.tick()).await.is_none() {
                 return;
             }
-            let closed = broker.connections.close_dead(code, reason);
+            let others_wait = broker.context.limits.has_refused_lately();
+            let closed = broker.connections.close_dead(others_wait, code, reason);
             if closed > 0 {
                 broker.context.metrics.observe_lost_clients(closed);
                 tracing::info!(

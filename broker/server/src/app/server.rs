@@ -312,7 +312,7 @@ fn spawn_maintenance(
     buffers: &Arc<BufferHandle>,
     background: &Handle,
     stop: &CancellationToken,
-) -> [JoinHandle<()>; 8] {
+) -> [JoinHandle<()>; 9] {
     [
         background.spawn(essential(
             "UDP buffers",
@@ -321,6 +321,10 @@ fn spawn_maintenance(
         background.spawn(essential(
             "TCP buffers",
             maintenance::tcp_buffers(Arc::clone(broker), stop.clone()),
+        )),
+        background.spawn(essential(
+            "memory limit",
+            maintenance::memory_limit(Arc::clone(broker), stop.clone()),
         )),
         background.spawn(essential(
             "lost clients",

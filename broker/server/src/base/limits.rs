@@ -19,6 +19,9 @@ use crate::base::{
 /// Minimum time between two log lines about the same limit.
 const LOG_INTERVAL_SECONDS: u64 = 60;
 
+/// A refused client counts as waiting for this long, which is enough to find every client that has vanished.
+const WAITING_SECONDS: u64 = 30;
+
 /// Counts and logs the limits that were reached.
 #[derive(Debug)]
 pub(crate) struct Limits {
@@ -26,6 +29,8 @@ pub(crate) struct Limits {
     clock: Clock,
     /// For each limit, the uptime in seconds from which it is logged again.
     silent_until: [AtomicU64; Limit::ALL.len()],
+    /// The uptime in seconds until which a client waits for a permit that a connection holds.
+    waiting_until: AtomicU64,
     /// Notified when a client needs a permit and few or none are left.
     reclaim_requested: Notify,
     connection_refused: Notify,
@@ -37,6 +42,7 @@ impl Limits {
             metrics,
             clock,
             silent_until: Default::default(),
+            waiting_until: AtomicU64::new(0),
             reclaim_requested: Notify::new(),
             connection_refused: Notify::new(),
         }
@@ -50,8 +56,10 @@ impl Limits {
     /// Like [`Self::record_refusal`], with advice that fits this refusal better than the limit's own.
     pub(crate) fn record_refusal_with(&self, limit: Limit, advice: &str) {
         self.metrics.observe_limit(limit);
-        // Unauthenticated clients must not be able to make the broker probe its accepted clients.
-        if !matches!(limit, Limit::Unauthenticated) {
+        // Closing a connection frees no handshake, and unauthenticated clients must not be able to make the broker probe its accepted ones.
+        if !matches!(limit, Limit::Handshakes | Limit::Unauthenticated) {
+            let until = self.clock.uptime().as_secs() + WAITING_SECONDS;
+            self.waiting_until.store(until, Relaxed);
             self.request_reclaim();
         }
         if matches!(limit, Limit::Connections | Limit::TcpSockets) {
@@ -60,6 +68,11 @@ impl Limits {
         if self.claim_log_line(limit, self.clock.uptime()) {
             tracing::warn!(limit = limit.name(), "the broker is full: {advice}");
         }
+    }
+
+    /// Whether a client was lately refused a permit that a vanished one may hold.
+    pub(crate) fn has_refused_lately(&self) -> bool {
+        self.clock.uptime().as_secs() < self.waiting_until.load(Relaxed)
     }
 
     /// Triggers the search for vanished clients that still hold permits.
@@ -125,6 +138,17 @@ const fn advice(limit: Limit) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_crowd_that_waits_for_its_handshakes_is_no_reason_to_close_silent_clients() {
+        let limits = Limits::new(Arc::default(), Clock::start());
+        limits.request_reclaim();
+        limits.record_refusal(Limit::Handshakes);
+        limits.record_refusal(Limit::Unauthenticated);
+        assert!(!limits.has_refused_lately());
+        limits.record_refusal(Limit::Connections);
+        assert!(limits.has_refused_lately());
+    }
 
     #[test]
     fn each_limit_is_logged_at_once_and_again_after_a_while() {

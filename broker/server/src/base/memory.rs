@@ -1,10 +1,11 @@
 //! The memory budget: how large it is, its shares, and the permits for batches in flight.
 
+mod pressure;
 mod sockets;
 
 use std::{
     fs,
-    path::Path,
+    path::{Path, PathBuf},
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -13,6 +14,7 @@ use std::{
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+pub(crate) use pressure::{Overdraft, Pressure};
 pub(crate) use sockets::{KERNEL_BYTES, SMALL_BUFFER_BYTES, SocketKind, SocketMemory};
 
 /// The budget without a cgroup limit, when the broker cannot know what the machine can spare. It is enough for a few streams.
@@ -158,6 +160,10 @@ impl Budget {
 
 /// Bytes of memory that the control group of this process allows, if there is a limit.
 pub(crate) fn limit() -> Option<u64> {
+    own_cgroup().map(|(limit, _)| limit)
+}
+
+fn own_cgroup() -> Option<(u64, PathBuf)> {
     let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     cgroup_limit(Path::new("/sys/fs/cgroup"), &own)
 }
@@ -166,8 +172,8 @@ fn to_usize(number: u64) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }
 
-/// The lowest memory limit of the control group and those above it, as far as this process can see them.
-fn cgroup_limit(root: &Path, own: &str) -> Option<u64> {
+/// The lowest memory limit of the control group and those above it, as far as this process can see them, and the directory of its group.
+fn cgroup_limit(root: &Path, own: &str) -> Option<(u64, PathBuf)> {
     let mut limits = Vec::new();
     for line in own.lines() {
         let mut fields = line.splitn(3, ':').skip(1);
@@ -181,11 +187,12 @@ fn cgroup_limit(root: &Path, own: &str) -> Option<u64> {
         };
         // In a container the path is that of the host, and the container's own group is at the top.
         for group in Path::new(path.trim_start_matches('/')).ancestors() {
-            limits.extend(fs::read_to_string(top.join(group).join(file)));
+            let group = top.join(group);
+            let text = fs::read_to_string(group.join(file)).unwrap_or_default();
+            limits.extend(text.trim().parse::<u64>().map(|limit| (limit, group)));
         }
     }
-    let numbers = limits.iter().filter_map(|text| text.trim().parse::<u64>().ok());
-    numbers.filter(|limit| *limit < NO_LIMIT).min()
+    limits.into_iter().filter(|(limit, _)| *limit < NO_LIMIT).min()
 }
 
 /// Permits for batches being read, one for each byte, for all connections or for one of them.
@@ -339,7 +346,10 @@ mod tests {
         fs::create_dir_all(&inner).unwrap();
         fs::write(inner.join("memory.max"), "max\n").unwrap();
         fs::write(root.path().join("pods/memory.max"), "1048576\n").unwrap();
-        assert_eq!(cgroup_limit(root.path(), "0::/pods/broker\n"), Some(1 << 20));
+        assert_eq!(
+            cgroup_limit(root.path(), "0::/pods/broker\n"),
+            Some((1 << 20, root.path().join("pods")))
+        );
         assert_eq!(cgroup_limit(root.path(), "0::/elsewhere\n"), None);
     }
 
@@ -353,7 +363,7 @@ mod tests {
         fs::write(&file, "536870912\n").unwrap();
         assert_eq!(
             cgroup_limit(root.path(), "4:memory:/host/path\n3:cpu:/x\n"),
-            Some(512 << 20)
+            Some((512 << 20, root.path().join("memory")))
         );
     }
 

@@ -41,6 +41,7 @@ pub(crate) struct Metrics {
     pub(crate) connections_refused: Counter,
     pub(crate) lost_clients: Counter,
     pub(crate) stalled_clients: Counter,
+    pub(crate) evicted_clients: Counter,
     pub(crate) closed_idle_publishers: Counter,
     pub(crate) shed_requests: Counter,
     pub(crate) limited: [Counter; Limit::ALL.len()],

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use crate::{
     base::{
         limiter::{Limiter, Permit},
-        memory::{Budget, InFlight, OWN_STREAMS},
+        memory::{Budget, InFlight, OWN_STREAMS, Overdraft},
         metrics::{LaneTotals, QuicTotals},
         settings::MIN_MEMORY_BUDGET,
     },
@@ -33,7 +33,8 @@ pub(crate) use liveness::ROUND as POLLS_PER_ROUND;
 use liveness::{Liveness, ProbeAction};
 pub(crate) use permits::{ConnectionPermits, Lacking};
 use windows::{
-    Activity, BUSY_BYTES, PARKED_WINDOW, Parking, ReceiveWindow, Streams, Windows, beside_unwritten,
+    Activity, BUSY_BYTES, PARKED_WINDOW, Parking, ReceiveWindow, SendWindow, Streams, Windows,
+    beside_unwritten,
 };
 
 /// While a receive window has a debt (see [`ReceiveWindow`]), it is adjusted at the latest after this many bytes were read.
@@ -82,14 +83,16 @@ struct Entry {
     publishers: Streams,
     parked: usize,
     receive: ReceiveWindow,
+    send: SendWindow,
     reads: Arc<Reads>,
     liveness: Liveness,
 }
 
-/// Counts the bytes that are read from a connection while its receive window has a debt.
+/// Counts the bytes that are read from a connection.
 #[derive(Debug, Default)]
 struct Reads {
-    /// Bytes since the window was last adjusted.
+    total: AtomicU64,
+    /// Bytes since the receive window was last adjusted, while it has a debt.
     bytes: AtomicU64,
     /// The number of bytes at which it is adjusted again; 0 without a debt.
     due: AtomicU64,
@@ -163,6 +166,7 @@ impl Connections {
             publishers: Streams::default(),
             parked: 0,
             receive: ReceiveWindow::new(),
+            send: SendWindow::default(),
             reads: Arc::clone(&reads),
             liveness: Liveness::default(),
         };
@@ -188,19 +192,33 @@ impl Connections {
         }
     }
 
-    /// Polls once for dead clients: probes the silent ones, and closes the connections of those that have not responded to a probe.
-    /// Returns how many were closed.
-    pub(crate) fn close_dead(&self, code: VarInt, reason: &str) -> u64 {
+    /// What each open connection may hold beyond its present windows. It is closed with this code and reason.
+    pub(crate) fn overdrafts(&self, code: VarInt, reason: &'static str) -> Vec<Overdraft> {
+        let overdraft = |entry: &Entry| {
+            let connection = entry.connection.clone();
+            Overdraft {
+                bytes: entry.overdraft(),
+                close: Box::new(move || connection.close(code, reason.as_bytes())),
+            }
+        };
+        let registry = self.registry.lock();
+        let is_open = |entry: &&Entry| entry.connection.close_reason().is_none();
+        registry.by_id.values().filter(is_open).map(overdraft).collect()
+    }
+
+    /// Polls once for dead clients, and probes the silent ones. If `others_wait`, it closes the connections of those that have not
+    /// responded to a probe, and returns how many.
+    pub(crate) fn close_dead(&self, others_wait: bool, code: VarInt, reason: &str) -> u64 {
         let mut closed = 0;
         for entry in self.registry.lock().by_id.values_mut() {
             let datagrams = entry.connection.stats().udp_rx.datagrams;
             match entry.liveness.poll(datagrams, entry.subscriptions.count > 0) {
-                ProbeAction::Nothing => {}
                 ProbeAction::Probe => entry.probe(),
-                ProbeAction::Close => {
+                ProbeAction::Close if others_wait => {
                     entry.connection.close(code, reason.as_bytes());
                     closed += 1;
                 }
+                ProbeAction::Nothing | ProbeAction::Close => {}
             }
         }
         closed
@@ -301,6 +319,13 @@ impl Registry {
 }
 
 impl Entry {
+    /// quinn-proto does not tell what it buffers. So all that has arrived and was not read counts, including the packets' headers.
+    fn overdraft(&self) -> u64 {
+        let arrived = self.connection.stats().udp_rx.bytes;
+        let unread = arrived.saturating_sub(self.reads.total.load(Relaxed));
+        self.receive.overdraft(unread) + self.send.overdraft()
+    }
+
     /// Probes the client by sending something that it has to acknowledge. quinn-proto has no call that sends a ping. But it
     /// announces every growth of the receive window, so this enlarges the window by one byte for a moment.
     fn probe(&mut self) {
@@ -330,6 +355,7 @@ impl Entry {
                 if self.connection.is_over_tcp() {
                     window = beside_unwritten(window);
                 }
+                self.send.change(window);
                 self.connection.set_send_window(window);
             }
         }
@@ -364,6 +390,7 @@ impl ConnectionState {
     /// Counts bytes that were read from one of the connection's QUIC streams. They reduce the debt of its receive window.
     pub(crate) fn read(&self, bytes: u64) {
         self.count_traffic(Role::Publish, bytes);
+        self.reads.total.fetch_add(bytes, Relaxed);
         let due = self.reads.due.load(Relaxed);
         if due > 0 && self.reads.bytes.fetch_add(bytes, Relaxed) + bytes >= due {
             self.connections.registry.lock().adjust_after_reads(self.id);

@@ -24,7 +24,10 @@ use tokio::{
     time::{self, Instant},
 };
 
-use crate::base::limiter::{Limiter, Permit};
+use crate::base::{
+    limiter::{Limiter, Permit},
+    memory::Overdraft,
+};
 use demand::{LARGEST, fair_size};
 pub(crate) use kernel::{begin_small, offer_small_window};
 pub(crate) use socket::SendHalf;
@@ -34,7 +37,7 @@ pub(crate) use stream::{ReadHalf, Stream};
 /// Time between two rounds of shrinking.
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The memory for large buffers, and the sockets that hold or want some.
+/// The memory for large buffers, and all sockets.
 #[derive(Debug)]
 pub(crate) struct TcpBuffers {
     /// One permit for each byte.
@@ -126,6 +129,15 @@ impl TcpBuffers {
         closed
     }
 
+    /// What each socket has received beyond its buffer. After a buffer has shrunk, the kernel still accepts one packet of up to 64 KiB.
+    pub(crate) fn overdrafts(&self) -> Vec<Overdraft> {
+        let overdraft = |socket: Arc<Socket>| Overdraft {
+            bytes: socket.overdraft(),
+            close: Box::new(move || socket.reset()),
+        };
+        self.listed().into_iter().map(overdraft).collect()
+    }
+
     fn listed(&self) -> Vec<Arc<Socket>> {
         self.sockets.lock().iter().filter_map(Weak::upgrade).collect()
     }
@@ -134,6 +146,8 @@ impl TcpBuffers {
         let mut sockets = self.sockets.lock();
         if sockets.len() == sockets.capacity() {
             sockets.retain(|known| known.strong_count() > 0);
+            let living = sockets.len();
+            sockets.reserve(living);
         }
         sockets.push(Arc::downgrade(socket));
     }

@@ -1,4 +1,4 @@
-//! A broker as a process in a control group of 512 MiB or 1 GiB: many clients, slow ones, blocked ones and hostile ones. Memory
+//! A broker as a process in a control group of 256 MiB to 1 GiB: many clients, slow ones, blocked ones and hostile ones. Memory
 //! holds, every loss is reported, and good clients are served. Needs root, for the control group.
 
 #![allow(
@@ -11,6 +11,7 @@ mod crowd;
 mod durable;
 mod hostile;
 mod many;
+mod old_credit;
 #[allow(dead_code, reason = "the figures use the rest")]
 mod pod;
 mod slow;

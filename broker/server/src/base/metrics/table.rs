@@ -60,8 +60,10 @@ metrics! {
         "How near the broker is to refusing connections of some kind, from 0 to 1: the fullest of memory, open files and max_connections";
     STALLED_CLIENTS = "counter" "felix_connections_stalled_total" [""]
         "Connections over TCP closed because the client read nothing while others needed the memory of its buffer";
+    EVICTED_CLIENTS = "counter" "felix_connections_evicted_total" [""]
+        "Connections closed because the broker was about to run out of memory, and they might hold more than their part of it";
     LOST_CLIENTS = "counter" "felix_connections_lost_total" [""]
-        "Connections closed early because the client had vanished and the broker was near a limit";
+        "Connections closed early because the client had vanished and others were refused";
     CLOSED_IDLE_PUBLISHERS = "counter" "felix_idle_publishers_closed_total" [""]
         "Idle publishers of Felix's clients that were closed in a shard, because others needed their memory";
     LIMITED = "counter" "felix_limit_refusals_total" ["limit"]

@@ -27,7 +27,7 @@ pub(super) enum Activity {
     /// It has publishers or subscriptions.
     Open,
     /// These have been busy. It stays so until the last of them ends, because a client keeps the credit and QUIC the data that a
-    /// larger window has allowed. Passing that window on from client to client would have no bound.
+    /// larger window has allowed. Passing that window on would leave an overdraft with each client that had one burst.
     Busy,
 }
 
@@ -199,6 +199,30 @@ impl ReceiveWindow {
     pub(super) const fn debt(&self) -> u64 {
         self.debt
     }
+
+    /// What the client may make the broker hold beyond the window, if up to `unread` bytes have arrived.
+    pub(super) fn overdraft(&self, unread: u64) -> u64 {
+        self.debt.max(unread.saturating_sub(self.in_quic))
+    }
+}
+
+/// The send window of one connection. QUIC keeps what a larger window has let in until the client acknowledges it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct SendWindow {
+    present: u64,
+    largest: u64,
+}
+
+impl SendWindow {
+    pub(super) fn change(&mut self, window: u64) {
+        self.present = window;
+        self.largest = self.largest.max(window);
+    }
+
+    /// What QUIC may hold beyond the window.
+    pub(super) const fn overdraft(&self) -> u64 {
+        self.largest - self.present
+    }
 }
 
 /// Permits for parked publishers, each worth [`PARKED_WINDOW`] bytes of receive memory.
@@ -360,6 +384,19 @@ mod tests {
         quic.read(LARGE);
         quic.set(window.change(SMALL, LARGE));
         assert_eq!((quic.allowed, window.debt()), (SMALL, 0));
+    }
+
+    #[test]
+    fn a_window_that_has_shrunk_leaves_an_overdraft() {
+        let mut receive = ReceiveWindow::new();
+        let mut send = SendWindow::default();
+        let overdrafts = [1 << 20, 4 << 20, 1 << 20].map(|window| {
+            receive.change(window, 0);
+            send.change(window);
+            [receive.overdraft(1 << 20), send.overdraft()]
+        });
+        assert_eq!(overdrafts, [[0, 0], [0, 0], [3 << 20, 3 << 20]]);
+        assert_eq!(receive.overdraft(9 << 20), 8 << 20);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::os::fd::AsFd;
 use socket2::SockRef;
 
 use crate::base::memory::SMALL_BUFFER_BYTES;
-pub(super) use system::{END_OF_PACKET, queued, resize};
+pub(super) use system::{END_OF_PACKET, disconnect, queued, resize};
 
 /// The kernel adds bytes to a packet until it has this size, even if the send buffer is full.
 const PACKET_BYTES: usize = 64 << 10;
@@ -122,6 +122,11 @@ mod system {
         }
     }
 
+    /// Resets the connection, and frees both buffers at once.
+    pub(in super::super) fn disconnect(socket: &Socket) {
+        rustix::net::connect_unspec(socket).ok();
+    }
+
     fn set(socket: &Socket, level: c_int, name: c_int, value: usize) -> bool {
         let value = c_int::try_from(value).unwrap_or(c_int::MAX);
         let length = size_of_val(&value) as libc::socklen_t;
@@ -145,6 +150,8 @@ mod system {
     }
 
     pub(super) fn limit_unsent(_: &Socket) {}
+
+    pub(in super::super) fn disconnect(_: &Socket) {}
 
     pub(in super::super) fn queued(_: &Socket, _: Direction) -> usize {
         0

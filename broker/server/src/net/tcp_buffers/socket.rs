@@ -45,7 +45,6 @@ pub(super) struct Socket {
 struct State {
     /// In the order of [`Direction`].
     buffers: [Buffer; 2],
-    is_listed: bool,
     /// All bytes that the kernel has taken.
     sent: u64,
     stall_timeout: StallTimeout,
@@ -67,12 +66,13 @@ impl SendHalf {
         };
         let state = Mutex::new(State {
             buffers: [buffer(), buffer()],
-            is_listed: false,
             sent: 0,
             stall_timeout: StallTimeout::new(permit.buffers.stall_timeout, MIN_BLOCKING_THROUGHPUT),
             is_stalled: false,
         });
-        Self(Arc::new(Socket { half, state, permit }))
+        let socket = Arc::new(Socket { half, state, permit });
+        socket.permit.buffers.list(&socket);
+        Self(socket)
     }
 
     /// Whether the receive buffer is large.
@@ -96,11 +96,7 @@ impl SendHalf {
             buffer.demand.size = size;
             kernel::resize(&self.0.options(), direction, size);
         }
-        let is_short = buffer.demand.size < wanted;
-        if !std::mem::replace(&mut state.is_listed, true) {
-            all.list(&self.0);
-        }
-        if is_short {
+        if buffer.demand.size < wanted {
             all.record_shortage();
         }
     }
@@ -191,10 +187,19 @@ impl Socket {
         }
     }
 
-    /// Makes reads and writes end, and the kernel discard its bytes when the socket is closed.
-    fn reset(&self) {
+    /// Makes reads and writes end, and the kernel discard its bytes. The socket's task may wait for something else, and close it much later.
+    pub(super) fn reset(&self) {
         self.half.as_ref().set_zero_linger().ok();
+        kernel::disconnect(&self.options());
         self.options().shutdown(Shutdown::Both).ok();
+    }
+
+    /// What its receive buffer holds beyond what it has paid for.
+    pub(super) fn overdraft(&self) -> u64 {
+        let state = self.state.lock();
+        let Buffer { demand, memory } = &state.buffers[Direction::Receive as usize];
+        let queued = kernel::queued(&self.options(), Direction::Receive);
+        queued.saturating_sub(demand.size.max(memory.number())) as u64
     }
 
     /// The sizes that its buffers could use.

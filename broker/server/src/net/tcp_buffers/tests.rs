@@ -83,6 +83,27 @@ async fn a_busy_buffer_grows_and_an_idle_one_gives_its_memory_back() {
 }
 
 #[tokio::test]
+async fn what_a_shrunken_buffer_still_accepts_is_an_overdraft_that_closing_frees_at_once() {
+    let buffers = TcpBuffers::new(256 << 10, TIMEOUT);
+    let (mut client, mut broker) = connect(&buffers, &Limiter::new(1)).await;
+    transfer(&mut client, &mut broker, 2 << 20).await;
+    buffers.shrink(Instant::now() + TIMEOUT);
+    let overdraft = || buffers.overdrafts().remove(0);
+    assert_eq!((buffers.used(), overdraft().bytes), (0, 0));
+    client.write_all(&vec![0; 60_000]).await.unwrap();
+    let arrived = async {
+        while overdraft().bytes == 0 {
+            tokio::task::yield_now().await;
+        }
+    };
+    time::timeout(TIMEOUT, arrived).await.unwrap();
+    (overdraft().close)();
+    let socket = SockRef::from(broker.split().1.stream());
+    assert_eq!(kernel::queued(&socket, Direction::Receive), 0);
+    assert!(broker.read_u8().await.is_err() && client.read_u8().await.is_err());
+}
+
+#[tokio::test]
 async fn a_client_that_reads_nothing_keeps_its_memory_until_it_is_closed() {
     let buffers = TcpBuffers::new(4 << 20, TIMEOUT);
     let sockets = Limiter::new(1);

@@ -1,0 +1,114 @@
+//! Keeps the broker within its memory limit when many clients use memory that they were promised earlier.
+//!
+//! Neither QUIC nor TCP can take back a window. So a connection whose window has shrunk may hold more than the budget counts for it, an
+//! *overdraft*. Most never use it, and setting it aside would let idle clients slow down all others. So the broker watches its real
+//! memory instead. When little is left, it closes connections until the remaining overdrafts fit.
+
+use std::{fs, path::PathBuf, time::Duration};
+
+/// Memory is short when less than the limit divided by this is free.
+const SHORT_PART: u64 = 8;
+/// The most bytes that a lane can receive in a millisecond.
+const LANE_BYTES_PER_MILLI: u64 = 2 << 20;
+/// The bounds of the time between two checks.
+const MIN_PAUSE: Duration = Duration::from_millis(5);
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// The fields of `memory.stat` for what the kernel cannot reclaim. Version 1 of control groups calls the first one `total_rss`.
+const UNRECLAIMABLE: [&str; 5] = ["anon", "total_rss", "shmem", "sock", "slab_unreclaimable"];
+
+/// What one connection may hold beyond its part of the budget.
+pub(crate) struct Overdraft {
+    pub(crate) bytes: u64,
+    pub(crate) close: Box<dyn FnOnce()>,
+}
+
+/// The real memory of the broker's control group.
+#[derive(Debug)]
+pub(crate) struct Pressure {
+    limit: u64,
+    stat: PathBuf,
+}
+
+impl Pressure {
+    /// `None` without a memory limit.
+    pub(crate) fn of_this_process() -> Option<Self> {
+        let (limit, group) = super::own_cgroup()?;
+        let stat = group.join("memory.stat");
+        Some(Self { limit, stat })
+    }
+
+    /// Bytes that are left below the limit. The page cache counts as free.
+    pub(crate) fn free(&self) -> u64 {
+        let stat = fs::read_to_string(&self.stat).unwrap_or_default();
+        self.limit.saturating_sub(unreclaimable(&stat))
+    }
+
+    /// If memory is short, closes the largest overdrafts until the others fit into half of what is `free`. Returns how many it closed.
+    pub(crate) fn relieve(&self, free: u64, overdrafts: impl FnOnce() -> Vec<Overdraft>) -> u64 {
+        if free >= self.limit / SHORT_PART {
+            return 0;
+        }
+        let mut overdrafts = overdrafts();
+        overdrafts.sort_unstable_by_key(|overdraft| overdraft.bytes);
+        let mut sum = 0;
+        let mut closed = 0;
+        for overdraft in overdrafts {
+            sum += overdraft.bytes;
+            if sum > free / 2 {
+                (overdraft.close)();
+                closed += 1;
+            }
+        }
+        closed
+    }
+
+    /// The time until the next check, in which the lanes cannot fill more than half of what is `free`.
+    pub(crate) fn pause(free: u64, lanes: usize) -> Duration {
+        let millis = free / 2 / LANE_BYTES_PER_MILLI / lanes.max(1) as u64;
+        Duration::from_millis(millis).clamp(MIN_PAUSE, MAX_PAUSE)
+    }
+}
+
+fn unreclaimable(stat: &str) -> u64 {
+    let fields = stat.lines().filter_map(|line| line.split_once(' '));
+    fields
+        .filter(|(name, _)| UNRECLAIMABLE.contains(name))
+        .filter_map(|(_, bytes)| bytes.parse::<u64>().ok())
+        .sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+
+    /// Which of these overdrafts are closed at a limit of 800 bytes.
+    fn closed(free: u64, overdrafts: &[u64]) -> Vec<u64> {
+        let (sender, closed) = mpsc::channel();
+        let overdraft = |&bytes: &u64| {
+            let sender = sender.clone();
+            let close = Box::new(move || sender.send(bytes).unwrap());
+            Overdraft { bytes, close }
+        };
+        let stat = PathBuf::new();
+        Pressure { limit: 800, stat }.relieve(free, || overdrafts.iter().map(overdraft).collect());
+        closed.try_iter().collect()
+    }
+
+    #[test]
+    fn only_near_the_limit_the_largest_overdrafts_are_closed_until_the_others_fit() {
+        let overdrafts = [5000, 10, 0, 30, 20];
+        assert!(closed(100, &overdrafts).is_empty());
+        assert_eq!(closed(99, &overdrafts), [30, 5000]);
+        assert_eq!(closed(0, &overdrafts), [10, 20, 30, 5000]);
+    }
+
+    #[test]
+    fn the_page_cache_counts_as_free_in_both_versions_of_control_groups() {
+        let version_1 = "cache 9000\nrss 100\nrss_huge 50\nshmem 2\ntotal_rss 100\ntotal_shmem 2\n";
+        let version_2 =
+            "anon 100\nfile 9000\nsock 30\nanon_thp 50\nslab_reclaimable 700\nslab_unreclaimable 4\n";
+        assert_eq!([version_1, version_2].map(unreclaimable), [102, 134]);
+    }
+}
