@@ -1,8 +1,9 @@
-//! Thousands of clients of one kind in a pod of 1 GiB: how many fit, what each takes, and what happens when all misbehave.
+//! Thousands of clients in a pod: how many fit, what each takes, and what happens when all misbehave.
 
 mod member;
 
 use std::{
+    net::SocketAddr,
     sync::mpsc,
     time::{Duration, Instant},
 };
@@ -18,12 +19,22 @@ const LIMIT: u64 = 1 << 30;
 /// How long a crowd misbehaves. Stalled clients are closed after 20 s, so this includes the time after that.
 const MISBEHAVING: Duration = Duration::from_secs(25);
 
+/// Starts a pod of 1 GiB for one kind of client.
 async fn start(kind: Kind) -> (Pod, Port) {
-    let mut arguments = vec!["--lanes", "2", "--kafka-bind", "127.0.0.1:0"];
-    if kind == Kind::KafkaPlaintext {
-        arguments.push("--kafka-plaintext");
-    }
-    let mut pod = Pod::start_on(tempfile::tempdir().unwrap(), LIMIT, &arguments).await;
+    let arguments: &[&str] = if kind == Kind::KafkaPlaintext {
+        &["--kafka-plaintext"]
+    } else {
+        &[]
+    };
+    let (pod, kafka) = start_with(LIMIT, arguments).await;
+    let port = Port::new(kind, &pod.broker, kafka);
+    (pod, port)
+}
+
+/// Returns the pod and its address for Kafka's clients.
+async fn start_with(limit: u64, arguments: &[&str]) -> (Pod, SocketAddr) {
+    let arguments = [&["--lanes", "2", "--kafka-bind", "127.0.0.1:0"], arguments].concat();
+    let mut pod = Pod::start_on(tempfile::tempdir().unwrap(), limit, &arguments).await;
     let kafka = loop {
         if let Some(address) = pod.broker.next_log_line().await["fields"]["kafka"].as_str() {
             break address.parse().unwrap();
@@ -33,8 +44,7 @@ async fn start(kind: Kind) -> (Pod, Port) {
     for name in [FLOODED, GOOD, STORED] {
         pod.create_stream(name, json!({})).await;
     }
-    let port = Port::new(kind, &pod.broker, kafka);
-    (pod, port)
+    (pod, kafka)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -54,6 +64,27 @@ async fn as_many_idle_connections_fit_as_promised() {
             each(pod.charged_bytes(), before.1),
         );
         assert!(members.len() >= kind.promised());
+        pod.check().await;
+    }
+}
+
+/// Felix's clients over TCP are the most expensive kind.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ten_thousand_of_any_kinds_fit_into_4_gib() {
+    for kinds in [&[Kind::Tcp][..], &[Kind::Udp, Kind::Tcp, Kind::KafkaTls]] {
+        let (pod, kafka) = start_with(4 * LIMIT, &["--many-connections"]).await;
+        let ports = Vec::from_iter(kinds.iter().map(|kind| Port::new(*kind, &pod.broker, kafka)));
+        let mut members = Vec::new();
+        for port in ports.iter().cycle().take(10_000) {
+            let Some(member) = port.connect().await else {
+                panic!("{kinds:?}: only {} connections fit", members.len());
+            };
+            members.push(member);
+        }
+        within(members[0].write_and_read(0)).await;
+        let connected = pod.metric("felix_connections").await + pod.metric("felix_kafka_connections").await;
+        eprintln!("{kinds:?}: {connected} connections in 4 GiB");
+        assert_eq!(connected, 10_000);
         pod.check().await;
     }
 }
