@@ -3,6 +3,9 @@
 //!
 //! The broker behind the configured address gets a direct connection too, unless that address is its own. A load balancer may
 //! move a flow to another broker at any time, and the connection then falls silent.
+//!
+//! When a broker comes back, the first link and a direct connection may both be made to its own address. The later one is closed,
+//! because a crowd would otherwise take twice its connections there.
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -68,6 +71,19 @@ impl LeaderLinks {
 
     pub(super) fn take_all(&mut self) -> Vec<Arc<Link>> {
         self.0.drain().filter_map(|(_, entry)| entry.link).collect()
+    }
+
+    /// Removes and returns a trusted connection that goes to the same broker at the same address as `link`.
+    pub(super) fn take_duplicate_of(&mut self, link: &Link) -> Option<Arc<Link>> {
+        let is_duplicate = |other: &mut Arc<Link>| {
+            other.is_usable()
+                && !other.is_suspected()
+                && other.welcome.broker_id == link.welcome.broker_id
+                && other.dialer.address == link.dialer.address
+        };
+        self.0
+            .values_mut()
+            .find_map(|entry| entry.link.take_if(is_duplicate))
     }
 
     /// Allows the caller to make an attempt, or returns when to ask again.
@@ -249,10 +265,19 @@ impl Connector {
         if let Err(error) = &connected {
             tracing::debug!(%error, "a broker is not reached at its own address; its shards stay on another connection");
         }
+        let mut slot = self.lock();
+        let mut link = connected.ok();
+        let first_is_there = slot
+            .link
+            .as_ref()
+            .is_some_and(|first| first.is_usable() && !first.is_suspected() && first.is_at(&leader));
+        if let Some(duplicate) = link.take_if(|_| first_is_there) {
+            duplicate.close();
+        }
         // If the client was closed meanwhile, there is no entry, and the connection is dropped.
-        self.lock()
-            .leaders
-            .end_attempt(&leader, connected.ok(), Instant::now(), rand::random());
+        slot.leaders
+            .end_attempt(&leader, link, Instant::now(), rand::random());
+        drop(slot);
         self.changed.notify_waiters();
     }
 

@@ -21,7 +21,7 @@ use tokio::{runtime, sync::oneshot, task::JoinSet, time::sleep};
 
 use super::{
     records::{Stored, publisher, send},
-    test_cluster::TestCluster,
+    test_cluster::{TestCluster, until},
 };
 use crate::{
     authentication::setup::{self as auth, BOTH, CHECKOUT, KEY, rule},
@@ -241,6 +241,9 @@ async fn join_and_come_back(cluster: TestCluster, transport: Transport, size: us
     let _crowds = tokio::join!(quorum.receive(&to_quorum, 2), durable.receive(&to_durable, 1));
     report("it is started again, and all read again", restarted);
     steady.finish();
+    // Each subscriber and each of the three publishers keeps one connection there.
+    let connections = async || scene.cluster.metric(ENTRANCE, "felix_connections").await;
+    until(connections, |count| *count <= size as u64 + 3).await;
     (while_joining.max(while_reading), failovers)
 }
 
