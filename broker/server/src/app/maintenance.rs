@@ -100,7 +100,8 @@ pub(super) async fn memory_limit(broker: Arc<Broker>, stop: CancellationToken) {
                 "the broker is about to run out of memory, and closes the connections that may hold the most; if this lasts, raise the memory limit, or lower memory_budget",
             );
         }
-        let pause = time::sleep(Pressure::pause(free, broker.lanes.len()));
+        let may_overdraw = broker.connections.permits.buffers.may_overdraw();
+        let pause = time::sleep(Pressure::pause(free, broker.lanes.len(), may_overdraw));
         if stop.run_until_cancelled(pause).await.is_none() {
             return;
         }

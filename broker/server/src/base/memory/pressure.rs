@@ -10,6 +10,8 @@ use std::{fs, path::PathBuf, time::Duration};
 const SHORT_PART: u64 = 8;
 /// The most bytes that a lane can receive in a millisecond.
 const LANE_BYTES_PER_MILLI: u64 = 2 << 20;
+/// The most bytes that the kernel can receive in a millisecond, which needs no lane. That is 100 Gbit/s.
+const NETWORK_BYTES_PER_MILLI: u64 = 12 << 20;
 /// The bounds of the time between two checks.
 const MIN_PAUSE: Duration = Duration::from_millis(5);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
@@ -62,10 +64,13 @@ impl Pressure {
         closed
     }
 
-    /// The time until the next check, in which the lanes cannot fill more than half of what is `free`.
-    pub(crate) fn pause(free: u64, lanes: usize) -> Duration {
-        let millis = free / 2 / LANE_BYTES_PER_MILLI / lanes.max(1) as u64;
-        Duration::from_millis(millis).clamp(MIN_PAUSE, MAX_PAUSE)
+    /// The time until the next check, in which clients cannot fill more than half of what is `free`.
+    pub(crate) fn pause(free: u64, lanes: usize, sockets_may_overdraw: bool) -> Duration {
+        let mut rate = LANE_BYTES_PER_MILLI * lanes.max(1) as u64;
+        if sockets_may_overdraw {
+            rate = rate.max(NETWORK_BYTES_PER_MILLI);
+        }
+        Duration::from_millis(free / 2 / rate).clamp(MIN_PAUSE, MAX_PAUSE)
     }
 }
 

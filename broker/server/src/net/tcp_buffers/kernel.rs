@@ -8,7 +8,7 @@ use std::os::fd::AsFd;
 use socket2::SockRef;
 
 use crate::base::memory::SMALL_BUFFER_BYTES;
-pub(super) use system::{END_OF_PACKET, disconnect, queued, resize};
+pub(super) use system::{END_OF_PACKET, disconnect, lower_window, queued, resize};
 
 /// The kernel adds bytes to a packet until it has this size, even if the send buffer is full.
 const PACKET_BYTES: usize = 64 << 10;
@@ -83,6 +83,11 @@ mod system {
         }
     }
 
+    /// Makes all later windows fit into a receive buffer of `size` bytes, and leaves the buffer as it is.
+    pub(in super::super) fn lower_window(socket: &Socket, size: usize) {
+        set(socket, libc::IPPROTO_TCP, libc::TCP_WINDOW_CLAMP, size / 2);
+    }
+
     /// The size up to which the kernel enlarges a buffer that is not locked.
     fn largest_by_itself(direction: Direction) -> usize {
         static SIZES: LazyLock<[usize; 2]> = LazyLock::new(|| {
@@ -144,6 +149,8 @@ mod system {
     pub(in super::super) const END_OF_PACKET: i32 = 0;
 
     pub(in super::super) fn resize(_: &Socket, _: Direction, _: usize) {}
+
+    pub(in super::super) fn lower_window(_: &Socket, _: usize) {}
 
     pub(super) fn unlock(_: &Socket, _: Direction) -> bool {
         false

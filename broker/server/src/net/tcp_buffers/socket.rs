@@ -45,6 +45,7 @@ pub(super) struct Socket {
 struct State {
     /// In the order of [`Direction`].
     buffers: [Buffer; 2],
+    old_window: Option<OldWindow>,
     /// All bytes that the kernel has taken.
     sent: u64,
     stall_timeout: StallTimeout,
@@ -58,6 +59,14 @@ struct Buffer {
     memory: Permit,
 }
 
+/// What a client may still send under a window from before its receive buffer shrank. TCP cannot take that back, so the kernel keeps the
+/// former size meanwhile. With a smaller one it would drop packets, and the client would wait for its retransmission timer.
+#[derive(Debug)]
+struct OldWindow {
+    bytes: usize,
+    _counted: Option<Permit>,
+}
+
 impl SendHalf {
     pub(super) fn new(half: OwnedWriteHalf, permit: SocketPermit) -> Self {
         let buffer = || Buffer {
@@ -66,6 +75,7 @@ impl SendHalf {
         };
         let state = Mutex::new(State {
             buffers: [buffer(), buffer()],
+            old_window: None,
             sent: 0,
             stall_timeout: StallTimeout::new(permit.buffers.stall_timeout, MIN_BLOCKING_THROUGHPUT),
             is_stalled: false,
@@ -93,10 +103,9 @@ impl SendHalf {
         let all = &self.0.permit.buffers;
         let size = wanted.min(all.fair_size.load(Relaxed));
         if size > buffer.demand.size && all.memory.try_grow(&mut buffer.memory, charge(size)) {
-            buffer.demand.size = size;
-            kernel::resize(&self.0.options(), direction, size);
+            self.0.resize(state, direction, size);
         }
-        if buffer.demand.size < wanted {
+        if state.buffers[direction as usize].demand.size < wanted {
             all.record_shortage();
         }
     }
@@ -135,7 +144,15 @@ impl tcp::SendHalf for SendHalf {
     }
 
     fn record_read(&self, bytes: usize) {
-        self.record(&mut self.0.state.lock(), Direction::Receive, bytes);
+        let state = &mut *self.0.state.lock();
+        if let Some(old) = &mut state.old_window {
+            old.bytes = old.bytes.saturating_sub(bytes);
+            let size = state.buffers[Direction::Receive as usize].demand.size;
+            if old.bytes <= size {
+                self.0.resize(state, Direction::Receive, size);
+            }
+        }
+        self.record(state, Direction::Receive, bytes);
     }
 }
 
@@ -169,6 +186,22 @@ impl Drop for SendHalf {
 impl Socket {
     fn options(&self) -> SockRef<'_> {
         SockRef::from(self.half.as_ref())
+    }
+
+    /// Gives a buffer a new size. The kernel's receive buffer follows once the client has used up any larger window.
+    fn resize(&self, state: &mut State, direction: Direction, size: usize) {
+        let former = std::mem::replace(&mut state.buffers[direction as usize].demand.size, size);
+        if direction == Direction::Receive {
+            let bytes = state.old_window.take().map_or(former, |old| old.bytes);
+            if bytes > size {
+                state.old_window = Some(OldWindow {
+                    bytes,
+                    _counted: self.permit.buffers.old_windows.try_acquire(),
+                });
+                return kernel::lower_window(&self.options(), size);
+            }
+        }
+        kernel::resize(&self.options(), direction, size);
     }
 
     fn is_drained(&self) -> bool {
@@ -212,12 +245,12 @@ impl Socket {
     pub(super) fn shrink(&self, fair_size: usize, now: Instant) {
         let mut state = self.state.lock();
         for direction in [Direction::Receive, Direction::Send] {
-            let Buffer { demand, memory } = &mut state.buffers[direction as usize];
+            let demand = state.buffers[direction as usize].demand;
             let size = demand.wanted(now).min(fair_size);
             if size < demand.size {
-                demand.size = size;
-                kernel::resize(&self.options(), direction, size);
+                self.resize(&mut state, direction, size);
             }
+            let Buffer { demand, memory } = &mut state.buffers[direction as usize];
             if memory.number() > charge(demand.size) {
                 let queued = kernel::queued(&self.options(), direction);
                 memory.shrink_to(charge(demand.size.max(queued)));

@@ -78,21 +78,28 @@ async fn a_busy_buffer_grows_and_an_idle_one_gives_its_memory_back() {
     };
     assert_eq!((size(&mut broker), buffers.used()), (256 << 10, 256 << 10));
     assert_eq!(buffers.shrink(Instant::now() + TIMEOUT), 0);
-    assert_eq!((size(&mut broker), buffers.used()), (SMALL_BUFFER_BYTES, 0));
-    transfer(&mut client, &mut broker, 1000).await;
+    assert_eq!((buffers.used(), buffers.may_overdraw()), (0, true));
+    buffers.fair_size.store(SMALL_BUFFER_BYTES, Relaxed);
+    transfer(&mut client, &mut broker, 256 << 10).await;
+    assert_eq!(
+        (size(&mut broker), buffers.may_overdraw()),
+        (SMALL_BUFFER_BYTES, false)
+    );
+    transfer(&mut client, &mut broker, 100_000).await;
 }
 
 #[tokio::test]
-async fn what_a_shrunken_buffer_still_accepts_is_an_overdraft_that_closing_frees_at_once() {
-    let buffers = TcpBuffers::new(256 << 10, TIMEOUT);
+async fn a_burst_within_an_old_window_loses_no_packet_and_is_an_overdraft_that_closing_frees() {
+    const BURST: usize = 150_000;
+    let buffers = TcpBuffers::new(1 << 20, TIMEOUT);
     let (mut client, mut broker) = connect(&buffers, &Limiter::new(1)).await;
     transfer(&mut client, &mut broker, 2 << 20).await;
     buffers.shrink(Instant::now() + TIMEOUT);
     let overdraft = || buffers.overdrafts().remove(0);
     assert_eq!((buffers.used(), overdraft().bytes), (0, 0));
-    client.write_all(&vec![0; 60_000]).await.unwrap();
     let arrived = async {
-        while overdraft().bytes == 0 {
+        client.write_all(&vec![0; BURST]).await.unwrap();
+        while overdraft().bytes < (BURST - SMALL_BUFFER_BYTES) as u64 {
             tokio::task::yield_now().await;
         }
     };
