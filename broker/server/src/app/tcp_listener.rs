@@ -34,8 +34,8 @@ use crate::{
 
 /// Timeout for the whole first datagram, which a client sends as soon as it is connected.
 const FIRST_DATAGRAM_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum number of sockets without a `Hello` while permits are few. Clients over UDP cannot displace them, so they must not take the rest.
-const FEW_UNAUTHENTICATED: usize = 4;
+/// Sockets without a `Hello` may take half of the room that is left, because clients over UDP cannot displace them. This many may always wait.
+const MIN_UNAUTHENTICATED: usize = 4;
 
 /// The tasks of all TCP sockets. Clones share them.
 #[derive(Clone)]
@@ -112,7 +112,7 @@ pub(super) fn admit_socket(
     let socket = socket
         .inspect_err(|lacking| refuse(broker, kind, Some(*lacking)))
         .ok()?;
-    let must_displace = permits.are_few() && unauthenticated.count() >= FEW_UNAUTHENTICATED;
+    let must_displace = unauthenticated.count() >= permits.room_for(kind).max(MIN_UNAUTHENTICATED);
     let free_permit = if must_displace {
         None
     } else {

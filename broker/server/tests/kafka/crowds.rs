@@ -162,6 +162,21 @@ async fn tls_takes_large_requests_but_no_large_handshake_message() {
 }
 
 #[tokio::test]
+async fn clients_that_come_together_get_into_a_broker_that_is_three_quarters_full() {
+    let (broker, _first) = broker_of(|settings| settings.max_connections = 100, json!({})).await;
+    let mut earlier = Vec::new();
+    for _ in 0..76 {
+        let mut kafka = Kafka::of(&broker).await;
+        kafka.metadata().await;
+        earlier.push(kafka);
+    }
+    let mut together = join_all((0..10).map(|_| Kafka::of(&broker))).await;
+    for kafka in together.iter_mut().rev() {
+        kafka.metadata().await;
+    }
+}
+
+#[tokio::test]
 async fn slow_test_silent_sockets_stay_until_a_client_is_refused() {
     let (_broker, mut pooled) = broker_with(json!({})).await;
 

@@ -122,6 +122,11 @@ impl ConnectionPermits {
             .min(1.0)
     }
 
+    /// About how many more connections of this kind fit.
+    pub(crate) fn room_for(&self, kind: SocketKind) -> usize {
+        (self.tcp_limit(kind) as f64 * (1.0 - self.used_ratio())) as usize
+    }
+
     /// Takes a permit for a connection of a Felix client before its handshake, if one is left.
     pub(crate) fn try_acquire(&self) -> Option<Permit> {
         let permit = self.quic.try_acquire()?;
