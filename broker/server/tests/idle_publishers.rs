@@ -69,6 +69,22 @@ async fn more_publishers_than_fit_store_each_record_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn connections_that_had_many_publishers_keep_none_of_the_permits() {
+    const SHARDS: u16 = 256;
+    let broker = small_broker(SHARDS).await;
+    let mut clients = Vec::new();
+    // The limits of streams that these have grown take more memory than the permits that a subscriber leaves.
+    for _ in 0..6 {
+        let client = client_of(&broker).await;
+        let publisher = within(client.publisher(STREAM).open()).await.unwrap();
+        within(publisher.close()).await.unwrap();
+        clients.push(client);
+    }
+    let reader = client_of(&broker).await;
+    within(reader.subscribe(STREAM).open()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn subscriptions_take_the_permits_of_idle_publishers_but_leave_them_a_way_back() {
     const PUBLISHERS: u128 = 100;
     let broker = small_broker(1).await;

@@ -12,7 +12,6 @@ use crate::{
     auth::unauthenticated::Admission,
     base::{
         limiter::{Limiter, Permit},
-        memory::STREAM_BYTES,
         metrics::Limit,
         request_error::{RequestError, close_code},
     },
@@ -39,9 +38,7 @@ const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay before the next attempt to raise a connection's limit of QUIC streams.
 const GROW_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Bytes that QUIC reserves for each stream that the client may open.
-const CLOSED_STREAM_BYTES: u64 = 100;
-/// How many unopened QUIC streams take as much memory as one open stream, and so cost one permit.
-const STREAMS_PER_PERMIT: u32 = (STREAM_BYTES / CLOSED_STREAM_BYTES) as u32;
+const CLOSED_STREAM_BYTES: usize = 100;
 /// Maximum number of publishers and subscriptions of one connection.
 const MAX_STREAMS: u32 = 4096;
 
@@ -82,8 +79,8 @@ pub(crate) async fn serve(
     });
     let mut stream_limit = StreamLimit::new();
     loop {
-        let is_short =
-            stream_limit.is_short(tasks.len()) && !stream_limit.grow(&connection, &context.open_streams);
+        let is_short = stream_limit.is_short(tasks.len())
+            && !stream_limit.grow(&connection, &connection_state, &context.open_streams);
         let (mut send, mut recv) = tokio::select! {
             accepted = connection.accept_bi() => match accepted {
                 Ok(streams) => streams,
@@ -138,8 +135,8 @@ impl StreamLimit {
     }
 
     /// Doubles the limit, if there are enough permits.
-    fn grow(&mut self, connection: &Connection, permits: &Limiter) -> bool {
-        let Some(held) = permits.try_acquire_many(self.streams.div_ceil(STREAMS_PER_PERMIT) as usize) else {
+    fn grow(&mut self, connection: &Connection, state: &ConnectionState, shared: &Limiter) -> bool {
+        let Some(held) = state.lasting_permit(self.streams as usize * CLOSED_STREAM_BYTES, shared) else {
             return false;
         };
         self.held.push(held);

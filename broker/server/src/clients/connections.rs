@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use crate::{
     base::{
         limiter::{Limiter, Permit},
-        memory::{Budget, InFlight, OWN_STREAMS, Overdraft},
+        memory::{Budget, InFlight, OWN_STREAMS, Overdraft, STREAM_BYTES},
         metrics::{LaneTotals, QuicTotals},
         settings::MIN_MEMORY_BUDGET,
     },
@@ -414,6 +414,12 @@ impl ConnectionState {
     /// A permit for another QUIC stream: one of the connection's own, or else one of those that all connections share.
     pub(crate) fn stream_permit(&self, shared: &Limiter) -> Option<Permit> {
         self.own_streams.try_acquire().or_else(|| shared.try_acquire())
+    }
+
+    /// Takes a permit for bytes that this connection keeps until it ends. Only a full broker takes it from the `shared` permits of streams.
+    pub(crate) fn lasting_permit(&self, bytes: usize, shared: &Limiter) -> Option<Permit> {
+        let charged = self.connections.permits.try_charge(bytes);
+        charged.or_else(|| shared.try_acquire_many(bytes.div_ceil(STREAM_BYTES as usize)))
     }
 
     /// Counts a publisher or subscription until the guard is dropped, and adjusts the connection's windows.

@@ -166,6 +166,12 @@ impl ConnectionPermits {
         Ok(self.buffers.permit(permits))
     }
 
+    /// Charges an admitted connection for memory that it keeps until it ends, in the way that a socket is charged.
+    pub(crate) fn try_charge(&self, bytes: usize) -> Option<Permit> {
+        let permit = self.socket_bytes.try_acquire_many(bytes)?;
+        (self.quic.count() <= self.budget.max_connections(self.socket_bytes())).then_some(permit)
+    }
+
     /// What the QUIC connections over TCP take of the share for connections, and what all connections over TCP may take of it.
     /// `new_sockets` of the former have no permit for their connection yet.
     fn tcp_memory(&self, new_sockets: usize) -> (u64, u64) {
