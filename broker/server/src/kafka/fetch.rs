@@ -3,7 +3,7 @@
 mod caught_up;
 mod reading;
 
-use std::{future::poll_fn, task::Poll, time::Duration};
+use std::{future::poll_fn, pin::pin, task::Poll, time::Duration};
 
 use felix_kafka::{
     ApiKey, ErrorCode,
@@ -108,6 +108,13 @@ async fn gather(
     max_bytes: usize,
     deadline: Instant,
 ) {
+    // Others may begin to wait for the memory of this request long after it came.
+    let mut crowded = pin!(async {
+        time::sleep(MAX_CROWDED_WAIT).await;
+        while !client.context.reserves.others.is_short() {
+            time::sleep(MAX_CROWDED_WAIT).await;
+        }
+    });
     loop {
         // Made before the round, so that no wake-up between reading and waiting is missed.
         let mut changes: Vec<_> = readings
@@ -145,8 +152,13 @@ async fn gather(
                 Poll::Pending
             }
         });
-        if Instant::now() >= deadline || time::timeout_at(deadline, changed).await.is_err() {
+        if Instant::now() >= deadline {
             return;
+        }
+        tokio::select! {
+            () = changed => {}
+            () = time::sleep_until(deadline) => return,
+            () = &mut crowded => return,
         }
     }
 }

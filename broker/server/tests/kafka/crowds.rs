@@ -1,6 +1,6 @@
 //! Producers of more partitions than the broker has memory for, sockets that are silent at first, and the memory of TLS.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use felix_broker::{
     EmbeddedBroker,
@@ -9,7 +9,7 @@ use felix_broker::{
 use futures::future::join_all;
 use kafka_protocol::{
     messages::{
-        FetchRequest, ProduceResponse,
+        FetchRequest, FetchResponse, ProduceResponse,
         fetch_request::{FetchPartition, FetchTopic},
     },
     records::Record,
@@ -50,14 +50,16 @@ async fn stored_in_all(kafka: &mut Kafka) -> Vec<i64> {
     partitions.iter().map(|each| each.base_offset).collect()
 }
 
-async fn fetch_all(kafka: &mut Kafka) {
+fn fetch_of_all() -> FetchRequest {
     let partitions = (0..PARTITIONS).map(|index| FetchPartition::default().with_partition(index));
     let topic = FetchTopic::default()
         .with_topic(topic())
         .with_partitions(partitions.collect());
-    let response = kafka
-        .call(&FetchRequest::default().with_topics(vec![topic]), 11)
-        .await;
+    FetchRequest::default().with_topics(vec![topic])
+}
+
+async fn fetch_all(kafka: &mut Kafka) {
+    let response = kafka.call(&fetch_of_all(), 11).await;
     let errors = response.responses[0]
         .partitions
         .iter()
@@ -138,6 +140,22 @@ async fn requests_are_served_while_subscriptions_hold_all_permits() {
     fetch_all(&mut kafka).await;
     kafka.partition = PARTITIONS - 1;
     assert_eq!(kafka.read_all().await, [0, 1]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_long_poll_ends_early_when_others_wait_for_its_memory() {
+    let (broker, mut first) = small_broker().await;
+    let (_endpoint, connection, _control, _answers) = greeted(&broker).await;
+    let _subscriptions = subscribe_until_refused(&connection).await;
+    let long_poll = fetch_of_all().with_min_bytes(1).with_max_wait_ms(30_000);
+    let began = Instant::now();
+    first.send(&long_poll, 11).await;
+    let mut later = join_all((0..20).map(|_| Kafka::of(&broker))).await;
+    for kafka in &mut later {
+        kafka.send(&long_poll, 11).await;
+    }
+    let _: FetchResponse = first.receive(11).await;
+    assert!(began.elapsed() < Duration::from_secs(25));
 }
 
 #[tokio::test]
