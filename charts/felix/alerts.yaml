@@ -215,8 +215,9 @@ groups:
           runbook_url: docs/src/alerts.md#felixconnectionsnearlimit
           summary: '{{ $labels.pod }} in {{ $labels.namespace }} has {{ $value | humanizePercentage }} of the connections that it can take'
           description: Run kubectl felix clients to look for a client that opens too many. If the load is real, raise the FelixCluster's memory limit or set config.manyConnections. Near 10,000 connections, raise config.maxConnections too.
+      # A crowd that starts at once meets three limits for a moment. With the window of 10m, that alone would raise the alert.
       - alert: FelixClientsRefused
-        expr: sum by (namespace, limit) (increase(felix_limit_refusals_total{limit!="retry"}[10m])) > 0
+        expr: sum by (namespace, limit) (increase(felix_limit_refusals_total{limit!~"retry|handshakes|unauthenticated|forwarding"}[10m])) > 0 or sum by (namespace, limit) (increase(felix_limit_refusals_total{limit=~"handshakes|unauthenticated|forwarding"}[3m])) > 0
         for: 10m
         labels:
           severity: warning

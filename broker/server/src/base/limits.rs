@@ -57,7 +57,11 @@ impl Limits {
     pub(crate) fn record_refusal_with(&self, limit: Limit, advice: &str) {
         self.metrics.observe_limit(limit);
         // Closing a connection frees no handshake, and unauthenticated clients must not be able to make the broker probe its accepted ones.
-        if !matches!(limit, Limit::Handshakes | Limit::Unauthenticated) {
+        // A client that is not forwarded goes to the leader instead.
+        if !matches!(
+            limit,
+            Limit::Handshakes | Limit::Unauthenticated | Limit::Forwarding
+        ) {
             let until = self.clock.uptime().as_secs() + WAITING_SECONDS;
             self.waiting_until.store(until, Relaxed);
             self.request_reclaim();
@@ -124,6 +128,9 @@ const fn advice(limit: Limit) -> &'static str {
         }
         Limit::KafkaGroups => {
             "groups, members or commits of Kafka's clients are refused; delete groups that nobody needs, or raise memory_budget"
+        }
+        Limit::Forwarding => {
+            "clients are sent to the leaders instead of being forwarded; if this lasts, let them reach every broker, or raise memory_budget"
         }
         Limit::Streams => "publishers and subscriptions are refused; raise memory_budget",
         Limit::Publishers => {

@@ -125,10 +125,11 @@ pub(crate) enum Limit {
     Publishers,
     Subscriptions,
     KafkaGroups,
+    Forwarding,
 }
 
 impl Limit {
-    pub(crate) const ALL: [Self; 10] = [
+    pub(crate) const ALL: [Self; 11] = [
         Self::Retry,
         Self::Handshakes,
         Self::Connections,
@@ -139,6 +140,7 @@ impl Limit {
         Self::Publishers,
         Self::Subscriptions,
         Self::KafkaGroups,
+        Self::Forwarding,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -153,6 +155,7 @@ impl Limit {
             Self::Publishers => "publishers",
             Self::Subscriptions => "subscriptions",
             Self::KafkaGroups => "kafka_groups",
+            Self::Forwarding => "forwarding",
         }
     }
 }

@@ -19,6 +19,7 @@ pub(crate) use relay::Relays;
 use crate::{
     base::{
         limiter::{Limiter, Permit},
+        metrics::Limit,
         request_error::{RequestError, close_code},
         shutdown::Phase,
     },
@@ -77,7 +78,7 @@ pub(crate) async fn forward_stream(
     let opening = Box::pin(async {
         match open(relays, &mut leader, &what, first, request.feature).await {
             Err(refused) if refused.refusal.code == ErrorCode::Overloaded => {
-                context.metrics.cluster.forward_refusals.inc();
+                context.limits.record_refusal(Limit::Forwarding);
                 Err(redirect(relays, &leader, request.stream, &what, &refused.message).await)
             }
             opened => opened,

@@ -17,7 +17,7 @@ use crate::{
     support::{STREAM, TIMEOUT, wire, within},
 };
 
-const REFUSALS: &str = "felix_forward_refusals_total";
+const REFUSALS: &str = "felix_limit_refusals_total{limit=\"forwarding\"}";
 const FORWARDED: &str = "felix_forwarded_streams_total";
 
 /// A cluster with a stream of one shard, in which the broker `near` has no memory left to forward a client there.

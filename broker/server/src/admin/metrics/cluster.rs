@@ -38,7 +38,6 @@ pub(super) fn register_cluster(registry: &mut Registry, counted: &ClusterMetrics
     register(registry, &REPLICATION_LAG, gauge(figures.lag_records));
     register(registry, &FORWARDED_STREAMS, counted.forwarded_streams.clone());
     register(registry, &FORWARDED_BYTES, counted.forwarded_bytes.clone());
-    register(registry, &FORWARD_REFUSALS, counted.forward_refusals.clone());
     register(registry, &PEERS_REFUSED, counted.peers_refused.clone());
     register(registry, &TCP_FALLBACKS, counted.tcp_fallbacks.clone());
     register(registry, &ABANDONED, counted.abandoned_records.clone());

@@ -8,7 +8,6 @@ use super::LatencyHistogram;
 pub(crate) struct ClusterMetrics {
     pub(crate) forwarded_streams: Counter,
     pub(crate) forwarded_bytes: Counter,
-    pub(crate) forward_refusals: Counter,
     pub(crate) peers_refused: Counter,
     pub(crate) tcp_fallbacks: Counter,
     pub(crate) abandoned_records: Counter,

@@ -100,8 +100,6 @@ metrics! {
     FORWARDED_OPEN = "gauge" "felix_forwarded_streams_open" [""] "Publishers and subscriptions that are being forwarded to another broker";
     FORWARDED_STREAMS = "counter" "felix_forwarded_streams_total" [""] "Publishers and subscriptions that were forwarded";
     FORWARDED_BYTES = "counter" "felix_forwarded_bytes_total" [""] "Bytes forwarded, in both directions";
-    FORWARD_REFUSALS = "counter" "felix_forward_refusals_total" [""]
-        "Attempts of publishers and subscriptions that there was no room to forward. Their clients are sent to the leader";
     PEERS_REFUSED = "counter" "felix_peers_refused_total" [""] "Connections to the peer port that were rejected";
     PEER_TRANSPORT = "gauge" "felix_peer_transport" ["peer, transport"]
         "1 for the transport that carries records to a connected peer, tcp or udp, and 0 for the other";
