@@ -33,6 +33,7 @@ const SHUTDOWN_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The most bytes of a blocked response of which TLS holds a copy.
 const ENCRYPTED_BYTES: u64 = 64 << 10;
 
+#[expect(clippy::large_enum_variant, reason = "the queue boxes all responses")]
 pub(super) enum Response {
     Ready(Vec<Bytes>),
     /// It is complete when the shards have acknowledged its batches.
