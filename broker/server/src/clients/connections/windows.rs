@@ -162,6 +162,7 @@ pub(super) fn beside_unwritten(window: u64) -> u64 {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReceiveWindow {
     in_quic: u64,
+    largest: u64,
     /// At least QUIC's own debt, because data that QUIC discards unread reduces only that one. It can be lower only by the bytes
     /// that were being read when the window shrank.
     debt: u64,
@@ -171,6 +172,7 @@ impl ReceiveWindow {
     pub(super) const fn new() -> Self {
         Self {
             in_quic: FIRST_WINDOW as u64,
+            largest: FIRST_WINDOW as u64,
             debt: 0,
         }
     }
@@ -186,6 +188,7 @@ impl ReceiveWindow {
         } else {
             self.in_quic = before.max(wanted.saturating_sub(self.debt));
         }
+        self.largest = self.largest.max(self.in_quic);
         (self.in_quic != before).then_some(self.in_quic)
     }
 
@@ -202,7 +205,9 @@ impl ReceiveWindow {
 
     /// What the client may make the broker hold beyond the window, if up to `unread` bytes have arrived.
     pub(super) fn overdraft(&self, unread: u64) -> u64 {
-        self.debt.max(unread.saturating_sub(self.in_quic))
+        // The headers of an old connection's packets add up to far more than any window.
+        self.debt
+            .max(unread.min(self.largest).saturating_sub(self.in_quic))
     }
 }
 
@@ -396,7 +401,11 @@ mod tests {
             [receive.overdraft(1 << 20), send.overdraft()]
         });
         assert_eq!(overdrafts, [[0, 0], [0, 0], [3 << 20, 3 << 20]]);
-        assert_eq!(receive.overdraft(9 << 20), 8 << 20);
+        receive.change(1 << 20, 3 << 20);
+        assert_eq!(
+            [2 << 20, 9 << 20].map(|unread| receive.overdraft(unread)),
+            [1 << 20, 3 << 20]
+        );
     }
 
     #[test]
