@@ -34,9 +34,6 @@ fn small(settings: &mut Settings) {
 
 const OWN_STREAMS: usize = 2;
 const SHARED_STREAMS: usize = 320;
-/// How many of the shared permits a connection uses up when its limit of QUIC streams rises from 64 to 512, and to 1024.
-const FOR_512: usize = 1 + 2 + 4;
-const FOR_1024: usize = FOR_512 + 7;
 
 fn refusals(limit: &str) -> String {
     format!("felix_limit_refusals_total{{limit=\"{limit}\"}}")
@@ -107,7 +104,7 @@ async fn open_streams() {
     let broker = broker_of(small, |_| {}).await;
     let (_endpoint, connection, _control, _answers) = greeted(&broker).await;
     let mut streams = Vec::new();
-    for _ in 0..OWN_STREAMS + SHARED_STREAMS - FOR_1024 {
+    for _ in 0..OWN_STREAMS + SHARED_STREAMS {
         let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
         within(send.write_all(&encoded(&subscribe(None, 1))))
             .await
@@ -145,19 +142,24 @@ async fn open_streams() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_quic_keeps_for_streams_that_were_open() {
-    const PERMIT_BYTES: u64 = 8 << 10;
+    /// The connection's limit of QUIC streams rises from 64 to 512.
+    const KEPT_BYTES: u64 = (512 - 64) * 100;
     let broker = broker_of(small, |_| {}).await;
     let (_endpoint, connection, _control, _answers) = greeted(&broker).await;
     let used = "felix_memory_used_bytes{share=\"connections\"}";
+    let kept = "felix_socket_memory_used_bytes{part=\"small\"}";
+    let kept_before = metric(&broker.metrics_text(), kept).unwrap();
     let before = metric(&broker.metrics_text(), used).unwrap();
     let mut streams = Vec::new();
     for producer in 0..200 {
         streams.push(publisher_of(&connection, producer).await);
     }
     drop(streams);
-    until_metric(&broker, used, |now| now == before + FOR_512 as u64 * PERMIT_BYTES).await;
+    until_metric(&broker, used, |now| now == before).await;
+    until_metric(&broker, kept, |now| now == kept_before + KEPT_BYTES).await;
     connection.close(0u32.into(), b"");
     until_metric(&broker, used, |now| now == 0).await;
+    until_metric(&broker, kept, |now| now == 0).await;
     broker.shutdown().await;
 }
 

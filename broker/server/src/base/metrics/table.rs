@@ -153,7 +153,7 @@ metrics! {
     MEMORY_USED = "gauge" "felix_memory_used_bytes" ["share"]
         "Memory in use by share of the budget; for send and receive, bytes reserved";
     SOCKET_MEMORY_LIMIT = "gauge" "felix_socket_memory_limit_bytes" ["part"]
-        "Memory beside the budget for the TCP sockets of clients: small for each socket, large for busy ones, and requests of Kafka's clients";
+        "Memory beside the budget for the TCP sockets of clients: small for each socket and for connections with many streams, large for busy sockets, and requests of Kafka's clients";
     SOCKET_MEMORY_USED = "gauge" "felix_socket_memory_used_bytes" ["part"] "Bytes of that memory that are reserved";
     MEMORY_SHORT = "counter" "felix_memory_short_seconds_total" ["kind"]
         "Seconds in which work was refused or delayed for want of memory, by kind: records, groups, postponed or ids";
