@@ -10,7 +10,7 @@ use std::{io, net::UdpSocket};
 #[cfg(target_os = "linux")]
 pub(crate) fn dropped_packets(socket: &UdpSocket) -> io::Result<u32> {
     const DROPS: usize = libc::SK_MEMINFO_DROPS as usize;
-    let values: [u32; DROPS + 1] = super::socket_option::get(socket, libc::SO_MEMINFO)?;
+    let values: [u32; DROPS + 1] = super::socket_option::get(socket, libc::SOL_SOCKET, libc::SO_MEMINFO)?;
     Ok(values[DROPS])
 }
 

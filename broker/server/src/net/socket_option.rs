@@ -4,14 +4,18 @@
 use std::{io, os::fd::AsRawFd};
 
 /// The first numbers of an option at the level `SOL_SOCKET`.
-pub(super) fn get<const N: usize>(socket: &impl AsRawFd, name: libc::c_int) -> io::Result<[u32; N]> {
+pub(super) fn get<const N: usize>(
+    socket: &impl AsRawFd,
+    level: libc::c_int,
+    name: libc::c_int,
+) -> io::Result<[u32; N]> {
     let mut values = [0; N];
     let mut length = size_of_val(&values) as libc::socklen_t;
     // SAFETY: the descriptor is that of a live socket, and the kernel writes at most `length` bytes, which `values` has.
     let status = unsafe {
         libc::getsockopt(
             socket.as_raw_fd(),
-            libc::SOL_SOCKET,
+            level,
             name,
             values.as_mut_ptr().cast(),
             &raw mut length,

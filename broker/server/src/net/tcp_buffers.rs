@@ -48,8 +48,8 @@ pub(crate) struct TcpBuffers {
     is_short: AtomicBool,
     became_short: Notify,
     sockets: Mutex<Vec<Weak<Socket>>>,
-    /// Counts the sockets whose clients still have a window from before their buffer shrank.
-    old_windows: Limiter,
+    /// Counts the sockets whose receive buffer in the kernel is larger than what they have paid for.
+    leftovers: Limiter,
     /// How long a client that takes nothing may hold memory that others want.
     stall_timeout: Duration,
 }
@@ -82,7 +82,7 @@ impl TcpBuffers {
             is_short: AtomicBool::new(false),
             became_short: Notify::new(),
             sockets: Mutex::default(),
-            old_windows: Limiter::new(usize::MAX),
+            leftovers: Limiter::new(usize::MAX),
             stall_timeout,
         })
     }
@@ -134,10 +134,10 @@ impl TcpBuffers {
 
     /// Whether the kernel may accept more for a socket than that has paid for.
     pub(crate) fn may_overdraw(&self) -> bool {
-        self.old_windows.count() > 0
+        self.leftovers.count() > 0
     }
 
-    /// What each socket has received beyond its buffer, under a window from before that shrank.
+    /// What each socket has received beyond what it has paid for, which it can after its buffer has shrunk.
     pub(crate) fn overdrafts(&self) -> Vec<Overdraft> {
         let overdraft = |socket: Arc<Socket>| Overdraft {
             bytes: socket.overdraft(),

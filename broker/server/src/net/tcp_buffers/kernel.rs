@@ -8,7 +8,7 @@ use std::os::fd::AsFd;
 use socket2::SockRef;
 
 use crate::base::memory::SMALL_BUFFER_BYTES;
-pub(super) use system::{END_OF_PACKET, disconnect, lower_window, queued, resize};
+pub(super) use system::{END_OF_PACKET, disconnect, lower_window, queued, resize, size_for_two_segments};
 
 /// The kernel adds bytes to a packet until it has this size, even if the send buffer is full.
 const PACKET_BYTES: usize = 64 << 10;
@@ -88,6 +88,15 @@ mod system {
         set(socket, libc::IPPROTO_TCP, libc::TCP_WINDOW_CLAMP, size / 2);
     }
 
+    /// The size of a receive buffer whose window holds two of the largest segments that the client may send.
+    pub(in super::super) fn size_for_two_segments(socket: &Socket) -> usize {
+        const ADVERTISED_MSS: usize = std::mem::offset_of!(libc::tcp_info, tcpi_advmss) / size_of::<u32>();
+        let info: [u32; ADVERTISED_MSS + 1] =
+            socket_option::get(socket, libc::IPPROTO_TCP, libc::TCP_INFO).unwrap_or_default();
+        // The kernel's bookkeeping may take half of a buffer.
+        4 * info[ADVERTISED_MSS] as usize
+    }
+
     /// The size up to which the kernel enlarges a buffer that is not locked.
     fn largest_by_itself(direction: Direction) -> usize {
         static SIZES: LazyLock<[usize; 2]> = LazyLock::new(|| {
@@ -106,7 +115,7 @@ mod system {
             Direction::Receive => 2,
             Direction::Send => 1,
         };
-        socket_option::get(socket, SO_BUF_LOCK)
+        socket_option::get(socket, libc::SOL_SOCKET, SO_BUF_LOCK)
             .is_ok_and(|[locks]| set(socket, libc::SOL_SOCKET, SO_BUF_LOCK, (locks & !bit) as usize))
     }
 
@@ -120,7 +129,8 @@ mod system {
     /// The memory that a buffer takes at present, in bytes.
     pub(in super::super) fn queued(socket: &Socket, direction: Direction) -> usize {
         const SENDING: usize = libc::SK_MEMINFO_WMEM_QUEUED as usize;
-        let values: [u32; SENDING + 1] = socket_option::get(socket, libc::SO_MEMINFO).unwrap_or_default();
+        let values: [u32; SENDING + 1] =
+            socket_option::get(socket, libc::SOL_SOCKET, libc::SO_MEMINFO).unwrap_or_default();
         match direction {
             Direction::Receive => values[libc::SK_MEMINFO_RMEM_ALLOC as usize] as usize,
             Direction::Send => values[SENDING] as usize,
@@ -151,6 +161,10 @@ mod system {
     pub(in super::super) fn resize(_: &Socket, _: Direction, _: usize) {}
 
     pub(in super::super) fn lower_window(_: &Socket, _: usize) {}
+
+    pub(in super::super) fn size_for_two_segments(_: &Socket) -> usize {
+        0
+    }
 
     pub(super) fn unlock(_: &Socket, _: Direction) -> bool {
         false

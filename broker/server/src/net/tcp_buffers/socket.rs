@@ -45,7 +45,7 @@ pub(super) struct Socket {
 struct State {
     /// In the order of [`Direction`].
     buffers: [Buffer; 2],
-    old_window: Option<OldWindow>,
+    leftover: Leftover,
     /// All bytes that the kernel has taken.
     sent: u64,
     stall_timeout: StallTimeout,
@@ -59,11 +59,14 @@ struct Buffer {
     memory: Permit,
 }
 
-/// What a client may still send under a window from before its receive buffer shrank. TCP cannot take that back, so the kernel keeps the
-/// former size meanwhile. With a smaller one it would drop packets, and the client would wait for its retransmission timer.
-#[derive(Debug)]
-struct OldWindow {
-    bytes: usize,
+/// Why the kernel's receive buffer may be larger than the size that the socket has paid for.
+#[derive(Debug, Default)]
+struct Leftover {
+    /// What the client may still send under a window from before the buffer shrank. TCP cannot take that back. A smaller buffer would
+    /// drop packets, and the client would wait for its retransmission timer.
+    old_window: usize,
+    /// A client that has seen a large window sends full segments. If none fits into the window, it waits for its probe timer.
+    min_size: usize,
     _counted: Option<Permit>,
 }
 
@@ -75,7 +78,7 @@ impl SendHalf {
         };
         let state = Mutex::new(State {
             buffers: [buffer(), buffer()],
-            old_window: None,
+            leftover: Leftover::default(),
             sent: 0,
             stall_timeout: StallTimeout::new(permit.buffers.stall_timeout, MIN_BLOCKING_THROUGHPUT),
             is_stalled: false,
@@ -145,10 +148,11 @@ impl tcp::SendHalf for SendHalf {
 
     fn record_read(&self, bytes: usize) {
         let state = &mut *self.0.state.lock();
-        if let Some(old) = &mut state.old_window {
-            old.bytes = old.bytes.saturating_sub(bytes);
+        let leftover = &mut state.leftover;
+        if leftover.old_window > 0 {
+            leftover.old_window = leftover.old_window.saturating_sub(bytes);
             let size = state.buffers[Direction::Receive as usize].demand.size;
-            if old.bytes <= size {
+            if leftover.old_window <= size.max(leftover.min_size) {
                 self.0.resize(state, Direction::Receive, size);
             }
         }
@@ -188,20 +192,33 @@ impl Socket {
         SockRef::from(self.half.as_ref())
     }
 
-    /// Gives a buffer a new size. The kernel's receive buffer follows once the client has used up any larger window.
+    /// Gives a buffer a new size. The kernel's receive buffer follows as far as its [`Leftover`] allows.
     fn resize(&self, state: &mut State, direction: Direction, size: usize) {
+        let socket = self.options();
         let former = std::mem::replace(&mut state.buffers[direction as usize].demand.size, size);
-        if direction == Direction::Receive {
-            let bytes = state.old_window.take().map_or(former, |old| old.bytes);
-            if bytes > size {
-                state.old_window = Some(OldWindow {
-                    bytes,
-                    _counted: self.permit.buffers.old_windows.try_acquire(),
-                });
-                return kernel::lower_window(&self.options(), size);
-            }
+        if direction == Direction::Send {
+            return kernel::resize(&socket, direction, size);
         }
-        kernel::resize(&self.options(), direction, size);
+        let mut old_window = state.leftover.old_window;
+        let mut min_size = state.leftover.min_size;
+        if size < former {
+            old_window = old_window.max(former);
+            min_size = min_size.max(former.min(kernel::size_for_two_segments(&socket)));
+        }
+        let kept = size.max(min_size);
+        if old_window > kept {
+            kernel::lower_window(&socket, kept);
+        } else {
+            old_window = 0;
+            kernel::resize(&socket, direction, kept);
+        }
+        let may_overdraw = old_window.max(min_size) > size;
+        let counter = &self.permit.buffers.leftovers;
+        state.leftover = Leftover {
+            old_window,
+            min_size,
+            _counted: counter.try_acquire_many(usize::from(may_overdraw)),
+        };
     }
 
     fn is_drained(&self) -> bool {

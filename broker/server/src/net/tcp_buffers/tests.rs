@@ -67,8 +67,8 @@ async fn without_room_a_socket_goes_on_with_small_buffers() {
 }
 
 #[tokio::test]
-async fn a_busy_buffer_grows_and_an_idle_one_gives_its_memory_back() {
-    let buffers = TcpBuffers::new(256 << 10, TIMEOUT);
+async fn a_busy_buffer_grows_and_an_idle_one_shrinks_to_two_segments_once_its_window_is_used() {
+    let buffers = TcpBuffers::new(1 << 20, TIMEOUT);
     let (mut client, mut broker) = connect(&buffers, &Limiter::new(1)).await;
     transfer(&mut client, &mut broker, 2 << 20).await;
     let size = |broker: &mut Stream| {
@@ -76,16 +76,16 @@ async fn a_busy_buffer_grows_and_an_idle_one_gives_its_memory_back() {
             .recv_buffer_size()
             .unwrap()
     };
-    assert_eq!((size(&mut broker), buffers.used()), (256 << 10, 256 << 10));
+    assert_eq!((buffers.used(), buffers.may_overdraw()), (1 << 20, false));
     assert_eq!(buffers.shrink(Instant::now() + TIMEOUT), 0);
     assert_eq!((buffers.used(), buffers.may_overdraw()), (0, true));
     buffers.fair_size.store(SMALL_BUFFER_BYTES, Relaxed);
-    transfer(&mut client, &mut broker, 256 << 10).await;
-    assert_eq!(
-        (size(&mut broker), buffers.may_overdraw()),
-        (SMALL_BUFFER_BYTES, false)
-    );
-    transfer(&mut client, &mut broker, 100_000).await;
+    transfer(&mut client, &mut broker, 2 << 20).await;
+    // The loopback interface has segments of almost 64 KiB.
+    assert!((250 << 10..=256 << 10).contains(&size(&mut broker)));
+    assert_eq!((buffers.used(), buffers.may_overdraw()), (0, true));
+    drop(broker);
+    assert!(!buffers.may_overdraw());
 }
 
 #[tokio::test]
