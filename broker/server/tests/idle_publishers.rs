@@ -74,7 +74,7 @@ async fn connections_that_had_many_publishers_keep_none_of_the_permits() {
     let broker = small_broker(SHARDS).await;
     let mut clients = Vec::new();
     // The limits of streams that these have grown take more memory than the permits that a subscriber leaves.
-    for _ in 0..6 {
+    for _ in 0..12 {
         let client = client_of(&broker).await;
         let publisher = within(client.publisher(STREAM).open()).await.unwrap();
         within(publisher.close()).await.unwrap();

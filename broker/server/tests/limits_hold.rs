@@ -192,7 +192,7 @@ async fn publishers_and_subscriptions_of_a_connection() {
             open.push(publisher_of(&connection, number).await);
         }
     }
-    // The broker doubles the limit whenever half of it is in use. Another doubling would have arrived long ago.
+    // The broker doubles the limit whenever three quarters of it are in use. Another doubling would have arrived long ago.
     let mut further = pin!(connection.open_bi());
     let waits = poll_fn(|context| Poll::Ready(further.as_mut().poll(context).is_pending())).await;
     assert!(waits, "there are as many as there may be");

@@ -129,9 +129,9 @@ impl StreamLimit {
         }
     }
 
-    /// Whether half of the limit is used, and it can still grow.
+    /// Whether three quarters of the limit are used, and it can still grow.
     const fn is_short(&self, open: usize) -> bool {
-        self.streams < MAX_STREAMS && open >= self.streams as usize / 2
+        self.streams < MAX_STREAMS && open >= self.streams as usize / 4 * 3
     }
 
     /// Doubles the limit, if there are enough permits.
