@@ -3,7 +3,7 @@
 
 use std::{io, os::fd::AsRawFd};
 
-/// The first numbers of an option at the level `SOL_SOCKET`.
+/// The first numbers of an option.
 pub(super) fn get<const N: usize>(
     socket: &impl AsRawFd,
     level: libc::c_int,
