@@ -310,16 +310,13 @@ impl Connector {
         Ok(link)
     }
 
-    fn keep(&self, mut link: Arc<Link>) -> Connected {
+    fn keep(&self, link: Arc<Link>) -> Connected {
         let mut slot = self.lock();
         // `close` cancels the token before it takes the connections out of the slot, so no connection is left open.
         if self.closed.is_cancelled() {
             return Err(ConnectError::Closed);
         }
-        if let Some(earlier) = slot.leaders.take_duplicate_of(&link) {
-            link.close();
-            link = earlier;
-        }
+        let link = slot.leaders.deduplicate(link);
         if slot.failures.backoff.failures() > 0 && slot.link.is_some() {
             tracing::info!("connected to the broker again");
         }

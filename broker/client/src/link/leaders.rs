@@ -4,8 +4,8 @@
 //! The broker behind the configured address gets a direct connection too, unless that address is its own. A load balancer may
 //! move a flow to another broker at any time, and the connection then falls silent.
 //!
-//! When a broker comes back, the first link and a direct connection may both be made to its own address. The later one is closed,
-//! because a crowd would otherwise take twice its connections there.
+//! When a broker comes back, the first link, the standby and a direct connection may all be made to its own address. Only one is
+//! kept, because a crowd would otherwise fill that broker with duplicates.
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -73,17 +73,24 @@ impl LeaderLinks {
         self.0.drain().filter_map(|(_, entry)| entry.link).collect()
     }
 
-    /// Removes and returns a trusted connection that goes to the same broker at the same address as `link`.
-    pub(super) fn take_duplicate_of(&mut self, link: &Link) -> Option<Arc<Link>> {
+    /// If a connection goes to the same broker at the same address as the `new` one, this removes it and closes one of the two.
+    /// Returns the one to keep.
+    pub(super) fn deduplicate(&mut self, new: Arc<Link>) -> Arc<Link> {
         let is_duplicate = |other: &mut Arc<Link>| {
             other.is_usable()
-                && !other.is_suspected()
-                && other.welcome.broker_id == link.welcome.broker_id
-                && other.dialer.address == link.dialer.address
+                && other.welcome.broker_id == new.welcome.broker_id
+                && other.dialer.address == new.dialer.address
         };
-        self.0
-            .values_mut()
-            .find_map(|entry| entry.link.take_if(is_duplicate))
+        let mut entries = self.0.values_mut();
+        match entries.find_map(|entry| entry.link.take_if(is_duplicate)) {
+            Some(earlier) if earlier.is_suspected() => earlier.close(),
+            Some(earlier) => {
+                new.close();
+                return earlier;
+            }
+            None => {}
+        }
+        new
     }
 
     /// Allows the caller to make an attempt, or returns when to ask again.
@@ -266,11 +273,9 @@ impl Connector {
             tracing::debug!(%error, "a broker is not reached at its own address; its shards stay on another connection");
         }
         let mut slot = self.lock();
-        let mut link = connected.ok();
-        let first_is_there = slot
-            .link
-            .as_ref()
-            .is_some_and(|first| first.is_usable() && !first.is_suspected() && first.is_at(&leader));
+        let mut link = connected.ok().map(|link| slot.leaders.deduplicate(link));
+        let first = slot.link.as_ref().filter(|first| first.is_usable());
+        let first_is_there = first.is_some_and(|first| first.is_at(&leader));
         if let Some(duplicate) = link.take_if(|_| first_is_there) {
             duplicate.close();
         }
