@@ -241,9 +241,13 @@ async fn join_and_come_back(cluster: TestCluster, transport: Transport, size: us
     let _crowds = tokio::join!(quorum.receive(&to_quorum, 2), durable.receive(&to_durable, 1));
     report("it is started again, and all read again", restarted);
     steady.finish();
-    // Each subscriber and each of the three publishers keeps one connection there.
-    let connections = async || scene.cluster.metric(ENTRANCE, "felix_connections").await;
-    until(connections, |count| *count <= size as u64 + 3).await;
+    // Each subscriber and each of the three publishers keeps one connection there. One that is still forwarded has a relay too.
+    let connections = async || {
+        let all = scene.cluster.metric(ENTRANCE, "felix_connections").await;
+        all.saturating_sub(scene.count("felix_forwarded_streams_open").await)
+    };
+    let connections = until(connections, |count| *count <= size as u64 + 3).await;
+    println!("  direct connections to that broker: {connections}");
     (while_joining.max(while_reading), failovers)
 }
 
