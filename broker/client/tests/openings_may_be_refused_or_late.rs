@@ -106,7 +106,7 @@ async fn a_dropped_publisher_that_is_refused_ends() {
     let broker = Broker::start(1).await;
     let client = broker.client().await;
     let publisher = client.publisher(STREAM).open().await.unwrap();
-    broker.close_to_publishers(Some(ErrorCode::Overloaded));
+    broker.close_to_publishers(Some(ErrorCode::TooManyPublishers));
     broker.drop_connections();
     broker.openings(3).await;
     drop((publisher, client));
