@@ -316,6 +316,7 @@ impl Connector {
         if self.closed.is_cancelled() {
             return Err(ConnectError::Closed);
         }
+        let link = slot.leaders.deduplicate(link);
         if slot.failures.backoff.failures() > 0 && slot.link.is_some() {
             tracing::info!("connected to the broker again");
         }

@@ -42,6 +42,7 @@ pub(crate) struct Metrics {
     pub(crate) connections_refused: Counter,
     pub(crate) lost_clients: Counter,
     pub(crate) stalled_clients: Counter,
+    pub(crate) evicted_clients: Counter,
     pub(crate) closed_idle_publishers: Counter,
     pub(crate) shed_requests: Counter,
     pub(crate) limited: [Counter; Limit::ALL.len()],
@@ -125,10 +126,11 @@ pub(crate) enum Limit {
     Publishers,
     Subscriptions,
     KafkaGroups,
+    Forwarding,
 }
 
 impl Limit {
-    pub(crate) const ALL: [Self; 10] = [
+    pub(crate) const ALL: [Self; 11] = [
         Self::Retry,
         Self::Handshakes,
         Self::Connections,
@@ -139,6 +141,7 @@ impl Limit {
         Self::Publishers,
         Self::Subscriptions,
         Self::KafkaGroups,
+        Self::Forwarding,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -153,6 +156,7 @@ impl Limit {
             Self::Publishers => "publishers",
             Self::Subscriptions => "subscriptions",
             Self::KafkaGroups => "kafka_groups",
+            Self::Forwarding => "forwarding",
         }
     }
 }

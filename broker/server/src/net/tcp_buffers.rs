@@ -24,7 +24,10 @@ use tokio::{
     time::{self, Instant},
 };
 
-use crate::base::limiter::{Limiter, Permit};
+use crate::base::{
+    limiter::{Limiter, Permit},
+    memory::Overdraft,
+};
 use demand::{LARGEST, fair_size};
 pub(crate) use kernel::{begin_small, offer_small_window};
 pub(crate) use socket::SendHalf;
@@ -34,7 +37,7 @@ pub(crate) use stream::{ReadHalf, Stream};
 /// Time between two rounds of shrinking.
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The memory for large buffers, and the sockets that hold or want some.
+/// The memory for large buffers, and all sockets.
 #[derive(Debug)]
 pub(crate) struct TcpBuffers {
     /// One permit for each byte.
@@ -45,6 +48,8 @@ pub(crate) struct TcpBuffers {
     is_short: AtomicBool,
     became_short: Notify,
     sockets: Mutex<Vec<Weak<Socket>>>,
+    /// Counts the sockets whose receive buffer in the kernel is larger than what they have paid for.
+    leftovers: Limiter,
     /// How long a client that takes nothing may hold memory that others want.
     stall_timeout: Duration,
 }
@@ -77,6 +82,7 @@ impl TcpBuffers {
             is_short: AtomicBool::new(false),
             became_short: Notify::new(),
             sockets: Mutex::default(),
+            leftovers: Limiter::new(usize::MAX),
             stall_timeout,
         })
     }
@@ -126,6 +132,20 @@ impl TcpBuffers {
         closed
     }
 
+    /// Whether the kernel may accept more for a socket than that has paid for.
+    pub(crate) fn may_overdraw(&self) -> bool {
+        self.leftovers.count() > 0
+    }
+
+    /// What each socket has received beyond what it has paid for, which it can after its buffer has shrunk.
+    pub(crate) fn overdrafts(&self) -> Vec<Overdraft> {
+        let overdraft = |socket: Arc<Socket>| Overdraft {
+            bytes: socket.overdraft(),
+            close: Box::new(move || socket.reset()),
+        };
+        self.listed().into_iter().map(overdraft).collect()
+    }
+
     fn listed(&self) -> Vec<Arc<Socket>> {
         self.sockets.lock().iter().filter_map(Weak::upgrade).collect()
     }
@@ -134,6 +154,8 @@ impl TcpBuffers {
         let mut sockets = self.sockets.lock();
         if sockets.len() == sockets.capacity() {
             sockets.retain(|known| known.strong_count() > 0);
+            let living = sockets.len();
+            sockets.reserve(living);
         }
         sockets.push(Arc::downgrade(socket));
     }
@@ -145,5 +167,6 @@ impl TcpBuffers {
     }
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests;

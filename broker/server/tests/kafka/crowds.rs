@@ -1,6 +1,6 @@
-//! Producers of more partitions than the broker has memory for, and sockets that are silent at first.
+//! Producers of more partitions than the broker has memory for, sockets that are silent at first, and the memory of TLS.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use felix_broker::{
     EmbeddedBroker,
@@ -9,19 +9,19 @@ use felix_broker::{
 use futures::future::join_all;
 use kafka_protocol::{
     messages::{
-        FetchRequest, ProduceResponse,
+        FetchRequest, FetchResponse, ProduceResponse,
         fetch_request::{FetchPartition, FetchTopic},
     },
     records::Record,
 };
 use serde_json::json;
-use tokio::time::sleep;
+use tokio::{io::AsyncWriteExt, time::sleep};
 
 use super::client::{EARLIEST, Kafka, batch, broker_of, broker_with, idempotent, plaintext, tcp, topic};
 use crate::{
     authentication::setup::start,
     idle_publishers::subscribe_until_refused,
-    support::{STREAM, client_of, metric, wire::greeted, within},
+    support::{STREAM, client_of, metric, until_metric, wire::greeted, within},
 };
 
 const PARTITIONS: i32 = 96;
@@ -50,14 +50,16 @@ async fn stored_in_all(kafka: &mut Kafka) -> Vec<i64> {
     partitions.iter().map(|each| each.base_offset).collect()
 }
 
-async fn fetch_all(kafka: &mut Kafka) {
+fn fetch_of_all() -> FetchRequest {
     let partitions = (0..PARTITIONS).map(|index| FetchPartition::default().with_partition(index));
     let topic = FetchTopic::default()
         .with_topic(topic())
         .with_partitions(partitions.collect());
-    let response = kafka
-        .call(&FetchRequest::default().with_topics(vec![topic]), 11)
-        .await;
+    FetchRequest::default().with_topics(vec![topic])
+}
+
+async fn fetch_all(kafka: &mut Kafka) {
+    let response = kafka.call(&fetch_of_all(), 11).await;
     let errors = response.responses[0]
         .partitions
         .iter()
@@ -138,6 +140,58 @@ async fn requests_are_served_while_subscriptions_hold_all_permits() {
     fetch_all(&mut kafka).await;
     kafka.partition = PARTITIONS - 1;
     assert_eq!(kafka.read_all().await, [0, 1]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_long_poll_ends_early_when_others_wait_for_its_memory() {
+    let (broker, mut first) = small_broker().await;
+    let (_endpoint, connection, _control, _answers) = greeted(&broker).await;
+    let _subscriptions = subscribe_until_refused(&connection).await;
+    let long_poll = fetch_of_all().with_min_bytes(1).with_max_wait_ms(30_000);
+    let began = Instant::now();
+    first.send(&long_poll, 11).await;
+    let mut later = join_all((0..20).map(|_| Kafka::of(&broker))).await;
+    for kafka in &mut later {
+        kafka.send(&long_poll, 11).await;
+    }
+    let _: FetchResponse = first.receive(11).await;
+    assert!(began.elapsed() < Duration::from_secs(25));
+}
+
+#[tokio::test]
+async fn tls_takes_large_requests_but_no_large_handshake_message() {
+    let broker = start(|config| {
+        plaintext(config);
+        config.settings.kafka_plaintext = None;
+    })
+    .await;
+    let mut good = Kafka::with_tls(&broker).await;
+    let request = good.produce_request(&batch(0..1, 500_000));
+    let _: ProduceResponse = good.call(&request, 8).await;
+
+    // Three records of 8 KiB, with the beginning of a hello of 60 KiB.
+    let mut record = vec![0; 5 + (8 << 10)];
+    record[..9].copy_from_slice(&[22, 3, 1, 0x20, 0, 1, 0, 0xf0, 0]);
+    let mut socket = tcp(broker.kafka_addr().unwrap()).await;
+    within(socket.write_all(&record.repeat(3))).await.ok();
+    let closed = "felix_kafka_closed_connections_total{reason=\"tls\"}";
+    until_metric(&broker, closed, |count| count == 1).await;
+    good.metadata().await;
+}
+
+#[tokio::test]
+async fn clients_that_come_together_get_into_a_broker_that_is_three_quarters_full() {
+    let (broker, _first) = broker_of(|settings| settings.max_connections = 100, json!({})).await;
+    let mut earlier = Vec::new();
+    for _ in 0..76 {
+        let mut kafka = Kafka::of(&broker).await;
+        kafka.metadata().await;
+        earlier.push(kafka);
+    }
+    let mut together = join_all((0..10).map(|_| Kafka::of(&broker))).await;
+    for kafka in together.iter_mut().rev() {
+        kafka.metadata().await;
+    }
 }
 
 #[tokio::test]

@@ -64,8 +64,10 @@ metrics! {
         "How near the broker is to refusing connections of some kind, from 0 to 1: the fullest of memory, open files and max_connections";
     STALLED_CLIENTS = "counter" "felix_connections_stalled_total" [""]
         "Connections over TCP closed because the client read nothing while others needed the memory of its buffer";
+    EVICTED_CLIENTS = "counter" "felix_connections_evicted_total" [""]
+        "Connections closed because the broker was about to run out of memory, and they might hold more than their part of it";
     LOST_CLIENTS = "counter" "felix_connections_lost_total" [""]
-        "Connections closed early because the client had vanished and the broker was near a limit";
+        "Connections closed early because the client had vanished and others were refused";
     CLOSED_IDLE_PUBLISHERS = "counter" "felix_idle_publishers_closed_total" [""]
         "Idle publishers of Felix's clients that were closed in a shard, because others needed their memory";
     LIMITED = "counter" "felix_limit_refusals_total" ["limit"]
@@ -102,8 +104,6 @@ metrics! {
     FORWARDED_OPEN = "gauge" "felix_forwarded_streams_open" [""] "Publishers and subscriptions that are being forwarded to another broker";
     FORWARDED_STREAMS = "counter" "felix_forwarded_streams_total" [""] "Publishers and subscriptions that were forwarded";
     FORWARDED_BYTES = "counter" "felix_forwarded_bytes_total" [""] "Bytes forwarded, in both directions";
-    FORWARD_REFUSALS = "counter" "felix_forward_refusals_total" [""]
-        "Attempts of publishers and subscriptions that there was no room to forward. Their clients are sent to the leader";
     PEERS_REFUSED = "counter" "felix_peers_refused_total" [""] "Connections to the peer port that were rejected";
     PEER_TRANSPORT = "gauge" "felix_peer_transport" ["peer, transport"]
         "1 for the transport that carries records to a connected peer, tcp or udp, and 0 for the other";
@@ -157,7 +157,7 @@ metrics! {
     MEMORY_USED = "gauge" "felix_memory_used_bytes" ["share"]
         "Memory in use by share of the budget; for send and receive, bytes reserved";
     SOCKET_MEMORY_LIMIT = "gauge" "felix_socket_memory_limit_bytes" ["part"]
-        "Memory beside the budget for the TCP sockets of clients: small for each socket, large for busy ones, and requests of Kafka's clients";
+        "Memory beside the budget for the TCP sockets of clients: small for each socket and for connections with many streams, large for busy sockets, and requests of Kafka's clients";
     SOCKET_MEMORY_USED = "gauge" "felix_socket_memory_used_bytes" ["part"] "Bytes of that memory that are reserved";
     MEMORY_SHORT = "counter" "felix_memory_short_seconds_total" ["kind"]
         "Seconds in which work was refused or delayed for want of memory, by kind: records, groups, postponed or ids";

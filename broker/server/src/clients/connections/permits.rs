@@ -122,6 +122,11 @@ impl ConnectionPermits {
             .min(1.0)
     }
 
+    /// About how many more connections of this kind fit.
+    pub(crate) fn room_for(&self, kind: SocketKind) -> usize {
+        (self.tcp_limit(kind) as f64 * (1.0 - self.used_ratio())) as usize
+    }
+
     /// Takes a permit for a connection of a Felix client before its handshake, if one is left.
     pub(crate) fn try_acquire(&self) -> Option<Permit> {
         let permit = self.quic.try_acquire()?;
@@ -161,6 +166,12 @@ impl ConnectionPermits {
         Ok(self.buffers.permit(permits))
     }
 
+    /// Charges an admitted connection for memory that it keeps until it ends, in the way that a socket is charged.
+    pub(crate) fn try_charge(&self, bytes: usize) -> Option<Permit> {
+        let permit = self.socket_bytes.try_acquire_many(bytes)?;
+        (self.quic.count() <= self.budget.max_connections(self.socket_bytes())).then_some(permit)
+    }
+
     /// What the QUIC connections over TCP take of the share for connections, and what all connections over TCP may take of it.
     /// `new_sockets` of the former have no permit for their connection yet.
     fn tcp_memory(&self, new_sockets: usize) -> (u64, u64) {
@@ -197,6 +208,7 @@ mod tests {
     use std::{iter::from_fn, time::Duration};
 
     use super::*;
+    use crate::base::memory::STREAM_BYTES;
 
     const KINDS: [SocketKind; 4] = [
         SocketKind::Quic,
@@ -239,7 +251,7 @@ mod tests {
         let permits = permits(1000, Budget::new(1 << 30), Some(256));
         assert_eq!(
             KINDS.map(|kind| fill(&permits, Some(kind)).len()),
-            [16, 32, 32, 16]
+            [32, 32, 32, 16]
         );
         let _all = fill(&permits, Some(SocketKind::Quic));
         let refused = permits.try_acquire_tcp_socket(SocketKind::KafkaTls);
@@ -304,6 +316,15 @@ mod tests {
                     "{first:?} {second:?}"
                 );
             }
+        }
+    }
+
+    #[test]
+    fn the_own_memory_of_kafkas_requests_takes_at_most_half_of_what_is_left_for_the_program() {
+        for budget in [32 << 20, 512 << 20, 32 << 30] {
+            let most = Budget::new(budget).for_many_connections();
+            let connections = most.max_tcp_connections(SocketKind::KafkaPlaintext) as u64;
+            assert!(connections * STREAM_BYTES <= budget / 4 / 2, "{connections}");
         }
     }
 

@@ -8,7 +8,7 @@ use std::os::fd::AsFd;
 use socket2::SockRef;
 
 use crate::base::memory::SMALL_BUFFER_BYTES;
-pub(super) use system::{END_OF_PACKET, queued, resize};
+pub(super) use system::{END_OF_PACKET, disconnect, lower_window, queued, resize, size_for_two_segments};
 
 /// The kernel adds bytes to a packet until it has this size, even if the send buffer is full.
 const PACKET_BYTES: usize = 64 << 10;
@@ -83,6 +83,20 @@ mod system {
         }
     }
 
+    /// Makes all later windows fit into a receive buffer of `size` bytes, and leaves the buffer as it is.
+    pub(in super::super) fn lower_window(socket: &Socket, size: usize) {
+        set(socket, libc::IPPROTO_TCP, libc::TCP_WINDOW_CLAMP, size / 2);
+    }
+
+    /// The size of a receive buffer whose window holds two of the largest segments that the client may send.
+    pub(in super::super) fn size_for_two_segments(socket: &Socket) -> usize {
+        const ADVERTISED_MSS: usize = std::mem::offset_of!(libc::tcp_info, tcpi_advmss) / size_of::<u32>();
+        let info: [u32; ADVERTISED_MSS + 1] =
+            socket_option::get(socket, libc::IPPROTO_TCP, libc::TCP_INFO).unwrap_or_default();
+        // The kernel's bookkeeping may take half of a buffer.
+        4 * info[ADVERTISED_MSS] as usize
+    }
+
     /// The size up to which the kernel enlarges a buffer that is not locked.
     fn largest_by_itself(direction: Direction) -> usize {
         static SIZES: LazyLock<[usize; 2]> = LazyLock::new(|| {
@@ -101,7 +115,7 @@ mod system {
             Direction::Receive => 2,
             Direction::Send => 1,
         };
-        socket_option::get(socket, SO_BUF_LOCK)
+        socket_option::get(socket, libc::SOL_SOCKET, SO_BUF_LOCK)
             .is_ok_and(|[locks]| set(socket, libc::SOL_SOCKET, SO_BUF_LOCK, (locks & !bit) as usize))
     }
 
@@ -115,11 +129,17 @@ mod system {
     /// The memory that a buffer takes at present, in bytes.
     pub(in super::super) fn queued(socket: &Socket, direction: Direction) -> usize {
         const SENDING: usize = libc::SK_MEMINFO_WMEM_QUEUED as usize;
-        let values: [u32; SENDING + 1] = socket_option::get(socket, libc::SO_MEMINFO).unwrap_or_default();
+        let values: [u32; SENDING + 1] =
+            socket_option::get(socket, libc::SOL_SOCKET, libc::SO_MEMINFO).unwrap_or_default();
         match direction {
             Direction::Receive => values[libc::SK_MEMINFO_RMEM_ALLOC as usize] as usize,
             Direction::Send => values[SENDING] as usize,
         }
+    }
+
+    /// Resets the connection, and frees both buffers at once.
+    pub(in super::super) fn disconnect(socket: &Socket) {
+        rustix::net::connect_unspec(socket).ok();
     }
 
     fn set(socket: &Socket, level: c_int, name: c_int, value: usize) -> bool {
@@ -140,11 +160,19 @@ mod system {
 
     pub(in super::super) fn resize(_: &Socket, _: Direction, _: usize) {}
 
+    pub(in super::super) fn lower_window(_: &Socket, _: usize) {}
+
+    pub(in super::super) fn size_for_two_segments(_: &Socket) -> usize {
+        0
+    }
+
     pub(super) fn unlock(_: &Socket, _: Direction) -> bool {
         false
     }
 
     pub(super) fn limit_unsent(_: &Socket) {}
+
+    pub(in super::super) fn disconnect(_: &Socket) {}
 
     pub(in super::super) fn queued(_: &Socket, _: Direction) -> usize {
         0

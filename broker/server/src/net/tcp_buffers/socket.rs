@@ -45,7 +45,7 @@ pub(super) struct Socket {
 struct State {
     /// In the order of [`Direction`].
     buffers: [Buffer; 2],
-    is_listed: bool,
+    leftover: Leftover,
     /// All bytes that the kernel has taken.
     sent: u64,
     stall_timeout: StallTimeout,
@@ -59,6 +59,17 @@ struct Buffer {
     memory: Permit,
 }
 
+/// Why the kernel's receive buffer may be larger than the size that the socket has paid for.
+#[derive(Debug, Default)]
+struct Leftover {
+    /// What the client may still send under a window from before the buffer shrank. TCP cannot take that back. A smaller buffer would
+    /// drop packets, and the client would wait for its retransmission timer.
+    old_window: usize,
+    /// A client that has seen a large window sends full segments. If none fits into the window, it waits for its probe timer.
+    min_size: usize,
+    _counted: Option<Permit>,
+}
+
 impl SendHalf {
     pub(super) fn new(half: OwnedWriteHalf, permit: SocketPermit) -> Self {
         let buffer = || Buffer {
@@ -67,12 +78,14 @@ impl SendHalf {
         };
         let state = Mutex::new(State {
             buffers: [buffer(), buffer()],
-            is_listed: false,
+            leftover: Leftover::default(),
             sent: 0,
             stall_timeout: StallTimeout::new(permit.buffers.stall_timeout, MIN_BLOCKING_THROUGHPUT),
             is_stalled: false,
         });
-        Self(Arc::new(Socket { half, state, permit }))
+        let socket = Arc::new(Socket { half, state, permit });
+        socket.permit.buffers.list(&socket);
+        Self(socket)
     }
 
     /// Whether the receive buffer is large.
@@ -93,14 +106,9 @@ impl SendHalf {
         let all = &self.0.permit.buffers;
         let size = wanted.min(all.fair_size.load(Relaxed));
         if size > buffer.demand.size && all.memory.try_grow(&mut buffer.memory, charge(size)) {
-            buffer.demand.size = size;
-            kernel::resize(&self.0.options(), direction, size);
+            self.0.resize(state, direction, size);
         }
-        let is_short = buffer.demand.size < wanted;
-        if !std::mem::replace(&mut state.is_listed, true) {
-            all.list(&self.0);
-        }
-        if is_short {
+        if state.buffers[direction as usize].demand.size < wanted {
             all.record_shortage();
         }
     }
@@ -139,7 +147,16 @@ impl tcp::SendHalf for SendHalf {
     }
 
     fn record_read(&self, bytes: usize) {
-        self.record(&mut self.0.state.lock(), Direction::Receive, bytes);
+        let state = &mut *self.0.state.lock();
+        let leftover = &mut state.leftover;
+        if leftover.old_window > 0 {
+            leftover.old_window = leftover.old_window.saturating_sub(bytes);
+            let size = state.buffers[Direction::Receive as usize].demand.size;
+            if leftover.old_window <= size.max(leftover.min_size) {
+                self.0.resize(state, Direction::Receive, size);
+            }
+        }
+        self.record(state, Direction::Receive, bytes);
     }
 }
 
@@ -175,6 +192,35 @@ impl Socket {
         SockRef::from(self.half.as_ref())
     }
 
+    /// Gives a buffer a new size. The kernel's receive buffer follows as far as its [`Leftover`] allows.
+    fn resize(&self, state: &mut State, direction: Direction, size: usize) {
+        let socket = self.options();
+        let former = std::mem::replace(&mut state.buffers[direction as usize].demand.size, size);
+        if direction == Direction::Send {
+            return kernel::resize(&socket, direction, size);
+        }
+        let mut old_window = state.leftover.old_window;
+        let mut min_size = state.leftover.min_size;
+        if size < former {
+            old_window = old_window.max(former);
+            min_size = min_size.max(former.min(kernel::size_for_two_segments(&socket)));
+        }
+        let kept = size.max(min_size);
+        if old_window > kept {
+            kernel::lower_window(&socket, kept);
+        } else {
+            old_window = 0;
+            kernel::resize(&socket, direction, kept);
+        }
+        let may_overdraw = old_window.max(min_size) > size;
+        let counter = &self.permit.buffers.leftovers;
+        state.leftover = Leftover {
+            old_window,
+            min_size,
+            _counted: counter.try_acquire_many(usize::from(may_overdraw)),
+        };
+    }
+
     fn is_drained(&self) -> bool {
         kernel::queued(&self.options(), Direction::Send) == 0
     }
@@ -191,10 +237,19 @@ impl Socket {
         }
     }
 
-    /// Makes reads and writes end, and the kernel discard its bytes when the socket is closed.
-    fn reset(&self) {
+    /// Makes reads and writes end, and the kernel discard its bytes. The socket's task may wait for something else, and close it much later.
+    pub(super) fn reset(&self) {
         self.half.as_ref().set_zero_linger().ok();
+        kernel::disconnect(&self.options());
         self.options().shutdown(Shutdown::Both).ok();
+    }
+
+    /// What its receive buffer holds beyond what it has paid for.
+    pub(super) fn overdraft(&self) -> u64 {
+        let state = self.state.lock();
+        let Buffer { demand, memory } = &state.buffers[Direction::Receive as usize];
+        let queued = kernel::queued(&self.options(), Direction::Receive);
+        queued.saturating_sub(demand.size.max(memory.number())) as u64
     }
 
     /// The sizes that its buffers could use.
@@ -207,12 +262,12 @@ impl Socket {
     pub(super) fn shrink(&self, fair_size: usize, now: Instant) {
         let mut state = self.state.lock();
         for direction in [Direction::Receive, Direction::Send] {
-            let Buffer { demand, memory } = &mut state.buffers[direction as usize];
+            let demand = state.buffers[direction as usize].demand;
             let size = demand.wanted(now).min(fair_size);
             if size < demand.size {
-                demand.size = size;
-                kernel::resize(&self.options(), direction, size);
+                self.resize(&mut state, direction, size);
             }
+            let Buffer { demand, memory } = &mut state.buffers[direction as usize];
             if memory.number() > charge(demand.size) {
                 let queued = kernel::queued(&self.options(), direction);
                 memory.shrink_to(charge(demand.size.max(queued)));
